@@ -24,10 +24,12 @@ let attempts = 0;
 
 /** PF_EXITING of Linux, in the flags of /proc/PID/stat. */
 const EXITING = 4;
+/** SIGKILL among the pending signals there: a process begins to exit only when it runs the next time. */
+const KILL_PENDING = 1 << 8;
 
 /** A killed process frees its memory before its lock: about half a second for each gigabyte. */
 const ENDING_MS = 3000;
-/** Of a holder in another container nobody here can tell. */
+/** A holder in another container cannot be looked at, and one that was just killed may look alive for a moment. */
 const UNSEEN_MS = 500;
 
 /** Cause of a refusal. */
@@ -145,7 +147,7 @@ function heldBySomebody(path: string, text: string | null): KeyvalError {
   if (!/^\d+$/.test(pid)) return held(path, 'another process', new HeldElsewhere(UNSEEN_MS));
   const isHere = host === '' || (host === hostname() && Number(pid) !== process.pid);
   const where = host === hostname() ? 'another container' : host;
-  const patienceMs = isHere ? (isRunning(Number(pid)) ? 0 : ENDING_MS) : UNSEEN_MS;
+  const patienceMs = isHere && !isRunning(Number(pid)) ? ENDING_MS : UNSEEN_MS;
   return held(path, `process ${pid}${isHere ? '' : ` of ${where}`}`, new HeldElsewhere(patienceMs));
 }
 
@@ -168,7 +170,7 @@ function isRunning(pid: number): boolean {
   const stat = textOf(`/proc/${pid}/stat`);
   if (stat === null) return isAlive(pid);
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-  return isAlive(pid) && (Number(fields[6]) & EXITING) === 0;
+  return isAlive(pid) && (Number(fields[6]) & EXITING) === 0 && (Number(fields[28]) & KILL_PENDING) === 0;
 }
 
 /** When a process began, in ticks since the system did; `dead` for one that only waits to be collected; null: unknown. */
