@@ -8,6 +8,7 @@ import {
   type NodeOptions,
   optionsOfProcess,
 } from '../src/node-options.ts';
+import { PROTOCOL_VERSION } from '../src/protocol/limits.ts';
 
 function check(options: NodeOptions = {}): CheckedNodeOptions {
   return checkNodeOptions(options, '1.2.3');
@@ -40,7 +41,7 @@ test('alone, with nothing said: a cluster of one on this machine', (t) => {
       memoryBytesMax: 0,
       connectionsMax: 10_000,
       minInSync: 2,
-      own: { protocolVersion: 2, min: null, onLoss: null, replaceAfterMs: null },
+      own: { protocolVersion: PROTOCOL_VERSION, min: null, onLoss: null, replaceAfterMs: null },
       isNew: true,
       onLoss: 'empty',
       reads: 'lease',

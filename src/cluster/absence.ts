@@ -17,12 +17,12 @@ const SHRINKS_SLOWER = 10;
 
 /** What the member's absence amounts to at `unixMs`, by what the cluster map says. */
 export function absenceOf({ health, absentMs, healthSinceMs }: MapMember, unixMs: number): number {
-  // 0: it dates from before cluster version 2, when nobody counted.
+  // 0: it dates from before cluster version 3, when nobody counted.
   const passedMs = healthSinceMs === 0 ? 0 : Math.max(0, unixMs - healthSinceMs);
   return health === 'down' ? absentMs + passedMs : Math.max(0, absentMs - Math.floor(passedMs / SHRINKS_SLOWER));
 }
 
-/** The member under another health from `unixMs` on. Before cluster version 2 nobody counts, so that all have the same map. */
+/** The member under another health from `unixMs` on. Before cluster version 3 nobody counts, so that all have the same map. */
 export function withHealthAt(
   member: MapMember,
   health: MapMember['health'],

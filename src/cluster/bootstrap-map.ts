@@ -3,7 +3,9 @@
  * in sync since nothing was written yet. The first epochs are the time of the bootstrap in seconds, so that tokens grow
  * even over a new bootstrap.
  */
+
 import { assert } from '../base/assert.ts';
+import { HEALING_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
 import { KeyvalError } from '../errors.ts';
 import { NEVER_ABSENT } from './absence.ts';
 import {
@@ -43,10 +45,13 @@ export function bootstrapMap(bootstrap: Bootstrap): ClusterMap {
   const settings = settingsFrom(bootstrap);
   const members = founders.map(memberFrom);
   const locksFromMs = isNew ? 0 : settings.foundedAtSeconds * 1_000 + settings.maxLeaseMs;
-  const isVersion1 = settings.clusterVersion < 2;
+  const { clusterVersion } = settings;
   const nothing = new Array<readonly number[]>(settings.partitions).fill([]);
-  const targets = isVersion1 ? placeTargets({ members, settings }) : placeInGroups({ members, settings }, nothing);
-  const min = isVersion1 ? 0 : wantedMin({ members, settings });
+  const targets =
+    clusterVersion < HEALING_VERSION
+      ? placeTargets({ members, settings })
+      : placeInGroups({ members, settings }, nothing);
+  const min = clusterVersion < SETTINGS_VERSION ? 0 : wantedMin({ members, settings });
   const partitions = targets.map((target) => partitionOn(target, settings.foundedAtSeconds, locksFromMs, min));
   return { version: FIRST_VERSION, settings, members, partitions, unplacedSince: 0 };
 }
@@ -54,7 +59,7 @@ export function bootstrapMap(bootstrap: Bootstrap): ClusterMap {
 function settingsFrom(bootstrap: Bootstrap): MapSettings {
   const { clusterId, clusterName, foundedAtSeconds, partitions, replicas, min, maxLeaseMs, onLoss } = bootstrap;
   const { clusterVersion } = bootstrap;
-  const primaries = clusterVersion < 2 ? 'spread' : (bootstrap.primaries ?? USUAL_PRIMARIES);
+  const primaries = clusterVersion < HEALING_VERSION ? 'spread' : (bootstrap.primaries ?? USUAL_PRIMARIES);
   const numbers = { partitions, replicas, min, maxLeaseMs, replaceAfterMs: 0 };
   return { clusterId, clusterName, foundedAtSeconds, ...numbers, onLoss, clusterVersion, primaries };
 }

@@ -1,8 +1,9 @@
 /**
  * The cluster map as the bytes of a Raft snapshot: JSON of arrays, the same bytes for the same cluster map. What is read is
- * checked whole, also for what the reducer relies on: who is named is there. Format 1 is that of cluster version 1; format 2 adds
- * fields at the end of settings, members, partitions and the whole, and is written from cluster version 2 on.
+ * checked whole, also for what the reducer relies on: who is named is there. A format has the number of the cluster version from
+ * which on it is written, and adds fields at the end of settings, members, partitions and the whole.
  */
+import { HEALING_VERSION } from '../base/versions.ts';
 import {
   type ClusterMap,
   type LostPartition,
@@ -36,7 +37,7 @@ import {
 export { decodeCommand, encodeCommand } from './command-codec.ts';
 
 const FORMAT_OLDEST = 1;
-const FORMAT = 2;
+const FORMAT: number = HEALING_VERSION;
 const LIST_MAX: number = SLOT_MAX;
 
 export function encodeMap(clusterMap: ClusterMap): Uint8Array {
@@ -44,7 +45,7 @@ export function encodeMap(clusterMap: ClusterMap): Uint8Array {
   const members = clusterMap.members.map((member) => (member === null ? 0 : itemsOfMember(member, format)));
   const partitions = clusterMap.partitions.map((partition) => itemsOfPartition(partition, format));
   const items = [format, clusterMap.version, itemsOfSettings(clusterMap.settings, format), members, partitions];
-  return bytesOfJson(format === 1 ? items : [...items, clusterMap.unplacedSince]);
+  return bytesOfJson(format < HEALING_VERSION ? items : [...items, clusterMap.unplacedSince]);
 }
 
 /** Null for anything that is no cluster map. */
@@ -55,7 +56,7 @@ export function decodeMap(bytes: Uint8Array): ClusterMap | null {
   const settings = readSettings(fields.any(), format);
   const rows = fields.list(LIST_MAX, (row, slot) => readRow(row, slot, format));
   const partitions = fields.list(PARTITIONS_MAX, (partition) => readPartition(partition, format));
-  const unplacedSince = format === 1 ? 0 : fields.whole(version);
+  const unplacedSince = format < HEALING_VERSION ? 0 : fields.whole(version);
   if (!fields.isComplete || settings === null) return null;
   const members = rows.map((row) => row.member);
   const clusterMap: ClusterMap = { version, settings, members, partitions, unplacedSince };
@@ -65,7 +66,9 @@ export function decodeMap(bytes: Uint8Array): ClusterMap | null {
 function itemsOfSettings(settings: MapSettings, format: number): readonly unknown[] {
   const { clusterId, clusterName, foundedAtSeconds, partitions, replicas, min, maxLeaseMs, onLoss } = settings;
   const items = [clusterId, clusterName, foundedAtSeconds, partitions, replicas, min, maxLeaseMs, onLoss];
-  return format === 1 ? items : [...items, settings.clusterVersion, settings.primaries, settings.replaceAfterMs];
+  if (format === 1) return items;
+  if (format < HEALING_VERSION) return [...items, settings.clusterVersion];
+  return [...items, settings.clusterVersion, settings.primaries, settings.replaceAfterMs];
 }
 
 function readSettings(value: unknown, format: number): MapSettings | null {
@@ -79,9 +82,9 @@ function readSettings(value: unknown, format: number): MapSettings | null {
     min: fields.whole(LIST_MAX, format === 1 ? 1 : 0),
     maxLeaseMs: fields.whole(WAIT_MS_MAX),
     onLoss: fields.choice(format === 1 ? LOSS_CHOICES : LOSS_SETTINGS),
-    clusterVersion: format === 1 ? 1 : fields.whole(VERSION_MAX, 2),
-    primaries: format === 1 ? 'spread' : fields.choice(PRIMARY_CHOICES),
-    replaceAfterMs: format === 1 ? 0 : fields.whole(WAIT_MS_MAX),
+    clusterVersion: format === 1 ? 1 : fields.whole(VERSION_MAX, format),
+    primaries: format < HEALING_VERSION ? 'spread' : fields.choice(PRIMARY_CHOICES),
+    replaceAfterMs: format < HEALING_VERSION ? 0 : fields.whole(WAIT_MS_MAX),
   };
   return fields.isComplete ? settings : null;
 }
@@ -91,6 +94,7 @@ function itemsOfMember(member: MapMember, format: number): readonly unknown[] {
   const { id, incarnation, former, address, zone, role, joinedAt, health, failuresMs } = member;
   const items = [id, incarnation, former, address, zone, role, joinedAt, health, failuresMs];
   if (format === 1) return items;
+  if (format < HEALING_VERSION) return [...items, member.protocolVersion];
   return [...items, member.protocolVersion, member.absentMs, member.healthSinceMs, member.drainTo ?? ''];
 }
 
@@ -110,9 +114,9 @@ function readRow(value: unknown, slot: number, format: number): { readonly membe
     health: fields.choice(HEALTHS),
     failuresMs: fields.wholes(UNIX_MS_MAX, LIST_MAX),
     protocolVersion: format === 1 ? 1 : fields.whole(VERSION_MAX, 1),
-    absentMs: format === 1 ? 0 : fields.whole(),
-    healthSinceMs: format === 1 ? 0 : fields.whole(UNIX_MS_MAX),
-    drainTo: format === 1 ? null : fields.optional(() => fields.whole(NO_MEMBER)),
+    absentMs: format < HEALING_VERSION ? 0 : fields.whole(),
+    healthSinceMs: format < HEALING_VERSION ? 0 : fields.whole(UNIX_MS_MAX),
+    drainTo: format < HEALING_VERSION ? null : fields.optional(() => fields.whole(NO_MEMBER)),
   };
   return fields.isComplete ? { member } : null;
 }

@@ -2,6 +2,7 @@
  * The next cluster map while one command on a member is applied: changed in place here and nowhere else, then finished into a
  * value. Partitions that do not change are shared with the cluster map before.
  */
+import { HEALING_VERSION } from '../base/versions.ts';
 import type { ClusterMap, MapMember, MapPartition, MapSettings } from './cluster-map.ts';
 import { settle } from './settle.ts';
 import { placeTargets, withTarget } from './targets.ts';
@@ -56,9 +57,9 @@ export class MapDraft {
     });
   }
 
-  /** Version 1 places at once, as its first release does; since then it is for the commander to say what lies where. */
+  /** Versions 1 and 2 place at once; since then it is for the commander to say what lies where. */
   #keepersChanged(): void {
-    if (this.settings.clusterVersion < 2) {
+    if (this.settings.clusterVersion < HEALING_VERSION) {
       const targets = placeTargets(this);
       return this.changePartitions((partition, index) => withTarget(partition, targets[index] ?? []));
     }

@@ -31,7 +31,7 @@ export interface MapMember {
   readonly failuresMs: readonly number[];
   /** Newest protocol version that this incarnation speaks; 1 as long as the cluster version is 1. */
   readonly protocolVersion: number;
-  /** For how long it had been away when `health` changed last, at `healthSinceMs`, Unix milliseconds (absence.ts); 0 before version 2. */
+  /** For how long it had been away when `health` changed last, at `healthSinceMs`, Unix milliseconds (absence.ts); 0 before version 3. */
   readonly absentMs: number;
   readonly healthSinceMs: number;
   /** An operator removes it: what it keeps goes to that slot where it can, NO_MEMBER: to any other; null: it stays. */
@@ -97,7 +97,7 @@ export interface MapSettings {
   readonly maxLeaseMs: number;
   /** `auto`: nobody has said, it follows the membership (`lossPolicyOf`). */
   readonly onLoss: LossPolicy | 'auto';
-  /** `spread` as long as the cluster version is 1. */
+  /** `spread` before cluster version 3. */
   readonly primaries: PrimaryChoice;
   /** Milliseconds after which the places of an absent member go to others; 0: nobody has said (healing.ts). */
   readonly replaceAfterMs: number;

@@ -3,8 +3,10 @@
  * commands.ts names them. Old entries are read for ever: what is added stands at the end, and is written only where the
  * cluster version says that everybody knows it.
  */
+import { HEALING_VERSION } from '../base/versions.ts';
 import { NO_MEMBER } from './cluster-map.ts';
 import type { Command, InSyncCommand, PlaceCommand, UpgradeCommand } from './commands.ts';
+import { versionNeededBy } from './commands.ts';
 import { bytesOfJson, JsonFields, jsonOfBytes } from './json-fields.ts';
 import {
   ADDRESS,
@@ -74,14 +76,11 @@ function itemsOf(command: Command): readonly unknown[] {
       ]);
       return [command.kind, command.clusterVersion, members, command.min, command.onLoss];
     }
-    case 'settings':
-      return [
-        command.kind,
-        command.min ?? '',
-        command.onLoss ?? '',
-        command.primaries ?? '',
-        command.replaceAfterMs ?? '',
-      ];
+    case 'settings': {
+      const fields = [command.kind, command.min ?? '', command.onLoss ?? ''];
+      if (versionNeededBy(command) < HEALING_VERSION) return fields;
+      return [...fields, command.primaries ?? '', command.replaceAfterMs ?? ''];
+    }
   }
 }
 
@@ -142,14 +141,14 @@ function readCommand(fields: JsonFields): Command | null {
       const members = fields.list(SLOT_MAX, readSpeaker);
       return { kind, clusterVersion, members, min: fields.whole(SLOT_MAX), onLoss: fields.choice(LOSS_SETTINGS) };
     }
-    case 'settings':
-      return {
-        kind,
-        min: fields.optional(() => fields.whole(SLOT_MAX)),
-        onLoss: fields.optional(() => fields.choice(LOSS_SETTINGS)),
-        primaries: fields.optional(() => fields.choice(PRIMARY_CHOICES)),
-        replaceAfterMs: fields.optional(() => fields.whole(WAIT_MS_MAX)),
-      };
+    case 'settings': {
+      const min = fields.optional(() => fields.whole(SLOT_MAX));
+      const onLoss = fields.optional(() => fields.choice(LOSS_SETTINGS));
+      if (fields.isAtEnd) return { kind, min, onLoss, primaries: null, replaceAfterMs: null };
+      const primaries = fields.optional(() => fields.choice(PRIMARY_CHOICES));
+      const replaceAfterMs = fields.optional(() => fields.whole(WAIT_MS_MAX));
+      return { kind, min, onLoss, primaries, replaceAfterMs };
+    }
     default:
       return null;
   }

@@ -3,6 +3,7 @@
  * begins anew, which primaries should move back. Policy only: the reducer refuses whatever would be unsafe, so a wrong
  * decision here costs time, not data. The driver asks at every tick while it may act, and proposes what it is told.
  */
+import { HEALING_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
 import { type ClusterMap, type LossPolicy, type MapMember, NO_MEMBER } from './cluster-map.ts';
 import type { Command } from './commands.ts';
 import { type CutOffReport, CutOffs } from './cut-offs.ts';
@@ -107,13 +108,13 @@ export class Commander {
 /** What the commander was started with counts where nobody has said anything. */
 function ownSettings({ settings }: ClusterMap, { own }: Observation): Command[] {
   const { replaceAfterMs = null } = own;
-  if (replaceAfterMs === null || settings.replaceAfterMs !== 0 || settings.clusterVersion < 2) return [];
+  if (replaceAfterMs === null || settings.replaceAfterMs !== 0 || settings.clusterVersion < HEALING_VERSION) return [];
   return [{ kind: 'settings', min: null, onLoss: null, primaries: null, replaceAfterMs }];
 }
 
 /** Before cluster version 2 it was that of the commander. */
 function lossPolicy(clusterMap: ClusterMap, { own }: Observation): LossPolicy {
-  return (clusterMap.settings.clusterVersion < 2 ? own.onLoss : null) ?? lossPolicyOf(clusterMap);
+  return (clusterMap.settings.clusterVersion < SETTINGS_VERSION ? own.onLoss : null) ?? lossPolicyOf(clusterMap);
 }
 
 /** What two proposals of the same change have in common, though they were made at different times. */

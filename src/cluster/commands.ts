@@ -2,6 +2,7 @@
  * What changes the cluster map: the entries of the Raft log, each applied by reducer.ts on every node alike. Times are carried by
  * the commands (R23); a partition is named with the version that the proposer has seen (R1).
  */
+import { HEALING_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
 import type { MapSettings, NodeId } from './cluster-map.ts';
 
 /** A node comes in for the first time, or in a new incarnation: then its former one is fenced (R3, R4). */
@@ -152,3 +153,17 @@ export type Command =
   | TouchCommand
   | UpgradeCommand
   | SettingsCommand;
+
+/** H19: the cluster version from which on every member can read the command. An older node would stop at it, at every start. */
+export function versionNeededBy(command: Command): number {
+  switch (command.kind) {
+    case 'place':
+    case 'drain':
+    case 'drop':
+      return HEALING_VERSION;
+    case 'settings':
+      return (command.primaries ?? command.replaceAfterMs ?? null) === null ? SETTINGS_VERSION : HEALING_VERSION;
+    default:
+      return 1;
+  }
+}

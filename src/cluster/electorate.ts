@@ -1,6 +1,7 @@
 /**
  * Questions to the cluster map that everybody asks: who is who, who holds all that is committed, how many must.
  */
+import { SETTINGS_VERSION } from '../base/versions.ts';
 import type { ClusterMap, LossPolicy, MapMember, MapPartition, NodeId } from './cluster-map.ts';
 
 /** The members and what was agreed, without the partitions. */
@@ -43,7 +44,7 @@ export function wantedMin(roll: Roll): number {
 
 /** The same for one partition, where it rises only once so many are in sync (settle.ts). */
 export function minOf(roll: Roll, partition: MapPartition): number {
-  return roll.settings.clusterVersion < 2 ? wantedMin(roll) : partition.min;
+  return roll.settings.clusterVersion < SETTINGS_VERSION ? wantedMin(roll) : partition.min;
 }
 
 /** Alone a node begins anew by itself; where others may still hold something, an operator is to look. */

@@ -1,5 +1,5 @@
 /**
- * Where partitions lie from cluster version 2 on: in few sets of members (copysets.ts), changed no more than is needed. The first
+ * Where partitions lie from cluster version 3 on: in few sets of members (copysets.ts), changed no more than is needed. The first
  * cluster map is made of it by every founder alike, so what it gives for a cluster without partitions is fixed with the
  * version; all later placing is the commander's, which tells the others the outcome (placing.ts).
  */

@@ -11,7 +11,9 @@
  * A place is given away when its fill can begin, not before (H4): a member that is back after a minute finds most places as
  * they were. The most endangered partitions come first.
  */
+
 import { compareRanks } from '../base/ranks.ts';
+import { HEALING_VERSION } from '../base/versions.ts';
 import { Absences, type Absentee } from './absence.ts';
 import { type ClusterMap, type MapMember, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import type { RetargetCommand } from './commands.ts';
@@ -41,7 +43,7 @@ export class Healing {
   readonly #absences = new Absences();
 
   commands(clusterMap: ClusterMap, nowMs: number, unixMs: number): RetargetCommand[] {
-    if (clusterMap.settings.clusterVersion < 2) return [];
+    if (clusterMap.settings.clusterVersion < HEALING_VERSION) return [];
     const absentees = this.#absences.look(clusterMap, nowMs, unixMs);
     const leavers = clusterMap.members.filter((member): member is MapMember => member?.drainTo != null);
     if (absentees.length === 0 && leavers.length === 0) return [];

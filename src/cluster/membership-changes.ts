@@ -3,6 +3,7 @@
  * changes the member and whatever partitions it has a part in.
  * A function here returns null, or why it refuses; then it has not touched the draft.
  */
+import { HEALING_VERSION } from '../base/versions.ts';
 import { NEVER_ABSENT, withHealthAt } from './absence.ts';
 import { type MapMember, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import type { MapDraft } from './cluster-map-draft.ts';
@@ -140,7 +141,7 @@ export function placeAgain(draft: MapDraft, slot: number): void {
 }
 
 function isCounted({ settings }: MapDraft): boolean {
-  return settings.clusterVersion >= 2;
+  return settings.clusterVersion >= HEALING_VERSION;
 }
 
 function withFailure(failuresMs: readonly number[], nowMs: number): readonly number[] {

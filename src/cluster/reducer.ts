@@ -6,6 +6,7 @@
  * it is, the version moves on even when the change is refused: so a proposal has ended, one way or the other, as soon as
  * the partition's version has passed the one it named (R1, R17).
  */
+
 import type { Applied, ClusterMap, MapPartition } from './cluster-map.ts';
 import { MapDraft } from './cluster-map-draft.ts';
 import type {
@@ -17,6 +18,7 @@ import type {
   LeaveCommand,
   PlaceCommand,
 } from './commands.ts';
+import { versionNeededBy } from './commands.ts';
 import { changeHealth, join, leave } from './membership-changes.ts';
 import { changePartition, type PartitionCommand, place } from './partition-changes.ts';
 import { drain, drop } from './removals.ts';
@@ -24,6 +26,8 @@ import { changeSettings, upgrade } from './settings-changes.ts';
 import { settle } from './settle.ts';
 
 export function applyCommand(clusterMap: ClusterMap, command: Command): Applied {
+  const needed = versionNeededBy(command);
+  if (needed > clusterMap.settings.clusterVersion) return { clusterMap, refused: `it needs cluster version ${needed}` };
   switch (command.kind) {
     case 'join':
     case 'down':

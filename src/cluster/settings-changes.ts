@@ -1,4 +1,5 @@
 /** Commands on what the whole cluster has agreed on: the protocol version that all speak, and an operator's choices. */
+import { HEALING_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
 import { type Applied, type ClusterMap, type MapMember, type MapSettings, USUAL_PRIMARIES } from './cluster-map.ts';
 import { MapDraft } from './cluster-map-draft.ts';
 import type { SettingsCommand, UpgradeCommand } from './commands.ts';
@@ -21,14 +22,17 @@ export function upgrade(clusterMap: ClusterMap, command: UpgradeCommand): Applie
   };
   for (const [slot, member] of clusterMap.members.entries()) draft.members[slot] = member && withVersion(member);
   draft.settings = { ...settings, clusterVersion };
-  if (settings.clusterVersion < 2) {
+  if (settings.clusterVersion < SETTINGS_VERSION) {
     const min = wantedMin(clusterMap);
+    draft.settings = { ...draft.settings, min: command.min, onLoss: command.onLoss };
+    draft.changePartitions((partition) => ({ ...partition, min }));
+  }
+  if (settings.clusterVersion < HEALING_VERSION && clusterVersion >= HEALING_VERSION) {
     // An upgrade copies nothing: where members keep only a part of the partitions, these stay where they are.
     const keepAll = dataMembers(clusterMap).length <= settings.replicas;
     const primaries = keepAll ? USUAL_PRIMARIES : settings.primaries;
-    draft.settings = { ...draft.settings, min: command.min, onLoss: command.onLoss, primaries };
+    draft.settings = { ...draft.settings, primaries };
     if (keepAll) draft.unplacedSince = draft.version;
-    draft.changePartitions((partition) => ({ ...partition, min }));
   }
   return { clusterMap: draft.finish(), refused: null };
 }

@@ -1,4 +1,5 @@
 /** Watches the cluster map of a simulated cluster as the nodes apply it: what became of members and partitions, counted. */
+import { SETTINGS_VERSION } from '../base/versions.ts';
 import type { ClusterMap, MapPartition } from '../cluster/cluster-map.ts';
 import { lossPolicyOf } from '../cluster/electorate.ts';
 import type { Node } from '../node/node.ts';
@@ -49,7 +50,7 @@ export class MapWatch {
       if (then === undefined || then === entry) return;
       this.#comparePartition(partition, entry, then);
       const hasBegunAnew = then.lost !== null && entry.lost === null;
-      if (hasBegunAnew && before.settings.clusterVersion >= 2 && lossPolicyOf(before) === 'stop')
+      if (hasBegunAnew && before.settings.clusterVersion >= SETTINGS_VERSION && lossPolicyOf(before) === 'stop')
         this.#fail(`partition ${partition} began anew and empty, though the cluster's on-loss is stop`);
     });
   }

@@ -3,7 +3,9 @@
  * and after a while lets them begin anew, as `keyval cluster settings on-loss=empty` does; then nothing may again. And it
  * changes its mind about `min` and about who should be primary, whatever fails meanwhile.
  */
+
 import type { Prng } from '../base/prng.ts';
+import { HEALING_VERSION } from '../base/versions.ts';
 import type { ClusterMap, PrimaryChoice } from '../cluster/cluster-map.ts';
 import { lossPolicyOf } from '../cluster/electorate.ts';
 import type { Node } from '../node/node.ts';
@@ -42,7 +44,7 @@ export class SimOperator {
       ({ process, node }) => process?.state === 'running' && node?.context.control.isCommander,
     );
     const node = commander?.node ?? null;
-    if (node === null || node.clusterMap === null || node.clusterMap.settings.clusterVersion < 2) return;
+    if (node === null || node.clusterMap === null || node.clusterMap.settings.clusterVersion < HEALING_VERSION) return;
     this.#removals.look(node, node.clusterMap);
     const isLost = node.clusterMap.partitions.some(({ lost }) => lost !== null);
     this.#looks = isLost ? this.#looks + 1 : 0;

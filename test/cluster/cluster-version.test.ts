@@ -1,13 +1,18 @@
 /** Upgrading a cluster node by node: what all must share changes only when every member knows it. */
+
+import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import test from 'ava';
+import { HEALING_VERSION, SETTINGS_VERSION } from '../../src/base/versions.ts';
+import { type Bootstrap, bootstrapMap } from '../../src/cluster/bootstrap-map.ts';
 import type { ClusterMap } from '../../src/cluster/cluster-map.ts';
-import { decodeCommand, decodeMap, encodeMap } from '../../src/cluster/cluster-map-codec.ts';
+import { decodeCommand, decodeMap, encodeCommand, encodeMap } from '../../src/cluster/cluster-map-codec.ts';
 import type { Command, UpgradeCommand } from '../../src/cluster/commands.ts';
 import { lossPolicyOf, minOf, wantedMin } from '../../src/cluster/electorate.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
 import type { Observation, OwnOptions } from '../../src/cluster/silence.ts';
 import { upgradeOf } from '../../src/cluster/upgrade.ts';
+import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 import {
   after,
   down,
@@ -25,7 +30,7 @@ import {
   up,
 } from './support/cluster-maps.ts';
 
-const usual: OwnOptions = { protocolVersion: 2, min: null, onLoss: null };
+const usual: OwnOptions = { protocolVersion: PROTOCOL_VERSION, min: null, onLoss: null };
 
 /** As nodes of version 1 have founded it. */
 function formerMap(count: number, options: Parameters<typeof mapOf>[1] = {}): ClusterMap {
@@ -47,7 +52,7 @@ function upgraded(clusterMap: ClusterMap, own: OwnOptions = usual): ClusterMap {
     clusterMap,
     seen(
       clusterMap,
-      clusterMap.members.map(() => 2),
+      clusterMap.members.map(() => own.protocolVersion),
       own,
     ),
   );
@@ -65,6 +70,29 @@ test('in a cluster of version 1 every command leads to the cluster map that vers
   );
   t.true(last.version > first.version + 10);
   t.is(new TextDecoder().decode(encodeMap(last)), golden.last);
+});
+
+test('H18, H20: up to version 2 commands and cluster maps have the bytes that commit 519c54e gave them, after every entry', (t) => {
+  const url = new URL('./golden/version-2.json', import.meta.url);
+  const logs = JSON.parse(readFileSync(url, 'utf8')) as { bootstrap: Bootstrap; log: string; sha256: string }[];
+  for (const { bootstrap, log, sha256 } of logs) {
+    let clusterMap = bootstrapMap(bootstrap);
+    const hash = createHash('sha256').update(encodeMap(clusterMap));
+    for (const entry of log.split(' ')) {
+      const command = decodeCommand(Buffer.from(entry)) as Command;
+      t.is(Buffer.from(encodeCommand(command)).toString(), entry);
+      clusterMap = applyCommand(clusterMap, command).clusterMap;
+      hash.update(encodeMap(clusterMap));
+      t.deepEqual(decodeMap(encodeMap(clusterMap)), clusterMap, 'the cluster map has nothing that its snapshot lacks');
+    }
+    t.is(clusterMap.settings.clusterVersion, SETTINGS_VERSION);
+    t.is(hash.digest('hex'), sha256);
+  }
+});
+
+test('an upgrade by way of version 2 ends with the settings of a direct one', (t) => {
+  const between = upgraded(formerMap(3), { ...usual, protocolVersion: SETTINGS_VERSION });
+  t.deepEqual(upgraded(between).settings, upgraded(formerMap(3)).settings);
 });
 
 test('it is proposed as soon as every member has told that it speaks the version, and not before', (t) => {
@@ -95,15 +123,16 @@ test('who came in meanwhile, or came again, may be older: the upgrade is refused
 test('from then on no older node is let in, and its refusal says why', (t) => {
   const clusterMap = upgraded(formerMap(3));
   const { refused } = applyCommand(clusterMap, { ...restart(3), protocolVersion: 1 });
-  t.regex(refused ?? '', /speaks protocol version 1, the cluster 2: upgrade that node/);
-  t.is(memberOfSlot(after(clusterMap, restart(3)), 2).protocolVersion, 2);
+  t.regex(refused ?? '', new RegExp(`speaks protocol version 1, the cluster ${PROTOCOL_VERSION}: upgrade that node`));
+  t.is(memberOfSlot(after(clusterMap, restart(3)), 2).protocolVersion, PROTOCOL_VERSION);
 });
 
 test('what version 1 cannot read is written only from then on', (t) => {
   const formatOf = (clusterMap: ClusterMap): unknown => JSON.parse(new TextDecoder().decode(encodeMap(clusterMap)))[0];
   const clusterMap = formerMap(3);
   t.is(formatOf(clusterMap), 1);
-  t.is(formatOf(upgraded(clusterMap)), 2);
+  for (const protocolVersion of [SETTINGS_VERSION, HEALING_VERSION])
+    t.is(formatOf(upgraded(clusterMap, { ...usual, protocolVersion })), protocolVersion);
   t.deepEqual(decodeMap(encodeMap(upgraded(clusterMap))), upgraded(clusterMap));
 });
 

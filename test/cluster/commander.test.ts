@@ -5,6 +5,7 @@ import { Commander, type Decision, type HeardMember } from '../../src/cluster/co
 import type { Command } from '../../src/cluster/commands.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
 import type { OwnOptions } from '../../src/cluster/silence.ts';
+import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 import {
   after,
   down,
@@ -32,13 +33,13 @@ class Post {
   readonly commander = new Commander();
   readonly heard = new Map<number, HeardMember>();
   nowMs = 5_000;
-  own: OwnOptions = { protocolVersion: 2, min: null, onLoss: null };
+  own: OwnOptions = { protocolVersion: PROTOCOL_VERSION, min: null, onLoss: null };
 
   /** These were heard just now, each in the incarnation that the cluster map names. */
   hear(clusterMap: ClusterMap, ...slots: number[]): void {
     for (const slot of slots) {
       const { incarnation } = memberOfSlot(clusterMap, slot);
-      this.heard.set(slot, { heardMs: this.nowMs, incarnation, isStalled: false, protocolVersion: 2 });
+      this.heard.set(slot, { heardMs: this.nowMs, incarnation, isStalled: false, protocolVersion: PROTOCOL_VERSION });
     }
   }
 

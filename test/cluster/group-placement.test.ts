@@ -61,7 +61,7 @@ test('H24: a member replicates with few others, however many there are', (t) => 
   }
 });
 
-test('H23: what the first cluster map of version 2 says is fixed: every founder makes the same one', (t) => {
+test('H23: what the first cluster map of version 3 says is fixed: every founder makes the same one', (t) => {
   const targets = (count: number): string =>
     targetsOf(mapOf(count, { partitions: 8 }))
       .map((one) => one.join(''))

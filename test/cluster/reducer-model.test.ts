@@ -5,6 +5,7 @@ import { decodeMap, encodeMap } from '../../src/cluster/cluster-map-codec.ts';
 import type { Command } from '../../src/cluster/commands.ts';
 import { electorateOf } from '../../src/cluster/electorate.ts';
 import { placingOf } from '../../src/cluster/placing.ts';
+import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 import { founderOf, incarnationOf, mapOf, NOW_MS } from './support/cluster-maps.ts';
 import { Model, type ModelNode } from './support/model.ts';
 
@@ -63,9 +64,11 @@ const stepsOf = (allowed: readonly (typeof actions)[number][]): fc.Arbitrary<Ste
 /** All that are in the cluster map say that they know the next version. */
 function upgradeOf({ members }: ClusterMap, min: number): Command {
   const speakers = members.flatMap((member) => {
-    return member === null ? [] : [{ slot: member.slot, incarnation: member.incarnation, protocolVersion: 2 }];
+    return member === null
+      ? []
+      : [{ slot: member.slot, incarnation: member.incarnation, protocolVersion: PROTOCOL_VERSION }];
   });
-  return { kind: 'upgrade', clusterVersion: 2, members: speakers, min, onLoss: 'stop' };
+  return { kind: 'upgrade', clusterVersion: PROTOCOL_VERSION, members: speakers, min, onLoss: 'stop' };
 }
 
 /** One step of chance; returns what went wrong, or null. */
@@ -148,7 +151,7 @@ function take(model: Model, { action, a, b, c }: Step): string | null {
     case 'revive':
       return propose({ kind: 'revive', partition: index, version: partition.version, nowMs: NOW_MS });
     case 'settings':
-      if (clusterMap.settings.clusterVersion < 2) return propose(upgradeOf(clusterMap, a % 4));
+      if (clusterMap.settings.clusterVersion < PROTOCOL_VERSION) return propose(upgradeOf(clusterMap, a % 4));
       return propose({ kind: 'settings', min: a % 4, onLoss: null, primaries: b % 2 === 0 ? 'together' : 'spread' });
     case 'place':
       return placingOf(clusterMap).reduce<string | null>((wrong, command) => wrong ?? propose(command), null);

@@ -1,4 +1,5 @@
 /** Members that an operator removes: what is refused, and that nothing is lost on the way (H10, H11). */
+
 import test from 'ava';
 import { type ClusterMap, NO_MEMBER } from '../../src/cluster/cluster-map.ts';
 import type { Command } from '../../src/cluster/commands.ts';
@@ -6,6 +7,7 @@ import { Healing } from '../../src/cluster/healing.ts';
 import { placingOf } from '../../src/cluster/placing.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
 import { drainedMembers } from '../../src/cluster/removals.ts';
+import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 import {
   after,
   down,
@@ -46,7 +48,7 @@ function decided(clusterMap: ClusterMap): Command[] {
     unixMs: NOW_MS,
     self: 0,
     members: [],
-    own: { protocolVersion: 2, min: null, onLoss: null },
+    own: { protocolVersion: PROTOCOL_VERSION, min: null, onLoss: null },
   };
   return [...new Healing().commands(clusterMap, 0, NOW_MS), ...drainedMembers(clusterMap, observation)];
 }

@@ -3,6 +3,7 @@
 import { bootstrapMap } from '../../src/cluster/bootstrap-map.ts';
 import type { ClusterMap, MapMember, MapPartition } from '../../src/cluster/cluster-map.ts';
 import type { ControlStatus } from '../../src/node/control/host.ts';
+import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 
 export interface MapSketch {
   readonly addresses: readonly string[];
@@ -18,7 +19,7 @@ export function mapOf({ addresses, partitions = 4, replicas = 3, min = 2, witnes
   return bootstrapMap({
     clusterId: 'c1u573r',
     clusterName: 'keyval',
-    clusterVersion: 2,
+    clusterVersion: PROTOCOL_VERSION,
     foundedAtSeconds: 1_700_000_000,
     partitions,
     replicas,
@@ -31,7 +32,7 @@ export function mapOf({ addresses, partitions = 4, replicas = 3, min = 2, witnes
       incarnation: `${index + 1}`.padStart(16, '0'),
       address,
       zone: '',
-      protocolVersion: 2,
+      protocolVersion: PROTOCOL_VERSION,
       role: witnesses.includes(address) ? 'witness' : 'data',
     })),
   });

@@ -5,6 +5,7 @@ import { type Code, KeyvalError } from '../../src/errors.ts';
 import { systemCrypto } from '../../src/io/random.ts';
 import { FrameDecoder } from '../../src/protocol/frame-decoder.ts';
 import { decodeHello, decodeWelcome, PROOF_BYTES, type Welcome } from '../../src/protocol/hello-codec.ts';
+import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 import { Callee, Caller, decodeFail } from '../../src/protocol/login.ts';
 import { frame, u16 } from '../helpers/bodies.ts';
 import { type DecodedFrame, decodeOne } from '../helpers/decode.ts';
@@ -94,7 +95,7 @@ test('without a secret the node welcomes at once', (t) => {
 
 test('HELO names the versions, the cluster and a nonce', (t) => {
   const hello = decodeHello(said((writer) => caller(null, 5).start(writer)).frame?.body as Uint8Array);
-  t.deepEqual(hello, { ...FIELDS, versionOldest: 1, version: 2, nonce: new Uint8Array(16).fill(5) });
+  t.deepEqual(hello, { ...FIELDS, versionOldest: 1, version: PROTOCOL_VERSION, nonce: new Uint8Array(16).fill(5) });
 });
 
 test('with a secret each side proves itself to the other', (t) => {

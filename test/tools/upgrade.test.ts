@@ -7,7 +7,7 @@ import type { Check } from '../../tools/chaos/check.ts';
 import { openDirectories } from '../../tools/upgrade/directories.ts';
 import { runPrograms } from '../../tools/upgrade/programs.ts';
 import { rollingUpgrade } from '../../tools/upgrade/rolling.ts';
-import { type ReleasedVersion, released } from '../../tools/upgrade/versions.ts';
+import { RELEASED_VERSION_2, type ReleasedVersion, released } from '../../tools/upgrade/versions.ts';
 
 const PORT = 28_900;
 let version: ReleasedVersion;
@@ -51,6 +51,18 @@ test.serial('state directories of the released version open', holds, (place) =>
     port: PORT + 10,
     only: ['kill -9 of all', 'a restart of one after the other, with a secret'],
   }),
+);
+test.serial(
+  'H20: state directories of protocol version 2 open, also beside nodes of that version',
+  holds,
+  async (place) => {
+    await using second = await released(RELEASED_VERSION_2);
+    return await openDirectories(second, {
+      ...place,
+      port: PORT + 14,
+      only: ['a restart of one after the other, with a secret'],
+    });
+  },
 );
 test.serial('programs of the released version run, and clients and nodes of both go together', holds, (place) =>
   runPrograms(version, { ...place, port: PORT + 20, all: false }),

@@ -8,6 +8,8 @@ import { promisify } from 'node:util';
 
 /** Programs, nodes and state directories of this commit go on working. */
 export const RELEASED = '204fead';
+/** And those of this one, which speaks protocol version 2. */
+export const RELEASED_VERSION_2 = '519c54e';
 
 const PARTS = ['package.json', 'README.md', 'src', 'tools'] as const;
 const run = promisify(execFile);

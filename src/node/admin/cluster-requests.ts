@@ -1,8 +1,10 @@
 /** Requests of operators about the cluster (CLUS): what the cluster map says, and what they may ask of it. */
+
 import { outlasting } from '../../base/clock-drift.ts';
 import type { Clock } from '../../base/ports.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import type { Command } from '../../cluster/commands.ts';
+import { versionNeededBy } from '../../cluster/commands.ts';
 import { isUpKeeper } from '../../cluster/electorate.ts';
 import { applyCommand } from '../../cluster/reducer.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -254,11 +256,11 @@ function settings(host: ClusterHost, { min, onLoss, primaries, replaceAfterMs }:
 /** Proposes what the cluster map does not show yet; null: it is so already. */
 function agree(host: ClusterHost, command: Command | null): SettingsAnswer {
   const clusterMap = mapOf(host);
-  if (clusterMap.settings.clusterVersion < 2) {
+  if (command === null) return { isDone: true };
+  if (clusterMap.settings.clusterVersion < versionNeededBy(command)) {
     const text = 'a member of the cluster is older than this command; upgrade every node first (keyval cluster status)';
     throw new KeyvalError('KV_VERSION', text);
   }
-  if (command === null) return { isDone: true };
   const { clusterMap: after, refused } = applyCommand(clusterMap, command);
   if (refused !== null) throw new KeyvalError('KV_USAGE', refused);
   if (after !== clusterMap) host.propose(command);

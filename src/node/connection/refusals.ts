@@ -4,6 +4,7 @@
  */
 
 import { readU32, readU48 } from '../../base/bytes.ts';
+import { EXPIRE_VERSION } from '../../base/versions.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { Code } from '../../errors.ts';
 import { shown } from '../../protocol/deadlock-cycle.ts';
@@ -64,7 +65,7 @@ export function refusedAsTooNew(
   start: number,
 ): boolean {
   const isNew = opcode === TTLK || (opcode === INCR && readU48(bytes, start + WRITE_SPAN) > 0);
-  if (!isNew || clusterMap === null || clusterMap.settings.clusterVersion >= 2) return false;
+  if (!isNew || clusterMap === null || clusterMap.settings.clusterVersion >= EXPIRE_VERSION) return false;
   const text = `a member of the cluster is older than ${opcode === TTLK ? 'expire' : 'incr with a time to live'}; upgrade every node first (keyval cluster status)`;
   replyFail(to, messageId, 'KV_VERSION', text);
   return true;

@@ -3,7 +3,9 @@
  * no state directory takes no part, for it would forget what it has said. What was decided is founded by all who had promised,
  * N or more: whichever N of them are left, they have the majority of its votes.
  */
+
 import { ByteWriter } from '../../base/byte-writer.ts';
+import { HEALING_VERSION } from '../../base/versions.ts';
 import type { BootstrapSet } from '../../protocol/control-codec.ts';
 import * as op from '../../protocol/opcode.ts';
 import { type Ballot, encodeTold, encodeVote, type Told, type Vote } from '../../protocol/vote-codec.ts';
@@ -14,8 +16,6 @@ import { differingSettings, drawClusterId, founderOf, settingsOf } from './boots
 const TELL_AGAIN_MS = 500;
 /** Who was overtaken by another ballot waits for so long, and up to as long again, before it begins the next one. */
 const BEGIN_AGAIN_MS = 1000;
-/** That knows these frames. */
-const VOTING_VERSION = 2;
 
 export class BootstrapVote {
   readonly #host: BootstrapHost;
@@ -169,7 +169,7 @@ export class BootstrapVote {
     const isDecided = this.#vote.accepted?.set.clusterId === this.#decidedId;
     const told = { expected: identity.expect, isDecided, self, settings, vote: this.#vote };
     for (const { address, clusterId, protocolVersion } of peers.all) {
-      if (clusterId !== '' || protocolVersion < VOTING_VERSION) continue;
+      if (clusterId !== '' || protocolVersion < HEALING_VERSION) continue;
       this.#host.send(address, op.FNDV, (frames) => encodeTold(frames, told));
     }
   }

@@ -6,8 +6,10 @@
  *            └───────── JOIN ────── a leader sends entries ──►      ▲
  *     directory that names a cluster ───────────────────────────────┘
  */
+
 import { outlasting } from '../../base/clock-drift.ts';
 import type { Disk, TimerHandle } from '../../base/ports.ts';
+import { SETTINGS_VERSION } from '../../base/versions.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { Command } from '../../cluster/commands.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -348,7 +350,7 @@ export class ControlPlane implements BootstrapHost {
       ['--partitions', partitions, settings.partitions],
       ['--replicas', replicas, settings.replicas],
       ['--min', own.min, settings.min === 0 ? 'auto' : settings.min],
-      ['--on-loss', settings.clusterVersion < 2 ? null : own.onLoss, settings.onLoss],
+      ['--on-loss', settings.clusterVersion < SETTINGS_VERSION ? null : own.onLoss, settings.onLoss],
       ['--replace-after', settings.replaceAfterMs === 0 ? null : (own.replaceAfterMs ?? null), settings.replaceAfterMs],
     ] as const;
     for (const [option, given, kept] of options) {

@@ -1,5 +1,7 @@
 /** At the leader: who asks to be taken in, and who wants a vote. */
+
 import type { Clock, Log } from '../../base/ports.ts';
+import { SETTINGS_VERSION } from '../../base/versions.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { Command } from '../../cluster/commands.ts';
 import type { Founder } from '../../protocol/control-codec.ts';
@@ -64,7 +66,7 @@ export class JoinRequests {
       zone,
       role,
       nowMs: Math.floor(this.#clock.unixMs()),
-      protocolVersion: (clusterMap?.settings.clusterVersion ?? 1) < 2 ? 1 : founder.protocolVersion,
+      protocolVersion: (clusterMap?.settings.clusterVersion ?? 1) < SETTINGS_VERSION ? 1 : founder.protocolVersion,
     } as const;
     // What would be refused is not worth an entry of the log, time and again.
     const why = clusterMap === null ? 'there is no cluster map yet' : (applyCommand(clusterMap, command).refused ?? '');

@@ -1,4 +1,5 @@
 /** What `keyval cluster …` shows and does, against nodes that have nothing but a cluster map. */
+
 import test, { type ExecutionContext } from 'ava';
 import { handOver, handOversText } from '../../../src/cli/cluster/hand-overs.ts';
 import { membersText } from '../../../src/cli/cluster/members.ts';
@@ -13,6 +14,7 @@ import { connect } from '../../../src/client/index.ts';
 import { type ClusterMap, NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import type { ClusterSummary } from '../../../src/protocol/cluster-facts.ts';
+import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import { mapOf, withMember, withPartition } from '../../helpers/cluster-maps.ts';
 import { MapNode } from '../../helpers/map-node.ts';
 import { keyval } from '../../helpers/processes.ts';
@@ -256,7 +258,10 @@ test('status during an upgrade: who is older', async (t) => {
   const all = await nodes(t, addresses, { ...clusterMap, settings: { ...clusterMap.settings, clusterVersion: 1 } });
   (all[1] as MapNode).protocolVersion = 1;
   const admin = await adminOf(t, addresses);
-  t.regex(statusText(await admin.views()), /speaks protocol version 1 until 127\.0\.0\.2:21916 is upgraded, then 2/);
+  t.regex(
+    statusText(await admin.views()),
+    new RegExp(`speaks protocol version 1 until 127.0.0.2:21916 is upgraded, then ${PROTOCOL_VERSION}`),
+  );
   await t.throwsAsync(admin.changeSettings({ min: 1 }), { code: 'KV_VERSION' });
 });
 

@@ -11,6 +11,7 @@ import type {
 } from '../../../src/cluster/commands.ts';
 import { placingOf } from '../../../src/cluster/placing.ts';
 import { applyCommand } from '../../../src/cluster/reducer.ts';
+import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 
 export const FOUNDED_AT_SECONDS = 1_790_000_000;
 export const NOW_MS = 1_790_000_100_000;
@@ -25,7 +26,14 @@ export function addressOf(id: number): string {
 }
 
 export function founderOf(id: number, role: 'data' | 'witness' = 'data'): Founder {
-  return { id, incarnation: incarnationOf(id), address: addressOf(id), zone: '', role, protocolVersion: 2 };
+  return {
+    id,
+    incarnation: incarnationOf(id),
+    address: addressOf(id),
+    zone: '',
+    role,
+    protocolVersion: PROTOCOL_VERSION,
+  };
 }
 
 /** Members 1 to `count` at slots 0 to `count` − 1; one partition, if nothing else is said. */
@@ -33,7 +41,7 @@ export function mapOf(count: number, options: Partial<Bootstrap> = {}): ClusterM
   return bootstrapMap({
     clusterId: 'c1',
     clusterName: 'test',
-    clusterVersion: 2,
+    clusterVersion: PROTOCOL_VERSION,
     foundedAtSeconds: FOUNDED_AT_SECONDS,
     partitions: 1,
     replicas: 3,

@@ -1,4 +1,5 @@
 /** What operators are told of the cluster map, and what they may ask of it. */
+
 import test from 'ava';
 import fc from 'fast-check';
 import { type ClusterMap, NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
@@ -17,6 +18,7 @@ import type {
   PartitionsAnswer,
   StatusAnswer,
 } from '../../../src/protocol/cluster-facts.ts';
+import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import { controlOf, mapOf, withMember, withPartition } from '../../helpers/cluster-maps.ts';
 
 const addresses = ['10.0.0.1:6234', '10.0.0.2:6234', '10.0.0.3:6234'];
@@ -28,7 +30,15 @@ function hostOf(clusterMap: ClusterMap | null, { control = {}, ...rest }: Extras
   const controlStatus = (): ControlStatus => controlOf(clusterMap, control);
   const acts = { propose: () => undefined, requestTransfer: () => null, recover: () => null };
   const context = { ports: { clock: { unixMs: () => 1_790_000_000_000 } } };
-  return { context, address: '10.0.0.2:6234', protocolVersion: 2, clusterMap, controlStatus, ...acts, ...rest };
+  return {
+    context,
+    address: '10.0.0.2:6234',
+    protocolVersion: PROTOCOL_VERSION,
+    clusterMap,
+    controlStatus,
+    ...acts,
+    ...rest,
+  };
 }
 
 function ask<T>(clusterMap: ClusterMap | null, request: ClusterRequest, extras?: Extras): T {

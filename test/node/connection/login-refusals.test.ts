@@ -1,9 +1,10 @@
 /** What the log says of refused logins, and how long a login may take; on a clock that the test moves. */
+
 import { createHmac } from 'node:crypto';
 import test from 'ava';
 import { GOODBYE_MS } from '../../../src/node/connection/connection.ts';
 import { LINES_MAX, PERIOD_MS } from '../../../src/node/connection/refusal-log.ts';
-import { LOGIN_TIMEOUT_MS } from '../../../src/protocol/limits.ts';
+import { LOGIN_TIMEOUT_MS, PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import { frame, hello, type PeerParts, peerHello } from '../../helpers/bodies.ts';
 import { decodeOne } from '../../helpers/decode.ts';
 import { type LogLine, ScriptedNode } from '../../helpers/scripted-node.ts';
@@ -32,7 +33,7 @@ test('who tries the same again and again is logged once', (t) => {
   const scripted = new ScriptedNode();
   for (let times = 0; times < 50; times += 1) scripted.connect().send(frame('HELO', 0, hello({ cluster: 'another' })));
   t.is(refusals(scripted).length, 1);
-  scripted.connect().send(frame('HELO', 0, hello({ versionOldest: 3, version: 3 })));
+  scripted.connect().send(frame('HELO', 0, hello({ versionOldest: PROTOCOL_VERSION + 1, version: 3 })));
   t.is(refusals(scripted).length, 2, 'another cause');
 });
 

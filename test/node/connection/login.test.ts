@@ -1,7 +1,9 @@
 /** Who is let in, over real sockets. */
+
 import { createHmac } from 'node:crypto';
 import test from 'ava';
 import { type ConnectOptions, connect, KeyvalError, startNode } from '../../../src/index.ts';
+import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import { frame, hello, peerHello } from '../../helpers/bodies.ts';
 import { describe, RawClient, type RawFrame } from '../../helpers/raw-client.ts';
 import { codeIn } from '../../helpers/raw-session.ts';
@@ -50,25 +52,25 @@ test('the library says so too', async (t) => {
 });
 
 test('versions that do not meet: KV_VERSION, and both ranges', async (t) => {
-  const said = await refusal(open.address, hello({ versionOldest: 3, version: 9 }));
+  const said = await refusal(open.address, hello({ versionOldest: PROTOCOL_VERSION + 1, version: 99 }));
   t.is(codeIn(said), 'KV_VERSION');
-  t.regex(describe(said), /versions 3 to 9, this node 1 to 2/);
+  t.regex(describe(said), new RegExp(`versions ${PROTOCOL_VERSION + 1} to 99, this node 1 to ${PROTOCOL_VERSION}`));
   t.is(codeIn(await refusal(open.address, hello({ versionOldest: 0, version: 0 }))), 'KV_VERSION');
 });
 
-test('a newer caller that still understands version 2 is let in with it', async (t) => {
+test('a newer caller that still understands this version is let in with it', async (t) => {
   const client = await RawClient.connect(open.address);
   client.send('HELO', 0, Buffer.concat([hello({ version: 7 }), Buffer.from('what version 7 appends')]));
   const welcome = await client.next();
   t.is(welcome.opcode, 'WLCM');
-  t.is(welcome.body.readUInt16BE(0), 2);
+  t.is(welcome.body.readUInt16BE(0), PROTOCOL_VERSION);
   client.destroy();
 });
 
 test('where a secret is set a stranger learns nothing of node and cluster, whatever it says first', async (t) => {
   const peer = peerHello({ address: '10.0.0.9:6234', members: ['10.0.0.9:6234'] });
   const said = await Promise.all([
-    refusal(secured.address, hello({ versionOldest: 5, version: 9 })),
+    refusal(secured.address, hello({ versionOldest: PROTOCOL_VERSION + 1, version: 99 })),
     refusal(secured.address, hello({ cluster: 'vault', role: 9, peer })),
     refusal(secured.address, Buffer.alloc(3)),
     ...[hello({ cluster: 'another' }), hello({ cluster: 'vault' }), hello({ role: 1, peer })].map(async (own) => {

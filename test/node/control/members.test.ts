@@ -1,6 +1,8 @@
 /** Members of a cluster: restarts, joins, directories that fit or do not, the log brought to everybody. */
+
 import test from 'ava';
 import type { Command } from '../../../src/cluster/commands.ts';
+import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import { RSNP } from '../../../src/protocol/opcode.ts';
 import { defaultRaftSettings } from '../../../src/raft/settings.ts';
 import type { SimNode } from './support/sim-node.ts';
@@ -113,7 +115,7 @@ test('a proposal without a leader is lost, not kept', (t) => {
     address: 'x:1',
     zone: '',
     role: 'data',
-    protocolVersion: 2,
+    protocolVersion: PROTOCOL_VERSION,
   } as const;
   one.plane?.propose({ kind: 'join', ...stranger, nowMs: world.unixMs });
   for (const node of world.nodes.values()) if (node.plane === null) node.start();

@@ -1,8 +1,10 @@
 /** Who gets the log and who votes: one change at a time. */
+
 import test from 'ava';
 import { NEVER_ABSENT } from '../../../src/cluster/absence.ts';
 import { type ClusterMap, type MapMember, NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
 import { type MembershipView, nextChange } from '../../../src/node/control/membership.ts';
+import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 
 interface Case {
   readonly voters: readonly number[];
@@ -32,7 +34,7 @@ function memberOf(number: number, slot: number): MapMember {
     joinedAt: id,
     health: number < 0 ? 'down' : 'up',
     failuresMs: [],
-    protocolVersion: 2,
+    protocolVersion: PROTOCOL_VERSION,
   };
 }
 

@@ -1,4 +1,5 @@
 /** One control plane alone, whose peers are played by the test: what it sends is recorded, time and disk are moved by hand. */
+
 import { ByteWriter } from '../../../../src/base/byte-writer.ts';
 import { Prng } from '../../../../src/base/prng.ts';
 import { ControlPlane } from '../../../../src/node/control/control-plane.ts';
@@ -6,6 +7,7 @@ import type { ControlIdentity, ControlPorts } from '../../../../src/node/control
 import { usualSettings } from '../../../../src/node/settings.ts';
 import * as codec from '../../../../src/protocol/control-codec.ts';
 import { FrameWriter } from '../../../../src/protocol/frame-writer.ts';
+import { PROTOCOL_VERSION } from '../../../../src/protocol/limits.ts';
 import * as op from '../../../../src/protocol/opcode.ts';
 import { encodeRaftMessage } from '../../../../src/protocol/raft-codec.ts';
 import type { Message } from '../../../../src/raft/messages.ts';
@@ -27,7 +29,7 @@ interface Timer {
 export function peer(nodeId: number, more: Partial<codec.Founder> = {}): codec.Founder {
   const incarnation = nodeId.toString(16).padStart(2, '0').repeat(8);
   const address = `n${nodeId}:1`;
-  const asked = { isMinAsked: false, protocolVersion: 2 };
+  const asked = { isMinAsked: false, protocolVersion: PROTOCOL_VERSION };
   return { address, nodeId, incarnation, zone: '', role: 'data', isVolatile: false, mayVote: true, ...asked, ...more };
 }
 
@@ -137,7 +139,12 @@ export class ScriptedPlane {
   // ── what peers do ──
 
   link({ address, nodeId, incarnation }: codec.Founder, clusterId = ''): void {
-    this.plane.linked(address, { nodeId, clusterId, incarnation: Buffer.from(incarnation, 'hex'), protocolVersion: 2 });
+    this.plane.linked(address, {
+      nodeId,
+      clusterId,
+      incarnation: Buffer.from(incarnation, 'hex'),
+      protocolVersion: PROTOCOL_VERSION,
+    });
   }
 
   receive<T>(from: string, opcode: number, encode: (fields: codec.Fields, value: T) => void, value: T): boolean {

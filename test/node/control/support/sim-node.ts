@@ -1,4 +1,5 @@
 /** One node of the world: its control plane, its disk, its lives. */
+
 import { hexOf } from '../../../../src/base/bytes.ts';
 import { Prng } from '../../../../src/base/prng.ts';
 import type { ClusterMap } from '../../../../src/cluster/cluster-map.ts';
@@ -7,6 +8,7 @@ import { ControlPlane } from '../../../../src/node/control/control-plane.ts';
 import type { ControlHost, ControlIdentity, ControlPorts, PeerFacts } from '../../../../src/node/control/host.ts';
 import { usualSettings } from '../../../../src/node/settings.ts';
 import { FrameWriter } from '../../../../src/protocol/frame-writer.ts';
+import { PROTOCOL_VERSION } from '../../../../src/protocol/limits.ts';
 import { ManualTurn } from '../../../helpers/manual-turn.ts';
 import { SimDisk } from '../../../raft/support/sim-disk.ts';
 import type { NodeOptions, World } from './world.ts';
@@ -59,7 +61,7 @@ export class SimNode {
       nodeId: this.plane?.nodeId ?? 0,
       clusterId: this.clusterId,
       incarnation: this.#incarnation.slice(),
-      protocolVersion: 2,
+      protocolVersion: PROTOCOL_VERSION,
     };
   }
 

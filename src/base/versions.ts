@@ -1,0 +1,8 @@
+/** Protocol versions by what came with them (docs/formats.md). What a published version writes and computes never changes (H18). */
+
+/** The cluster map has a cluster version and settings that an operator changes; each partition has its own `min`. */
+export const SETTINGS_VERSION = 2;
+/** Times to live are set without the value, and by increments. */
+export const EXPIRE_VERSION = 2;
+/** The commander places partitions and replaces absent members; operators remove members; nodes bootstrap by `--expect`. */
+export const HEALING_VERSION = 3;
