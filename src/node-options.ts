@@ -1,10 +1,12 @@
 /** What `startNode` and `keyval-node` take, checked and with its defaults. Every mistake is KV_USAGE and names the option. */
+
 import { availableParallelism } from 'node:os';
 import { DEFAULT_PORT, formatAddress, isLoopback, parseAddress } from './base/address.ts';
 import { isPartitionCount } from './base/hash-slot.ts';
 import { JOIN_RULE, type JoinSource, parseJoinSource } from './base/join-source.ts';
 import { anything, bytes, flag, OptionTable, text, texts } from './base/option-table.ts';
 import type { Address, LogLevel } from './base/ports.ts';
+import { REPLICAS_MAX } from './base/replicas.ts';
 import { bareSecret, withoutSecret } from './base/secret.ts';
 import { KeyvalError } from './errors.ts';
 import { addressOf, placeOf } from './node/own-address.ts';
@@ -164,7 +166,8 @@ export const MEMBERS_MAX = 100;
 export const EXPECT_MIN = 2;
 /** Nodes tell each other all addresses before they are logged in, in a frame of at most 4 KiB. */
 const MEMBERS_TEXT_MAX = 3400;
-export const REPLICAS_MAX = 7;
+
+export { REPLICAS_MAX };
 export const CONNECTIONS_MAX = 1_000_000;
 /** From a second, in which nobody restarts a node, to thirty days. */
 const REPLACE_AFTER_MS_MIN = 1_000;

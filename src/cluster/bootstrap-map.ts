@@ -53,7 +53,7 @@ export function bootstrapMap(bootstrap: Bootstrap): ClusterMap {
       : placeInGroups({ members, settings }, nothing);
   const min = clusterVersion < SETTINGS_VERSION ? 0 : wantedMin({ members, settings });
   const partitions = targets.map((target) => partitionOn(target, settings.foundedAtSeconds, locksFromMs, min));
-  return { version: FIRST_VERSION, settings, members, partitions, unplacedSince: 0 };
+  return { version: FIRST_VERSION, settings, members, partitions, unplacedSince: 0, removed: [] };
 }
 
 function settingsFrom(bootstrap: Bootstrap): MapSettings {

@@ -25,6 +25,7 @@ import {
   NODE_ID_MAX,
   PARTITIONS_MAX,
   PRIMARY_CHOICES,
+  REMOVED_MAX,
   ROLES,
   SLOT_MAX,
   UNIX_MS_MAX,
@@ -45,7 +46,7 @@ export function encodeMap(clusterMap: ClusterMap): Uint8Array {
   const members = clusterMap.members.map((member) => (member === null ? 0 : itemsOfMember(member, format)));
   const partitions = clusterMap.partitions.map((partition) => itemsOfPartition(partition, format));
   const items = [format, clusterMap.version, itemsOfSettings(clusterMap.settings, format), members, partitions];
-  return bytesOfJson(format < HEALING_VERSION ? items : [...items, clusterMap.unplacedSince]);
+  return bytesOfJson(format < HEALING_VERSION ? items : [...items, clusterMap.unplacedSince, clusterMap.removed]);
 }
 
 /** Null for anything that is no cluster map. */
@@ -57,9 +58,10 @@ export function decodeMap(bytes: Uint8Array): ClusterMap | null {
   const rows = fields.list(LIST_MAX, (row, slot) => readRow(row, slot, format));
   const partitions = fields.list(PARTITIONS_MAX, (partition) => readPartition(partition, format));
   const unplacedSince = format < HEALING_VERSION ? 0 : fields.whole(version);
+  const removed = format < HEALING_VERSION ? [] : fields.wholes(NODE_ID_MAX, REMOVED_MAX);
   if (!fields.isComplete || settings === null) return null;
   const members = rows.map((row) => row.member);
-  const clusterMap: ClusterMap = { version, settings, members, partitions, unplacedSince };
+  const clusterMap: ClusterMap = { version, settings, members, partitions, unplacedSince, removed };
   return isConsistent(clusterMap) ? clusterMap : null;
 }
 

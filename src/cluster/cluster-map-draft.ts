@@ -16,6 +16,7 @@ export class MapDraft {
   #partitions: readonly MapPartition[];
   /** As in the cluster map. */
   unplacedSince: number;
+  removed: ClusterMap['removed'];
 
   constructor(before: ClusterMap) {
     this.before = before;
@@ -24,6 +25,7 @@ export class MapDraft {
     this.members = [...before.members];
     this.#partitions = before.partitions;
     this.unplacedSince = before.unplacedSince;
+    this.removed = before.removed;
   }
 
   /** Members first, then partitions: what becomes of these depends on who is there. */
@@ -44,8 +46,8 @@ export class MapDraft {
       isShared(this.members, this.before.members) &&
       isShared(partitions, this.before.partitions);
     if (isSame) return this.before;
-    const { version, settings, members, unplacedSince } = this;
-    return { version, settings, members, partitions, unplacedSince };
+    const { version, settings, members, unplacedSince, removed } = this;
+    return { version, settings, members, partitions, unplacedSince, removed };
   }
 
   /** Who comes and who goes for good changes the placement; who is only silent does not. */

@@ -123,4 +123,6 @@ export interface ClusterMap {
    * they are placed.
    */
   readonly unplacedSince: number;
+  /** H12: the nodes that operators removed last, the oldest first. None of them joins again. */
+  readonly removed: readonly NodeId[];
 }

@@ -74,12 +74,13 @@ function itemsOf(command: Command): readonly unknown[] {
         incarnation,
         protocolVersion,
       ]);
-      return [command.kind, command.clusterVersion, members, command.min, command.onLoss];
+      const fields = [command.kind, command.clusterVersion, members, command.min, command.onLoss];
+      return command.without === undefined ? fields : [...fields, command.without];
     }
     case 'settings': {
       const fields = [command.kind, command.min ?? '', command.onLoss ?? ''];
       if (versionNeededBy(command) < HEALING_VERSION) return fields;
-      return [...fields, command.primaries ?? '', command.replaceAfterMs ?? ''];
+      return [...fields, command.primaries ?? '', command.replaceAfterMs ?? '', command.replicas ?? ''];
     }
   }
 }
@@ -139,15 +140,24 @@ function readCommand(fields: JsonFields): Command | null {
     case 'upgrade': {
       const clusterVersion = fields.whole(VERSION_MAX, 2);
       const members = fields.list(SLOT_MAX, readSpeaker);
-      return { kind, clusterVersion, members, min: fields.whole(SLOT_MAX), onLoss: fields.choice(LOSS_SETTINGS) };
+      const command = {
+        kind,
+        clusterVersion,
+        members,
+        min: fields.whole(SLOT_MAX),
+        onLoss: fields.choice(LOSS_SETTINGS),
+      };
+      if (fields.isAtEnd || clusterVersion < HEALING_VERSION) return command;
+      return { ...command, without: fields.list(SLOT_MAX, readIncarnation) };
     }
     case 'settings': {
       const min = fields.optional(() => fields.whole(SLOT_MAX));
       const onLoss = fields.optional(() => fields.choice(LOSS_SETTINGS));
-      if (fields.isAtEnd) return { kind, min, onLoss, primaries: null, replaceAfterMs: null };
+      if (fields.isAtEnd) return { kind, min, onLoss, primaries: null, replaceAfterMs: null, replicas: null };
       const primaries = fields.optional(() => fields.choice(PRIMARY_CHOICES));
       const replaceAfterMs = fields.optional(() => fields.whole(WAIT_MS_MAX));
-      return { kind, min, onLoss, primaries, replaceAfterMs };
+      const replicas = fields.optional(() => fields.whole(SLOT_MAX, 1));
+      return { kind, min, onLoss, primaries, replaceAfterMs, replicas };
     }
     default:
       return null;
@@ -163,6 +173,10 @@ function readTarget(value: unknown): PlaceCommand['targets'][number] | null {
   const fields = new JsonFields(value);
   const target = { ...readVersion(fields), target: fields.wholes(SLOT_MAX, SLOT_MAX) };
   return fields.isComplete ? target : null;
+}
+
+function readIncarnation(value: unknown): string | null {
+  return typeof value === 'string' && INCARNATION.test(value) ? value : null;
 }
 
 function readSpeaker(value: unknown): UpgradeCommand['members'][number] | null {

@@ -3,7 +3,9 @@
  * begins anew, which primaries should move back. Policy only: the reducer refuses whatever would be unsafe, so a wrong
  * decision here costs time, not data. The driver asks at every tick while it may act, and proposes what it is told.
  */
+
 import { HEALING_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
+import { Absences } from './absence.ts';
 import { type ClusterMap, type LossPolicy, type MapMember, NO_MEMBER } from './cluster-map.ts';
 import type { Command } from './commands.ts';
 import { type CutOffReport, CutOffs } from './cut-offs.ts';
@@ -14,7 +16,7 @@ import { drainedMembers } from './removals.ts';
 import { Revivals } from './revivals.ts';
 import { type Observation, SILENT_MS, Silence } from './silence.ts';
 import { type TransferRequest, TransferRequests } from './transfer-requests.ts';
-import { upgradeOf } from './upgrade.ts';
+import { upgradeOf, versionOf } from './upgrade.ts';
 
 export type { CutOffReport } from './cut-offs.ts';
 export type { HeardMember, Observation } from './silence.ts';
@@ -40,6 +42,7 @@ export class Commander {
   readonly #silence = new Silence();
   readonly #cutOffs = new CutOffs();
   readonly #revivals = new Revivals();
+  readonly #absences = new Absences();
   readonly #healing = new Healing();
   readonly #transferRequests = new TransferRequests();
   readonly #proposed = new Map<string, Proposed>();
@@ -61,7 +64,7 @@ export class Commander {
       ...this.#healthCommands(clusterMap, observation),
       ...this.#cutOffs.commands(clusterMap, observation, this.#silence),
       ...this.#revivals.commands(clusterMap, nowMs, unixMs, lossPolicy(clusterMap, observation)),
-      ...upgradeOf(clusterMap, observation),
+      ...upgradeOf(clusterMap, observation, this.#absences.look(clusterMap, nowMs, unixMs)),
       ...this.#placing(clusterMap),
       ...ownSettings(clusterMap, observation),
       ...this.#healing.commands(clusterMap, nowMs, unixMs),
@@ -83,6 +86,8 @@ export class Commander {
     return clusterMap.members.flatMap((member) => {
       const kind = member === null ? null : this.#healthChange(member, observation.self);
       if (member === null || kind === null) return [];
+      // H19: an upgrade has left it out, and its link is from before that.
+      if (kind === 'up' && versionOf(member, observation) < clusterMap.settings.clusterVersion) return [];
       return [{ kind, slot: member.slot, incarnation: member.incarnation, nowMs: observation.unixMs }];
     });
   }

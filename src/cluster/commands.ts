@@ -119,7 +119,7 @@ export interface TouchCommand {
 export interface UpgradeCommand {
   readonly kind: 'upgrade';
   readonly clusterVersion: number;
-  /** All of them, in the incarnations that advertised their versions. */
+  /** All but the lost ones, in the incarnations that advertised their versions. */
   readonly members: readonly {
     readonly slot: number;
     readonly incarnation: string;
@@ -128,6 +128,8 @@ export interface UpgradeCommand {
   /** From version 1, which did not tell what was asked for from what is usual: `min` and `onLoss` of the settings. */
   readonly min: number;
   readonly onLoss: MapSettings['onLoss'];
+  /** H19: incarnations that are lost, and not waited for. Towards version 3 and later. */
+  readonly without?: readonly string[];
 }
 
 /** An operator's choice; what is not named stays. */
@@ -137,6 +139,7 @@ export interface SettingsCommand {
   readonly onLoss: MapSettings['onLoss'] | null;
   readonly primaries: MapSettings['primaries'] | null;
   readonly replaceAfterMs?: number | null;
+  readonly replicas?: number | null;
 }
 
 export type Command =
@@ -162,7 +165,9 @@ export function versionNeededBy(command: Command): number {
     case 'drop':
       return HEALING_VERSION;
     case 'settings':
-      return (command.primaries ?? command.replaceAfterMs ?? null) === null ? SETTINGS_VERSION : HEALING_VERSION;
+      return (command.primaries ?? command.replaceAfterMs ?? command.replicas ?? null) === null
+        ? SETTINGS_VERSION
+        : HEALING_VERSION;
     default:
       return 1;
   }

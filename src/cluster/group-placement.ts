@@ -3,12 +3,14 @@
  * cluster map is made of it by every founder alike, so what it gives for a cluster without partitions is fixed with the
  * version; all later placing is the commander's, which tells the others the outcome (placing.ts).
  */
+
 import { compareRanks } from '../base/ranks.ts';
 import { balancePrimaries } from './balance.ts';
 import { primaryCaps } from './capacity.ts';
 import type { MapMember } from './cluster-map.ts';
-import { copysetsOf } from './copysets.ts';
+import { type Copyset, copysetsOf } from './copysets.ts';
 import { dataMembers, type Roll } from './electorate.ts';
+import { copysetsByZone, placesByZone, zoneOf, zonesIn } from './zones.ts';
 
 type Target = readonly number[];
 
@@ -23,8 +25,7 @@ export function placeInGroups(roll: Roll, present: readonly Target[]): readonly 
   const keepers = dataMembers(roll);
   if (keepers.length === 0) return present.map(() => []);
   const copies = Math.min(roll.settings.replicas, keepers.length);
-  const isFine = isInOrder(present, keepers, copies);
-  const kept = (isFine ? present : regrouped(present, keepers, copies)).map(sorted);
+  const kept = keepersOf(roll, present, keepers, copies).map(sorted);
   const isTogether = roll.settings.primaries === 'together';
   const primaries = isTogether ? leadersOf(kept, present) : spreadPrimaries(kept, present, keepers);
   return kept.map((target, index) => {
@@ -34,17 +35,40 @@ export function placeInGroups(roll: Roll, present: readonly Target[]): readonly 
   });
 }
 
+/** As it is, where that will do; else in even groups; else, where those would leave zones out, by zones (H15). */
+function keepersOf(
+  roll: Roll,
+  present: readonly Target[],
+  keepers: readonly MapMember[],
+  copies: number,
+): readonly Target[] {
+  const zones = Math.min(copies, new Set(keepers.map(zoneOf)).size);
+  const isSpread = (target: Target): boolean => zonesIn(roll, target) >= zones;
+  const isFine = (shareOf: (slot: number) => number): boolean =>
+    present.every(isSpread) && isInOrder(present, keepers, copies, shareOf);
+  if (isFine(() => (present.length * copies) / keepers.length)) return present;
+  const groups = copysetsOf(rowOf(present, keepers, copies), copies, present.length);
+  if (groups.every(({ members }) => isSpread(members))) return regrouped(present, keepers, copies, groups);
+  const places = placesByZone(keepers, copies, present.length);
+  if (isFine((slot) => places.get(slot) ?? 0)) return present;
+  return regrouped(present, keepers, copies, copysetsByZone(places, present.length));
+}
+
 function sorted(target: Target): number[] {
   return [...target].sort((one, other) => one - other);
 }
 
-/** Whether everybody keeps about as much as the others, in no more sets than there are members. */
-function isInOrder(present: readonly Target[], keepers: readonly MapMember[], copies: number): boolean {
+/** Whether everybody keeps about its share, in no more sets than there are members. */
+function isInOrder(
+  present: readonly Target[],
+  keepers: readonly MapMember[],
+  copies: number,
+  shareOf: (slot: number) => number,
+): boolean {
   if (present.some((target) => target.length !== copies)) return false;
   if (countsOfSets(present).size > keepers.length) return false;
-  const share = (present.length * copies) / keepers.length;
   const places = countsOf(present);
-  return keepers.every(({ slot }) => Math.abs((places.get(slot) ?? 0) - share) < UNEVEN);
+  return keepers.every(({ slot }) => Math.abs((places.get(slot) ?? 0) - shareOf(slot)) < UNEVEN);
 }
 
 function countsOf(targets: readonly Target[]): Map<number, number> {
@@ -66,8 +90,12 @@ function countsOfSets(targets: readonly Target[]): Map<string, { readonly target
 }
 
 /** Each partition goes to the set that has most of its members, as long as that has room. */
-function regrouped(present: readonly Target[], keepers: readonly MapMember[], copies: number): Target[] {
-  const sets = copysetsOf(rowOf(present, keepers, copies), copies, present.length);
+function regrouped(
+  present: readonly Target[],
+  keepers: readonly MapMember[],
+  copies: number,
+  sets: readonly Copyset[],
+): Target[] {
   const room = sets.map(({ partitions }) => partitions);
   const setsWith = new Map(keepers.map(({ slot }) => [slot, indexesOf(sets, ({ members }) => members.includes(slot))]));
   const placed = new Array<Target | undefined>(present.length);

@@ -3,6 +3,7 @@
  * changes the member and whatever partitions it has a part in.
  * A function here returns null, or why it refuses; then it has not touched the draft.
  */
+
 import { HEALING_VERSION } from '../base/versions.ts';
 import { NEVER_ABSENT, withHealthAt } from './absence.ts';
 import { type MapMember, type MapPartition, NO_MEMBER } from './cluster-map.ts';
@@ -10,6 +11,8 @@ import type { MapDraft } from './cluster-map-draft.ts';
 import type { HealthCommand, JoinCommand, LeaveCommand } from './commands.ts';
 import { elect } from './election.ts';
 import { electorateOf, FLAPPING_MS, memberAt, memberIn, memberOf } from './electorate.ts';
+import { REMOVED_MAX } from './record-fields.ts';
+import { zonesIn } from './zones.ts';
 
 const FAILURES_KEPT = 10;
 
@@ -29,6 +32,8 @@ export function join(draft: MapDraft, command: JoinCommand): string | null {
   if (command.protocolVersion < clusterVersion) {
     return `${command.address} speaks protocol version ${command.protocolVersion}, the cluster ${clusterVersion}: upgrade that node`;
   }
+  if (draft.removed.includes(command.id))
+    return `${command.address} was removed by an operator; it joins with an empty state directory only`;
   const known = memberOf(draft, command.id);
   const holder = memberAt(draft, command.address);
   if (holder !== null && holder.id !== command.id) {
@@ -68,6 +73,7 @@ function comeAgain(draft: MapDraft, known: MapMember, command: JoinCommand): voi
   const { drainTo } = known;
   draft.members[slot] = { ...newcomer(draft, command, slot), former, failuresMs, absentMs, healthSinceMs, drainTo };
   placeAgain(draft, slot);
+  if (isCounted(draft) && command.zone !== known.zone) draft.unplacedSince = draft.version;
   draft.changePartitions((partition) => fenced(partition, draft, known, command.nowMs, GRANTS_GONE_MS));
 }
 
@@ -133,11 +139,14 @@ function silenced(partition: MapPartition, draft: MapDraft, slot: number, nowMs:
   return { ...partition, isr, eligible: [...partition.eligible, slot] };
 }
 
-/** It is back, or to stay after all, and others have taken all its places: the commander gives it new ones. */
+/** It is back, or to stay after all, and others have taken all its places, or one that its zone needs (H15): placing is due. */
 export function placeAgain(draft: MapDraft, slot: number): void {
   const isKeeper = isCounted(draft) && draft.members[slot]?.role === 'data' && draft.members[slot]?.drainTo === null;
-  if (!isKeeper || draft.before.partitions.some(({ target }) => target.includes(slot))) return;
-  draft.unplacedSince = draft.version;
+  if (!isKeeper) return;
+  const targets = draft.before.partitions.map(({ target }) => target);
+  const lacksZone = (target: readonly number[]): boolean =>
+    zonesIn(draft, target) < Math.min(target.length, zonesIn(draft, [...target, slot]));
+  if (targets.some(lacksZone) || !targets.some((target) => target.includes(slot))) draft.unplacedSince = draft.version;
 }
 
 function isCounted({ settings }: MapDraft): boolean {
@@ -178,7 +187,14 @@ function removal(draft: MapDraft, member: MapMember): string | null {
   return isKeeper ? `${member.address} still keeps partitions` : null;
 }
 
-export function takeOff(draft: MapDraft, member: MapMember, nowMs: number): void {
+/** `isFinal`: an operator wanted it, so the node is not let in again (H12). */
+export function takeOff(
+  draft: MapDraft,
+  member: MapMember,
+  nowMs: number,
+  isFinal: boolean = member.drainTo !== null,
+): void {
+  if (isFinal) draft.removed = [...draft.removed, member.id].slice(-REMOVED_MAX);
   draft.members[member.slot] = null;
   draft.changePartitions((partition) => fenced(partition, draft, member, nowMs, ALL_STOPPED_MS));
 }

@@ -3,6 +3,8 @@ import { NO_MEMBER } from './cluster-map.ts';
 
 export const SLOT_MAX: number = NO_MEMBER - 1;
 export const NODE_ID_MAX: number = 2 ** 48 - 1;
+/** Ids of removed nodes that a cluster map keeps. */
+export const REMOVED_MAX = 1000;
 export const EPOCH_MAX = 0xffff_ffff;
 export const PARTITIONS_MAX = 16_384;
 /** Milliseconds of wall time that fit a wire field of 48 bits. */

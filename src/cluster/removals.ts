@@ -18,7 +18,14 @@ export function drain(draft: MapDraft, command: DrainCommand): string | null {
   if (refusal !== null) return refusal;
   draft.members[member.slot] = { ...member, drainTo: command.to };
   if (command.to === null) placeAgain(draft, member.slot);
+  else if (member.role === 'data' && isWithoutSuccessor(draft)) draft.unplacedSince = draft.version;
   return null;
+}
+
+/** Fewer members stay than there are copies: nobody can take the places of one that leaves, so targets have to become shorter. */
+function isWithoutSuccessor(draft: MapDraft): boolean {
+  const staying = dataMembers(draft).filter(({ slot, drainTo }) => drainTo === null && isUpKeeper(draft, slot));
+  return staying.length < draft.settings.replicas;
 }
 
 /** Fewer members than a write needs would stay. */
@@ -27,8 +34,7 @@ function needed(draft: MapDraft, { slot, role, address }: MapMember): string | n
   const staying = dataMembers(draft).filter((one) => one.slot !== slot && one.drainTo === null);
   const up = staying.filter((one) => isUpKeeper(draft, one.slot)).length;
   if (staying.length === 0) return `${address} is the last member that keeps keys; add another node first`;
-  // Where nobody has asked for a number, two members get along with less than three.
-  const min = Math.min(wantedMin(draft), draft.settings.min === 0 ? staying.length : NO_MEMBER);
+  const min = wantedMin(draft);
   if (up >= min) return null;
   return `without ${address} only ${up} members that keep keys are up, and a write is held by ${min}: add a node first, or lower min`;
 }
@@ -53,7 +59,7 @@ export function drop(draft: MapDraft, command: DropCommand): string | null {
   if (lost.length > 0 && !command.mayLose) {
     return `${lost.length} of ${draft.before.partitions.length} partitions are held by ${member.address} alone; bring it back, or say that they are lost`;
   }
-  takeOff(draft, member, command.nowMs);
+  takeOff(draft, member, command.nowMs, true);
   return null;
 }
 

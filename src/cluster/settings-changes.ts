@@ -1,9 +1,11 @@
 /** Commands on what the whole cluster has agreed on: the protocol version that all speak, and an operator's choices. */
+
 import { HEALING_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
 import { type Applied, type ClusterMap, type MapMember, type MapSettings, USUAL_PRIMARIES } from './cluster-map.ts';
 import { MapDraft } from './cluster-map-draft.ts';
 import type { SettingsCommand, UpgradeCommand } from './commands.ts';
 import { dataMembers, wantedMin } from './electorate.ts';
+import { canBeLeftOut } from './upgrade.ts';
 
 /** It names every member in its present incarnation: a member that came in between may be older. */
 export function upgrade(clusterMap: ClusterMap, command: UpgradeCommand): Applied {
@@ -11,14 +13,16 @@ export function upgrade(clusterMap: ClusterMap, command: UpgradeCommand): Applie
   const { settings } = clusterMap;
   if (clusterVersion <= settings.clusterVersion) return { clusterMap, refused: null };
   const versions = new Map(command.members.map((member) => [member.incarnation, member.protocolVersion]));
+  const isLeftOut = (member: MapMember): boolean =>
+    (command.without ?? []).includes(member.incarnation) && canBeLeftOut(clusterMap, member);
   const older = clusterMap.members.find(
-    (member) => (versions.get(member?.incarnation ?? '') ?? 0) < clusterVersion && member,
+    (member) => member !== null && (versions.get(member.incarnation) ?? 0) < clusterVersion && !isLeftOut(member),
   );
   if (older)
     return { clusterMap, refused: `${older.address} is not known to speak protocol version ${clusterVersion}` };
   const draft = new MapDraft(clusterMap);
   const withVersion = (member: MapMember): MapMember => {
-    return { ...member, protocolVersion: versions.get(member.incarnation) as number };
+    return { ...member, protocolVersion: versions.get(member.incarnation) ?? member.protocolVersion };
   };
   for (const [slot, member] of clusterMap.members.entries()) draft.members[slot] = member && withVersion(member);
   draft.settings = { ...settings, clusterVersion };
@@ -39,20 +43,27 @@ export function upgrade(clusterMap: ClusterMap, command: UpgradeCommand): Applie
 
 export function changeSettings(
   clusterMap: ClusterMap,
-  { min, onLoss, primaries, replaceAfterMs = null }: SettingsCommand,
+  { min, onLoss, primaries, replaceAfterMs = null, replicas = null }: SettingsCommand,
 ): Applied {
   const { settings } = clusterMap;
   const next: MapSettings = {
     ...settings,
+    replicas: replicas ?? settings.replicas,
     min: min ?? settings.min,
     onLoss: onLoss ?? settings.onLoss,
     primaries: primaries ?? settings.primaries,
     replaceAfterMs: replaceAfterMs ?? settings.replaceAfterMs,
   };
-  if (min !== null && min > settings.replicas) {
-    return { clusterMap, refused: `there are ${settings.replicas} copies of each key; min cannot be ${min}` };
+  if (min !== null && min > next.replicas) {
+    return { clusterMap, refused: `there are ${next.replicas} copies of each key; min cannot be ${min}` };
   }
-  const isMoving = next.primaries !== settings.primaries;
+  if (next.replicas < Math.min(next.min, settings.replicas)) {
+    return {
+      clusterMap,
+      refused: `a write is held by ${next.min} copies (min); lower min before replicas becomes ${replicas}`,
+    };
+  }
+  const isMoving = next.primaries !== settings.primaries || next.replicas !== settings.replicas;
   const isSame = next.min === settings.min && next.onLoss === settings.onLoss && !isMoving;
   if (isSame && next.replaceAfterMs === settings.replaceAfterMs) return { clusterMap, refused: null };
   const draft = new MapDraft(clusterMap);

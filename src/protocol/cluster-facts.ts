@@ -16,6 +16,8 @@ export type ClusterRequest =
 
 /** What is not named stays. */
 export interface SettingsChange {
+  /** Copies of each key, as far as there are members to keep them. */
+  readonly replicas?: number;
   /** Least copies that must hold a write. */
   readonly min?: number | 'auto';
   /** What becomes of partitions whose every copy is gone. */
@@ -110,6 +112,8 @@ export interface ClusterSummary {
   readonly canLose: number;
   /** So many can go at once and every partition takes writes again. */
   readonly goesOnWithout: number;
+  /** Of several zones those without which the voters have no majority. Older nodes do not say it. */
+  readonly criticalZones?: readonly string[];
 }
 
 export interface StatusAnswer {

@@ -5,6 +5,7 @@
  * FNDA   cluster 8 bytes | status u8 | why, the rest        0: promised, durably; 1: not, the text says why
  * FNDC   cluster 8 bytes | recovery text8                   I belong to this cluster; '~…' after a forced recovery
  * JOIN   founder                                            take me in: into your cluster, or into the one to be founded
+ * GONE   cluster map, the rest                              an operator has removed you, as this cluster map says
  * PROP   command, the rest (cluster/cluster-map-codec.ts)   for the leader; nobody answers
  *
  * bootstrap set

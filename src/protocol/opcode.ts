@@ -78,6 +78,7 @@ export const FNDA = 0x464e4441;
 export const FNDC = 0x464e4443;
 export const FNDV = 0x464e4456;
 export const JOIN = 0x4a4f494e;
+export const GONE = 0x474f4e45;
 export const PROP = 0x50524f50;
 
 // Confirming reads, snapshots of partitions, leases given back

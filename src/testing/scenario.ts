@@ -8,6 +8,7 @@
 import type { Client } from '../client/client.ts';
 import type { LockOptions } from '../client/input/lock-options.ts';
 import { KeyvalError } from '../errors.ts';
+import { removalText } from '../node/control/removal-notices.ts';
 import type { PartitionPrimary } from '../node/partition/partition-primary.ts';
 import type { Follower } from '../replication/follower.ts';
 import { judgeHistory } from './checkers/index.ts';
@@ -165,6 +166,7 @@ class Scenario {
   #nodeError({ host, disk }: Seat, event: string, fields: Readonly<Record<string, unknown>>): void {
     if (disk.hasFailed || disk.isDamaged) return; // it has every right to complain
     if (event === 'partitions lost') return; // judged by the rules (R9)
+    if (fields.message === removalText(disk.path)) return; // H12: its operator empties the directory
     if (event === 'peer refuses') return; // an incarnation that followed too soon on another
     this.#world.fail('node error', `${host}: ${event} ${JSON.stringify(fields)}`);
   }

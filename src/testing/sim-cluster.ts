@@ -2,6 +2,7 @@
  * A whole cluster in a simulated world: machines, the incarnations of nodes on them, and clients. It starts, crashes, pauses and
  * restarts them; it decides nothing by itself.
  */
+
 import type { JoinSource } from '../base/join-source.ts';
 import type { Prng } from '../base/prng.ts';
 import { Turn } from '../base/turn.ts';
@@ -9,6 +10,7 @@ import { Client } from '../client/client.ts';
 import { type ConnectOptions, clientSettings } from '../client/input/options.ts';
 import { KeyvalError } from '../errors.ts';
 import { partitionWithoutPrimary } from '../node/admin/readiness.ts';
+import { removalText } from '../node/control/removal-notices.ts';
 import type { Node } from '../node/node.ts';
 import { usualSettings } from '../node/settings.ts';
 import { PROTOCOL_VERSION, PROTOCOL_VERSION_OLDEST } from '../protocol/limits.ts';
@@ -193,6 +195,7 @@ export class SimCluster {
     this.world.trace.line(incarnation.process.name, `ends: ${error.message}`);
     this.world.schedule(null, 0, () => {
       if (seat.incarnation !== incarnation) return;
+      if (error.message === removalText(seat.disk.path)) return this.replaceDisk(seat);
       this.crashNode(seat, false);
       this.world.schedule(null, RESTART_MS, () => {
         if (seat.incarnation === null) this.startNode(seat);

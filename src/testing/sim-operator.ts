@@ -55,6 +55,7 @@ export class SimOperator {
     node.propose({
       kind: 'settings',
       min: this.#random.below(node.clusterMap.settings.replicas + 1),
+      replicas: this.#cluster.settings.replicas + this.#random.below(2),
       onLoss: null,
       primaries: PRIMARY_CHOICES[this.#random.below(PRIMARY_CHOICES.length)] ?? null,
     });

@@ -54,6 +54,7 @@ const commands: fc.Arbitrary<Command> = fc.oneof(
     onLoss: fc.option(fc.constantFrom('stop' as const, 'empty' as const, 'auto' as const)),
     primaries: fc.option(fc.constantFrom('together' as const, 'spread' as const)),
     replaceAfterMs: fc.option(fc.nat(1_000_000)),
+    replicas: fc.option(fc.integer({ min: 1, max: 7 })),
   }),
   fc.record({
     kind: fc.constant('place' as const),

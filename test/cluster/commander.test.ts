@@ -1,6 +1,7 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { type ClusterMap, NO_MEMBER } from '../../src/cluster/cluster-map.ts';
+import { decodeCommand, encodeCommand } from '../../src/cluster/command-codec.ts';
 import { Commander, type Decision, type HeardMember } from '../../src/cluster/commander.ts';
 import type { Command } from '../../src/cluster/commands.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
@@ -447,4 +448,36 @@ test('whatever is heard, what a commander proposes is well-formed, and the healt
       t.true(clusterMap.partitions.every((entry) => entry.primary !== NO_MEMBER));
     }),
   );
+});
+
+/** What is proposed of upgrades, each time after so long, while the member in slot 2 is silent. */
+function upgradesAfter(clusterMap: ClusterMap, ...times: number[]): Decision['commands'][] {
+  const post = new Post();
+  return times.map((ms) => {
+    post.nowMs += ms;
+    post.hear(clusterMap, 1);
+    return post.decide(clusterMap).commands.filter(({ kind }) => kind === 'upgrade');
+  });
+}
+
+test('H19: a lost member holds up an upgrade for replace-after, and is not up again in its old version', (t) => {
+  const before = after(mapOf(3, { clusterVersion: 1 }), down(2));
+  const [, early, commands = []] = upgradesAfter(before, 0, 59_999, 1);
+  t.deepEqual(early, []);
+  t.deepEqual(commands.map(encodeCommand).map(decodeCommand), [...commands]);
+  t.throws(() => after(before, up(2), ...commands), { message: /is not known to speak/ });
+  const upgraded = after(before, ...commands);
+  t.is(upgraded.settings.clusterVersion, PROTOCOL_VERSION);
+  const isLetIn = (protocolVersion: number): boolean => {
+    const post = new Post();
+    post.hear(upgraded, 1, 2);
+    post.set(2, { protocolVersion });
+    return post.decide(upgraded).commands.some(({ kind }) => kind === 'up');
+  };
+  t.deepEqual([1, PROTOCOL_VERSION].map(isLetIn), [false, true]);
+});
+
+test('H19: an upgrade waits for a member that holds the last replica of a partition', (t) => {
+  const clusterMap = after(mapWith(3, { isr: [2], primary: 2 }, { clusterVersion: 1 }), down(2));
+  t.deepEqual(upgradesAfter(clusterMap, 0, 3_600_000), [[], []]);
 });

@@ -4,7 +4,7 @@ import type { ClusterMap } from '../../src/cluster/cluster-map.ts';
 import { copysetsOf } from '../../src/cluster/copysets.ts';
 import { placingOf } from '../../src/cluster/placing.ts';
 import { usualPartitions } from '../../src/node/settings.ts';
-import { after, down, founderOf, join, mapOf, placed, remove } from './support/cluster-maps.ts';
+import { after, down, founderOf, join, mapOf, placed, remove, restart, retarget, up } from './support/cluster-maps.ts';
 
 /** Members 1 to `count`, placed as nobody has asked otherwise. */
 function founded(count: number, options: Parameters<typeof mapOf>[1] = {}): ClusterMap {
@@ -168,4 +168,50 @@ test('what has changed since the commander looked is placed again', (t) => {
   t.is(placed(partly).unplacedSince, 0);
   const more = after(joined, join(5));
   t.throws(() => after(more, command as NonNullable<typeof command>), { message: /something else has changed/ });
+});
+
+test('H15: however uneven zones are, copies lie in as many as there are: at the bootstrap and after each join', (t) => {
+  const zones = fc.array(fc.constantFrom(...'aaabbcd'), { minLength: 1, maxLength: 7 });
+  const options = fc.record({
+    replicas: fc.integer({ min: 1, max: 5 }),
+    partitions: fc.constantFrom(1, 4, 32),
+    primaries: fc.constantFrom('together', 'spread'),
+  });
+  const check = (clusterMap: ClusterMap): ClusterMap => {
+    const { members, settings } = clusterMap;
+    const zonesOf = (slots: readonly number[]): number => new Set(slots.map((slot) => members[slot]?.zone)).size;
+    const wanted = Math.min(settings.replicas, zonesOf([...members.keys()]));
+    t.true(targetsOf(clusterMap).every((target) => zonesOf(target) === wanted));
+    t.true(
+      targetsOf(clusterMap).every((target) => new Set(target).size === Math.min(settings.replicas, members.length)),
+    );
+    t.true(setsOf(clusterMap).size <= members.length);
+    t.is(copied(clusterMap, placed({ ...clusterMap, unplacedSince: 1 })), 0, 'placed anew nothing is copied');
+    return clusterMap;
+  };
+  fc.assert(
+    fc.property(zones, zones, options, (first, later, chosen) => {
+      const members = first.map((zone, slot) => ({ ...founderOf(slot + 1), zone }));
+      let clusterMap = check(mapOf(members.length, { ...chosen, members }));
+      for (const [at, zone] of later.entries()) clusterMap = check(placed(after(clusterMap, join(20 + at, { zone }))));
+    }),
+    { seed: 15, numRuns: 300 },
+  );
+});
+
+test('H15: a member that comes back gets the places that its zone has lost, or that its new zone needs', (t) => {
+  const members = [...'aabc'].map((zone, slot) => ({ ...founderOf(slot + 1), zone }));
+  const first = founded(4, { members });
+  const back = placed(after(first, down(3), retarget(0, 1, 2), up(3)));
+  t.true(targetsOf(back).every((target) => target.includes(3)));
+  const moved = placed(after(first, { ...restart(2), zone: 'b' }));
+  t.true(targetsOf(moved).every((target) => target.includes(0)));
+});
+
+test('another number of replicas is placed; fewer than the min that was asked for are refused', (t) => {
+  const asked = (replicas: number): ClusterMap =>
+    placed(after(founded(5), { kind: 'settings', min: null, onLoss: null, primaries: null, replicas }));
+  for (const replicas of [2, 4, 7])
+    t.true(targetsOf(asked(replicas)).every(({ length }) => length === Math.min(5, replicas)));
+  t.throws(() => asked(1), { message: /lower min before replicas becomes 1/ });
 });

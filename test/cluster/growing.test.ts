@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import type { Client } from '../../src/index.ts';
+import { type Client, connect, type MemberFacts } from '../../src/index.ts';
 import { ProcessCluster } from '../helpers/process-cluster.ts';
 
 const PORT = 26_280;
@@ -86,3 +86,29 @@ test.serial('R8: of two machines and a witness one can stop, and the other goes 
   await cluster.kill(0);
   t.is(await kv.get('key'), 'one', 'the other has caught up');
 });
+
+test.serial(
+  'H10, H12: replicas change, the commander is removed through itself, and its directory is refused',
+  async (t) => {
+    const cluster = clusterOf(t, PORT + 2, [1, 2, 3], folder(t));
+    await Promise.all([0, 1, 2].map((index) => cluster.start(index)));
+    const kv = await cluster.client({ timeoutMs: 20_000, leaseMs: 1000 });
+    t.teardown(() => kv.close());
+    await kv.put('key', 'kept');
+    const admin = kv.admin({ timeoutMs: 20_000 });
+    for (const replicas of [2, 3]) {
+      await admin.changeSettings({ replicas });
+      await copies(kv, replicas);
+    }
+    const { members } = await admin.members();
+    const { address, slot } = (members.find(({ isCommander }) => isCommander) ?? members[0]) as MemberFacts;
+    await using near = await connect([address], { leaseMs: 1000 });
+    await near.admin({ timeoutMs: 20_000 }).removeMember(address);
+    while ((await near.admin().members()).members.length > 2) await sleep(50);
+    t.is(await near.get('key', { timeoutMs: 20_000 }), 'kept');
+    await cluster.kill(slot);
+    cluster.launch(slot);
+    t.regex(`${(await cluster.logged('this node cannot go on')).message}`, /an operator has removed this node/);
+    await kv.put('key', 'written by two');
+  },
+);

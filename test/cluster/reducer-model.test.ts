@@ -197,7 +197,7 @@ test('R3, R4, R5, R8, R14, R18, R19: who is in the electorate holds all that was
     fc.property(
       fc.integer({ min: 1, max: NODES }),
       fc.integer({ min: 1, max: 3 }),
-      fc.constantFrom(1, 2),
+      fc.integer({ min: 1, max: PROTOCOL_VERSION }),
       stepsOf(actions),
       (founders, min, clusterVersion, steps) => {
         const members = Array.from({ length: founders }, (_, index) => {

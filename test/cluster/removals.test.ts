@@ -18,6 +18,9 @@ import {
   memberOfSlot,
   NOW_MS,
   partitionOf,
+  placed,
+  remove,
+  restart,
 } from './support/cluster-maps.ts';
 
 const drain =
@@ -109,4 +112,38 @@ test('a member that is to leave has no part in what is placed meanwhile', (t) =>
     t.false(placed.partitions.some(({ target }) => target.includes(3)));
     t.true(placed.partitions.every(({ target }) => target.length === replicas));
   }
+});
+
+test('H10: where fewer members stay than there are copies, a removal ends all the same', (t) => {
+  const clusterMap = placed(after(mapWith(3, {}, { min: 0 }), drain(2)));
+  t.like(decided(clusterMap)[0], { kind: 'remove', slot: 2 });
+  t.regex(refusal(clusterMap, drain(1)), /a write is held by 2/);
+});
+
+test('two replacements at once, also by one successor, go one after the other and cost no replica', (t) => {
+  let clusterMap = after(mapWith(5, {}), drain(1, 3), drain(2, 3));
+  for (const successor of [3, 4]) {
+    clusterMap = after(clusterMap, ...decided(clusterMap), expand(successor));
+    t.is(partitionOf(clusterMap).isr.length, 3);
+  }
+  t.deepEqual(partitionOf(clusterMap).isr, [0, 3, 4]);
+});
+
+test('H12: a node that an operator removed does not join again; a new one at its address does', (t) => {
+  const four = mapWith(4, {});
+  for (const clusterMap of [after(four, drain(3), remove(3)), after(four, down(3), drop(3))]) {
+    t.regex(
+      refusal(clusterMap, () => restart(4)),
+      /was removed by an operator/,
+    );
+    t.is(
+      refusal(clusterMap, () => join(9, { address: memberOfSlot(four, 3).address })),
+      '',
+    );
+  }
+  t.is(
+    refusal(after(four, remove(3)), () => restart(4)),
+    '',
+    'no operator has asked for that',
+  );
 });

@@ -6,7 +6,7 @@ import { createHmac } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import test from 'ava';
 import { Arena } from '../../src/base/arena.ts';
-import { decodeCommand } from '../../src/cluster/cluster-map-codec.ts';
+import { decodeCommand, decodeMap } from '../../src/cluster/cluster-map-codec.ts';
 import { codes } from '../../src/errors.ts';
 import { PartitionBackup } from '../../src/node/partition/partition-backup.ts';
 import { PartitionReplica } from '../../src/node/partition/partition-replica.ts';
@@ -31,7 +31,7 @@ interface Golden {
 }
 
 const folder = new URL('./golden/', import.meta.url);
-const versions = ['v1', 'v2'] as const;
+const versions = ['v1', 'v2', 'v3'] as const;
 const manifest = versions.flatMap((version) => {
   const frames = JSON.parse(readFileSync(new URL(`${version}/manifest.json`, folder), 'utf8')) as Golden[];
   return frames.map((frame) => ({ ...frame, file: `${version}/${frame.file}`, what: `${frame.what} (${version})` }));
@@ -147,4 +147,8 @@ test('a backup takes the entries of APND', (t) => {
 test('the command of PROP is one of the cluster map', (t) => {
   const command = { kind: 'down', slot: 2, incarnation: '0102030405060708', nowMs: 1_750_000_009_000 };
   t.deepEqual(decodeCommand(frameOf('v1/prop.hex').body), command);
+});
+
+test('the body of GONE is a cluster map', (t) => {
+  t.deepEqual(decodeMap(frameOf('v3/gone.hex').body)?.removed, [2]);
 });

@@ -71,6 +71,14 @@ export const clusterSettings: readonly ClusterSetting[] = [
     shown: ({ primaries = 'spread' }) => primaries,
     origin: () => '',
   },
+  {
+    name: 'replicas',
+    rule: 'a number from 1',
+    summary: 'the copies of each key',
+    change: (value) => (/^[1-9]\d{0,2}$/.test(value) ? { replicas: Number(value) } : null),
+    shown: ({ replicas }) => `${replicas}`,
+    origin: () => '',
+  },
 ];
 
 /** @throws KeyvalError KV_USAGE naming what there is */

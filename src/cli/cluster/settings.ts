@@ -43,7 +43,6 @@ export function settingsText({ settings, partitions, clusterVersion = 1 }: Clust
   return table([
     ['SETTING', 'VALUE', ''],
     ...clusterSettings.map(({ name, shown, origin }) => [name, shown(settings), origin(settings)]),
-    ['replicas', `${settings.replicas}`, fixed],
     ['partitions', `${partitions.total}`, fixed],
     ['max-lease', `${settings.maxLeaseMs / 1000}s`, fixed],
     ['protocol', `${clusterVersion}`, 'every member speaks it'],

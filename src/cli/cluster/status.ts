@@ -89,12 +89,15 @@ function headline(best: StatusAnswer | null): string {
   ];
   if (partitions.copying) lines.push(`${counted(partitions.copying, 'copy', 'copies')} being made`);
   if (node.commander !== '') lines.push(canLoseText(cluster));
+  for (const zone of cluster.criticalZones ?? [])
+    lines.push(`zone ${zone} must not be lost: the other voters are no majority; a witness in a third zone mends that`);
   return lines.join('\n');
 }
 
 /** During an upgrade: who is still older than the others. */
 function upgradeText(views: readonly ClusterView[]): string {
-  const clusterVersion = bestView(views)?.cluster?.clusterVersion ?? 1;
+  const cluster = bestView(views)?.cluster;
+  const clusterVersion = cluster?.clusterVersion ?? 1;
   const nodes = views.flatMap((view) => ('answer' in view ? [view.answer.node] : []));
   const newest = Math.max(1, ...nodes.map(({ protocolVersion = 1 }) => protocolVersion));
   if (newest <= clusterVersion) return '';
@@ -103,7 +106,13 @@ function upgradeText(views: readonly ClusterView[]): string {
     older.length === 0
       ? 'every member has been heard'
       : `${older.join(', ')} ${older.length === 1 ? 'is' : 'are'} upgraded`;
-  return `an upgrade is under way: the cluster speaks protocol version ${clusterVersion} until ${whom}, then ${newest}`;
+  const text = `an upgrade is under way: the cluster speaks protocol version ${clusterVersion} until ${whom}, then ${newest}`;
+  if (!cluster?.members.down) return text;
+  const end =
+    cluster.partitions.withoutPrimary > 0
+      ? 'as long as it holds the last copy of a partition'
+      : 'as long as replace-after, then left out';
+  return `${text}\na member that is down is waited for ${end}`;
 }
 
 /** What the cluster map says was decided while there was a commander: it names nobody down who has gone since. */

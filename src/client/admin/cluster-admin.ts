@@ -51,6 +51,7 @@ const settingsTable: OptionTable<SettingsChange> = new OptionTable('changeSettin
   onLoss: text,
   primaries: text,
   replaceAfterMs: anything,
+  replicas: anything,
 });
 
 export interface RemovalOptions {

@@ -88,7 +88,16 @@ export function clusterSummary(clusterMap: ClusterMap, { voters }: ControlStatus
     clusterVersion: settings.clusterVersion,
     canLose: canLose(clusterMap),
     goesOnWithout: goesOnWithout(clusterMap, voters),
+    criticalZones: criticalZones(members, voters),
   };
+}
+
+/** H15. */
+function criticalZones(members: readonly MapMember[], voters: readonly string[]): string[] {
+  const zones = [...new Set(members.map(({ zone }) => zone))].filter((zone) => zone !== '');
+  const votesIn = (zone: string): number =>
+    members.filter((one) => one.zone === zone && voters.includes(one.address)).length;
+  return zones.length < 2 ? [] : zones.filter((zone) => votesIn(zone) * 2 >= voters.length);
 }
 
 /** Voters must keep their majority, and every partition as many in-sync members as may commit. */

@@ -2,10 +2,12 @@
 
 import { outlasting } from '../../base/clock-drift.ts';
 import type { Clock } from '../../base/ports.ts';
+import { REPLICAS_MAX } from '../../base/replicas.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import type { Command } from '../../cluster/commands.ts';
 import { versionNeededBy } from '../../cluster/commands.ts';
 import { isUpKeeper } from '../../cluster/electorate.ts';
+import { WAIT_MS_MAX } from '../../cluster/record-fields.ts';
 import { applyCommand } from '../../cluster/reducer.ts';
 import { KeyvalError } from '../../errors.ts';
 import type {
@@ -101,16 +103,18 @@ export function requestOf(body: Uint8Array): ClusterRequest {
       return { command: 'transfer', partition, ...(to === undefined ? {} : { to }) };
     }
     case 'settings': {
-      const { min, onLoss, primaries, replaceAfterMs } = request;
+      const { min, onLoss, primaries, replaceAfterMs, replicas } = request;
       const isMin = min === undefined || min === 'auto' || (isIndex(min) && min > 0);
       const isTime = replaceAfterMs === undefined || replaceAfterMs === 'auto' || isIndex(replaceAfterMs);
       if (!isMin || !isLossSetting(onLoss) || !isPrimaryChoice(primaries) || !isTime) throw malformed();
+      if (replicas !== undefined && !isIndex(replicas)) throw malformed();
       return {
         command: 'settings',
         ...(min === undefined ? {} : { min }),
         ...(onLoss === undefined ? {} : { onLoss }),
         ...(primaries === undefined ? {} : { primaries }),
         ...(replaceAfterMs === undefined ? {} : { replaceAfterMs }),
+        ...(replicas === undefined ? {} : { replicas }),
       };
     }
     case 'remove': {
@@ -243,9 +247,19 @@ function successorOf(clusterMap: ClusterMap, { primary, isr, target }: MapPartit
   return to;
 }
 
-function settings(host: ClusterHost, { min, onLoss, primaries, replaceAfterMs }: SettingsChange): SettingsAnswer {
+function settings(
+  host: ClusterHost,
+  { min, onLoss, primaries, replaceAfterMs, replicas }: SettingsChange,
+): SettingsAnswer {
+  if (replicas !== undefined && (replicas < 1 || replicas > REPLICAS_MAX)) {
+    throw new KeyvalError('KV_USAGE', `replicas is 1 to ${REPLICAS_MAX}, not ${replicas}`);
+  }
+  if (typeof replaceAfterMs === 'number' && replaceAfterMs > WAIT_MS_MAX) {
+    throw new KeyvalError('KV_USAGE', `replace-after is at most ${WAIT_MS_MAX} ms (49 days), not ${replaceAfterMs} ms`);
+  }
   return agree(host, {
     kind: 'settings',
+    replicas: replicas ?? null,
     min: min === 'auto' ? 0 : (min ?? null),
     onLoss: onLoss ?? null,
     primaries: primaries ?? null,

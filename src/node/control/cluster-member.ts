@@ -2,6 +2,7 @@
  * This node as a member of a cluster: its copy of the Raft log, the cluster map that follows from it, and at the leader the care
  * for who gets the log and who votes.
  */
+
 import { assert } from '../../base/assert.ts';
 import { Absences } from '../../cluster/absence.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
@@ -23,6 +24,7 @@ import { Leadership } from './leadership.ts';
 import type { LinkedPeers } from './linked-peers.ts';
 import { nextChange } from './membership.ts';
 import { type DriverHost, RaftDriver } from './raft-driver.ts';
+import { RemovalNotices, removalText } from './removal-notices.ts';
 import { type Opened, type StateKeeper, stateError } from './state-keeper.ts';
 import type { Waiting } from './waiting.ts';
 
@@ -45,6 +47,9 @@ export class ClusterMember implements DriverHost {
   readonly #joining: Joining;
   readonly #absences: Absences = new Absences();
   readonly #joinRequests: JoinRequests;
+  readonly #notices: RemovalNotices;
+  /** It was removed, and follows the log no more. */
+  #hasLeft = false;
   readonly leadership: Leadership;
   #seniority: readonly NodeId[] = [];
   #leader: NodeId = NOBODY;
@@ -61,6 +66,7 @@ export class ClusterMember implements DriverHost {
     if (data.length > 0) this.clusterMap = decodeMap(data);
     if (data.length > 0 && this.clusterMap === null) throw newer('the cluster map');
     this.#driver = new RaftDriver(this, keeper.nodeId, opened);
+    this.#notices = new RemovalNotices(peers);
     this.#joining = new Joining(peers, self);
     this.#joinRequests = new JoinRequests(ports, peers, (command) => this.#propose(command));
     const nameOf = (id: NodeId): string => this.nameOf(id);
@@ -106,7 +112,12 @@ export class ClusterMember implements DriverHost {
   /** '' unknown. */
   get leaderAddress(): string {
     const { leader } = this.raft;
-    return leader === NOBODY ? '' : this.addressOf(leader);
+    return leader === NOBODY || this.#hasLeft ? '' : this.addressOf(leader);
+  }
+
+  /** By an operator, as far as this node knows. */
+  get isRemoved(): boolean {
+    return this.clusterMap?.removed.includes(this.#host.self.nodeId) ?? false;
   }
 
   /** This incarnation was taken off the cluster map. */
@@ -159,7 +170,9 @@ export class ClusterMember implements DriverHost {
   }
 
   #propose(command: Command): void {
-    const result = this.#driver.propose(encodeCommand(command));
+    const bytes = encodeCommand(command);
+    // An entry that cannot be read would stop every member, at every start.
+    const result = decodeCommand(bytes) === null ? { refused: 'a field is out of range' } : this.#driver.propose(bytes);
     if ('refused' in result)
       this.ports.log.write('debug', 'proposal lost', { kind: command.kind, why: result.refused });
   }
@@ -170,6 +183,15 @@ export class ClusterMember implements DriverHost {
     const leader = this.leaderAddress;
     if (from !== founder.address || leader === '' || leader === from) return;
     this.#host.send(leader, op.JOIN, (frames) => encodeFounder(frames, founder));
+  }
+
+  /** H12: a member sends the cluster map that has removed this node. A node that was started since then ends; others stop serving. */
+  removedBy(clusterMap: ClusterMap): void {
+    if (!this.#joining.isOver(clusterMap))
+      return this.#host.failed(new KeyvalError('KV_STATE', removalText(this.#host.keeper.path)));
+    this.#hasLeft = true;
+    this.#driver.stop();
+    if (clusterMap.version > (this.clusterMap?.version ?? 0)) this.#changed(clusterMap, this.clusterMap);
   }
 
   /** A link is up: what was asked before may not have arrived. */
@@ -202,12 +224,24 @@ export class ClusterMember implements DriverHost {
 
   tick(): void {
     this.#askToBeTakenIn();
+    if (this.#hasLeft) return;
     this.#keepConfiguration();
+    this.#tellRemoved();
+  }
+
+  #tellRemoved(): void {
+    const { clusterMap } = this;
+    if (clusterMap === null || clusterMap.removed.length === 0 || this.raft.commit < this.raft.lastIndex) return;
+    for (const address of this.#notices.due(clusterMap, this.configuration, this.ports.clock.monotonicMs())) {
+      const bytes = encodeMap(clusterMap);
+      this.#host.send(address, op.GONE, (frames) => frames.bytes(bytes, 0, bytes.length));
+    }
   }
 
   #askToBeTakenIn(): void {
     const { ports, waiting, self, keeper } = this.#host;
     const { isTakenIn } = this;
+    if (this.isRemoved) return waiting.for(`its end: ${removalText(keeper.path)}`);
     if (this.isOver)
       return waiting.for('its end: it was taken off the cluster map; start it again to let it join anew');
     if (isTakenIn) waiting.over();

@@ -22,11 +22,12 @@ import { noMembers } from '../../raft/configuration.ts';
 import type { Message, Snapshot } from '../../raft/messages.ts';
 import { Bootstrap, type BootstrapHost } from './bootstrap.ts';
 import { firstConfiguration, founderOf } from './bootstrap-set.ts';
-import { encodeMap, firstMap } from './cluster-map-machine.ts';
+import { decodeMap, encodeMap, firstMap } from './cluster-map-machine.ts';
 import { ClusterMember } from './cluster-member.ts';
 import { nextClusterId, obstacleToRecovery, readyOf, recoveredMap, recoveredState } from './forced-recovery.ts';
 import type { ControlHost, ControlIdentity, ControlPorts, ControlStatus, PeerFacts } from './host.ts';
 import { LinkedPeers } from './linked-peers.ts';
+import { removalText } from './removal-notices.ts';
 import { type Opened, StateKeeper, stateError } from './state-keeper.ts';
 import { controlStatus } from './status.ts';
 import { Waiting } from './waiting.ts';
@@ -184,6 +185,8 @@ export class ControlPlane implements BootstrapHost {
         return given(decodeTold(bytes, start, end), (told) => this.#bootstrap.told(address, told));
       case op.JOIN:
         return given(codec.decodeFounder(bytes, start, end), (founder) => this.#joinAsked(address, founder));
+      case op.GONE:
+        return given(decodeMap(bytes.subarray(start, end)), (clusterMap) => this.#removedBy(address, clusterMap));
       case op.PROP:
         return this.#proposed(address, bytes.slice(start, end));
       default:
@@ -210,6 +213,14 @@ export class ControlPlane implements BootstrapHost {
   #proposed(address: string, command: Uint8Array): boolean {
     const isFellow = this.clusterId !== '' && this.peers.at(address)?.clusterId === this.clusterId;
     return !isFellow || this.#member === null || this.#member.proposed(command);
+  }
+
+  #removedBy(address: string, clusterMap: ClusterMap): void {
+    const { clusterId, partitions } = clusterMap.settings;
+    if (!clusterMap.removed.includes(this.nodeId) || this.peers.at(address)?.clusterId !== clusterId) return;
+    if (clusterId === this.#joins) return this.failed(new KeyvalError('KV_STATE', removalText(this.keeper.path)));
+    const fits = clusterId === this.clusterId && partitions === (this.clusterMap?.settings.partitions ?? partitions);
+    if (fits) this.#member?.removedBy(clusterMap);
   }
 
   #announced(address: string, clusterId: string): void {
@@ -321,6 +332,7 @@ export class ControlPlane implements BootstrapHost {
     const { keeper, ports, peers, commanderHeardMs } = this;
     if (this.#isStopped) return 'this node is stopping';
     if (this.clusterMap === null) return 'this node knows no cluster map yet';
+    if (this.#member?.isRemoved) return 'an operator has removed this node; ask a member';
     if (keeper.isVolatile) return 'this node keeps no state (--data none)';
     if (keeper.isBusy) return 'this node is writing to its state directory; ask again';
     return obstacleToRecovery({

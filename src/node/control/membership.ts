@@ -7,11 +7,14 @@
  *     a witness that learns                           votes
  *     nodes that learn and may vote                   vote, as long as that makes an odd number of voters,
  *                                                     three, or five where five or more nodes are up
+ *     votes lie unevenly in zones                     one node of another zone votes, then one of the fullest is taken out
  *
  * An even number would survive no more failures than one less, and a single voter that has only one other to share with
  * would then stop with either of the two.
  */
-import type { ClusterMap } from '../../cluster/cluster-map.ts';
+import { compareRanks } from '../../base/ranks.ts';
+import type { ClusterMap, MapMember } from '../../cluster/cluster-map.ts';
+import { zoneOf } from '../../cluster/zones.ts';
 import { type Change, isMember, MEMBERS_MAX } from '../../raft/configuration.ts';
 import type { Configuration, NodeId } from '../../raft/messages.ts';
 
@@ -35,7 +38,10 @@ export interface MembershipView {
 }
 
 export function nextChange(view: MembershipView): Change | null {
-  return removal(view) ?? replacement(view) ?? addition(view) ?? promotion(view);
+  const change = removal(view) ?? replacement(view) ?? addition(view);
+  if (change !== null) return change;
+  const wanted = votersByZone(view);
+  return wanted === null ? promotion(view) : stepTowards(wanted, view);
 }
 
 function removal({ self, configuration, clusterMap, isHeard }: MembershipView): Change | null {
@@ -100,4 +106,45 @@ function promotion(view: MembershipView): Change | null {
   // The longest-lived first: they are the ones that will lead.
   const [first] = up.filter(({ id }) => candidates.includes(id)).sort((one, other) => one.joinedAt - other.joinedAt);
   return first !== undefined && voters.length < odd ? { kind: 'add-voter', id: first.id } : null;
+}
+
+/** H15: who should vote, zone after zone in turn; fewer where else one of three zones would have a majority. Null: zones do not matter. */
+function votersByZone(view: MembershipView): NodeId[] | null {
+  const {
+    self,
+    configuration: { voters },
+    clusterMap,
+  } = view;
+  const candidates = candidatesOf(view);
+  const able = clusterMap.members
+    .filter((member) => member !== null)
+    .filter(({ id, health }) => voters.includes(id) || (health === 'up' && candidates.includes(id)));
+  const zones = [...Map.groupBy(able, zoneOf).values()];
+  if (zones.length < 2 || zones.length === able.length) return null;
+  const rank = ({ id, role, joinedAt, slot }: MapMember): number[] => [
+    Number(id !== self),
+    Number(role !== 'witness'),
+    Number(!voters.includes(id)),
+    joinedAt,
+    slot,
+  ];
+  const byRank = (one: MapMember, other: MapMember): number => compareRanks(rank(one), rank(other));
+  const line = zones
+    .flatMap((zone) => zone.sort(byRank).map((member, at) => ({ member, votesOfZone: at + 1 })))
+    .sort((one, other) => one.votesOfZone - other.votesOfZone || byRank(one.member, other.member));
+  const most = Math.min(able.length, Math.max(voters.length, MORE_VOTERS));
+  let count = most % 2 === 0 ? most - 1 : most;
+  while (zones.length >= FEW_VOTERS && (line[count - 1]?.votesOfZone ?? 0) > count / 2) count -= 2;
+  return line.slice(0, count).map(({ member }) => member.id);
+}
+
+/** Votes move only while all voters are heard, and the new one comes first: so the cluster can lose as many nodes all the time. */
+function stepTowards(
+  wanted: readonly NodeId[],
+  { self, configuration: { voters }, isHeard }: MembershipView,
+): Change | null {
+  if (voters.length >= wanted.length && !voters.every((id) => id === self || isHeard(id))) return null;
+  const isOneTooMany = voters.length > wanted.length;
+  const id = isOneTooMany ? voters.find((one) => !wanted.includes(one)) : wanted.find((one) => !voters.includes(one));
+  return id === undefined ? null : { kind: isOneTooMany ? 'remove' : 'add-voter', id };
 }

@@ -259,5 +259,6 @@ const CONTROL_OPCODES: ReadonlySet<number> = new Set([
   op.FNDC,
   op.FNDV,
   op.JOIN,
+  op.GONE,
   op.PROP,
 ]);

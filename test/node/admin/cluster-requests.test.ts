@@ -2,6 +2,7 @@
 
 import test from 'ava';
 import fc from 'fast-check';
+import { SETTINGS_VERSION } from '../../../src/base/versions.ts';
 import { type ClusterMap, NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import {
@@ -320,4 +321,21 @@ test('what is no request is KV_BAD_REQUEST, whatever it is', (t) => {
       );
     }),
   );
+});
+
+test('settings that are out of range, or too new for a member, are refused and not proposed', (t) => {
+  const extras = { propose: () => t.fail() };
+  for (const change of [{ replicas: 0 }, { replicas: 8 }, { replaceAfterMs: 2 ** 32 }]) {
+    t.throws(() => ask(three, { command: 'settings', ...change }, extras), { code: 'KV_USAGE' });
+  }
+  const older = { ...three, settings: { ...three.settings, clusterVersion: SETTINGS_VERSION } };
+  t.throws(() => ask(older, { command: 'settings', replicas: 2 }, extras), { code: 'KV_VERSION' });
+  t.throws(() => ask(older, { command: 'remove', address: '10.0.0.1:6234' }, extras), { code: 'KV_VERSION' });
+});
+
+test('H15: the zone is named without which the voters have no majority', (t) => {
+  const criticalOf = (zones: string): unknown =>
+    summaryOf([...zones].reduce((clusterMap, zone, slot) => withMember(clusterMap, slot, { zone }), three))
+      .criticalZones;
+  t.deepEqual(['aab', 'abc', 'aaa'].map(criticalOf), [['a'], [], []]);
 });

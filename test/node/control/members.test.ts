@@ -283,3 +283,55 @@ test('snapshot: a member that missed more than the log keeps gets the cluster ma
   t.is(snapshots, 1);
   t.is(textOf(node.plane?.clusterMap ?? null), textOf(leader.plane?.clusterMap ?? null));
 });
+
+/** An operator removes the node as lost. */
+function drop(world: World, { address, incarnation }: SimNode): void {
+  world.run(3000);
+  const { plane } = commanderOf(world);
+  const slot = plane?.clusterMap?.members.findIndex((member) => member?.address === address) ?? -1;
+  plane?.propose({ kind: 'drop', slot, incarnation, nowMs: world.unixMs, mayLose: false });
+  world.run(3000);
+}
+
+test('H12: a node that was removed while it was down is refused and told the way back, which works', (t) => {
+  const world = founded();
+  const [node] = others(world) as [SimNode];
+  node.crash();
+  drop(world, node);
+  node.start();
+  world.until('refused', () => node.failure !== null);
+  t.is(node.failure?.code, 'KV_STATE');
+  t.regex(node.failure?.message ?? '', /has removed this node .* move its state directory \/data\/.* away/);
+  node.wipe();
+  node.start();
+  settled(world);
+  t.true(namedIn(world, node));
+});
+
+test('H12: a node that was removed while it was cut off is told, and keeps getting the cluster map', (t) => {
+  const world = founded();
+  const [node] = others(world) as [SimNode];
+  for (const address of ABC) if (address !== node.address) world.cut(address, node.address);
+  drop(world, node);
+  t.true(node.plane?.isMember);
+  world.heal();
+  world.until('told', () => node.plane?.isMember === false);
+  commanderOf(world).plane?.propose(touch(commanderOf(world)));
+  world.run(2000);
+  t.regex(node.plane?.status.waitsFor ?? '', /an operator has removed this node/);
+  t.deepEqual(node.plane?.clusterMap, commanderOf(world).plane?.clusterMap);
+  t.regex(node.plane?.obstacleToRecovery() ?? '', /has removed this node/);
+});
+
+test('a command that no member could read does not get into the log', (t) => {
+  const world = founded();
+  commanderOf(world).plane?.propose({
+    kind: 'settings',
+    min: null,
+    onLoss: null,
+    primaries: null,
+    replaceAfterMs: 2 ** 40,
+  });
+  world.run(1000);
+  t.is(world.up.length, 3);
+});

@@ -18,6 +18,8 @@ interface Case {
   readonly lost?: readonly number[];
   /** Removed by an operator. */
   readonly leaving?: readonly number[];
+  /** A letter for each slot. */
+  readonly zones?: string;
 }
 
 function memberOf(number: number, slot: number): MapMember {
@@ -54,7 +56,12 @@ function changeOf(given: Case): string {
   const view: MembershipView = {
     self: 1,
     configuration: { voters, learners },
-    clusterMap: { members: clusterMap.map(memberOf).map(drained) } as unknown as ClusterMap,
+    clusterMap: {
+      members: clusterMap
+        .map(memberOf)
+        .map(drained)
+        .map((member) => ({ ...member, zone: given.zones?.[member.slot] ?? '' })),
+    } as unknown as ClusterMap,
     isHeard: (id) => !silent.includes(id),
     isAway: (id) => away.includes(id) || lost.includes(id),
     isLost: (id) => lost.includes(id),
@@ -131,4 +138,33 @@ test('H14: without a successor it goes when it is lost, and only if three voters
 test('H14: nobody goes where those who remain are not heard by more than half', (t) => {
   const three = { voters: [1, 2, 3], clusterMap: [1, -2, -3, 4], silent: [2, 3], learners: [4], askingForVotes: [4] };
   t.is(changeOf({ ...three, lost: [2, 3] }), 'none');
+});
+
+/** The zones of the voters when nothing changes any more; the first `count` members vote at first. */
+function votingZones(zones: string, count: number, silent: readonly number[] = []): string {
+  const all = [...zones].map((_, slot) => slot + 1);
+  let voters = all.slice(0, count);
+  for (let step = 0; step < 20; step += 1) {
+    const learners = all.filter((id) => !voters.includes(id));
+    const [kind, id] = changeOf({ voters, learners, clusterMap: all, askingForVotes: learners, zones, silent }).split(
+      ' ',
+    );
+    if (kind === 'none')
+      return voters
+        .map((one) => zones[one - 1])
+        .sort()
+        .join('');
+    voters = kind === 'remove' ? voters.filter((one) => one !== Number(id)) : [...voters, Number(id)];
+  }
+  return 'no end';
+}
+
+test('H15: votes come to lie in as many zones as there are, and of three none has a majority', (t) => {
+  t.is(votingZones('aabc', 3), 'abc');
+  t.is(votingZones('aaabc', 3), 'abc');
+  t.is(votingZones('aaabc', 5), 'abc');
+  t.is(votingZones('aaabbbccc', 3), 'aabbc');
+  t.is(votingZones('aaaaabb', 5), 'aaabb');
+  t.is(votingZones('aab', 1), 'aab');
+  t.is(votingZones('aabc', 3, [3]), 'aab', 'no vote moves while a voter is silent');
 });

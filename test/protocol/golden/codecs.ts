@@ -83,6 +83,7 @@ export const bodyCodecs: Readonly<Record<string, BodyCodec>> = {
   FNDC: control.founded,
   FNDV: control.voteTold,
   JOIN: control.joinAsked,
+  GONE: anything,
   PROP: anything,
   RPVQ: control.raft('pre-vote'),
   RPVD: control.raft('pre-vote-reply'),

@@ -1,0 +1,2 @@
+/** Copies of a key that can be asked for. */
+export const REPLICAS_MAX = 7;
