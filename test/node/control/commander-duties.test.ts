@@ -15,6 +15,7 @@ test('a dead member is not up again because the commander stood still', (t) => {
   const peers = addresses.map((name, slot) => {
     const peer = new Peer(slot, name, { host: name, port: 1 }, null as unknown as Uploads);
     peer.incarnation = Buffer.from(clusterMap.members[slot]?.incarnation ?? '', 'hex');
+    peer.protocolVersion = clusterMap.settings.clusterVersion;
     return peer;
   });
   const proposed: string[] = [];
