@@ -5,6 +5,7 @@ export const faultKinds = [
   'kill of a primary',
   'kill of the commander',
   'kill of any node',
+  'loss of a machine',
   'pause',
   'one-way partition',
   'full partition',
@@ -23,9 +24,9 @@ export interface Fault {
   readonly aim: Aim;
   /** How long it lasts; of a kill: how long the node stays away. */
   readonly lastsMs: number;
-  /** A killed node comes back without its state directory. */
+  /** A killed node comes back without its state directory; the first successor of a lost machine is lost, too. */
   readonly forgets: boolean;
-  /** Bytes of a partition are lost and its connections reset, or all comes later. */
+  /** Bytes of a partition are lost and its connections reset, or all comes later; a lost machine is removed at once. */
   readonly loses: boolean;
   /** Of a partition: to the node rather than from it. */
   readonly inwards: boolean;
@@ -35,6 +36,8 @@ export interface Fault {
 
 export interface FaultCounts {
   readonly kills: number;
+  /** Machines that are lost for good and replaced. */
+  readonly losses?: number;
   readonly pauses: number;
   readonly partitions: number;
   /** Delays, clogs and resets, so many of each. */
@@ -53,7 +56,7 @@ const ANY_SHARE = 0.1;
 const FORGET_SHARE = 0.3;
 
 /** All faults of a run, in the order that the random numbers give. */
-export function planFaults({ kills, pauses, partitions, nuisances }: FaultCounts, random: Prng): Fault[] {
+export function planFaults({ kills, losses = 0, pauses, partitions, nuisances }: FaultCounts, random: Prng): Fault[] {
   const faults = [
     ...times(kills, () => kill(random)),
     ...times(pauses, () => fault(random, 'pause', PAUSE_MS)),
@@ -61,6 +64,7 @@ export function planFaults({ kills, pauses, partitions, nuisances }: FaultCounts
     ...times(nuisances, () => fault(random, 'delay', NUISANCE_MS)),
     ...times(nuisances, () => fault(random, 'clog', NUISANCE_MS)),
     ...times(nuisances, () => fault(random, 'reset', { min: 0, max: 0 })),
+    ...times(losses, () => fault(random, 'loss of a machine', AWAY_MS)),
   ];
   return shuffled(faults, random);
 }

@@ -25,17 +25,21 @@ export function plainHosts(hosts: readonly string[], port: number): NodeHosts[] 
 
 export interface Hosts {
   readonly nodes: readonly NodeHosts[];
+  /** For machines that come later. */
+  readonly spares: readonly NodeHosts[];
   readonly clients: readonly string[];
   readonly tool: string;
 }
 
-export function hostsOf(nodes: number, clients: number, port: number): Hosts {
+export function hostsOf(nodes: number, clients: number, port: number, spares = 0): Hosts {
+  const all = range(nodes + spares).map((index) => ({
+    host: `127.0.0.${FIRST + index}`,
+    listen: `127.0.0.${FIRST + index}:${port}`,
+    address: `127.0.1.${FIRST + index}:${port}`,
+  }));
   return {
-    nodes: range(nodes).map((index) => ({
-      host: `127.0.0.${FIRST + index}`,
-      listen: `127.0.0.${FIRST + index}:${port}`,
-      address: `127.0.1.${FIRST + index}:${port}`,
-    })),
+    nodes: all.slice(0, nodes),
+    spares: all.slice(nodes),
     clients: range(clients).map((index) => `127.0.2.${FIRST + index}`),
     tool: `127.0.3.${FIRST}`,
   };

@@ -4,6 +4,7 @@ import type { Prng } from '../../src/base/prng.ts';
 import { type Fault, type FaultKind, shuffled } from './faults.ts';
 import { type ChaosNode, pauseProcess } from './nodes.ts';
 import { NO_FAULTS } from './relay.ts';
+import { Replacements } from './replacements.ts';
 import type { Scene } from './scene.ts';
 import { partitionsOf, type WhoIsWho } from './who-is-who.ts';
 
@@ -44,10 +45,12 @@ const CLOG = { bytesPerSecond: 30_000 } as const;
 export class Injector {
   readonly #scene: Scene;
   readonly #random: Prng;
+  readonly #replacements: Replacements;
 
   constructor(scene: Scene, random: Prng) {
     this.#scene = scene;
     this.#random = random;
+    this.#replacements = new Replacements(scene, WHOLE_MS_MAX);
   }
 
   /** The cluster must be whole: what one fault did is not mixed with what the next one does. */
@@ -87,6 +90,7 @@ export class Injector {
       case 'kill of a primary':
       case 'kill of the commander':
       case 'kill of any node':
+      case 'loss of a machine':
         return this.#kill(fault, node, led);
       case 'pause':
         return this.#pause(fault, node);
@@ -113,10 +117,11 @@ export class Injector {
     return failovers.map((ns) => ns / NS_PER_MS);
   }
 
-  /** A killed node is started again; gives what is wrong with that. */
-  async #comesBack({ forgets }: Fault, node: ChaosNode): Promise<string | null> {
+  /** A killed node is started again, a lost one replaced; gives what is wrong with that. */
+  async #comesBack(fault: Fault, node: ChaosNode): Promise<string | null> {
     if (node.isUp) return null;
-    await node.start({ forget: forgets });
+    if (fault.kind === 'loss of a machine') return this.#replacements.replace(node, fault);
+    await node.start({ forget: fault.forgets });
     return node.untilReady();
   }
 
@@ -129,7 +134,7 @@ export class Injector {
 
   async #disturb(fault: Fault, node: ChaosNode): Promise<never[]> {
     const { relays, hosts } = this.#scene;
-    const nodes = hosts.nodes.map(({ host }) => host).filter((host) => host !== node.hosts.host);
+    const nodes = this.#scene.nodes.all.filter((other) => other !== node).map((other) => other.hosts.host);
     const others = fault.kind === 'clients cut off' ? hosts.clients : this.#some(nodes, fault.share);
     await this.#strike(fault, node.hosts.host, others);
     this.#mark();

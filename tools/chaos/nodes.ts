@@ -39,6 +39,8 @@ export class ChaosNode {
   readonly #args: readonly string[];
   /** For its first process only. */
   readonly #firstArgs: readonly string[];
+  /** How it finds the others. */
+  #others: readonly string[];
   #entry: string;
   #process: NodeProcess | null = null;
   #isUp = false;
@@ -51,8 +53,8 @@ export class ChaosNode {
     this.#entry = entry;
     this.#firstArgs = isNew ? ['--new'] : [];
     const { listen, address } = this.hosts;
-    const peers = hosts.map((host) => host.address).join(',');
-    this.#args = ['--peers', peers, '--listen', listen, '--advertise', address, '--data', this.#place, ...args];
+    this.#others = ['--peers', hosts.map((host) => host.address).join(',')];
+    this.#args = ['--listen', listen, '--advertise', address, '--data', this.#place, ...args];
   }
 
   get name(): string {
@@ -67,11 +69,16 @@ export class ChaosNode {
     return this.#running.pid as number;
   }
 
+  /** From its next start on it founds no cluster, and joins that of `nodes`. */
+  joins(nodes: readonly ChaosNode[]): void {
+    this.#others = ['--new=false', '--join', nodes.flatMap((node) => (node === this ? [] : [node.name])).join(',')];
+  }
+
   /** Starts the process, without its state directory if it `forget`s; `untilReady` waits for it. */
   async start({ forget = false, entry = this.#entry }: StartOptions = {}): Promise<void> {
     this.#entry = entry;
     if (forget) await rm(this.#place, { recursive: true, force: true });
-    const args = this.#logs.length === 0 ? [...this.#args, ...this.#firstArgs] : this.#args;
+    const args = [...this.#others, ...this.#args, ...(this.#logs.length === 0 ? this.#firstArgs : [])];
     const logFile = `${this.#place}-${this.#logs.length + 1}.log`;
     this.#logs.push(logFile);
     const process = new NodeProcess({ entry, args, address: this.name, logFile });
@@ -127,7 +134,10 @@ export class ChaosNode {
 }
 
 export class ChaosNodes implements AsyncDisposable {
-  readonly all: readonly ChaosNode[];
+  /** Without those that are gone for good. */
+  all: readonly ChaosNode[];
+  readonly #ever: ChaosNode[];
+  readonly #options: ChaosNodesOptions;
 
   /** Resolves when all serve. @throws Error with the tail of a log */
   static async start(options: ChaosNodesOptions): Promise<ChaosNodes> {
@@ -144,6 +154,25 @@ export class ChaosNodes implements AsyncDisposable {
 
   private constructor(options: ChaosNodesOptions) {
     this.all = options.hosts.map((_, index) => new ChaosNode(index, options));
+    this.#ever = [...this.all];
+    this.#options = options;
+  }
+
+  /** Starts a new machine, which joins the others; `untilReady` waits for it. */
+  async add(place: NodeHosts): Promise<ChaosNode> {
+    const hosts = [...this.#ever.map((node) => node.hosts), place];
+    const added = new ChaosNode(this.#ever.length, { ...this.#options, hosts, isNew: false });
+    this.#ever.push(added);
+    this.all = [...this.all, added];
+    for (const node of this.all) node.joins(this.all);
+    await added.start();
+    return added;
+  }
+
+  /** Kills a node for good. */
+  async lose(lost: ChaosNode): Promise<void> {
+    this.all = this.all.filter((node) => node !== lost);
+    await lost.kill();
   }
 
   get up(): readonly ChaosNode[] {
@@ -152,7 +181,7 @@ export class ChaosNodes implements AsyncDisposable {
 
   /** Lines of all logs that speak of a bug. */
   get complaints(): string[] {
-    return this.all.flatMap((node) => node.logged(COMPLAINT, Infinity).map((line) => `log of ${node.name}: ${line}`));
+    return this.#ever.flatMap((node) => node.logged(COMPLAINT, Infinity).map((line) => `log of ${node.name}: ${line}`));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -8,6 +8,7 @@ export type ScenarioName = (typeof scenarioNames)[number];
 export interface ChaosOptions extends FaultCounts {
   readonly scenario: readonly ScenarioName[];
   readonly nodes: number;
+  readonly losses: number;
   readonly seconds: number;
   readonly rate: number;
   readonly keys: number;
@@ -37,9 +38,10 @@ export const chaosTool: Tool<ChaosOptions> = {
   options: {
     scenario: someOf('what is played', scenarioNames, ['faults']),
     nodes: whole('how many nodes', 5, 3, 20),
-    seconds: whole('over how long the faults are spread; at most twice as long', 900, 1, 86_400),
+    seconds: whole('over how long the faults are spread; those left after twice as long are left out', 900, 1, 86_400),
     rate: whole('operations a second', 5000, 1, 100_000),
     kills: whole('how many kill −9, each with a restart', 100, 0, 10_000),
+    losses: whole('how many machines are lost for good, and replaced under other addresses', 0, 0, 100),
     pauses: whole('how many SIGSTOP of 0.7 to 5 s', 30, 0, 10_000),
     partitions: whole('how many partitions of the network, one-way and full', 30, 0, 10_000),
     nuisances: whole('how many delays, clogs and resets of connections, of each', 5, 0, 10_000),

@@ -35,7 +35,7 @@ export function faultsOutcome({ planned, incidents, end, judgements, complaints 
     ...complaints,
   ];
   const blocks = [kindTable(incidents), failoverTable(incidents), requestLines(end), judgementLine(judgements)];
-  return { title: 'faults', text: blocks.join('\n\n'), failures };
+  return { title: `faults: ${incidents.length} of ${planned}`, text: blocks.join('\n\n'), failures };
 }
 
 /** Requests that ended in either of three ways. */
@@ -43,11 +43,11 @@ export function requestsOf({ totals }: LoadEnd): number {
   return totals.succeeded + totals.refused + totals.unknown;
 }
 
+/** Faults for which no time was left say nothing of the cluster: each that came had its own time to be got over. */
 export function incidentFailures(planned: number, incidents: readonly Incident[]): string[] {
-  const left = planned - incidents.length;
   const stuck = incidents.filter(({ obstacle }) => obstacle !== null);
   return [
-    ...(left > 0 ? [`${count(left, 'fault')} of ${planned} did not come in the time there was`] : []),
+    ...(planned > 0 && incidents.length === 0 ? [`none of ${count(planned, 'fault')} came`] : []),
     ...stuck.map(({ kind, node, obstacle }) => `not whole in time after a ${kind} at ${node}: ${obstacle}`),
   ];
 }

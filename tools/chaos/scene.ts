@@ -37,6 +37,8 @@ export interface Course {
 
 export interface SceneOptions extends Pick<ChaosOptions, 'nodes' | 'port' | 'rate' | 'keys' | 'loops' | 'seed'> {
   readonly folder: string;
+  /** Machines that will be lost: each may need two new ones. */
+  readonly losses?: number;
   readonly nodeArgs?: readonly string[];
   /** No locks of a former cluster are waited for. */
   readonly isNew?: boolean;
@@ -73,10 +75,13 @@ export class Scene implements AsyncDisposable {
   /** Resolves when all nodes serve and the clients are connected. @throws Error saying what does not start */
   static async start(options: SceneOptions): Promise<Scene> {
     const { folder, nodeArgs = [], isNew = true, programs = 0, tampers = false, entry, history } = options;
-    const hosts = hostsOf(options.nodes, CLIENTS + programs, options.port);
+    const hosts = hostsOf(options.nodes, CLIENTS + programs, options.port, 2 * (options.losses ?? 0));
     const endpoints = hosts.nodes.map(({ address }) => address);
     await using started = new AsyncDisposableStack();
-    const addresses = hosts.nodes.map(({ address, listen }) => ({ listen: address, target: listen }));
+    const addresses = [...hosts.nodes, ...hosts.spares].map(({ address, listen }) => ({
+      listen: address,
+      target: listen,
+    }));
     const relaying = { addresses, tampers };
     const relays = started.use(await startThread<RelayNetwork>(new URL('relay-thread.ts', import.meta.url), relaying));
     const args = ['--partitions', `${PARTITIONS}`, '--log-level', 'info', ...nodeArgs];

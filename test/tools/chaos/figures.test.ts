@@ -127,7 +127,8 @@ test('a run passes only if nothing was lost, nothing is wrong and little is unkn
   const failures = (change: Partial<FaultsReport>): number => faultsOutcome({ ...good, ...change }).failures.length;
   t.is(failures({ end: { ...end, unread: 1 } }), 1);
   t.is(failures({ end: { ...end, totals: { succeeded: 940, refused: 9, unknown: 51 } } }), 1);
-  t.is(failures({ planned: 2 }), 1);
+  t.is(failures({ planned: 2 }), 0, 'no time was left for one');
+  t.is(failures({ incidents: [] }), 1);
   t.is(failures({ incidents: [{ ...incident, obstacle: 'a node is down' }] }), 1);
   t.is(failures({ complaints: ['uncaught'] }), 1);
   t.is(failures({ judgements: [{ history: 'h-1', verdict: 'undecided', violations: ['h-1: undecided'] }] }), 1);

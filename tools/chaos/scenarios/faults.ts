@@ -5,14 +5,14 @@ import { type Fault, planFaults } from '../faults.ts';
 import { type Incident, Injector } from '../injector.ts';
 import { judgeHistories } from '../judging.ts';
 import { faultsOutcome, type Outcome } from '../report.ts';
-import { type Course, type Scene, withScene } from '../scene.ts';
+import { type Course, type Scene, type SceneOptions, withScene } from '../scene.ts';
 import { milliseconds } from '../table.ts';
 
 /** The sessions are there and the engines have compiled what they run. */
 export const WARM_UP_MS = 3000;
 const NOTHING_ELSE_MS = 20;
 /** Whoever is away for a second is replaced: each longer fault ends in replicas that are made anew, and in places that move back. */
-const HEALING = { nodeArgs: ['--replace-after', '1s'] };
+export const HEALING: Partial<SceneOptions> = { nodeArgs: ['--replace-after', '1s'] };
 /** Faults that take longer than planned stretch the run up to this much of its time. */
 const STRETCH = 2;
 
@@ -54,7 +54,10 @@ export async function injectAll(
   for (const [index, fault] of plan.entries()) {
     // Spread over the time there is; one that comes late comes at once.
     await rest((index * endMs) / plan.length - passedMs(), stop);
-    if (stop.aborted || passedMs() > endMs * STRETCH) break;
+    if (stop.aborted) break;
+    if (passedMs() > endMs * STRETCH) {
+      return say(`${plan.length - index} of ${plan.length} faults are left out: they need more --seconds`);
+    }
     const incident = await Promise.race([injector.bring(fault), scene.load.broken]);
     incidents.push(incident);
     if (options.verbose || incident.obstacle !== null) say(textOf(incident));

@@ -15,7 +15,7 @@ import { Programs } from '../locks/programs.ts';
 import { locksOutcome } from '../locks/report.ts';
 import type { Outcome } from '../report.ts';
 import { type Course, type Scene, withScene } from '../scene.ts';
-import { injectAll } from './faults.ts';
+import { HEALING, injectAll } from './faults.ts';
 
 const WARM_UP_MS = 2000;
 /** Loops per hot key: there is always somebody in line. */
@@ -33,9 +33,12 @@ interface Played {
 }
 
 export async function runLocks(course: Course): Promise<Outcome> {
-  const { seed, lockClients, lockLoops } = course.options;
+  const { seed, lockClients, lockLoops, losses } = course.options;
   const plan = planFaults(course.options, new Prng(seed).fork('plan'));
-  const played = await withScene(course, (scene) => play(scene, plan, course), { programs: lockClients });
+  const played = await withScene(course, (scene) => play(scene, plan, course), {
+    programs: lockClients,
+    ...(losses > 0 ? HEALING : {}),
+  });
   const { judged, harmed } = played;
   const figures = lockFigures({ ...judged, harmed, loops: lockClients * lockLoops });
   return locksOutcome({ ...played, planned: plan.length, figures });
@@ -48,7 +51,8 @@ async function play(scene: Scene, plan: readonly Fault[], course: Course): Promi
   const originNs = process.hrtime.bigint();
   say(`starting ${lockClients} programs of ${loops} loops each, ${hotKeys} locks`);
   await using programs = await Programs.start({
-    endpoints: scene.endpoints,
+    // A program may be started when all of the first nodes are gone.
+    endpoints: [...scene.endpoints, ...scene.hosts.spares.map(({ address }) => address)],
     hosts: scene.programHosts,
     folder: join(folder, 'programs'),
     loops,

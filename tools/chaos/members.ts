@@ -1,0 +1,47 @@
+/** Waiting for changes of the membership, as an operator does. Each wait gives what stands in the way when its time is up, or null. */
+import { setTimeout as delay } from 'node:timers/promises';
+import { type Client, KeyvalError } from '../../src/index.ts';
+
+const LOOK_MS = 200;
+
+async function until(waitMs: number, look: () => Promise<string | null>): Promise<string | null> {
+  const untilMs = performance.now() + waitMs;
+  for (;;) {
+    const obstacle = await look().catch((error: unknown) => {
+      if (error instanceof KeyvalError) return error.message;
+      throw error;
+    });
+    if (obstacle === null || performance.now() > untilMs) return obstacle;
+    await delay(LOOK_MS);
+  }
+}
+
+export function untilMember(client: Client, address: string, waitMs: number): Promise<string | null> {
+  return until(waitMs, async () => {
+    const { members } = await client.admin().members();
+    return members.some((member) => member.address === address) ? null : `${address} is no member`;
+  });
+}
+
+/** Removes a member, and waits until it is off the cluster map. */
+export function untilRemoved(client: Client, address: string, isLost: boolean, waitMs: number): Promise<string | null> {
+  return until(waitMs, async () => {
+    const { members } = await client.admin().members();
+    const member = members.find((one) => one.address === address);
+    if (member === undefined) return null;
+    if (member.leavesWith == null) await client.admin().removeMember(address, { isLost });
+    return `${address} is a member still`;
+  });
+}
+
+/** Until all copies lie where they are to, on each of `addresses` and nowhere else. */
+export function untilKeptBy(client: Client, addresses: readonly string[], waitMs: number): Promise<string | null> {
+  const nameOf = (some: readonly string[]): string => [...new Set(some)].sort().join(', ');
+  return until(waitMs, async () => {
+    const partitions = await client.admin().partitions();
+    const open = partitions.filter(({ state, inSync, target }) => state !== 'ok' || nameOf(inSync) !== nameOf(target));
+    if (open.length > 0) return `${open.length} partitions are not in place, the first: ${JSON.stringify(open[0])}`;
+    const keepers = nameOf(partitions.flatMap(({ inSync }) => inSync));
+    return keepers === nameOf(addresses) ? null : `the copies lie on ${keepers}`;
+  });
+}
