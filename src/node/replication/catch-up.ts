@@ -1,27 +1,28 @@
 /**
  * Bringing a follower that lacks more than the log has to where the log goes on (R21): its primary sends it a snapshot over
- * the bulk link, slice by slice, each when the one before has come; the follower puts it together beside what it has and
- * switches at once. The log behind the snapshot is kept meanwhile.
+ * the bulk link, slice by slice, as fast as leaves requests undisturbed (H8); snapshot-receiver.ts puts it together. The log
+ * behind the snapshot is kept meanwhile (followers.ts). One that cannot succeed is given up, and tried again later (H7).
  */
-import { readU16, readU32 } from '../../base/bytes.ts';
-import { KeyvalError } from '../../errors.ts';
-import { SNAP, SNPD } from '../../protocol/opcode.ts';
+import { readU32 } from '../../base/bytes.ts';
+import type { TimerHandle } from '../../base/ports.ts';
+import { SNAP } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
 import { type Follower, FollowerState } from '../../replication/follower.ts';
 import type { NodeContext } from '../context.ts';
-import type { PartitionBackup } from '../partition/partition-backup.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
-import type { PartitionReplica } from '../partition/partition-replica.ts';
 import type { Peer } from '../peers/peer.ts';
-import { StateLoader } from '../snapshot/state-loader.ts';
-import { type SnapshotHead, StateSnapshot } from '../snapshot/state-snapshot.ts';
+import { StateSnapshot } from '../snapshot/state-snapshot.ts';
+import { LONG_LOG_BYTES } from './followers.ts';
 import type { Replicator } from './replicator.ts';
+import { SLICES_MAX, SliceWindow } from './slice-window.ts';
+import { SnapshotReceiver, STALLED_FILL_MS } from './snapshot-receiver.ts';
 
 /** Snapshots that a node sends at a time. */
 const SENDING_MAX = 2;
 const SLICE_BYTES = 64 * 1024;
-/** Slices on their way that have not been told to have come. */
-const WINDOW = 8;
+/** The wait after a snapshot that was given up; it doubles each time. */
+const RETRY_MS = 1000;
+const RETRY_MS_MAX = 60_000;
 
 interface Sending {
   readonly number: number;
@@ -30,41 +31,48 @@ interface Sending {
   readonly peer: Peer;
   readonly position: number;
   readonly snapshot: StateSnapshot;
-  /** Slices on their way. */
-  open: number;
+  readonly window: SliceWindow;
+  /** When the slices on their way were sent. */
+  readonly open: number[];
+  /** Slices that the follower has taken, and when the last one was, or the snapshot began. */
+  taken: number;
+  progressAtMs: number;
+  pause: TimerHandle | null;
   /** All slices have left. */
   sentAll: boolean;
 }
 
-interface Loading {
-  readonly number: number;
-  readonly peer: Peer;
-  readonly backup: PartitionBackup;
-  readonly loader: StateLoader;
+/** When a follower may be sent a snapshot again, and how long it waits if that fails, too. */
+interface Retry {
+  readonly atMs: number;
+  readonly nextMs: number;
 }
 
 export class CatchUp {
-  /** Snapshots installed here so far, and sent. */
-  installed = 0;
+  /** Snapshots sent so far. */
   sent = 0;
   readonly #context: NodeContext;
-  readonly #replicator: Replicator;
+  readonly #receiver: SnapshotReceiver;
   readonly #sending: Set<Sending> = new Set();
-  /** By partition. */
-  readonly #loading: Map<number, Loading> = new Map();
+  readonly #windows: WeakMap<Peer, SliceWindow> = new WeakMap();
+  readonly #retries: WeakMap<Follower, Retry> = new WeakMap();
   #lastNumber = 0;
   /** Where the next look begins: no partition waits for all those before it. */
   #from = 0;
 
   constructor(context: NodeContext, replicator: Replicator) {
     this.#context = context;
-    this.#replicator = replicator;
+    this.#receiver = new SnapshotReceiver(context, replicator);
+  }
+
+  /** Snapshots installed here so far. */
+  get installed(): number {
+    return this.#receiver.installed;
   }
 
   get bytes(): number {
-    let bytes = 0;
+    let { bytes } = this.#receiver;
     for (const { snapshot } of this.#sending) bytes += snapshot.bytes;
-    for (const { loader } of this.#loading.values()) bytes += loader.bytes;
     return bytes;
   }
 
@@ -72,7 +80,8 @@ export class CatchUp {
 
   /** To be called often: begins what is due, and ends what has no sense any more. */
   tick(): void {
-    for (const one of [...this.#sending]) if (!this.#isWanted(one)) this.#end(one);
+    this.#receiver.tick();
+    for (const one of [...this.#sending]) this.#look(one);
     const { primaries } = this.#context;
     for (let step = 0; step < primaries.length; step += 1) {
       if (this.#sending.size >= SENDING_MAX) return;
@@ -83,9 +92,16 @@ export class CatchUp {
     }
   }
 
-  #isWanted({ partition, follower, peer, snapshot }: Sending): boolean {
+  #look(one: Sending): void {
+    if (!this.#isWanted(one)) this.#end(one);
+    else if (one.partition.log.first > one.position) this.#giveUp(one, 'writes come faster than it is copied');
+    else if (this.#context.nowMs - one.progressAtMs > STALLED_FILL_MS)
+      this.#giveUp(one, 'the receiver does not answer');
+  }
+
+  #isWanted({ partition, follower, peer }: Sending): boolean {
     const linked = this.#context.members.peerOf(follower.member) === peer && peer.bulk !== null;
-    return linked && !partition.ended && !snapshot.failed && follower.state === FollowerState.needsSnapshot;
+    return linked && !partition.ended && follower.state === FollowerState.needsSnapshot;
   }
 
   #beginFor(partition: PartitionPrimary, follower: Follower): void {
@@ -93,6 +109,10 @@ export class CatchUp {
     const peer = this.#context.members.peerOf(follower.member);
     if (peer === null || peer.bulk === null || !peer.healthy) return;
     for (const one of this.#sending) if (one.follower === follower) return;
+    const retry = this.#retries.get(follower);
+    if (retry !== undefined && this.#context.nowMs < retry.atMs) return;
+    const window = this.#windows.get(peer) ?? new SliceWindow();
+    this.#windows.set(peer, window);
     const { kept, state } = partition;
     const { epochs } = kept.replica;
     const head = {
@@ -112,7 +132,11 @@ export class CatchUp {
       peer,
       position: kept.applied,
       snapshot,
-      open: 0,
+      window,
+      open: [],
+      taken: 0,
+      progressAtMs: this.#context.nowMs,
+      pause: null,
       sentAll: false,
     };
     follower.snapshotAt = kept.applied;
@@ -125,16 +149,39 @@ export class CatchUp {
     this.#send(one);
   }
 
+  /** H8: writes stand still until it has come, or soon will; or it has failed before. */
+  #isUrgent({ partition, follower }: Sending): boolean {
+    return (
+      partition.primary.frozen ||
+      follower.mustHold ||
+      partition.log.usedBytes > LONG_LOG_BYTES ||
+      this.#retries.has(follower)
+    );
+  }
+
+  #sendSoon(one: Sending): void {
+    const pauseMs = this.#isUrgent(one) ? 0 : one.window.pauseMs;
+    if (pauseMs === 0) return this.#send(one);
+    one.pause ??= this.#context.ports.timers.after(pauseMs, () => {
+      one.pause = null;
+      this.#context.touch();
+      if (this.#isWanted(one)) this.#send(one);
+    });
+  }
+
   #send(one: Sending): void {
     const { peer, snapshot, partition, number } = one;
-    while (one.open < WINDOW && !one.sentAll) {
-      const slice = peer.bulk === null ? null : snapshot.next(SLICE_BYTES);
-      if (peer.bulk === null || snapshot.failed) return this.#end(one);
+    const slices = this.#isUrgent(one) ? SLICES_MAX : one.window.slices;
+    // The first slice goes alone: the follower may refuse it.
+    while (one.open.length < (one.taken === 0 ? 1 : slices) && !one.sentAll) {
+      if (peer.bulk === null) return this.#end(one);
+      const slice = snapshot.next(SLICE_BYTES);
+      if (snapshot.failed) return this.#giveUp(one, 'this node lacks the memory for it; see --max-memory');
       if (slice === null) {
         one.sentAll = true;
         return;
       }
-      one.open += 1;
+      one.open.push(this.#context.nowMs);
       const { frames } = peer.bulk;
       frames.begin(SNAP, 0);
       frames.u16(partition.id);
@@ -145,7 +192,17 @@ export class CatchUp {
     }
   }
 
+  #giveUp(one: Sending, message: string): void {
+    const { follower, partition, peer } = one;
+    const { log, nowMs } = this.#context;
+    this.#end(one);
+    const againInMs = this.#retries.get(follower)?.nextMs ?? RETRY_MS;
+    this.#retries.set(follower, { atMs: nowMs + againInMs, nextMs: Math.min(RETRY_MS_MAX, 2 * againInMs) });
+    log.write('warn', 'snapshot given up', { partition: partition.id, to: peer.name, message, againInMs });
+  }
+
   #end(one: Sending): void {
+    one.pause?.cancel();
     one.snapshot.close();
     one.follower.snapshotAt = -1;
     this.#sending.delete(one);
@@ -157,18 +214,21 @@ export class CatchUp {
     const number = readU32(bytes, start + codec.SNAP_NUMBER);
     for (const one of this.#sending) {
       if (one.number !== number || one.peer !== peer) continue;
-      one.open -= 1;
       this.#goOn(one, bytes[start + codec.SNAPPED_STATUS] as number);
     }
     return true;
   }
 
   #goOn(one: Sending, status: number): void {
-    if (status === codec.SnapStatus.more) return this.#send(one);
+    if (status === codec.SnapStatus.more) return this.#taken(one);
+    // A refusal of the first slice has cost little: the follower is busy, say, and is asked again with the next tick.
+    if (status !== codec.SnapStatus.installed && one.taken > 0)
+      return this.#giveUp(one, 'the receiver has refused it; see its log');
     const { follower, partition, position, peer } = one;
     this.#end(one);
     if (status !== codec.SnapStatus.installed) return;
     this.sent += 1;
+    this.#retries.delete(follower);
     // It may have said already what it holds now: that comes over another link.
     if (follower.state === FollowerState.needsSnapshot) {
       follower.state = FollowerState.unknown;
@@ -179,103 +239,30 @@ export class CatchUp {
     this.tick();
   }
 
+  #taken(one: Sending): void {
+    const { nowMs } = this.#context;
+    const sentAtMs = one.open.shift();
+    if (sentAtMs === undefined) return;
+    one.window.answered(nowMs - sentAtMs);
+    one.taken += 1;
+    one.progressAtMs = nowMs;
+    this.#sendSoon(one);
+  }
+
   // ---- at the follower
 
   /** A slice has come. False: malformed. */
   slice(peer: Peer, bytes: Uint8Array, start: number, end: number): boolean {
-    if (end - start < codec.SNAP_SLICE) return false;
-    const partition = readU16(bytes, start + codec.SNAP_PARTITION);
-    const configuration = readU32(bytes, start + codec.SNAP_CONFIGURATION);
-    const number = readU32(bytes, start + codec.SNAP_NUMBER);
-    const backup = this.#context.backups[partition] ?? null;
-    const isFollowed = backup !== null && backup.epoch === configuration && backup.primaryMember === peer.slot;
-    if (!isFollowed || !peer.isNamed) return this.#tell(peer, partition, configuration, number, codec.SnapStatus.again);
-    const status = this.#take(peer, backup, number, bytes.slice(start + codec.SNAP_SLICE, end));
-    return this.#tell(peer, partition, configuration, number, status);
+    return this.#receiver.slice(peer, bytes, start, end);
   }
 
-  #tell(peer: Peer, partition: number, configuration: number, number: number, status: number): true {
-    const frames = peer.bulk?.frames;
-    if (frames === undefined) return true;
-    frames.begin(SNPD, 0);
-    frames.u16(partition);
-    frames.u32(configuration);
-    frames.u32(number);
-    frames.u8(status);
-    frames.end();
-    return true;
-  }
-
-  #take(peer: Peer, backup: PartitionBackup, number: number, slice: Uint8Array): number {
-    const loading = this.#loadingOf(peer, backup, number);
-    try {
-      loading.loader.take(slice);
-    } catch (error) {
-      if (!(error instanceof KeyvalError)) throw error;
-      this.#loading.delete(backup.id);
-      this.#context.log.write('warn', 'snapshot given up', {
-        partition: backup.id,
-        from: peer.name,
-        message: error.message,
-      });
-      return codec.SnapStatus.again;
-    }
-    if (!loading.loader.done) return codec.SnapStatus.more;
-    this.#loading.delete(backup.id);
-    return this.#install(loading) ? codec.SnapStatus.installed : codec.SnapStatus.again;
-  }
-
-  #loadingOf(peer: Peer, backup: PartitionBackup, number: number): Loading {
-    const known = this.#loading.get(backup.id);
-    if (known !== undefined && known.number === number && known.peer === peer && known.backup === backup) return known;
-    known?.loader.abandon();
-    const loader = new StateLoader(this.#context.arena, () => backup.kept.newState());
-    const loading: Loading = { number, peer, backup, loader };
-    this.#loading.set(backup.id, loading);
-    return loading;
-  }
-
-  /** R21: switched in at once. False: it is not newer than what is here. */
-  #install({ loader, backup }: Loading): boolean {
-    const { head } = loader;
-    const { kept } = backup;
-    if (backup.ended || head === null || head.partition !== backup.id || head.position < kept.replica.commit) {
-      loader.abandon();
-      return false;
-    }
-    if (holdsAlready(kept, head)) loader.abandon();
-    else {
-      kept.replica.restart(head.position, head.epochs, head.timeMs, this.#context.nowMs);
-      kept.switchTo(loader.state(), head.position);
-      this.installed += 1;
-    }
-    backup.announce(this.#context.nowMs);
-    this.#replicator.acknowledge(backup);
-    return true;
-  }
-
-  /** The role for which a snapshot is being loaded is over. */
   configured(partition: number): void {
-    const loading = this.#loading.get(partition);
-    if (loading === undefined || !loading.backup.ended) return;
-    loading.loader.abandon();
-    this.#loading.delete(partition);
+    this.#receiver.configured(partition);
   }
 
   linkLost(peer: Peer): void {
-    for (const [partition, loading] of this.#loading) {
-      if (loading.peer !== peer) continue;
-      loading.loader.abandon();
-      this.#loading.delete(partition);
-    }
+    this.#receiver.linkLost(peer);
+    this.#windows.delete(peer);
     for (const one of [...this.#sending]) if (one.peer === peer) this.#end(one);
   }
-}
-
-/**
- * R6: the log has come as far by itself while the snapshot was on its way, over another link: what was acknowledged behind
- * it is not given up for it.
- */
-function holdsAlready({ replica }: PartitionReplica, { epoch, operation, position }: SnapshotHead): boolean {
-  return replica.epochs.after(epoch, operation, replica.log.next) === position;
 }

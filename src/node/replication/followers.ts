@@ -1,19 +1,29 @@
 /** What this node knows of the members that follow the partitions it is primary of: whether they can be counted on, and have room. */
 import { type Follower, FollowerState } from '../../replication/follower.ts';
 import type { NodeContext } from '../context.ts';
+import { PENDING_BYTES_MAX } from '../locks/admission.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 
 /** A follower whose link broke is waited for so long, and no longer than this much of the log. */
 const EXPECTED_BACK_MS = 30_000;
 const KEPT_FOR_ABSENT_BYTES: number = 256 * 1024;
-/**
- * For one that is there and being filled so much is kept at least; and as much as the partition's own size, where there is memory (H7).
- * Otherwise a partition that is written to faster than it can be copied would be copied for ever.
- */
-const KEPT_FOR_LINKED_BYTES: number = 32 * 1024 * 1024;
+/** With a log so long, writes are about to outrun the follower that it is kept for. */
+export const LONG_LOG_BYTES: number = PENDING_BYTES_MAX / 4;
+/** Writes are held back for a fill for so long, well within the deadline of a request; twice as long each time that was not enough. */
+const HOLD_MS = 2000;
+const HOLD_MS_MAX = 60_000;
+const FORGET_MS = 300_000;
+
+interface Hold {
+  /** Position of the snapshot that it is for. */
+  readonly snapshotAt: number;
+  readonly lastsMs: number;
+  readonly untilMs: number;
+}
 
 export class Followers {
   readonly #context: NodeContext;
+  readonly #holds: WeakMap<Follower, Hold> = new WeakMap();
 
   constructor(context: NodeContext) {
     this.#context = context;
@@ -50,14 +60,29 @@ export class Followers {
   }
 
   /** Whether what it lacks of the partition's log is kept for it: it is there, or was until a moment ago. */
-  isWaitedFor({ member }: Follower, { log, state }: PartitionPrimary): boolean {
+  isWaitedFor(follower: Follower, { log }: PartitionPrimary): boolean {
     const logBytes = log.usedBytes;
-    const peer = this.#context.members.peerOf(member);
+    const peer = this.#context.members.peerOf(follower.member);
     if (peer === null) return false;
     if (peer.control !== null && peer.state !== 'silent') {
-      return logBytes <= KEPT_FOR_LINKED_BYTES || (logBytes <= state.bytes && this.#context.memory.hasRoom(0));
+      return logBytes <= PENDING_BYTES_MAX || this.#holdsWritesFor(follower);
     }
     if (peer.control !== null) return logBytes <= KEPT_FOR_ABSENT_BYTES;
     return logBytes <= KEPT_FOR_ABSENT_BYTES && this.#context.nowMs - peer.lostAtMs < EXPECTED_BACK_MS;
+  }
+
+  /**
+   * H7: while a full log is kept, writes are refused (`isBackedUp`) and their clients repeat them. That lets a fill gain on them
+   * which would otherwise begin anew for ever.
+   */
+  #holdsWritesFor(follower: Follower): boolean {
+    const { nowMs } = this.#context;
+    const { snapshotAt } = follower;
+    const hold = this.#holds.get(follower);
+    if (snapshotAt < 0 || snapshotAt === hold?.snapshotAt) return hold !== undefined && nowMs < hold.untilMs;
+    const isAgain = hold !== undefined && nowMs - hold.untilMs < FORGET_MS;
+    const lastsMs = isAgain ? Math.min(HOLD_MS_MAX, 2 * hold.lastsMs) : HOLD_MS;
+    this.#holds.set(follower, { snapshotAt, lastsMs, untilMs: nowMs + lastsMs });
+    return true;
   }
 }

@@ -49,6 +49,11 @@ const sectionOf: Readonly<Record<number, number>> = {
   [Part.end]: Section.end,
 };
 
+/** It is not the first slice of its snapshot. */
+export function isLaterSlice(slice: Uint8Array): boolean {
+  return slice.length >= layout.SLICE_HEAD_BYTES && readU32(slice, 4) > 0;
+}
+
 export class StateLoader {
   /** From the first slice on. */
   head: SnapshotHead | null = null;
