@@ -6,7 +6,7 @@
 
 /** Slices on their way that have not been told to have come. */
 export const SLICES_MAX = 8;
-const SIZE_MIN = 1 / 8;
+const SIZE_MIN = 1 / 4;
 /** Delay that a fill may cause. */
 const TARGET_MS = 2;
 const SHRINK = 0.7;
@@ -22,7 +22,7 @@ export class SliceWindow {
     return Math.max(1, Math.floor(this.#size));
   }
 
-  /** Before the next slice: 14 ms at most, so that a fill ends however busy the nodes are. */
+  /** Before the next slice: 6 ms at most, so that a fill ends however busy the nodes are. */
   get pauseMs(): number {
     return this.#size < 1 ? Math.round(TARGET_MS * (1 / this.#size - 1)) : 0;
   }

@@ -8,7 +8,7 @@ test('H8: the window follows the delay beyond the length of the way, within boun
     return [window.slices, window.pauseMs];
   };
   t.deepEqual(after(100, 30), [SLICES_MAX, 0]);
-  t.deepEqual(after(20, 40), [1, 14]);
+  t.deepEqual(after(20, 40), [1, 6]);
   t.deepEqual(after(100, 30), [SLICES_MAX, 0]);
   t.deepEqual(after(1000, 60), [SLICES_MAX, 0], 'the way has become longer');
 });
