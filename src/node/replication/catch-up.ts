@@ -199,7 +199,12 @@ export class CatchUp {
     const againInMs = this.#retries.get(follower)?.nextMs ?? RETRY_MS;
     this.#retries.set(follower, { atMs: nowMs + againInMs, nextMs: Math.min(RETRY_MS_MAX, 2 * againInMs) });
     // Once is usual: the receiver may know of a new primary before this node does.
-    log.write(againInMs > RETRY_MS ? 'warn' : 'info', 'snapshot given up', { partition: partition.id, to: peer.name, message, againInMs });
+    log.write(againInMs > RETRY_MS ? 'warn' : 'info', 'snapshot given up', {
+      partition: partition.id,
+      to: peer.name,
+      message,
+      againInMs,
+    });
   }
 
   #end(one: Sending): void {
