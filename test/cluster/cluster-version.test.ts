@@ -26,6 +26,7 @@ import {
   partitionOf,
   placed,
   restart,
+  retarget,
   shrink,
   up,
 } from './support/cluster-maps.ts';
@@ -210,4 +211,11 @@ test('R8: a lower min gives up no copy of a partition that nobody serves: whoeve
   t.deepEqual(partitionOf(lower).eligible, [0]);
   const back = partitionOf(after(lower, up(0)));
   t.deepEqual([back.primary, back.isr, back.eligible], [0, [0], []], 'now entries commit without the other');
+});
+
+test('H18: a replica waits for a successor that is down only from the version on that brought H5', (t) => {
+  const inSyncAt = (clusterVersion: number): readonly number[] =>
+    partitionOf(after(mapWith(4, {}, { clusterVersion }), down(3), retarget(0, 1, 3))).isr;
+  t.deepEqual(inSyncAt(SETTINGS_VERSION), [0, 1]);
+  t.deepEqual(inSyncAt(HEALING_VERSION), [0, 1, 2]);
 });
