@@ -45,10 +45,16 @@ export class MapWatch {
       if (then === null || then.id !== member.id) this.#counters.count('joins');
       else if (then.incarnation !== member.incarnation) this.#counters.count('fencedRestarts');
     }
+    const gone = before.members.filter((member, slot) => member !== null && !clusterMap.members[slot]);
+    this.#counters.count('departures', gone.length);
     clusterMap.partitions.forEach((entry, partition) => {
       const then = before.partitions[partition];
       if (then === undefined || then === entry) return;
       this.#comparePartition(partition, entry, then);
+      const healed = then.target.filter(
+        (slot) => before.members[slot]?.health === 'down' && !entry.target.includes(slot),
+      );
+      this.#counters.count('placesHealed', healed.length);
       const hasBegunAnew = then.lost !== null && entry.lost === null;
       if (hasBegunAnew && before.settings.clusterVersion >= SETTINGS_VERSION && lossPolicyOf(before) === 'stop')
         this.#fail(`partition ${partition} began anew and empty, though the cluster's on-loss is stop`);

@@ -44,11 +44,12 @@ export class FaultRunner {
 
   #begin(fault: Fault): void {
     if (this.#over) return;
-    const { world, settings } = this.#cluster;
+    const { world, seats } = this.#cluster;
     const undo = this.#do[fault.kind](fault);
     if (undo === null) return;
     this.#counters.fault(fault.kind);
-    world.trace.line('fault', faultText(fault, settings.nodes));
+    const hosts = seats.map(({ host }) => host);
+    world.trace.line('fault', faultText(fault, hosts.length, hosts));
     if (fault.forMs === 0) return;
     this.#undo.add(undo);
     world.schedule(null, fault.forMs, () => {

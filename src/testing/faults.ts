@@ -204,10 +204,14 @@ function amountOf(random: Prng, kind: FaultKind): number {
   return 0;
 }
 
-/** In words, for traces and reports. */
-export function faultText({ kind, atMs, forMs, target, peer, amount }: Fault, nodes: number): string {
-  const node = `n${target + 1}`;
-  const other = peer < 0 ? 'all others' : peer < nodes ? `n${peer + 1}` : `c${peer - nodes + 1}`;
+/** In words, for traces and reports. `hosts`: the machines of the nodes, where they are not n1, n2, … any more. */
+export function faultText(
+  { kind, atMs, forMs, target, peer, amount }: Fault,
+  nodes: number,
+  hosts: readonly string[] = [],
+): string {
+  const node = hosts[target % nodes] ?? `n${target + 1}`;
+  const other = peer < 0 ? 'all others' : peer < nodes ? (hosts[peer] ?? `n${peer + 1}`) : `c${peer - nodes + 1}`;
   const span = `for ${forMs} ms`;
   const texts: Readonly<Record<FaultKind, string>> = {
     pauseNode: `${node} is paused ${span}`,

@@ -99,6 +99,8 @@ export class Observer {
   /** An incarnation of a node has begun. */
   started(seat: Seat, node: Node): void {
     this.#counters.count('nodeStarts');
+    if (this.#cluster.seats.some(({ node: other }) => other !== null && other.protocolVersion < node.protocolVersion))
+      this.#counters.count('mixedStarts');
     const { partitions, catchUp } = node.dataPlane;
     const make = partitions.makeState;
     partitions.makeState = (partition, takeUpload): PartitionState => {

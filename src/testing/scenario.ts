@@ -14,12 +14,14 @@ import type { Follower } from '../replication/follower.ts';
 import { judgeHistory } from './checkers/index.ts';
 import { formatVerdict } from './checkers/report.ts';
 import { Counters } from './counters.ts';
+import { DrillSteps } from './drill-steps.ts';
+import { DRILLS, type Drill, type DrillKind, drillSettings } from './drills.ts';
 import { isDynamic } from './dynamic.ts';
 import { FaultRunner } from './fault-runner.ts';
 import { type Fault, type FaultKind, type FaultPlan, planFaults, triedKinds } from './faults.ts';
 import { Observer } from './observer.ts';
 import { type Seat, SimCluster } from './sim-cluster.ts';
-import { type ClusterSettings, clusterSettings, LOADS, type LoadKind, type LoadSettings } from './swarm.ts';
+import { type ClusterSettings, clusterSettings, LOADS, type LoadKind, type LoadSettings, pick } from './swarm.ts';
 import { Workload } from './workload.ts';
 import { type Breach, World } from './world.ts';
 
@@ -37,6 +39,8 @@ export interface RunOptions {
   readonly kinds?: readonly FaultKind[];
   /** What clients do; default: all that they can. */
   readonly load?: LoadKind;
+  /** Machines come and go (drills.ts), and the run lasts as long as that takes; default: they stay. */
+  readonly drill?: DrillKind;
   /** Keep the whole trace. */
   readonly trace?: boolean;
 }
@@ -51,6 +55,8 @@ export interface RunResult {
   readonly load: LoadSettings;
   readonly counters: Counters;
   readonly trace: readonly string[];
+  /** What a drill has measured, for people. */
+  readonly figures: readonly string[];
   /** The histories judged, one for each time all nodes were started (kvh/1). */
   readonly histories: readonly (readonly string[])[];
 }
@@ -110,22 +116,24 @@ class Scenario {
   readonly #seconds: number;
   readonly #untilMs: number;
   readonly #loadSettings: LoadSettings;
+  readonly #drill: Drill | null;
+  #figures: readonly string[] = [];
 
   constructor(options: RunOptions) {
     this.#world = new World(options.seed, options.trace === undefined ? {} : { trace: options.trace });
     this.#seconds = options.seconds ?? SECONDS;
     this.#untilMs = (options.untilSeconds ?? this.#seconds) * 1000;
-    const chosen = clusterSettings(this.#world.random('cluster'));
-    const settings = { ...chosen, nodes: options.nodes ?? chosen.nodes };
+    this.#drill = options.drill === undefined ? null : DRILLS[options.drill];
+    const settings = this.#settings(options.nodes);
     const isOfLocks = options.load === 'locks';
     this.#loadSettings = LOADS[options.load ?? 'all'](this.#world.random('load'));
-    this.faults = options.faults ?? this.#plan(settings, options.kinds ?? triedKinds, isOfLocks);
+    this.faults = options.faults ?? this.#plan(settings, options.kinds ?? this.#drill?.kinds ?? triedKinds, isOfLocks);
     this.#cluster = new SimCluster(this.#world, settings, {
       started: (seat, node) => this.#observer.started(seat, node),
       ended: (node) => this.#observer.ended(node),
       nodeError: (seat, event, fields) => this.#nodeError(seat, event, fields),
     });
-    this.#observer = new Observer(this.#cluster, this.#counters, (partition) => this.#load.forget(partition));
+    this.#observer = new Observer(this.#cluster, this.#counters, (partition) => this.#lost(partition));
     this.#load = new Workload(this.#cluster, this.#loadSettings, this.#counters);
     this.#runner = new FaultRunner(this.#cluster, this.#counters, {
       clientCrashed: (index) => this.#load.replace(index),
@@ -135,6 +143,17 @@ class Scenario {
       const seat = this.#cluster.seats.find((one) => one.process === process);
       if (seat?.node) this.#observer.stepped(seat.node);
     };
+  }
+
+  #settings(nodes: number | undefined): ClusterSettings {
+    const chosen = clusterSettings(this.#world.random('cluster'));
+    if (this.#drill === null) return { ...chosen, nodes: nodes ?? chosen.nodes };
+    return drillSettings(this.#drill, chosen, nodes ?? pick(this.#world.random('drill size'), this.#drill.nodes));
+  }
+
+  #lost(partition: number): void {
+    if (this.#drill === null) this.#load.forget(partition);
+    else this.#world.fail('partition lost', `partition ${partition} is lost, though a replica of it was to survive`);
   }
 
   #plan({ nodes, replicas }: ClusterSettings, kinds: readonly FaultKind[], isOfLocks: boolean): Fault[] {
@@ -176,6 +195,19 @@ class Scenario {
     this.#cluster.startAll();
     this.#load.start();
     this.#runner.plan(this.faults);
+    await (this.#drill === null ? this.#runFaults() : this.#runDrill(this.#drill));
+    await world.run(AFTER_MS);
+    await this.#settle();
+    await this.#mustTakeWrites();
+    await world.run(1000);
+    this.#observer.compareStates();
+    this.#judge();
+    await this.#mustKeepNothingUploaded();
+    return this.#result();
+  }
+
+  async #runFaults(): Promise<void> {
+    const world = this.#world;
     for (;;) {
       await world.run(Math.min(UPLOAD_MS, this.#untilMs - world.nowMs));
       await this.#heal();
@@ -186,14 +218,15 @@ class Scenario {
       this.#observer.deadlocks.unhealed();
       this.#runner.again();
     }
-    await world.run(AFTER_MS);
-    await this.#settle();
-    await this.#mustTakeWrites();
-    await world.run(1000);
-    this.#observer.compareStates();
-    this.#judge();
-    await this.#mustKeepNothingUploaded();
-    return this.#result();
+  }
+
+  async #runDrill(drill: Drill): Promise<void> {
+    const faultsEndMs = this.faults.length === 0 ? 0 : this.#untilMs;
+    this.#world.schedule(null, faultsEndMs, () => this.#runner.end());
+    const steps = new DrillSteps(this.#cluster, this.#counters, faultsEndMs);
+    await drill.run(steps, this.#world.random('drill'), this.#load);
+    if (this.#world.breach === null) this.#figures = steps.figures;
+    await this.#heal();
   }
 
   /** No fault is left, and all that was stopped by one goes on. */
@@ -364,6 +397,7 @@ class Scenario {
       load: this.#loadSettings,
       counters,
       trace: world.trace.lines,
+      figures: this.#figures,
       histories: this.#histories,
     };
   }

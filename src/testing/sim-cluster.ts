@@ -42,15 +42,17 @@ export class Seat {
   readonly index: number;
   readonly host: string;
   readonly address: string;
+  readonly zone: string;
   readonly machine: MachineClock;
   readonly disk: SimDisk;
   incarnation: NodeIncarnation | null = null;
   incarnations = 0;
 
-  constructor(world: World, index: number, machine: MachineClock, diskStepMs: number) {
+  constructor(world: World, index: number, zone: string, machine: MachineClock, diskStepMs: number) {
     this.index = index;
     this.host = `n${index + 1}`;
     this.address = `${this.host}:${PORT}`;
+    this.zone = zone;
     this.machine = machine;
     this.disk = new SimDisk(world, this.host, diskStepMs);
   }
@@ -83,7 +85,8 @@ export class SimCluster {
   readonly world: World;
   readonly network: SimNetwork;
   readonly settings: ClusterSettings;
-  readonly seats: readonly Seat[];
+  /** The machines that there are at present. */
+  seats: readonly Seat[];
   readonly clients: SimClient[] = [];
   /** Names of those that crashed. */
   readonly deadClients: Set<string> = new Set();
@@ -94,6 +97,8 @@ export class SimCluster {
   /** Nodes that ended by themselves when they were told to stop. */
   stopped = 0;
   #operator: SimOperator | null = null;
+  readonly #founders: readonly string[];
+  #seatsMade = 0;
   #processes = 0;
   #clientsMade = 0;
 
@@ -103,10 +108,14 @@ export class SimCluster {
     this.#events = events;
     this.#random = world.random('machines');
     this.network = new SimNetwork(world, settings.network);
-    this.seats = Array.from(
-      { length: settings.nodes },
-      (_, index) => new Seat(world, index, this.#machine(), settings.diskStepMs),
-    );
+    const { nodes, zones = [''] } = settings;
+    this.seats = Array.from({ length: nodes }, (_, index) => this.#seat(zones[index % zones.length] as string));
+    this.#founders = this.addresses.sort();
+  }
+
+  #seat(zone: string): Seat {
+    this.#seatsMade += 1;
+    return new Seat(this.world, this.#seatsMade - 1, zone, this.#machine(), this.settings.diskStepMs);
   }
 
   #machine(): MachineClock {
@@ -128,7 +137,22 @@ export class SimCluster {
 
   // ---- nodes
 
+  /** A new machine under a new address; its node joins. */
+  addSeat(zone: string): Seat {
+    const seat = this.#seat(zone);
+    this.seats = [...this.seats, seat];
+    this.startNode(seat);
+    return seat;
+  }
+
+  /** The machine is gone for good. */
+  removeSeat(seat: Seat): void {
+    this.crashNode(seat, true);
+    this.seats = this.seats.filter((other) => other !== seat);
+  }
+
   startNode(seat: Seat): void {
+    if (!this.seats.includes(seat)) return;
     try {
       this.#begin(seat);
     } catch (error) {
@@ -154,7 +178,10 @@ export class SimCluster {
     const process = this.#process(`${seat.host}.${seat.incarnations}`, seat.host, seat.machine);
     const clusterMap = isDynamic ? this.settings.clusterMap : usualSettings;
     const { isUpgraded, isCareful } = this.settings;
-    const protocolVersion = isUpgraded && seat.incarnations === 1 ? PROTOCOL_VERSION_OLDEST : PROTOCOL_VERSION;
+    const isFounder = this.#founders.includes(seat.address);
+    const isNamed = isFounder && expect === 0;
+    const protocolVersion =
+      isUpgraded && isFounder && seat.incarnations === 1 ? PROTOCOL_VERSION_OLDEST : PROTOCOL_VERSION;
     // An operator who starts a node again may think of other options: they are not the cluster's.
     const onLoss = isCareful && seat.incarnations % 2 === 0 ? 'empty' : clusterMap.own.onLoss;
     const settings = {
@@ -163,9 +190,10 @@ export class SimCluster {
       own: { ...clusterMap.own, protocolVersion, onLoss },
       cluster,
       address: seat.address,
-      members: expect === 0 ? [...this.addresses].sort() : [],
-      joins: expect === 0 ? [] : [EVERYBODY],
-      expect,
+      zone: seat.zone,
+      members: isNamed ? this.#founders : [],
+      joins: isNamed ? [] : [EVERYBODY],
+      expect: isFounder ? expect : 0,
       partitions,
       replicas,
       secret,
@@ -177,7 +205,7 @@ export class SimCluster {
     const onError = (event: string, fields: Readonly<Record<string, unknown>>): void =>
       this.#events.nodeError(seat, event, fields);
     world.trace.line(process.name, 'starts');
-    const hosts = this.seats.map(({ host }) => host);
+    const hosts = (): string[] => this.seats.map(({ host }) => host);
     const disk = isDynamic ? seat.disk.attach(process) : null;
     try {
       seat.incarnation = startIncarnation({ world, network, process, settings, disk, busyTurn, hosts, onError });

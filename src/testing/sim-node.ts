@@ -28,7 +28,7 @@ export interface NodeIncarnationOptions {
   /** From this much work on a turn lingers. */
   readonly busyTurn: number;
   /** Where names lead. */
-  readonly hosts: readonly string[];
+  readonly hosts: () => readonly string[];
   /** A node says that it is in trouble. */
   readonly onError: (event: string, fields: Readonly<Record<string, unknown>>) => void;
 }
@@ -55,7 +55,7 @@ export function startIncarnation(options: NodeIncarnationOptions): NodeIncarnati
     turn,
     workers: new InlineWorkers(),
     lookUps: {
-      hosts: () => new Promise((resolve) => void timers.after(LOOK_UP_MS, () => resolve(options.hosts))),
+      hosts: () => new Promise((resolve) => void timers.after(LOOK_UP_MS, () => resolve(options.hosts()))),
       services: () => Promise.resolve([]),
     },
     disk,

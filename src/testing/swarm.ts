@@ -27,6 +27,8 @@ export interface ClusterSettings {
   readonly isCareful: boolean;
   /** No node is told who the others are: they find each other by a name, and so many found the cluster. 0: all are named. */
   readonly expect: number;
+  /** The founders stand in these by turns; absent: in none. */
+  readonly zones?: readonly string[];
   /** What concerns the cluster map; it counts where there is one (dynamic.ts). */
   readonly clusterMap: Pick<
     NodeSettings,

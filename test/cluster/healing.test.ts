@@ -175,6 +175,15 @@ test('H6: a partition that no other member can take stays short of a replica', (
   t.true(three.keeps(2));
 });
 
+test('H6: a place goes to a member in another zone than the rest', (t) => {
+  const nine = ward(9, [...'abcabcabc']);
+  nine.do(down(8, nine.unixMs));
+  nine.run(3 * REPLACE_AFTER_MS);
+  t.false(nine.keeps(8));
+  for (const { target } of nine.clusterMap.partitions)
+    t.deepEqual(target.map((slot) => memberIn(nine.clusterMap, slot)?.zone).sort(), ['a', 'b', 'c']);
+});
+
 test('whatever fails and comes back, no move takes a replica away, and in the end all is whole', (t) => {
   const step = fc.record({
     slot: fc.integer({ min: 0, max: 5 }),

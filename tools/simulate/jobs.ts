@@ -13,6 +13,7 @@ export interface SeedAnswer {
   readonly rule: string | null;
   readonly cpuSeconds: number;
   readonly counters: CountersData;
+  readonly figures: readonly string[];
 }
 
 export interface Campaign {
@@ -38,6 +39,7 @@ export async function runShared(
       const answer = await child.ask<SeedAnswer>(question);
       counters.add(answer.counters);
       cpuSeconds += answer.cpuSeconds;
+      for (const line of answer.figures) process.stdout.write(`seed ${question.run.seed}: ${line}\n`);
       if (answer.rule === null) continue;
       failed.push(question.run.seed);
       process.stdout.write(`seed ${question.run.seed}: ${answer.rule}\n`);

@@ -7,7 +7,7 @@ Error.stackTraceLimit = 0; // most errors are foreseen; a seed that fails is run
 
 answerQuestions(async ({ run, twice }: SeedQuestion): Promise<SeedAnswer> => {
   const before = process.cpuUsage();
-  const { breach, counters } = await runSeed(run, twice);
+  const { breach, counters, figures } = await runSeed(run, twice);
   const { user, system } = process.cpuUsage(before);
-  return { rule: breach?.rule ?? null, cpuSeconds: (user + system) / 1e6, counters };
+  return { rule: breach?.rule ?? null, cpuSeconds: (user + system) / 1e6, counters, figures };
 });

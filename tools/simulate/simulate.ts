@@ -2,11 +2,12 @@
 import { writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { runSeed } from '../../src/testing/campaign.ts';
+import { DRILLS, type DrillKind, drillKinds } from '../../src/testing/drills.ts';
 import { faultsAsText, faultsOfText } from '../../src/testing/replay.ts';
 import { plannedFaults, type RunOptions, type RunResult, runScenario } from '../../src/testing/scenario.ts';
 import { shrink } from '../../src/testing/shrink.ts';
 import type { LoadKind } from '../../src/testing/swarm.ts';
-import { decimal, flag, oneOf, runTool, text, whole } from '../options.ts';
+import { decimal, flag, oneOf, runTool, text, usage, whole } from '../options.ts';
 import { runShared } from './jobs.ts';
 import { formatCounters, formatFailure, SEEDS_FOR_ALL } from './report.ts';
 
@@ -15,6 +16,9 @@ const ExitCode = { passed: 0, failed: 1, untried: 3 } as const;
 const SHRINK_RUNS_MAX = 60;
 const SHRINK_RUNS_MIN = 4;
 const SHRINK_SECONDS_MAX = 3600;
+/** Where nobody says otherwise, each fifth seed is a drill: these by turns. */
+const SEEDS_PER_DRILL = 5;
+const USUAL_DRILLS: readonly DrillKind[] = ['upgrade', 'replace', 'zones', 'replace', 'zones'];
 
 interface Options {
   readonly seeds: number;
@@ -22,6 +26,7 @@ interface Options {
   readonly seconds: number;
   readonly nodes: number | null;
   readonly load: LoadKind;
+  readonly drill: DrillKind | 'some' | 'none';
   readonly once: boolean;
   readonly keepGoing: boolean;
   readonly jobs: number;
@@ -33,7 +38,7 @@ interface Options {
 }
 
 async function campaign(options: Options): Promise<number> {
-  const { seeds, seed, once, load } = options;
+  const { seeds, seed, once, load, drill } = options;
   const questions = Array.from({ length: seeds }, (_, at) => ({ run: runOptions(seed + at, options), twice: !once }));
   const { counters, failed, cpuSeconds } = await runShared(questions, options);
   process.stdout.write(`${formatCounters(counters, cpuSeconds, once ? 1 : 2)}\n`);
@@ -42,7 +47,8 @@ async function campaign(options: Options): Promise<number> {
     process.stdout.write(`\n${failed.length} seeds failed: ${failed.join(', ')}\n\n${await explain(first, options)}\n`);
     return ExitCode.failed;
   }
-  if (load !== 'all' || seeds < SEEDS_FOR_ALL || counters.missing.length === 0) return ExitCode.passed;
+  const isComplete = load === 'all' && drill === 'some' && seeds >= SEEDS_FOR_ALL;
+  if (!isComplete || counters.missing.length === 0) return ExitCode.passed;
   process.stdout.write(`\nnever happened: ${counters.missing.join(', ')}\n`);
   return ExitCode.untried;
 }
@@ -53,7 +59,7 @@ async function explain(seed: number, options: Options): Promise<string> {
   const run = runOptions(seed, options);
   const failing = await runSeed({ ...run, trace: true }, !once);
   if (failing.breach === null) return `seed ${seed} passes when it is run alone`;
-  const again = `npm run simulate -- --replay ${seed} --seconds ${seconds}${nodes === null ? '' : ` --nodes ${nodes}`}${load === 'all' ? '' : ` --load ${load}`}`;
+  const again = `npm run simulate -- --replay ${seed} --seconds ${seconds} --drill ${run.drill ?? 'none'}${nodes === null ? '' : ` --nodes ${nodes}`}${load === 'all' ? '' : ` --load ${load}`}`;
   if (noShrink || failing.breach.rule === 'not deterministic') return formatFailure(failing, again);
   const runsMax = Math.max(SHRINK_RUNS_MIN, Math.floor(SHRINK_SECONDS_MAX / seconds));
   const { result, untilSeconds } = await shrink(failing, run, Math.min(runsMax, SHRINK_RUNS_MAX));
@@ -61,8 +67,23 @@ async function explain(seed: number, options: Options): Promise<string> {
   return formatFailure(result, `${again} --until ${untilSeconds} --only '${only}'`);
 }
 
-function runOptions(seed: number, { seconds, nodes, load }: Options): RunOptions {
-  return { seed, seconds, load, ...(nodes === null ? {} : { nodes }) };
+function runOptions(seed: number, options: Options): RunOptions {
+  const { seconds, nodes, load } = options;
+  const drill = drillOf(seed, options);
+  return { seed, seconds, load, ...(nodes === null ? {} : { nodes }), ...(drill === null ? {} : { drill }) };
+}
+
+/** @throws KeyvalError KV_USAGE when the drill that was asked for needs more nodes */
+function drillOf(seed: number, { drill, nodes, load }: Options): DrillKind | null {
+  const fits = (kind: DrillKind): boolean => nodes === null || nodes >= DRILLS[kind].nodesMin;
+  if (drill === 'none') return null;
+  if (drill !== 'some') {
+    if (fits(drill)) return drill;
+    throw usage(`--drill ${drill} needs --nodes ${DRILLS[drill].nodesMin} or more, not ${nodes}`);
+  }
+  if (load !== 'all' || seed % SEEDS_PER_DRILL !== 0) return null;
+  const usual = USUAL_DRILLS[(seed / SEEDS_PER_DRILL) % USUAL_DRILLS.length] as DrillKind;
+  return fits(usual) ? usual : null;
 }
 
 async function replay(options: Options, seed: number): Promise<number> {
@@ -102,6 +123,11 @@ await runTool<Options>(
         ['all', 'locks', 'large'],
         'all',
       ),
+      drill: oneOf(
+        'machines come and go: in each fifth seed, in none, or in all by this drill',
+        ['some', 'none', ...drillKinds],
+        'some',
+      ),
       once: flag('run each seed once instead of twice'),
       keepGoing: flag('go on after a seed that fails'),
       jobs: whole('processes', availableParallelism()),
@@ -115,6 +141,7 @@ await runTool<Options>(
   --seeds 1000                                   a thousand clusters
   --seeds 1 --seconds 86400 --nodes 7 --once     a day of seven nodes
   --seeds 400 --load locks                       about a million grants
+  --seeds 1 --drill size --once                  a hundred members start, grow, lose some and heal
   --replay 17 --only 3,7                         seed 17 with two of its faults, told line by line
 
 Exit codes: 0 every seed passed; 1 one broke a rule; 2 a wrong option; 3 something that must be tried never happened.`,

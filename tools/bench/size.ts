@@ -1,0 +1,76 @@
+/** `npm run size-bench`: what an idle node costs in clusters of real processes, and whether they heal when members are killed. */
+import { setTimeout as delay } from 'node:timers/promises';
+import { type Client, connect } from '../../src/client.ts';
+import { digits, machineFacts, machineText, spreadOf, spreadText, table } from '../figures.ts';
+import { runTool, whole, wholes } from '../options.ts';
+import { ServingCluster } from '../start/serving-cluster.ts';
+
+const KEYS: readonly string[] = Array.from({ length: 1000 }, (_, at) => `key-${at}`);
+const REPLICAS = 3;
+const REPLACE_AFTER_MS = 2000;
+const HEALED_MS_MAX = 60_000;
+const LOOK_EVERY_MS = 200;
+
+await runTool(
+  {
+    name: 'size-bench',
+    about:
+      'Starts clusters of several sizes, measures idle nodes, kills up to two, and waits until all keys have their replicas again.',
+    options: {
+      nodes: wholes('members of each cluster', [3, 6, 12], 100),
+      seconds: whole('seconds of rest before the measurement, and of the measurement', 10),
+      port: whole('port of the nodes; the next free one is taken', 26_930, 1, 65_000),
+    },
+  },
+  async ({ nodes, seconds, port }) => {
+    const rows: string[][] = [];
+    for (const count of nodes) rows.push(await measure(count, seconds, port));
+    const columns = ['members', 'idle node, % of a core', 'killed', 'whole again after, s'];
+    process.stdout.write(`${machineText(machineFacts())}\n\n${table(columns, rows)}\n`);
+    return 0;
+  },
+);
+
+async function measure(nodes: number, seconds: number, port: number): Promise<string[]> {
+  await using cluster = await ServingCluster.start({ port, nodes });
+  await using client = await connect([...cluster.endpoints], { timeoutMs: HEALED_MS_MAX });
+  await delay(seconds * 1000);
+  const idle = await cluster.whileServing(idlePercents(client, seconds));
+  await Promise.all(KEYS.map((key) => client.put(key, key)));
+  await client.admin().changeSettings({ replaceAfterMs: REPLACE_AFTER_MS });
+  const victims = cluster.nodes.slice(0, Math.max(0, Math.min(REPLICAS - 1, nodes - REPLICAS)));
+  for (const { pid } of victims) if (pid !== undefined) process.kill(pid, 'SIGKILL');
+  const healed =
+    victims.length === 0
+      ? ''
+      : digits(
+          await secondsUntilWhole(
+            client,
+            victims.map(({ address }) => address),
+          ),
+        );
+  for (const key of KEYS) if ((await client.get(key)) !== key) throw new Error(`${nodes} members have lost ${key}`);
+  return [`${nodes}`, spreadText(spreadOf(idle)), `${victims.length}`, healed];
+}
+
+async function idlePercents(client: Client, seconds: number): Promise<number[]> {
+  const before = await client.status();
+  await delay(seconds * 1000);
+  return (await client.status()).nodes.map((node, at) => {
+    const then = before.nodes[at];
+    if (node.state !== 'up' || then?.state !== 'up') throw new Error(`node ${node.endpoint} does not answer`);
+    return (100 * (node.cpuMicros - then.cpuMicros)) / 1000 / (node.uptimeMs - then.uptimeMs);
+  });
+}
+
+async function secondsUntilWhole(client: Client, killed: readonly string[]): Promise<number> {
+  const beganMs = performance.now();
+  await delay(REPLACE_AFTER_MS);
+  while (performance.now() - beganMs < HEALED_MS_MAX) {
+    const partitions = await client.admin().partitions();
+    if (partitions.every(({ inSync }) => inSync.filter((address) => !killed.includes(address)).length >= REPLICAS))
+      return (performance.now() - beganMs) / 1000;
+    await delay(LOOK_EVERY_MS);
+  }
+  throw new Error(`partitions lack replicas ${HEALED_MS_MAX} ms after ${killed.join(' and ')} were killed`);
+}
