@@ -10,7 +10,7 @@ import type { FaultKind } from './faults.ts';
 import { framesPerSecond } from './frame-rates.ts';
 import type { Seat } from './sim-cluster.ts';
 import { type ClusterSettings, chance, pick } from './swarm.ts';
-import { commanderOf } from './wholeness.ts';
+import { commanderOf, crowdedZoneOf, flawOf } from './wholeness.ts';
 import type { Workload } from './workload.ts';
 
 export const drillKinds = ['replace', 'zones', 'upgrade', 'size'] as const;
@@ -38,6 +38,8 @@ const DISTURBANCES: readonly FaultKind[] = [
   'slowDisk',
 ];
 const REPLACE_AFTER_MS = 2000;
+/** While a zone fails: writes are to go on with the replicas that there are, not with new ones. */
+const NO_HEALING_MS = 600_000;
 /** Load between two steps. */
 const BETWEEN_MS = 3000;
 /** Of the members of the size drill so many join later, and so many are lost. */
@@ -105,15 +107,16 @@ async function replaceLost(steps: DrillSteps, random: Prng, seat: Seat): Promise
 /** H15: one zone after the other loses power and the rest goes on; its machines come back, or new ones in their place. */
 async function loseZones(steps: DrillSteps, random: Prng): Promise<void> {
   const { cluster } = steps;
-  await steps.replaceAfter(REPLACE_AFTER_MS);
   for (const zone of ZONES) {
     await steps.untilWhole();
+    await steps.replaceAfter(NO_HEALING_MS);
     await cluster.world.run(BETWEEN_MS);
-    await steps.untilWhole();
+    await steps.until('H15: not spread over the zones', () => flawOf(cluster) ?? crowdedZoneOf(cluster));
     const seats = cluster.seats.filter((seat) => seat.zone === zone);
     for (const seat of seats) cluster.crashNode(seat, true);
     steps.counters.count('zonesFailed');
     await steps.untilServed();
+    await steps.replaceAfter(REPLACE_AFTER_MS);
     await cluster.world.run(pick(random, [1, 1, 12]) * REPLACE_AFTER_MS);
     if (chance(random, 0.5)) cluster.startAll();
     else await rebuild(steps, seats);

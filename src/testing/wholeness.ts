@@ -45,3 +45,18 @@ export function flawOf(cluster: SimCluster): string | null {
     return `the voters are ${voters.join(', ')}`;
   return unservedOf(cluster);
 }
+
+/** H15, for three zones and three replicas: what a zone has too much of; null: any one may fail. */
+export function crowdedZoneOf(cluster: SimCluster): string | null {
+  const commander = commanderOf(cluster)?.node ?? null;
+  if (commander === null || commander.clusterMap === null) return 'there is no commander';
+  const { members, partitions } = commander.clusterMap;
+  for (const [id, { isr }] of partitions.entries()) {
+    const zones = isr.map((slot) => members[slot]?.zone);
+    if (new Set(zones).size < zones.length) return `the replicas of partition ${id} are in zones ${zones.join()}`;
+  }
+  const { voters } = commander.context.control.status;
+  const zones = voters.map((voter) => members.find((member) => member?.address === voter)?.zone);
+  const isCrowded = zones.some((zone) => 2 * zones.filter((other) => other === zone).length >= zones.length);
+  return isCrowded ? `the voters are in zones ${zones.join()}` : null;
+}
