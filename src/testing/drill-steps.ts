@@ -78,6 +78,7 @@ export class DrillSteps {
 
   /** `keyval cluster remove`; the machine is switched off as soon as it is no member any more. */
   async remove(seat: Seat, options: RemovalOptions = {}): Promise<void> {
+    seat.isRetired = true;
     await this.#insist(
       `${seat.address} is still a member`,
       ({ members }) => members.every((member) => member?.address !== seat.address),

@@ -47,6 +47,8 @@ export class Seat {
   readonly disk: SimDisk;
   incarnation: NodeIncarnation | null = null;
   incarnations = 0;
+  /** No node is started here again. */
+  isRetired = false;
 
   constructor(world: World, index: number, zone: string, machine: MachineClock, diskStepMs: number) {
     this.index = index;
@@ -147,12 +149,12 @@ export class SimCluster {
 
   /** The machine is gone for good. */
   removeSeat(seat: Seat): void {
+    seat.isRetired = true;
     this.crashNode(seat, true);
     this.seats = this.seats.filter((other) => other !== seat);
   }
 
   startNode(seat: Seat): void {
-    if (!this.seats.includes(seat)) return;
     try {
       this.#begin(seat);
     } catch (error) {
@@ -172,6 +174,7 @@ export class SimCluster {
   }
 
   #begin(seat: Seat): void {
+    if (seat.isRetired) return;
     const { cluster, partitions, replicas, secret, memoryBytesMax, connectionsMax, busyTurn, expect } = this.settings;
     seat.incarnations += 1;
     this.network.machineUp(seat.host);
