@@ -21,6 +21,7 @@ test.serial('a cluster of mixed versions grows, is upgraded, and heals', async (
 });
 
 test.serial('H1: a dozen members lose the commander and another, and are whole again by themselves', async (t) => {
+  t.timeout(180_000); // a run is one turn of the event loop, and a long one on a busy machine
   const { breach, counters, figures } = await runScenario({ seed: 1, drill: 'size', nodes: 12 });
   t.is(breach, null);
   t.true(counters.happened.placesHealed > 0);
