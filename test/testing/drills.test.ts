@@ -9,7 +9,7 @@ test.serial('H10: under faults every founder is removed or lost, and replaced un
 });
 
 test.serial('H15: each of three zones fails, and writes go on', async (t) => {
-  const { breach, counters } = await runScenario({ seed: 4, drill: 'zones', nodes: 3 });
+  const { breach, counters } = await runScenario({ seed: 4, drill: 'zones', nodes: 6 });
   t.is(breach, null);
   t.is(counters.happened.zonesFailed, 3);
 });
