@@ -6,3 +6,5 @@ export const SETTINGS_VERSION = 2;
 export const EXPIRE_VERSION = 2;
 /** The commander places partitions and replaces absent members; operators remove members; nodes bootstrap by `--expect`. */
 export const HEALING_VERSION = 3;
+/** The cluster map names a durable store, and partitions are loaded from it. */
+export const STORE_VERSION = 4;

@@ -12,6 +12,7 @@
 import type { Arena } from '../base/arena.ts';
 import { copyBytes } from '../base/bytes.ts';
 import { indexBytesNeeded, KeyIndex } from '../base/key-index.ts';
+import type { ChangeNotes } from './change-notes.ts';
 import {
   ENTRY_HEADER_BYTES,
   readEpoch,
@@ -43,6 +44,8 @@ const LARGE_VALUE_OVERHEAD_BYTES = 256;
 const DEADLINE_BYTES_MAX = 2 * 8 + 2 * 12;
 
 export class KeyTable {
+  /** Told of every change where the cluster has a durable store. */
+  notes: ChangeNotes | null = null;
   readonly #index: KeyIndex;
   readonly #expiration: Expiration;
   /** By slot; there is one exactly for the values that do not fit their block. */
@@ -69,9 +72,11 @@ export class KeyTable {
     return this.#index.capacity;
   }
 
-  /** Bytes held: blocks with the size of their class, large values, columns, the heap of deadlines, and what watchers hold. */
+  /** Bytes held: blocks with the size of their class, large values, columns, the heap of deadlines, notes, and what watchers hold. */
   get bytes(): number {
-    return this.#index.bytes + this.#largeBytes + this.#expiration.bytes + this.#watchedBytes;
+    return (
+      this.#index.bytes + this.#largeBytes + this.#expiration.bytes + this.#watchedBytes + (this.notes?.bytes ?? 0)
+    );
   }
 
   get #watchedBytes(): number {
@@ -152,6 +157,7 @@ export class KeyTable {
   setDeadline(slot: number, deadlineMs: number): void {
     if (this.#watchers !== null) for (const watcher of this.#watchers) watcher.beforeDeadline(slot);
     this.#expiration.set(slot, deadlineMs, this.#index.capacity);
+    this.notes?.written(slot, this.#index.capacity);
   }
 
   /** Forgets the key of a slot in use; the slot may come back for another key. */
@@ -159,6 +165,7 @@ export class KeyTable {
     if (this.#watchers !== null) this.#tell(this.#watchers, slot);
     this.#dropLargeValue(slot);
     this.#expiration.set(slot, 0, this.#index.capacity);
+    this.notes?.removed(this.keyChunk(slot), this.keyOffset(slot), this.keyOffset(slot) + this.keyLength(slot));
     this.#index.remove(slot);
   }
 
@@ -270,6 +277,7 @@ export class KeyTable {
   #stamp(slot: number, epoch: number, operation: number, valueLength: number, deadlineMs: number): void {
     writeEntryHeader(this.#index.chunk(slot), this.#index.payloadOffset(slot), epoch, operation, valueLength);
     this.#expiration.set(slot, deadlineMs, this.#index.capacity);
+    this.notes?.written(slot, this.#index.capacity);
   }
 
   #isLarge(slot: number): boolean {

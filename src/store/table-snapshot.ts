@@ -68,6 +68,8 @@ export class TableSnapshot implements ChangeWatcher {
   readonly #reserve: (bytes: number) => boolean;
   readonly #slotsEnd: number;
   #cursor = 0;
+  /** The only slots to hand out, ascending; null: all. */
+  readonly #only: Int32Array | null;
   /** Entries set aside, the oldest first; large values beside them, in the same order. */
   readonly #chunks: Chunk[] = [];
   readonly #large: Uint8Array[] = [];
@@ -78,9 +80,16 @@ export class TableSnapshot implements ChangeWatcher {
 
   /**
    * The table as it is now, which must hold no entry newer than (epoch, operation); the entries to come must be newer.
-   * `reserve` says whether there is memory for so many bytes.
+   * `reserve` says whether there is memory for so many bytes. `only`: of the table these slots alone, ascending.
    */
-  constructor(table: KeyTable, epoch: number, operation: number, reserve: (bytes: number) => boolean) {
+  constructor(
+    table: KeyTable,
+    epoch: number,
+    operation: number,
+    reserve: (bytes: number) => boolean,
+    only: Int32Array | null = null,
+  ) {
+    this.#only = only;
     this.#table = table;
     this.epoch = epoch;
     this.operation = operation;
@@ -113,12 +122,12 @@ export class TableSnapshot implements ChangeWatcher {
   // ---- told by the table
 
   beforeChange(slot: number): void {
-    if (slot < this.#cursor || !this.#isToCome(slot)) return;
+    if (slot < this.#cursor || !this.#isToCome(slot) || !this.#isWanted(slot)) return;
     if (!this.#setAside(slot)) this.#end(SnapshotState.noRoom);
   }
 
   beforeDeadline(slot: number): void {
-    if (slot < this.#cursor || !this.#isToCome(slot)) return;
+    if (slot < this.#cursor || !this.#isToCome(slot) || !this.#isWanted(slot)) return;
     if (!this.#hasMarks() || !this.#setAside(slot)) return this.#end(SnapshotState.noRoom);
     this.#marks[slot >>> 3] = (this.#marks[slot >>> 3] as number) | (1 << (slot & 7));
   }
@@ -143,6 +152,10 @@ export class TableSnapshot implements ChangeWatcher {
     return !isNewer && ((this.#marks[slot >>> 3] ?? 0) & (1 << (slot & 7))) === 0;
   }
 
+  #isWanted(slot: number): boolean {
+    return this.#only === null || this.#only[placeFrom(this.#only, slot)] === slot;
+  }
+
   /** False: there is no memory for them. */
   #hasMarks(): boolean {
     if (this.#marks.length > 0) return true;
@@ -157,29 +170,45 @@ export class TableSnapshot implements ChangeWatcher {
 
   /** True when the end was reached. */
   #walk(sink: EntrySink): boolean {
+    if (this.#only !== null) return this.#walkOnly(this.#only, sink);
     const table = this.#table;
     const end = Math.min(this.#slotsEnd, this.#cursor + VISITS_PER_PAGE_MAX);
     while (this.#cursor < end) {
       const slot = table.next(this.#cursor, end);
       this.#cursor = slot < 0 ? end : slot + 1;
       if (slot < 0) break;
-      if (!this.#isToCome(slot)) continue;
-      const key = table.keyOffset(slot);
-      const value = table.valueOffset(slot);
-      const goOn = sink.entry(
-        table.keyChunk(slot),
-        key,
-        key + table.keyLength(slot),
-        table.valueChunk(slot),
-        value,
-        value + table.valueLength(slot),
-        table.epoch(slot),
-        table.operation(slot),
-        table.deadlineMs(slot),
-      );
-      if (!goOn) return false;
+      if (this.#isToCome(slot) && !this.#handOutSlot(slot, sink)) return false;
     }
     return this.#cursor >= this.#slotsEnd;
+  }
+
+  #walkOnly(slots: Int32Array, sink: EntrySink): boolean {
+    const from = placeFrom(slots, this.#cursor);
+    const end = Math.min(slots.length, from + VISITS_PER_PAGE_MAX);
+    for (let place = from; place < end; place += 1) {
+      const slot = slots[place] as number;
+      this.#cursor = slot + 1;
+      const isInUse = this.#table.next(slot, slot + 1) >= 0;
+      if (isInUse && this.#isToCome(slot) && !this.#handOutSlot(slot, sink)) return false;
+    }
+    return end === slots.length;
+  }
+
+  #handOutSlot(slot: number, sink: EntrySink): boolean {
+    const table = this.#table;
+    const key = table.keyOffset(slot);
+    const value = table.valueOffset(slot);
+    return sink.entry(
+      table.keyChunk(slot),
+      key,
+      key + table.keyLength(slot),
+      table.valueChunk(slot),
+      value,
+      value + table.valueLength(slot),
+      table.epoch(slot),
+      table.operation(slot),
+      table.deadlineMs(slot),
+    );
   }
 
   // ---- entries set aside
@@ -253,4 +282,15 @@ export class TableSnapshot implements ChangeWatcher {
     this.#bytes -= large.length;
     return sink.entry(bytes, keyStart, keyEnd, large, 0, large.length, epoch, operation, deadlineMs);
   }
+}
+
+/** The first place in ascending `slots` that holds `slot` or a greater one. */
+function placeFrom(slots: Int32Array, slot: number): number {
+  let low = 0;
+  for (let high = slots.length; low < high; ) {
+    const middle = (low + high) >>> 1;
+    if ((slots[middle] as number) < slot) low = middle + 1;
+    else high = middle;
+  }
+  return low;
 }

@@ -1,0 +1,102 @@
+/**
+ * Rows on their way between a node and its store, packed so that they cross threads in one piece. Big-endian:
+ *
+ *     partition u16 | key length u16 | value length u32 | epoch u32 | operation u32 | deadline u48 | key | value
+ *
+ * Operation 0: the key is removed. The deadline is log time; 0: none.
+ */
+import { copyBytes, readU16, readU32, readU48, writeU16, writeU32, writeU48 } from '../base/bytes.ts';
+
+const HEAD_BYTES = 22;
+/** The main thread packs or takes in so much in about half a millisecond. */
+export const PAGE_BYTES: number = 128 * 1024;
+
+export class RowWriter {
+  /** Of the rows to come. */
+  partition = 0;
+  #bytes: Uint8Array = new Uint8Array(1024);
+  #length = 0;
+
+  get isFull(): boolean {
+    return this.#length >= PAGE_BYTES;
+  }
+
+  /** False: the page is full now. */
+  entry(
+    key: Uint8Array,
+    keyStart: number,
+    keyEnd: number,
+    value: Uint8Array,
+    valueStart: number,
+    valueEnd: number,
+    epoch: number,
+    operation: number,
+    deadlineMs: number,
+  ): boolean {
+    const at = this.#length;
+    const valueAt = at + HEAD_BYTES + keyEnd - keyStart;
+    this.#length = valueAt + valueEnd - valueStart;
+    if (this.#length > this.#bytes.length) this.#grow();
+    const bytes = this.#bytes;
+    writeU16(bytes, at, this.partition);
+    writeU16(bytes, at + 2, keyEnd - keyStart);
+    writeU32(bytes, at + 4, valueEnd - valueStart);
+    writeU32(bytes, at + 8, epoch);
+    writeU32(bytes, at + 12, operation);
+    writeU48(bytes, at + 16, deadlineMs);
+    copyBytes(key, keyStart, keyEnd, bytes, at + HEAD_BYTES);
+    copyBytes(value, valueStart, valueEnd, bytes, valueAt);
+    return !this.isFull;
+  }
+
+  removal(key: Uint8Array, start: number, end: number): boolean {
+    return this.entry(key, start, end, key, 0, 0, 0, 0, 0);
+  }
+
+  #grow(): void {
+    const larger = new Uint8Array(Math.max(this.#length, this.#bytes.length * 4));
+    larger.set(this.#bytes);
+    this.#bytes = larger;
+  }
+
+  /** The rows so far, in a buffer of their own. */
+  take(): Uint8Array {
+    const rows = this.#bytes.slice(0, this.#length);
+    this.#length = 0;
+    return rows;
+  }
+}
+
+/** A cursor: after `next` the fields tell of one row. Its key is `bytes[keyStart, keyEnd)`, its value `bytes[keyEnd, end)`. */
+export class RowReader {
+  readonly bytes: Uint8Array;
+  partition = 0;
+  epoch = 0;
+  operation = 0;
+  deadlineMs = 0;
+  keyStart = 0;
+  keyEnd = 0;
+  end = 0;
+
+  constructor(bytes: Uint8Array) {
+    this.bytes = bytes;
+  }
+
+  get isRemoval(): boolean {
+    return this.operation === 0;
+  }
+
+  /** False: there is none. */
+  next(): boolean {
+    const { bytes, end: at } = this;
+    if (at >= bytes.length) return false;
+    this.partition = readU16(bytes, at);
+    this.epoch = readU32(bytes, at + 8);
+    this.operation = readU32(bytes, at + 12);
+    this.deadlineMs = readU48(bytes, at + 16);
+    this.keyStart = at + HEAD_BYTES;
+    this.keyEnd = this.keyStart + readU16(bytes, at + 2);
+    this.end = this.keyEnd + readU32(bytes, at + 4);
+    return true;
+  }
+}
