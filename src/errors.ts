@@ -70,7 +70,8 @@ export type Code =
   | 'KV_STATE'
   | 'KV_FENCED'
   | 'KV_FENCE_PARTITION'
-  | 'KV_DEADLOCK';
+  | 'KV_DEADLOCK'
+  | 'KV_STORE';
 
 export const codes: Readonly<Record<Code, CodeInfo>> = {
   KV_USAGE: row(1, false, 'not-done', usage, 'An option or argument is wrong; the message names it.'),
@@ -184,6 +185,13 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
     'not-done',
     lock,
     'The lock could only be had once this program lets go of what it holds; the message names who waits for whom.',
+  ),
+  KV_STORE: row(
+    35,
+    false,
+    'not-done',
+    error,
+    'A store or a backup cannot be used: damaged, newer, or of another cluster; the message says which.',
   ),
 };
 

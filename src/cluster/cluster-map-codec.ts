@@ -3,7 +3,8 @@
  * checked whole, also for what the reducer relies on: who is named is there. A format has the number of the cluster version from
  * which on it is written, and adds fields at the end of settings, members, partitions and the whole.
  */
-import { HEALING_VERSION } from '../base/versions.ts';
+
+import { HEALING_VERSION, STORE_VERSION } from '../base/versions.ts';
 import {
   type ClusterMap,
   type LostPartition,
@@ -34,11 +35,12 @@ import {
   WAIT_MS_MAX,
   ZONE,
 } from './record-fields.ts';
+import { itemsOfStore, readStore } from './store-codec.ts';
 
 export { decodeCommand, encodeCommand } from './command-codec.ts';
 
 const FORMAT_OLDEST = 1;
-const FORMAT: number = HEALING_VERSION;
+const FORMAT: number = STORE_VERSION;
 const LIST_MAX: number = SLOT_MAX;
 
 export function encodeMap(clusterMap: ClusterMap): Uint8Array {
@@ -46,7 +48,9 @@ export function encodeMap(clusterMap: ClusterMap): Uint8Array {
   const members = clusterMap.members.map((member) => (member === null ? 0 : itemsOfMember(member, format)));
   const partitions = clusterMap.partitions.map((partition) => itemsOfPartition(partition, format));
   const items = [format, clusterMap.version, itemsOfSettings(clusterMap.settings, format), members, partitions];
-  return bytesOfJson(format < HEALING_VERSION ? items : [...items, clusterMap.unplacedSince, clusterMap.removed]);
+  if (format < HEALING_VERSION) return bytesOfJson(items);
+  const store = format < STORE_VERSION ? [] : itemsOfStore(clusterMap.store);
+  return bytesOfJson([...items, clusterMap.unplacedSince, clusterMap.removed, ...store]);
 }
 
 /** Null for anything that is no cluster map. */
@@ -59,9 +63,18 @@ export function decodeMap(bytes: Uint8Array): ClusterMap | null {
   const partitions = fields.list(PARTITIONS_MAX, (partition) => readPartition(partition, format));
   const unplacedSince = format < HEALING_VERSION ? 0 : fields.whole(version);
   const removed = format < HEALING_VERSION ? [] : fields.wholes(NODE_ID_MAX, REMOVED_MAX);
+  const store = format < STORE_VERSION ? null : readStore(fields);
   if (!fields.isComplete || settings === null) return null;
   const members = rows.map((row) => row.member);
-  const clusterMap: ClusterMap = { version, settings, members, partitions, unplacedSince, removed };
+  const clusterMap: ClusterMap = {
+    version,
+    settings,
+    members,
+    partitions,
+    unplacedSince,
+    removed,
+    ...(store && { store }),
+  };
   return isConsistent(clusterMap) ? clusterMap : null;
 }
 
@@ -159,6 +172,7 @@ function isConsistent(clusterMap: ClusterMap): boolean {
   const present = clusterMap.members.filter((member) => member !== null);
   return (
     clusterMap.partitions.length === clusterMap.settings.partitions &&
+    (clusterMap.store ?? clusterMap).partitions.length === clusterMap.settings.partitions &&
     areDistinct(present.map((member) => member.id)) &&
     areDistinct(present.map((member) => member.address)) &&
     present.every((member) => member.joinedAt <= clusterMap.version) &&

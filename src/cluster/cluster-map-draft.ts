@@ -47,7 +47,7 @@ export class MapDraft {
       isShared(partitions, this.before.partitions);
     if (isSame) return this.before;
     const { version, settings, members, unplacedSince, removed } = this;
-    return { version, settings, members, partitions, unplacedSince, removed };
+    return { ...this.before, version, settings, members, partitions, unplacedSince, removed };
   }
 
   /** Who comes and who goes for good changes the placement; who is only silent does not. */

@@ -3,6 +3,7 @@
  * changed in place; reducer.ts makes the next one from a command (R1). Members are named by *slot*, their place in
  * `members`; a slot that is free again may be given to somebody else.
  */
+import type { MapStore } from './map-store.ts';
 
 /** 48 bits, kept in the state directory; a node without one draws it anew for each incarnation. */
 export type NodeId = number;
@@ -123,6 +124,8 @@ export interface ClusterMap {
    * they are placed.
    */
   readonly unplacedSince: number;
+  /** The durable store, once every member that keeps keys has offered it (S25). */
+  readonly store?: MapStore;
   /** H12: the nodes that operators removed last, the oldest first. None of them joins again. */
   readonly removed: readonly NodeId[];
 }

@@ -3,11 +3,13 @@
  * commands.ts names them. Old entries are read for ever: what is added stands at the end, and is written only where the
  * cluster version says that everybody knows it.
  */
+
 import { HEALING_VERSION } from '../base/versions.ts';
 import { NO_MEMBER } from './cluster-map.ts';
 import type { Command, InSyncCommand, PlaceCommand, UpgradeCommand } from './commands.ts';
 import { versionNeededBy } from './commands.ts';
 import { bytesOfJson, JsonFields, jsonOfBytes } from './json-fields.ts';
+import { isStoreCommand } from './map-store.ts';
 import {
   ADDRESS,
   EPOCH_MAX,
@@ -23,6 +25,7 @@ import {
   WAIT_MS_MAX,
   ZONE,
 } from './record-fields.ts';
+import { itemsOfStoreCommand, readStoreCommand } from './store-codec.ts';
 
 export function encodeCommand(command: Command): Uint8Array {
   return bytesOfJson(itemsOf(command));
@@ -36,6 +39,7 @@ export function decodeCommand(bytes: Uint8Array): Command | null {
 }
 
 function itemsOf(command: Command): readonly unknown[] {
+  if (isStoreCommand(command)) return itemsOfStoreCommand(command);
   switch (command.kind) {
     case 'join': {
       const { kind, id, incarnation, address, zone, role, nowMs, protocolVersion } = command;
@@ -160,7 +164,7 @@ function readCommand(fields: JsonFields): Command | null {
       return { kind, min, onLoss, primaries, replaceAfterMs, replicas };
     }
     default:
-      return null;
+      return readStoreCommand(kind, fields);
   }
 }
 

@@ -118,14 +118,14 @@ function ownSettings({ settings }: ClusterMap, { own }: Observation): Command[] 
 }
 
 /** Before cluster version 2 it was that of the commander. */
-function lossPolicy(clusterMap: ClusterMap, { own }: Observation): LossPolicy {
+function lossPolicy(clusterMap: ClusterMap, { own }: Observation): LossPolicy | 'load' {
   return (clusterMap.settings.clusterVersion < SETTINGS_VERSION ? own.onLoss : null) ?? lossPolicyOf(clusterMap);
 }
 
 /** What two proposals of the same change have in common, though they were made at different times. */
 function keyOf(command: Command): string {
-  if (command.kind === 'upgrade' || command.kind === 'settings' || command.kind === 'place') return command.kind;
   if ('partition' in command) return `${command.kind} ${command.partition} ${command.version}`;
+  if (!('incarnation' in command)) return command.kind;
   const slot = 'slot' in command ? command.slot : NO_MEMBER;
   return `${command.kind} ${slot} ${command.incarnation}`;
 }

@@ -2,8 +2,10 @@
  * What changes the cluster map: the entries of the Raft log, each applied by reducer.ts on every node alike. Times are carried by
  * the commands (R23); a partition is named with the version that the proposer has seen (R1).
  */
-import { HEALING_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
+
+import { HEALING_VERSION, SETTINGS_VERSION, STORE_VERSION } from '../base/versions.ts';
 import type { MapSettings, NodeId } from './cluster-map.ts';
+import { isStoreCommand, type StoreCommand } from './map-store.ts';
 
 /** A node comes in for the first time, or in a new incarnation: then its former one is fenced (R3, R4). */
 export interface JoinCommand {
@@ -155,10 +157,12 @@ export type Command =
   | ReviveCommand
   | TouchCommand
   | UpgradeCommand
-  | SettingsCommand;
+  | SettingsCommand
+  | StoreCommand;
 
 /** H19: the cluster version from which on every member can read the command. An older node would stop at it, at every start. */
 export function versionNeededBy(command: Command): number {
+  if (isStoreCommand(command)) return STORE_VERSION;
   switch (command.kind) {
     case 'place':
     case 'drain':

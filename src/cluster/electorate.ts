@@ -47,9 +47,10 @@ export function minOf(roll: Roll, partition: MapPartition): number {
   return roll.settings.clusterVersion < SETTINGS_VERSION ? wantedMin(roll) : partition.min;
 }
 
-/** Alone a node begins anew by itself; where others may still hold something, an operator is to look. */
-export function lossPolicyOf({ members, settings }: Roll): LossPolicy {
+/** With a store partitions are loaded. Else a node that is alone begins anew by itself; where others may still hold something, an operator is to look. */
+export function lossPolicyOf({ members, settings, store }: Roll & Pick<ClusterMap, 'store'>): LossPolicy | 'load' {
   if (settings.onLoss !== 'auto') return settings.onLoss;
+  if (store !== undefined) return 'load';
   return members.filter((member) => member !== null).length > 1 ? 'stop' : 'empty';
 }
 

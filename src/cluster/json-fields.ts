@@ -56,6 +56,20 @@ export class JsonFields {
     return good;
   }
 
+  /** 0 or 1. */
+  flag(): boolean {
+    return this.whole(1) === 1;
+  }
+
+  /** A list of arrays, each of exactly the fields that `read` takes. */
+  records<T>(lengthMax: number, read: (fields: JsonFields) => T): T[] {
+    return this.list(lengthMax, (item) => {
+      const fields = new JsonFields(item);
+      const record = read(fields);
+      return fields.isComplete ? record : null;
+    });
+  }
+
   /** What `read` finds; null where an empty text stands for nothing. */
   optional<T>(read: () => T): T | null {
     if (this.#items[this.#at] !== '') return read();

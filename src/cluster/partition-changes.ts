@@ -133,9 +133,20 @@ export function place(draft: MapDraft, { since, targets }: PlaceCommand): string
 /** R9: it begins anew and empty, in a new epoch; locks wait until nobody can believe in one of before. */
 function revive(clusterMap: ClusterMap, partition: MapPartition, command: ReviveCommand): Changed {
   if (partition.lost === null) return 'the partition is not lost';
+  if (clusterMap.store !== undefined && clusterMap.settings.onLoss !== 'empty')
+    return 'it is to be loaded from the store';
   const primary = partition.target.find((slot) => isUpKeeper(clusterMap, slot)) ?? anyKeeper(clusterMap);
   if (primary === NO_MEMBER) return 'no member that keeps keys is up';
-  const locksFromMs = command.nowMs + clusterMap.settings.maxLeaseMs;
+  return begunAnew(clusterMap, partition, primary, command.nowMs);
+}
+
+export function begunAnew(
+  clusterMap: ClusterMap,
+  partition: MapPartition,
+  primary: number,
+  nowMs: number,
+): MapPartition {
+  const locksFromMs = nowMs + clusterMap.settings.maxLeaseMs;
   const epoch = partition.epoch + 1;
   return { ...partition, epoch, firstEpoch: epoch, primary, isr: [primary], eligible: [], lost: null, locksFromMs };
 }

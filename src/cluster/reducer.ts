@@ -19,15 +19,18 @@ import type {
   PlaceCommand,
 } from './commands.ts';
 import { versionNeededBy } from './commands.ts';
+import { isStoreCommand } from './map-store.ts';
 import { changeHealth, join, leave } from './membership-changes.ts';
 import { changePartition, type PartitionCommand, place } from './partition-changes.ts';
 import { drain, drop } from './removals.ts';
 import { changeSettings, upgrade } from './settings-changes.ts';
 import { settle } from './settle.ts';
+import { changeStore, withoutCopies } from './store-changes.ts';
 
 export function applyCommand(clusterMap: ClusterMap, command: Command): Applied {
   const needed = versionNeededBy(command);
   if (needed > clusterMap.settings.clusterVersion) return { clusterMap, refused: `it needs cluster version ${needed}` };
+  if (isStoreCommand(command)) return changeStore(clusterMap, command);
   switch (command.kind) {
     case 'join':
     case 'down':
@@ -86,7 +89,11 @@ function applyToPartition(clusterMap: ClusterMap, command: PartitionCommand): Ap
   const changed = changePartition(clusterMap, partition, command);
   const refused = typeof changed === 'string' ? changed : null;
   const next = typeof changed === 'string' ? partition : settle(changed, clusterMap);
-  return { clusterMap: withPartition(clusterMap, command.partition, next), refused };
+  const after = withPartition(clusterMap, command.partition, next);
+  return {
+    clusterMap: next.firstEpoch === partition.firstEpoch ? after : withoutCopies(after, command.partition),
+    refused,
+  };
 }
 
 function withPartition(clusterMap: ClusterMap, at: number, partition: MapPartition): ClusterMap {

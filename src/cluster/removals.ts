@@ -72,6 +72,10 @@ export function drainedMembers(clusterMap: ClusterMap, { self, unixMs }: Observa
 }
 
 export function isDrained(clusterMap: ClusterMap, slot: number): boolean {
+  const member = memberIn(clusterMap, slot);
+  // S12: its file counts until others have stored as much.
+  if (member?.health === 'up' && clusterMap.store?.partitions.some(({ durable }) => durable.includes(member.id)))
+    return false;
   return !clusterMap.partitions.some(
     (partition) => partition.target.includes(slot) || electorateOf(partition).includes(slot),
   );

@@ -15,7 +15,7 @@ export class Revivals {
   readonly #seenMs = new Map<number, number>();
   #clusterMap: ClusterMap | null = null;
 
-  commands(clusterMap: ClusterMap, nowMs: number, unixMs: number, onLoss: 'stop' | 'empty'): ReviveCommand[] {
+  commands(clusterMap: ClusterMap, nowMs: number, unixMs: number, onLoss: 'stop' | 'empty' | 'load'): ReviveCommand[] {
     this.#look(clusterMap, nowMs);
     if (onLoss !== 'empty' || this.#seenMs.size === 0) return [];
     if (!clusterMap.members.some((_, slot) => isUpKeeper(clusterMap, slot))) return [];

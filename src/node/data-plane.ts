@@ -2,11 +2,13 @@
  * Everything a node does with partitions, put together: roles and epochs (partitions.ts), entries and acknowledgements
  * (replicator.ts), catching up, in-sync sets, hand-overs, reads that wait. It knows the peers, and no socket.
  */
+
 import { type ClusterMap, NO_MEMBER } from '../cluster/cluster-map.ts';
 import { CNFD, LRLS } from '../protocol/opcode.ts';
 import type { Connection } from './connection/connection.ts';
 import type { Connections } from './connection/connections.ts';
 import type { NodeContext } from './context.ts';
+import { Durability, type Transfer } from './durable/durability.ts';
 import { Deadlocks } from './locks/deadlocks.ts';
 import { LockLosses } from './locks/lock-losses.ts';
 import { Clearance } from './partition/clearance.ts';
@@ -34,6 +36,7 @@ const ANNOUNCE_AGAIN_MS = 500;
 export interface DataPlaneHost {
   readonly handleAgain: HandleAgain;
   readonly reportUnreachable: ReportUnreachable;
+  readonly transfer: Transfer;
 }
 
 export class DataPlane implements PrimaryHost, PartitionsHost {
@@ -56,6 +59,8 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   readonly clearance: Clearance;
   readonly losses: LockLosses;
   readonly deadlocks: Deadlocks;
+  /** The store behind the memory. */
+  readonly durability: Durability;
   /** Epochs begun here so far, and those ended by the cluster map. */
   epochsBegun = 0;
   epochsEnded = 0;
@@ -73,7 +78,8 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.followers = new Followers(context);
     this.partitions = new Partitions(context, this.replicator, this);
     this.#inSync = new InSyncKeeper(context, host.reportUnreachable);
-    this.handOvers = new HandOvers(context, this.#inSync);
+    this.durability = new Durability(context, this.partitions, this.replicator, host.transfer);
+    this.handOvers = new HandOvers(context, this.#inSync, this.durability);
     this.leasedAnswers = new LeasedAnswers(context, this.leases);
     this.strictReads = new StrictReads(context, host.handleAgain);
     this.staleReads = new StaleReads(context);
@@ -89,6 +95,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.#forgetFormerIncarnations(clusterMap, before);
     this.staleReads.mapChanging();
     this.partitions.clusterMapChanged(clusterMap, before);
+    this.durability.clusterMapChanged(clusterMap, before);
     this.#context.ports.turn.wake();
   }
 
@@ -110,6 +117,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   configured(partition: number): void {
     this.strictReads.configured(partition);
     this.catchUp.configured(partition);
+    this.durability.configured(partition);
   }
 
   epochBegan(partition: PartitionPrimary): void {
@@ -121,6 +129,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   epochEnded(partition: PartitionPrimary): void {
     this.epochsEnded += 1;
     this.largeWrites.epochEnded(partition);
+    this.durability.epochEnded(partition.id);
     const { id, epoch } = partition;
     const frames = this.#context.members.peerOf(this.#context.primaryOf(id))?.control?.frames;
     this.#roles.ended(id);
@@ -203,7 +212,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     let bytes = this.largeWrites.bytes + this.catchUp.bytes + this.parked.bytes + this.strictReads.bytes;
     for (const { uploads } of this.#context.peers) bytes += uploads.bytes;
     for (const replica of this.#context.replicas) bytes += replica?.namedBytes ?? 0;
-    return bytes;
+    return bytes + this.durability.bytes;
   }
 
   // ---- time
@@ -216,6 +225,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.strictReads.endOfTurn();
     if (this.handOvers.size > 0) this.handOvers.tick();
     this.replicator.endOfTurn();
+    this.durability.endOfTurn();
     this.leasedAnswers.endOfTurn();
   }
 
@@ -237,6 +247,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.largeWrites.tick();
     this.strictReads.tick();
     this.deadlocks.tick();
+    this.durability.tick();
     if (this.parked.size > 0 || this.replicator.pending) ports.turn.wake();
   }
 

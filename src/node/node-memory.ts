@@ -67,6 +67,13 @@ export class NodeMemory {
     return this.hasRoom(bytes + this.#bytesMax * LEFT_TO_WRITES_SHARE) && this.reserve(bytes);
   }
 
+  /** The same for the durable store, which may exceed the limit by that share of it: a full node is stored and loaded, too. */
+  reserveBeyond(bytes: number, share: number): boolean {
+    if (!this.hasRoom(bytes - this.#bytesMax * share)) return false;
+    this.#otherBytes += bytes;
+    return true;
+  }
+
   /** To be asked every tick. */
   isDue(): boolean {
     this.#ticks += 1;

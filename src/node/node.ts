@@ -63,6 +63,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
       handleAgain: (to, opcode, messageId, body) =>
         this.#requests.request(to as Connection, opcode, messageId, body, 0, body.length),
       reportUnreachable: (partition, slots) => this.#duties.reportUnreachable(partition, slots),
+      transfer: (partition, to) => void this.#duties.transfer(partition, to),
     });
     this.#duties = new CommanderDuties(context, this.dataPlane.handOvers);
     this.#requests = new RequestHandler(this);
@@ -100,7 +101,8 @@ export class Node implements ControlHost, PeerHost, RequestHost {
 
   /** Why it is not ready, in words. */
   obstacles(): string[] {
-    return readiness(this.context);
+    const loading = this.dataPlane.durability.startObstacle();
+    return [...(loading === null ? [] : [loading]), ...readiness(this.context)];
   }
 
   #checkServing(): void {
@@ -116,7 +118,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
 
   /**
    * Leaves in order: hands its partitions and the lead over, refuses what is new, answers what is under way, all for at
-   * most `graceMs`, then closes everything.
+   * most `graceMs`, stores what is not stored yet, then closes everything.
    */
   async stop(graceMs: number): Promise<void> {
     const { context, connections } = this;
@@ -128,6 +130,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     this.#links.stopDialling();
     await this.#requests.stop();
     while (this.#unfinished && clock.monotonicMs() < deadline) await context.pause(5);
+    await this.dataPlane.durability.stop();
     await context.control.stop();
     this.#tickTimer?.cancel();
     for (const connection of connections) connection.endSoon();
@@ -138,6 +141,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
   }
 
   get #unfinished(): boolean {
+    if (this.dataPlane.durability.holdsReplies) return true;
     return this.context.primaries.some(
       (partition) => partition?.serving === true && partition.applied < partition.log.next,
     );

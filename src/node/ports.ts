@@ -1,7 +1,9 @@
 /** The edges a node runs on: real ones in `io/`, simulated ones in the simulator. */
+
 import type { Clock, Crypto, Disk, Log, LookUps, Multicast, Random, Timers, Transport } from '../base/ports.ts';
 import type { Turn } from '../base/turn.ts';
 import type { WorkerPool } from '../bulk/worker-pool.ts';
+import type { ProgressFile, Store } from '../durable/store-port.ts';
 import type { HelloFields } from '../protocol/login.ts';
 
 export interface NodePorts {
@@ -21,6 +23,10 @@ export interface NodePorts {
   readonly multicast?: Multicast;
   /** Where the node keeps what must outlive it; null: nowhere. */
   readonly disk: Disk | null;
+  /** Where keys outlive the cluster. The node opens it; the program that made it closes it. */
+  readonly store?: Store;
+  /** Without it the log cannot say how much a load from the store lacks. */
+  readonly progressFile?: ProgressFile;
   /** A way to write keys wherever they belong, as a client of the cluster would. Asked for at the first bulk load. */
   openBulkWriter(): Promise<BulkWriter>;
   /** For status. */

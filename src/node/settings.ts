@@ -34,6 +34,8 @@ export interface NodeSettings {
   readonly isNew: boolean;
   readonly onLoss: OnLoss;
   readonly reads: Reads;
+  /** With a store: whether writes are answered before they are stored, as usual, or after. */
+  readonly storeMode?: 'behind' | 'through';
   /** Where it stands, for listings; placement does not look at it yet. '' for none. */
   readonly zone: string;
   /** It votes and keeps no keys. */

@@ -11,6 +11,8 @@ export type ClusterRequest =
   | ({ readonly command: 'settings' } & SettingsChange)
   /** Removes a member, or takes that back. Asked again until it is so. */
   | ({ readonly command: 'remove' } & RemovalChange)
+  /** Has the partitions without a primary loaded from the store. Asked again until the cluster has taken note of it. */
+  | { readonly command: 'load'; readonly acceptsLoss: boolean }
   /** Makes the node that is asked the only voter. On trial: says what that would mean, and does nothing. */
   | { readonly command: 'reform'; readonly isTrial: boolean };
 
@@ -21,7 +23,7 @@ export interface SettingsChange {
   /** Least copies that must hold a write. */
   readonly min?: number | 'auto';
   /** What becomes of partitions whose every copy is gone. */
-  readonly onLoss?: 'stop' | 'empty' | 'auto';
+  readonly onLoss?: 'stop' | 'empty' | 'load' | 'auto';
   /** One primary for all that the same nodes keep, or as many for each node. */
   readonly primaries?: 'together' | 'spread';
   /** Milliseconds that a member may be away before others take over what it kept. */

@@ -43,3 +43,23 @@ export interface ConnectionFacts {
   /** It is not read at present: replies pile up, or it waits for its turn. */
   readonly paused: boolean;
 }
+
+/** A node's durable store. */
+export interface StoreFacts {
+  /** As `--store` names it, without a password; `none`: the cluster has a store, and this node has not. */
+  readonly name: string;
+  /** off: the cluster does not use it, or not yet. */
+  readonly mode: 'behind' | 'through' | 'off';
+  /** Age of the oldest change that is not stored: of the partitions that the node is primary of, and of those that it follows. */
+  readonly lagMs: number;
+  readonly backupLagMs: number;
+  /** Written since the node started. */
+  readonly batches: number;
+  /** Partitions that it has still to load. */
+  readonly loading: number;
+  /** Keys that are in memory only because the database refuses their rows, and the first few of them. */
+  readonly refusedRows: number;
+  readonly refusedKeys: readonly string[];
+  /** What is wrong; null: nothing. */
+  readonly failure: string | null;
+}

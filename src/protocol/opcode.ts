@@ -98,6 +98,9 @@ export const DLKQ = 0x444c4b51;
 export const DLKA = 0x444c4b41;
 export const DLKV = 0x444c4b56;
 
+// The durable store
+export const STOR = 0x53544f52;
+
 // On a liveness link
 export const STLL = 0x53544c4c;
 

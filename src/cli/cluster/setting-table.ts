@@ -45,11 +45,11 @@ export const clusterSettings: readonly ClusterSetting[] = [
   },
   {
     name: 'on-loss',
-    rule: 'stop, empty or auto',
+    rule: 'stop, empty, load or auto',
     summary: 'what becomes of partitions whose every copy is gone',
-    change: oneOf(['stop', 'empty', 'auto'], (onLoss) => ({ onLoss })),
+    change: oneOf(['stop', 'empty', 'load', 'auto'], (onLoss) => ({ onLoss })),
     shown: ({ onLoss }) => onLoss,
-    origin: askedOrNot('on-loss'),
+    origin: (settings) => (settings.onLoss === 'load' ? 'there is a store' : askedOrNot('on-loss')(settings)),
   },
   {
     name: 'replace-after',

@@ -1,5 +1,7 @@
 /** `keyval cluster ACTION`: the cluster as operators see it, and what they may ask of it. */
+
 import type { Action } from '../cluster/action.ts';
+import { loadAction } from '../cluster/load.ts';
 import { membersAction } from '../cluster/members.ts';
 import { partitionsAction } from '../cluster/partitions.ts';
 import { recoverAction } from '../cluster/recover.ts';
@@ -21,6 +23,7 @@ export const actions: readonly Action[] = [
   settingsAction,
   removeAction,
   replaceAction,
+  loadAction,
   recoverAction,
 ];
 
@@ -32,6 +35,7 @@ const options: OptionTable = {
   to: valued('transfer: the node that takes over; default: one that holds everything'),
   lost: flag('partitions: only those whose every copy is gone; remove: the node is down for good'),
   keep: flag('remove: it is to stay after all'),
+  'accept-loss': flag('load: give up what the best copy lacks'),
   yes: flag('recover, remove --lost: do it, whatever that means'),
 };
 

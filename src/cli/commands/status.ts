@@ -72,7 +72,13 @@ export function statusText(found: ClusterStatus, best: StatusAnswer | null = nul
   const problems = found.nodes.map(problemOf).filter((line) => line !== null);
   const workers = upNodes(found).map(workersOf);
   const nodes = fittedTable([HEADINGS, ...found.nodes.map(rowOf)], YIELDING);
-  const paragraphs = [headline, nodes, workers.join('\n'), problems.join('\n'), VOLATILE];
+  const paragraphs = [
+    headline,
+    nodes,
+    workers.join('\n'),
+    problems.join('\n'),
+    upNodes(found).flatMap(storeOf).join('\n') || VOLATILE,
+  ];
   return paragraphs.filter((paragraph) => paragraph !== '').join('\n\n');
 }
 
@@ -124,6 +130,20 @@ function workersOf({ endpoint, workers }: UpNode): string {
   const counts = `${threads} of ${threadsMax} worker threads up; ${tasks} tasks${troubles}, ${inline} on the main thread`;
   if (tasks === 0) return `${endpoint}: ${counts}`;
   return `${endpoint}: ${counts}; ${queued} queued; waited ${spreadText(queueMs)}; ran ${spreadText(runMs)}`;
+}
+
+function storeOf({ endpoint, store }: UpNode): string[] {
+  if (store === undefined) return [];
+  const { name, mode, lagMs, backupLagMs, loading, refusedRows, refusedKeys, failure } = store;
+  const parts = [
+    `${endpoint}: store ${name}`,
+    mode === 'off' ? ', not in use' : `, ${mode}, lag ${lagMs} ms`,
+    backupLagMs > 0 ? ` (${backupLagMs} ms as a backup)` : '',
+    loading > 0 ? `; ${loading} partitions to load` : '',
+    refusedRows > 0 ? `; rows refused: ${refusedRows} (${refusedKeys.join(', ')})` : '',
+    failure === null ? '' : `; ${failure}`,
+  ];
+  return [parts.join('')];
 }
 
 function spreadText({ p50, p99, max }: SpreadMs): string {

@@ -71,6 +71,14 @@ const removalTable: OptionTable<RemovalOptions> = new OptionTable('removeMember'
   mayLose: flag,
   stays: flag,
 });
+
+export interface StoreLoadOptions {
+  /** Also where the best copy is old, damaged or missing: what it lacks is given up. */
+  readonly acceptsLoss?: boolean;
+}
+
+const storeLoadTable: OptionTable<StoreLoadOptions> = new OptionTable('loadFromStore', { acceptsLoss: flag });
+
 /** A proposal shows in every member's cluster map about so soon. */
 const SETTLE_MS = 50;
 
@@ -147,6 +155,15 @@ export class ClusterAdmin {
     const incarnation = members.find((member) => member.address === address)?.incarnation;
     const removal: RemovalChange = { address, ...(incarnation === undefined ? {} : { incarnation }), ...options };
     await this.#agree({ command: 'remove', ...removal }, 'the removal was');
+  }
+
+  /**
+   * Has the partitions that have no primary now loaded from the store. Resolves when the cluster has taken note of it.
+   * @throws KeyvalError KV_USAGE where the cluster has no store; KV_VERSION while a member is older than this; KV_AMBIGUOUS
+   */
+  async loadFromStore(options: StoreLoadOptions = {}): Promise<void> {
+    mustFit(storeLoadTable, options);
+    await this.#agree({ command: 'load', acceptsLoss: options.acceptsLoss ?? false }, 'the load was');
   }
 
   async #agree(request: ClusterRequest, what: string): Promise<void> {

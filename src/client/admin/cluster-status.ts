@@ -1,7 +1,7 @@
 /** Asking nodes about themselves: `ping` and `status`. */
 import { KeyvalError } from '../../errors.ts';
 import { StatusOf } from '../../protocol/client-codec.ts';
-import type { ConnectionFacts, WorkerFacts } from '../../protocol/node-facts.ts';
+import type { ConnectionFacts, StoreFacts, WorkerFacts } from '../../protocol/node-facts.ts';
 import { PING, STAT } from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { type Bounds, NO_PARTITION, requestBody } from '../requests/body-request.ts';
@@ -26,6 +26,8 @@ export interface NodeFacts {
   readonly cpuMicros: number;
   readonly memory: { readonly usedBytes: number; readonly maxBytes: number; readonly residentBytes: number };
   readonly keptIn: 'memory';
+  /** The durable store behind the memory, where there is one. */
+  readonly store?: StoreFacts;
   readonly workers: WorkerFacts;
   readonly keys: number;
   readonly locks: number;

@@ -9,6 +9,7 @@ import { versionNeededBy } from '../../cluster/commands.ts';
 import { isUpKeeper } from '../../cluster/electorate.ts';
 import { WAIT_MS_MAX } from '../../cluster/record-fields.ts';
 import { applyCommand } from '../../cluster/reducer.ts';
+import { loadAsked } from '../../cluster/store-changes.ts';
 import { KeyvalError } from '../../errors.ts';
 import type {
   ClusterRequest,
@@ -122,6 +123,9 @@ export function requestOf(body: Uint8Array): ClusterRequest {
       if (removal === null) throw malformed();
       return { command: 'remove', ...removal };
     }
+    case 'load':
+      if (typeof request.acceptsLoss !== 'boolean') throw malformed();
+      return { command: 'load', acceptsLoss: request.acceptsLoss };
     case 'reform':
       if (typeof request.isTrial !== 'boolean') throw malformed();
       return { command: 'reform', isTrial: request.isTrial };
@@ -153,7 +157,7 @@ function isTextOrNone(value: unknown): value is string | undefined {
 }
 
 function isLossSetting(value: unknown): value is SettingsChange['onLoss'] {
-  return value === undefined || ['stop', 'empty', 'auto'].includes(value as string);
+  return value === undefined || ['stop', 'empty', 'load', 'auto'].includes(value as string);
 }
 
 function isPrimaryChoice(value: unknown): value is SettingsChange['primaries'] {
@@ -185,6 +189,8 @@ export function answerClusterRequest(host: ClusterHost, request: ClusterRequest)
       return settings(host, request);
     case 'remove':
       return agree(host, removalIn(mapOf(host), request, Math.floor(host.context.ports.clock.unixMs())));
+    case 'load':
+      return agree(host, loadAsked(mapOf(host), request.acceptsLoss));
     case 'reform':
       return recover(host, request.isTrial);
   }
@@ -257,11 +263,14 @@ function settings(
   if (typeof replaceAfterMs === 'number' && replaceAfterMs > WAIT_MS_MAX) {
     throw new KeyvalError('KV_USAGE', `replace-after is at most ${WAIT_MS_MAX} ms (49 days), not ${replaceAfterMs} ms`);
   }
+  if (onLoss === 'load' && mapOf(host).store === undefined) {
+    throw new KeyvalError('KV_USAGE', 'on-loss=load needs a store; start every node with --store');
+  }
   return agree(host, {
     kind: 'settings',
     replicas: replicas ?? null,
     min: min === 'auto' ? 0 : (min ?? null),
-    onLoss: onLoss ?? null,
+    onLoss: onLoss === 'load' ? 'auto' : (onLoss ?? null),
     primaries: primaries ?? null,
     replaceAfterMs: replaceAfterMs === 'auto' ? 0 : (replaceAfterMs ?? null),
   });

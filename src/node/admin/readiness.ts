@@ -2,9 +2,11 @@
  * Whether a node does all that it can (/readyz): taken in, in sync wherever it is to keep keys, its partitions served. One
  * that has no primary is no fault of its: those who hold it are away, or it is lost and waits for an operator.
  */
+
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import type { NodeContext } from '../context.ts';
 import type { ControlStatus } from '../control/host.ts';
+import type { Durability } from '../durable/durability.ts';
 
 /** An election takes less. */
 const NO_COMMANDER_MS = 3000;
@@ -31,9 +33,11 @@ export function readiness(context: NodeContext): string[] {
 }
 
 /** What nobody serves, in words; null: there is no such partition. */
-export function partitionWithoutPrimary(clusterMap: ClusterMap | null): string | null {
+export function partitionWithoutPrimary(clusterMap: ClusterMap | null, durability?: Durability): string | null {
   const partition = clusterMap?.partitions.findIndex(({ primary }) => primary === NO_MEMBER) ?? -1;
-  return partition < 0 ? null : `partition ${partition} has no primary`;
+  if (partition < 0) return null;
+  const why = durability?.obstacleOf(partition)?.why;
+  return `partition ${partition} has no primary${why === undefined ? '' : `: ${why}`}`;
 }
 
 function waiting({ waitsFor }: ControlStatus): string {

@@ -9,6 +9,9 @@ export function nodeStatus(node: Node): Record<string, unknown> {
   const primaries = context.primaries.filter((partition) => partition !== null);
   const backups = context.backups.filter((partition) => partition !== null);
   const facts = ports.processFacts();
+  const { durability } = node.dataPlane;
+  const store = durability.facts();
+  const stalled = primaries.flatMap(({ kept }) => kept.gate?.stall ?? []);
   const stuck = primaries.find((partition) => !partition.writable);
   return {
     cluster: settings.cluster,
@@ -22,6 +25,7 @@ export function nodeStatus(node: Node): Record<string, unknown> {
     cpuMicros: facts.cpuMicros,
     memory: { usedBytes: memory.usedBytes, maxBytes: settings.memoryBytesMax, residentBytes: facts.residentBytes },
     keptIn: 'memory',
+    ...(store === null ? {} : { store }),
     workers: ports.workers.stats,
     keys: sum(primaries, (partition) => partition.state.keys.size),
     locks: sum(primaries, (partition) => partition.state.locks.size),
@@ -35,9 +39,10 @@ export function nodeStatus(node: Node): Record<string, unknown> {
       total: context.partitionCount,
       primary: primaries.length,
       backup: backups.length,
-      serving: primaries.filter((partition) => partition.writable).length,
+      serving: primaries.filter(({ writable, kept }) => writable && !kept.gate?.stall).length,
     },
-    obstacle: stuck?.obstacle() ?? node.obstacles()[0] ?? partitionWithoutPrimary(context.clusterMap),
+    obstacle:
+      stuck?.obstacle() ?? stalled[0] ?? node.obstacles()[0] ?? partitionWithoutPrimary(context.clusterMap, durability),
     members: context.table.members.filter((address) => address !== ''),
     peers: context.peers.map((peer) => ({
       address: peer.name,

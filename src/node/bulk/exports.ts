@@ -73,6 +73,8 @@ export class Exports {
     if (this.#open.size >= EXPORTS_MAX) {
       return replyFail(to, messageId, 'KV_OVERLOADED', `this node has ${this.#open.size} exports under way already`);
     }
+    const gate = partition.kept.gate?.isUnsettled ? partition.kept.gate : null;
+    if (gate?.refuses(to, messageId)) return;
     const { state } = partition;
     const reserve = (bytes: number): boolean => this.#context.memory.reserveForSnapshot(bytes);
     this.#lastNumber = (this.#lastNumber + 1) >>> 0 || 1;
@@ -89,7 +91,8 @@ export class Exports {
     };
     this.#open.set(one.number, one);
     this.#timer ??= this.#context.ports.timers.after(EXPORT_IDLE_MS / 4, () => this.#dropIdle());
-    this.#page(one, messageId, rowsMax);
+    if (gate === null) this.#page(one, messageId, rowsMax);
+    else gate.deferRead(to, messageId, () => this.next(partition.id, one.number, to, messageId, rowsMax, 0)); // S11
   }
 
   /** The next page of export `number`, or what `flags` say instead. */

@@ -90,9 +90,10 @@ export function refusedAsLate(
   return refusal !== null;
 }
 
-/** Why nobody serves a partition, and what to do about it (R9). */
-export function noPrimaryText(clusterMap: ClusterMap | null, partition: number): string {
+/** Why nobody serves a partition, and what to do about it (R9). `whyNotLoaded`: where the cluster has a store. */
+export function noPrimaryText(clusterMap: ClusterMap | null, partition: number, whyNotLoaded?: string): string {
   if (clusterMap === null) return 'the cluster is not founded yet, or has not taken this node in';
+  if (whyNotLoaded !== undefined) return `partition ${partition} has no primary: ${whyNotLoaded}`;
   const lost = clusterMap.partitions[partition]?.lost ?? null;
   if (lost === null) return `partition ${partition} has no primary at present: those who hold it are away`;
   const keepers = lost.keepers.length === 0 ? '' : ` (${lost.keepers.join(', ')})`;

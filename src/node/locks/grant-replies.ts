@@ -3,11 +3,13 @@
  * or of a later moment at which the lock was still held: a read of the past it is not. What is due to expire (R23), or too large
  * for one frame, the holder asks for by itself.
  */
+
 import { INLINE_VALUE_BYTES_MAX, KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import { hasFlag, keyEndOf, WRITE_KEY, WriteFlag } from '../../protocol/write.ts';
 import { requestStart } from '../../replication/entry-layout.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { type ReplyTarget, replyLocked, replyLockedApart, replyLockedWith } from '../connection/reply.ts';
+import type { PartitionReplica } from '../partition/partition-replica.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 
 /** With more than this unsent to the waiting client, values are asked for: one session's end may grant thousands of locks. */
@@ -17,6 +19,7 @@ const KEY: Uint8Array = new Uint8Array(KEY_BYTES_MAX);
 
 export interface GrantingPartition {
   readonly state: PartitionState;
+  readonly kept: Pick<PartitionReplica, 'gate'>;
   readonly log: ReplicationLog;
   logTimeMs(): number;
 }
@@ -73,7 +76,9 @@ export class GrantReplies {
     const ttlMs = deadlineMs === 0 ? 0 : deadlineMs - this.#partition.logTimeMs();
     const isFull = to.frames.queuedBytes > UNSENT_BYTES_MAX;
     const isLarge = slot >= 0 && keys.valueLength(slot) > (isFull ? 0 : INLINE_VALUE_BYTES_MAX);
-    if (isLarge || ttlMs < 0 || (deadlineMs > 0 && ttlMs === 0)) replyLockedApart(to, messageId, epoch, operation);
+    const isUnsettled = this.#partition.kept.gate?.isKeyUnsettled(slot, bytes, start, end) === true; // S11
+    if (isUnsettled || isLarge || ttlMs < 0 || (deadlineMs > 0 && ttlMs === 0))
+      replyLockedApart(to, messageId, epoch, operation);
     else replyLockedWith(to, messageId, epoch, operation, keys, slot, ttlMs);
   }
 }

@@ -16,6 +16,7 @@ import { unitsOfRequests } from '../connection/fair-share.ts';
 import { type ReplyTarget, replyDone, replyFail } from '../connection/reply.ts';
 import { attachmentIn, refusedAsForeign } from '../connection/session-ownership.ts';
 import { NO_SESSION_TEXT, NOT_HELD_TEXT, refusalText } from '../connection/texts.ts';
+import type { PartitionReplica } from '../partition/partition-replica.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import { isBackedUp } from './admission.ts';
 import { fetchesAt, GrantReplies } from './grant-replies.ts';
@@ -31,6 +32,7 @@ const NONE = -1;
 export interface LockingPartition {
   readonly id: number;
   readonly state: PartitionState;
+  readonly kept: Pick<PartitionReplica, 'gate'>;
   readonly log: ReplicationLog;
   readonly primary: Primary;
   readonly applied: number;

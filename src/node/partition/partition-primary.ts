@@ -22,6 +22,7 @@ import {
 import type { Attachment } from '../../replication/attachment.ts';
 import { ATTACHMENTS_MAX } from '../../replication/attachments.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
+import { requestStart } from '../../replication/entry-layout.ts';
 import type { Follower } from '../../replication/follower.ts';
 import { isBeyondWindow } from '../../replication/outcomes.ts';
 import { Primary } from '../../replication/primary.ts';
@@ -30,12 +31,14 @@ import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts'
 import { attachmentIn, refusedAsForeign } from '../connection/session-ownership.ts';
 import { NO_COMMANDER_TEXT, NO_SESSION_TEXT, refusalText, sessionsText } from '../connection/texts.ts';
 import type { NodeContext } from '../context.ts';
+import { type DurablePartition, writesKey } from '../durable/durable-partition.ts';
 import { bytesKept, isBackedUp, waitsTooMuch } from '../locks/admission.ts';
 import { fetchesAt } from '../locks/grant-replies.ts';
 import { PrimaryLocks } from '../locks/primary-locks.ts';
 import { EpochLease } from './epoch-lease.ts';
 import { refusedAtOnce } from './instant-refusal.ts';
 import { KeyExpiry } from './key-expiry.ts';
+import { dropAcknowledged } from './log-trimming.ts';
 import { replyOutcome } from './outcome.ts';
 import { PartitionReads } from './partition-reads.ts';
 import type { PartitionReplica } from './partition-replica.ts';
@@ -44,9 +47,6 @@ import { ApplyStatus, type PartitionState } from './partition-state.ts';
 import type { PrimaryHost } from './primary-host.ts';
 import { Retries } from './retries.ts';
 import { SessionEnds } from './session-ends.ts';
-
-/** Applied large values kept for followers that are to be sent them. */
-const LARGE_KEPT_BYTES: number = 64 * 1024 * 1024;
 
 export interface PrimaryEpoch {
   readonly epoch: number;
@@ -244,20 +244,32 @@ export class PartitionPrimary {
     if (attachment < 0 || attachments.renewals.isEnding(attachment))
       return refuse(to, messageId, 'KV_NO_SESSION', NO_SESSION_TEXT);
     const sequence = readI32(bytes, start + WRITE_SEQUENCE);
-    if (this.#retries.answeredBefore(kind, attachment, sequence, to, messageId, bytes, start)) return false;
+    const gate = this.#gateFor(kind, bytes, start);
+    const retryAt = to.frames.length;
+    if (this.#retries.answeredBefore(kind, attachment, sequence, to, messageId, bytes, start)) {
+      gate?.holdWrite(to, retryAt, bytes, start);
+      return false;
+    }
+    if (gate?.refuses(to, messageId)) return false;
     const lowestUnanswered = readI32(bytes, start + WRITE_LOWEST_UNANSWERED);
     const refusal = this.#refusal(kind, attachment, sequence, lowestUnanswered, bytes, start, end);
     if (refusal !== null) return refuse(to, messageId, refusal, this.#refusalText(refusal));
     this.#settleDue(bytes, start);
     if (kind === EntryKind.acquire) this.sessionEnds.asked(bytes, start);
-    const isSettled = this.applied === this.log.next && this.#context.settings.reads === 'lease';
-    if (isSettled && refusedAtOnce(this, kind, to, messageId, bytes, start, end)) return false;
+    const isApplied = this.applied === this.log.next && this.#context.settings.reads === 'lease';
+    if (isApplied && !gate?.isUnsettled && refusedAtOnce(this, kind, to, messageId, bytes, start, end)) return false;
     const position = this.primary.append(kind, this.logTimeMs(), bytes, start + WRITE_ATTACH_EPOCH, end);
     this.log.own(position, to, messageId);
     // Beyond the window of what is applied, a retry cannot join; applied twice it has no second effect.
     attachments.outcomes.pend(attachment, sequence, position);
     this.changed();
     return true;
+  }
+
+  /** S11: what holds back the answer to such a write; null: nothing. */
+  #gateFor(kind: number, bytes: Uint8Array, start: number): DurablePartition | null {
+    const { gate } = this.kept;
+    return gate !== null && writesKey(kind, bytes, start) ? gate : null;
   }
 
   #refusalText(code: Code): string {
@@ -313,7 +325,7 @@ export class PartitionPrimary {
     this.#applyAll();
     this.#applying = false;
     if (this.#expiriesApplied || this.sessionEnds.isReady) this.#clearMore();
-    this.#dropAcknowledged();
+    dropAcknowledged(this, this.#host);
   }
 
   #applyAll(): void {
@@ -327,43 +339,6 @@ export class PartitionPrimary {
       this.#answer(kind, position);
       if (kind === EntryKind.expireKey) this.#expiryApplied(position);
     }
-  }
-
-  /** What every follower holds that may still be helped from the log, and what is applied here, needs no resending. */
-  #dropAcknowledged(): void {
-    const { kept, log } = this;
-    if (this.holders.size > 0) this.#dropLarge();
-    const position = Math.min(kept.applied, this.#neededFrom());
-    if (position > log.first) kept.replica.dropBefore(position);
-  }
-
-  /** Entries whose large values are no longer at hand cannot be sent again. */
-  #dropLarge(): void {
-    const { kept } = this;
-    const from = this.#neededFrom();
-    for (const [position, holders] of this.holders) {
-      if (position >= kept.applied) continue;
-      if (position >= from && kept.takenBytes <= LARGE_KEPT_BYTES) continue; // some follower is to be sent it yet
-      const upload = position >= kept.log.first ? kept.uploadAt(position) : -1;
-      this.holders.delete(position);
-      this.#host.largeWrites.gone(upload, holders);
-      kept.letGo(upload);
-      if (position >= kept.log.first) kept.replica.dropBefore(position + 1);
-    }
-  }
-
-  /** The first position that some follower lacks, as far as they are waited for. */
-  #neededFrom(): number {
-    const { followers } = this.primary;
-    let from = this.log.next;
-    for (let index = 0; index < followers.length; index += 1) {
-      const follower = followers[index] as Follower;
-      const { neededFrom } = follower;
-      if (neededFrom < from && (follower.mustHold || this.#host.followers.isWaitedFor(follower, this))) {
-        from = neededFrom;
-      }
-    }
-    return from;
   }
 
   #expiryApplied(position: number): void {
@@ -398,9 +373,12 @@ export class PartitionPrimary {
     if (to !== null) {
       log.own(position, null, 0);
       const { status, epoch, operation, payloadHigh, payloadLow } = state;
+      const at = to.frames.length;
       if (status === ApplyStatus.granted && fetchesAt(log, position))
         this.locks.grants.grantedAt(position, to, messageId);
       else replyOutcome(kind, status, to, messageId, epoch, operation, payloadHigh, payloadLow);
+      const request = requestStart(log, position);
+      this.#gateFor(kind, log.data, request)?.holdWrite(to, at, log.data, request);
     }
     this.locks.tellNews(kind);
   }
@@ -483,7 +461,7 @@ export class PartitionPrimary {
 
   /** Everything that time does: keys, sessions and waits that are due. Called every tick. */
   tick(): void {
-    if (this.log.first < this.applied) this.#dropAcknowledged();
+    if (this.log.first < this.applied) dropAcknowledged(this, this.#host);
     this.#sessions.tick();
     if (!this.serving || !this.lease.holds) return;
     this.#clearedUntilMs = this.logTimeMs();

@@ -2,19 +2,22 @@
  * Reads at the primary of a partition: of committed state, and only while nobody else can be primary: under the lease of
  * the electorate (R12), or after a round that has confirmed it (R10).
  */
+
 import { readU16 } from '../../base/bytes.ts';
 import * as codec from '../../protocol/client-codec.ts';
-import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
-import { type ReplyTarget, replyGot } from '../connection/reply.ts';
+import type { ReplyTarget } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import type { EpochLease } from './epoch-lease.ts';
+import type { PartitionReplica } from './partition-replica.ts';
 import type { PartitionState } from './partition-state.ts';
 import { type PrimaryHost, Until } from './primary-host.ts';
 import { writeScanPage } from './scan-page.ts';
+import { replyValue } from './value-reply.ts';
 
 export interface ReadingPartition {
   readonly id: number;
   readonly state: PartitionState;
+  readonly kept: Pick<PartitionReplica, 'gate'>;
   readonly serving: boolean;
   readonly epoch: number;
   readonly commitOperation: number;
@@ -88,19 +91,12 @@ export class PartitionReads {
     if (!this.#mayAnswer(to, messageId, bytes, bodyStart, keyEnd, opcode, confirmed)) return;
     const { keys } = this.#partition.state;
     const slot = keys.find(bytes, keyStart, keyEnd);
-    if (slot < 0) return replyGot(to, messageId, keys, -1, 0);
-    const deadline = keys.deadlineMs(slot);
-    if (deadline === 0) return this.#got(to, messageId, slot, 0);
-    const ttlMs = deadline - this.#partition.logTimeMs();
-    if (ttlMs > 0) return this.#got(to, messageId, slot, ttlMs);
-    this.#awaitExpiry(slot, to, messageId, opcode, bytes.slice(bodyStart, keyEnd));
-  }
-
-  #got(to: ReplyTarget, messageId: number, slot: number, ttlMs: number): void {
-    const { keys } = this.#partition.state;
-    const large = keys.largeValue(slot);
-    if (large === null || large.length <= INLINE_VALUE_BYTES_MAX) replyGot(to, messageId, keys, slot, ttlMs);
-    else to.sendLarge(messageId, large, keys.epoch(slot), keys.operation(slot), ttlMs);
+    const deadline = slot < 0 ? 0 : keys.deadlineMs(slot);
+    const ttlMs = deadline === 0 ? 0 : deadline - this.#partition.logTimeMs();
+    if (deadline !== 0 && ttlMs <= 0)
+      return this.#awaitExpiry(slot, to, messageId, opcode, bytes.slice(bodyStart, keyEnd));
+    const { gate } = this.#partition.kept;
+    replyValue(to, messageId, keys, slot, ttlMs, gate?.isKeyUnsettled(slot, bytes, keyStart, keyEnd) ? gate : null);
   }
 
   /** R23: a read that finds a key due waits until its expiry is committed. */
@@ -131,6 +127,10 @@ export class PartitionReads {
       this.#askedAtMs.set(body, askedAtMs);
       return this.#awaitExpiry(due, to, messageId, opcode, body);
     }
+    const gate = this.#partition.kept.gate?.isUnsettled ? this.#partition.kept.gate : null;
+    if (gate?.refuses(to, messageId)) return;
+    const at = to.frames.length;
     writeScanPage(to, messageId, id, state.keys, nowMs, { epoch, operation }, bytes, bodyStart);
+    gate?.holdRead(to, at);
   }
 }

@@ -2,9 +2,12 @@
  * What a node keeps of one partition, whatever its role there: the log, the state, how much of the log is applied, and
  * large values that entries name which are not applied yet.
  */
+
 import { assert } from '../../base/assert.ts';
 import { Replica } from '../../replication/replica.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
+import { ChangeNotes } from '../../store/change-notes.ts';
+import type { DurablePartition } from '../durable/durable-partition.ts';
 import { uploadNamedBy } from './entry-check.ts';
 import type { PartitionState } from './partition-state.ts';
 
@@ -17,6 +20,8 @@ export class PartitionReplica {
   applied = 0;
   /** Until when what is applied was the latest, as far as others have vouched for it (R13), monotonic milliseconds. */
   latestMs: number = Number.NEGATIVE_INFINITY;
+  /** S11: holds back answers that show what is not stored yet; null unless the store's mode is `through`. */
+  gate: DurablePartition | null = null;
   #state: PartitionState;
   readonly #makeState: (takeUpload: TakeUpload) => PartitionState;
   readonly #takeUpload: TakeUpload = (upload) => this.#take(upload);
@@ -116,6 +121,7 @@ export class PartitionReplica {
 
   /** R21: another state takes the place of the present one, which is emptied. */
   switchTo(state: PartitionState, position: number): void {
+    if (this.#state.keys.notes !== null) state.keys.notes = new ChangeNotes(position);
     this.#state.discard();
     this.#state = state;
     this.applied = position;

@@ -103,6 +103,7 @@ export class PartitionState {
   /** Applies the entry at `position`; afterwards the fields above tell what came of it. */
   apply(log: ReplicationLog, position: number): void {
     this.#entry.read(log, position);
+    if (this.keys.notes !== null) this.keys.notes.position = position + 1;
     this.locks.forgetNews();
     if (this.losses.sinceMs === 0) this.losses.sinceMs = this.#entry.timeMs;
     this.status = ApplyStatus.internal;

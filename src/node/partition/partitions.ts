@@ -18,6 +18,7 @@ import type { PrimaryHost } from './primary-host.ts';
 
 /** Who is told of roles. */
 export interface PartitionsHost {
+  readonly durability: { awaitsStore(partition: number): boolean };
   epochBegan(partition: PartitionPrimary): void;
   /** An epoch has ended: what was under way outside the log ends with it. */
   epochEnded(partition: PartitionPrimary): void;
@@ -26,7 +27,7 @@ export interface PartitionsHost {
 }
 
 export class Partitions {
-  /** Reigns that had to wait for a predecessor's leases; and times that a log was cut back here. */
+  /** Epochs that had to wait for a predecessor's leases; and times that a log was cut back here. */
   waitsForFormerLeases = 0;
   truncations = 0;
   /** Makes the empty state of a partition. */
@@ -116,7 +117,8 @@ export class Partitions {
     kept.forget();
   }
 
-  #keep(partition: number): PartitionReplica {
+  /** The replica here; an empty one where there is none yet. */
+  keep(partition: number): PartitionReplica {
     const known = this.#context.replicas[partition] ?? null;
     if (known !== null) return known;
     const kept = new PartitionReplica(partition, (takeUpload) => this.makeState(partition, takeUpload));
@@ -126,7 +128,7 @@ export class Partitions {
 
   #follow(partition: number, entry: MapPartition): void {
     if (this.#context.backups[partition] !== null && this.#context.backups[partition] !== undefined) return;
-    const backup = new PartitionBackup(this.#keep(partition), entry.epoch, entry.primary);
+    const backup = new PartitionBackup(this.keep(partition), entry.epoch, entry.primary);
     this.#context.backups[partition] = backup;
     backup.announce(this.#context.nowMs);
     this.#replicator.acknowledge(backup);
@@ -156,6 +158,7 @@ export class Partitions {
     const now = this.#context.touch();
     let earliest = Number.POSITIVE_INFINITY;
     for (const partition of [...this.#context.elected]) {
+      if (this.#host.durability.awaitsStore(partition)) continue;
       const until = this.#formerLeases.untilMs(partition);
       if (now >= until) this.#begin(partition);
       else earliest = Math.min(earliest, until);
@@ -171,7 +174,7 @@ export class Partitions {
     const entry = this.entry(partition);
     const unixMs = this.#context.ports.clock.unixMs();
     const primary = new PartitionPrimary(
-      this.#keep(partition),
+      this.keep(partition),
       { epoch: entry.epoch, unixMs },
       this.#context,
       this.#host,

@@ -7,14 +7,14 @@
 import { readU16 } from '../../base/bytes.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import * as codec from '../../protocol/client-codec.ts';
-import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { type Follower, FollowerState } from '../../replication/follower.ts';
-import { type ReplyTarget, replyStale } from '../connection/reply.ts';
+import type { ReplyTarget } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import type { ClosedTimestamp } from '../peers/closed-timestamp.ts';
 import type { Peer } from '../peers/peer.ts';
 import type { PartitionPrimary } from './partition-primary.ts';
 import type { PartitionReplica } from './partition-replica.ts';
+import { replyValue } from './value-reply.ts';
 
 /** A key that is due is there until its expiry has committed (R23): it is shown with the least time left. */
 const DUE_TTL_MS = 1;
@@ -30,14 +30,14 @@ export class StaleReads {
   get(partition: number, to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number): boolean {
     const kept = this.#context.replicas[partition] ?? null;
     if (kept === null || !this.#isWhole(partition)) return false;
+    if (kept.replica.isEmpty && this.#context.clusterMap?.store !== undefined) return false; // it may be about to be loaded
     const keyStart = start + codec.READ_KEY;
     const { keys } = kept.state;
-    const slot = keys.find(bytes, keyStart, keyStart + readU16(bytes, start + codec.READ_KEY_LENGTH));
+    const keyEnd = keyStart + readU16(bytes, start + codec.READ_KEY_LENGTH);
+    const slot = keys.find(bytes, keyStart, keyEnd);
     const ttlMs = slot < 0 ? 0 : this.#ttlMs(partition, kept, keys.deadlineMs(slot));
-    const large = slot < 0 ? null : keys.largeValue(slot);
-    const ageMs = this.ageMs(partition);
-    if (large === null || large.length <= INLINE_VALUE_BYTES_MAX) replyStale(to, messageId, keys, slot, ttlMs, ageMs);
-    else to.sendLarge(messageId, large, keys.epoch(slot), keys.operation(slot), ttlMs, ageMs);
+    const gate = kept.gate?.isKeyUnsettled(slot, bytes, keyStart, keyEnd) ? kept.gate : null;
+    replyValue(to, messageId, keys, slot, ttlMs, gate, this.ageMs(partition));
     return true;
   }
 

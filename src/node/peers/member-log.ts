@@ -40,11 +40,13 @@ export function logLost(log: Log, clusterMap: ClusterMap, before: ClusterMap | n
     const then = before.partitions[partition];
     if (entry === then || then === undefined) return;
     if (entry.lost !== null && then.lost === null) lost.push(partition);
-    if (entry.lost === null && then.lost !== null) begun.push(partition);
+    const isLoaded = (clusterMap.store?.partitions[partition]?.source ?? null) !== null;
+    if (entry.firstEpoch !== then.firstEpoch && !isLoaded) begun.push(partition);
   });
   if (lost.length > 0) {
     const keepers = clusterMap.partitions[lost[0] as number]?.lost?.keepers ?? [];
-    log.write('error', 'partitions lost', {
+    const isStored = clusterMap.store !== undefined;
+    log.write(isStored ? 'info' : 'error', isStored ? 'partitions are in no memory any more' : 'partitions lost', {
       count: lost.length,
       partitions: shown(lost),
       keepers,

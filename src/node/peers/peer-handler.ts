@@ -77,6 +77,8 @@ export class PeerHandler implements FrameHandler {
         return this.#check(dataPlane.catchUp.slice(peer, buffer, bodyStart, bodyEnd), connection);
       case op.SNPD:
         return this.#check(dataPlane.catchUp.received(peer, buffer, bodyStart, bodyEnd), connection);
+      case op.STOR:
+        return this.#check(dataPlane.durability.frame(peer, buffer.subarray(bodyStart, bodyEnd)), connection);
       case op.DLKQ:
       case op.DLKA:
       case op.DLKV:
@@ -165,6 +167,7 @@ export class PeerHandler implements FrameHandler {
       }
       at = end;
     }
+    if (this.#dataPlane.durability.isThrough) this.#context.ports.turn.wake(); // what was applied is to be stored at once
   }
 
   #acknowledged(peer: Peer, connection: Connection): void {

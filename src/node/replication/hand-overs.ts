@@ -3,14 +3,18 @@
  * there. When nobody knows what became of the proposal, the primary goes on only after an own change of the same version
  * has committed, which ends the proposal.
  */
+
 import type { MapPartition } from '../../cluster/cluster-map.ts';
 import { FollowerState } from '../../replication/follower.ts';
 import type { NodeContext } from '../context.ts';
+import type { Durability } from '../durable/durability.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { InSyncKeeper } from './in-sync-keeper.ts';
 
 /** The target must hold everything within this, or it is given up: nothing was proposed. */
 const DRAIN_MS = 2000;
+/** The last batch for the store is waited for so long; then it is left to the next primary (S5). */
+const STORING_MS = 1000;
 /** Of a proposal nothing was heard for so long: it is ended. */
 const UNKNOWN_MS = 1000;
 const AGAIN_MS = 300;
@@ -31,9 +35,15 @@ export class HandOvers {
   done = 0;
   readonly #context: NodeContext;
   readonly #inSync: Pick<InSyncKeeper, 'isProposing'>;
+  readonly #durability: Pick<Durability, 'isStoring'>;
   readonly #under: Map<number, HandOver> = new Map();
 
-  constructor(context: NodeContext, inSync: Pick<InSyncKeeper, 'isProposing'>) {
+  constructor(
+    context: NodeContext,
+    inSync: Pick<InSyncKeeper, 'isProposing'>,
+    durability: Pick<Durability, 'isStoring'>,
+  ) {
+    this.#durability = durability;
     this.#context = context;
     this.#inSync = inSync;
   }
@@ -78,6 +88,7 @@ export class HandOvers {
   /** Proposes as soon as the target holds everything. */
   #drain(id: number, one: HandOver, entry: MapPartition): void {
     const { partition, to } = one;
+    if (this.#context.nowMs - one.beganMs < STORING_MS && this.#durability.isStoring(id)) return;
     const follower = partition.primary.follower(to);
     const { next } = partition.log;
     const isThere = to === this.#context.members.self || (follower !== null && follower.match === next);

@@ -389,7 +389,10 @@ export class RequestHandler implements FrameHandler {
     const { elected, members, clusterMap } = this.#context;
     if (elected.has(partition)) return this.#wait(partition, opcode, from, messageId, bytes, start, end);
     const slot = this.#context.primaryOf(partition);
-    if (slot === NO_MEMBER) return replyFail(from, messageId, 'KV_NO_QUORUM', noPrimaryText(clusterMap, partition));
+    if (slot === NO_MEMBER) {
+      const why = this.#host.dataPlane.durability.obstacleOf(partition)?.why;
+      return replyFail(from, messageId, 'KV_NO_QUORUM', noPrimaryText(clusterMap, partition, why));
+    }
     if (from.routes || from.peer >= 0) return this.#moved(partition, from, messageId);
     const peer = members.anyPeerOf(slot);
     if (peer === null) return this.#moved(partition, from, messageId);

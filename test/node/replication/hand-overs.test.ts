@@ -8,7 +8,11 @@ import { TestSession } from '../support/session.ts';
 function subject(): { primaryEpoch: EpochSubject; handOvers: HandOvers; session: TestSession } {
   const primaryEpoch = new EpochSubject();
   const session = new TestSession(primaryEpoch.world);
-  return { primaryEpoch, handOvers: new HandOvers(primaryEpoch.context, primaryEpoch), session };
+  return {
+    primaryEpoch,
+    handOvers: new HandOvers(primaryEpoch.context, primaryEpoch, { isStoring: () => false }),
+    session,
+  };
 }
 
 function proposal(primaryEpoch: EpochSubject, to: number): object {

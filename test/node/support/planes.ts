@@ -81,6 +81,7 @@ export class PlaneNode {
           if (opcode === GETK) this.primary?.reads.get(to, messageId, body, 0, opcode);
         },
         reportUnreachable: (_, slots) => void this.reports.push(slots),
+        transfer: () => undefined,
       },
     );
     this.handler = new PeerHandler(this.context, this.dataPlane, new Forwarder(), {

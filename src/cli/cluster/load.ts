@@ -1,0 +1,26 @@
+/** `keyval cluster load`: partitions that wait for an operator are loaded from the store (S16). */
+import { ExitCode } from '../../errors.ts';
+import { printResult } from '../shared/output.ts';
+import type { Action } from './action.ts';
+import { counted } from './text.ts';
+
+export const loadAction: Action = {
+  name: 'load',
+  synopsis: 'load [--accept-loss]',
+  summary:
+    'load the partitions that have no primary from the store, without waiting for replace-after; --accept-loss: also where the best copy is old, damaged or missing',
+  options: ['accept-loss'],
+  takesOperand: false,
+  async run({ client, values, format }) {
+    const admin = client.admin();
+    const partitions = (await admin.partitions()).filter(({ primary }) => primary === null).length;
+    await admin.loadFromStore({ acceptsLoss: values.flag('accept-loss') });
+    const asked = `asked to load ${counted(partitions, 'partition')}; keyval status says what is still waited for`;
+    await printResult(
+      format,
+      { partitions },
+      partitions === 0 ? 'every partition has a primary: nothing to load' : asked,
+    );
+    return ExitCode.ok;
+  },
+};

@@ -1,0 +1,199 @@
+/** Which copy a partition without a primary is loaded from, or what stands in the way (S14 to S18). The commander's policy. */
+import { compareRanks } from '../base/ranks.ts';
+import { compareRevisions, type Revision } from '../base/revision.ts';
+import type { ClusterMap, MapMember, MapPartition } from './cluster-map.ts';
+import { dataMembers, electorateOf, lossPolicyOf, memberOf } from './electorate.ts';
+import { replaceAfterOf } from './healing.ts';
+import { choiceText, type InEpoch, type Load, type Source, type StoredPartition, wasStored } from './map-store.ts';
+import { ALL_STOPPED_MS } from './membership-changes.ts';
+
+/** S15: members that may have a better copy are waited for so long. */
+export const REPORTS_MS = 30_000;
+
+/** A state of a partition, as a mark or a progress file names it. */
+export interface Reached extends Revision {
+  readonly position: number;
+  readonly logMs: number;
+  readonly unixMs: number;
+}
+
+/** What one member knows of a partition. */
+export interface CopyReport extends InEpoch {
+  readonly writerEpoch: number;
+  readonly mark: Reached | null;
+  /** The copy, or the whole file, has failed a check. */
+  readonly isDamaged: boolean;
+  /** Another cluster wrote it. */
+  readonly isAdopted: boolean;
+  /** S21: how far the member had got in memory; `position` is that of the last change of a key. */
+  readonly progress: Reached | null;
+}
+
+export interface Obstacle {
+  readonly why: string;
+  /** Time alone does not end it. */
+  readonly needsOperator: boolean;
+}
+
+export interface LoadQuestion {
+  readonly clusterMap: ClusterMap;
+  readonly partition: number;
+  /** By slot. */
+  readonly reports: ReadonlyMap<number, CopyReport>;
+  /** For how long this commander has seen the partition as it is. */
+  readonly waitedMs: number;
+  readonly unixMs: number;
+}
+
+interface Candidate extends CopyReport {
+  readonly member: MapMember;
+}
+
+export function chooseLoad(question: LoadQuestion): Load | Obstacle {
+  const { clusterMap, partition, reports, waitedMs } = question;
+  const entry = clusterMap.partitions[partition] as MapPartition;
+  const stored = clusterMap.store?.partitions[partition] as StoredPartition;
+  const isAsked = stored.askedAt === entry.epoch;
+  const acceptsLoss = isAsked && stored.acceptsLoss;
+  const early = tooEarly(question, entry, isAsked);
+  if (early !== null) return early;
+
+  const candidates = dataMembers(clusterMap).flatMap((member) => {
+    const report = reports.get(member.slot);
+    return report === undefined || member.health !== 'up' ? [] : [{ ...report, member }];
+  });
+  const awaited = awaitedOf(question, stored, acceptsLoss);
+  const [best] = candidates.sort((one, other) =>
+    compareRanks(rankOf(one, entry, stored), rankOf(other, entry, stored)),
+  );
+  if (best === undefined) {
+    return {
+      why: `no member can read the store yet (${choiceText(clusterMap.store)}); keyval status says why`,
+      needsOperator: false,
+    };
+  }
+  if (awaited.length > 0 && waitedMs < REPORTS_MS)
+    return { why: `it waits for the copies of ${namesOf(awaited)}`, needsOperator: false };
+
+  const doubt = acceptsLoss ? null : doubtOf(best, candidates, awaited, stored, clusterMap);
+  if (doubt !== null) return { why: `${doubt}; ${wayOut(best, question.unixMs)}`, needsOperator: true };
+  const aboveEpoch = Math.max(...candidates.map(({ mark, writerEpoch }) => Math.max(writerEpoch, mark?.epoch ?? 0)));
+  return {
+    partition,
+    epoch: entry.epoch,
+    slot: best.member.slot,
+    aboveEpoch,
+    source: sourceOf(best, candidates, stored),
+  };
+}
+
+/** R9, S14: a former holder may be serving, or may come back with everything. */
+function tooEarly({ clusterMap, waitedMs }: LoadQuestion, entry: MapPartition, isAsked: boolean): Obstacle | null {
+  const policy = lossPolicyOf(clusterMap);
+  if (!isAsked && policy !== 'load')
+    return { why: `on-loss is ${policy}; keyval cluster load loads it`, needsOperator: true };
+  const waitMs = entry.lost?.waitMs ?? ALL_STOPPED_MS + (isAsked ? 0 : replaceAfterOf(clusterMap));
+  if (waitedMs >= waitMs) return null;
+  const holders = namesOf(dataMembers(clusterMap).filter(({ slot }) => electorateOf(entry).includes(slot)));
+  const unless = entry.lost === null ? `, unless ${holders} is back before` : '';
+  return {
+    why: `it is loaded from the store in ${Math.ceil((waitMs - waitedMs) / 1000)} s${unless}`,
+    needsOperator: false,
+  };
+}
+
+/** Members that have not reported, and may have a better copy. Of a shared store all say the same. */
+function awaitedOf(
+  { clusterMap, reports }: LoadQuestion,
+  { durable }: StoredPartition,
+  acceptsLoss: boolean,
+): MapMember[] {
+  if (clusterMap.store?.kind === 'shared') return [];
+  return dataMembers(clusterMap).filter(({ slot, id, health }) => {
+    if (health === 'up') return !reports.has(slot);
+    return !acceptsLoss && (durable.length === 0 || durable.includes(id));
+  });
+}
+
+/** The lower, the better: a sound copy of this cluster with the highest mark, at the preferred primary. */
+function rankOf(
+  { mark, isDamaged, isAdopted, member }: Candidate,
+  { target }: MapPartition,
+  stored: StoredPartition,
+): number[] {
+  const place = target.indexOf(member.slot);
+  return [
+    Number(mark === null),
+    Number(isAdopted && isOwn(stored)),
+    Number(isDamaged),
+    -(mark?.epoch ?? 0),
+    -(mark?.operation ?? 0),
+    place < 0 ? target.length : place,
+  ];
+}
+
+/** This cluster has written copies of its own: those of the cluster that it adopted are outdated. */
+function isOwn({ durable, floor }: StoredPartition): boolean {
+  return durable.length > 0 || floor.operation > 0;
+}
+
+/** S14, S16, S24: why the best copy may lack what was promised; null: it does not. */
+function doubtOf(
+  best: Candidate,
+  all: readonly Candidate[],
+  awaited: readonly MapMember[],
+  stored: StoredPartition,
+  clusterMap: ClusterMap,
+): string | null {
+  const { mark } = best;
+  const { floor, durable } = stored;
+  if (mark === null ? all.some(({ isDamaged }) => isDamaged) : best.isDamaged) return 'every copy is damaged';
+  if (mark === null && wasStored(stored)) return 'it was stored, and no member has a copy';
+  if (mark === null) return awaited.length > 0 ? `${namesOf(awaited)} may have a copy` : null;
+  if (best.isAdopted) return isOwn(stored) ? 'the best copy is of another cluster' : null;
+  if (compareRevisions(mark, floor) < 0) return 'the best copy is older than what the cluster has stored';
+  const vouches = ({ member, mark: own }: Candidate): boolean =>
+    durable.includes(member.id) &&
+    own !== null &&
+    compareRevisions(own, floor) >= 0 &&
+    compareRevisions(mark, own) >= 0;
+  if (durable.length === 0 || all.some(vouches)) return null;
+  const names = durable.map((id) => memberOf(clusterMap, id)?.address ?? 'a removed node');
+  return `of the members that have stored every write (${names.join(', ')}) none is there with its copy`;
+}
+
+function wayOut({ mark, member, isDamaged }: Candidate, unixMs: number): string {
+  const command = 'bring back the right store, or let keyval cluster load --accept-loss';
+  if (mark === null) return `${command} begin it empty`;
+  const ageSeconds = Math.max(0, Math.round((unixMs - mark.unixMs) / 1000));
+  return `${command} load ${isDamaged ? 'the sound rows of ' : ''}the copy that ${member.address} has, ${ageSeconds} s old`;
+}
+
+function sourceOf(
+  { mark, isDamaged }: Candidate,
+  all: readonly Candidate[],
+  { floor }: StoredPartition,
+): Source | null {
+  if (mark === null) return null;
+  const later = all.flatMap(({ progress }) =>
+    progress !== null && compareRevisions(progress, mark) >= 0 ? [progress] : [],
+  );
+  const [furthest = mark] = later.sort((one, other) => compareRevisions(other, one) || other.unixMs - one.unixMs);
+  // Below the floor the mark may be of a former history, whose positions say nothing.
+  const missing = Math.max(
+    compareRevisions(mark, floor) < 0 && floor.operation > 0 ? 1 : 0,
+    furthest.position - mark.position,
+  );
+  return {
+    epoch: mark.epoch,
+    operation: mark.operation,
+    logMs: Math.max(mark.logMs, floor.logMs, furthest.logMs),
+    untilUnixMs: missing > 0 ? mark.unixMs : Math.max(mark.unixMs, furthest.unixMs),
+    missing,
+    isSalvaged: isDamaged,
+  };
+}
+
+function namesOf(members: readonly MapMember[]): string {
+  return members.map(({ address }) => address).join(', ');
+}

@@ -1,0 +1,143 @@
+/** The reducer's part for the durable store. Of the changes in one command each counts, or does not, by itself. */
+import { compareRevisions } from '../base/revision.ts';
+import { type Applied, type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts';
+import { isUpKeeper, memberIn, minOf } from './electorate.ts';
+import {
+  type AskLoadCommand,
+  CHANGES_MAX,
+  type InEpoch,
+  isSameChoice,
+  type Load,
+  type StoreCommand,
+  type StoredPartition,
+  type UseStoreCommand,
+} from './map-store.ts';
+import { begunAnew } from './partition-changes.ts';
+import { EPOCH_MAX } from './record-fields.ts';
+import { settle } from './settle.ts';
+
+/** What becomes of one partition; null: nothing. */
+type Changed = { readonly entry?: MapPartition; readonly stored?: StoredPartition } | null;
+
+export function changeStore(clusterMap: ClusterMap, command: StoreCommand): Applied {
+  switch (command.kind) {
+    case 'use-store':
+      return useStore(clusterMap, command);
+    case 'durable-sets':
+      return changeEach(clusterMap, command.changes, ({ version, members }, entry, stored) => {
+        if (version !== stored.durableVersion) return null;
+        const durable = new Set(members).size >= minOf(clusterMap, entry) ? members : stored.durable;
+        return { stored: { ...stored, durable, durableVersion: clusterMap.version + 1 } };
+      });
+    case 'floors':
+      return changeEach(clusterMap, command.changes, ({ floor }, _, stored) => {
+        const higher = compareRevisions(floor, stored.floor) > 0 ? floor : stored.floor;
+        return { stored: { ...stored, floor: { ...higher, logMs: Math.max(floor.logMs, stored.floor.logMs) } } };
+      });
+    case 'load':
+      return changeEach(clusterMap, command.changes, (load, entry, stored) =>
+        loaded(clusterMap, load, entry, stored, command.nowMs),
+      );
+    case 'give-up-load':
+      return changeEach(clusterMap, command.changes, (_, entry) => {
+        return entry.isr.length + entry.eligible.length === 1
+          ? { entry: lost(clusterMap, entry, command.nowMs) }
+          : null;
+      });
+    case 'ask-load':
+      return changeEach(clusterMap, command.changes, ({ epoch }, entry, stored) => {
+        const { acceptsLoss } = command;
+        return entry.primary === NO_MEMBER ? { stored: { ...stored, askedAt: epoch, acceptsLoss } } : null;
+      });
+  }
+}
+
+/** An operator's request, for the partitions that have no primary and of which the cluster map does not say it yet. */
+export function loadAsked({ partitions, store }: ClusterMap, acceptsLoss: boolean): AskLoadCommand {
+  const changes = partitions.flatMap(({ primary, epoch }, partition) => {
+    const stored = store?.partitions[partition];
+    const isAsked = stored?.askedAt === epoch && stored.acceptsLoss === acceptsLoss;
+    return primary === NO_MEMBER && !isAsked ? [{ partition, epoch }] : [];
+  });
+  return { kind: 'ask-load', changes: changes.slice(0, CHANGES_MAX), acceptsLoss };
+}
+
+function changeEach<T extends InEpoch>(
+  clusterMap: ClusterMap,
+  changes: readonly T[],
+  change: (one: T, entry: MapPartition, stored: StoredPartition) => Changed,
+): Applied {
+  const { store } = clusterMap;
+  if (store === undefined) return { clusterMap, refused: 'the cluster has no store; start its nodes with --store' };
+  const version = clusterMap.version + 1;
+  const partitions = [...clusterMap.partitions];
+  const stored = [...store.partitions];
+  let isChanged = false;
+  for (const one of changes) {
+    const entry = partitions[one.partition];
+    const changed = entry?.epoch === one.epoch ? change(one, entry, stored[one.partition] as StoredPartition) : null;
+    if (changed?.entry) partitions[one.partition] = { ...settle(changed.entry, clusterMap), version };
+    if (changed?.stored) stored[one.partition] = changed.stored;
+    isChanged ||= changed !== null;
+  }
+  if (!isChanged) return { clusterMap, refused: null };
+  return { clusterMap: { ...clusterMap, version, partitions, store: { ...store, partitions: stored } }, refused: null };
+}
+
+/**
+ * S17: what is loaded counts as the only entry of the first epoch, and the primary has the next. Durable set and floor stay, so that
+ * they still vouch for a copy if this load fails; unless an operator has given up what they stand for.
+ */
+function loaded(
+  clusterMap: ClusterMap,
+  { slot, aboveEpoch, source }: Load,
+  entry: MapPartition,
+  stored: StoredPartition,
+  nowMs: number,
+): Changed {
+  const firstEpoch = Math.max(entry.epoch, aboveEpoch) + 1;
+  if (entry.primary !== NO_MEMBER || !isUpKeeper(clusterMap, slot) || firstEpoch >= EPOCH_MAX) return null;
+  const next = { ...begunAnew(clusterMap, entry, slot, nowMs), firstEpoch, epoch: firstEpoch + 1 };
+  if (stored.askedAt !== entry.epoch || !stored.acceptsLoss) return { entry: next, stored: { ...stored, source } };
+  const { epoch = firstEpoch, operation = 0, logMs = 0 } = source ?? {};
+  return { entry: next, stored: { ...neverStored(clusterMap, epoch), floor: { epoch, operation, logMs }, source } };
+}
+
+/** No member has served it in this history, so none has to be waited for. */
+function lost(clusterMap: ClusterMap, entry: MapPartition, sinceMs: number): MapPartition {
+  const keepers = entry.isr.flatMap((slot) => memberIn(clusterMap, slot)?.address ?? []);
+  return { ...entry, primary: NO_MEMBER, isr: [], eligible: [], lost: entry.lost ?? { sinceMs, keepers, waitMs: 0 } };
+}
+
+function neverStored({ version }: ClusterMap, epoch: number): StoredPartition {
+  const floor = { epoch, operation: 0, logMs: 0 };
+  return { durable: [], durableVersion: version + 1, floor, source: null, askedAt: 0, acceptsLoss: false };
+}
+
+/** R9: the partition has begun anew and empty, although there is a store: its copies are given up. */
+export function withoutCopies(clusterMap: ClusterMap, partition: number): ClusterMap {
+  const { store } = clusterMap;
+  if (store === undefined) return clusterMap;
+  const stored = neverStored(clusterMap, (clusterMap.partitions[partition] as MapPartition).epoch);
+  const partitions = store.partitions.with(partition, { ...stored, durableVersion: clusterMap.version });
+  return { ...clusterMap, store: { ...store, partitions } };
+}
+
+function useStore(clusterMap: ClusterMap, { choice, adopts, onLoss, nowMs }: UseStoreCommand): Applied {
+  const { store: before, ...rest } = clusterMap;
+  if (isSameChoice(before, choice)) return { clusterMap, refused: null };
+  const version = clusterMap.version + 1;
+  if (before !== undefined && before.kind === choice?.kind) {
+    return { clusterMap: { ...rest, version, store: { ...before, mode: choice.mode } }, refused: null };
+  }
+  if (before !== undefined && clusterMap.partitions.some(({ primary }) => primary === NO_MEMBER)) {
+    return { clusterMap, refused: 'partitions wait to be loaded from the former store' };
+  }
+  if (choice === null) return { clusterMap: { ...rest, version }, refused: null };
+  const store = { ...choice, partitions: clusterMap.partitions.map(({ epoch }) => neverStored(clusterMap, epoch)) };
+  const isAdopted = adopts && before === undefined;
+  const partitions = rest.partitions.map((entry) =>
+    isAdopted ? { ...lost(clusterMap, entry, nowMs), version } : entry,
+  );
+  return { clusterMap: { ...rest, version, settings: { ...rest.settings, onLoss }, partitions, store }, refused: null };
+}

@@ -1,0 +1,137 @@
+/** The store's part of the cluster map, and its commands, as JSON arrays: fields in the order in which map-store.ts names them. */
+import type { Revision } from '../base/revision.ts';
+import type { JsonFields } from './json-fields.ts';
+import {
+  type Floor,
+  type InEpoch,
+  type MapStore,
+  type Source,
+  STORE_KINDS,
+  STORE_MODES,
+  type StoreChoice,
+  type StoreCommand,
+} from './map-store.ts';
+import { EPOCH_MAX, LOSS_SETTINGS, NODE_ID_MAX, PARTITIONS_MAX, SLOT_MAX, UNIX_MS_MAX } from './record-fields.ts';
+
+export function itemsOfStore(store: MapStore | undefined): unknown[] {
+  if (store === undefined) return [''];
+  const partitions = store.partitions.map(({ durable, durableVersion, floor, source, askedAt, acceptsLoss }) => {
+    return [durable, durableVersion, ...itemsOfFloor(floor), ...itemsOfSource(source), askedAt, Number(acceptsLoss)];
+  });
+  return [...itemsOfChoice(store), partitions];
+}
+
+export function readStore(fields: JsonFields): MapStore | null {
+  const choice = readChoice(fields);
+  if (choice === null) return null;
+  const partitions = fields.records(PARTITIONS_MAX, (one) => ({
+    durable: one.wholes(NODE_ID_MAX, SLOT_MAX),
+    durableVersion: one.whole(),
+    floor: readFloor(one),
+    source: readSource(one),
+    askedAt: one.whole(EPOCH_MAX),
+    acceptsLoss: one.flag(),
+  }));
+  return { ...choice, partitions };
+}
+
+export function itemsOfStoreCommand(command: StoreCommand): unknown[] {
+  const { kind } = command;
+  switch (kind) {
+    case 'use-store':
+      return [kind, ...itemsOfChoice(command.choice), Number(command.adopts), command.onLoss, command.nowMs];
+    case 'durable-sets':
+      return [kind, itemsOfChanges(command.changes, ({ version, members }) => [version, members])];
+    case 'floors':
+      return [kind, itemsOfChanges(command.changes, ({ floor }) => itemsOfFloor(floor))];
+    case 'load':
+      return [
+        kind,
+        itemsOfChanges(command.changes, (one) => [one.slot, one.aboveEpoch, ...itemsOfSource(one.source)]),
+        command.nowMs,
+      ];
+    case 'give-up-load':
+      return [kind, itemsOfChanges(command.changes, () => []), command.nowMs];
+    case 'ask-load':
+      return [kind, itemsOfChanges(command.changes, () => []), Number(command.acceptsLoss)];
+  }
+}
+
+/** Null: no such kind. */
+export function readStoreCommand(kind: StoreCommand['kind'], fields: JsonFields): StoreCommand | null {
+  switch (kind) {
+    case 'use-store':
+      return {
+        kind,
+        choice: readChoice(fields),
+        adopts: fields.flag(),
+        onLoss: fields.choice(LOSS_SETTINGS),
+        nowMs: fields.whole(UNIX_MS_MAX),
+      };
+    case 'durable-sets':
+      return {
+        kind,
+        changes: readChanges(fields, (one) => ({ version: one.whole(), members: one.wholes(NODE_ID_MAX, SLOT_MAX) })),
+      };
+    case 'floors':
+      return { kind, changes: readChanges(fields, (one) => ({ floor: readFloor(one) })) };
+    case 'load': {
+      const changes = readChanges(fields, (one) => ({
+        slot: one.whole(SLOT_MAX),
+        aboveEpoch: one.whole(EPOCH_MAX),
+        source: readSource(one),
+      }));
+      return { kind, changes, nowMs: fields.whole(UNIX_MS_MAX) };
+    }
+    case 'give-up-load':
+      return { kind, changes: readChanges(fields, () => ({})), nowMs: fields.whole(UNIX_MS_MAX) };
+    case 'ask-load':
+      return { kind, changes: readChanges(fields, () => ({})), acceptsLoss: fields.flag() };
+    default:
+      return null;
+  }
+}
+
+function itemsOfChanges<T extends InEpoch>(changes: readonly T[], rest: (one: T) => unknown[]): unknown[] {
+  return changes.map((one) => [one.partition, one.epoch, ...rest(one)]);
+}
+
+function readChanges<T>(fields: JsonFields, rest: (one: JsonFields) => T): (InEpoch & T)[] {
+  return fields.records(PARTITIONS_MAX, (one) => ({
+    partition: one.whole(PARTITIONS_MAX - 1),
+    epoch: one.whole(EPOCH_MAX),
+    ...rest(one),
+  }));
+}
+
+function itemsOfChoice(choice: StoreChoice | null): unknown[] {
+  return choice === null ? [''] : [choice.kind, choice.mode];
+}
+
+function readChoice(fields: JsonFields): StoreChoice | null {
+  return fields.optional(() => ({ kind: fields.choice(STORE_KINDS), mode: fields.choice(STORE_MODES) }));
+}
+
+function itemsOfFloor({ epoch, operation, logMs }: Floor): unknown[] {
+  return [epoch, operation, logMs];
+}
+
+function readFloor(fields: JsonFields): Floor {
+  const revision: Revision = { epoch: fields.whole(EPOCH_MAX), operation: fields.whole(EPOCH_MAX) };
+  return { ...revision, logMs: fields.whole(UNIX_MS_MAX) };
+}
+
+function itemsOfSource(source: Source | null): unknown[] {
+  return source === null
+    ? ['']
+    : [...itemsOfFloor(source), source.untilUnixMs, source.missing, Number(source.isSalvaged)];
+}
+
+function readSource(fields: JsonFields): Source | null {
+  return fields.optional(() => ({
+    ...readFloor(fields),
+    untilUnixMs: fields.whole(UNIX_MS_MAX),
+    missing: fields.whole(),
+    isSalvaged: fields.flag(),
+  }));
+}

@@ -1,0 +1,173 @@
+/** S17: fills a partition from this node's store before its epoch begins here, or tells the cluster that it cannot. */
+import { compareRevisions, revisionText } from '../../base/revision.ts';
+import type { ClusterMap, MapPartition } from '../../cluster/cluster-map.ts';
+import { CHANGES_MAX, type Source } from '../../cluster/map-store.ts';
+import { type Mark, StoreError } from '../../durable/store-port.ts';
+import { RowReader } from '../../durable/stored-rows.ts';
+import type { NodeContext } from '../context.ts';
+import type { PartitionState } from '../partition/partition-state.ts';
+import type { Partitions } from '../partition/partitions.ts';
+import type { StoreSession } from './store-session.ts';
+
+/** A store that fails for so long leaves the load to another member. */
+const GIVE_UP_MS = 10_000;
+/** What filled a node to its limit is loaded, though it may lie less tightly. */
+const SPARE_SHARE = 1 / 4;
+/** The loaded state counts as this entry of the first epoch. */
+const LOADED = 1;
+
+interface Loaded {
+  readonly source: Source;
+  readonly mark: Mark;
+  readonly keys: number;
+}
+
+/** The copy that a partition has to be filled from before this node, its primary, serves it; null: none. */
+export function awaitedSource({ clusterMap, elected, replicas }: NodeContext, partition: number): Source | null {
+  if (!elected.has(partition) || replicas[partition]?.replica.isEmpty === false) return null;
+  return clusterMap?.store?.partitions[partition]?.source ?? null;
+}
+
+export class CopyLoader {
+  readonly #context: NodeContext;
+  readonly #session: StoreSession;
+  readonly #partitions: Partitions;
+  /** By partition: the epoch in which it was given up. It is not loaded in that one any more, for the proposal may come late. */
+  readonly #givenUp: Map<number, number> = new Map();
+  #loading: PartitionState | null = null;
+  /** For one line of the log, when the last one is there. */
+  #loaded: Loaded[] = [];
+  #beganMs = 0;
+
+  constructor(context: NodeContext, session: StoreSession, partitions: Partitions) {
+    this.#context = context;
+    this.#session = session;
+    this.#partitions = partitions;
+  }
+
+  get bytes(): number {
+    return this.#loading?.bytes ?? 0;
+  }
+
+  /** Partitions that are still to be loaded here. */
+  get pending(): number[] {
+    return [...this.#context.elected].filter((id) => this.#isWanted(id, this.#partitions.entry(id).epoch));
+  }
+
+  #isWanted(partition: number, epoch: number): boolean {
+    const isPresent = this.#partitions.entry(partition).epoch === epoch && this.#givenUp.get(partition) !== epoch;
+    return isPresent && !this.#context.stopping && awaitedSource(this.#context, partition) !== null;
+  }
+
+  /** The job that loads the next one; null: there is none. */
+  loading(): (() => Promise<void>) | null {
+    const next = this.pending.find((id) => this.#session.hasClaimed(id, this.#partitions.entry(id).epoch));
+    return next === undefined ? null : () => this.#load(next, this.#partitions.entry(next));
+  }
+
+  async #load(partition: number, entry: MapPartition): Promise<void> {
+    const source = awaitedSource(this.#context, partition) as Source;
+    const kept = this.#partitions.keep(partition);
+    const state = kept.newState();
+    if (this.#loaded.length === 0) this.#beganMs = this.#context.nowMs;
+    this.#loading = state;
+    try {
+      const mark = await this.#read(partition, source, state);
+      if (mark === null) return void this.#givenUp.set(partition, entry.epoch);
+      const logMs = Math.max(source.logMs, mark.logMs);
+      if (this.#isWanted(partition, entry.epoch)) await this.#markAsLoaded(partition, entry, mark, logMs);
+      if (!this.#isWanted(partition, entry.epoch)) return;
+      state.restoredAt(entry.firstEpoch, LOADED, logMs);
+      kept.replica.restart(LOADED, [{ epoch: entry.firstEpoch, start: 0 }], logMs, this.#context.touch());
+      kept.switchTo(state, LOADED);
+      this.#loaded.push({ source, mark, keys: state.keys.size });
+      this.#partitions.beginEpochs();
+    } finally {
+      this.#loading = null;
+      if (kept.state !== state) state.discard();
+    }
+  }
+
+  /** Gives the mark of what was read; null: it is not what the commander has chosen. */
+  async #read(partition: number, source: Source, { keys }: PartitionState): Promise<Mark | null> {
+    const session = this.#session;
+    const { memory, log } = this.#context;
+    let fits = true;
+    const { mark, damage } = await session.store.read(partition, (bytes) => {
+      fits &&= memory.reserveBeyond(0, SPARE_SHARE);
+      for (const row = new RowReader(bytes); fits && row.next(); ) {
+        keys.put(bytes, row.keyStart, row.keyEnd, bytes, row.keyEnd, row.end, row.epoch, row.operation, row.deadlineMs);
+      }
+    });
+    if (!fits) throw new StoreError('passing', `partition ${partition} does not fit into memory; raise --max-memory`);
+    session.succeeded();
+    if (damage !== null) {
+      session.damaged.add(partition);
+      session.suspect.add(partition);
+      log.write('error', 'copy is damaged', {
+        store: session.store.name,
+        partition,
+        why: damage,
+        soundRows: keys.size,
+      });
+      if (!source.isSalvaged) return null;
+    }
+    if (mark !== null && compareRevisions(mark, source) >= 0) return mark;
+    session.readAtMs = Number.NEGATIVE_INFINITY;
+    log.write('error', 'copy has gone back', { partition, expected: revisionText(source), found: revisionText(mark) });
+    return null;
+  }
+
+  /** From now on this copy wins against those that were passed over. A disk that is full is no reason not to serve. */
+  async #markAsLoaded(
+    partition: number,
+    { epoch, firstEpoch }: MapPartition,
+    from: Mark,
+    logMs: number,
+  ): Promise<void> {
+    const session = this.#session;
+    if (session.damaged.has(partition)) return;
+    const { clusterId: cluster } = (this.#context.clusterMap as ClusterMap).settings;
+    const counts = { keys: from.keys - from.refused, refused: 0 };
+    const to = { ...from, ...counts, cluster, epoch: firstEpoch, operation: LOADED, position: LOADED, logMs };
+    const parts = [{ partition, writerEpoch: epoch, from, to, isWhole: false, rescueAbove: null }];
+    await session
+      .write({ parts, next: () => ({ rows: new Uint8Array(0), isLast: true }) })
+      .catch((error) => session.failed(error));
+  }
+
+  /** To be called a few times a second. */
+  tick(): void {
+    const { control, nowMs, ports } = this.#context;
+    const { failure, failingSinceMs } = this.#session;
+    const { pending } = this;
+    if (pending.length === 0 && this.#loaded.length > 0) this.#logLoaded();
+    if (failure !== null && nowMs - failingSinceMs > GIVE_UP_MS) {
+      for (const partition of pending) this.#givenUp.set(partition, this.#partitions.entry(partition).epoch);
+    }
+    for (const [partition, epoch] of this.#givenUp)
+      if (this.#partitions.entry(partition).epoch !== epoch) this.#givenUp.delete(partition);
+    const open = [...this.#givenUp].filter(([partition]) => this.#context.elected.has(partition));
+    const changes = open.slice(0, CHANGES_MAX).map(([partition, epoch]) => ({ partition, epoch }));
+    if (changes.length > 0) control.propose({ kind: 'give-up-load', changes, nowMs: Math.floor(ports.clock.unixMs()) });
+  }
+
+  /** S21. */
+  #logLoaded(): void {
+    const { log, nowMs } = this.#context;
+    const loaded = this.#loaded;
+    this.#loaded = [];
+    const sum = (of: (one: Loaded) => number): number => loaded.reduce((total, one) => total + of(one), 0);
+    const operationsLostAtLeast = sum(({ source, mark }) => (compareRevisions(mark, source) > 0 ? 0 : source.missing));
+    const rowsLost = sum(({ mark, keys }) => mark.keys - keys);
+    log.write(operationsLostAtLeast + rowsLost > 0 ? 'warn' : 'info', 'partitions loaded from the store', {
+      store: this.#session.store.name,
+      count: loaded.length,
+      keys: sum(({ keys }) => keys),
+      completeUntil: Math.min(...loaded.map(({ source, mark }) => Math.max(source.untilUnixMs, mark.unixMs))),
+      operationsLostAtLeast,
+      rowsLost,
+      tookMs: Math.round(nowMs - this.#beganMs),
+    });
+  }
+}

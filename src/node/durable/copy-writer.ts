@@ -1,0 +1,208 @@
+/** Brings the copies in this node's store forward: which are due (S10), by a difference or by a comparison (S3), and which go (S19). */
+import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../base/revision.ts';
+import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
+import { electorateOf } from '../../cluster/electorate.ts';
+import type { StoredPartition } from '../../cluster/map-store.ts';
+import { type BatchPart, type Mark, type RefusedRow, StoreError } from '../../durable/store-port.ts';
+import { areOfOneCluster } from '../../protocol/cluster-id.ts';
+import type { NodeContext } from '../context.ts';
+import { type DurablePartition, keyText } from './durable-partition.ts';
+import type { StoreSession } from './store-session.ts';
+import { TableBatch } from './table-batch.ts';
+
+/** Looked at every tick, so that a batch begins within 500 ms. */
+const PRIMARY_DELAY_MS = 400;
+const BACKUP_DELAY_MS = 5000;
+/** Entries that change no key move the mark after this time, so that all copies come to the same one. */
+const MARK_DELAY_MS = { behind: 5000, through: 1000 } as const;
+const REFUSED_AGAIN_MS = 3_600_000;
+/** Comparisons of more keys wait for the next batch: differences are not to wait long for them. */
+const COMPARED_KEYS_MAX = 20_000;
+/** Of the rows that are refused in one batch. */
+const LOGGED_ROWS_MAX = 10;
+/** What a batch sets aside may exceed the limit of memory by this share: a node that is full must store, too. */
+const SPARE_SHARE = 1 / 16;
+
+export class CopyWriter {
+  batches = 0;
+  readonly #context: NodeContext;
+  readonly #session: StoreSession;
+
+  constructor(context: NodeContext, session: StoreSession) {
+    this.#context = context;
+    this.#session = session;
+  }
+
+  get #clusterMap(): ClusterMap {
+    return this.#context.clusterMap as ClusterMap;
+  }
+
+  /** S2. A replica that is still being filled begins no copy. */
+  isWriterOf(partition: DurablePartition): boolean {
+    if (partition.kept.applied === 0) return false;
+    if (this.#session.store.kind === 'shared') return partition.primary !== null;
+    return electorateOf(partition.entry).includes(this.#context.members.self) || !this.#needsComparison(partition);
+  }
+
+  /** The mark of the copy, if that is a state of the partition's present history and can be believed. */
+  markOf({ id, entry, refused }: DurablePartition): Mark | null {
+    const session = this.#session;
+    const mark = session.markOf(id);
+    if (mark === null || session.damage !== null || session.suspect.has(id)) return null;
+    const isKnown = session.hasClaimed(id, entry.epoch) && mark.refused === refused.length;
+    return isKnown && this.#isOfHistory(mark, entry) ? mark : null;
+  }
+
+  #isOfHistory({ cluster, epoch }: Mark, entry: MapPartition): boolean {
+    return cluster === this.#clusterMap.settings.clusterId && epoch >= entry.firstEpoch && epoch <= entry.epoch;
+  }
+
+  #needsComparison(partition: DurablePartition): boolean {
+    const mark = this.markOf(partition);
+    if (mark === null || mark.position < partition.notes.since) return true;
+    return mark.refused > 0 && this.#context.nowMs - partition.comparedAtMs >= REFUSED_AGAIN_MS;
+  }
+
+  /** This node has a change to store. */
+  owes(partition: DurablePartition): boolean {
+    return this.isWriterOf(partition) && (this.markOf(partition)?.position ?? -1) < partition.notes.lastChange;
+  }
+
+  /** S20. */
+  lagMs(partition: DurablePartition): number {
+    if (!this.owes(partition)) return 0;
+    return partition.times.ageMs(this.markOf(partition)?.position ?? 0, this.#context.nowMs);
+  }
+
+  /** Those that belong into a batch that begins now. */
+  due(partitions: readonly DurablePartition[]): DurablePartition[] {
+    const due: DurablePartition[] = [];
+    let comparedKeys = 0;
+    for (const partition of partitions) {
+      if (!this.#mayWrite(partition)) continue;
+      if (this.#needsComparison(partition)) {
+        if (comparedKeys >= COMPARED_KEYS_MAX) continue;
+        comparedKeys += partition.kept.state.keys.size;
+      } else if (!this.#isDue(partition, this.markOf(partition) as Mark)) continue;
+      due.push(partition);
+    }
+    return due;
+  }
+
+  /** S3: a copy never goes back; the replica applies as far as its mark first. */
+  #mayWrite(partition: DurablePartition): boolean {
+    const { id, entry, kept, settled } = partition;
+    if (!this.isWriterOf(partition) || !this.#session.hasClaimed(id, entry.epoch)) return false;
+    const mark = this.#session.markOf(id);
+    if (mark === null || !this.#isOfHistory(mark, entry) || this.#session.suspect.has(id))
+      return kept.applied >= settled;
+    return kept.applied >= mark.position;
+  }
+
+  #isDue(partition: DurablePartition, mark: Mark): boolean {
+    const { kept, notes, primary } = partition;
+    const { nowMs, stopping } = this.#context;
+    if (mark.position === kept.applied) return false;
+    if (mark.epoch < kept.state.appliedEpoch || stopping) return true;
+    const mode = this.#clusterMap.store?.mode ?? 'behind';
+    if (notes.lastChange <= mark.position) return nowMs - partition.writtenAtMs >= MARK_DELAY_MS[mode];
+    if (mode === 'through' || (primary !== null && primary.closedFor !== null)) return true;
+    return partition.times.ageMs(mark.position, nowMs) >= this.#delayMs(partition);
+  }
+
+  /** A backup takes its time only while the primary's copy is up to date. */
+  #delayMs({ primary, entry, stored }: DurablePartition): number {
+    const primaryId = this.#clusterMap.members[entry.primary]?.id ?? -1;
+    return primary === null && stored.durable.includes(primaryId) ? BACKUP_DELAY_MS : PRIMARY_DELAY_MS;
+  }
+
+  /** @throws StoreError */
+  async write(partitions: readonly DurablePartition[]): Promise<void> {
+    const { memory, log } = this.#context;
+    const batch = new TableBatch((bytes) => memory.reserveBeyond(bytes, SPARE_SHARE));
+    const stillRefused = partitions.map((partition) => this.#add(batch, partition));
+    const result = await this.#session.write(batch).finally(() => batch.close());
+    if (batch.lacksRoom)
+      throw new StoreError('passing', 'no memory for the keys that changed during a batch; raise --max-memory');
+    this.#session.succeeded();
+    this.batches += 1;
+    for (const [index, partition] of partitions.entries()) {
+      if (result.leftOut.includes(partition.id)) continue;
+      const refused = result.refused.filter((row) => row.partition === partition.id);
+      if (refused.length + partition.refused.length > 0)
+        partition.refused = [...(stillRefused[index] ?? []), ...refused];
+    }
+    for (const row of result.refused.slice(0, LOGGED_ROWS_MAX)) {
+      const fields = {
+        key: keyText(row.key),
+        revision: revisionText(row),
+        reason: row.reason,
+        rows: result.refused.length,
+      };
+      log.write('error', 'store refuses a row: the key is in memory only', fields);
+    }
+  }
+
+  /** Gives the refused rows that the batch does not try again (S13). */
+  #add(batch: TableBatch, partition: DurablePartition): RefusedRow[] {
+    const { id, entry, kept, notes } = partition;
+    const { keys, appliedEpoch: epoch, appliedOperation: operation } = kept.state;
+    const from = this.#session.markOf(id);
+    const position = from?.position ?? 0;
+    const isWhole = this.#needsComparison(partition);
+    const refused = partition.refused.filter(({ key }) => {
+      const slot = keys.find(key, 0, key.length);
+      return !isWhole && slot >= 0 && !notes.isWrittenAfter(position, slot);
+    });
+    const to: Mark = {
+      cluster: this.#clusterMap.settings.clusterId,
+      epoch,
+      operation,
+      position: kept.applied,
+      logMs: partition.logTimeMs(),
+      unixMs: partition.completeUntilUnixMs(),
+      keys: keys.size,
+      refused: refused.length,
+    };
+    const part: BatchPart = {
+      partition: id,
+      writerEpoch: entry.epoch,
+      from,
+      to,
+      isWhole,
+      rescueAbove: this.#rescueAbove(id),
+    };
+    batch.add(part, keys, position);
+    partition.writtenAtMs = this.#context.nowMs;
+    if (isWhole) partition.comparedAtMs = this.#context.nowMs;
+    return refused;
+  }
+
+  /** S19: a copy of another history may have rows that were never loaded. */
+  #rescueAbove(partition: number): Revision | null {
+    const { partitions, settings, store } = this.#clusterMap;
+    const mark = this.#session.markOf(partition);
+    if (mark === null || mark.keys === 0) return null;
+    const { firstEpoch } = partitions[partition] as MapPartition;
+    if (areOfOneCluster(mark.cluster, settings.clusterId) && mark.epoch >= firstEpoch) return null;
+    const { epoch, operation } = store?.partitions[partition]?.source ?? NO_REVISION;
+    return compareRevisions(mark, { epoch, operation }) > 0 ? { epoch, operation } : null;
+  }
+
+  /** S19: the job that drops a local copy which is needed no more; null: there is none. */
+  dropping(): (() => Promise<void>) | null {
+    const { store, copies } = this.#session;
+    const { control, replicas } = this.#context;
+    if (store.kind !== 'local') return null;
+    for (const { partition, mark } of copies.values()) {
+      if (mark === null || replicas[partition] !== null || this.#context.elected.has(partition)) continue;
+      const { primary, firstEpoch } = this.#clusterMap.partitions[partition] as MapPartition;
+      const stored = this.#clusterMap.store?.partitions[partition] as StoredPartition;
+      const { durable, floor } = stored;
+      const isPassed = floor.epoch >= firstEpoch && floor.operation > 0 && compareRevisions(floor, mark) >= 0;
+      if (primary === NO_MEMBER || !isPassed || durable.length === 0 || durable.includes(control.nodeId)) continue;
+      return () => this.#session.drop(store, partition, this.#rescueAbove(partition));
+    }
+    return null;
+  }
+}

@@ -1,0 +1,374 @@
+/**
+ * A node's part in keeping keys in a durable store, put together (docs/design/store.md). The cluster map says whether there is one,
+ * and in which mode; a node without a store of that kind takes part all the same, as one whose store fails.
+ *
+ *     key table ─► change notes ─► copy-writer ─► store ─► marks ─► settling (primary) ─► held replies
+ *     store ─► reports ─► store-duties (commander) ─► cluster map ─► copy-loader ─► key table
+ */
+
+import { STORE_VERSION } from '../../base/versions.ts';
+import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
+import { isUpKeeper, memberAt } from '../../cluster/electorate.ts';
+import type { Obstacle } from '../../cluster/load-choice.ts';
+import { choiceText, isSameChoice, type StoreChoice } from '../../cluster/map-store.ts';
+import type { StoreFacts } from '../../protocol/node-facts.ts';
+import type { NodeContext } from '../context.ts';
+import type { Partitions } from '../partition/partitions.ts';
+import type { Peer } from '../peers/peer.ts';
+import type { Replicator } from '../replication/replicator.ts';
+import { awaitedSource } from './copy-loader.ts';
+import { DurablePartition, keyText } from './durable-partition.ts';
+import { decodeMessage, type MarkRow, type Send, type StoreMessage, sendMessage } from './messages.ts';
+import { OwnStore, type OwnStoreHost } from './own-store.ts';
+import { Settling, STALL_MS } from './settling.ts';
+import { SAID_MS, StoreDuties } from './store-duties.ts';
+import { StoreLog } from './store-log.ts';
+
+/** Messages are repeated after so many ticks. */
+const TICKS_PER_ROUND = 3;
+/** S4. */
+const NOTES_SHARE = 1 / 32;
+const NOTES_BYTES_UNLIMITED: number = 256 * 1024 * 1024;
+/** S10. */
+const STOP_MS = 30_000;
+const KEYS_SHOWN_MAX = 10;
+
+/** Moves a primary for good to the member in slot `to`. */
+export type Transfer = (partition: number, to: number) => void;
+
+export class Durability implements OwnStoreHost {
+  isThrough = false;
+  readonly #context: NodeContext;
+  readonly #replicator: Replicator;
+  readonly #transfer: Transfer;
+  readonly #own: OwnStore | null;
+  readonly #choice: StoreChoice | null;
+  readonly #settling: Settling;
+  readonly #log: StoreLog;
+  #duties: StoreDuties | null = null;
+  readonly #partitions: Map<number, DurablePartition> = new Map();
+  #kept: DurablePartition[] | null = null;
+  /** By partition: the position that its primary was told last. */
+  readonly #marksTold: Map<number, number> = new Map();
+  /** By slot: when it said that it reaches the shared store. */
+  readonly #reachableMs: Map<number, number> = new Map();
+  #obstacles: ReadonlyMap<number, Obstacle> = new Map();
+  #obstaclesAtMs = 0;
+  #hasLoadedAll = false;
+  #ticks = 0;
+
+  constructor(context: NodeContext, partitions: Partitions, replicator: Replicator, transfer: Transfer) {
+    const { store } = context.ports;
+    this.#context = context;
+    this.#replicator = replicator;
+    this.#transfer = transfer;
+    this.#own = store === undefined ? null : new OwnStore(context, store, partitions, this);
+    this.#choice = store === undefined ? null : { kind: store.kind, mode: context.settings.storeMode ?? 'behind' };
+    this.#settling = new Settling(context, this.#send);
+    this.#log = new StoreLog(context);
+  }
+
+  get kept(): readonly DurablePartition[] {
+    this.#kept ??= [...this.#partitions.values()].sort((one, other) => one.id - other.id);
+    return this.#kept;
+  }
+
+  get bytes(): number {
+    return this.kept.reduce((sum, { held }) => sum + held.bytes, this.#own?.loader.bytes ?? 0);
+  }
+
+  get #used(): OwnStore | null {
+    return this.#own?.isInUse ? this.#own : null;
+  }
+
+  // ---- roles
+
+  /** Roles have changed already. */
+  clusterMapChanged({ store, partitions }: ClusterMap, before: ClusterMap | null): void {
+    this.isThrough = store?.mode === 'through';
+    if (!isSameChoice(store, before?.store)) {
+      this.#context.log.write('info', 'store of the cluster', {
+        kind: store?.kind ?? 'none',
+        mode: store?.mode ?? null,
+      });
+      for (const partition of this.kept) this.#end(partition);
+      for (const id of partitions.keys()) this.configured(id);
+    }
+    if (store !== before?.store) for (const partition of this.kept) this.#settling.settle(partition);
+  }
+
+  configured(id: number): void {
+    const { clusterMap, replicas } = this.#context;
+    const kept = clusterMap?.store === undefined ? null : (replicas[id] ?? null);
+    const known = this.#partitions.get(id);
+    if (known?.kept === kept && known.firstEpoch === known.entry.firstEpoch) return;
+    if (known !== undefined) this.#end(known);
+    if (kept === null) return;
+    const partition = new DurablePartition(this.#context, kept);
+    kept.gate = clusterMap?.store?.mode === 'through' ? partition : null;
+    this.#partitions.set(id, partition);
+    this.#kept = null;
+  }
+
+  #end({ id, kept }: DurablePartition): void {
+    this.epochEnded(id);
+    kept.gate = null;
+    kept.state.keys.notes = null;
+    this.#partitions.delete(id);
+    this.#kept = null;
+  }
+
+  epochEnded(id: number): void {
+    const partition = this.#partitions.get(id);
+    if (partition === undefined) return;
+    partition.held.move(id, this.#context.primaryOf(id));
+    partition.refused = [];
+  }
+
+  /** Whether a replica without entries says nothing of the keys: its copy is not loaded yet, or the store is not agreed on yet. */
+  awaitsStore(id: number): boolean {
+    const { clusterMap, replicas } = this.#context;
+    if (replicas[id]?.replica.isEmpty === false) return false;
+    return clusterMap?.store === undefined ? this.#own !== null : awaitedSource(this.#context, id) !== null;
+  }
+
+  /** Whether a hand-over had better wait: the next primary may be stopping, too, and replies are about to leave. */
+  isStoring(id: number): boolean {
+    const partition = this.#partitions.get(id);
+    const own = this.#used;
+    if (partition === undefined || own === null || own.session.failure !== null) return false;
+    return partition.held.size > 0 || (own.session.store.kind === 'shared' && own.writer.owes(partition));
+  }
+
+  // ---- messages
+
+  readonly #send: Send = (slot, message) => {
+    const { members } = this.#context;
+    if (slot === members.self) this.#take(slot, message);
+    else sendMessage(members.peerOf(slot), message);
+  };
+
+  /** False: malformed. */
+  frame(peer: Peer, body: Uint8Array): boolean {
+    const message = decodeMessage(body);
+    if (message !== null && peer.isNamed) this.#take(peer.slot, message);
+    return message !== null;
+  }
+
+  #take(slot: number, message: StoreMessage): void {
+    const { clusterMap, members, nowMs } = this.#context;
+    const member = clusterMap?.members[slot] ?? null;
+    if (member === null) return;
+    switch (message.kind) {
+      case 'offer':
+        return this.#duties?.offered(member, message);
+      case 'copies':
+        return this.#duties?.reported(member, message.rows);
+      case 'reachable':
+        return void this.#reachableMs.set(slot, nowMs);
+      case 'obstacles':
+        this.#obstacles = new Map(message.rows.map((row) => [row.partition, row]));
+        this.#obstaclesAtMs = nowMs;
+        return;
+      case 'marks':
+        if (clusterMap?.store?.kind === 'shared' && slot !== members.self) return;
+        for (const row of message.rows) {
+          const partition = this.#partitions.get(row[0]);
+          if (partition?.firstEpoch === row[1]) this.#settling.marked(partition, member, row);
+        }
+        return;
+      case 'settled':
+        for (const [id, firstEpoch, position] of message.rows) {
+          const partition = this.#partitions.get(id);
+          if (partition?.firstEpoch === firstEpoch && partition.entry.primary === slot) partition.settle(position);
+        }
+    }
+  }
+
+  /** Tells primaries, this node among them, how far its copies have got. */
+  stored(): void {
+    const own = this.#used;
+    if (own === null) return;
+    const rows = new Map<number, MarkRow[]>();
+    for (const partition of this.kept) {
+      const { id, firstEpoch, entry } = partition;
+      if (own.session.store.kind === 'shared' && partition.primary === null) continue;
+      const { position = 0, epoch = 0, operation = 0 } = own.writer.markOf(partition) ?? {};
+      if (this.#marksTold.get(id) === position) continue;
+      this.#marksTold.set(id, position);
+      if (!rows.has(entry.primary)) rows.set(entry.primary, []);
+      rows.get(entry.primary)?.push([id, firstEpoch, position, epoch, operation]);
+    }
+    for (const [slot, some] of rows) this.#send(slot, { kind: 'marks', rows: some });
+  }
+
+  // ---- time
+
+  /** S11: backups hear of the commit point at once, and a batch begins. After the entries of this turn have been sent. */
+  endOfTurn(): void {
+    if (!this.isThrough) return;
+    const { kept } = this;
+    const isLocal = this.#context.clusterMap?.store?.kind === 'local';
+    const own = this.#used?.session.isFree ? this.#used : null;
+    let owes = false;
+    for (let index = 0; index < kept.length; index += 1) {
+      const partition = kept[index] as DurablePartition;
+      const { primary, notes } = partition;
+      if (isLocal && primary !== null && primary.commitTold < notes.lastChange) this.#replicator.tellCommit(primary);
+      owes ||= own?.writer.owes(partition) === true;
+    }
+    this.#replicator.batchesTold();
+    if (owes) own?.work();
+  }
+
+  tick(): void {
+    const { clusterMap, members, nowMs } = this.#context;
+    if (clusterMap === null || members.self === NO_MEMBER) return;
+    this.#ticks += 1;
+    const isRound = this.#ticks % TICKS_PER_ROUND === 0;
+    for (const { times, notes } of this.kept) times.look(notes.lastChange, nowMs);
+    this.#own?.tick();
+    if (isRound) this.#round(clusterMap);
+    if (clusterMap.store === undefined) return;
+    this.#settling.tick(this.kept, clusterMap, this.#failure, isRound);
+    this.#forgetNotes();
+  }
+
+  #round(clusterMap: ClusterMap): void {
+    const { control, nowMs } = this.#context;
+    const facts = this.facts();
+    if (facts !== null) this.#log.look(facts, this.#trouble);
+    if (clusterMap.settings.clusterVersion < STORE_VERSION) return;
+    this.#duties = control.isCommander ? (this.#duties ?? new StoreDuties(this.#context, this.#send)) : null;
+    if (nowMs - this.#obstaclesAtMs > SAID_MS && this.#obstacles.size > 0) this.#obstacles = new Map();
+    this.#marksTold.clear();
+    this.stored();
+    this.#tellCommander(clusterMap);
+    this.#duties?.tick(clusterMap);
+    this.#own?.loader.tick();
+    if (clusterMap.store?.kind === 'shared') this.#followStore(clusterMap);
+  }
+
+  #tellCommander(clusterMap: ClusterMap): void {
+    const { control, replicas, settings } = this.#context;
+    const own = this.#own;
+    const commander = memberAt(clusterMap, control.commanderAddress ?? '')?.slot;
+    if (commander === undefined || settings.isWitness) return;
+    if (!isSameChoice(this.#choice, clusterMap.store) && (own === null || own.isInUse || own.session.knowsCopies)) {
+      const isUnused = replicas.every((kept) => kept?.replica.isEmpty !== false);
+      this.#send(commander, { kind: 'offer', choice: this.#choice, adopts: own?.adopts ?? false, isUnused });
+    }
+    const rows = own?.reports(clusterMap) ?? [];
+    if (rows.length > 0) this.#send(commander, { kind: 'copies', rows });
+  }
+
+  /** S12: primaries go where the shared store can be reached. */
+  #followStore(clusterMap: ClusterMap): void {
+    const { members, nowMs } = this.#context;
+    const own = this.#used;
+    const primaries = own?.isReachable ? new Set(this.kept.map(({ entry }) => entry.primary)) : [];
+    for (const slot of primaries) if (slot !== members.self) this.#send(slot, { kind: 'reachable' });
+    if (own !== null && (own.session.failure === null || nowMs - own.session.failingSinceMs < STALL_MS)) return;
+    const reaches = (slot: number): boolean =>
+      nowMs - (this.#reachableMs.get(slot) ?? Number.NEGATIVE_INFINITY) < SAID_MS;
+    for (const { id, entry, primary } of this.kept) {
+      const to = entry.target.find((slot) => entry.isr.includes(slot) && isUpKeeper(clusterMap, slot) && reaches(slot));
+      if (primary !== null && to !== undefined) this.#transfer(id, to);
+    }
+  }
+
+  /** S4, S5. */
+  #forgetNotes(): void {
+    const own = this.#used;
+    let bytes = 0;
+    for (const partition of this.kept) {
+      const { notes, settled, times } = partition;
+      const stored = own?.session.store.kind === 'local' ? (own.writer.markOf(partition)?.position ?? 0) : settled;
+      notes.forget(this.isThrough ? Math.min(stored, settled) : stored);
+      times.forget(Math.min(stored, settled));
+      bytes += notes.notedBytes;
+    }
+    if (bytes <= (this.#context.settings.memoryBytesMax * NOTES_SHARE || NOTES_BYTES_UNLIMITED)) return;
+    for (const { notes } of this.kept) notes.forget(notes.lastChange);
+  }
+
+  /** Replies wait for the store. */
+  get holdsReplies(): boolean {
+    return this.kept.some(({ held }) => held.size > 0);
+  }
+
+  /** S10: stores the rest. The node is stopping. */
+  async stop(): Promise<void> {
+    const context = this.#context;
+    const own = this.#own;
+    if (own === null) return;
+    const deadlineMs = context.touch() + STOP_MS;
+    const owed = (): DurablePartition[] => this.kept.filter((partition) => own.isInUse && own.writer.owes(partition));
+    own.work();
+    while (owed().length > 0 && !own.session.isUnfit && context.touch() < deadlineMs) await context.pause(10);
+    own.isStopped = true;
+    if (owed().length > 0)
+      context.log.write('error', 'stopped before everything was stored', {
+        partitions: owed().length,
+        ...this.facts(),
+      });
+  }
+
+  // ---- for people
+
+  /** Why this node does not store as it was started to, though no call has failed; null: it does. */
+  get #trouble(): string | null {
+    const { clusterMap, settings } = this.#context;
+    if (settings.isWitness || isSameChoice(this.#choice, clusterMap?.store)) return this.#own?.rivalry ?? null;
+    const both = `this node has ${choiceText(this.#choice)}, the cluster ${choiceText(clusterMap?.store)}`;
+    return `${both}; that changes once every node that keeps keys runs with the same, and has opened its store`;
+  }
+
+  get #failure(): string | null {
+    return this.#own?.session.failure ?? (this.#used === null ? this.#trouble : this.#used.rivalry);
+  }
+
+  /** Why a partition without a primary is not loaded yet; null: the cluster has no store. */
+  obstacleOf(partition: number): Obstacle | null {
+    if (this.#context.clusterMap?.store === undefined) return null;
+    return this.#obstacles.get(partition) ?? { why: 'it is about to be loaded from the store', needsOperator: false };
+  }
+
+  /** Why the node is not ready yet after its start: keys are about to come back from the store. Null: that is over. */
+  startObstacle(): string | null {
+    const { clusterMap, elected, members } = this.#context;
+    if (clusterMap === null || members.self === NO_MEMBER || this.#own === null) return null;
+    const own = [...elected].find((id) => this.awaitsStore(id));
+    if (own !== undefined) return `partition ${own} waits for the store: ${this.#failure ?? 'it is being loaded'}`;
+    if (this.#hasLoadedAll) return null;
+    // A replica that is fenced by its own restart may be named primary still.
+    const isServed = (id: number, primary: number): boolean =>
+      primary === members.self || members.peerOf(primary) !== null || this.obstacleOf(id)?.needsOperator !== false;
+    const next = clusterMap.partitions.findIndex(({ primary }, id) => !isServed(id, primary));
+    this.#hasLoadedAll = next < 0;
+    return next < 0 ? null : `partition ${next}: ${this.#failure ?? this.obstacleOf(next)?.why}`;
+  }
+
+  /** Null: neither this node nor the cluster has a store. */
+  facts(): StoreFacts | null {
+    const { clusterMap, settings } = this.#context;
+    const own = this.#own;
+    if (settings.isWitness || (own === null && clusterMap?.store === undefined)) return null;
+    const lagOf = (isPrimary: boolean): number => {
+      const some = this.kept.filter(({ primary }) => (primary !== null) === isPrimary);
+      return Math.round(Math.max(0, ...some.map((partition) => this.#used?.writer.lagMs(partition) ?? 0)));
+    };
+    const refused = this.kept.flatMap((partition) => partition.refused);
+    return {
+      name: own?.session.store.name ?? 'none',
+      mode: this.#used === null ? 'off' : (clusterMap?.store?.mode ?? 'off'),
+      lagMs: lagOf(true),
+      backupLagMs: lagOf(false),
+      batches: own?.writer.batches ?? 0,
+      loading: own?.loader.pending.length ?? 0,
+      refusedRows: refused.length,
+      refusedKeys: refused.slice(0, KEYS_SHOWN_MAX).map(({ key }) => keyText(key)),
+      failure: own?.session.failure ?? this.#trouble,
+    };
+  }
+}

@@ -1,0 +1,148 @@
+/** What a replica knows of its partition's way into the store, for one history of it: what has changed, and what is settled. */
+import type { MapPartition } from '../../cluster/cluster-map.ts';
+import type { StoredPartition } from '../../cluster/map-store.ts';
+import type { RefusedRow } from '../../durable/store-port.ts';
+import { shown } from '../../protocol/deadlock-cycle.ts';
+import { hasFlag, keyEndOf, WRITE_KEY, WriteFlag } from '../../protocol/write.ts';
+import { EntryKind } from '../../replication/entry-kind.ts';
+import { ChangeNotes } from '../../store/change-notes.ts';
+import { type ReplyTarget, replyFail } from '../connection/reply.ts';
+import type { NodeContext } from '../context.ts';
+import type { PartitionPrimary } from '../partition/partition-primary.ts';
+import type { PartitionReplica } from '../partition/partition-replica.ts';
+import { ChangeTimes } from './change-times.ts';
+import { HeldReplies, keyHashOf, READ } from './held-replies.ts';
+
+/** With more than this held back, further requests that would be are refused. */
+const HELD_BYTES_MAX: number = 4 * 1024 * 1024;
+const FULL_TEXT = 'too many replies wait for the store';
+
+const utf8 = new TextDecoder();
+
+export class DurablePartition {
+  readonly id: number;
+  readonly kept: PartitionReplica;
+  readonly firstEpoch: number;
+  readonly times: ChangeTimes;
+  readonly held: HeldReplies = new HeldReplies();
+  /** Every change up to this position is settled. */
+  settled = 0;
+  /** S12: why nothing settles, for clients; null: it does. */
+  stall: string | null = null;
+  /** When this node began its last batch for it, and its last comparison. */
+  writtenAtMs: number;
+  comparedAtMs: number;
+  #refused: readonly RefusedRow[] = [];
+  readonly #refusals: Map<number, string> = new Map();
+  readonly #context: NodeContext;
+
+  constructor(context: NodeContext, kept: PartitionReplica) {
+    this.#context = context;
+    this.id = kept.id;
+    this.kept = kept;
+    this.firstEpoch = this.entry.firstEpoch;
+    this.times = new ChangeTimes(context.nowMs);
+    this.writtenAtMs = context.nowMs;
+    this.comparedAtMs = context.nowMs;
+    kept.state.keys.notes = new ChangeNotes(kept.applied);
+  }
+
+  get notes(): ChangeNotes {
+    return this.kept.state.keys.notes as ChangeNotes;
+  }
+
+  get entry(): MapPartition {
+    return this.#context.clusterMap?.partitions[this.id] as MapPartition;
+  }
+
+  get stored(): StoredPartition {
+    return this.#context.clusterMap?.store?.partitions[this.id] as StoredPartition;
+  }
+
+  /** Null: another node is primary, or none. */
+  get primary(): PartitionPrimary | null {
+    return this.#context.primaries[this.id] ?? null;
+  }
+
+  /** At a backup: that of its last entry, and what has passed since. */
+  logTimeMs(): number {
+    const { lastTimeMs, lastTakenAtMs } = this.kept.replica;
+    return this.primary?.logTimeMs() ?? Math.floor(lastTimeMs + Math.max(0, this.#context.nowMs - lastTakenAtMs));
+  }
+
+  /** Every write that was answered before this moment is applied here. Only a primary under its lease knows that there is no other. */
+  completeUntilUnixMs(): number {
+    const { primary } = this;
+    const isLatest = primary?.serving === true && primary.lease.holds;
+    const agoMs = isLatest ? 0 : this.logTimeMs() - this.kept.state.appliedTimeMs;
+    return Math.max(0, Math.floor(this.#context.ports.clock.unixMs() - agoMs));
+  }
+
+  /** S13: keys that the copy lacks. */
+  get refused(): readonly RefusedRow[] {
+    return this.#refused;
+  }
+
+  set refused(rows: readonly RefusedRow[]) {
+    this.#refused = rows;
+    this.#refusals.clear();
+    for (const { key, reason } of rows) {
+      const text = `'${keyText(key)}' is in memory only, the store refuses its row: ${reason}`;
+      this.#refusals.set(keyHashOf(key, 0, key.length), text);
+    }
+  }
+
+  settle(position: number): void {
+    if (position > this.settled) this.settled = position;
+    this.held.release(this.settled, this.#refusals);
+  }
+
+  // ---- S11: asked by those who answer, where the mode is `through`
+
+  get isUnsettled(): boolean {
+    return this.notes.lastChange > this.settled;
+  }
+
+  /** The key `key[start, end)` stands in `slot`; −1: it is not there. */
+  isKeyUnsettled(slot: number, key: Uint8Array, start: number, end: number): boolean {
+    if (!this.isUnsettled) return false;
+    const { notes, settled } = this;
+    return slot < 0 ? notes.isRemovedAfter(settled, key, start, end) : notes.isWrittenAfter(settled, slot);
+  }
+
+  /** Refuses a request that would have to wait for a store that stands still (R7, S12). True when it did. */
+  refuses(to: ReplyTarget, messageId: number): boolean {
+    if (this.stall !== null) replyFail(to, messageId, 'KV_NO_QUORUM', this.stall);
+    else if (this.held.bytes > HELD_BYTES_MAX) replyFail(to, messageId, 'KV_OVERLOADED', FULL_TEXT);
+    else return false;
+    return true;
+  }
+
+  /** Holds the reply to a read that was written to `to` from offset `at` on. */
+  holdRead(to: ReplyTarget, at: number): void {
+    this.held.hold(to, at, this.notes.lastChange, READ);
+  }
+
+  /** `send` answers with what was read now. */
+  deferRead(to: ReplyTarget, messageId: number, send: () => void): void {
+    this.held.defer(to, messageId, this.notes.lastChange, send);
+  }
+
+  /** Holds the reply to the write whose body begins at `bytes[start]`, as `holdRead` does. */
+  holdWrite(to: ReplyTarget, at: number, bytes: Uint8Array, start: number): void {
+    this.held.hold(to, at, this.notes.lastChange, keyHashOf(bytes, start + WRITE_KEY, keyEndOf(bytes, start)));
+    if (!this.isUnsettled) this.settle(0);
+  }
+}
+
+/** Whether a request of that kind of entry, whose body begins at `bytes[start]`, is about a key's value rather than its lock alone. */
+export function writesKey(kind: number, bytes: Uint8Array, start: number): boolean {
+  if (kind === EntryKind.release) return hasFlag(bytes, start, WriteFlag.store);
+  return (
+    kind === EntryKind.put || kind === EntryKind.remove || kind === EntryKind.increment || kind === EntryKind.timeToLive
+  );
+}
+
+export function keyText(key: Uint8Array): string {
+  return shown(utf8.decode(key));
+}

@@ -1,0 +1,90 @@
+/** What members tell each other about the store: STOR frames on control links, each one JSON object. All are repeated, none is answered. */
+import * as v from 'valibot';
+import { bytesOfJson, jsonOfBytes } from '../../cluster/json-fields.ts';
+import type { CopyReport, Obstacle } from '../../cluster/load-choice.ts';
+import { STORE_KINDS, STORE_MODES, type StoreChoice } from '../../cluster/map-store.ts';
+import { EPOCH_MAX, PARTITIONS_MAX, UNIX_MS_MAX } from '../../cluster/record-fields.ts';
+import { STOR } from '../../protocol/opcode.ts';
+import type { Peer } from '../peers/peer.ts';
+
+/** S25, to the commander: the sender was started with another store than the cluster has. */
+export interface Offer {
+  readonly kind: 'offer';
+  readonly choice: StoreChoice | null;
+  /** Its store has copies of another cluster. */
+  readonly adopts: boolean;
+  /** None of its replicas has an entry. */
+  readonly isUnused: boolean;
+}
+
+export type MarkRow = readonly [
+  partition: number,
+  firstEpoch: number,
+  position: number,
+  epoch: number,
+  operation: number,
+];
+export type SettledRow = readonly [partition: number, firstEpoch: number, position: number];
+
+export type StoreMessage =
+  | Offer
+  /** S12, to a primary: how far the sender's local copies have got; position 0: it has none. */
+  | { readonly kind: 'marks'; readonly rows: readonly MarkRow[] }
+  /** S5, to a follower. */
+  | { readonly kind: 'settled'; readonly rows: readonly SettledRow[] }
+  /** S12, to a primary: the sender can write to the shared store. */
+  | { readonly kind: 'reachable' }
+  /** S15, to the commander. */
+  | { readonly kind: 'copies'; readonly rows: readonly CopyReport[] }
+  /** From the commander: why partitions are not loaded. */
+  | { readonly kind: 'obstacles'; readonly rows: readonly (Obstacle & { readonly partition: number })[] };
+
+/** To the member in a slot, which may be this node. */
+export type Send = (slot: number, message: StoreMessage) => void;
+
+const upTo = (max: number) => v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(max));
+const partition = upTo(PARTITIONS_MAX - 1);
+const u32 = upTo(EPOCH_MAX);
+const u48 = upTo(UNIX_MS_MAX);
+const reached = v.nullable(v.object({ epoch: u32, operation: u32, position: u48, logMs: u48, unixMs: u48 }));
+const choice = v.nullable(v.object({ kind: v.picklist(STORE_KINDS), mode: v.picklist(STORE_MODES) }));
+const flag = v.boolean();
+const report = v.object({
+  partition,
+  epoch: u32,
+  writerEpoch: u32,
+  mark: reached,
+  isDamaged: flag,
+  isAdopted: flag,
+  progress: reached,
+});
+
+const schema = v.variant('kind', [
+  v.object({ kind: v.literal('offer'), choice, adopts: flag, isUnused: flag }),
+  v.object({ kind: v.literal('marks'), rows: v.array(v.tuple([partition, u32, u48, u32, u32])) }),
+  v.object({ kind: v.literal('settled'), rows: v.array(v.tuple([partition, u32, u48])) }),
+  v.object({ kind: v.literal('reachable') }),
+  v.object({ kind: v.literal('copies'), rows: v.array(report) }),
+  v.object({
+    kind: v.literal('obstacles'),
+    rows: v.array(v.object({ partition, why: v.string(), needsOperator: flag })),
+  }),
+]);
+
+/** A link with more than this unsent gets the next one instead. */
+const UNSENT_BYTES_MAX: number = 16 * 1024 * 1024;
+
+export function sendMessage(peer: Peer | null, message: StoreMessage): void {
+  const frames = peer?.control?.frames;
+  if (frames === undefined || frames.queuedBytes > UNSENT_BYTES_MAX) return;
+  const bytes = bytesOfJson(message);
+  frames.begin(STOR, 0);
+  frames.bytes(bytes, 0, bytes.length);
+  frames.end();
+}
+
+/** Null: it is none. */
+export function decodeMessage(bytes: Uint8Array): StoreMessage | null {
+  const parsed = v.safeParse(schema, jsonOfBytes(bytes), { abortEarly: true });
+  return parsed.success ? parsed.output : null;
+}

@@ -1,0 +1,184 @@
+/** The store that this node was started with: what is done with it next, and what the node says of it. */
+import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
+import type { CopyReport } from '../../cluster/load-choice.ts';
+import type { Claim, Mark, Store } from '../../durable/store-port.ts';
+import { areOfOneCluster } from '../../protocol/cluster-id.ts';
+import type { NodeContext } from '../context.ts';
+import type { Partitions } from '../partition/partitions.ts';
+import { CopyLoader } from './copy-loader.ts';
+import { CopyWriter } from './copy-writer.ts';
+import type { DurablePartition } from './durable-partition.ts';
+import { Progress } from './progress.ts';
+import { SharedWatch } from './shared-watch.ts';
+import { StoreSession } from './store-session.ts';
+
+/** S8: marks of a shared store are read so often; and more often while a claim is refused or a partition has no primary. */
+const READ_MS = 10_000;
+const READ_SOON_MS = 500;
+/** A claim that is refused for so long is no race with a successor. */
+const REFUSED_MS = 10_000;
+/** S12: a node takes over for the store's sake only if it has had no trouble for so long, and has written lately. */
+const UNTROUBLED_MS = 30_000;
+const WROTE_MS = 2500;
+
+type Job = () => Promise<void>;
+
+export interface OwnStoreHost {
+  /** Ascending. */
+  readonly kept: readonly DurablePartition[];
+  /** Marks may have moved. */
+  stored(): void;
+}
+
+export class OwnStore {
+  readonly session: StoreSession;
+  readonly writer: CopyWriter;
+  readonly loader: CopyLoader;
+  isStopped = false;
+  readonly #context: NodeContext;
+  readonly #host: OwnStoreHost;
+  readonly #progress: Progress;
+  readonly #watch: SharedWatch | null;
+  /** By partition: the epoch that was claimed last, and since when. */
+  readonly #claimed: Map<number, { readonly epoch: number; readonly sinceMs: number }> = new Map();
+  /** Loads and batches take turns. */
+  #hasWritten = false;
+
+  constructor(context: NodeContext, store: Store, partitions: Partitions, host: OwnStoreHost) {
+    this.#context = context;
+    this.#host = host;
+    this.session = new StoreSession(context, store, () => {
+      if (!this.isStopped) host.stored();
+      this.work();
+    });
+    this.writer = new CopyWriter(context, this.session);
+    this.loader = new CopyLoader(context, this.session, partitions);
+    this.#progress = new Progress(context.ports.progressFile);
+    this.#watch = store.kind === 'shared' ? new SharedWatch(context, store) : null;
+  }
+
+  /** The cluster has a store of this kind. */
+  get isInUse(): boolean {
+    return this.#context.clusterMap?.store?.kind === this.session.store.kind;
+  }
+
+  /** Begins the next job, if the store is free. */
+  work(): void {
+    const { clusterMap, members } = this.#context;
+    if (this.isStopped || !this.session.isFree || clusterMap === null || members.self === NO_MEMBER) return;
+    const job = this.#preparation(clusterMap) ?? (this.isInUse && this.session.knowsCopies ? this.#job() : null);
+    if (job !== null) void this.session.run(job);
+    else if (this.session.knowsCopies && this.session.damage === null) this.session.succeeded();
+  }
+
+  #preparation(clusterMap: ClusterMap): Job | null {
+    const { session } = this;
+    const { store } = session;
+    if (session.damage !== null && store.kind === 'local' && this.#isAllInMemory(clusterMap))
+      return () => session.setAside(store);
+    if (!session.isOpen) return () => session.open(clusterMap);
+    if (store.kind === 'local') return session.knowsCopies ? null : () => session.claim([]);
+    const claims = this.#claims(clusterMap);
+    const open = claims.filter(({ partition, epoch }) => !session.hasClaimed(partition, epoch));
+    const fresh = open.filter(({ partition, epoch }) => this.#claimed.get(partition)?.epoch !== epoch);
+    const { nowMs } = this.#context;
+    for (const { partition, epoch } of fresh) this.#claimed.set(partition, { epoch, sinceMs: nowMs });
+    const isSoon = open.length > 0 || clusterMap.partitions.some(({ primary }) => primary === NO_MEMBER);
+    return fresh.length > 0 || nowMs - session.readAtMs >= (isSoon ? READ_SOON_MS : READ_MS)
+      ? () => session.claim(claims)
+      : null;
+  }
+
+  /** S24: no copy in a damaged file may be needed any more. A primary that is alone with its partition may still be loading it. */
+  #isAllInMemory({ partitions }: ClusterMap): boolean {
+    const { elected, members } = this.#context;
+    return partitions.every(({ primary, isr, target }, id) => {
+      if (primary === NO_MEMBER || elected.has(id)) return false;
+      return primary === members.self || isr.length > 1 || !target.includes(members.self);
+    });
+  }
+
+  #claims({ partitions }: ClusterMap): Claim[] {
+    const { self } = this.#context.members;
+    return this.isInUse
+      ? partitions.flatMap(({ primary, epoch }, partition) => (primary === self ? [{ partition, epoch }] : []))
+      : [];
+  }
+
+  #job(): Job | null {
+    const loading = this.loader.loading();
+    if (this.session.damage !== null) return loading;
+    const due = loading !== null && this.#hasWritten ? [] : this.writer.due(this.#host.kept);
+    this.#hasWritten = due.length > 0;
+    return due.length > 0 ? () => this.writer.write(due) : (loading ?? this.writer.dropping());
+  }
+
+  tick(): void {
+    const { lacksCommander } = this.#context;
+    const served = this.#host.kept.filter(
+      ({ entry, kept }) => !lacksCommander && entry.primary !== NO_MEMBER && kept.applied > 0,
+    );
+    this.#progress.note(served);
+    if (this.session.isOpen) void this.#watch?.tick(served.length > 0 || this.loader.pending.length > 0);
+    this.work();
+  }
+
+  /** S9: it has copies that another cluster wrote. */
+  get adopts(): boolean {
+    return [...this.session.copies.values()].some(({ mark }) => this.#isAdopted(mark));
+  }
+
+  #isAdopted(mark: Mark | null): boolean {
+    return mark !== null && !areOfOneCluster(mark.cluster, this.#context.clusterMap?.settings.clusterId ?? '');
+  }
+
+  /** S15: of the partitions without a primary, as far as this node could load them now. */
+  reports({ partitions }: ClusterMap): CopyReport[] {
+    const { session } = this;
+    const isUnreadable = session.damage !== null && !session.knowsCopies;
+    if (!this.isInUse || !(session.knowsCopies || isUnreadable) || this.#watch?.isAlone === false) return [];
+    if (this.#watch !== null && this.#context.nowMs - session.readAtMs > 4 * READ_SOON_MS) return [];
+    return partitions.flatMap(({ primary, epoch }, partition) => {
+      if (primary !== NO_MEMBER) return [];
+      const { mark = null, writerEpoch = 0 } = session.copies.get(partition) ?? {};
+      const isDamaged = isUnreadable || session.damaged.has(partition);
+      return [
+        {
+          partition,
+          epoch,
+          writerEpoch,
+          mark,
+          isDamaged,
+          isAdopted: this.#isAdopted(mark),
+          progress: this.#progress.of(partition),
+        },
+      ];
+    });
+  }
+
+  /** S12: a primary that cannot reach the shared store may hand over to this node. */
+  get isReachable(): boolean {
+    const { nowMs } = this.#context;
+    return (
+      this.#watch !== null &&
+      nowMs - this.#watch.wroteAtMs < WROTE_MS &&
+      nowMs - this.session.failedAtMs > UNTROUBLED_MS
+    );
+  }
+
+  /** S8, S9: signs that two clusters with one identity use the store; null: there is none. */
+  get rivalry(): string | null {
+    const advice = 'a copy of this cluster runs elsewhere; stop one of them';
+    if (this.#watch?.stranger) return `${this.#watch.stranger} serves from this store and is no member: ${advice}`;
+    for (const [partition, { epoch, sinceMs }] of this.#claimed) {
+      const isRefused =
+        this.session.knowsCopies &&
+        !this.session.hasClaimed(partition, epoch) &&
+        this.session.readAtMs - sinceMs > REFUSED_MS;
+      const primary = this.#context.primaries[partition];
+      if (isRefused && primary?.epoch === epoch && primary.lease.holds)
+        return `another node has claimed partition ${partition}: ${advice}`;
+    }
+    return null;
+  }
+}

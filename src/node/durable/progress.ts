@@ -1,0 +1,67 @@
+/**
+ * S21: how far this node has applied each partition, kept where its next incarnation finds it. Big-endian:
+ *
+ *     count u16 | (partition u16 | epoch u32 | operation u32 | last change u48 | log ms u48 | Unix ms u48) × count | CRC-32
+ */
+import { ByteReader } from '../../base/byte-reader.ts';
+import { ByteWriter } from '../../base/byte-writer.ts';
+import { readU16, readU32 } from '../../base/bytes.ts';
+import { crc32 } from '../../base/crc32.ts';
+import type { Reached } from '../../cluster/load-choice.ts';
+import type { ProgressFile } from '../../durable/store-port.ts';
+import type { DurablePartition } from './durable-partition.ts';
+
+const ROW_BYTES = 28;
+
+export class Progress {
+  readonly #file: ProgressFile | undefined;
+  readonly #reached: Map<number, Reached> = new Map();
+
+  /** A torn file says nothing. */
+  constructor(file: ProgressFile | undefined) {
+    this.#file = file;
+    const bytes = file?.read() ?? new Uint8Array(0);
+    const end = bytes.length < 2 ? 0 : 2 + readU16(bytes, 0) * ROW_BYTES;
+    if (bytes.length < end + 4 || readU32(bytes, end) !== crc32(bytes, 0, end)) return;
+    for (const rows = new ByteReader(bytes, 2, end); rows.left > 0; ) {
+      this.#reached.set(rows.u16(), {
+        epoch: rows.u32(),
+        operation: rows.u32(),
+        position: rows.u48(),
+        logMs: rows.u48(),
+        unixMs: rows.u48(),
+      });
+    }
+  }
+
+  of(partition: number): Reached | null {
+    return this.#reached.get(partition) ?? null;
+  }
+
+  /** `partitions`: those that are being served. What is known of the others stays. */
+  note(partitions: readonly DurablePartition[]): void {
+    if (partitions.length === 0) return;
+    for (const one of partitions) {
+      const { appliedEpoch: epoch, appliedOperation: operation } = one.kept.state;
+      this.#reached.set(one.id, {
+        epoch,
+        operation,
+        position: one.notes.lastChange,
+        logMs: one.logTimeMs(),
+        unixMs: one.completeUntilUnixMs(),
+      });
+    }
+    const writer = new ByteWriter();
+    writer.u16(this.#reached.size);
+    for (const [partition, { epoch, operation, position, logMs, unixMs }] of this.#reached) {
+      writer.u16(partition);
+      writer.u32(epoch);
+      writer.u32(operation);
+      writer.u48(position);
+      writer.u48(logMs);
+      writer.u48(unixMs);
+    }
+    writer.u32(crc32(writer.finish()));
+    this.#file?.write(writer.finish());
+  }
+}

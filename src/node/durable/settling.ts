@@ -1,0 +1,94 @@
+/** The primaries of a node and their copies: marks come in, settled points go out (S5), durable sets and floors are proposed. */
+import type { ClusterMap, MapMember } from '../../cluster/cluster-map.ts';
+import { CHANGES_MAX } from '../../cluster/map-store.ts';
+import type { NodeContext } from '../context.ts';
+import type { DurablePartition } from './durable-partition.ts';
+import { EpochMarks } from './epoch-marks.ts';
+import type { MarkRow, Send, SettledRow } from './messages.ts';
+
+const FLOORS_MS = 10_000;
+/** S12: with nothing settled for so long, requests that would wait are refused; and those that wait, where the store is known to fail. */
+export const STALL_MS = 3000;
+/** For a store that is only slow they wait so long. */
+const HELD_MS_MAX = 30_000;
+
+export class Settling {
+  readonly #context: NodeContext;
+  readonly #send: Send;
+  readonly #epochs: WeakMap<DurablePartition, EpochMarks> = new WeakMap();
+  #floorsAtMs: number;
+
+  constructor(context: NodeContext, send: Send) {
+    this.#context = context;
+    this.#send = send;
+    this.#floorsAtMs = context.nowMs;
+  }
+
+  /** Null: this node is not its primary. */
+  #marksOf(partition: DurablePartition): EpochMarks | null {
+    const { primary } = partition;
+    if (primary === null) return null;
+    if (this.#epochs.get(partition)?.primary !== primary)
+      this.#epochs.set(partition, new EpochMarks(partition, primary));
+    return this.#epochs.get(partition) ?? null;
+  }
+
+  marked(partition: DurablePartition, member: MapMember, [, , position, epoch, operation]: MarkRow): void {
+    this.#marksOf(partition)?.marked(member, position, { epoch, operation });
+    this.settle(partition);
+  }
+
+  settle(partition: DurablePartition): void {
+    partition.settle(this.#marksOf(partition)?.settledIn(this.#context.clusterMap as ClusterMap) ?? 0);
+  }
+
+  /** `failure`: what is wrong with this node's store. `tellsAll`: also what followers were told before. */
+  tick(
+    partitions: readonly DurablePartition[],
+    clusterMap: ClusterMap,
+    failure: string | null,
+    tellsAll: boolean,
+  ): void {
+    const { control, nowMs } = this.#context;
+    const isShared = clusterMap.store?.kind === 'shared';
+    const epochs = partitions.flatMap((partition) => this.#marksOf(partition) ?? []);
+    for (const partition of partitions) if (partition.kept.gate !== null) this.#watch(partition, clusterMap, failure);
+    this.#tellSettled(epochs.filter(({ partition, told }) => tellsAll || told !== partition.settled));
+    const sets = isShared ? [] : epochs.flatMap((marks) => marks.setChange(clusterMap, nowMs) ?? []);
+    for (const changes of inCommands(sets)) control.propose({ kind: 'durable-sets', changes });
+    // S14: that there is a shared copy at all the cluster map is to know at once.
+    const isFirst = isShared && tellsAll && epochs.some(({ partition }) => partition.stored.floor.operation === 0);
+    if (!isFirst && nowMs - this.#floorsAtMs < FLOORS_MS) return;
+    this.#floorsAtMs = nowMs;
+    const floors = epochs.flatMap((marks) => marks.floorChange(isShared) ?? []);
+    for (const changes of inCommands(floors)) control.propose({ kind: 'floors', changes });
+  }
+
+  #watch(partition: DurablePartition, clusterMap: ClusterMap, failure: string | null): void {
+    const ageMs = partition.times.ageMs(partition.settled, this.#context.nowMs);
+    partition.stall = null;
+    if (ageMs < STALL_MS) return;
+    const lacking = clusterMap.store?.kind === 'local' ? (this.#marksOf(partition)?.lacking(clusterMap) ?? []) : [];
+    const whose = lacking.length === 0 ? '' : ` of ${lacking.join(', ')}`;
+    const why = failure ?? 'keyval status says more';
+    partition.stall = `partition ${partition.id}: the store${whose} is ${Math.round(ageMs / 1000)} s behind (--store-mode through): ${why}`;
+    if (failure !== null || ageMs > HELD_MS_MAX) partition.held.fail(partition.stall);
+  }
+
+  #tellSettled(epochs: readonly EpochMarks[]): void {
+    const rows = new Map<number, SettledRow[]>();
+    for (const marks of epochs) {
+      const { id, firstEpoch, settled } = marks.partition;
+      marks.told = settled;
+      for (const { member } of marks.primary.primary.followers) {
+        if (!rows.has(member)) rows.set(member, []);
+        rows.get(member)?.push([id, firstEpoch, settled]);
+      }
+    }
+    for (const [slot, some] of rows) this.#send(slot, { kind: 'settled', rows: some });
+  }
+}
+
+function* inCommands<T>(changes: readonly T[]): Generator<T[]> {
+  for (let at = 0; at < changes.length; at += CHANGES_MAX) yield changes.slice(at, at + CHANGES_MAX);
+}

@@ -1,0 +1,135 @@
+/** What the commander does for the store: it takes one into use that all members offer (S25), and has partitions loaded (S15). */
+import { type ClusterMap, type MapMember, NO_MEMBER } from '../../cluster/cluster-map.ts';
+import { dataMembers } from '../../cluster/electorate.ts';
+import { type CopyReport, chooseLoad, type Obstacle } from '../../cluster/load-choice.ts';
+import { CHANGES_MAX, isSameChoice, type Load, type UseStoreCommand } from '../../cluster/map-store.ts';
+import { applyCommand } from '../../cluster/reducer.ts';
+import { isDrained } from '../../cluster/removals.ts';
+import type { NodeContext } from '../context.ts';
+import type { Offer, Send } from './messages.ts';
+
+/** What a member does not repeat within this time it says no more. */
+export const SAID_MS = 1500;
+const LOG_AGAIN_MS = 60_000;
+
+interface Said<T> {
+  readonly what: T;
+  readonly atMs: number;
+}
+
+/** One for each time that a node is commander. */
+export class StoreDuties {
+  readonly #context: NodeContext;
+  readonly #send: Send;
+  /** By incarnation. */
+  readonly #offers: Map<string, Said<Offer>> = new Map();
+  readonly #reports: Map<string, Said<ReadonlyMap<number, CopyReport>>> = new Map();
+  /** By partition without a primary: its epoch and whether it is lost, and since when it was seen so. */
+  #seen: Map<number, Said<string>> = new Map();
+  #loggedAtMs: number = Number.NEGATIVE_INFINITY;
+
+  constructor(context: NodeContext, send: Send) {
+    this.#context = context;
+    this.#send = send;
+  }
+
+  offered({ incarnation }: MapMember, what: Offer): void {
+    this.#offers.set(incarnation, { what, atMs: this.#context.nowMs });
+  }
+
+  reported({ incarnation }: MapMember, rows: readonly CopyReport[]): void {
+    this.#reports.set(incarnation, {
+      what: new Map(rows.map((row) => [row.partition, row])),
+      atMs: this.#context.nowMs,
+    });
+  }
+
+  /** To be called a few times a second. */
+  tick(clusterMap: ClusterMap): void {
+    const { nowMs, ports } = this.#context;
+    for (const said of [this.#offers, this.#reports]) {
+      for (const [incarnation, { atMs }] of said) if (nowMs - atMs > SAID_MS) said.delete(incarnation);
+    }
+    const unixMs = Math.floor(ports.clock.unixMs());
+    if (this.#offers.size > 0) this.#agree(clusterMap, unixMs);
+    if (clusterMap.store !== undefined) this.#load(clusterMap, unixMs);
+  }
+
+  /** A member that is down counts until others have taken over what it kept. */
+  #agree(clusterMap: ClusterMap, nowMs: number): void {
+    const { control, settings } = this.#context;
+    const members = dataMembers(clusterMap).filter(
+      ({ health, slot }) => health !== 'down' || !isDrained(clusterMap, slot),
+    );
+    const offers = members.flatMap(({ incarnation }) => this.#offers.get(incarnation)?.what ?? []);
+    const choice = offers[0]?.choice;
+    if (
+      choice === undefined ||
+      offers.length < members.length ||
+      !offers.every((one) => isSameChoice(one.choice, choice))
+    )
+      return;
+    const adopts = offers.some((one) => one.adopts);
+    if (
+      adopts &&
+      clusterMap.store?.kind !== choice?.kind &&
+      (clusterMap.store !== undefined || offers.some((one) => !one.isUnused))
+    ) {
+      const why =
+        'this cluster has keys of its own; adopt a store with a new cluster, or use keyval backup --store and keyval restore';
+      return this.#log('store is not adopted', { why });
+    }
+    const command: UseStoreCommand = {
+      kind: 'use-store',
+      choice,
+      adopts,
+      onLoss: settings.own.onLoss ?? 'auto',
+      nowMs,
+    };
+    const { clusterMap: after, refused } = applyCommand(clusterMap, command);
+    if (refused !== null) this.#log('store is not changed', { why: refused });
+    else if (after !== clusterMap) control.propose(command);
+  }
+
+  #load(clusterMap: ClusterMap, unixMs: number): void {
+    const { control, nowMs } = this.#context;
+    const before = this.#seen;
+    this.#seen = new Map();
+    const loads: Load[] = [];
+    const rows: (Obstacle & { readonly partition: number })[] = [];
+    for (const [partition, { primary, epoch, lost }] of clusterMap.partitions.entries()) {
+      if (primary !== NO_MEMBER) continue;
+      const what = `${epoch} ${lost !== null}`;
+      const seen = before.get(partition);
+      const atMs = seen?.what === what ? seen.atMs : nowMs;
+      this.#seen.set(partition, { what, atMs });
+      const reports = this.#reportsOf(clusterMap, partition, epoch);
+      const answer = chooseLoad({ clusterMap, partition, reports, waitedMs: nowMs - atMs, unixMs });
+      if ('why' in answer) rows.push({ partition, ...answer });
+      else loads.push(answer);
+    }
+    if (loads.length > 0) control.propose({ kind: 'load', changes: loads.slice(0, CHANGES_MAX), nowMs: unixMs });
+    if (rows.length === 0) return;
+    for (const member of clusterMap.members) if (member !== null) this.#send(member.slot, { kind: 'obstacles', rows });
+    const closed = rows.filter(({ needsOperator }) => needsOperator);
+    const [first] = closed;
+    if (first)
+      this.#log('partitions are not loaded', { count: closed.length, partition: first.partition, why: first.why });
+  }
+
+  #reportsOf(clusterMap: ClusterMap, partition: number, epoch: number): Map<number, CopyReport> {
+    const reports = new Map<number, CopyReport>();
+    for (const { slot, incarnation } of dataMembers(clusterMap)) {
+      const report = this.#reports.get(incarnation)?.what.get(partition);
+      if (report?.epoch === epoch) reports.set(slot, report);
+    }
+    return reports;
+  }
+
+  #log(event: string, fields: Record<string, unknown>): void {
+    const { log, nowMs } = this.#context;
+    if (nowMs - this.#loggedAtMs < LOG_AGAIN_MS) return;
+    this.#loggedAtMs = nowMs;
+    log.write('error', event, fields);
+  }
+}
