@@ -84,6 +84,7 @@ export const bodyCodecs: Readonly<Record<string, BodyCodec>> = {
   FNDV: control.voteTold,
   JOIN: control.joinAsked,
   GONE: anything,
+  STOR: anything,
   PROP: anything,
   RPVQ: control.raft('pre-vote'),
   RPVD: control.raft('pre-vote-reply'),

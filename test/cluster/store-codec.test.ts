@@ -1,0 +1,47 @@
+/** The store's commands and its part of the cluster map as bytes. These stand in state directories: they never change. */
+import test from 'ava';
+import { STORE_VERSION } from '../../src/base/versions.ts';
+import { decodeCommand, decodeMap, encodeCommand, encodeMap } from '../../src/cluster/cluster-map-codec.ts';
+import type { Command } from '../../src/cluster/commands.ts';
+import { applyCommand } from '../../src/cluster/reducer.ts';
+import { mapOf } from './support/cluster-maps.ts';
+
+const log = [
+  '["use-store","local","through",1,"auto",1790000100000]',
+  '["ask-load",[[0,1790000000]],0]',
+  '["load",[[0,1790000000,1,1790000005,1780000000,7,1780000000123,1780000000456,3,0]],1790000100000]',
+  '["durable-sets",[[0,1790000007,2,[1,2]]]]',
+  '["floors",[[0,1790000007,1790000007,9,1780000000999]]]',
+  '["give-up-load",[[0,1790000007]],1790000100000]',
+];
+const decoded = (text: string) => decodeCommand(Buffer.from(text)) as Command;
+
+test('commands are written as they were read; with a field less or more they are none', (t) => {
+  for (const text of [...log, '["use-store","",0,"stop",1]', '["load",[[0,1,1,0,""]],1]']) {
+    t.is(`${Buffer.from(encodeCommand(decoded(text)))}`, text);
+    t.falsy(decoded(JSON.stringify(JSON.parse(text).slice(0, -1))));
+    t.falsy(decoded(text.replace(']', ',{}]')));
+  }
+});
+
+test('a log of them gives the same cluster map for ever, and that is read as it was written', (t) => {
+  let clusterMap = mapOf(3, { partitions: 1, clusterVersion: STORE_VERSION });
+  for (const text of log) {
+    const { version } = clusterMap;
+    ({ clusterMap } = applyCommand(clusterMap, decoded(text)));
+    t.is(clusterMap.version, version + 1, text);
+    t.deepEqual(decodeMap(encodeMap(clusterMap)), clusterMap);
+  }
+  const floor = [1790000007, 9, 1780000000999];
+  const source = [1780000000, 7, 1780000000123, 1780000000456, 3, 0];
+  t.deepEqual(JSON.parse(`${Buffer.from(encodeMap(clusterMap))}`).slice(-3), [
+    'local',
+    'through',
+    [[[1, 2], 5, ...floor, ...source, 1790000000, 0]],
+  ]);
+});
+
+test('a cluster with older members takes none of them', (t) => {
+  const older = mapOf(3, { clusterVersion: STORE_VERSION - 1 });
+  for (const text of log) t.is(applyCommand(older, decoded(text)).refused, 'it needs cluster version 4');
+});

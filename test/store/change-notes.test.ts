@@ -1,0 +1,115 @@
+/** Notes, and the batches that are made of them, against a map. */
+import test from 'ava';
+import fc from 'fast-check';
+import { Arena } from '../../src/base/arena.ts';
+import { RowReader } from '../../src/durable/stored-rows.ts';
+import { TableBatch } from '../../src/node/durable/table-batch.ts';
+import { ChangeNotes } from '../../src/store/change-notes.ts';
+import { KeyTable } from '../../src/store/key-table.ts';
+
+type Change = { kind: 'put' | 'remove' | 'deadline'; key: number; bytes: number };
+
+const changes = fc.array(
+  fc.record({
+    kind: fc.constantFrom('put', 'put', 'remove', 'deadline'),
+    key: fc.nat(40),
+    bytes: fc.constantFrom(0, 5, 5, 70_000),
+  }),
+  { maxLength: 80, size: 'max' },
+);
+const nameOf = (key: number) => Buffer.from(`k\0${key}`.padEnd(key % 7 === 0 ? 3000 : 0));
+
+class Subject {
+  readonly table = new KeyTable(new Arena());
+  readonly notes = new ChangeNotes(0);
+  /** By key: length, operation and deadline. */
+  readonly model = new Map<string, number[]>();
+
+  constructor() {
+    this.table.notes = this.notes;
+  }
+
+  apply(all: readonly Change[]): void {
+    const { table, notes, model } = this;
+    for (const { kind, key, bytes } of all) {
+      notes.position += 1;
+      const name = nameOf(key);
+      const slot = table.find(name, 0, name.length);
+      if (kind === 'put') {
+        table.put(name, 0, name.length, new Uint8Array(bytes), 0, bytes, 1, notes.position, 0);
+        model.set(`${name}`, [bytes, notes.position, 0]);
+      } else if (slot >= 0 && kind === 'remove') {
+        table.remove(slot);
+        model.delete(`${name}`);
+      } else if (slot >= 0) {
+        table.setDeadline(slot, notes.position);
+        model.set(`${name}`, (model.get(`${name}`) as number[]).with(2, notes.position));
+      }
+    }
+  }
+
+  isChangedAfter(position: number, key: number): boolean {
+    const name = nameOf(key);
+    const slot = this.table.find(name, 0, name.length);
+    return slot < 0
+      ? this.notes.isRemovedAfter(position, name, 0, name.length)
+      : this.notes.isWrittenAfter(position, slot);
+  }
+}
+
+test('S1, S3: a difference brings a copy to the state at which it began, whatever changes while it is read', (t) => {
+  const rounds = fc.array(fc.tuple(changes, changes, fc.boolean()), { minLength: 2, maxLength: 4 });
+  const property = fc.property(rounds, (all) => {
+    const subject = new Subject();
+    const copy = new Map<string, number[]>();
+    let mark = 0;
+    for (const [before, meanwhile, forgets] of all) {
+      subject.apply(before);
+      const expected = new Map(subject.model);
+      for (let key = 0; key <= 40; key += 1) {
+        if (`${copy.get(`${nameOf(key)}`)}` !== `${expected.get(`${nameOf(key)}`)}`)
+          t.true(subject.isChangedAfter(mark, key));
+      }
+      const { position } = subject.notes;
+      const to = { cluster: '', epoch: 1, operation: position, position, logMs: 0, unixMs: 0, keys: 0, refused: 0 };
+      const batch = new TableBatch(() => true);
+      batch.add(
+        { partition: 3, writerEpoch: 1, from: null, to, isWhole: false, rescueAbove: null },
+        subject.table,
+        mark,
+      );
+      for (let isLast = false, at = 0; !isLast; at += 15) {
+        subject.apply(meanwhile.slice(at, at + 15));
+        const page = batch.next();
+        if (page === null) return false;
+        for (const row = new RowReader(page.rows); row.next(); ) {
+          const name = `${Buffer.from(page.rows.subarray(row.keyStart, row.keyEnd))}`;
+          if (row.isRemoval) copy.delete(name);
+          else copy.set(name, [row.end - row.keyEnd, row.operation, row.deadlineMs]);
+        }
+        isLast = page.isLast;
+      }
+      if (JSON.stringify([...copy].sort()) !== JSON.stringify([...expected].sort())) return false;
+      mark = position;
+      if (forgets) subject.notes.forget(mark);
+    }
+    return true;
+  });
+  t.notThrows(() => fc.assert(property, { seed: 18, numRuns: 100 }));
+});
+
+test('S4: a key has one note however often it is written; without notes every key counts as changed', (t) => {
+  const subject = new Subject();
+  subject.apply([{ kind: 'put', key: 1, bytes: 1 }, ...new Array(1000).fill({ kind: 'put', key: 2, bytes: 1 })]);
+  t.is(subject.notes.slotsAfter(0).length, 2);
+  t.deepEqual(
+    [1, 2, 3].map((key) => subject.isChangedAfter(1, key)),
+    [false, true, false],
+  );
+  subject.notes.forget(5000);
+  t.like(subject.notes, { since: 1001, notedBytes: 0 });
+  t.deepEqual(
+    [1, 2, 3].map((key) => subject.isChangedAfter(1, key)),
+    [true, true, true],
+  );
+});
