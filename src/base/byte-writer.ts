@@ -1,5 +1,5 @@
 /** Fields one after another into bytes that grow: for what is written now and then, not for the hot path. */
-import { writeU16, writeU32, writeU48 } from './bytes.ts';
+import { copyBytes, writeU16, writeU32, writeU48 } from './bytes.ts';
 
 const BYTES_AT_FIRST = 256;
 
@@ -33,12 +33,17 @@ export class ByteWriter {
 
   bytes(source: Uint8Array, start = 0, end: number = source.length): void {
     const at = this.#take(end - start);
-    this.#bytes.set(source.subarray(start, end), at);
+    copyBytes(source, start, end, this.#bytes, at);
   }
 
   /** A copy of what was written. */
   finish(): Uint8Array {
     return this.#bytes.slice(0, this.#length);
+  }
+
+  /** Begins anew in the same memory. */
+  clear(): void {
+    this.#length = 0;
   }
 
   #take(count: number): number {

@@ -2,11 +2,12 @@
  * A committed state put together from the slices of a snapshot (R21, layout.ts), beside the live one: it takes the live
  * one's place only when it is whole and its checksum right. Whatever is wrong with a slice ends it, and frees its memory.
  */
+
+import { crc32 } from 'node:zlib';
 import type { Arena } from '../../base/arena.ts';
 import { assert } from '../../base/assert.ts';
 import { ByteReader } from '../../base/byte-reader.ts';
 import { readU32 } from '../../base/bytes.ts';
-import { crc32 } from '../../base/crc32.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import { ControlLoader } from './control-loader.ts';
 import { KeyLoader } from './key-loader.ts';
@@ -120,7 +121,7 @@ export class StateLoader {
     expect(slice.length >= layout.SLICE_HEAD_BYTES, `a slice of ${slice.length} bytes`);
     const sequence = readU32(slice, 4);
     expect(sequence === this.#sequence, `slice ${sequence} comes where ${this.#sequence} is due`);
-    this.#checksum = crc32(slice, 4, slice.length, this.#checksum);
+    this.#checksum = crc32(slice.subarray(4), this.#checksum);
     expect(readU32(slice, 0) === this.#checksum, `slice ${sequence} is damaged`);
     this.#sequence += 1;
     let at = layout.SLICE_HEAD_BYTES;

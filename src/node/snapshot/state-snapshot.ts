@@ -7,10 +7,11 @@
  *     │ head │ sessions and locks │ keys, a page of the table each │ end │
  *     └──────┴────────────────────┴────────────────────────────────┴─────┘
  */
+
+import { crc32 } from 'node:zlib';
 import { assert } from '../../base/assert.ts';
 import { ByteWriter } from '../../base/byte-writer.ts';
 import { readU32, writeU32 } from '../../base/bytes.ts';
-import { crc32 } from '../../base/crc32.ts';
 import { valueFitsBlock } from '../../store/entry.ts';
 import { type EntrySink, SnapshotState, TableSnapshot } from '../../store/table-snapshot.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
@@ -107,7 +108,7 @@ export class StateSnapshot implements EntrySink {
   // ---- slices
 
   #beginSlice(bytesMax: number): void {
-    this.#slice = new ByteWriter();
+    this.#slice.clear();
     this.#sliceEnd = Math.max(SLICE_BYTES_MIN, bytesMax);
     this.#slice.u32(0); // the checksum, when all is there
     this.#slice.u32(this.#sequence);
@@ -116,7 +117,7 @@ export class StateSnapshot implements EntrySink {
 
   #finishSlice(): Uint8Array {
     const slice = this.#slice.finish();
-    this.#checksum = crc32(slice, 4, slice.length, this.#checksum);
+    this.#checksum = crc32(slice.subarray(4), this.#checksum);
     writeU32(slice, 0, this.#checksum);
     return slice;
   }
