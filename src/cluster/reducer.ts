@@ -7,6 +7,7 @@
  * the partition's version has passed the one it named (R1, R17).
  */
 
+import { STORE_VERSION } from '../base/versions.ts';
 import type { Applied, ClusterMap, MapPartition } from './cluster-map.ts';
 import { MapDraft } from './cluster-map-draft.ts';
 import type {
@@ -90,10 +91,15 @@ function applyToPartition(clusterMap: ClusterMap, command: PartitionCommand): Ap
   const refused = typeof changed === 'string' ? changed : null;
   const next = typeof changed === 'string' ? partition : settle(changed, clusterMap);
   const after = withPartition(clusterMap, command.partition, next);
-  return {
-    clusterMap: next.firstEpoch === partition.firstEpoch ? after : withoutCopies(after, command.partition),
-    refused,
-  };
+  if (next.firstEpoch !== partition.firstEpoch) return { clusterMap: withoutCopies(after, command.partition), refused };
+  const isLate = partition.target.some((slot) => !next.target.includes(slot) && isBack(clusterMap, slot));
+  return { clusterMap: isLate ? { ...after, unplacedSince: after.version } : after, refused };
+}
+
+/** H15: a member that came back while its place was being given away has missed the placing that follows a return. */
+function isBack({ members, settings }: ClusterMap, slot: number): boolean {
+  const member = settings.clusterVersion < STORE_VERSION ? null : members[slot];
+  return member?.health === 'up' && member.drainTo === null && member.absentMs > 0;
 }
 
 function withPartition(clusterMap: ClusterMap, at: number, partition: MapPartition): ClusterMap {

@@ -1,4 +1,5 @@
 /** What an absent member kept goes to others: when, at which rate, and never at the cost of a replica (H1 to H6). */
+
 import test from 'ava';
 import fc from 'fast-check';
 import { absenceOf } from '../../src/cluster/absence.ts';
@@ -6,7 +7,8 @@ import type { ClusterMap } from '../../src/cluster/cluster-map.ts';
 import { electorateOf, isUpKeeper, learnersOf, memberIn } from '../../src/cluster/electorate.ts';
 import { Healing, REPLACE_AFTER_MS } from '../../src/cluster/healing.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
-import { after, down, founderOf, mapOf, NOW_MS, partitionOf, up } from './support/cluster-maps.ts';
+import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
+import { after, down, founderOf, mapOf, NOW_MS, partitionOf, placed, retarget, up } from './support/cluster-maps.ts';
 
 const SECOND = 1_000;
 const PARTITIONS = 32;
@@ -210,4 +212,12 @@ test('whatever fails and comes back, no move takes a replica away, and in the en
     }),
     { numRuns: 30 },
   );
+});
+
+test('H15: partitions are placed again when a place is given away just after its member has come back', (t) => {
+  const founded = mapOf(4, { partitions: PARTITIONS, clusterVersion: PROTOCOL_VERSION });
+  const slot = partitionOf(founded).target[2] as number;
+  const back = placed(after(founded, down(slot), up(slot, NOW_MS + REPLACE_AFTER_MS)));
+  t.is(back.unplacedSince, 0);
+  t.not(after(back, retarget(...[0, 1, 2, 3].filter((other) => other !== slot))).unplacedSince, 0);
 });
