@@ -1,0 +1,122 @@
+/** Cuts a stream of bytes into the blocks of a backup file. No block is handed on before its checksum is found right. */
+import { createHash, type Hash } from 'node:crypto';
+import { crc32 } from 'node:zlib';
+import { bytesEqual, readU16, readU32 } from '../base/bytes.ts';
+import { KeyvalError } from '../errors.ts';
+import {
+  BACKUP_FORMAT,
+  BLOCK_HEAD_BYTES,
+  BlockKind,
+  BODY_BYTES_MAX,
+  CHECKSUM_BYTES,
+  MAGIC,
+  OPENING_BYTES,
+} from './backup-format.ts';
+
+export interface Block {
+  readonly kind: number;
+  readonly body: Uint8Array;
+}
+
+/** Files that are taken for backups, by their first bytes in Latin-1. */
+const otherFormats: readonly (readonly [readonly string[], string])[] = [
+  [['\x1f\x8b'], 'it is compressed with gzip; use: gunzip -c FILE | keyval restore -'],
+  [['\x28\xb5\x2f\xfd'], 'it is compressed with zstd; use: zstd -dc FILE | keyval restore -'],
+  [['SQLite for'], 'it is a SQLite database; make a backup of a store with: keyval backup --store sqlite:PATH FILE'],
+  [['{', '[', '\xef\xbb\xbf{'], 'it looks like JSON, as keyval export writes it; use: keyval import FILE'],
+];
+
+export class BackupBlocks {
+  readonly #name: string;
+  readonly #pieces: AsyncIterator<Uint8Array>;
+  readonly #hash: Hash = createHash('sha256');
+  #piece: Uint8Array = new Uint8Array(0);
+  #checksum = 0;
+  #blockAt = 0;
+  /** Bytes read so far. */
+  offset = 0;
+
+  /** `name`: of the file, for messages. */
+  constructor(name: string, pieces: AsyncIterator<Uint8Array>) {
+    this.#name = name;
+    this.#pieces = pieces;
+  }
+
+  /** Reads what stands before the first block. @throws KeyvalError KV_STORE */
+  async open(): Promise<void> {
+    const opening = await this.#upTo(OPENING_BYTES);
+    if (opening.length === 0) throw this.#refusal('is empty: the backup that was to write it has failed');
+    if (!bytesEqual(opening, 0, MAGIC, 0, Math.min(opening.length, MAGIC.length))) {
+      const text = String.fromCharCode(...opening);
+      const other = otherFormats.find(([starts]) => starts.some((start) => text.startsWith(start)));
+      throw this.#refusal(`is not a file of keyval backup: ${other?.[1] ?? 'it does not begin with KVBACKUP'}`);
+    }
+    if (opening.length < OPENING_BYTES) throw this.#cutOff();
+    const format = readU16(opening, MAGIC.length);
+    if (format === 0) throw this.damage('there is no format 0');
+    if (format > BACKUP_FORMAT) {
+      throw this.#refusal(`has format ${format}, and this keyval reads up to ${BACKUP_FORMAT}; use a newer keyval`);
+    }
+    this.#hash.update(opening);
+  }
+
+  /** @throws KeyvalError KV_STORE */
+  async next(): Promise<Block> {
+    this.#blockAt = this.offset;
+    const head = await this.#exactly(BLOCK_HEAD_BYTES);
+    const length = readU32(head, 1);
+    if (length > BODY_BYTES_MAX) throw this.damage(`a block claims ${length} bytes`);
+    const rest = await this.#exactly(length + CHECKSUM_BYTES);
+    const body = rest.subarray(0, length);
+    this.#checksum = crc32(body, crc32(head, this.#checksum));
+    if (this.#checksum !== readU32(rest, length)) throw this.damage('the checksum of a block is wrong');
+    const kind = head[0] as number;
+    if (kind !== BlockKind.finish) this.#hash.update(head).update(rest);
+    return { kind, body };
+  }
+
+  /** Behind the last block, which has brought `sha256`. @throws KeyvalError KV_STORE */
+  async end(sha256: Uint8Array): Promise<void> {
+    if (!this.#hash.digest().equals(sha256)) throw this.damage('the SHA-256 of the file is wrong');
+    this.#blockAt = this.offset;
+    if ((await this.#upTo(1)).length > 0) throw this.damage('more bytes follow the end of the backup');
+  }
+
+  /** The error for something wrong with the block read last. */
+  damage(what: string): KeyvalError {
+    return this.#refusal(`is damaged at byte ${this.#blockAt}: ${what}; use another copy or an earlier backup`);
+  }
+
+  #cutOff(): KeyvalError {
+    return this.#refusal(`is cut off after ${this.offset} bytes; copy it again or use an earlier backup`);
+  }
+
+  #refusal(text: string): KeyvalError {
+    return new KeyvalError('KV_STORE', `${this.#name} ${text}`);
+  }
+
+  async #exactly(length: number): Promise<Uint8Array> {
+    const bytes = await this.#upTo(length);
+    if (bytes.length < length) throw this.#cutOff();
+    return bytes;
+  }
+
+  /** Fewer only at the end of the stream. */
+  async #upTo(length: number): Promise<Uint8Array> {
+    const bytes = new Uint8Array(length);
+    let filled = 0;
+    while (filled < length) {
+      if (this.#piece.length === 0) {
+        const next = await this.#pieces.next();
+        if (next.done === true) break;
+        this.#piece = next.value;
+      }
+      const part = this.#piece.subarray(0, length - filled);
+      bytes.set(part, filled);
+      filled += part.length;
+      this.#piece = this.#piece.subarray(part.length);
+    }
+    this.offset += filled;
+    return bytes.subarray(0, filled);
+  }
+}

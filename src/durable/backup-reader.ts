@@ -1,0 +1,156 @@
+/** Reads a backup file (backup-format.ts) from its start to its end, and checks all of it. It holds one block and one value at a time. */
+import { readBigU64, readU16, readU32, readU48 } from '../base/bytes.ts';
+import type { Revision } from '../base/revision.ts';
+import { VALUE_BYTES_MAX } from '../protocol/limits.ts';
+import { BackupBlocks, type Block } from './backup-blocks.ts';
+import {
+  type BackupHead,
+  BlockKind,
+  END_BYTES,
+  FINISH_BYTES,
+  PARTITION_BYTES,
+  ROW_HEAD_BYTES,
+} from './backup-format.ts';
+
+export interface BackupPartition extends Revision {
+  readonly partition: number;
+  readonly unixMs: number;
+}
+
+/** Epoch and operation 0: the revision of the key is not known; it is at most that of its partition. */
+export interface BackupRow extends Revision {
+  readonly key: Uint8Array;
+  readonly value: Uint8Array;
+  /** 0: none. */
+  readonly ttlMs: number;
+}
+
+export interface BackupVisitor {
+  partition(partition: BackupPartition, head: BackupHead): void;
+  /** Of the partition named last. `offset`: bytes of the file read so far. */
+  rows(rows: readonly BackupRow[], offset: number): Promise<void> | void;
+}
+
+export interface BackupContents {
+  readonly head: BackupHead;
+  /** In the file. */
+  readonly partitions: number;
+  readonly keys: number;
+}
+
+/**
+ * The file is known to be whole only when this resolves. `name`: of the file, for messages.
+ * @throws KeyvalError KV_STORE when it is damaged, cut off, newer or no backup; whatever the visitor throws
+ */
+export async function readBackup(
+  name: string,
+  pieces: AsyncIterable<Uint8Array>,
+  visitor: BackupVisitor,
+): Promise<BackupContents> {
+  const source = pieces[Symbol.asyncIterator]();
+  try {
+    return await readFile(new BackupBlocks(name, source), visitor);
+  } finally {
+    await source.return?.();
+  }
+}
+
+async function readFile(blocks: BackupBlocks, visitor: BackupVisitor): Promise<BackupContents> {
+  await blocks.open();
+  const head = parseHead(bodyOf(blocks, await blocks.next(), 'head'));
+  if (head === null) throw blocks.damage('its head cannot be read');
+  const seen = new Set<number>();
+  let keys = 0;
+  let block = await blocks.next();
+  for (; block.kind !== BlockKind.finish; block = await blocks.next()) {
+    const body = bodyOf(blocks, block, 'partition', PARTITION_BYTES);
+    const partition = readU16(body, 0);
+    if (partition >= head.partitions)
+      throw blocks.damage(`there is no partition ${partition} among ${head.partitions}`);
+    if (seen.has(partition)) throw blocks.damage(`partition ${partition} comes twice`);
+    seen.add(partition);
+    visitor.partition(
+      { partition, epoch: readU32(body, 2), operation: readU32(body, 6), unixMs: readU48(body, 10) },
+      head,
+    );
+    keys += await readPartition(blocks, visitor);
+  }
+  const finish = bodyOf(blocks, block, 'finish', FINISH_BYTES);
+  if (readU16(finish, 0) !== seen.size || readBigU64(finish, 2) !== BigInt(keys)) {
+    throw blocks.damage(`its ${seen.size} partitions with ${keys} keys are not what was written`);
+  }
+  await blocks.end(finish.subarray(10));
+  return { head, partitions: seen.size, keys };
+}
+
+/** Gives the number of its keys. */
+async function readPartition(blocks: BackupBlocks, visitor: BackupVisitor): Promise<number> {
+  let keys = 0;
+  let block = await blocks.next();
+  for (; block.kind === BlockKind.rows; block = await blocks.next()) {
+    const rows = await readRows(blocks, block.body);
+    keys += rows.length;
+    await visitor.rows(rows, blocks.offset);
+  }
+  const written = readBigU64(bodyOf(blocks, block, 'end', END_BYTES), 0);
+  if (written !== BigInt(keys)) throw blocks.damage(`a partition has ${keys} keys instead of ${written}`);
+  return keys;
+}
+
+async function readRows(blocks: BackupBlocks, body: Uint8Array): Promise<BackupRow[]> {
+  const rows: BackupRow[] = [];
+  for (let at = 0; at < body.length; ) {
+    const keyAt = at + ROW_HEAD_BYTES;
+    if (keyAt > body.length) throw blocks.damage('a block ends within the head of a row');
+    const valueAt = keyAt + readU16(body, at);
+    const length = readU32(body, at + 2);
+    if (valueAt === keyAt || valueAt > body.length || length > VALUE_BYTES_MAX) {
+      throw blocks.damage(`a row claims a key of ${valueAt - keyAt} bytes and a value of ${length}`);
+    }
+    const first = body.subarray(valueAt, valueAt + length);
+    rows.push({
+      key: body.subarray(keyAt, valueAt),
+      value: first.length === length ? first : await readLongValue(blocks, first, length),
+      epoch: readU32(body, at + 6),
+      operation: readU32(body, at + 10),
+      ttlMs: readU48(body, at + 14),
+    });
+    at = valueAt + length;
+  }
+  return rows;
+}
+
+async function readLongValue(blocks: BackupBlocks, first: Uint8Array, length: number): Promise<Uint8Array> {
+  const value = new Uint8Array(length);
+  value.set(first);
+  for (let filled = first.length; filled < length; ) {
+    const more = bodyOf(blocks, await blocks.next(), 'more');
+    if (filled + more.length > length) throw blocks.damage(`a value is longer than its ${length} bytes`);
+    value.set(more, filled);
+    filled += more.length;
+  }
+  return value;
+}
+
+function bodyOf(
+  blocks: BackupBlocks,
+  { kind, body }: Block,
+  due: keyof typeof BlockKind,
+  length: number = body.length,
+): Uint8Array {
+  if (kind === BlockKind[due] && body.length === length) return body;
+  throw blocks.damage(`a block of kind ${kind} with ${body.length} bytes stands where '${due}' is due`);
+}
+
+function parseHead(body: Uint8Array): BackupHead | null {
+  try {
+    const { cluster, partitions, prefix, begun, version } = JSON.parse(new TextDecoder().decode(body));
+    const hasTexts = [cluster, prefix, version].every((text) => typeof text === 'string');
+    const hasNumbers = [partitions, begun].every(
+      (number) => Number.isInteger(number) && number >= 0 && number < 2 ** 48,
+    );
+    return hasTexts && hasNumbers ? { cluster, partitions, prefix, begunMs: begun, version } : null;
+  } catch {
+    return null;
+  }
+}

@@ -1,0 +1,131 @@
+/** Writes a backup file (backup-format.ts), block by block. What it hands to `out` is the receiver's to keep. */
+import { createHash, type Hash } from 'node:crypto';
+import { crc32 } from 'node:zlib';
+import { assert } from '../base/assert.ts';
+import { writeU16, writeU32, writeU48 } from '../base/bytes.ts';
+import type { Revision } from '../base/revision.ts';
+import {
+  BACKUP_FORMAT,
+  type BackupHead,
+  BLOCK_HEAD_BYTES,
+  BlockKind,
+  BODY_BYTES_MAX,
+  CHECKSUM_BYTES,
+  END_BYTES,
+  FINISH_BYTES,
+  MAGIC,
+  OPENING_BYTES,
+  PARTITION_BYTES,
+  ROW_HEAD_BYTES,
+} from './backup-format.ts';
+
+/** Body of a block of rows; it has room for the longest key. */
+const ROWS_BYTES = 256 * 1024;
+
+export class BackupWriter {
+  readonly #out: (bytes: Uint8Array) => void;
+  readonly #rows: Uint8Array = new Uint8Array(ROWS_BYTES);
+  #rowsLength = 0;
+  #hash: Hash = createHash('sha256');
+  #checksum = 0;
+  /** The partition under way, with the sums as they were before it. */
+  #open: { keys: number; readonly hash: Hash; readonly checksum: number } | null = null;
+  #partitions = 0;
+  #keys = 0;
+
+  constructor({ cluster, partitions, prefix, begunMs, version }: BackupHead, out: (bytes: Uint8Array) => void) {
+    this.#out = out;
+    const opening = new Uint8Array(OPENING_BYTES);
+    opening.set(MAGIC);
+    writeU16(opening, MAGIC.length, BACKUP_FORMAT);
+    this.#emit(opening);
+    const head = JSON.stringify({ cluster, partitions, prefix, begun: Math.floor(begunMs), version });
+    this.#block(BlockKind.head, new TextEncoder().encode(head));
+  }
+
+  /** Begins a partition, each at most once: its state at `revision`, which it had at `unixMs`. */
+  partition(partition: number, revision: Revision, unixMs: number): void {
+    assert(this.#open === null, 'a partition of a backup ends before the next begins');
+    this.#open = { keys: 0, hash: this.#hash.copy(), checksum: this.#checksum };
+    const body = new Uint8Array(PARTITION_BYTES);
+    writeU16(body, 0, partition);
+    writeU32(body, 2, revision.epoch);
+    writeU32(body, 6, revision.operation);
+    writeU48(body, 10, Math.floor(unixMs));
+    this.#block(BlockKind.partition, body);
+  }
+
+  /** `ttlMs`: what is left of the time to live; 0: the key has none. */
+  row(key: Uint8Array, value: Uint8Array, revision: Revision, ttlMs: number): void {
+    assert(this.#open !== null, 'a row of a backup belongs to a partition');
+    this.#open.keys += 1;
+    if (this.#rowsLength + ROW_HEAD_BYTES + key.length + value.length > ROWS_BYTES) this.#flushRows();
+    const rows = this.#rows;
+    const at = this.#rowsLength;
+    writeU16(rows, at, key.length);
+    writeU32(rows, at + 2, value.length);
+    writeU32(rows, at + 6, revision.epoch);
+    writeU32(rows, at + 10, revision.operation);
+    writeU48(rows, at + 14, Math.ceil(ttlMs));
+    rows.set(key, at + ROW_HEAD_BYTES);
+    const valueAt = at + ROW_HEAD_BYTES + key.length;
+    const first = value.subarray(0, ROWS_BYTES - valueAt);
+    rows.set(first, valueAt);
+    this.#rowsLength = valueAt + first.length;
+    if (first.length === value.length) return;
+    this.#flushRows();
+    for (let from = first.length; from < value.length; from += BODY_BYTES_MAX) {
+      this.#block(BlockKind.more, value.subarray(from, from + BODY_BYTES_MAX));
+    }
+  }
+
+  endPartition(): void {
+    assert(this.#open !== null, 'a partition of a backup begins before it ends');
+    this.#flushRows();
+    const body = new Uint8Array(END_BYTES);
+    writeU48(body, 2, this.#open.keys);
+    this.#block(BlockKind.end, body);
+    this.#partitions += 1;
+    this.#keys += this.#open.keys;
+    this.#open = null;
+  }
+
+  /** Forgets the partition under way, if any. The caller drops what `out` was given since it began. */
+  dropPartition(): void {
+    if (this.#open === null) return;
+    this.#hash = this.#open.hash;
+    this.#checksum = this.#open.checksum;
+    this.#rowsLength = 0;
+    this.#open = null;
+  }
+
+  finish(): void {
+    assert(this.#open === null, 'a backup holds only whole partitions');
+    const body = new Uint8Array(FINISH_BYTES);
+    writeU16(body, 0, this.#partitions);
+    writeU48(body, 4, this.#keys);
+    body.set(this.#hash.copy().digest(), 10);
+    this.#block(BlockKind.finish, body);
+  }
+
+  #flushRows(): void {
+    if (this.#rowsLength > 0) this.#block(BlockKind.rows, this.#rows.subarray(0, this.#rowsLength));
+    this.#rowsLength = 0;
+  }
+
+  #block(kind: number, body: Uint8Array): void {
+    const end = BLOCK_HEAD_BYTES + body.length;
+    const block = new Uint8Array(end + CHECKSUM_BYTES);
+    block[0] = kind;
+    writeU32(block, 1, body.length);
+    block.set(body, BLOCK_HEAD_BYTES);
+    this.#checksum = crc32(block.subarray(0, end), this.#checksum);
+    writeU32(block, end, this.#checksum);
+    this.#emit(block);
+  }
+
+  #emit(bytes: Uint8Array): void {
+    this.#hash.update(bytes);
+    this.#out(bytes);
+  }
+}

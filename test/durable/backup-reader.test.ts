@@ -1,0 +1,98 @@
+/** Backup files: what is written is read again, and nothing else passes for a backup. */
+import { readFileSync } from 'node:fs';
+import { crc32, gzipSync } from 'node:zlib';
+import test from 'ava';
+import fc from 'fast-check';
+import { KEY_BYTES_MAX, VALUE_BYTES_MAX } from '../../src/protocol/limits.ts';
+import { blocksOf, fileOf, partitionsIn, row, saved } from '../helpers/backups.ts';
+
+const golden = readFileSync(new URL('golden/format-1.kvb', import.meta.url));
+const inGolden = [saved(3, [row('seat', 'ada', 60_000), row(Uint8Array.of(0xff, 0), '')]), saved(0, [])];
+const code = 'KV_STORE';
+
+test('format 1 is read and written byte for byte', async (t) => {
+  t.deepEqual(await partitionsIn(golden), inGolden);
+  t.deepEqual(fileOf(inGolden), golden);
+});
+
+test('any rows come back, however the stream is cut into pieces', async (t) => {
+  const u32 = fc.integer({ min: 0, max: 2 ** 32 - 1 });
+  const anyRow = fc.record(
+    {
+      key: fc.uint8Array({ minLength: 1 }),
+      value: fc.uint8Array(),
+      epoch: u32,
+      operation: u32,
+      ttlMs: fc.integer({ min: 0, max: 2 ** 47 }),
+    },
+    { noNullPrototype: true },
+  );
+  const property = fc.asyncProperty(
+    fc.array(fc.array(anyRow), { maxLength: 4 }),
+    u32,
+    fc.integer({ min: 1, max: 300 }),
+    async (lists, epoch, pieceBytes) => {
+      const partitions = lists.map((rows, at) => saved(at, rows, epoch));
+      t.deepEqual(await partitionsIn(fileOf(partitions), pieceBytes), partitions);
+    },
+  );
+  await fc.assert(property, { seed: 26 });
+});
+
+test('values that end around the end of a block, and the largest, come back with the longest key', async (t) => {
+  const room = 256 * 1024 - 20 - KEY_BYTES_MAX;
+  for (const length of [room - 1, room, room + 1, room + 2 ** 21, room + 2 ** 21 + 1, VALUE_BYTES_MAX]) {
+    const rows = [row('a', '1'), row('k'.repeat(KEY_BYTES_MAX), Buffer.alloc(length, 'seven b')), row('z', '2')];
+    const found = (await partitionsIn(fileOf([saved(0, rows)])))[0]?.rows ?? [];
+    const [before, after] = [rows, found].map((all) => Buffer.concat(all.flatMap(({ key, value }) => [key, value])));
+    t.true(before?.equals(after as Buffer), `${length}`);
+  }
+});
+
+test('S26: a file that is cut or changed at any byte, or goes on, is refused', async (t) => {
+  for (let at = 1; at < golden.length; at += 1) {
+    await t.throwsAsync(partitionsIn(golden.subarray(0, at)), { code, message: /is cut off after/ });
+    await t.throwsAsync(partitionsIn(golden.map((byte, place) => (place === at ? byte ^ (1 << (at % 8)) : byte))), {
+      code,
+    });
+  }
+  await t.throwsAsync(partitionsIn(Buffer.concat([golden, golden])), { code, message: /more bytes follow/ });
+});
+
+test('S26: blocks that do not fit together are refused though their checksums are right', async (t) => {
+  const cases: [block: number, at: number, byte: number, message: RegExp][] = [
+    [1, 5, 0, /head cannot be read/],
+    [2, 6, 4, /no partition 4 among 4/],
+    [5, 6, 3, /partition 3 comes twice/],
+    [3, 0, 9, /kind 9 .* where 'end' is due/],
+    [3, 6, 0, /a key of 0 bytes/],
+    [3, 7, 0xff, /a value of 4278190083/],
+    [3, 9, 1, /where 'more' is due/],
+    [3, 10, 9, /within the head of a row/],
+    [3, 25, 0, /SHA-256/],
+    [4, 12, 3, /2 keys instead of 3/],
+    [7, 6, 3, /not what was written/],
+  ];
+  for (const [changed, at, byte, message] of cases) {
+    const blocks = blocksOf(inGolden).map((block) => Buffer.from(block));
+    blocks[changed]?.writeUInt8(byte, at);
+    let checksum = 0;
+    for (const block of blocks.slice(1)) {
+      checksum = crc32(block.subarray(0, -4), checksum);
+      block.writeUInt32BE(checksum, block.length - 4);
+    }
+    await t.throwsAsync(partitionsIn(Buffer.concat(blocks)), { code, message });
+  }
+});
+
+test('other files are told for what they are', async (t) => {
+  const cases: [string | Uint8Array, RegExp][] = [
+    ['', /is empty/],
+    ['KVBACKUP\0\x02', /has format 2, .* use a newer keyval/],
+    ['{"key":"a","value":"b"}\n', /keyval import/],
+    [gzipSync(golden), /gunzip -c/],
+    ['SQLite format 3\0', /keyval backup --store sqlite:/],
+    ['hi', /does not begin with KVBACKUP/],
+  ];
+  for (const [file, message] of cases) await t.throwsAsync(partitionsIn(Buffer.from(file)), { code, message });
+});
