@@ -8,6 +8,7 @@ import { anything, bytes, flag, OptionTable, text, texts } from './base/option-t
 import type { Address, LogLevel } from './base/ports.ts';
 import { REPLICAS_MAX } from './base/replicas.ts';
 import { bareSecret, withoutSecret } from './base/secret.ts';
+import { parseStoreUrl, STORE_MISTAKE, type StorePlace } from './durable/store-url.ts';
 import { KeyvalError } from './errors.ts';
 import { addressOf, placeOf } from './node/own-address.ts';
 import {
@@ -73,19 +74,29 @@ export interface NodeOptions {
   /**
    * Directory for what must outlive the node: which cluster it belongs to and how it has voted; the keys live in memory.
    * `none`: nothing is kept, and the node joins a cluster but founds none unless it is `new`. Default:
-   * `./keyval-data/HOST-PORT` with `peers` or `join`; without them `none`.
+   * `./keyval-data/HOST-PORT` with `peers`, `join` or `store`; without them `none`.
    */
   readonly data?: string;
+  /**
+   * Where keys are stored, so that they outlive all nodes: `sqlite:PATH`, a file of this node's own, or
+   * `postgres://USER@HOST:PORT/DATABASE`, one for the cluster, which needs the package `pg`. Default: nowhere.
+   */
+  readonly store?: string;
+  /** Whether a write is stored `behind` its answer, the default, or written `through` before it. */
+  readonly storeMode?: 'behind' | 'through';
+  /** Id of a cluster that is gone for good: its store is taken over, with its keys. */
+  readonly storeAdopt?: string;
   /**
    * There was no such cluster before, so that no client believes in a lock of it: it is founded, and grants locks, at once.
    * Default: false; true for a node without `peers` and without a directory.
    */
   readonly new?: boolean;
   /**
-   * What becomes of partitions whose every copy is gone: they `stop` until an operator decides, or begin anew, `empty`.
-   * Default: `stop`; `empty` in a cluster of one. It belongs to the cluster and counts where that is founded.
+   * What becomes of partitions whose every copy is gone: they `stop` until an operator decides, begin anew, `empty`, or
+   * `load` from the store. Default: `load` with a store; else `stop`, and `empty` in a cluster of one.
+   * It belongs to the cluster and counts where that is founded.
    */
-  readonly onLoss?: OnLoss;
+  readonly onLoss?: OnLoss | 'load';
   /**
    * Milliseconds that a member may be away before others take over what it kept; default 60,000. It belongs to the cluster and
    * counts where nobody has said otherwise.
@@ -135,6 +146,9 @@ const startNodeTable: OptionTable<NodeOptions> = new OptionTable('startNode', {
   min: anything,
   partitions: anything,
   data: text,
+  store: text,
+  storeMode: text,
+  storeAdopt: text,
   new: flag,
   onLoss: text,
   replaceAfterMs: anything,
@@ -155,6 +169,7 @@ export interface CheckedNodeOptions {
   readonly listen: Address;
   /** The state directory; null: none. */
   readonly data: string | null;
+  readonly store: { readonly place: StorePlace; readonly adopt: string | null } | null;
   /** To be asked instead of the system's; none: those. */
   readonly dnsServers: readonly string[];
   readonly workerThreads: number;
@@ -176,7 +191,8 @@ export const PORT_MAX = 65_535;
 export const WORKER_THREADS_MAX = 64;
 /** In place of a directory: nothing is kept. */
 export const NO_DATA = 'none';
-export const lossPolicies: readonly OnLoss[] = ['stop', 'empty'];
+export const lossPolicies: readonly (OnLoss | 'load')[] = ['stop', 'empty', 'load'];
+export const storeModes: readonly ('behind' | 'through')[] = ['behind', 'through'];
 export const logLevels: readonly (LogLevel | 'silent')[] = ['silent', 'fatal', 'error', 'warn', 'info', 'debug'];
 export const readModes: readonly Reads[] = ['strict', 'lease'];
 
@@ -191,6 +207,8 @@ export function defaultWorkerThreads(processors: number = availableParallelism()
 /** What the name of a cluster looks like, and the same in words. */
 export const CLUSTER_FORM: RegExp = /^[A-Za-z0-9._-]{1,64}$/;
 export const CLUSTER_RULE = '1 to 64 letters, digits, dots, dashes or underscores';
+export const CLUSTER_ID_FORM: RegExp = /^[0-9a-f]+(~[0-9]+-[0-9a-f]+)?$/;
+export const CLUSTER_ID_RULE = 'the id of a cluster';
 export const ZONE_FORM: RegExp = CLUSTER_FORM;
 export const ZONE_RULE: string = CLUSTER_RULE;
 
@@ -228,7 +246,9 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
     );
   }
   const isAlone = members.length <= 1 && joins.length === 0;
+  const store = storeOf(options);
   const data = dataOf(options, isAlone, address);
+  const onLoss = askedOnLoss(options);
   const replicas = whole('replicas', options.replicas ?? DEFAULT_REPLICAS, 1, REPLICAS_MAX);
   const isWitness = options.witness ?? false;
   const isNew = options.new ?? (isAlone && data === null);
@@ -247,7 +267,8 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
     replicas,
     minInSync: minOf(options.min, replicas),
     isNew,
-    onLoss: oneOf('on-loss', options.onLoss ?? (isAlone ? 'empty' : 'stop'), lossPolicies),
+    onLoss: onLoss ?? (isAlone ? 'empty' : 'stop'),
+    ...(store === null ? {} : { storeMode: oneOf('store-mode', options.storeMode ?? 'behind', storeModes) }),
     reads: oneOf('reads', options.reads ?? 'lease', readModes),
     zone: zoneOf(options.zone),
     isWitness,
@@ -265,7 +286,7 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
     own: {
       ...usualSettings.own,
       min: options.min ?? null,
-      onLoss: options.onLoss ?? null,
+      onLoss,
       replaceAfterMs: replaceAfterOf(options.replaceAfterMs),
     },
     version,
@@ -273,7 +294,7 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
   const workerThreads = whole('worker-threads', options.workerThreads ?? defaultWorkerThreads(), 0, WORKER_THREADS_MAX);
   const dnsServers = dnsServersOf(options.dnsServers ?? []);
   const logLevel = oneOf('log-level', options.logLevel ?? 'info', logLevels);
-  return { settings, listen, data, dnsServers, workerThreads, logLevel };
+  return { settings, listen, data, store, dnsServers, workerThreads, logLevel };
 }
 
 function usage(message: string): KeyvalError {
@@ -322,9 +343,32 @@ function zoneOf(zone: string | undefined): string {
   throw usage(`--zone is ${ZONE_RULE}, not '${zone}'`);
 }
 
-function dataOf({ data }: NodeOptions, isAlone: boolean, address: string): string | null {
+function storeOf({ store, storeMode, storeAdopt, onLoss, witness }: NodeOptions): CheckedNodeOptions['store'] {
+  if (store === undefined) {
+    const needs = (what: string): KeyvalError => usage(`${what} needs a store; name one with --store`);
+    if (storeMode !== undefined) throw needs('--store-mode');
+    if (storeAdopt !== undefined) throw needs('--store-adopt');
+    if (onLoss === 'load') throw needs('--on-loss load');
+    return null;
+  }
+  const place = parseStoreUrl(store);
+  if (place === null) throw usage(`--store${STORE_MISTAKE}`);
+  if (witness) throw usage('--witness keeps no keys, so it has none to store; leave out --store');
+  if (storeAdopt === undefined || CLUSTER_ID_FORM.test(storeAdopt)) return { place, adopt: storeAdopt ?? null };
+  throw usage(`--store-adopt is ${CLUSTER_ID_RULE}, not '${withoutSecret(storeAdopt)}'`);
+}
+
+/** A cluster with a store loads unless something else was asked for. */
+function askedOnLoss({ onLoss }: NodeOptions): OnLoss | null {
+  const policy = oneOf('on-loss', onLoss ?? 'load', lossPolicies);
+  return policy === 'load' ? null : policy;
+}
+
+function dataOf({ data, store }: NodeOptions, isAlone: boolean, address: string): string | null {
   if (data === '') throw usage(`--data is the path of a directory, or ${NO_DATA}, not ''`);
-  if (data === undefined) return isAlone ? null : defaultDataDirectory(address);
+  if (data === undefined && store !== undefined && address.endsWith(':0'))
+    throw usage('--store with port 0: the next start would be another cluster, which the store refuses; name a --port');
+  if (data === undefined) return isAlone && store === undefined ? null : defaultDataDirectory(address);
   return data === NO_DATA ? null : data;
 }
 

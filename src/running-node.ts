@@ -10,6 +10,7 @@ import type { KeyvalError } from './errors.ts';
 import type { Acceptor } from './io/acceptor.ts';
 import { connectInMemory } from './io/memory-channel.ts';
 import type { StateDirectory } from './io/state-directory.ts';
+import type { NodeStore } from './io/store/node-store.ts';
 import { tcpTransport } from './io/tcp-transport.ts';
 import type { Node } from './node/node.ts';
 
@@ -30,14 +31,16 @@ export class RunningNode implements AsyncDisposable {
   readonly #turn: Turn;
   readonly #secret: Uint8Array | null;
   readonly #directory: StateDirectory | null;
+  readonly #store: NodeStore | null;
   #closing: Promise<void> | null = null;
 
   /** @internal */
-  constructor(node: Node, acceptor: Acceptor, turn: Turn, directory: StateDirectory | null) {
+  constructor(node: Node, acceptor: Acceptor, turn: Turn, directory: StateDirectory | null, store: NodeStore | null) {
     this.#node = node;
     this.#acceptor = acceptor;
     this.#turn = turn;
     this.#directory = directory;
+    this.#store = store;
     this.#secret = node.context.settings.secret;
     this.address = node.context.settings.address;
     this.log = node.context.ports.log;
@@ -82,7 +85,7 @@ export class RunningNode implements AsyncDisposable {
     };
   }
 
-  /** Accepts nothing new, finishes what is under way (at most 5 s), closes every connection. */
+  /** Accepts nothing new, finishes what is under way (at most 5 s), stores the rest (at most 30 s more), closes every connection. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
@@ -93,6 +96,7 @@ export class RunningNode implements AsyncDisposable {
     await this.#node.stop(CLOSE_GRACE_MS);
     await this.#node.context.ports.workers.close();
     await this.#node.context.ports.liveness?.close();
+    await this.#store?.close();
     await this.#directory?.close();
   }
 

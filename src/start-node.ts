@@ -20,6 +20,7 @@ import { withOwnPeer } from './io/own-peer.ts';
 import { processFacts } from './io/process-facts.ts';
 import { systemCrypto, systemRandom } from './io/random.ts';
 import { StateDirectory } from './io/state-directory.ts';
+import { nodeStore } from './io/store/node-store.ts';
 import { tcpTransportOf } from './io/tcp-transport.ts';
 import { ThreadPool } from './io/worker-pool.ts';
 import { Node } from './node/node.ts';
@@ -109,6 +110,7 @@ function run(
   directory: StateDirectory | null,
   log: Log,
 ): { readonly node: Node; readonly running: RunningNode } {
+  const stored = checked.store && nodeStore({ ...checked.store, version }, directory?.path ?? null, log);
   const turn = new Turn(systemTimers.atTurnEnd, { soon: systemTimers.soon, busyAt: BUSY_TURN, lingers: 2 });
   const workers = new ThreadPool({
     threadsMax: checked.workerThreads,
@@ -134,10 +136,11 @@ function run(
     lookUps: lookUpsOf(checked.dnsServers),
     multicast: multicastOf(checked.listen.host),
     disk: directory,
+    ...stored?.ports,
     openBulkWriter: () => bulkWriter(running),
     processFacts,
   });
-  const running: RunningNode = new RunningNode(node, acceptor, turn, directory);
+  const running: RunningNode = new RunningNode(node, acceptor, turn, directory, stored);
   node.start();
   return { node, running };
 }

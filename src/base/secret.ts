@@ -45,7 +45,9 @@ export function* secretSpellings(given: Uint8Array): Generator<Uint8Array> {
   }
 }
 
-/** A text for a message: without the secret of a URL in it. */
+/** A text for a message: without the secret of a URL in it. The user of a database is none. */
 export function withoutSecret(text: string): string {
-  return text.replace(/:\/\/.*@/s, '://');
+  return text
+    .replaceAll(/(?<=[?&])(?:ssl)?password=[^&]*&|[?&](?:ssl)?password=[^&]*$/gi, '')
+    .replace(/(?<=postgres(?:ql)?):\/\/([\w.%-]+)(?::.*)?@|:\/\/.*@/s, (_, user) => (user ? `://${user}@` : '://'));
 }

@@ -16,6 +16,7 @@ export class RowWriter {
   partition = 0;
   #bytes: Uint8Array = new Uint8Array(1024);
   #length = 0;
+  #lastAt = 0;
 
   get isFull(): boolean {
     return this.#length >= PAGE_BYTES;
@@ -34,6 +35,7 @@ export class RowWriter {
     deadlineMs: number,
   ): boolean {
     const at = this.#length;
+    this.#lastAt = at;
     const valueAt = at + HEAD_BYTES + keyEnd - keyStart;
     this.#length = valueAt + valueEnd - valueStart;
     if (this.#length > this.#bytes.length) this.#grow();
@@ -51,6 +53,15 @@ export class RowWriter {
 
   removal(key: Uint8Array, start: number, end: number): boolean {
     return this.entry(key, start, end, key, 0, 0, 0, 0, 0);
+  }
+
+  /** The row that was added last; valid until the next. */
+  get last(): Uint8Array {
+    return this.#bytes.subarray(this.#lastAt, this.#length);
+  }
+
+  dropLast(): void {
+    this.#length = this.#lastAt;
   }
 
   #grow(): void {
@@ -74,6 +85,7 @@ export class RowReader {
   epoch = 0;
   operation = 0;
   deadlineMs = 0;
+  start = 0;
   keyStart = 0;
   keyEnd = 0;
   end = 0;
@@ -94,6 +106,7 @@ export class RowReader {
     this.epoch = readU32(bytes, at + 8);
     this.operation = readU32(bytes, at + 12);
     this.deadlineMs = readU48(bytes, at + 16);
+    this.start = at;
     this.keyStart = at + HEAD_BYTES;
     this.keyEnd = this.keyStart + readU16(bytes, at + 2);
     this.end = this.keyEnd + readU32(bytes, at + 4);

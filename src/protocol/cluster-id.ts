@@ -7,3 +7,8 @@ export const RECOVERY_MARK = '~';
 export function areOfOneCluster(one: string, other: string): boolean {
   return one.split(RECOVERY_MARK)[0] === other.split(RECOVERY_MARK)[0];
 }
+
+/** How often it was recovered by force. */
+export function recoveriesOf(clusterId: string): number {
+  return Number.parseInt(clusterId.split(RECOVERY_MARK)[1] ?? '0', 10);
+}

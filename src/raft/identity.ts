@@ -84,5 +84,5 @@ function decodeIdentity(path: string, bytes: Uint8Array): Identity {
 
 /** Files that keyval makes in a state directory; `.part`: one being written when the process ended. */
 function isOurs(name: string): boolean {
-  return /^(?:identity|lock.*|(?:log|snapshot)-\d{8})(?:\.part)?$/.test(name);
+  return /^(?:identity|lock.*|progress|rescued-.*|(?:log|snapshot)-\d{8})(?:\.part)?$/.test(name);
 }

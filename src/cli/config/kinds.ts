@@ -7,6 +7,7 @@ import * as v from 'valibot';
 import { parseAddress } from '../../base/address.ts';
 import { JOIN_RULE, parseJoinSource } from '../../base/join-source.ts';
 import { splitEndpoints } from '../../client/input/endpoints.ts';
+import { parseStoreUrl, STORE_MISTAKE, STORE_RULE } from '../../durable/store-url.ts';
 import type { Completes } from '../shared/command-line.ts';
 import { bytesOf, durationMsOf } from '../shared/values.ts';
 
@@ -22,6 +23,8 @@ export interface Kind {
   readonly isPath: boolean;
   /** A word in place of a path. */
   readonly noPath?: string;
+  /** For a value of which only a part is a path: makes that absolute. */
+  readonly place?: (value: string, folder: string) => string;
   /** What a shell offers as its value. */
   readonly completes: Completes;
   /** What is allowed, in a few words; empty where the option's own line says it. */
@@ -34,7 +37,8 @@ export interface Kind {
 }
 
 /** A path becomes absolute; `folder` is where it was written. */
-export function placed({ isPath, noPath }: Kind, value: Setting, folder = '.'): Setting {
+export function placed({ isPath, noPath, place }: Kind, value: Setting, folder = '.'): Setting {
+  if (place !== undefined) return place(value as string, folder);
   return isPath && value !== noPath ? resolve(folder, value as string) : value;
 }
 
@@ -66,6 +70,25 @@ export function directory(noPath: string): Kind {
   const schema = v.pipe(v.string(message), v.minLength(1, message));
   const jsonSchema = { type: 'string', minLength: 1 };
   return { ...plain, isPath: true, noPath, completes: 'files', rule: `a path, or ${noPath}`, schema, jsonSchema };
+}
+
+/** Its message does not repeat what was found, which may hold a password. */
+export function storeUrl(): Kind {
+  const schema = v.pipe(
+    v.string(STORE_MISTAKE),
+    v.check((found) => parseStoreUrl(found) !== null, STORE_MISTAKE),
+  );
+  const place = (value: string, folder: string): string => {
+    const store = parseStoreUrl(value);
+    return store?.kind === 'local' ? `sqlite:${resolve(folder, store.path)}` : value;
+  };
+  return {
+    ...plain,
+    rule: STORE_RULE,
+    place,
+    schema,
+    jsonSchema: { type: 'string', pattern: '^(sqlite:.|postgres(ql)?://)' },
+  };
 }
 
 const ADDRESS_RULE = 'host, host:port or [v6]:port';

@@ -20,7 +20,7 @@ SIGTERM and SIGINT hand over what the node is primary of, finish what is in flig
 ends it at once.
 Exit codes: 0 stopped, 1 error (the address is in use, the state directory is damaged), 2 usage (the directory is
 held by another process, or cannot be written), 70 uncaught error, 128 + n ended at once by signal n.
-Keys live in memory: stopping all nodes loses them.`;
+Keys live in memory: stopping all nodes loses them. With --store they come back; a stop may take 30 s more.`;
 
 /**
  * The options to start a node with; an exit code when the command line asked for something else, and got it.

@@ -5,6 +5,7 @@
 import { resolve } from 'node:path';
 import { formatAddress } from '../../base/address.ts';
 import type { Address } from '../../base/ports.ts';
+import { storeName } from '../../durable/store-url.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { NodeOptions } from '../../index.ts';
 import { isOwnAddress } from '../../io/acceptor.ts';
@@ -128,15 +129,19 @@ async function foreignAddress(listen: Address, found: FoundByName): Promise<read
 }
 
 /** With the values that follow from the other options and the machine. */
-function withDerived(found: FoundByName, { listen, settings, data, workerThreads }: CheckedNodeOptions): Found[] {
-  const effective = new Map<string, Setting>([
+function withDerived(
+  found: FoundByName,
+  { listen, settings, data, store, workerThreads }: CheckedNodeOptions,
+): Found[] {
+  const effective = new Map<string, Setting | undefined>([
     ['listen', formatAddress(listen)],
     ['advertise', settings.address],
     ['min', settings.minInSync],
     ['partitions', settings.partitions],
     ['data', data === null ? NO_DATA : resolve(data)],
     ['new', settings.isNew],
-    ['on-loss', settings.onLoss],
+    ['store-mode', settings.storeMode],
+    ['on-loss', store === null ? settings.onLoss : 'load'],
     ['worker-threads', workerThreads],
   ]);
   return [...found.values()].map((one) => ({
@@ -145,12 +150,13 @@ function withDerived(found: FoundByName, { listen, settings, data, workerThreads
   }));
 }
 
-function summaryOf({ settings, listen }: CheckedNodeOptions, found: FoundByName): string {
+function summaryOf({ settings, listen, store }: CheckedNodeOptions, found: FoundByName): string {
   const { cluster, members, secret } = settings;
   const named = members.length === 1 ? 'one node' : `${members.length} nodes`;
   const count = members.length === 0 ? 'nodes that --join finds' : named;
   const guarded = secret === null ? 'no secret' : `the secret of ${found.get('secret-file')?.value}`;
-  return `cluster ${cluster}, ${count}, this one listens on ${formatAddress(listen)}, ${guarded}`;
+  const stored = store === null ? '' : `, store ${storeName(store.place)} (${settings.storeMode})`;
+  return `cluster ${cluster}, ${count}, this one listens on ${formatAddress(listen)}, ${guarded}${stored}`;
 }
 
 function messageOf(error: unknown): string {

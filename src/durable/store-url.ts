@@ -1,0 +1,24 @@
+/** What `--store` names. A text that names nothing is never repeated in a message: a password may be anywhere in it. */
+import { withoutSecret } from '../base/secret.ts';
+
+export type StorePlace =
+  | { readonly kind: 'local'; readonly path: string }
+  | { readonly kind: 'shared'; readonly url: string };
+
+export const STORE_RULE = 'sqlite:PATH or postgres://USER@HOST:PORT/DATABASE';
+/** Goes behind the name of the option. */
+export const STORE_MISTAKE: string = ` is ${STORE_RULE}; PATH names a file, and @ / ? # in a password are percent-encoded`;
+
+/** Null: it names no store. */
+export function parseStoreUrl(text: string): StorePlace | null {
+  if (/\p{Cc}/u.test(text)) return null;
+  const path = /^sqlite:(?:\/\/)?(.*)$/.exec(text)?.[1];
+  if (path !== undefined) return /^$|^:memory:$|\/$|\?/.test(path) ? null : { kind: 'local', path };
+  // An @ behind the host means that a part of the password would pass for the host.
+  if (!/^postgres(?:ql)?:\/\/[^/?#]*(?:[/?][^@#]*)?$/.test(text)) return null;
+  return URL.canParse(text.replace('@/', '@localhost/')) ? { kind: 'shared', url: text } : null;
+}
+
+export function storeName(place: StorePlace): string {
+  return place.kind === 'local' ? `sqlite:${place.path}` : withoutSecret(place.url);
+}

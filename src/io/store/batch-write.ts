@@ -1,0 +1,98 @@
+/** S1, S3: the rows and marks of one batch, within a transaction that holds its copies. */
+import type { BatchPart, Page, RefusedRow } from '../../durable/store-port.ts';
+import { RowReader } from '../../durable/stored-rows.ts';
+import { Comparison } from './comparison.ts';
+import { CopyScan } from './copy-scan.ts';
+import type { Database, Row } from './database.ts';
+import { type Changes, indexKey, putOf } from './key-rows.ts';
+import { markRow } from './tables.ts';
+
+/** Changes go to the database after so many bytes of pages, */
+const FLUSH_BYTES = 512 * 1024;
+/** or after this time even if there are none: a transaction that seems idle is ended (S7). */
+const FLUSH_MS = 1000;
+const REMOVALS_MAX = 5000;
+
+export async function deleteRows(database: Database, partition: number): Promise<void> {
+  await database.query('DELETE FROM keyval_keys WHERE partition = ?', partition);
+  await database.query('DELETE FROM keyval_pieces WHERE partition = ?', partition);
+}
+
+export class BatchWrite {
+  readonly refused: RefusedRow[] = [];
+  readonly #database: Database;
+  readonly #parts: readonly BatchPart[];
+  /** The part whose rows are arriving. */
+  #at = -1;
+  #comparison: Comparison | null = null;
+  #changes: Changes = { removals: [], puts: [] };
+  #bytes = 0;
+  #flushedMs: number = performance.now();
+
+  /** `parts`: those that are not left out. */
+  constructor(database: Database, parts: readonly BatchPart[]) {
+    this.#database = database;
+    this.#parts = parts;
+  }
+
+  /** True: committed. False: the batch was given up, and the transaction is still open. */
+  async run(next: () => Promise<Page | null>): Promise<boolean> {
+    for (;;) {
+      const page = await next();
+      if (page === null) return false;
+      await this.#take(page.rows);
+      if (page.isLast) break;
+      if (this.#bytes >= FLUSH_BYTES || performance.now() - this.#flushedMs >= FLUSH_MS) await this.#flush();
+    }
+    while (this.#at < this.#parts.length) await this.#nextPart();
+    while (!(await this.#database.finish(this.#changes, this.#marks()))) await this.#flush();
+    return true;
+  }
+
+  async #take(rows: Uint8Array): Promise<void> {
+    this.#bytes += rows.length;
+    for (const row = new RowReader(rows); row.next(); ) {
+      const { partition } = row;
+      while ((this.#parts[this.#at + 1]?.partition ?? Infinity) <= partition) await this.#nextPart();
+      if (this.#parts[this.#at]?.partition !== partition) continue;
+      if (!row.isRemoval) {
+        if (!this.#comparison?.match(row)) this.#changes.puts.push(putOf(row));
+      } else if (this.#comparison === null) this.#remove(rows.subarray(row.keyStart, row.keyEnd));
+    }
+  }
+
+  #remove(key: Uint8Array): void {
+    this.#changes.removals.push({ partition: (this.#parts[this.#at] as BatchPart).partition, key: indexKey(key) });
+  }
+
+  async #nextPart(): Promise<void> {
+    for (const key of this.#comparison?.surplus() ?? []) {
+      this.#remove(key);
+      if (this.#changes.removals.length >= REMOVALS_MAX) await this.#flush();
+    }
+    this.#comparison = null;
+    this.#at += 1;
+    const part = this.#parts[this.#at];
+    if (!part?.isWhole) return;
+    const comparison = new Comparison();
+    const scan = new CopyScan(this.#database, part.partition);
+    await scan.run((rows) => comparison.add(rows));
+    // Not even the key of a damaged row can be believed, so the whole copy is written anew.
+    if (scan.damaged > 0) await deleteRows(this.#database, part.partition);
+    else if (scan.sound > 0) this.#comparison = comparison;
+  }
+
+  async #flush(): Promise<void> {
+    for (const row of await this.#database.apply(this.#changes)) this.refused.push(row);
+    this.#changes = { removals: [], puts: [] };
+    this.#bytes = 0;
+    this.#flushedMs = performance.now();
+  }
+
+  #marks(): Row[] {
+    return this.#parts.map(({ partition, to }) => {
+      const refused = to.refused + this.refused.filter((row) => row.partition === partition).length;
+      return markRow(partition, { ...to, refused });
+    });
+  }
+}

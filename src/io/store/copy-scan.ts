@@ -1,0 +1,56 @@
+/** S24: reads the rows of a copy, and packs those that pass their checks into pages. */
+import { crc32 } from 'node:zlib';
+import { RowWriter } from '../../durable/stored-rows.ts';
+import type { Database } from './database.ts';
+import { indexKey, type KeyRow, PIECE_BYTES } from './key-rows.ts';
+
+export class CopyScan {
+  sound = 0;
+  damaged = 0;
+  readonly #database: Database;
+  readonly #page: RowWriter = new RowWriter();
+
+  constructor(database: Database, partition: number) {
+    this.#database = database;
+    this.#page.partition = partition;
+  }
+
+  /** Within a transaction. If it fails, `take` has had the sound rows up to there. */
+  async run(take: (rows: Uint8Array) => void | Promise<void>): Promise<void> {
+    const page = this.#page;
+    try {
+      for await (const rows of this.#database.scan(page.partition)) {
+        for (const row of rows) {
+          if (this.#add(row, row[7] ?? (await this.#pieces(row)))) this.sound += 1;
+          else this.damaged += 1;
+          if (page.isFull) await take(page.take());
+        }
+      }
+    } finally {
+      const rest = page.take();
+      if (rest.length > 0) await take(rest);
+    }
+  }
+
+  /** In a damaged file a column may have any type. */
+  #add([key, wholeKey, epoch, operation, deadlineMs, checksum, length]: KeyRow, value: Uint8Array): boolean {
+    const whole = wholeKey ?? key;
+    if (!(key instanceof Uint8Array && whole instanceof Uint8Array && value instanceof Uint8Array)) return false;
+    if (value.length !== length || (wholeKey !== null && Buffer.compare(indexKey(whole), key) !== 0)) return false;
+    this.#page.entry(whole, 0, whole.length, value, 0, length, epoch, operation, deadlineMs);
+    if (crc32(this.#page.last) === checksum) return true;
+    this.#page.dropLast();
+    return false;
+  }
+
+  async #pieces([key, , , , , , length]: KeyRow): Promise<Uint8Array> {
+    const text = 'SELECT bytes FROM keyval_pieces WHERE partition = ? AND key = ? AND piece = ?';
+    const pieces: Uint8Array[] = [];
+    while (pieces.length * PIECE_BYTES < length) {
+      const bytes = (await this.#database.query(text, this.#page.partition, key, pieces.length))[0]?.[0];
+      if (!(bytes instanceof Uint8Array)) break;
+      pieces.push(bytes);
+    }
+    return Buffer.concat(pieces);
+  }
+}

@@ -1,0 +1,41 @@
+/** What can be told of a store before it is opened, so that a mistake shows at the start. */
+import { accessSync, constants, statSync } from 'node:fs';
+import { dirname, resolve } from 'node:path';
+import { type StorePlace, storeName } from '../../durable/store-url.ts';
+import { KeyvalError } from '../../errors.ts';
+import { fileTrouble } from '../file-trouble.ts';
+import { programOf } from '../threads.ts';
+
+/** Gives it with an absolute path. @throws KeyvalError KV_USAGE */
+export function checkedPlace(asked: StorePlace, access: 'read' | 'write'): StorePlace {
+  const place = asked.kind === 'local' ? { ...asked, path: resolve(asked.path) } : asked;
+  const fault = place.kind === 'local' ? fileFault(place.path, access) : packageFault();
+  if (fault !== null) throw new KeyvalError('KV_USAGE', `--store ${storeName(place)}: ${fault}`);
+  return place;
+}
+
+function fileFault(path: string, access: 'read' | 'write'): string | null {
+  const folder = dirname(path);
+  try {
+    const above = statSync(folder, { throwIfNoEntry: false });
+    if (above === undefined) return `the folder ${folder} does not exist; create it, or name another file`;
+    if (!above.isDirectory()) return `${folder} is not a folder`;
+    const found = statSync(path, { throwIfNoEntry: false });
+    if (found?.isFile() === false) return `${path} is ${found.isDirectory() ? 'a folder, ' : ''}not a file`;
+    if (access === 'read') accessSync(path, constants.R_OK);
+    else for (const one of found ? [folder, path] : [folder]) accessSync(one, constants.W_OK);
+    return null;
+  } catch (cause) {
+    return fileTrouble(path, cause);
+  }
+}
+
+function packageFault(): string | null {
+  try {
+    // In this form bundlers leave it alone.
+    process.getBuiltinModule('node:module').createRequire(programOf('store/worker')).resolve('pg');
+    return null;
+  } catch {
+    return 'PostgreSQL needs the package pg; install it beside keyval: npm install pg (with -g if keyval was installed so)';
+  }
+}

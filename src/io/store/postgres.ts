@@ -1,0 +1,210 @@
+/** S13, S23: PostgreSQL as the database of a store. A small batch takes two round trips: the locks, then all the rest. */
+import type { NodeRow, RefusedRow, StoreError, StoreUser } from '../../durable/store-port.ts';
+import type { Database, Locked, Row, Value } from './database.ts';
+import { type Changes, type KeyRow, PIECE_BYTES, type Put, piecesOf, type RowKey } from './key-rows.ts';
+import type { StoreLimits } from './messages.ts';
+import { bytesArray, numberArray } from './postgres-arrays.ts';
+import { PostgresLink, type Statement, stateOf } from './postgres-link.ts';
+import {
+  copyOf,
+  type Dialect,
+  INSERT_PIECE,
+  KEY_COLUMNS,
+  MARK_COLUMNS,
+  ownerOf,
+  SELECT_COPIES,
+  SELECT_OWNER,
+  upsertOf,
+} from './tables.ts';
+
+const SCAN_ROWS = 4000;
+const SCAN_BYTES = 4 * 1024 * 1024;
+/** Rows of nodes that have not served for so long are deleted. */
+const NODE_ROW_MS = 3_600_000;
+
+/** Data exception, violated constraint, exceeded limit. */
+const OF_A_ROW = /^(?:22|23|54)/;
+/** A row, table or type is there already; serialization failure; deadlock. */
+const RACES = ['23505', '42P07', '42710', '40001', '40P01'];
+
+const unnest = (types: string): string => `SELECT * FROM unnest(${types.replaceAll(/\w+/g, '?::$&[]')})`;
+const PUT = upsertOf('keyval_keys', KEY_COLUMNS, 2, unnest('int8, bytea, bytea, int8, int8, int8, int8, int8, bytea'));
+const MARK = upsertOf(
+  'keyval_partitions',
+  MARK_COLUMNS,
+  1,
+  unnest('int8, text, int8, int8, int8, int8, int8, int8, int8'),
+);
+const LOCK = `${SELECT_COPIES} WHERE partition = ANY (?::int8[]) ORDER BY partition FOR UPDATE`;
+const SCANNED = KEY_COLUMNS.slice(1).join(', ');
+const SCAN = `SELECT ${SCANNED} FROM (
+    SELECT *, sum(coalesce(octet_length(value), 0) + coalesce(octet_length(whole_key), 0))
+      OVER (ORDER BY key ROWS UNBOUNDED PRECEDING) - coalesce(octet_length(value), 0) AS bytes_before
+    FROM (SELECT ${SCANNED} FROM keyval_keys WHERE partition = ? AND key >= ? ORDER BY key LIMIT ?) AS next_rows
+  ) AS counted WHERE bytes_before < ${SCAN_BYTES} ORDER BY key`;
+const NOW_MS = '(extract(epoch FROM now()) * 1000)::int8';
+const BEAT = `INSERT INTO keyval_nodes (incarnation, address, beats, unix_ms) VALUES (?, ?, 1, ${NOW_MS})
+  ON CONFLICT (incarnation) DO UPDATE SET beats = keyval_nodes.beats + 1, unix_ms = excluded.unix_ms`;
+const PRUNE = `DELETE FROM keyval_nodes WHERE unix_ms < ${NOW_MS} - ${NODE_ROW_MS}`;
+
+export class Postgres implements Database {
+  readonly kind = 'shared';
+  readonly dialect: Dialect = {
+    number: 'bigint',
+    bytes: 'bytea',
+    tableOptions: '',
+    keysOptions: '',
+    forUpdate: 'FOR UPDATE',
+  };
+  readonly #link: PostgresLink;
+  /** Beats do not wait for batches. */
+  readonly #beatLink: PostgresLink;
+  #hasPieces = true;
+  #hasPruned = false;
+
+  constructor(url: string, limits: StoreLimits) {
+    this.#link = new PostgresLink(url, limits);
+    this.#beatLink = new PostgresLink(url, { ...limits, statementMs: limits.answerMs });
+  }
+
+  async query(text: string, ...values: Value[]): Promise<Row[]> {
+    return (await this.#link.send([[text, ...values]]))[0] as Row[];
+  }
+
+  async begin(access: 'read' | 'write'): Promise<void> {
+    await this.#link.begin(access, []);
+  }
+
+  async beginWith(partitions: readonly number[]): Promise<Locked> {
+    const [copies = [], [owner] = []] = await this.#link.begin('write', [
+      [LOCK, numberArray(partitions, Number)],
+      [SELECT_OWNER],
+    ]);
+    this.#hasPieces = Boolean(owner?.[3]);
+    return { owner: ownerOf(owner), copies: copies.map(copyOf) };
+  }
+
+  async tables(): Promise<string[]> {
+    const text =
+      "SELECT tablename FROM pg_tables WHERE tablename LIKE 'keyval%' AND schemaname = ANY (current_schemas(false))";
+    return (await this.query(text)).map(([name]) => name as string);
+  }
+
+  async *scan(partition: number): AsyncGenerator<KeyRow[]> {
+    let from: Uint8Array = new Uint8Array(0);
+    for (let limit = SCAN_ROWS; ; ) {
+      const rows = (await this.query(SCAN, partition, from, limit)) as unknown as KeyRow[];
+      const last = rows.at(-1);
+      if (last === undefined) return;
+      yield rows;
+      from = Buffer.concat([last[0], Uint8Array.of(0)]);
+      limit = Math.min(SCAN_ROWS, 2 * rows.length);
+    }
+  }
+
+  async apply({ removals, puts }: Changes): Promise<RefusedRow[]> {
+    const refused: RefusedRow[] = [];
+    if (removals.length > 0) await this.#link.send(this.#removing(removals));
+    await this.#put(puts, refused);
+    return refused;
+  }
+
+  /** S13: halves the rows until those are found that the database refuses. */
+  async #put(puts: readonly Put[], refused: RefusedRow[]): Promise<void> {
+    const reason = await this.#attempt([...this.#putting(puts), ['RELEASE SAVEPOINT attempt']], puts);
+    if (reason === null) return;
+    if (puts.length > 1) {
+      await this.#put(puts.slice(0, puts.length >> 1), refused);
+      return this.#put(puts.slice(puts.length >> 1), refused);
+    }
+    await this.#link.send(this.#removing(puts));
+    const { partition, key, wholeKey, epoch, operation } = puts[0] as Put;
+    refused.push({ partition, key: Uint8Array.from(wholeKey ?? key), epoch, operation, reason });
+  }
+
+  /** Gives why one of `puts` was refused, and then none of `statements` counts; null: all were done. */
+  async #attempt(statements: readonly Statement[], puts: readonly Put[]): Promise<string | null> {
+    try {
+      await this.#link.send([['SAVEPOINT attempt'], ...statements]);
+      return null;
+    } catch (cause) {
+      if (puts.length === 0 || !OF_A_ROW.test(stateOf(cause))) throw cause;
+      // There is no savepoint any more if it was the commit that failed.
+      await this.query('ROLLBACK TO SAVEPOINT attempt; RELEASE SAVEPOINT attempt').catch(() => Promise.reject(cause));
+      return `${(cause as Error).message} (SQLSTATE ${stateOf(cause)})`;
+    }
+  }
+
+  async finish({ removals, puts }: Changes, marks: readonly Row[]): Promise<boolean> {
+    const columns = MARK_COLUMNS.map((_, at) => `{${marks.map((mark) => JSON.stringify(mark[at])).join()}}`);
+    // After an error RELEASE fails, and the COMMIT in the same text is not reached: the transaction stays open.
+    const ending: Statement[] = [[MARK, ...columns], ['RELEASE SAVEPOINT attempt; COMMIT']];
+    return (await this.#attempt([...this.#removing(removals), ...this.#putting(puts), ...ending], puts)) === null;
+  }
+
+  #removing(keys: readonly RowKey[]): Statement[] {
+    return keys.length === 0 ? [] : [deletion('keyval_keys', keys), ...this.#removingPieces(keys)];
+  }
+
+  #removingPieces(keys: readonly RowKey[]): Statement[] {
+    return this.#hasPieces ? [deletion('keyval_pieces', keys)] : [];
+  }
+
+  #putting(puts: readonly Put[]): Statement[] {
+    if (puts.length === 0) return [];
+    const rows: Statement = [
+      PUT,
+      numberArray(puts, (put) => put.partition),
+      bytesArray(puts, (put) => put.key),
+      bytesArray(puts, (put) => put.wholeKey),
+      numberArray(puts, (put) => put.epoch),
+      numberArray(puts, (put) => put.operation),
+      numberArray(puts, (put) => put.deadlineMs),
+      numberArray(puts, (put) => put.checksum),
+      numberArray(puts, (put) => put.value.length),
+      bytesArray(puts, (put) => (isInPieces(put) ? null : put.value)),
+    ];
+    const pieces = puts
+      .filter(isInPieces)
+      .flatMap(({ partition, key, value }) =>
+        piecesOf(value).map((bytes, piece): Statement => [INSERT_PIECE, partition, key, piece, bytes]),
+      );
+    return [...this.#removingPieces(puts), rows, ...pieces];
+  }
+
+  /** S9. Each incarnation adds one row, so each prunes once. */
+  async beat({ incarnation, address }: StoreUser, serves: boolean): Promise<NodeRow[]> {
+    const statements: Statement[] = serves ? [[BEAT, incarnation, address]] : [];
+    if (serves && !this.#hasPruned) statements.push([PRUNE]);
+    statements.push(['SELECT incarnation, address, beats FROM keyval_nodes ORDER BY incarnation'], ['COMMIT']);
+    try {
+      const rows = (await this.#beatLink.begin('write', statements)).at(-2) as Row[];
+      this.#hasPruned ||= serves;
+      return rows.map(([incarnation, address, beats]) => ({ incarnation, address, beats }) as NodeRow);
+    } catch (cause) {
+      throw this.#beatLink.failed(cause);
+    }
+  }
+
+  failed(cause: unknown): StoreError {
+    return this.#link.failed(cause);
+  }
+
+  isRace(cause: unknown): boolean {
+    return RACES.includes(stateOf(cause));
+  }
+
+  close(): void {
+    this.#link.close();
+    this.#beatLink.close();
+  }
+}
+
+function isInPieces({ value }: Put): boolean {
+  return value.length > PIECE_BYTES;
+}
+
+function deletion(table: string, keys: readonly RowKey[]): Statement {
+  const text = `DELETE FROM ${table} WHERE (partition, key) IN (${unnest('int8, bytea')})`;
+  return [text, numberArray(keys, (row) => row.partition), bytesArray(keys, (row) => row.key)];
+}

@@ -1,0 +1,66 @@
+/** S19: rows of a copy that are newer than a revision go to a backup file, which is synced before they are replaced. */
+import { appendFileSync, closeSync, fsyncSync, openSync, renameSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { compareRevisions, type Revision } from '../../base/revision.ts';
+import { BackupWriter } from '../../durable/backup-writer.ts';
+import { type Copy, type Rescue, StoreError } from '../../durable/store-port.ts';
+import { RowReader } from '../../durable/stored-rows.ts';
+import { fileTrouble } from '../file-trouble.ts';
+import { CopyScan } from './copy-scan.ts';
+import type { Database } from './database.ts';
+
+export interface RescueSettings {
+  readonly folder: string;
+  readonly partitions: number;
+  readonly version: string;
+}
+
+/** Within a transaction. The file is named after the mark, so that a batch which is tried again makes no second one. */
+export async function rescue(
+  database: Database,
+  copy: Copy | undefined,
+  above: Revision | null,
+  { folder, partitions, version }: RescueSettings,
+): Promise<Rescue[]> {
+  if (above === null || !copy?.mark) return [];
+  const { partition, mark } = copy;
+  const name = `rescued-${mark.cluster}-${partition}-${mark.epoch}-${mark.operation}`.replaceAll(/[^\w-]/g, '_');
+  const file = join(folder, `${name}.backup`);
+  const part = `${file}.part`;
+  let rows = 0;
+  try {
+    rmSync(part, { force: true });
+    const head = { cluster: mark.cluster, partitions, prefix: '', begunMs: mark.unixMs, version };
+    const writer = new BackupWriter(head, (bytes) => appendFileSync(part, bytes, { mode: 0o600 }));
+    writer.partition(partition, mark, mark.unixMs);
+    await new CopyScan(database, partition).run((bytes) => {
+      for (const row = new RowReader(bytes); row.next(); ) {
+        if (compareRevisions(row, above) <= 0) continue;
+        const ttlMs = row.deadlineMs === 0 ? 0 : Math.max(1, row.deadlineMs - mark.logMs);
+        writer.row(bytes.subarray(row.keyStart, row.keyEnd), bytes.subarray(row.keyEnd, row.end), row, ttlMs);
+        rows += 1;
+      }
+    });
+    if (rows === 0) return [];
+    writer.endPartition();
+    writer.finish();
+    sync(part, 'r+');
+    renameSync(part, file);
+    sync(folder, 'r');
+    return [{ partition, rows, file }];
+  } catch (cause) {
+    if ((cause as NodeJS.ErrnoException).syscall === undefined) throw cause;
+    throw new StoreError('passing', `rows of partition ${partition} cannot be rescued: ${fileTrouble(folder, cause)}`);
+  } finally {
+    rmSync(part, { force: true });
+  }
+}
+
+function sync(path: string, flags: 'r' | 'r+'): void {
+  const descriptor = openSync(path, flags);
+  try {
+    fsyncSync(descriptor);
+  } finally {
+    closeSync(descriptor);
+  }
+}

@@ -1,0 +1,195 @@
+/** The calls of a store as transactions, alike for both databases. It runs in the store's thread. */
+import { type Revision, revisionText } from '../../base/revision.ts';
+import {
+  type BatchPart,
+  type BatchResult,
+  type Claim,
+  type Copy,
+  type Mark,
+  type Page,
+  type ReadResult,
+  type Rescue,
+  StoreError,
+  type StoreUser,
+} from '../../durable/store-port.ts';
+import { BatchWrite, deleteRows } from './batch-write.ts';
+import { CopyScan } from './copy-scan.ts';
+import type { Database } from './database.ts';
+import type { Contents, StoreSettings } from './messages.ts';
+import { checkFormat, isOwnedBy, takeOwnership } from './ownership.ts';
+import { rescue } from './rescue.ts';
+import { copyOf, type Owner, ownerOf, SELECT_COPIES, SELECT_OWNER } from './tables.ts';
+
+/** Of nodes that make the tables at the same time one wins, and the others look again. */
+const RACES_MAX = 5;
+
+const CLAIM = `INSERT INTO keyval_partitions (partition, writer_epoch, writer)
+  SELECT partition, epoch, ?::text FROM unnest(?::bigint[], ?::bigint[]) AS claims (partition, epoch)
+  ON CONFLICT (partition) DO UPDATE SET writer_epoch = excluded.writer_epoch, writer = excluded.writer
+  WHERE keyval_partitions.writer_epoch < excluded.writer_epoch`;
+
+export class SqlStore {
+  readonly #database: Database;
+  readonly #settings: StoreSettings;
+  #user: StoreUser | null;
+  /** Tables and owner were in order, and nothing has failed since. */
+  #isChecked = false;
+
+  /** `user`: for whom a former thread had opened it. */
+  constructor(database: Database, settings: StoreSettings, user: StoreUser | null) {
+    this.#database = database;
+    this.#settings = settings;
+    this.#user = user;
+  }
+
+  get user(): StoreUser {
+    if (this.#user === null) throw new StoreError('passing', 'the store is not open yet');
+    return this.#user;
+  }
+
+  async open(user: StoreUser): Promise<void> {
+    const database = this.#database;
+    this.#isChecked = false;
+    for (let races = 0; !this.#isChecked; races += 1) {
+      try {
+        await database.begin('write');
+        await takeOwnership(database, user, this.#settings.adopt);
+        await database.query('COMMIT');
+        this.#user = user;
+        this.#isChecked = true;
+      } catch (cause) {
+        const error = database.failed(cause);
+        if (races === RACES_MAX || !database.isRace(cause)) throw error;
+      }
+    }
+  }
+
+  /** A store that turns unfit under a running node does not stop it: its memory may have the only keys that are left. */
+  async #call<T>(work: (database: Database) => Promise<T>): Promise<T> {
+    try {
+      if (!this.#isChecked && !this.#settings.isReadOnly) await this.open(this.user);
+      return await work(this.#database);
+    } catch (cause) {
+      this.#isChecked = false;
+      const error = this.#database.failed(cause);
+      throw error.trouble === 'unfit' && this.#user !== null ? new StoreError('passing', error.message) : error;
+    }
+  }
+
+  #checkOwner(owner: Owner | null): void {
+    if (this.#settings.isReadOnly || isOwnedBy(owner, this.user)) return;
+    const whose = owner === null ? 'no cluster' : `cluster ${owner.cluster}`;
+    throw new StoreError('passing', `it was restored or taken over by others, and belongs to ${whose} now`);
+  }
+
+  async #owner(): Promise<Owner | null> {
+    return ownerOf((await this.#database.query(SELECT_OWNER))[0]);
+  }
+
+  async #copies(): Promise<Copy[]> {
+    return (await this.#database.query(`${SELECT_COPIES} ORDER BY partition`)).map(copyOf);
+  }
+
+  contents(): Promise<Contents> {
+    return this.#call(async (database) => {
+      await database.begin('read');
+      const isStore = (await database.tables()).includes('keyval_store');
+      if (isStore) await checkFormat(database);
+      const owner = isStore ? await this.#owner() : null;
+      if (owner === null) throw new StoreError('unfit', 'no cluster has stored anything there');
+      const copies = await this.#copies();
+      await database.query('COMMIT');
+      return { cluster: owner.cluster, partitions: owner.partitions, copies };
+    });
+  }
+
+  /** A conflict locks the row even where the claim changes nothing, and so waits for a batch in doubt (S7). */
+  claim(claims: readonly Claim[]): Promise<Copy[]> {
+    return this.#call(async (database) => {
+      const sorted = claims.toSorted((one, other) => one.partition - other.partition);
+      const list = (field: keyof Claim): string => `{${sorted.map((claim) => claim[field]).join()}}`;
+      await database.begin(claims.length > 0 ? 'write' : 'read');
+      if (claims.length > 0) await database.query(CLAIM, this.user.incarnation, list('partition'), list('epoch'));
+      this.#checkOwner(await this.#owner());
+      const copies = await this.#copies();
+      await database.query('COMMIT');
+      return copies;
+    });
+  }
+
+  write(parts: readonly BatchPart[], next: () => Promise<Page | null>): Promise<BatchResult> {
+    return this.#call(async (database) => {
+      const partitions = parts.map(({ partition }) => partition);
+      const copies = await this.#lock(partitions);
+      const fits = (part: BatchPart): boolean => this.#fits(part, copies.get(part.partition));
+      const taken = parts.filter(fits);
+      const rescued: Rescue[] = [];
+      for (const { partition, isWhole, rescueAbove } of taken) {
+        if (isWhole) rescued.push(...(await this.#rescue(copies.get(partition), rescueAbove)));
+      }
+      const write = new BatchWrite(database, taken);
+      if (taken.length > 0 && (await write.run(next))) {
+        return {
+          leftOut: parts.flatMap((part) => (fits(part) ? [] : part.partition)),
+          refused: write.refused,
+          rescued,
+        };
+      }
+      await database.query('ROLLBACK');
+      return { leftOut: partitions, refused: [], rescued: [] };
+    });
+  }
+
+  async #lock(partitions: readonly number[]): Promise<Map<number, Copy>> {
+    const { owner, copies } = await this.#database.beginWith(partitions);
+    this.#checkOwner(owner);
+    return new Map(copies.map((copy) => [copy.partition, copy]));
+  }
+
+  /** S6. */
+  #fits({ from, writerEpoch }: BatchPart, copy: Copy | undefined): boolean {
+    if (revisionText(copy?.mark ?? null) !== revisionText(from)) return false;
+    return (
+      this.#database.kind === 'local' || (copy?.writerEpoch === writerEpoch && copy.writer === this.user.incarnation)
+    );
+  }
+
+  #rescue(copy: Copy | undefined, above: Revision | null): Promise<Rescue[]> {
+    const { rescueFolder: folder, version } = this.#settings;
+    return rescue(this.#database, copy, above, { folder, version, partitions: this.user.partitions });
+  }
+
+  read(partition: number, take: (rows: Uint8Array) => Promise<void>): Promise<ReadResult> {
+    return this.#call(async (database) => {
+      await database.begin('read');
+      this.#checkOwner(await this.#owner());
+      const [copy] = (await database.query(`${SELECT_COPIES} WHERE partition = ?`, partition)).map(copyOf);
+      const mark = copy?.mark ?? null;
+      const scan = new CopyScan(database, partition);
+      try {
+        if (mark !== null) await scan.run(take);
+        await database.query('COMMIT');
+      } catch (cause) {
+        const error = database.failed(cause);
+        if (error.trouble !== 'damaged') throw error;
+        return { mark, damage: error.message };
+      }
+      return { mark, damage: mark === null ? null : damageOf(scan, mark) };
+    });
+  }
+
+  drop(partition: number, rescueAbove: Revision | null): Promise<Rescue[]> {
+    return this.#call(async (database) => {
+      const rescued = await this.#rescue((await this.#lock([partition])).get(partition), rescueAbove);
+      await deleteRows(database, partition);
+      await database.query('DELETE FROM keyval_partitions WHERE partition = ?', partition);
+      await database.query('COMMIT');
+      return rescued;
+    });
+  }
+}
+
+function damageOf({ sound, damaged }: CopyScan, { keys, refused }: Mark): string | null {
+  if (damaged > 0) return `the checksum is wrong in ${damaged} of ${sound + damaged} rows`;
+  return sound === keys - refused ? null : `its mark counts ${keys - refused} rows, but it has ${sound}`;
+}

@@ -1,0 +1,223 @@
+/** S22: SQLite as the database of a store. Its calls block, which is why the store has a thread. */
+import { DatabaseSync, type StatementSync } from 'node:sqlite';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { type RefusedRow, StoreError } from '../../durable/store-port.ts';
+import { fileTrouble } from '../file-trouble.ts';
+import type { Database, Locked, Row, Value } from './database.ts';
+import { type Changes, type KeyRow, piecesOf } from './key-rows.ts';
+import type { SqliteFile } from './sqlite-file.ts';
+import {
+  copyOf,
+  type Dialect,
+  INSERT_PIECE,
+  KEY_COLUMNS,
+  MARK_COLUMNS,
+  ownerOf,
+  SELECT_COPIES,
+  SELECT_OWNER,
+  upsertOf,
+} from './tables.ts';
+
+/** A search in a table without rowids reads the whole of each row that it passes, so larger values lie apart. */
+const INLINE_BYTES_MAX = 8192;
+const SCAN_ROWS = 512;
+const CHECKPOINT_BYTES = 64 * 1024 * 1024;
+const WAL_BYTES_TOLD = 1024 * 1024 * 1024;
+
+const PRAGMAS = `PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON; PRAGMA wal_autocheckpoint = 0;
+  PRAGMA journal_size_limit = ${CHECKPOINT_BYTES}; PRAGMA cache_size = -16384; PRAGMA cell_size_check = ON`;
+const PUT = upsertOf('keyval_keys', KEY_COLUMNS, 2, 'VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)');
+const MARK = upsertOf('keyval_partitions', MARK_COLUMNS, 1, 'VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)');
+const SELECT_COPY = `${SELECT_COPIES} WHERE partition = ?`;
+/** As reals: node:sqlite throws at an integer above 2^53, which a damaged row may have. */
+const SCAN = `SELECT key, whole_key, epoch + 0.0, operation + 0.0, deadline_ms + 0.0, checksum + 0.0, length + 0.0, value
+  FROM keyval_keys WHERE partition = ?`;
+
+const Code = { busy: 5, readOnly: 8, io: 10, corrupt: 11, full: 13, cannotOpen: 14, noDatabase: 26 } as const;
+/** IOERR_WRITE, _NOMEM, _SHMOPEN and _SHMSIZE: what quotas and full disks cause. Nothing that was synced is in doubt. */
+const LACKS_ROOM: readonly number[] = [Code.full, 778, 3082, 4618, 4874];
+const DAMAGE: readonly number[] = [Code.io, Code.corrupt, Code.noDatabase];
+const advice: Readonly<Record<number, string>> = {
+  [Code.busy]: '; another program is writing to the file',
+  [Code.readOnly]: '; this user must be able to write the file and its folder',
+  [Code.cannotOpen]: '; check the permissions of the file and its folder',
+};
+
+export class Sqlite implements Database {
+  readonly kind = 'local';
+  readonly dialect: Dialect = {
+    number: 'integer',
+    bytes: 'blob',
+    tableOptions: 'STRICT',
+    keysOptions: ', WITHOUT ROWID',
+    forUpdate: '',
+  };
+  readonly #file: SqliteFile;
+  readonly #isReadOnly: boolean;
+  readonly #warn: (message: string) => void;
+  readonly #statements: Map<string, StatementSync> = new Map();
+  #connection: DatabaseSync | null = null;
+  #hasPieces = true;
+  #isWalTold = false;
+  /** Found between calls; the next one tells it. */
+  #damage: StoreError | null = null;
+
+  constructor(file: SqliteFile, isReadOnly: boolean, warn: (message: string) => void) {
+    this.#file = file;
+    this.#isReadOnly = isReadOnly;
+    this.#warn = warn;
+  }
+
+  async #connect(): Promise<void> {
+    if (!this.#isReadOnly) this.#file.hold();
+    this.#connection = new DatabaseSync(this.#file.path, { readOnly: this.#isReadOnly, timeout: 1000 });
+    try {
+      const [[other] = []] = this.#all("SELECT name FROM sqlite_schema WHERE type = 'table'");
+      if (other !== undefined && (await this.tables()).length === 0)
+        throw new StoreError(
+          'unfit',
+          `it is the database of another program, with a table ${other}; name another file`,
+        );
+      if (!this.#isReadOnly) this.#connection.exec(PRAGMAS);
+    } catch (cause) {
+      this.#disconnect();
+      throw cause;
+    }
+  }
+
+  #prepared(text: string): StatementSync {
+    let statement = this.#statements.get(text);
+    if (statement === undefined) {
+      if (this.#connection === null) throw new StoreError('passing', 'the store was closed');
+      statement = this.#connection.prepare(text);
+      statement.setReturnArrays(true);
+      this.#statements.set(text, statement);
+    }
+    return statement;
+  }
+
+  #all(text: string, ...values: Value[]): Row[] {
+    return this.#prepared(text).all(...values) as unknown as Row[];
+  }
+
+  async query(text: string, ...values: Value[]): Promise<Row[]> {
+    return this.#all(text, ...values);
+  }
+
+  async begin(access: 'read' | 'write'): Promise<void> {
+    const damage = this.#damage;
+    this.#damage = null;
+    if (damage !== null) throw damage;
+    this.#file.checkInPlace();
+    if (this.#connection === null) await this.#connect();
+    this.#all(access === 'read' ? 'BEGIN' : 'BEGIN IMMEDIATE');
+  }
+
+  async beginWith(partitions: readonly number[]): Promise<Locked> {
+    await this.begin('write');
+    const [owner] = this.#all(SELECT_OWNER);
+    this.#hasPieces = Boolean(owner?.[3]);
+    return { owner: ownerOf(owner), copies: partitions.flatMap((one) => this.#all(SELECT_COPY, one).map(copyOf)) };
+  }
+
+  async tables(): Promise<string[]> {
+    return this.#all("SELECT name FROM sqlite_schema WHERE name GLOB 'keyval_*'").map(([name]) => name as string);
+  }
+
+  async *scan(partition: number): AsyncGenerator<KeyRow[]> {
+    let rows: KeyRow[] = [];
+    try {
+      for (const row of this.#prepared(SCAN).iterate(partition)) {
+        if (rows.push(row as unknown as KeyRow) < SCAN_ROWS) continue;
+        yield rows;
+        rows = [];
+        await nextTurn();
+      }
+    } catch (cause) {
+      yield rows;
+      throw cause;
+    }
+    yield rows;
+  }
+
+  async apply({ removals, puts }: Changes): Promise<RefusedRow[]> {
+    const removePieces = this.#prepared('DELETE FROM keyval_pieces WHERE partition = ? AND key = ?');
+    const remove = this.#prepared('DELETE FROM keyval_keys WHERE partition = ? AND key = ?');
+    const put = this.#prepared(PUT);
+    if (this.#hasPieces) for (const { partition, key } of [...removals, ...puts]) removePieces.run(partition, key);
+    for (const { partition, key } of removals) remove.run(partition, key);
+    for (const { partition, key, wholeKey, epoch, operation, deadlineMs, checksum, value } of puts) {
+      const isInline = value.length <= INLINE_BYTES_MAX;
+      put.run(partition, key, wholeKey, epoch, operation, deadlineMs, checksum, value.length, isInline ? value : null);
+      if (isInline) continue;
+      for (const [piece, bytes] of piecesOf(value).entries()) this.#all(INSERT_PIECE, partition, key, piece, bytes);
+    }
+    return [];
+  }
+
+  async finish(changes: Changes, marks: readonly Row[]): Promise<boolean> {
+    await this.apply(changes);
+    for (const mark of marks) this.#all(MARK, ...mark);
+    this.#all('COMMIT');
+    return true;
+  }
+
+  /** Between batches, once the last is answered. The next one begins the WAL anew, and cuts it to the limit. */
+  tidy(): void {
+    try {
+      const bytes = this.#file.walBytes;
+      if (bytes <= CHECKPOINT_BYTES || this.#connection?.isTransaction !== false) return;
+      const [[, frames, moved] = []] = this.#all('PRAGMA wal_checkpoint(PASSIVE)');
+      const isHeldUp = frames !== moved && bytes >= WAL_BYTES_TOLD;
+      if (isHeldUp && !this.#isWalTold)
+        this.#warn(`${this.#file.path}-wal has grown to ${bytes} bytes: end the program that keeps reading the file`);
+      this.#isWalTold = isHeldUp;
+    } catch (cause) {
+      const error = this.#errorOf(cause);
+      if (error.trouble === 'damaged') this.#damage = error;
+    }
+  }
+
+  /** Closing rolls back whatever is open and frees the WAL's space; the next connection sees permissions that were mended. */
+  failed(cause: unknown): StoreError {
+    this.#disconnect();
+    return this.#errorOf(cause);
+  }
+
+  #errorOf(cause: unknown): StoreError {
+    if (cause instanceof StoreError) return cause;
+    const { errcode, code, message } = cause as NodeJS.ErrnoException & { errcode?: number };
+    if (code === 'ERR_OUT_OF_RANGE') return new StoreError('damaged', `the file is damaged: ${message}`);
+    if (errcode === undefined) return new StoreError('passing', fileTrouble(this.#file.path, cause));
+    if (LACKS_ROOM.includes(errcode))
+      return new StoreError('passing', `the file cannot be written (${message}); free some space on its disk`);
+    if (DAMAGE.includes(errcode & 0xff))
+      return new StoreError('damaged', `the file is damaged, or is no store of keyval (${message})`);
+    return new StoreError('passing', `${message}${advice[errcode & 0xff] ?? ''}`);
+  }
+
+  isRace(): boolean {
+    return false;
+  }
+
+  setAside(): string {
+    try {
+      this.#disconnect();
+      return this.#file.setAside();
+    } catch (cause) {
+      throw this.#errorOf(cause);
+    }
+  }
+
+  #disconnect(): void {
+    const connection = this.#connection;
+    this.#connection = null;
+    this.#statements.clear();
+    connection?.close();
+  }
+
+  close(): void {
+    this.#disconnect();
+    this.#file.release();
+  }
+}

@@ -1,0 +1,87 @@
+/** The port of a store, with the database in a thread of its own. */
+import type { Revision } from '../../base/revision.ts';
+import type {
+  Batch,
+  BatchResult,
+  Claim,
+  Copy,
+  NodeRow,
+  Page,
+  ReadResult,
+  Rescue,
+  StoreKind,
+  StorePort,
+  StoreUser,
+} from '../../durable/store-port.ts';
+import { storeName } from '../../durable/store-url.ts';
+import { type Contents, type StoreSettings, WINDOW_BYTES } from './messages.ts';
+import { StoreThread } from './store-thread.ts';
+
+/** Packed for each that was taken, until the window is full: the main thread has other work between them. */
+const PAGES_AT_ONCE = 2;
+
+export class StoreProxy implements StorePort {
+  readonly kind: StoreKind;
+  readonly name: string;
+  readonly #thread: StoreThread;
+
+  constructor(settings: StoreSettings, warn: (message: string) => void) {
+    this.kind = settings.place.kind;
+    this.name = storeName(settings.place);
+    this.#thread = new StoreThread({ settings, user: null }, warn);
+  }
+
+  async open(user: StoreUser): Promise<void> {
+    await this.#thread.call({ kind: 'open', user });
+    this.#thread.work = { ...this.#thread.work, user };
+  }
+
+  contents(): Promise<Contents> {
+    return this.#thread.call({ kind: 'contents' });
+  }
+
+  claim(claims: readonly Claim[]): Promise<readonly Copy[]> {
+    return this.#thread.call({ kind: 'claim', claims });
+  }
+
+  write(batch: Batch): Promise<BatchResult> {
+    let bytesOnTheWay = 0;
+    let hasMore = true;
+    const next = (): Page | null => {
+      const page = batch.next();
+      hasMore = page?.isLast === false;
+      bytesOnTheWay += page?.rows.length ?? 0;
+      return page;
+    };
+    return this.#thread.call({ kind: 'write', parts: batch.parts, page: next() }, (flow, reply) => {
+      if (flow.kind === 'taken') bytesOnTheWay -= flow.bytes;
+      for (let pages = 0; pages < PAGES_AT_ONCE && hasMore && bytesOnTheWay < WINDOW_BYTES; pages += 1)
+        reply({ kind: 'page', page: next() });
+    });
+  }
+
+  read(partition: number, take: (rows: Uint8Array) => void): Promise<ReadResult> {
+    return this.#thread.call({ kind: 'read', partition }, (flow, reply) => {
+      if (flow.kind !== 'page' || flow.page === null) return;
+      const bytes = flow.page.rows.length;
+      take(flow.page.rows);
+      reply({ kind: 'taken', bytes });
+    });
+  }
+
+  drop(partition: number, rescueAbove: Revision | null): Promise<readonly Rescue[]> {
+    return this.#thread.call({ kind: 'drop', partition, rescueAbove });
+  }
+
+  setAside(): Promise<string> {
+    return this.#thread.call({ kind: 'setAside' });
+  }
+
+  beat(serves: boolean): Promise<readonly NodeRow[]> {
+    return this.#thread.call({ kind: 'beat', serves });
+  }
+
+  close(): Promise<void> {
+    return this.#thread.close();
+  }
+}

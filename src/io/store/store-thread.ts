@@ -1,0 +1,127 @@
+/** The main thread's side of a store's thread. It is started by the first call, and anew by the next if it ends or hangs. */
+import { Worker } from 'node:worker_threads';
+import { StoreError } from '../../durable/store-port.ts';
+import { ownStart, programOf } from '../threads.ts';
+import {
+  ALIVE_MS,
+  type Call,
+  type Flow,
+  type FromThread,
+  type StoreWork,
+  type ToThread,
+  transferOf,
+} from './messages.ts';
+
+export type FlowHandler = (flow: Flow, reply: (flow: Flow) => void) => void;
+
+interface Pending {
+  readonly resolve: (result: never) => void;
+  readonly reject: (error: unknown) => void;
+  readonly onFlow: FlowHandler | undefined;
+}
+
+export class StoreThread {
+  /** What the next thread begins with. */
+  work: StoreWork;
+  readonly #warn: (message: string) => void;
+  readonly #pending: Map<number, Pending> = new Map();
+  #worker: Worker | null = null;
+  #watch: NodeJS.Timeout | undefined;
+  /** Counted by the watch, so that a stall of the whole process is not held against the thread. */
+  #silentMs = 0;
+  #lastId = 0;
+  #ended: Promise<unknown> = Promise.resolve();
+  #closing: Promise<void> | null = null;
+
+  constructor(work: StoreWork, warn: (message: string) => void) {
+    this.work = work;
+    this.#warn = warn;
+  }
+
+  call<T>(call: Call, onFlow?: FlowHandler): Promise<T> {
+    return new Promise<T>((resolve, reject) => {
+      if (this.#closing !== null) throw new StoreError('passing', 'the store was closed');
+      this.#worker ??= this.#start();
+      this.#lastId += 1;
+      this.#post({ ...call, id: this.#lastId });
+      this.#pending.set(this.#lastId, { resolve, reject, onFlow });
+      this.#worker.ref();
+    });
+  }
+
+  #post(message: ToThread): void {
+    this.#worker?.postMessage(message, transferOf(message));
+  }
+
+  #start(): Worker {
+    const worker = spawn(this.work);
+    const ended = (why: string): void => {
+      if (this.#worker === worker) this.#end(new StoreError('passing', `the thread of the store ${why}`));
+    };
+    worker.on('message', (message: FromThread) => this.#worker === worker && this.#hear(message));
+    worker.on('error', (error) => ended(`has failed: ${error instanceof Error ? error.message : error}`));
+    worker.on('exit', (code) => ended(`has ended with ${code}`));
+    this.#silentMs = 0;
+    this.#watch = setInterval(() => {
+      this.#silentMs = this.#pending.size === 0 ? 0 : this.#silentMs + ALIVE_MS;
+      if (this.#silentMs >= this.work.settings.limits.silenceMs)
+        ended(`was blocked for ${this.#silentMs} ms; check the disk`);
+    }, ALIVE_MS).unref();
+    return worker;
+  }
+
+  #hear(message: FromThread): void {
+    this.#silentMs = 0;
+    if (message.kind === 'alive') return;
+    if (message.kind === 'warning') return this.#warn(message.message);
+    const { id } = message;
+    const pending = this.#pending.get(id) as Pending;
+    if (message.kind === 'page' || message.kind === 'taken') {
+      try {
+        return pending.onFlow?.(message, (flow) => this.#post({ ...flow, id }));
+      } catch (error) {
+        pending.reject(error);
+        return this.#end(new StoreError('passing', 'another call of the store was broken off'));
+      }
+    }
+    this.#pending.delete(id);
+    if (this.#pending.size === 0) this.#worker?.unref();
+    if (message.kind === 'done') pending.resolve(message.result as never);
+    else pending.reject(new StoreError(message.trouble, message.message));
+  }
+
+  /** Its connections, transactions and locks end with it. */
+  #end(error: StoreError): void {
+    clearInterval(this.#watch);
+    this.#ended = this.#worker?.terminate() ?? this.#ended;
+    this.#worker?.unref();
+    this.#worker = null;
+    for (const { reject } of this.#pending.values()) reject(error);
+    this.#pending.clear();
+  }
+
+  /** Calls under way fail. A thread that is blocked is not waited for beyond the limit. */
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  async #close(): Promise<void> {
+    const { promise: late, resolve } = Promise.withResolvers<void>();
+    const timer = setTimeout(resolve, this.work.settings.limits.answerMs);
+    if (this.#worker !== null) await Promise.race([Promise.allSettled([this.call({ kind: 'close' })]), late]);
+    this.#end(new StoreError('passing', 'the store was closed'));
+    await Promise.race([this.#ended, late]);
+    clearTimeout(timer);
+  }
+}
+
+function spawn(workerData: StoreWork): Worker {
+  // That node:sqlite is experimental, or what the next pg will drop, is no news for who runs a node.
+  const options = { name: 'keyval store', ...ownStart(), execArgv: ['--no-warnings'], workerData };
+  try {
+    return new Worker(new URL(programOf('store/worker')), options);
+  } catch (cause) {
+    throw new StoreError('passing', `the thread of the store cannot be started: ${(cause as Error).message}`);
+  }
+}

@@ -1,0 +1,87 @@
+/** The tables of a store (docs/store-format.md), and the rows that tell of owner and marks. */
+import type { Copy, Mark } from '../../durable/store-port.ts';
+
+export const STORE_FORMAT = 1;
+export const TABLES = ['keyval_store', 'keyval_partitions', 'keyval_keys', 'keyval_pieces', 'keyval_nodes'] as const;
+
+export interface Dialect {
+  readonly number: string;
+  readonly bytes: string;
+  /** Behind the columns of every table, and behind that for the table of keys. */
+  readonly tableOptions: string;
+  readonly keysOptions: string;
+  /** Behind a SELECT whose rows are to be locked. */
+  readonly forUpdate: string;
+}
+
+export function creationOf(table: (typeof TABLES)[number], dialect: Dialect): string {
+  const numbers = (...names: string[]): string => names.map((name) => `${name} ${dialect.number} NOT NULL`).join(', ');
+  const { number, bytes, tableOptions, keysOptions } = dialect;
+  const columns = {
+    keyval_store: `${numbers('id', 'format')}, cluster text NOT NULL, ${numbers('partitions')}, member text NOT NULL,
+      PRIMARY KEY (id)`,
+    keyval_partitions: `${numbers('partition')}, writer_epoch ${number} NOT NULL DEFAULT 0, writer text NOT NULL DEFAULT '',
+      cluster text, ${MARK_NUMBERS.map((name) => `${name} ${number}`).join(', ')}, PRIMARY KEY (partition)`,
+    keyval_keys: `${numbers('partition')}, key ${bytes} NOT NULL, whole_key ${bytes},
+      ${numbers('epoch', 'operation', 'deadline_ms', 'checksum', 'length')}, value ${bytes}, PRIMARY KEY (partition, key)`,
+    keyval_pieces: `${numbers('partition')}, key ${bytes} NOT NULL, ${numbers('piece')}, bytes ${bytes} NOT NULL,
+      PRIMARY KEY (partition, key, piece)`,
+    keyval_nodes: `incarnation text NOT NULL, address text NOT NULL, ${numbers('beats', 'unix_ms')}, PRIMARY KEY (incarnation)`,
+  };
+  return `CREATE TABLE ${table} (${columns[table]}) ${tableOptions}${table === 'keyval_keys' ? keysOptions : ''}`;
+}
+
+export interface Owner {
+  readonly format: number;
+  readonly cluster: string;
+  readonly partitions: number;
+}
+
+/** The last column tells whether any value lies in pieces: most stores have none to delete. */
+export const SELECT_OWNER =
+  'SELECT format, cluster, partitions, EXISTS (SELECT 1 FROM keyval_pieces) FROM keyval_store';
+
+export function ownerOf(row: readonly unknown[] | undefined): Owner | null {
+  if (row === undefined) return null;
+  const [format, cluster, partitions] = row as [number, string, number];
+  return { format, cluster, partitions };
+}
+
+const MARK_NUMBERS = ['epoch', 'operation', 'position', 'log_ms', 'unix_ms', 'keys', 'refused'];
+export const MARK_COLUMNS: readonly string[] = ['partition', 'cluster', ...MARK_NUMBERS];
+export const SELECT_COPIES: string = `SELECT writer_epoch, writer, ${MARK_COLUMNS.join(', ')} FROM keyval_partitions`;
+
+/** In the order of `MARK_COLUMNS`. */
+export function markRow(partition: number, mark: Mark): (string | number)[] {
+  const { cluster, epoch, operation, position, logMs, unixMs, keys, refused } = mark;
+  return [partition, cluster, epoch, operation, position, Math.floor(logMs), Math.floor(unixMs), keys, refused];
+}
+
+type CopyRow = [number, string, number, string | null, number, number, number, number, number, number, number];
+
+export function copyOf(row: readonly unknown[]): Copy {
+  const [writerEpoch, writer, partition, cluster, epoch, operation, position, logMs, unixMs, keys, refused] =
+    row as CopyRow;
+  const mark = cluster === null ? null : { cluster, epoch, operation, position, logMs, unixMs, keys, refused };
+  return { partition, writerEpoch, writer, mark };
+}
+
+export const KEY_COLUMNS: readonly string[] = [
+  'partition',
+  'key',
+  'whole_key',
+  'epoch',
+  'operation',
+  'deadline_ms',
+  'checksum',
+  'length',
+  'value',
+];
+export const INSERT_PIECE = 'INSERT INTO keyval_pieces (partition, key, piece, bytes) VALUES (?, ?, ?, ?)';
+
+/** Writes the rows of `source` over those that are equal in the first `keyColumns` columns. */
+export function upsertOf(table: string, columns: readonly string[], keyColumns: number, source: string): string {
+  const updates = columns.slice(keyColumns).map((name) => `${name} = excluded.${name}`);
+  return `INSERT INTO ${table} (${columns.join(', ')}) ${source}
+    ON CONFLICT (${columns.slice(0, keyColumns).join(', ')}) DO UPDATE SET ${updates.join(', ')}`;
+}

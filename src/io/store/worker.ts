@@ -1,0 +1,118 @@
+/** The program of a store's thread: it answers the calls of store-thread.ts. Only the database that is used is loaded. */
+import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
+import { type Page, StoreError } from '../../durable/store-port.ts';
+import {
+  ALIVE_MS,
+  type Call,
+  type Flow,
+  type FromThread,
+  type StoreWork,
+  type ToThread,
+  transferOf,
+  WINDOW_BYTES,
+} from './messages.ts';
+import type { Postgres } from './postgres.ts';
+import { SqlStore } from './sql-store.ts';
+import type { Sqlite } from './sqlite.ts';
+import { SqliteFile } from './sqlite-file.ts';
+
+const port = parentPort as MessagePort;
+const { settings, user } = workerData as StoreWork;
+
+function post(message: FromThread): void {
+  port.postMessage(message, transferOf(message));
+}
+
+/** The pages of one call. */
+class Pages {
+  readonly #id: number;
+  readonly #arrived: (Page | null)[] = [];
+  #bytesOnTheWay = 0;
+  #wake: (() => void) | null = null;
+
+  constructor(id: number) {
+    this.#id = id;
+  }
+
+  hear(flow: Flow): void {
+    if (flow.kind === 'page') this.#arrived.push(flow.page);
+    else this.#bytesOnTheWay -= flow.bytes;
+    this.#wake?.();
+  }
+
+  async next(): Promise<Page | null> {
+    while (this.#arrived.length === 0) await this.#news();
+    const page = this.#arrived.shift() ?? null;
+    if (page?.isLast === false) post({ id: this.#id, kind: 'taken', bytes: page.rows.length });
+    return page;
+  }
+
+  async send(rows: Uint8Array): Promise<void> {
+    this.#bytesOnTheWay += rows.length;
+    post({ id: this.#id, kind: 'page', page: { rows, isLast: false } });
+    while (this.#bytesOnTheWay >= WINDOW_BYTES) await this.#news();
+  }
+
+  #news(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#wake = resolve;
+    });
+  }
+}
+
+async function loadDatabase(): Promise<Sqlite | Postgres> {
+  const { place, limits, isReadOnly } = settings;
+  if (place.kind === 'shared') return new (await import('./postgres.ts')).Postgres(place.url, limits);
+  const { Sqlite } = await import('./sqlite.ts');
+  return new Sqlite(new SqliteFile(place.path, limits.holderMs), isReadOnly, (message) =>
+    post({ kind: 'warning', message }),
+  );
+}
+
+const database = await loadDatabase();
+const store = new SqlStore(database, settings, user);
+const calls = new Map<number, Pages>();
+
+function perform(call: Call, pages: Pages): unknown {
+  switch (call.kind) {
+    case 'open':
+      return store.open(call.user);
+    case 'contents':
+      return store.contents();
+    case 'claim':
+      return store.claim(call.claims);
+    case 'write':
+      pages.hear({ kind: 'page', page: call.page });
+      return store.write(call.parts, () => pages.next());
+    case 'read':
+      return store.read(call.partition, (rows) => pages.send(rows));
+    case 'drop':
+      return store.drop(call.partition, call.rescueAbove);
+    case 'setAside':
+      return (database as Sqlite).setAside();
+    case 'beat':
+      return (database as Postgres).beat(store.user, call.serves);
+    case 'close':
+      return database.close();
+  }
+}
+
+/** Any error but a StoreError ends the thread; the next call gets a new one. */
+async function answer(id: number, call: Call): Promise<void> {
+  const pages = new Pages(id);
+  calls.set(id, pages);
+  try {
+    post({ id, kind: 'done', result: await perform(call, pages) });
+    if (database.kind === 'local' && (call.kind === 'write' || call.kind === 'drop')) database.tidy();
+  } catch (error) {
+    if (!(error instanceof StoreError)) throw error;
+    post({ id, kind: 'failed', trouble: error.trouble, message: error.message });
+  }
+  calls.delete(id);
+}
+
+port.on('message', (message: ToThread) => {
+  if (message.kind === 'page' || message.kind === 'taken') calls.get(message.id)?.hear(message);
+  else void answer(message.id, message);
+});
+setInterval(() => calls.size > 0 && post({ kind: 'alive' }), ALIVE_MS);

@@ -1,0 +1,132 @@
+/** A PostgreSQL server of the machine's installation, for tests and benchmarks: in a temporary folder, on a free loopback port. */
+import { type ChildProcess, execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { chownSync, existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { type AddressInfo, createServer } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import pg from 'pg';
+
+const DEBIAN_FOLDER = '/usr/lib/postgresql';
+/** The server refuses to run as root; then it runs as nobody. */
+const account = process.getuid?.() === 0 ? { uid: 65534, gid: 65534 } : null;
+
+export class PostgresServer implements AsyncDisposable {
+  readonly port: number;
+  /** Of the user `keyval`, who may do everything. */
+  readonly password: string = crypto.randomUUID();
+  readonly #folder: string = mkdtempSync(join(tmpdir(), 'keyval-postgres-'));
+  readonly #syncs: boolean;
+  readonly #atExit = (): void => void this.#process?.kill('SIGQUIT');
+  #process: ChildProcess | null = null;
+  #databases = 0;
+
+  private constructor(port: number, syncs: boolean) {
+    this.port = port;
+    this.#syncs = syncs;
+  }
+
+  /** Makes one and starts it. `syncs`: whether commits wait for the disk, as in production. */
+  static async create({ syncs = true }: { readonly syncs?: boolean } = {}): Promise<PostgresServer> {
+    const server = new PostgresServer(await freePort(), syncs);
+    process.on('exit', server.#atExit);
+    try {
+      await server.#initialize();
+      await server.start();
+      return server;
+    } catch (cause) {
+      await server.close();
+      throw new Error(`PostgreSQL (apt-get install postgresql) does not start: ${(cause as Error).message}`, { cause });
+    }
+  }
+
+  async #initialize(): Promise<void> {
+    const cwd = this.#folder;
+    writeFileSync(join(cwd, 'password'), this.password);
+    if (account !== null) for (const path of [cwd, join(cwd, 'password')]) chownSync(path, account.uid, account.gid);
+    const args = '-D data -U keyval --pwfile password -A scram-sha-256 -E UTF8 --no-locale --no-sync'.split(' ');
+    await promisify(execFile)(programOf('initdb'), args, { cwd, ...account });
+  }
+
+  /** Again after `stop`, with the same port and data. */
+  async start(): Promise<void> {
+    const args = ['-D', 'data', '-h', '127.0.0.1', '-p', String(this.port), '-k', '', '-c', `fsync=${this.#syncs}`];
+    const child = spawn(programOf('postgres'), args, {
+      cwd: this.#folder,
+      stdio: ['ignore', 'ignore', 'pipe'],
+      ...account,
+    });
+    this.#process = child;
+    let log = '';
+    await new Promise<void>((resolve, reject) => {
+      child.stderr.on('data', (chunk) => {
+        log = log.slice(-2000) + chunk;
+        if (log.includes('ready to accept connections')) resolve();
+      });
+      child.on('error', reject).on('close', () => {
+        this.#process = null;
+        reject(new Error(log));
+      });
+    });
+  }
+
+  /** `crash`: without a checkpoint, so that the next start recovers. */
+  async stop(how: 'clean' | 'crash' = 'clean'): Promise<void> {
+    if (this.#process === null) return;
+    this.#process.kill(how === 'clean' ? 'SIGINT' : 'SIGQUIT');
+    await once(this.#process, 'close');
+  }
+
+  /** With the password. */
+  url(database = 'postgres'): string {
+    return `postgres://keyval:${this.password}@127.0.0.1:${this.port}/${database}`;
+  }
+
+  /** Gives the URL of a new, empty one. */
+  async createDatabase(): Promise<string> {
+    this.#databases += 1;
+    const name = `store${this.#databases}`;
+    await queryPostgres(this.url(), `CREATE DATABASE ${name}`);
+    return this.url(name);
+  }
+
+  /** Stops it and removes its data. */
+  async close(): Promise<void> {
+    await this.stop('crash');
+    process.off('exit', this.#atExit);
+    rmSync(this.#folder, { recursive: true, force: true });
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}
+
+/** Runs SQL on a connection of its own; gives the rows if it is one statement. */
+export async function queryPostgres(url: string, text: string): Promise<Record<string, unknown>[]> {
+  const client = new pg.Client(url);
+  await client.connect();
+  try {
+    return (await client.query(text)).rows ?? [];
+  } finally {
+    await client.end();
+  }
+}
+
+/** Debian's newest, or else the one on the path. */
+function programOf(name: string): string {
+  const versions = existsSync(DEBIAN_FOLDER) ? readdirSync(DEBIAN_FOLDER) : [];
+  const paths = versions
+    .sort((one, other) => Number(other) - Number(one))
+    .map((one) => join(DEBIAN_FOLDER, one, 'bin', name));
+  return paths.find((path) => existsSync(path)) ?? name;
+}
+
+async function freePort(): Promise<number> {
+  const server = createServer().listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const { port } = server.address() as AddressInfo;
+  await once(server.close(), 'close');
+  return port;
+}
