@@ -1,0 +1,77 @@
+/** How a node is given a store: options, what is checked at the start, and the progress file. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import test from 'ava';
+import { printedConfiguration } from '../../../src/cli/config/configuration.ts';
+import { nodeConfiguration } from '../../../src/cli/node/node-configuration.ts';
+import { StateDirectory } from '../../../src/io/state-directory.ts';
+import { DiskProgressFile } from '../../../src/io/store/progress-file.ts';
+import { checkNodeOptions, type NodeOptions } from '../../../src/node-options.ts';
+import { readIdentity } from '../../../src/raft/identity.ts';
+import { startNode } from '../../../src/start-node.ts';
+import { folderOf } from './support/stores.ts';
+
+const store = 'sqlite:keys.db';
+const configured = (environment: Record<string, string>) =>
+  nodeConfiguration({ _: [] }, environment, { tryAddress: false });
+
+test('a lone node with a store has a state directory, and load asks for nothing', (t) => {
+  t.like(checkNodeOptions({ store, onLoss: 'load' }, ''), {
+    data: './keyval-data/127.0.0.1-6234',
+    store: { place: { kind: 'local', path: 'keys.db' }, adopt: null },
+    settings: { storeMode: 'behind', isNew: false, own: { onLoss: null } },
+  });
+  t.like(checkNodeOptions({ store, storeMode: 'through', storeAdopt: '0e~1-4f', onLoss: 'stop' }, ''), {
+    store: { adopt: '0e~1-4f' },
+    settings: { storeMode: 'through', own: { onLoss: 'stop' } },
+  });
+});
+
+test('options that do not go together are named', (t) => {
+  const refuses = (options: NodeOptions, message: RegExp) =>
+    t.throws(() => checkNodeOptions(options, ''), { code: 'KV_USAGE', message });
+  refuses({ storeMode: 'through' }, /^--store-mode needs a store/);
+  refuses({ storeAdopt: 'aa' }, /^--store-adopt needs a store/);
+  refuses({ onLoss: 'load' }, /^--on-loss load needs a store/);
+  refuses({ store, witness: true }, /leave out --store/);
+  refuses({ store, port: 0 }, /^--store with port 0/);
+  refuses({ store, storeAdopt: 'yes' }, /the id of a cluster/);
+  for (const store of ['', 'keys.db', 'sqlite:', 'sqlite::memory:', 'sqlite:a/', 'sqlite:a\n', 'postgres://h:port/d'])
+    refuses({ store }, /^--store is sqlite:PATH or/);
+});
+
+test('S23: no password is in what is said of a configuration', async (t) => {
+  const good = ['u:hunter2@h/d', 'u:x@hunter2@h/d', 'u@h/d?password=hunter2'].map((rest) => `postgres://${rest}`);
+  for (const url of [...good, 'postgres://u:1/hunter2@h/d', 'postgres:u:hunter2@h', 'host=h password=hunter2']) {
+    const { found, problems, summary } = await configured({ KEYVAL_STORE: url });
+    t.notRegex([printedConfiguration(found), summary, ...problems].join(), /hunter2/);
+    t.is(summary.endsWith('store postgres://u@h/d (behind)'), good.includes(url));
+  }
+});
+
+test('a path in a configuration file is relative to its folder', async (t) => {
+  const folder = folderOf(t);
+  writeFileSync(join(folder, 'node.json'), JSON.stringify({ store }));
+  const { options, found } = await configured({ KEYVAL_CONFIG: join(folder, 'node.json') });
+  t.is(options.store, `sqlite:${folder}/keys.db`);
+  t.like(JSON.parse(printedConfiguration(found)), { 'on-loss': 'load', 'store-mode': 'behind' });
+});
+
+test('a path that cannot be a store is told at the start', async (t) => {
+  const data = folderOf(t);
+  const start = (path: string) => startNode({ port: 0, data, store: `sqlite:${path}`, logLevel: 'silent' });
+  await t.throwsAsync(start(`${data}/gone/keys.db`), { code: 'KV_USAGE', message: /gone does not exist; create it/ });
+  await t.throwsAsync(start(data), { code: 'KV_USAGE', message: /is a folder, not a file/ });
+});
+
+test('S21: the progress file skips a write while it is busy, and is no stranger in the state directory', async (t) => {
+  const directory = StateDirectory.open(folderOf(t));
+  t.teardown(() => directory.close());
+  const file = new DiskProgressFile(directory.path);
+  t.is(file.read(), null);
+  file.write(Uint8Array.of(1, 2));
+  file.write(Uint8Array.of(3, 4));
+  await file.close();
+  t.deepEqual(new DiskProgressFile(directory.path).read(), Uint8Array.of(1, 2));
+  t.is(readIdentity(directory), null);
+});

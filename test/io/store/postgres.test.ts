@@ -1,0 +1,219 @@
+/** PostgreSQL as a store: what all stores do, several writers, and what may happen to a server. */
+import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
+import { type AddressInfo, connect, createServer } from 'node:net';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import ava, { type ExecutionContext } from 'ava';
+import pg from 'pg';
+import { PostgresServer, queryPostgres } from '../../../tools/postgres.ts';
+import { A, B, C, compliance } from './support/compliance.ts';
+import {
+  batchOf,
+  fails,
+  folderOf,
+  holds,
+  manyRows,
+  marksOf,
+  opened,
+  type Row,
+  type Site,
+  step,
+  storeOf,
+  USER,
+} from './support/stores.ts';
+
+const test = ava.serial;
+let server: PostgresServer;
+let schemas = 0;
+
+ava.before(async () => {
+  server = await PostgresServer.create({ syncs: false });
+});
+ava.after.always(() => server?.close());
+
+/** A schema is made much faster than a database. */
+async function siteOf(t: ExecutionContext): Promise<Site> {
+  schemas += 1;
+  const url = `${server.url()}?options=-csearch_path%3Ds${schemas}`;
+  const sql = async (text: string): Promise<string[]> =>
+    (await queryPostgres(url, text)).map((row) => String(Object.values(row)[0]));
+  await sql(`CREATE SCHEMA s${schemas}`);
+  return { url, folder: folderOf(t), sql };
+}
+
+/** A transaction that stays open after `text`. */
+async function holding(t: ExecutionContext, site: Site, text: string): Promise<pg.Client> {
+  const client = new pg.Client(site.url);
+  await client.connect();
+  t.teardown(() => client.end());
+  await client.query(`BEGIN; ${text}`);
+  return client;
+}
+
+async function untilWaiting(site: Site, count: number): Promise<void> {
+  while ((await site.sql('SELECT pid FROM pg_locks WHERE NOT granted')).length < count) await sleep(20);
+}
+
+compliance(siteOf);
+
+test('S9: nodes make the tables at the same time, and one cluster gets them', async (t) => {
+  const site = await siteOf(t);
+  const gate = await holding(t, site, 'CREATE TABLE keyval_store ()');
+  const all = Promise.all(
+    ['aa', 'aa', 'bb', 'bb'].map((cluster) =>
+      opened(t, site, { cluster }).then(
+        () => 'open',
+        (error) => error.trouble,
+      ),
+    ),
+  );
+  await untilWaiting(site, 4);
+  await gate.query('ROLLBACK');
+  t.regex((await all).join(), /^(open,open,unfit,unfit|unfit,unfit,open,open)$/);
+});
+
+test('S6: the first claim of the highest epoch writes', async (t) => {
+  const site = await siteOf(t);
+  const one = await opened(t, site);
+  const two = await opened(t, site, { incarnation: 'two' });
+  t.deepEqual((await two.write(batchOf(step(0, [B])))).leftOut, [0]);
+  await marksOf(two, 2);
+  t.like(await one.claim([{ partition: 0, epoch: 1 }]), [{ writer: 'two', writerEpoch: 2 }]);
+  for (const store of [one, two]) t.deepEqual((await store.write(batchOf(step(0, [A])))).leftOut, [0]);
+  const { leftOut } = await two.write(batchOf(step(0, [B], { writerEpoch: 2 }), step(0, [], { partition: 3 })));
+  t.deepEqual(leftOut, [3]);
+  await holds(t, one, [B]);
+});
+
+test('S7: a claim waits for a batch under way; beats do not, and few pages are packed meanwhile', async (t) => {
+  const site = await siteOf(t);
+  const [one, again] = [await opened(t, site), await opened(t, site)];
+  const gate = await holding(t, site, 'LOCK keyval_keys');
+  const batch = batchOf(step(0, manyRows(30, 2 ** 17)));
+  let pages = 0;
+  const next = () => {
+    pages += 1;
+    return batch.next();
+  };
+  const written = one.write({ ...batch, next });
+  await untilWaiting(site, 1);
+  const marks = marksOf(again);
+  await Promise.race([marks, untilWaiting(site, 2)]);
+  t.is((await one.beat(true)).length, 1);
+  t.true(pages <= 8, `${pages} pages`);
+  await gate.query('COMMIT');
+  await written;
+  t.deepEqual(await marks, [1]);
+});
+
+test('S7, S23: a batch has time limits and is synced, whatever is usual in the database', async (t) => {
+  const site = await siteOf(t);
+  const store = await opened(t, { ...site, url: `${site.url}%20-csynchronous_commit%3Doff` });
+  const names = ['synchronous_commit', 'statement_timeout', 'idle_in_transaction_session_timeout'];
+  await site.sql(
+    `ALTER TABLE keyval_keys ADD seen text DEFAULT concat_ws(' ', ${names.map((name) => `current_setting('${name}')`)})`,
+  );
+  await store.write(batchOf(step(0, [A])));
+  t.deepEqual(await site.sql('SELECT seen FROM keyval_keys'), ['on 30s 50s']);
+});
+
+test('S13: refused rows are named and lose their former rows; all others are written', async (t) => {
+  const site = await siteOf(t);
+  const store = await opened(t, site);
+  await store.write(batchOf(step(0, [A, B, C])));
+  await site.sql("ALTER TABLE keyval_keys ADD CONSTRAINT polite CHECK (value <> 'rude')");
+  const good = manyRows(700, 1000);
+  const long = 'z'.repeat(2000);
+  const rows: Row[] = [['b', '', 0], ['a', 'rude', 2], ...good, [long, 'rude', 3]];
+  const { refused } = await store.write(batchOf(step(1, rows, { keys: 703 })));
+  t.deepEqual(
+    refused.map(({ key, operation }) => `${Buffer.from(key)} ${operation}`),
+    ['a 2', `${long} 3`],
+  );
+  t.regex(String(refused[0]?.reason), /polite.*23514/);
+  await holds(t, store, [C, ...good]);
+  await site.sql('ALTER TABLE keyval_partitions ADD CONSTRAINT early CHECK (operation < 3)');
+  await fails(t, store.write(batchOf(step(2, [A]))), 'passing', /early/);
+  await holds(t, store, [C, ...good]);
+});
+
+test('S13: a full disk is no fault of a row, and a read-only database can be read', async (t) => {
+  const site = await siteOf(t);
+  const store = await opened(t, site);
+  await store.write(batchOf(step(0, [A])));
+  await site.sql(`CREATE FUNCTION fill() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END';
+    CREATE TRIGGER filled BEFORE INSERT ON keyval_keys EXECUTE FUNCTION fill()`);
+  await fails(t, store.write(batchOf(step(1, [B]))), 'passing', /53100.*free some space/);
+  const standby = storeOf(t, { ...site, url: `${site.url}%20-cdefault_transaction_read_only%3Don` });
+  await standby.open(USER);
+  await fails(t, marksOf(standby), 'passing', /read-only/);
+  await holds(t, standby, [A]);
+});
+
+test('S9: nodes that serve count up their rows, and old rows go', async (t) => {
+  const site = await siteOf(t);
+  const store = await opened(t, site);
+  await site.sql(`INSERT INTO keyval_nodes VALUES ('old', 'x', 5, 0), ('recent', 'y', 7, ${Date.now()})`);
+  t.deepEqual(
+    (await store.beat(false)).map(({ beats }) => beats),
+    [5, 7],
+  );
+  await store.beat(true);
+  t.deepEqual(await store.beat(true), [
+    { incarnation: 'one', address: USER.address, beats: 2 },
+    { incarnation: 'recent', address: 'y', beats: 7 },
+  ]);
+});
+
+test('S23: the password may be in PGPASSWORD or a password file, and is not shown', async (t) => {
+  const site = await siteOf(t);
+  const wrong = storeOf(t, { ...site, url: site.url.replace(server.password, 'hunter2') });
+  await fails(t, wrong.open(USER), 'passing', /^(?!.*hunter2)password authentication failed/);
+  const bare = { ...site, url: site.url.replace(`:${server.password}`, '') };
+  t.is(wrong.name, bare.url);
+  process.env.PGPASSFILE = join(site.folder, 'pgpass');
+  process.env.PGPASSWORD = server.password;
+  await opened(t, bare);
+  delete process.env.PGPASSWORD;
+  await fails(t, opened(t, bare), 'passing', /asks for a password/);
+  writeFileSync(process.env.PGPASSFILE, `127.0.0.1:*:*:keyval:${server.password}\n`, { mode: 0o600 });
+  await opened(t, bare);
+});
+
+test('S7: calls to a database that hangs end, and so does closing', async (t) => {
+  const site = await siteOf(t);
+  let hangs = false;
+  const relay = createServer((near) => {
+    const far = connect(server.port, '127.0.0.1');
+    for (const [from, to] of [
+      [near, far],
+      [far, near],
+    ] as const) {
+      from.on('data', (bytes) => hangs || to.write(bytes));
+      for (const event of ['error', 'close']) from.on(event, () => to.destroy());
+    }
+  }).listen(0, '127.0.0.1');
+  t.teardown(() => void relay.close());
+  await once(relay, 'listening');
+  const relayed = { ...site, url: site.url.replace(`:${server.port}/`, `:${(relay.address() as AddressInfo).port}/`) };
+  const patient = await opened(t, relayed);
+  const hasty = storeOf(t, relayed, { limits: { answerMs: 700 } });
+  // On a busy machine it may time out before anything hangs.
+  while (await hasty.open(USER).catch(() => true));
+  hangs = true;
+  await fails(t, hasty.write(batchOf(step(0, [A]))), 'passing', /no answer within 700 ms/);
+  await fails(t, hasty.beat(true), 'passing', /timeout/);
+  await Promise.all([fails(t, marksOf(patient), 'passing', /closed/), patient.close()]);
+});
+
+test('S23: a server that has crashed is connected to anew', async (t) => {
+  const store = await opened(t, await siteOf(t));
+  await store.write(batchOf(step(0, [A])));
+  await store.beat(true);
+  await server.stop('crash');
+  await fails(t, store.write(batchOf(step(1, [B]))), 'passing', /cannot be reached/);
+  await server.start();
+  await holds(t, store, [A]);
+  t.like(await store.beat(true), [{ beats: 2 }]);
+});

@@ -1,0 +1,140 @@
+/** SQLite as a store: what all stores do, and what may happen to a file. */
+import { execFile } from 'node:child_process';
+import { readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import { promisify } from 'node:util';
+import test, { type ExecutionContext } from 'ava';
+import { Sqlite } from '../../../src/io/store/sqlite.ts';
+import { SqliteFile } from '../../../src/io/store/sqlite-file.ts';
+import { A, B, C, compliance } from './support/compliance.ts';
+import {
+  batchOf,
+  copyIn,
+  fails,
+  folderOf,
+  holds,
+  manyRows,
+  marksOf,
+  opened,
+  revision,
+  type Site,
+  step,
+  storeOf,
+  USER,
+} from './support/stores.ts';
+
+function siteOf(t: ExecutionContext): Site & { readonly path: string } {
+  const folder = folderOf(t);
+  const path = join(folder, 'keys.db');
+  const sql = async (text: string): Promise<string[]> => {
+    using database = new DatabaseSync(path, { timeout: 30_000 });
+    return database
+      .prepare(text)
+      .all()
+      .map((row) => String(Object.values(row)[0]));
+  };
+  return { url: `sqlite:${path}`, folder, path, sql };
+}
+
+compliance(async (t) => siteOf(t));
+
+test('S22: the files are private, and every commit is synced', async (t) => {
+  const { path } = siteOf(t);
+  const database = new Sqlite(new SqliteFile(path, 0), false, () => {});
+  t.teardown(() => database.close());
+  await database.begin('write');
+  t.deepEqual(await database.query('SELECT * FROM pragma_journal_mode, pragma_synchronous'), [['wal', 2]]);
+  for (const end of ['', '-wal', '.lock']) t.is(statSync(path + end).mode & 0o777, 0o600);
+});
+
+test('S22: a large WAL is moved into the file between batches', async (t) => {
+  const site = siteOf(t);
+  const store = await opened(t, site);
+  await store.write(batchOf(step(0, manyRows(65, 2 ** 20))));
+  await store.write(batchOf(step(1, [A])));
+  t.true(statSync(`${site.path}-wal`).size <= 2 ** 26);
+});
+
+test('S22: a batch that finds no room leaves nothing, and the next is written', async (t) => {
+  const program = [process.execPath, join(import.meta.dirname, 'support/small-disk.ts'), siteOf(t).url];
+  const { stdout, stderr } = await promisify(execFile)('sh', ['-c', 'ulimit -f 1000; exec "$@"', 'sh', ...program]);
+  t.like(JSON.parse(stdout), { trouble: 'passing', rows: [A], damage: null });
+  t.regex(stdout, /free some space/);
+  t.is(stderr, '');
+});
+
+test('S22: another writer is a passing trouble', async (t) => {
+  const site = siteOf(t);
+  const store = await opened(t, site);
+  using other = new DatabaseSync(site.path);
+  other.exec('BEGIN IMMEDIATE');
+  await fails(t, store.write(batchOf(step(0, [A]))), 'passing', /another program is writing/);
+  other.exec('ROLLBACK');
+  await store.write(batchOf(step(0, [B])));
+  await holds(t, store, [B]);
+});
+
+test('S9: a file has one node, by whatever name; a holder that may be ending is waited for', async (t) => {
+  const site = siteOf(t);
+  const holder = await opened(t, site);
+  symlinkSync(site.path, `${site.path}2`);
+  await fails(
+    t,
+    opened(t, { ...site, url: `${site.url}2` }, { limits: { holderMs: 0 } }),
+    'unfit',
+    /another node holds/,
+  );
+  const next = storeOf(t, site);
+  await fails(t, next.open(USER), 'passing', /another node holds/);
+  await t.throwsAsync(next.setAside(), { message: /another node holds/ });
+  await holder.close();
+  await next.open(USER);
+});
+
+test('a foreign file is refused and left as it is', async (t) => {
+  const [database, text] = [siteOf(t), siteOf(t)];
+  await database.sql('CREATE TABLE orders (id)');
+  writeFileSync(text.path, 'a letter\n'.repeat(200));
+  const contents = (): string[] => [database, text].map(({ path }) => readFileSync(path, 'hex'));
+  const before = contents();
+  await fails(t, opened(t, database), 'unfit', /another program, with a table orders/);
+  await fails(t, opened(t, text), 'damaged', /no store of keyval/);
+  t.deepEqual(contents(), before);
+});
+
+test('S24: a file with a ruined page gives the rows before it, and is set aside', async (t) => {
+  const site = siteOf(t);
+  const first = await opened(t, site);
+  await first.write(batchOf(step(0, manyRows(400, 200))));
+  await first.close();
+  const bytes = readFileSync(site.path);
+  writeFileSync(site.path, bytes.fill(0xee, bytes.length - 4096));
+  const store = await opened(t, site);
+  const { rows, damage } = await copyIn(store);
+  t.regex(String(damage), /file is damaged/);
+  t.true(rows.length > 300 && rows.length < 400);
+  await fails(t, store.write(batchOf(step(1, [A], { isWhole: true }))), 'damaged', /malformed/);
+  t.true(readFileSync(await store.setAside()).equals(bytes));
+  await store.open(USER);
+  t.deepEqual(await marksOf(store), []);
+});
+
+test('S24: a file that is removed under a node is not written on', async (t) => {
+  const site = siteOf(t);
+  const store = await opened(t, site);
+  rmSync(site.path);
+  await fails(t, store.write(batchOf(step(0, [A]))), 'damaged', /removed or replaced/);
+  await store.setAside();
+  await store.open(USER);
+  await store.write(batchOf(step(0, [B])));
+  t.deepEqual(await site.sql('SELECT CAST(key AS text) FROM keyval_keys'), ['b']);
+});
+
+test('S19: a copy is dropped with its mark, after its newer rows are rescued', async (t) => {
+  const site = siteOf(t);
+  const store = await opened(t, site);
+  await store.write(batchOf(step(0, [A, C]), step(0, [B], { partition: 1 })));
+  t.like(await store.drop(0, revision(1)), [{ partition: 0, rows: 1 }]);
+  t.deepEqual(await site.sql('SELECT partition FROM keyval_keys UNION SELECT partition FROM keyval_partitions'), ['1']);
+});

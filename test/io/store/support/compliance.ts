@@ -1,0 +1,266 @@
+/** What every real store does (src/durable/store-port.ts). */
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { readdirSync, readFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import type { Worker } from 'node:worker_threads';
+import { crc32 } from 'node:zlib';
+import ava, { type ExecutionContext } from 'ava';
+import { BackupWriter } from '../../../../src/durable/backup-writer.ts';
+import { openStoreReader } from '../../../../src/io/store/store-reader.ts';
+import {
+  batchOf,
+  copyIn,
+  fails,
+  holds,
+  manyRows,
+  markOf,
+  marksOf,
+  opened,
+  type Row,
+  revision,
+  type Site,
+  step,
+  storeOf,
+  USER,
+} from './stores.ts';
+
+const MIB = 1024 * 1024;
+export const A: Row = ['a', 'one', 1];
+export const B: Row = ['b', 'two', 1];
+export const C: Row = ['c', 'three', 2];
+
+const noise = (bytes: number): string => randomBytes(bytes).toString('latin1');
+
+export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>): void {
+  const test = (title: string, run: (t: ExecutionContext, site: Site) => Promise<void>): void =>
+    ava.serial(title, async (t) => run(t, await siteOf(t)));
+
+  test('S1: differences move rows and marks, which outlive the node', async (t, site) => {
+    const store = await opened(t, site);
+    const result = await store.write(
+      batchOf(step(0, [A, B]), step(0, [], { partition: 1 }), step(0, [A], { partition: 2 })),
+    );
+    t.deepEqual(result, { leftOut: [], refused: [], rescued: [] });
+    const [gone, again]: [Row, Row] = [
+      ['a', '', 0],
+      ['b', 'again', 2 ** 32 - 1, 2 ** 47],
+    ];
+    await store.write(batchOf(step(1, [gone, gone, ['b', '', 0], again, C], { keys: 2 })));
+    await store.close();
+    await fails(t, store.claim([]), 'passing', /was closed/);
+    const next = await opened(t, site);
+    t.deepEqual(
+      (await next.claim([])).map(({ mark }) => mark),
+      [markOf(2, 2), markOf(1, 0), markOf(1, 1)],
+    );
+    await holds(t, next, [again, C]);
+    await holds(t, next, [A], 2);
+    t.deepEqual(await next.read(3, () => t.fail()), { mark: null, damage: null });
+    // As docs/store-format.md lays it out.
+    const checksum = crc32(
+      Buffer.from('0002 0001 00000003 b2d05e00 00000001 000000000000 61 6f6e65'.replaceAll(' ', ''), 'hex'),
+    );
+    t.deepEqual(await site.sql('SELECT checksum FROM keyval_keys WHERE partition = 2'), [String(checksum)]);
+  });
+
+  test('S1: a batch that is given up, or whose thread dies, leaves nothing', async (t, site) => {
+    const started = once(process, 'worker');
+    const store = await opened(t, site);
+    const [worker] = (await started) as [Worker];
+    const rows = manyRows(9000, 300);
+    const broken = (end: () => unknown): ReturnType<typeof store.write> => {
+      const batch = batchOf(step(0, rows));
+      let pages = 0;
+      const stalled = () => (end() === null ? null : { rows: new Uint8Array(0), isLast: false });
+      return store.write({ ...batch, next: () => (++pages < 15 ? batch.next() : stalled()) });
+    };
+    t.deepEqual((await broken(() => null)).leftOut, [0]);
+    await fails(
+      t,
+      broken(() => worker.terminate()),
+      'passing',
+      /thread of the store has ended/,
+    );
+    t.deepEqual(await marksOf(store), []);
+    t.deepEqual(await site.sql('SELECT count(*) FROM keyval_keys'), ['0']);
+    await store.write(batchOf(step(0, rows)));
+    await holds(t, store, rows);
+  });
+
+  test('S6: a part that starts from another mark is left out, and no other', async (t, site) => {
+    const store = await opened(t, site);
+    await store.write(batchOf(step(0, [A])));
+    const { leftOut } = await store.write(
+      batchOf(step(0, [B]), step(0, [C], { partition: 1 }), step(5, [B], { partition: 2 })),
+    );
+    t.deepEqual(leftOut, [0, 2]);
+    t.deepEqual((await store.write(batchOf(step(7, manyRows(9, MIB))))).leftOut, [0]);
+    await holds(t, store, [A]);
+    await holds(t, store, [C], 1);
+  });
+
+  test('any bytes, long keys, empty and largest values come back; pieces go with their values', async (t, site) => {
+    const store = await opened(t, site);
+    const long = `l${noise(65_533)}`;
+    const rows: Row[] = [
+      ['\0', '', 1],
+      ['\0\0', '\0\xff\\"', 1],
+      [
+        'big',
+        noise(MIB + 7)
+          .repeat(64)
+          .slice(0, 64 * MIB),
+        1,
+      ],
+      ...manyRows(6, MIB),
+      [long.slice(0, 1000), 'x', 1],
+      [long.slice(0, 1001), 'y', 1],
+      [`${long}a`, noise(MIB + 1), 1],
+      [`${long}b`, 'z', 1],
+    ];
+    await store.write(batchOf(step(0, rows)));
+    await holds(t, store, rows);
+    const changed: Row = [`${long}a`, noise(2 * MIB), 2];
+    await store.write(batchOf(step(1, [[`${long}b`, '', 0], ['big', '', 2], changed], { keys: rows.length - 1 })));
+    await holds(t, store, [...rows.slice(0, -2).with(2, ['big', '', 2]), changed]);
+    await store.write(batchOf(step(2, [], { isWhole: true })));
+    await holds(t, store, []);
+    t.deepEqual(await site.sql('SELECT count(*) FROM keyval_pieces'), ['0']);
+  });
+
+  test('S3: a comparison writes what differs in any field, deletes the rest, and leaves equal rows alone', async (t, site) => {
+    const store = await opened(t, site);
+    await store.write(batchOf(step(0, [A, B, C, ['d', 'v', 1], ...manyRows(6000, 1)])));
+    await site.sql('CREATE TABLE written (length integer)');
+    const note = 'INSERT INTO written VALUES (new.length);';
+    const trigger = 'CREATE TRIGGER noting AFTER UPDATE ON keyval_keys FOR EACH ROW';
+    await site.sql(
+      store.kind === 'local'
+        ? `${trigger} BEGIN ${note} END`
+        : `CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN ${note} RETURN NULL; END'; ${trigger} EXECUTE FUNCTION note()`,
+    );
+    const state: Row[] = [A, ['b', 'TWO', 1], ['c', 'three', 1], ['d', 'v', 1, 5], ['e', 'new', 1]];
+    await store.write(batchOf(step(1, state.toReversed(), { isWhole: true })));
+    await holds(t, store, state);
+    t.deepEqual(await site.sql('SELECT length FROM written ORDER BY length'), ['1', '3', '5']);
+  });
+
+  test('S24: changed and missing rows are found, and a comparison repairs them', async (t, site) => {
+    const store = await opened(t, site);
+    const rows: Row[] = [A, C, ['large', noise(MIB + 1), 1]];
+    await store.write(batchOf(step(0, rows)));
+    const harms = [
+      'UPDATE keyval_keys SET deadline_ms = 9000000000000000000 WHERE operation = 2',
+      'UPDATE keyval_keys SET key = value WHERE operation = 2',
+      'UPDATE keyval_keys SET value = key, length = 1 WHERE operation = 2',
+      'DELETE FROM keyval_pieces WHERE piece = 1',
+      'DELETE FROM keyval_keys WHERE operation = 2',
+      'DELETE FROM keyval_keys WHERE value IS NULL',
+    ];
+    for (const [at, harm] of harms.entries()) {
+      await site.sql(harm);
+      const copy = await copyIn(store);
+      t.regex(String(copy.damage), at < 4 ? /wrong in 1 of 3 rows/ : /counts 3 rows, but it has 2/);
+      t.is(copy.rows.length, 2);
+      await store.write(batchOf(step(at + 1, rows, { isWhole: true })));
+      await holds(t, store, rows);
+    }
+  });
+
+  test('S19: newer rows go to a backup file first, or stay', async (t, site) => {
+    const unable = await opened(t, { ...site, folder: join(site.folder, 'gone') });
+    await unable.write(batchOf(step(0, [A, ['c', 'late', 2, 1500]])));
+    const rescuing = { isWhole: true, rescueAbove: revision(1) };
+    await fails(
+      t,
+      unable.write(batchOf(step(1, [A], rescuing))),
+      'passing',
+      /cannot be rescued: .*gone does not exist/,
+    );
+    await unable.close();
+    const store = await opened(t, site);
+    const { rescued } = await store.write(batchOf(step(1, [A], rescuing)));
+    const file = join(site.folder, 'rescued-aa-0-3000000000-1.backup');
+    t.deepEqual(rescued, [{ partition: 0, rows: 1, file }]);
+    const expected: Uint8Array[] = [];
+    const writer = new BackupWriter(
+      { cluster: 'aa', partitions: 4, prefix: '', begunMs: 1.8e12, version: '1' },
+      (bytes) => expected.push(bytes),
+    );
+    writer.partition(0, revision(1), 1.8e12);
+    writer.row(Buffer.from('c'), Buffer.from('late'), revision(2), 500);
+    writer.endPartition();
+    writer.finish();
+    t.deepEqual(readFileSync(file), Buffer.concat(expected));
+    t.deepEqual((await store.write(batchOf(step(2, [], rescuing)))).rescued, []);
+    t.deepEqual(
+      readdirSync(site.folder).filter((name) => name.startsWith('rescued')),
+      [basename(file)],
+    );
+  });
+
+  test('S9: only its cluster, a later recovery of it, or one that adopts it opens a store', async (t, site) => {
+    const store = await opened(t, site, { adopt: 'cc' });
+    await store.write(batchOf(step(0, [A])));
+    await fails(t, store.open({ ...USER, cluster: 'bb' }), 'unfit', /belongs to cluster aa.*--store-adopt aa$/);
+    await store.open({ ...USER, cluster: 'aa~1-0f' });
+    for (const cluster of ['aa', 'aa~1-ff'])
+      await fails(t, store.open({ ...USER, cluster }), 'unfit', /recovered by force/);
+    await store.close();
+    const heir = await opened(t, site, { cluster: 'bb', adopt: 'aa~1-0f' });
+    await heir.open({ ...USER, cluster: 'bb' });
+    t.deepEqual(await site.sql('SELECT cluster FROM keyval_store'), ['bb']);
+    t.is((await heir.claim([]))[0]?.mark?.cluster, 'aa');
+    await holds(t, heir, [A]);
+  });
+
+  test('S25: other partitions and a newer format are refused', async (t, site) => {
+    const store = await opened(t, site);
+    await fails(t, store.open({ ...USER, partitions: 8 }), 'unfit', /has 4 partitions.*keyval backup --store/);
+    await site.sql('UPDATE keyval_store SET format = 2');
+    await fails(t, store.open(USER), 'unfit', /has format 2/);
+    await t.throwsAsync(openStoreReader(site.url), { code: 'KV_STORE', message: /has format 2/ });
+  });
+
+  test('S6: a store that has become another cluster’s is not written, and stops no running node', async (t, site) => {
+    const store = await opened(t, site);
+    await site.sql("UPDATE keyval_store SET cluster = 'bb'");
+    await fails(t, store.write(batchOf(step(0, [A]))), 'passing', /cluster bb/);
+    await fails(t, marksOf(store), 'passing', /cluster bb/);
+    await site.sql("UPDATE keyval_store SET cluster = 'aa'");
+    t.deepEqual(await marksOf(store), []);
+  });
+
+  test('S8: tables that are dropped under a node are made anew, and no mark outlives its rows', async (t, site) => {
+    const store = await opened(t, site);
+    for (const tables of [['keys'], ['pieces'], ['store', 'partitions', 'keys', 'pieces', 'nodes']]) {
+      await store.write(batchOf(step(0, manyRows(1, MIB + 1), { isWhole: true })));
+      for (const table of tables) await site.sql(`DROP TABLE keyval_${table}`);
+      await fails(t, store.write(batchOf(step(1, [B]))), 'passing', /keyval_/);
+      t.deepEqual(await marksOf(store), []);
+    }
+  });
+
+  test('a reader reads a store that is in use, and gets back what its callback throws', async (t, site) => {
+    await t.throwsAsync(openStoreReader(site.url), { message: /does not exist|no cluster has stored/ });
+    const store = await opened(t, site);
+    await store.write(batchOf(step(0, [A])));
+    const reader = await openStoreReader(site.url);
+    t.teardown(() => reader.close());
+    t.like(reader, { cluster: 'aa', partitions: 4, copies: [{ mark: markOf(1, 1) }] });
+    await t.throwsAsync(
+      reader.read(0, () => BigInt('no number')),
+      { instanceOf: SyntaxError },
+    );
+    await holds(t, reader, [A]);
+  });
+
+  test('S9: marks tell whose a store is when its owner’s row is gone', async (t, site) => {
+    const store = await opened(t, site);
+    await store.write(batchOf(step(0, [A])));
+    await store.close();
+    await site.sql('DELETE FROM keyval_store');
+    await fails(t, storeOf(t, site).open({ ...USER, cluster: 'bb' }), 'unfit', /belongs to cluster aa/);
+  });
+}

@@ -1,0 +1,8 @@
+/** Run with a limit on the size of files: writes too much to the store that is named, then little, and prints what happened. */
+import { batchOf, copyIn, manyRows, proxyOf, step, USER } from './stores.ts';
+
+const store = proxyOf(process.argv[2] as string, '');
+await store.open(USER);
+const { trouble, message } = await store.write(batchOf(step(0, manyRows(4000, 800)))).catch((error) => error);
+await store.write(batchOf(step(0, [['a', 'one', 1]])));
+console.log(JSON.stringify({ trouble, message, ...(await copyIn(store)) }));
