@@ -52,6 +52,7 @@ test('alone, with nothing said: a cluster of one on this machine', (t) => {
       deadlockAfterMs: 500,
       version: '1.2.3',
     },
+    store: null,
     dnsServers: [],
     listen: { host: '127.0.0.1', port: 6234 },
     data: null,
@@ -296,7 +297,7 @@ test('the copies that must hold a write are at most those there are', (t) => {
 });
 
 test('what a node is and does is one of a few words', (t) => {
-  t.is(refusal({ onLoss: 'panic' }), "KV_USAGE: --on-loss is stop, empty, not 'panic'");
+  t.is(refusal({ onLoss: 'panic' }), "KV_USAGE: --on-loss is stop, empty, load, not 'panic'");
   t.is(refusal({ reads: 'dirty' }), "KV_USAGE: --reads is strict, lease, not 'dirty'");
   t.is(refusal({ data: '' }), "KV_USAGE: --data is the path of a directory, or none, not ''");
   for (const zone of ['', 'a b', 'ü', 'x'.repeat(65)])

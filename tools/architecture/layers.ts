@@ -68,6 +68,7 @@ export const layers: readonly Layer[] = [
   ...clientEdges.map(
     (files): Layer => ({ files, may: ['base/ports.ts', ...clientEdges], builtins: 'all', packages: false }),
   ),
+  { files: 'io/store/', may: ['io/', 'base/', 'durable/', 'protocol/', 'errors.ts'], builtins: 'all', packages: true },
   {
     files: 'io/',
     may: ['io/', 'base/address.ts', 'base/ports.ts', 'base/turn.ts', 'bulk/', 'protocol/', 'errors.ts'],

@@ -58,6 +58,9 @@ const samples: Readonly<Record<string, readonly (readonly [unknown, Setting])[]>
     ['none', 'none'],
     [resolve('state'), resolve('state')],
   ],
+  store: [['sqlite:a.db', `sqlite:${resolve('a.db')}`], same('postgres://u@127.0.0.1/d'), same('sqlite:/b.db')],
+  'store-mode': [same('through'), same('behind'), same('through')],
+  'store-adopt': [same('0a'), same('0b~1-4f'), same('12')],
   new: [same(true), ['0', false], same(true)],
   'on-loss': [same('stop'), same('empty'), same('stop')],
   'replace-after': [
