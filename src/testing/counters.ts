@@ -1,6 +1,6 @@
 /** What happened in a run, counted: a kind of thing that never happens was not tried. */
 import { isDynamic } from './dynamic.ts';
-import { type FaultKind, faultKinds, triedKinds } from './faults.ts';
+import { type FaultKind, countedKinds } from './faults.ts';
 
 export type Outcome = 'ok' | 'fail' | 'unknown';
 
@@ -74,6 +74,13 @@ export const dynamicHappenings = {
   disksReplaced: 'damaged disks refused and replaced',
   tornWrites: 'writes to disk torn by a crash',
   refusedWrites: 'writes refused by a full disk',
+differencesStored: 'copies brought forward by a difference',
+copiesCompared: 'copies brought forward by a comparison',
+copiesWithRefusals: 'copies written without refused rows',
+answersFoundStored: 'answers whose revision was found stored',
+partitionsLoaded: 'partitions loaded from a store',
+loadsBehindMemory: 'loads that lacked changes',
+lossesAccepted: 'losses accepted by an operator',
 } as const;
 
 export type Happening = keyof typeof happenings | keyof typeof dynamicHappenings;
@@ -96,7 +103,7 @@ export interface CountersData {
 export class Counters {
   /** By kind of operation, how it ended. */
   readonly operations: Map<string, Record<Outcome, number>> = new Map();
-  readonly faults: Record<FaultKind, number> = Object.fromEntries(faultKinds.map((kind) => [kind, 0])) as Record<
+  readonly faults: Record<FaultKind, number> = Object.fromEntries(countedKinds.map((kind) => [kind, 0])) as Record<
     FaultKind,
     number
   >;
@@ -137,7 +144,7 @@ export class Counters {
   }
 
   get faultCount(): number {
-    return faultKinds.reduce((sum, kind) => sum + this.faults[kind], 0);
+    return countedKinds.reduce((sum, kind) => sum + this.faults[kind], 0);
   }
 
   /** As plain data, to be handed from one process to another. */
@@ -156,7 +163,7 @@ export class Counters {
       });
     }
     for (const [code, times] of other.errors) this.errors.set(code, (this.errors.get(code) ?? 0) + times);
-    for (const kind of faultKinds) this.faults[kind] += other.faults[kind];
+    for (const kind of countedKinds) this.faults[kind] += other.faults[kind];
     for (const name of Object.keys(everything) as Happening[]) this.happened[name] += other.happened[name];
     this.runs += other.runs;
     this.events += other.events;
@@ -165,7 +172,7 @@ export class Counters {
 
   /** What was never seen, in words. */
   get missing(): string[] {
-    const faults = triedKinds.filter((kind) => this.faults[kind] === 0).map((kind) => `fault ${kind}`);
+    const faults = countedKinds.filter((kind) => this.faults[kind] === 0).map((kind) => `fault ${kind}`);
     const things = (Object.keys(expectedHappenings) as Happening[]).filter((name) => this.happened[name] === 0);
     const unknown = [...this.operations.values()].some((row) => row.unknown > 0) ? [] : ['unknown outcomes'];
     return [...faults, ...things.map((name) => everything[name]), ...unknown];

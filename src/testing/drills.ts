@@ -1,6 +1,7 @@
 /**
  * Drills: runs in which the machines of a cluster change, under the usual load and checkers. Each step takes away no more than
- * three replicas are to survive, and the next waits until the cluster is whole again; so no partition may be lost.
+ * three replicas are to survive, and the next waits until the cluster is whole again; so no partition may be lost,
+ * unless there is a store to load it from.
  */
 import type { Prng } from '../base/prng.ts';
 import { usualPartitions } from '../node/settings.ts';
@@ -13,7 +14,7 @@ import { type ClusterSettings, chance, pick } from './swarm.ts';
 import { commanderOf, crowdedZoneOf, flawOf } from './wholeness.ts';
 import type { Workload } from './workload.ts';
 
-export const drillKinds = ['replace', 'zones', 'upgrade', 'size'] as const;
+export const drillKinds = ['replace', 'zones', 'upgrade', 'outage', 'size'] as const;
 export type DrillKind = (typeof drillKinds)[number];
 
 export interface Drill {
@@ -46,12 +47,14 @@ const BETWEEN_MS = 3000;
 const LATECOMERS = 4;
 const LOSSES = 2;
 const IDLE_MS = 2000;
+const OUTAGES = 2;
 
 export const DRILLS: Readonly<Record<DrillKind, Drill>> = {
   replace: { nodes: [3, 3, 4, 5], nodesMin: 3, kinds: DISTURBANCES, settings: () => ({}), run: replaceAll },
   zones: { nodes: [3, 6, 6, 7], nodesMin: 3, kinds: [], settings: () => ({ zones: ZONES }), run: loseZones },
   upgrade: { nodes: [3, 4], nodesMin: 3, kinds: [], settings: () => ({ isUpgraded: true, expect: 0 }), run: upgrade },
-  size: {
+  outage: { nodes: [3, 3, 4, 5], nodesMin: 3, kinds: ['slowStore', 'doubtStore'], settings: () => ({ store: { kind: 'local', mode: 'through' } }), run: loseAllPower },
+size: {
     nodes: [100],
     nodesMin: LATECOMERS + 3,
     kinds: [],
@@ -130,6 +133,24 @@ async function rebuild(steps: DrillSteps, seats: readonly Seat[]): Promise<void>
     steps.join(seat.zone);
     await steps.remove(seat, { isLost: true });
   }
+}
+
+/** S14, S15: all machines lose power, and one of them never comes back; the keys do, from the store and without an operator. */
+async function loseAllPower(steps: DrillSteps, random: Prng): Promise<void> {
+  const { cluster } = steps;
+  await steps.replaceAfter(REPLACE_AFTER_MS);
+  for (let outage = 0; outage < OUTAGES; outage += 1) {
+    await steps.untilWhole();
+    const isStored = (): boolean => steps.clusterMap?.store?.partitions.every(({ floor, source }) => floor.operation > 0 && floor.epoch > (source?.epoch ?? 0)) === true;
+    await steps.until('S16: no floor', () => (isStored() ? flawOf(cluster) : 'the floor has not risen'));
+    for (const seat of cluster.seats) cluster.crashNode(seat, true);
+    steps.counters.count('fullRestarts');
+    steps.lose(pick(random, cluster.seats));
+    await cluster.world.run(BETWEEN_MS);
+    cluster.startAll();
+    steps.join();
+  }
+  await steps.untilWhole();
 }
 
 /** A node of the newest version joins those of the oldest, they are upgraded one by one, and the upgraded cluster heals. */

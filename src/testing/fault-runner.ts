@@ -1,4 +1,5 @@
 /** Makes the faults of a list happen to a cluster, and undoes all that last at the end. */
+import { storeFaults } from './store/store-faults.ts';
 import type { Prng } from '../base/prng.ts';
 import type { Counters } from './counters.ts';
 import { type Fault, type FaultKind, faultText } from './faults.ts';
@@ -120,6 +121,7 @@ export class FaultRunner {
     },
     slowDisk: ({ target, amount }) => this.#seat(target).disk.slowDown(amount),
     fullDisk: ({ target }) => this.#seat(target).disk.fill(),
+...storeFaults(() => this.#cluster),
   };
 
   #seat(target: number): Seat {

@@ -26,12 +26,19 @@ const plainKinds = [
 /** What only a cluster goes through that has state directories and a cluster map. */
 const dynamicKinds = ['stopNode', 'killAll', 'wipeDisk', 'damageDisk', 'slowDisk', 'fullDisk'] as const;
 
-export type FaultKind = (typeof plainKinds)[number] | (typeof dynamicKinds)[number];
+/** What only a cluster with a store goes through. */
+export const storeFaultKinds = ['failStore', 'slowStore', 'doubtStore', 'refuseRows', 'damageStore', 'restoreStore'] as const;
+
+export type StoreFaultKind = (typeof storeFaultKinds)[number];
+export type FaultKind = (typeof plainKinds)[number] | (typeof dynamicKinds)[number] | StoreFaultKind;
 
 export const faultKinds: readonly FaultKind[] = [...plainKinds, ...dynamicKinds];
 
-/** Those that are tried at present: each must come up in a long campaign. */
+/** Those that every seed chooses from. */
 export const triedKinds: readonly FaultKind[] = isDynamic ? faultKinds : plainKinds;
+
+/** Each must come up in a long campaign. */
+export const countedKinds: readonly FaultKind[] = [...triedKinds, ...storeFaultKinds];
 
 export interface Fault {
   readonly kind: FaultKind;
@@ -94,6 +101,12 @@ const DURATIONS: Readonly<Record<FaultKind, readonly [low: number, high: number]
   damageDisk: [0, 0],
   slowDisk: [500, 8000],
   fullDisk: [200, 8000],
+failStore: [200, 16_000],
+slowStore: [200, 16_000],
+doubtStore: [200, 8000],
+refuseRows: [500, 8000],
+damageStore: [0, 0],
+restoreStore: [500, 30_000],
 };
 
 /** A disk that is to be lost or damaged is so in the next crash, which often follows soon. */
@@ -127,6 +140,12 @@ const WEIGHTS: Readonly<Record<FaultKind, number>> = {
   damageDisk: 1,
   slowDisk: 2,
   fullDisk: 1,
+failStore: 3,
+slowStore: 3,
+doubtStore: 3,
+refuseRows: 1,
+damageStore: 1,
+restoreStore: 1,
 };
 
 /** Some kinds are left out by chance. */
@@ -212,7 +231,8 @@ export function faultText(
 ): string {
   const node = hosts[target % nodes] ?? `n${target + 1}`;
   const other = peer < 0 ? 'all others' : peer < nodes ? (hosts[peer] ?? `n${peer + 1}`) : `c${peer - nodes + 1}`;
-  const span = `for ${forMs} ms`;
+  const store = `store of ${peer < 0 ? 'every node' : node}`;
+const span = `for ${forMs} ms`;
   const texts: Readonly<Record<FaultKind, string>> = {
     pauseNode: `${node} is paused ${span}`,
     stutterNode: `${node} stands still for ${amount} ms again and again ${span}`,
@@ -233,6 +253,12 @@ export function faultText(
     damageDisk: `${node} will have ${amount === 1 ? 'a sector in a wrong place' : 'a flipped bit'} after the next crash`,
     slowDisk: `disk of ${node} up to ${amount} ms slower ${span}`,
     fullDisk: `disk of ${node} full ${span}`,
+failStore: `${store} down or full ${span}`,
+slowStore: `${store} slow or stalled ${span}`,
+doubtStore: `${store} answers no commit ${span}`,
+refuseRows: `the database refuses some rows ${span}`,
+damageStore: `store of ${node} damaged`,
+restoreStore: `store of ${node} backed up, and restored after ${forMs} ms`,
   };
   return `${(atMs / 1000).toFixed(3)} s: ${texts[kind]}`;
 }

@@ -18,13 +18,13 @@ export class KeyNames {
 
   /** Of the present era. */
   of(base: string): string {
-    return `{${base}}.${this.#eras[this.#partitionOf(base)]}`;
+    return `{${base}}.${this.#eras[this.partitionOf(base)]}`;
   }
 
   /** False: what is known of this key counts no more. */
   isCurrent(key: string): boolean {
     const [, base = '', era = ''] = NAME.exec(key) ?? [];
-    return this.#eras[this.#partitionOf(base)] === Number(era);
+    return this.#eras[this.partitionOf(base)] === Number(era);
   }
 
   /** The next era of a partition begins, or of all. */
@@ -33,7 +33,8 @@ export class KeyNames {
       this.#eras[one] = (this.#eras[one] as number) + 1;
   }
 
-  #partitionOf(base: string): number {
+  /** Of a key, or of its tag. */
+partitionOf(base: string): number {
     const bytes = encoder.encode(base);
     return partitionOfSlot(hashSlot(bytes, 0, bytes.length), this.#eras.length);
   }

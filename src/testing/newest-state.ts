@@ -1,4 +1,5 @@
 /** What is committed is what some replica has applied: of a partition's states the one that has come furthest. */
+import type { ClusterMap } from '../cluster/cluster-map.ts';
 import type { PartitionReplica } from '../node/partition/partition-replica.ts';
 import type { PartitionState } from '../node/partition/partition-state.ts';
 import type { SimCluster } from './sim-cluster.ts';
@@ -32,4 +33,9 @@ function furthestOf(
     [furthest, epoch, operation] = [replica, itsEpoch, itsOperation];
   }
   return furthest;
+}
+
+/** The latest that any node has applied. */
+export function newestMapOf({ seats }: SimCluster): ClusterMap | null {
+  return seats.flatMap(({ node }) => node?.clusterMap ?? []).sort((one, other) => other.version - one.version)[0] ?? null;
 }

@@ -181,7 +181,8 @@ export class Observer {
       // From a snapshot: it stands for everything up to there (R21).
       const known = (this.#histories[partition] as History).applied.get(`${epoch}/${operation}`);
       watched.chain = known?.chain ?? 0;
-      if (known === undefined && epoch > 0)
+      const isLoaded = operation === 1 && epoch === watched.node.clusterMap?.partitions[partition]?.firstEpoch; // S17
+if (known === undefined && epoch > 0 && !isLoaded)
         this.#fail('R21', `partition ${partition}: a snapshot at ${epoch}/${operation}, which nobody has applied`);
     };
     const apply = state.apply.bind(state);
@@ -220,7 +221,9 @@ export class Observer {
   /** R5, R14: a primary has everything that was ever committed, unless the partition was lost and began anew (R9). */
   #checkTail(history: History, { partition, seat, node }: Watched, before: number, name: string): void {
     if (before === history.tail) return;
-    const beganAnew = before === 0 && node.clusterMap?.partitions[partition]?.firstEpoch === Number(name.split('/')[0]);
+    const firstEpoch = node.clusterMap?.partitions[partition]?.firstEpoch ?? 0;
+const isLoaded = node.clusterMap?.store !== undefined && Number.parseInt(history.tailName, 10) < firstEpoch; // S17
+const beganAnew = before === 0 && (isLoaded || firstEpoch === Number.parseInt(name, 10));
     if (beganAnew) return this.#counters.count('partitionsRevived');
     this.#fail(
       'R14',

@@ -35,7 +35,9 @@ const VALUE_CHARACTERS_MAX = 100;
 /** Of them every so many-th character counts. */
 const SAMPLE_STEP = 13;
 export class Recorder {
-  readonly #world: World;
+  /** Told of each revision that a client is shown. */
+onRevision: ((key: string, revision: bigint) => void) | null = null;
+readonly #world: World;
   readonly #counters: Counters;
   #operations: Recorded[] = [];
   #lastId = 0;
@@ -92,6 +94,7 @@ export class Recorder {
 
   answered(recorded: Recorded, answer: Fields): void {
     this.#end(recorded, 'ok', answer);
+if (typeof answer.ver === 'string' && !recorded.isForgotten) this.onRevision?.(recorded.key, BigInt(answer.ver));
   }
 
   /** A request that ended with an error: certainly without effect, or nobody knows. */

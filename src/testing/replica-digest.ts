@@ -17,7 +17,7 @@ function lossesDigest({ losses }: PartitionState): number {
   return sum;
 }
 
-function keysDigest({ keys }: PartitionState): number {
+export function keysDigest({ keys }: PartitionState): number {
   let sum = keys.size;
   for (let slot = keys.next(0); slot >= 0; slot = keys.next(slot + 1)) {
     const bytes = new Uint8Array(keys.keyLength(slot) + keys.valueLength(slot));
@@ -75,7 +75,7 @@ const SAMPLE_STEP = 61;
 
 const EMPTY: Uint8Array = new Uint8Array(0);
 
-function hashOf(bytes: Uint8Array, words: readonly number[]): number {
+export function hashOf(bytes: Uint8Array, words: readonly number[]): number {
   let hash = bytes.length;
   const step = bytes.length > WHOLE_BYTES_MAX ? SAMPLE_STEP : 1;
   for (let at = 0; at < bytes.length; at += step) hash = (Math.imul(hash, 31) + (bytes[at] as number)) | 0;

@@ -5,6 +5,8 @@
  * have grown over it.
  */
 
+import type { StoreChoice } from '../cluster/map-store.ts';
+import { StoreRun, withStore } from './store/store-run.ts';
 import type { Client } from '../client/client.ts';
 import type { LockOptions } from '../client/input/lock-options.ts';
 import { KeyvalError } from '../errors.ts';
@@ -18,7 +20,7 @@ import { DrillSteps } from './drill-steps.ts';
 import { DRILLS, type Drill, type DrillKind, drillSettings } from './drills.ts';
 import { isDynamic } from './dynamic.ts';
 import { FaultRunner } from './fault-runner.ts';
-import { type Fault, type FaultKind, type FaultPlan, planFaults, triedKinds } from './faults.ts';
+import { type Fault, type FaultKind, type FaultPlan, planFaults, storeFaultKinds, triedKinds } from './faults.ts';
 import { Observer } from './observer.ts';
 import { type Seat, SimCluster } from './sim-cluster.ts';
 import { type ClusterSettings, clusterSettings, LOADS, type LoadKind, type LoadSettings, pick } from './swarm.ts';
@@ -41,6 +43,8 @@ export interface RunOptions {
   readonly load?: LoadKind;
   /** Machines come and go (drills.ts), and the run lasts as long as that takes; default: they stay. */
   readonly drill?: DrillKind;
+/** Every node has this store, which has faults of its own; default: none. */
+readonly store?: StoreChoice;
   /** Keep the whole trace. */
   readonly trace?: boolean;
 }
@@ -69,6 +73,11 @@ const FAULT_EVERY_MS = 2000;
 /** What happens to those who hold locks, on top of the rest, where locks are the load. */
 const HOLDER_FAULTS: readonly FaultKind[] = ['pauseClient', 'crashClient'];
 const HOLDER_FAULTS_COUNT = { least: 40, most: 80 } as const;
+/** On top of the rest, where there is a store. */
+const STORE_FAULTS = { kinds: storeFaultKinds, least: 0, most: 10 } as const;
+const OUTAGES = { kinds: ['killAll'], least: 1, most: 3 } as const;
+/** S14, S15: a load may wait for former holders, and then for copies. */
+const LOADED_MS = 70_000;
 /** Kept for questions. */
 const HISTORIES_MAX = 3;
 /** Faults begin after this: somebody must have agreed on something first. */
@@ -117,6 +126,7 @@ class Scenario {
   readonly #untilMs: number;
   readonly #loadSettings: LoadSettings;
   readonly #drill: Drill | null;
+readonly #store: StoreRun | null;
   #figures: readonly string[] = [];
 
   constructor(options: RunOptions) {
@@ -124,20 +134,27 @@ class Scenario {
     this.#seconds = options.seconds ?? SECONDS;
     this.#untilMs = (options.untilSeconds ?? this.#seconds) * 1000;
     this.#drill = options.drill === undefined ? null : DRILLS[options.drill];
-    const settings = this.#settings(options.nodes);
+    const chosen = this.#settings(options.nodes);
+const settings = options.store === undefined ? chosen : withStore(chosen, options.store);
     const isOfLocks = options.load === 'locks';
     this.#loadSettings = LOADS[options.load ?? 'all'](this.#world.random('load'));
     this.faults = options.faults ?? this.#plan(settings, options.kinds ?? this.#drill?.kinds ?? triedKinds, isOfLocks);
     this.#cluster = new SimCluster(this.#world, settings, {
-      started: (seat, node) => this.#observer.started(seat, node),
+      started: (seat, node) => {
+this.#observer.started(seat, node);
+this.#store?.copies.started(seat, node);
+},
       ended: (node) => this.#observer.ended(node),
       nodeError: (seat, event, fields) => this.#nodeError(seat, event, fields),
     });
     this.#observer = new Observer(this.#cluster, this.#counters, (partition) => this.#lost(partition));
     this.#load = new Workload(this.#cluster, this.#loadSettings, this.#counters);
-    this.#runner = new FaultRunner(this.#cluster, this.#counters, {
+    this.#store = settings.store === undefined ? null : new StoreRun(this.#cluster, this.#counters, this.#load);
+this.#runner = new FaultRunner(this.#cluster, this.#counters, {
       clientCrashed: (index) => this.#load.replace(index),
-      allKilled: () => this.#load.forget('all'),
+      allKilled: () => {
+if (this.#store === null) this.#load.forget('all');
+},
     });
     this.#world.afterStep = (process): void => {
       const seat = this.#cluster.seats.find((one) => one.process === process);
@@ -152,11 +169,12 @@ class Scenario {
   }
 
   #lost(partition: number): void {
+if (this.#store !== null) return; // it is judged when it is loaded
     if (this.#drill === null) this.#load.forget(partition);
     else this.#world.fail('partition lost', `partition ${partition} is lost, though a replica of it was to survive`);
   }
 
-  #plan({ nodes, replicas }: ClusterSettings, kinds: readonly FaultKind[], isOfLocks: boolean): Fault[] {
+  #plan({ nodes, replicas, store }: ClusterSettings, kinds: readonly FaultKind[], isOfLocks: boolean): Fault[] {
     const endMs = this.#seconds * 1000;
     const firstToCrash = this.#world.random('who may crash').below(nodes);
     const faults: Fault[] = [];
@@ -178,13 +196,16 @@ class Scenario {
       };
       faults.push(...planFaults(random, plan));
       if (isOfLocks) faults.push(...planFaults(random, { ...plan, kinds: HOLDER_FAULTS, ...HOLDER_FAULTS_COUNT }));
+if (store === undefined || this.#drill !== null) continue;
+faults.push(...planFaults(random, { ...plan, ...STORE_FAULTS }), ...planFaults(random, { ...plan, ...OUTAGES }));
     }
     return faults;
   }
 
   #nodeError({ host, disk }: Seat, event: string, fields: Readonly<Record<string, unknown>>): void {
     if (disk.hasFailed || disk.isDamaged) return; // it has every right to complain
-    if (event === 'partitions lost') return; // judged by the rules (R9)
+    if (this.#store?.mayLog(event)) return;
+if (event === 'partitions lost') return; // judged by the rules (R9)
     if (fields.message === removalText(disk.path)) return; // H12: its operator empties the directory
     if (event === 'peer refuses') return; // an incarnation that followed too soon on another
     this.#world.fail('node error', `${host}: ${event} ${JSON.stringify(fields)}`);
@@ -203,6 +224,7 @@ class Scenario {
     this.#observer.compareStates();
     this.#judge();
     await this.#mustKeepNothingUploaded();
+await this.#store?.mustStoreEverything();
     return this.#result();
   }
 
@@ -271,13 +293,14 @@ class Scenario {
   }
 
   async #mustServe(): Promise<void> {
-    if (await this.#world.run(HEALED_MS, () => this.#cluster.serving)) return;
+    const withinMs = HEALED_MS + (this.#store === null ? 0 : LOADED_MS);
+if (await this.#world.run(withinMs, () => this.#cluster.serving)) return;
     const obstacles = this.#cluster.seats.flatMap(({ host, node }) =>
       (node?.context.primaries ?? []).flatMap((one) =>
         one === null || one.writable ? [] : [`${host}: ${one.obstacle()} (${followersText(one)})`],
       ),
     );
-    this.#world.fail('progress', `not serving ${HEALED_MS} ms after everything healed: ${obstacles.join('; ')}`);
+    this.#world.fail('progress', `not serving ${withinMs} ms after everything healed: ${obstacles.join('; ')}`);
   }
 
   /** Every client can write everywhere, every lock can be had, and large values pass. */

@@ -3,6 +3,8 @@
  * restarts them; it decides nothing by itself.
  */
 
+import { MachineStore } from './store/machine-store.ts';
+import { SimDatabase } from './store/sim-database.ts';
 import type { JoinSource } from '../base/join-source.ts';
 import type { Prng } from '../base/prng.ts';
 import { Turn } from '../base/turn.ts';
@@ -45,18 +47,22 @@ export class Seat {
   readonly zone: string;
   readonly machine: MachineClock;
   readonly disk: SimDisk;
+readonly store: MachineStore;
+isWitness = false;
   incarnation: NodeIncarnation | null = null;
   incarnations = 0;
   /** No node is started here again. */
   isRetired = false;
 
-  constructor(world: World, index: number, zone: string, machine: MachineClock, diskStepMs: number) {
+  constructor({ world, settings, database }: SimCluster, index: number, zone: string, machine: MachineClock) {
     this.index = index;
     this.host = `n${index + 1}`;
     this.address = `${this.host}:${PORT}`;
     this.zone = zone;
     this.machine = machine;
-    this.disk = new SimDisk(world, this.host, diskStepMs);
+    this.disk = new SimDisk(world, this.host, settings.diskStepMs);
+this.store = new MachineStore(world, this.host, settings.store ?? null, database);
+this.disk.onLost = (): void => this.store.loseDisk();
   }
 
   get node(): Node | null {
@@ -87,6 +93,8 @@ export class SimCluster {
   readonly world: World;
   readonly network: SimNetwork;
   readonly settings: ClusterSettings;
+/** For nodes with a shared store. */
+readonly database: SimDatabase = new SimDatabase();
   /** The machines that there are at present. */
   seats: readonly Seat[];
   readonly clients: SimClient[] = [];
@@ -117,7 +125,7 @@ export class SimCluster {
 
   #seat(zone: string): Seat {
     this.#seatsMade += 1;
-    return new Seat(this.world, this.#seatsMade - 1, zone, this.#machine(), this.settings.diskStepMs);
+    return new Seat(this, this.#seatsMade - 1, zone, this.#machine());
   }
 
   #machine(): MachineClock {
@@ -181,12 +189,13 @@ export class SimCluster {
     const process = this.#process(`${seat.host}.${seat.incarnations}`, seat.host, seat.machine);
     const clusterMap = isDynamic ? this.settings.clusterMap : usualSettings;
     const { isUpgraded, isCareful } = this.settings;
-    const isFounder = this.#founders.includes(seat.address);
+    const { store, isWitness } = seat;
+const isFounder = this.#founders.includes(seat.address);
     const isNamed = isFounder && expect === 0;
     const protocolVersion =
       isUpgraded && isFounder && seat.incarnations === 1 ? PROTOCOL_VERSION_OLDEST : PROTOCOL_VERSION;
     // An operator who starts a node again may think of other options: they are not the cluster's.
-    const onLoss = isCareful && seat.incarnations % 2 === 0 ? 'empty' : clusterMap.own.onLoss;
+    const onLoss = isCareful && store.choice === null && seat.incarnations % 2 === 0 ? 'empty' : clusterMap.own.onLoss;
     const settings = {
       ...usualSettings,
       ...clusterMap,
@@ -194,6 +203,8 @@ export class SimCluster {
       cluster,
       address: seat.address,
       zone: seat.zone,
+isWitness,
+storeMode: store.choice?.mode ?? 'behind',
       members: isNamed ? this.#founders : [],
       joins: isNamed ? [] : [EVERYBODY],
       expect: isFounder ? expect : 0,
@@ -211,7 +222,7 @@ export class SimCluster {
     const hosts = (): string[] => this.seats.map(({ host }) => host);
     const disk = isDynamic ? seat.disk.attach(process) : null;
     try {
-      seat.incarnation = startIncarnation({ world, network, process, settings, disk, busyTurn, hosts, onError });
+      seat.incarnation = startIncarnation({ world, network, process, settings, disk, store, busyTurn, hosts, onError });
     } catch (error) {
       process.crash(false);
       throw error;
@@ -242,6 +253,7 @@ export class SimCluster {
     seat.incarnation.process.crash(silently);
     seat.incarnation = null;
     seat.disk.crash(silently);
+if (silently) seat.store.losePower();
   }
 
   /** SIGTERM: the node goes when it has finished what is under way, or after a time. */

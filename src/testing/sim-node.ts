@@ -1,4 +1,6 @@
 /** A real node in a simulated process: the same parts that start-node.ts puts together, on simulated edges. */
+import type { MachineStore } from './store/machine-store.ts';
+import { simStore } from './store/sim-store.ts';
 import type { Disk, Log, LogLevel } from '../base/ports.ts';
 import { Turn } from '../base/turn.ts';
 import { InlineWorkers } from '../bulk/worker-pool.ts';
@@ -25,6 +27,7 @@ export interface NodeIncarnationOptions {
   readonly settings: NodeSettings;
   /** Null: nothing of it is durable. */
   readonly disk: Disk | null;
+readonly store: MachineStore;
   /** From this much work on a turn lingers. */
   readonly busyTurn: number;
   /** Where names lead. */
@@ -38,7 +41,7 @@ const LOOK_UP_MS = 5;
 
 /** Starts a node that listens on its address. */
 export function startIncarnation(options: NodeIncarnationOptions): NodeIncarnation {
-  const { network, process, settings, disk, busyTurn } = options;
+  const { network, process, settings, disk, store, busyTurn } = options;
   const { clock, timers, random, transport } = process;
   const turn = new Turn((run) => timers.atTurnEnd(run), {
     soon: (run) => timers.soon(run),
@@ -59,7 +62,8 @@ export function startIncarnation(options: NodeIncarnationOptions): NodeIncarnati
       services: () => Promise.resolve([]),
     },
     disk,
-    openBulkWriter: () => bulkWriter(ports, settings),
+    ...(store.choice && { store: simStore(store.choice.kind, store, process), progressFile: store.progressFile }),
+openBulkWriter: () => bulkWriter(ports, settings),
     processFacts: () => ({ pid: process.number, cpuMicros: 0, residentBytes: 0 }),
   };
   const node = new Node(settings, ports);

@@ -1,4 +1,5 @@
 /** `npm run simulate`: whole clusters in one process, decided by seeds, through faults. */
+import type { StoreChoice } from '../../src/cluster/map-store.ts';
 import { writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { runSeed } from '../../src/testing/campaign.ts';
@@ -20,6 +21,15 @@ const SHRINK_SECONDS_MAX = 3600;
 const SEEDS_PER_DRILL = 5;
 const USUAL_DRILLS: readonly DrillKind[] = ['upgrade', 'replace', 'zones', 'replace', 'zones'];
 
+const STORES = {
+'local-behind': { kind: 'local', mode: 'behind' },
+'local-through': { kind: 'local', mode: 'through' },
+'shared-behind': { kind: 'shared', mode: 'behind' },
+'shared-through': { kind: 'shared', mode: 'through' },
+} as const satisfies Record<string, StoreChoice>;
+type StoreName = keyof typeof STORES;
+const STORE_NAMES = Object.keys(STORES) as StoreName[];
+
 interface Options {
   readonly seeds: number;
   readonly seed: number;
@@ -27,7 +37,8 @@ interface Options {
   readonly nodes: number | null;
   readonly load: LoadKind;
   readonly drill: DrillKind | 'some' | 'none';
-  readonly once: boolean;
+  readonly store: StoreName | 'some' | 'all' | 'none';
+readonly once: boolean;
   readonly keepGoing: boolean;
   readonly jobs: number;
   readonly replay: number | null;
@@ -47,7 +58,7 @@ async function campaign(options: Options): Promise<number> {
     process.stdout.write(`\n${failed.length} seeds failed: ${failed.join(', ')}\n\n${await explain(first, options)}\n`);
     return ExitCode.failed;
   }
-  const isComplete = load === 'all' && drill === 'some' && seeds >= SEEDS_FOR_ALL;
+  const isComplete = load === 'all' && drill === 'some' && options.store === 'some' && seeds >= SEEDS_FOR_ALL;
   if (!isComplete || counters.missing.length === 0) return ExitCode.passed;
   process.stdout.write(`\nnever happened: ${counters.missing.join(', ')}\n`);
   return ExitCode.untried;
@@ -59,7 +70,7 @@ async function explain(seed: number, options: Options): Promise<string> {
   const run = runOptions(seed, options);
   const failing = await runSeed({ ...run, trace: true }, !once);
   if (failing.breach === null) return `seed ${seed} passes when it is run alone`;
-  const again = `npm run simulate -- --replay ${seed} --seconds ${seconds} --drill ${run.drill ?? 'none'}${nodes === null ? '' : ` --nodes ${nodes}`}${load === 'all' ? '' : ` --load ${load}`}`;
+  const again = `npm run simulate -- --replay ${seed} --seconds ${seconds} --drill ${run.drill ?? 'none'} --store ${storeOf(seed, options) ?? 'none'}${nodes === null ? '' : ` --nodes ${nodes}`}${load === 'all' ? '' : ` --load ${load}`}`;
   if (noShrink || failing.breach.rule === 'not deterministic') return formatFailure(failing, again);
   const runsMax = Math.max(SHRINK_RUNS_MIN, Math.floor(SHRINK_SECONDS_MAX / seconds));
   const { result, untilSeconds } = await shrink(failing, run, Math.min(runsMax, SHRINK_RUNS_MAX));
@@ -70,7 +81,18 @@ async function explain(seed: number, options: Options): Promise<string> {
 function runOptions(seed: number, options: Options): RunOptions {
   const { seconds, nodes, load } = options;
   const drill = drillOf(seed, options);
-  return { seed, seconds, load, ...(nodes === null ? {} : { nodes }), ...(drill === null ? {} : { drill }) };
+const store = storeOf(seed, options);
+  return { seed, seconds, load, ...(nodes === null ? {} : { nodes }), ...(drill === null ? {} : { drill }), ...(store === null ? {} : { store: STORES[store] }) };
+}
+
+/** Where nobody says otherwise, the seed before each drill has a store. Nodes of the oldest version know of none. */
+function storeOf(seed: number, options: Options): StoreName | null {
+const { store, load } = options;
+const drill = drillOf(seed, options);
+if (store === 'none' || drill === 'upgrade') return null;
+if (store !== 'some' && store !== 'all') return store;
+const isUsual = drill === null ? load === 'all' && (seed + 1) % SEEDS_PER_DRILL === 0 : drill === 'outage';
+return store === 'all' || isUsual ? (STORE_NAMES[seed % STORE_NAMES.length] as StoreName) : null;
 }
 
 /** @throws KeyvalError KV_USAGE when the drill that was asked for needs more nodes */
@@ -128,7 +150,8 @@ await runTool<Options>(
         ['some', 'none', ...drillKinds],
         'some',
       ),
-      once: flag('run each seed once instead of twice'),
+      store: oneOf('nodes have a store: in each fifth seed, in all, in none, or in all this one', ['some', 'all', 'none', ...STORE_NAMES], 'some'),
+once: flag('run each seed once instead of twice'),
       keepGoing: flag('go on after a seed that fails'),
       jobs: whole('processes', availableParallelism()),
       replay: whole('run this one seed and print its whole trace', null, 0),
@@ -141,6 +164,7 @@ await runTool<Options>(
   --seeds 1000                                   a thousand clusters
   --seeds 1 --seconds 86400 --nodes 7 --once     a day of seven nodes
   --seeds 400 --load locks                       about a million grants
+  --seeds 200 --store all                        stores of both kinds and modes fail, and all nodes are killed
   --seeds 1 --drill size --once                  a hundred members start, grow, lose some and heal
   --replay 17 --only 3,7                         seed 17 with two of its faults, told line by line
 

@@ -1,0 +1,103 @@
+/**
+ * Checks each load from a simulated store: it brings the rows that were read (S17), and all that was answered before the moment that
+ * the log names (S21). It tells when a load may lack answered writes by the rules; of all others the judge of histories notices it.
+ */
+import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../base/revision.ts';
+import type { Mark } from '../../durable/store-port.ts';
+import type { Node } from '../../node/node.ts';
+import type { PartitionState } from '../../node/partition/partition-state.ts';
+import type { Counters } from '../counters.ts';
+import { keysDigest } from '../replica-digest.ts';
+import type { Seat, SimCluster } from '../sim-cluster.ts';
+import { rowsDigest } from './sim-rows.ts';
+
+/** Wall clocks are set back by up to this much. */
+const CLOCK_STEP_MS = 300;
+/** Of each partition; no copy that is loaded lacks more. */
+const CHANGES_KEPT = 20_000;
+
+/** A key has changed; `unixMs`: by the wall clock that is furthest ahead. */
+interface Change extends Revision {
+  readonly unixMs: number;
+}
+
+interface History {
+  firstEpoch: number;
+  changes: Change[];
+  /** An operator has accepted a loss, and no key has changed since. */
+  isGivenUp: boolean;
+}
+
+export class LoadWatch {
+  readonly #cluster: SimCluster;
+  readonly #counters: Counters;
+  readonly #mayLack: (partition: number) => void;
+  readonly #histories: History[];
+
+  constructor(cluster: SimCluster, counters: Counters, mayLack: (partition: number) => void) {
+    this.#cluster = cluster;
+    this.#counters = counters;
+    this.#mayLack = mayLack;
+    this.#histories = Array.from({ length: cluster.settings.partitions }, () => ({ firstEpoch: 0, changes: [], isGivenUp: false }));
+  }
+
+  started(seat: Seat, node: Node): void {
+    const { partitions } = node.dataPlane;
+    const make = partitions.makeState;
+    partitions.makeState = (partition, takeUpload): PartitionState => {
+      const state = make(partition, takeUpload);
+      this.#watch(seat, node, partition, state);
+      return state;
+    };
+  }
+
+  #watch({ store, host }: Seat, node: Node, partition: number, state: PartitionState): void {
+    const restored = state.restoredAt.bind(state);
+    state.restoredAt = (epoch, operation, timeMs): void => {
+      restored(epoch, operation, timeMs);
+      if (!node.context.elected.has(partition) || store.lastRead === null) return;
+      if (rowsDigest(store.lastRead.rows.values()) !== keysDigest(state)) this.#cluster.world.fail('S17', `partition ${partition}: ${host} has not loaded what it read`);
+      this.loaded(node, partition, store.lastRead.mark, epoch);
+    };
+    const apply = state.apply.bind(state);
+    state.apply = (log, position): void => {
+      apply(log, position);
+      if (!node.context.primaries[partition]) return;
+      if (position === 0) this.loaded(node, partition, null, node.dataPlane.partitions.entry(partition).firstEpoch);
+      if (state.keys.notes?.lastChange === position + 1) this.#changed(partition, state);
+    };
+  }
+
+  #changed(partition: number, { appliedEpoch: epoch, appliedOperation: operation }: PartitionState): void {
+    const history = this.#histories[partition] as History;
+    const { changes } = history;
+    if (compareRevisions({ epoch, operation }, changes.at(-1) ?? NO_REVISION) <= 0) return;
+    changes.push({ epoch, operation, unixMs: Math.max(...this.#cluster.seats.map(({ machine }) => machine.unixMs)) });
+    if (changes.length > 2 * CHANGES_KEPT) changes.splice(0, CHANGES_KEPT);
+    history.isGivenUp = false;
+  }
+
+  lossAccepted(partition: number): void {
+    (this.#histories[partition] as History).isGivenUp = true;
+  }
+
+  /** The history that begins with `firstEpoch` goes on from the copy with this mark; null: from nothing. */
+  loaded({ clusterMap }: Node, partition: number, mark: Mark | null, firstEpoch: number): void {
+    const { seats, world } = this.#cluster;
+    const history = this.#histories[partition] as History;
+    if (firstEpoch <= history.firstEpoch) return;
+    history.firstEpoch = firstEpoch;
+    const isKept = (change: Change): boolean => compareRevisions(change, mark ?? NO_REVISION) <= 0;
+    const lost = history.changes.find((change) => !isKept(change));
+    history.changes = history.changes.filter(isKept);
+    if (mark !== null) this.#counters.count('partitionsLoaded');
+    if (history.isGivenUp || (mark?.refused ?? 0) > 0) this.#mayLack(partition);
+    if (lost === undefined) return;
+    this.#counters.count('loadsBehindMemory');
+    if (clusterMap?.store?.mode === 'behind' || seats.some(({ store }) => store.database.mayHaveUndone(partition, lost))) this.#mayLack(partition);
+    const untilMs = Math.max(clusterMap?.store?.partitions[partition]?.source?.untilUnixMs ?? 0, mark?.unixMs ?? 0);
+    if (clusterMap?.store?.mode === 'through' || lost.unixMs + CLOCK_STEP_MS >= untilMs) return;
+    const text = `${revisionText(lost)}, answered ${Math.round(untilMs - lost.unixMs)} ms before completeUntil`;
+    world.fail('S21', `partition ${partition} was loaded at ${revisionText(mark)} and lacks ${text}`);
+  }
+}

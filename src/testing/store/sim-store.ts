@@ -1,0 +1,209 @@
+/**
+ * The store port of one incarnation of a simulated node. Every step takes time, so a node changes, pauses and dies in the middle of
+ * a batch; a commit that is on its way happens whatever becomes of the node.
+ */
+import type { Revision } from '../../base/revision.ts';
+import { type Batch, type BatchPart, type BatchResult, type Claim, type Copy, type NodeRow, type ReadResult, type Rescue, type Store, StoreError, type StoreKind, type StoreUser } from '../../durable/store-port.ts';
+import { RowWriter } from '../../durable/stored-rows.ts';
+import type { SimProcess } from '../sim-process.ts';
+import type { MachineStore } from './machine-store.ts';
+import type { SimDatabase } from './sim-database.ts';
+import { checksumOf, rowsOf, type SimRow } from './sim-rows.ts';
+
+const STEP_MS_MAX = 4;
+const SLOW_STEP_MS_MAX = 600;
+const LATE_COMMIT_MS_MAX = 2000;
+/** S7: time limits of a transaction in which nothing happens, and of a statement. */
+const IDLE_MS = 5000;
+const STATEMENT_MS = 30_000;
+const LOOK_AGAIN_MS = 50;
+
+export function simStore(kind: StoreKind, machine: MachineStore, process: SimProcess): Store {
+  return kind === 'local' ? new SimStore('local', machine, process) : new SimStore('shared', machine, process);
+}
+
+class SimStore<Kind extends StoreKind> {
+  readonly kind: Kind;
+  readonly name: string;
+  readonly #machine: MachineStore;
+  readonly #database: SimDatabase;
+  readonly #process: SimProcess;
+  #user: StoreUser | null = null;
+  #isBusy = false;
+
+  constructor(kind: Kind, machine: MachineStore, process: SimProcess) {
+    this.kind = kind;
+    this.name = `simulated:${kind}`;
+    this.#machine = machine;
+    this.#database = machine[kind];
+    this.#process = process;
+  }
+
+  async open(user: StoreUser): Promise<void> {
+    await this.#step();
+    this.#database.open(user, this.#machine.adopts);
+    this.#user = user;
+  }
+
+  claim(claims: readonly Claim[]): Promise<readonly Copy[]> {
+    return this.#call(async ({ incarnation }) => {
+      const database = this.#database;
+      await this.#step(this.kind === 'local' ? [...database.locks.keys()] : claims.map(({ partition }) => partition));
+      for (const claim of claims) database.claim(claim, incarnation);
+      return [...database.copies.values()].map(({ rows: _, ...copy }) => copy);
+    });
+  }
+
+  write(batch: Batch): Promise<BatchResult> {
+    const database = this.#database;
+    const all = batch.parts.map(({ partition }) => partition);
+    const watchers = new Map(batch.parts.map((part) => [part, this.#machine.events?.writing(part)]));
+    return this.#call(async ({ incarnation }) => {
+      await this.#step(all);
+      const parts = batch.parts.filter((part) => database.expects(part, this.kind === 'shared' ? incarnation : null));
+      const rows = await this.#receive(batch, parts);
+      if (rows === null) return { leftOut: all, refused: [], rescued: [] };
+      return this.#commit(parts, () => ({
+        leftOut: all.filter((id) => parts.every(({ partition }) => partition !== id)),
+        rescued: parts.flatMap((part) => database.rescue(part.partition, part.isWhole ? part.rescueAbove : null)),
+        refused: parts.flatMap((part) => {
+          const before = database.copyOf(part.partition);
+          const refused = database.commit(part, rows);
+          watchers.get(part)?.(before, database.copyOf(part.partition));
+          return refused;
+        }),
+      }));
+    });
+  }
+
+  /** Null: the batch was given up. */
+  async #receive(batch: Batch, parts: readonly BatchPart[]): Promise<SimRow[] | null> {
+    const { world } = this.#machine;
+    const rows: SimRow[] = [];
+    let activeMs = world.nowMs;
+    const lock = this.#lock(parts, () => this.kind === 'local' ? this.#process.state !== 'dead' : world.nowMs - activeMs < IDLE_MS);
+    try {
+      for (let page = batch.next(); page !== null; page = batch.next()) {
+        rows.push(...rowsOf(page.rows));
+        await this.#step();
+        if (!lock.holds()) throw new StoreError('passing', 'the transaction was ended');
+        if (this.#machine.is('full')) throw new StoreError('passing', 'the disk is full');
+        if (page.isLast) return rows;
+        activeMs = world.nowMs;
+      }
+      return null;
+    } finally {
+      lock.release();
+    }
+  }
+
+  async #commit(parts: readonly BatchPart[], apply: () => BatchResult): Promise<BatchResult> {
+    const machine = this.#machine;
+    if (machine.is('cut')) throw new StoreError('passing', 'COMMIT was not answered');
+    const isUnanswered = machine.is('unanswered');
+    const afterMs = machine.random.float() * (isUnanswered ? LATE_COMMIT_MS_MAX : STEP_MS_MAX);
+    const lock = this.#lock(parts, () => true);
+    let result: BatchResult | null = null;
+    machine.world.schedule(null, afterMs, () => {
+      if (lock.holds()) result = apply();
+      lock.release();
+    });
+    if (!isUnanswered) await this.#sleep(afterMs);
+    if (result === null) throw new StoreError('passing', 'COMMIT was not answered');
+    return result;
+  }
+
+  #lock(parts: readonly BatchPart[], isOpen: () => boolean): { holds(): boolean; release(): void } {
+    const { locks } = this.#database;
+    const held = (): BatchPart[] => parts.filter(({ partition }) => locks.get(partition) === isOpen);
+    for (const { partition } of parts) locks.set(partition, isOpen);
+    return {
+      holds: () => isOpen() && held().length === parts.length,
+      release: () => {
+        for (const { partition } of held()) locks.delete(partition);
+      },
+    };
+  }
+
+  read(partition: number, take: (rows: Uint8Array) => void): Promise<ReadResult> {
+    return this.#call(async () => {
+      await this.#step();
+      const copy = this.#database.copyOf(partition);
+      const sound = new Map([...copy.rows].filter(([, row]) => !row.isRefused && row.checksum === checksumOf(row)));
+      const page = new RowWriter();
+      page.partition = partition;
+      for (const { bytes, keyLength, epoch, operation, deadlineMs } of sound.values()) {
+        if (page.entry(bytes, 0, keyLength, bytes, keyLength, bytes.length, epoch, operation, deadlineMs)) continue;
+        take(page.take());
+        await this.#step();
+      }
+      take(page.take());
+      this.#machine.lastRead = { ...copy, rows: sound };
+      const { mark } = copy;
+      const lacking = mark === null ? 0 : mark.keys - mark.refused - sound.size;
+      return { mark, damage: lacking === 0 ? null : `${lacking} rows are missing or fail their checksums` };
+    });
+  }
+
+  drop(partition: number, rescueAbove: Revision | null): Promise<readonly Rescue[]> {
+    return this.#call(async () => {
+      await this.#step([partition]);
+      const rescued = this.#database.rescue(partition, rescueAbove);
+      this.#database.copies.delete(partition);
+      return rescued;
+    });
+  }
+
+  async setAside(): Promise<string> {
+    await this.close();
+    this.#database.wipe();
+    return `${this.name}.damaged`;
+  }
+
+  async beat(serves: boolean): Promise<readonly NodeRow[]> {
+    const { incarnation, address } = this.#user as StoreUser;
+    const { nodes } = this.#database;
+    await this.#step();
+    if (serves) nodes.set(incarnation, { incarnation, address, beats: (nodes.get(incarnation)?.beats ?? 0) + 1 });
+    return [...nodes.values()];
+  }
+
+  close(): Promise<void> {
+    this.#user = null;
+    return this.#sleep(STEP_MS_MAX);
+  }
+
+  /** Holds the node to its side of the port; the answer takes time, too. */
+  async #call<T>(body: (user: StoreUser) => Promise<T>): Promise<T> {
+    const { world, random } = this.#machine;
+    const user = this.#user;
+    if (this.#isBusy || user === null) world.fail('store port', `${this.#process.name} calls a store that is busy or closed`);
+    if (user === null) throw new StoreError('passing', 'it is closed');
+    this.#isBusy = true;
+    try {
+      this.#database.mustBelongTo(user);
+      return await body(user);
+    } finally {
+      await this.#sleep(random.float() * STEP_MS_MAX);
+      this.#isBusy = false;
+    }
+  }
+
+  /** One way to the store, which waits for transactions on the copies of `partitions`. */
+  async #step(partitions: readonly number[] = []): Promise<void> {
+    const machine = this.#machine;
+    const untilMs = machine.world.nowMs + STATEMENT_MS;
+    await this.#sleep(machine.random.float() * (machine.is('slow') ? SLOW_STEP_MS_MAX : STEP_MS_MAX));
+    while (machine.is('stalled') || partitions.some((partition) => this.#database.locks.get(partition)?.())) {
+      if (machine.world.nowMs > untilMs) throw new StoreError('passing', 'it does not answer');
+      machine.waitedAtMs = machine.world.nowMs;
+await this.#sleep(LOOK_AGAIN_MS);
+    }
+    if (machine.is('down')) throw new StoreError('passing', 'it cannot be reached');
+    if (this.#database.isUnreadable) throw new StoreError('damaged', 'the file is no database');
+  }
+
+  #sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => void this.#machine.world.schedule(this.#process, ms, resolve));
+  }
+}

@@ -1,0 +1,43 @@
+/** Makes the faults of stores happen, as fault-runner.ts does all others. */
+import type { Fault, StoreFaultKind } from '../faults.ts';
+import type { Seat, SimCluster } from '../sim-cluster.ts';
+import { chance, pick } from '../swarm.ts';
+import type { MachineStore, Trouble } from './machine-store.ts';
+
+/** Gives how to undo it; null: there was nothing to do it to. */
+type Doing = (fault: Fault) => (() => void) | null;
+
+export function storeFaults(cluster: () => SimCluster): Record<StoreFaultKind, Doing> {
+  const storeOf = ({ target }: Fault): MachineStore => (cluster().seats[target % cluster().seats.length] as Seat).store;
+  const suffer = (fault: Fault, troubles: readonly Trouble[]): (() => void) => {
+    const stores = fault.peer < 0 ? cluster().seats.map(({ store }) => store) : [storeOf(fault)];
+    const ends = stores.map((store) => store.suffer(pick(store.random, troubles)));
+    return () => {
+      for (const end of ends) end();
+    };
+  };
+  return {
+    failStore: (fault) => suffer(fault, ['down', 'full']),
+    slowStore: (fault) => suffer(fault, ['slow', 'stalled']),
+    doubtStore: (fault) => suffer(fault, ['unanswered', 'unanswered', 'cut']),
+    refuseRows: (fault) => refuseRows(storeOf(fault)),
+    damageStore: (fault) => damage(storeOf(fault)),
+    restoreStore: (fault) => storeOf(fault).database.backUp(),
+  };
+}
+
+function refuseRows({ choice, shared }: MachineStore): (() => void) | null {
+  if (choice?.kind !== 'shared') return null;
+  shared.refuses = (key): boolean => key.includes('1}');
+  return () => {
+    shared.refuses = (): boolean => false;
+  };
+}
+
+function damage({ choice, database, random }: MachineStore): (() => void) | null {
+  const keys = [...database.copies.values()].flatMap(({ rows }) => [...rows.keys()]);
+  if (keys.length === 0) return null;
+  if (choice?.kind === 'local' && chance(random, 0.3)) database.makeUnreadable();
+  else database.flip(pick(random, keys));
+  return () => undefined;
+}

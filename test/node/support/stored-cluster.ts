@@ -1,0 +1,232 @@
+/** Tests on a simulated cluster with a store. Time is virtual and passes while the test awaits; the simulator's checks are on. */
+import test, { type ExecutionContext } from 'ava';
+import type { Client } from '../../../src/client/client.ts';
+import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
+import { memberOf } from '../../../src/cluster/electorate.ts';
+import type { StoreChoice } from '../../../src/cluster/map-store.ts';
+import { usualSettings } from '../../../src/node/settings.ts';
+import type { StoreFacts } from '../../../src/protocol/node-facts.ts';
+import { Counters } from '../../../src/testing/counters.ts';
+import { newestMapOf } from '../../../src/testing/newest-state.ts';
+import { Observer } from '../../../src/testing/observer.ts';
+import { type Seat, SimCluster } from '../../../src/testing/sim-cluster.ts';
+import { CopyWatch } from '../../../src/testing/store/copy-watch.ts';
+import { LoadWatch } from '../../../src/testing/store/load-watch.ts';
+import type { Trouble } from '../../../src/testing/store/machine-store.ts';
+import type { ClusterSettings } from '../../../src/testing/swarm.ts';
+import { unservedOf } from '../../../src/testing/wholeness.ts';
+import { World } from '../../../src/testing/world.ts';
+
+export const LOCAL_BEHIND: StoreChoice = { kind: 'local', mode: 'behind' };
+export const LOCAL_THROUGH: StoreChoice = { kind: 'local', mode: 'through' };
+export const SHARED_BEHIND: StoreChoice = { kind: 'shared', mode: 'behind' };
+export const SHARED_THROUGH: StoreChoice = { kind: 'shared', mode: 'through' };
+export const BEHIND: readonly StoreChoice[] = [LOCAL_BEHIND, SHARED_BEHIND];
+export const THROUGH: readonly StoreChoice[] = [LOCAL_THROUGH, SHARED_THROUGH];
+export const EVERY_STORE: readonly StoreChoice[] = [...BEHIND, ...THROUGH];
+/** After this the floor has reached what is stored now (S16). */
+export const FLOOR_MS = 23_000;
+
+const TEST_MS_MAX = 7_200_000;
+const WAIT_MS_MAX = 200_000;
+const USUAL: ClusterSettings = {
+  cluster: 'keyval', nodes: 3, partitions: 1, replicas: 3, secret: null, memoryBytesMax: 0, connectionsMax: 100, busyTurn: 4, timersLateMs: 1, diskStepMs: 0.5, isUpgraded: false, isCareful: false, expect: 0,
+  clusterMap: { ...usualSettings, maxLeaseMs: 10_000 },
+  network: { quality: { delayMs: 0.2, jitterMs: 0.05, bytesPerMs: 100_000, tears: 0 }, roomBytes: 2 ** 20, giveUpMs: 2000 },
+};
+
+export interface Setup extends Partial<ClusterSettings> {
+  /** The test is run with each. */
+  readonly stores?: readonly StoreChoice[];
+  /** False: the rules of replication are not checked, for an operator breaks them. */
+readonly isObserved?: boolean;
+/** Before the nodes start. */
+  readonly prepare?: (cluster: StoredCluster) => void;
+}
+
+/** `body` begins when the cluster serves: three nodes and one partition, unless `setup` says otherwise. */
+export function scenario(title: string, setup: Setup, body: (t: ExecutionContext, cluster: StoredCluster) => Promise<void>): void {
+  for (const store of setup.stores ?? [setup.store]) {
+    test.serial(store === undefined ? title : `${title} (${store.kind}, ${store.mode})`, async (t) => {
+      const world = new World(1, { trace: true });
+      const cluster = new StoredCluster(world, { ...USUAL, ...setup, ...(store && { store }) });
+      setup.prepare?.(cluster);
+      let hasEnded = false;
+      const ended = cluster.start().then(() => cluster.stored()).then(() => body(t, cluster)).finally(() => { hasEnded = true; });
+      const running = world.run(TEST_MS_MAX, () => hasEnded);
+      t.teardown(() => t.passed || t.log(world.trace.lines.slice(-40).join('\n')));
+      await Promise.race([ended, running]);
+      t.is(world.breach, null);
+      t.true(await running);
+    });
+  }
+}
+
+export class StoredCluster {
+  readonly sim: SimCluster;
+  readonly counters: Counters = new Counters();
+  readonly #copies: CopyWatch;
+  #client: Client | null = null;
+
+  constructor(world: World, settings: ClusterSettings & Setup) {
+    this.sim = new SimCluster(world, settings, {
+      started: (seat, node) => {
+        if (settings.isObserved !== false) observer.started(seat, node);
+        this.#copies.started(seat, node);
+      },
+      ended: () => undefined,
+      nodeError: () => undefined,
+    });
+    const observer = new Observer(this.sim, this.counters, () => undefined);
+    this.#copies = new CopyWatch(this.sim, this.counters, new LoadWatch(this.sim, this.counters, () => undefined));
+  }
+
+  /** Other machines on another network with the same stores; they are not started yet. */
+  another(settings: Partial<ClusterSettings> = {}): StoredCluster {
+    const other = new StoredCluster(this.sim.world, { ...this.sim.settings, ...settings });
+    for (const seat of other.seats) {
+      seat.incarnations = 100; // the luck of a process goes by its name
+      seat.store.shared = this.sim.database;
+      seat.store.local = (this.seats[seat.index] as Seat).store.local;
+    }
+    return other;
+  }
+
+  // ---- what there is
+
+  /** A new one after each `start`. */
+  get client(): Client {
+    this.#client ??= this.sim.addClient({ timeoutMs: 20_000 }).client;
+    return this.#client;
+  }
+
+  get seats(): readonly Seat[] {
+    return this.sim.seats;
+  }
+
+  get map(): ClusterMap {
+    return newestMapOf(this.sim) as ClusterMap;
+  }
+
+  /** Of the first partition, as all that follows. */
+  get primary(): Seat {
+    const { members, partitions } = this.map;
+    return this.seats.find(({ address }) => address === members[partitions[0]?.primary ?? -1]?.address) as Seat;
+  }
+
+  get backups(): [Seat, Seat] {
+    return this.seats.filter((seat) => seat !== this.primary && seat.node?.context.replicas[0]) as [Seat, Seat];
+  }
+
+  isDurable({ address }: Seat): boolean {
+    return this.map.store?.partitions[0]?.durable.some((id) => memberOf(this.map, id)?.address === address) === true;
+  }
+
+  storedKeys(seat: Seat = this.primary): string[] {
+    return [...seat.store.database.copyOf(0).rows].flatMap(([key, row]) => (row.isRefused ? [] : [key])).sort();
+  }
+
+  facts(seat: Seat = this.primary): StoreFacts {
+    return seat.node?.dataPlane.durability.facts() as StoreFacts;
+  }
+
+  /** The fields of each line that a node has logged with this text. */
+  logged(event: string): Record<string, unknown>[] {
+    const lines = this.sim.world.trace.lines.filter((line) => line.includes(event) && line.endsWith('}'));
+    return lines.map((line) => JSON.parse(line.slice(line.indexOf('{'))));
+  }
+
+  /** All keys with their values, as a client finds them. */
+  async content(): Promise<Record<string, unknown>> {
+    return Object.fromEntries(await Array.fromAsync(this.client.scan(), ({ key, value }) => [key, value]));
+  }
+
+  // ---- time
+
+  sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => void this.sim.world.schedule(null, ms, resolve));
+  }
+
+  async until(isSo: () => boolean): Promise<void> {
+    for (let waitedMs = 0; !isSo(); waitedMs += 20) {
+      if (waitedMs > WAIT_MS_MAX) throw new Error(`it never came to be: ${isSo}`);
+      await this.sleep(20);
+    }
+  }
+
+  async untilLogged(event: string): Promise<Record<string, unknown>> {
+    await this.until(() => this.logged(event).length > 0);
+    return this.logged(event).at(-1) ?? {};
+  }
+
+  /** Whether it has no answer after half a second. */
+  waits(request: Promise<unknown>): Promise<boolean> {
+    return Promise.race([request.then(() => false), this.sleep(500).then(() => true)]);
+  }
+
+  served(): Promise<void> {
+    return this.until(() => unservedOf(this.sim) === null && this.seats.every(({ node }) => node?.isServing !== false));
+  }
+
+  /** Until every store has what its node has, and the cluster map has had time to know. */
+  async stored(): Promise<void> {
+    await this.until(() => this.#copies.unstored === null);
+    await this.sleep(1000);
+  }
+
+  // ---- what happens
+
+  suffer(trouble: Trouble, seats: readonly Seat[] = this.seats): () => void {
+    const ends = seats.map(({ store }) => store.suffer(trouble));
+    return () => {
+      for (const end of ends) end();
+    };
+  }
+
+  /** From all other nodes, until it is undone. */
+  cutOff({ host }: Seat): () => void {
+    const set = (to: 'cut' | 'heal'): void => {
+      for (const other of this.seats) {
+        this.sim.network[to](host, other.host);
+        this.sim.network[to](other.host, host);
+      }
+    };
+    set('cut');
+    return () => set('heal');
+  }
+
+  kill(seats: readonly Seat[] = this.seats): void {
+    for (const seat of seats) this.sim.crashNode(seat, false);
+  }
+
+  async stop(seats: readonly Seat[] = this.seats): Promise<void> {
+    for (const seat of seats) this.sim.stopNode(seat);
+    await this.until(() => seats.every(({ node }) => node === null));
+  }
+
+  /** Starts those that are down, and waits for nothing. */
+  boot(seats: readonly Seat[] = this.seats): void {
+    for (const seat of seats) if (seat.node === null) this.sim.startNode(seat);
+    this.#client = null;
+  }
+
+  start(seats: readonly Seat[] = this.seats): Promise<void> {
+    this.boot(seats);
+    return this.served();
+  }
+
+  killAndStart(): Promise<void> {
+    this.kill();
+    return this.start();
+  }
+
+  /** A rolling restart with another `--store`. */
+  async roll(choice: StoreChoice | null, seats: readonly Seat[] = this.seats): Promise<void> {
+    for (const seat of seats) {
+      await this.stop([seat]);
+      seat.store.choice = choice;
+      await this.start([seat]);
+    }
+    await this.sleep(2000);
+  }
+}
