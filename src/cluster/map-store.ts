@@ -30,6 +30,13 @@ export interface Source extends Revision {
   readonly isSalvaged: boolean;
 }
 
+/** The history that begins with `firstEpoch` went on from this revision; from 0/0 where it began empty. */
+export interface Fork extends Revision {
+  readonly firstEpoch: number;
+}
+
+export const FORKS_MAX = 4;
+
 export interface StoredPartition {
   /** The durable set (S12), and the version of the cluster map in which a proposal of it ended last. */
   readonly durable: readonly NodeId[];
@@ -40,6 +47,8 @@ export interface StoredPartition {
   /** An operator asked for a load while the partition had this epoch; in any other it means nothing. */
   readonly askedAt: number;
   readonly acceptsLoss: boolean;
+  /** S19: the last times that it began anew, the oldest first. A member may have been away for several. */
+  readonly forks: readonly Fork[];
 }
 
 /** S25: every member that keeps keys was started with this store; null: with none. */

@@ -1,10 +1,12 @@
 /** The reducer's part for the durable store. Of the changes in one command each counts, or does not, by itself. */
-import { compareRevisions } from '../base/revision.ts';
+import { compareRevisions, NO_REVISION, type Revision } from '../base/revision.ts';
 import { type Applied, type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import { isUpKeeper, memberIn, minOf } from './electorate.ts';
 import {
   type AskLoadCommand,
   CHANGES_MAX,
+  FORKS_MAX,
+  type Fork,
   type InEpoch,
   isSameChoice,
   type Load,
@@ -98,9 +100,18 @@ function loaded(
   const firstEpoch = Math.max(entry.epoch, aboveEpoch) + 1;
   if (entry.primary !== NO_MEMBER || !isUpKeeper(clusterMap, slot) || firstEpoch >= EPOCH_MAX) return null;
   const next = { ...begunAnew(clusterMap, entry, slot, nowMs), firstEpoch, epoch: firstEpoch + 1 };
-  if (stored.askedAt !== entry.epoch || !stored.acceptsLoss) return { entry: next, stored: { ...stored, source } };
+  const forks = withFork(stored, firstEpoch, source ?? NO_REVISION);
+  if (stored.askedAt !== entry.epoch || !stored.acceptsLoss)
+    return { entry: next, stored: { ...stored, source, forks } };
   const { epoch = firstEpoch, operation = 0, logMs = 0 } = source ?? {};
-  return { entry: next, stored: { ...neverStored(clusterMap, epoch), floor: { epoch, operation, logMs }, source } };
+  return {
+    entry: next,
+    stored: { ...neverStored(clusterMap, epoch), floor: { epoch, operation, logMs }, source, forks },
+  };
+}
+
+function withFork({ forks }: StoredPartition, firstEpoch: number, { epoch, operation }: Revision): Fork[] {
+  return [...forks, { epoch, operation, firstEpoch }].slice(-FORKS_MAX);
 }
 
 /** No member has served it in this history, so none has to be waited for. */
@@ -111,14 +122,16 @@ function lost(clusterMap: ClusterMap, entry: MapPartition, sinceMs: number): Map
 
 function neverStored({ version }: ClusterMap, epoch: number): StoredPartition {
   const floor = { epoch, operation: 0, logMs: 0 };
-  return { durable: [], durableVersion: version + 1, floor, source: null, askedAt: 0, acceptsLoss: false };
+  return { durable: [], durableVersion: version + 1, floor, source: null, askedAt: 0, acceptsLoss: false, forks: [] };
 }
 
 /** R9: the partition has begun anew and empty, although there is a store: its copies are given up. */
 export function withoutCopies(clusterMap: ClusterMap, partition: number): ClusterMap {
   const { store } = clusterMap;
   if (store === undefined) return clusterMap;
-  const stored = neverStored(clusterMap, (clusterMap.partitions[partition] as MapPartition).epoch);
+  const { epoch } = clusterMap.partitions[partition] as MapPartition;
+  const forks = withFork(store.partitions[partition] as StoredPartition, epoch, NO_REVISION);
+  const stored = { ...neverStored(clusterMap, epoch), forks };
   const partitions = store.partitions.with(partition, { ...stored, durableVersion: clusterMap.version });
   return { ...clusterMap, store: { ...store, partitions } };
 }

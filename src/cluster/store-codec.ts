@@ -3,6 +3,7 @@ import type { Revision } from '../base/revision.ts';
 import type { JsonFields } from './json-fields.ts';
 import {
   type Floor,
+  FORKS_MAX,
   type InEpoch,
   type MapStore,
   type Source,
@@ -15,8 +16,17 @@ import { EPOCH_MAX, LOSS_SETTINGS, NODE_ID_MAX, PARTITIONS_MAX, SLOT_MAX, UNIX_M
 
 export function itemsOfStore(store: MapStore | undefined): unknown[] {
   if (store === undefined) return [''];
-  const partitions = store.partitions.map(({ durable, durableVersion, floor, source, askedAt, acceptsLoss }) => {
-    return [durable, durableVersion, ...itemsOfFloor(floor), ...itemsOfSource(source), askedAt, Number(acceptsLoss)];
+  const partitions = store.partitions.map(({ durable, durableVersion, floor, source, askedAt, acceptsLoss, forks }) => {
+    const forkItems = forks.map(({ epoch, operation, firstEpoch }) => [epoch, operation, firstEpoch]);
+    return [
+      durable,
+      durableVersion,
+      ...itemsOfFloor(floor),
+      ...itemsOfSource(source),
+      askedAt,
+      Number(acceptsLoss),
+      forkItems,
+    ];
   });
   return [...itemsOfChoice(store), partitions];
 }
@@ -31,6 +41,11 @@ export function readStore(fields: JsonFields): MapStore | null {
     source: readSource(one),
     askedAt: one.whole(EPOCH_MAX),
     acceptsLoss: one.flag(),
+    forks: one.records(FORKS_MAX, (fork) => ({
+      epoch: fork.whole(EPOCH_MAX),
+      operation: fork.whole(EPOCH_MAX),
+      firstEpoch: fork.whole(EPOCH_MAX),
+    })),
   }));
   return { ...choice, partitions };
 }

@@ -78,11 +78,11 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.followers = new Followers(context);
     this.partitions = new Partitions(context, this.replicator, this);
     this.#inSync = new InSyncKeeper(context, host.reportUnreachable);
-    this.durability = new Durability(context, this.partitions, this.replicator, host.transfer);
+    this.staleReads = new StaleReads(context);
+    this.durability = new Durability(context, this.partitions, this.replicator, this.staleReads, host.transfer);
     this.handOvers = new HandOvers(context, this.#inSync, this.durability);
     this.leasedAnswers = new LeasedAnswers(context, this.leases);
     this.strictReads = new StrictReads(context, host.handleAgain);
-    this.staleReads = new StaleReads(context);
     this.parked = new ParkedRequests(context, host.handleAgain);
     this.clearance = new Clearance(context);
     this.losses = new LockLosses(context);

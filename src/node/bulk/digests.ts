@@ -60,10 +60,13 @@ export class Digests {
       return replyFail(to, messageId, 'KV_NO_QUORUM', partition.obstacle());
     const { keys } = partition.state;
     const keyStart = start + codec.HASH_KEY;
-    const slot = keys.find(bytes, keyStart, keyStart + readU16(bytes, start + codec.HASH_KEY_LENGTH));
+    const keyEnd = keyStart + readU16(bytes, start + codec.HASH_KEY_LENGTH);
+    const slot = keys.find(bytes, keyStart, keyEnd);
+    const isUnsettled = partition.kept.gate?.isKeyUnsettled(slot, bytes, keyStart, keyEnd) === true;
+    const answer = (send: () => void): void => (isUnsettled ? sendWhenSettled(partition, to, messageId, send) : send());
     const deadlineMs = slot < 0 ? 0 : keys.deadlineMs(slot);
     if (slot < 0 || (deadlineMs !== 0 && deadlineMs <= partition.logTimeMs())) {
-      return writeDigest(to, messageId, codec.HashedState.absent, 0, 0, 0, NO_DIGEST);
+      return answer(() => writeDigest(to, messageId, codec.HashedState.absent, 0, 0, 0, NO_DIGEST));
     }
     const epoch = keys.epoch(slot);
     const operation = keys.operation(slot);
@@ -74,7 +77,7 @@ export class Digests {
     }
     const digest = this.#work.sha256(bytesOfValue(partition.state, slot));
     const reply = (sum: Uint8Array): void =>
-      writeDigest(to, messageId, codec.HashedState.digest, epoch, operation, length, sum);
+      answer(() => writeDigest(to, messageId, codec.HashedState.digest, epoch, operation, length, sum));
     if (digest instanceof Uint8Array) return reply(digest);
     this.#hashingBytes += length;
     const ended = digest.finally(() => {
@@ -197,4 +200,16 @@ function writeDigest(
   frames.u48(count);
   frames.bytes(digest, 0, digest.length);
   frames.end();
+}
+
+/** S11. A large value is hashed over many turns, in which its epoch may end. */
+function sendWhenSettled(
+  { id, ended, kept: { gate } }: PartitionPrimary,
+  to: Connection,
+  messageId: number,
+  send: () => void,
+): void {
+  if (ended) replyFail(to, messageId, 'KV_NO_QUORUM', `partition ${id} has another primary by now; ask again`);
+  else if (!gate?.isUnsettled) send();
+  else if (!gate.refuses(to, messageId)) gate.deferRead(to, messageId, send);
 }

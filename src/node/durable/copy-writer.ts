@@ -27,6 +27,8 @@ export class CopyWriter {
   batches = 0;
   readonly #context: NodeContext;
   readonly #session: StoreSession;
+  /** By partition: its last entry here when this node survived a forced recovery. */
+  readonly #recoveredAt: Map<number, Revision> = new Map();
 
   constructor(context: NodeContext, session: StoreSession) {
     this.#context = context;
@@ -178,15 +180,31 @@ export class CopyWriter {
     return refused;
   }
 
-  /** S19: a copy of another history may have rows that were never loaded. */
+  /** The cluster has just been recovered by force, and goes on with what these replicas held under the cluster map `before`. */
+  recovered(partitions: readonly DurablePartition[], before: ClusterMap): void {
+    for (const { id, kept } of partitions) {
+      const { epoch } = before.partitions[id] as MapPartition;
+      this.#recoveredAt.set(id, kept.replica.epochs.lastNotAbove(epoch, Number.POSITIVE_INFINITY, kept.log.next));
+    }
+  }
+
+  /** S19: a copy of another history may have rows that the present one never had. */
   #rescueAbove(partition: number): Revision | null {
-    const { partitions, settings, store } = this.#clusterMap;
     const mark = this.#session.markOf(partition);
     if (mark === null || mark.keys === 0) return null;
-    const { firstEpoch } = partitions[partition] as MapPartition;
-    if (areOfOneCluster(mark.cluster, settings.clusterId) && mark.epoch >= firstEpoch) return null;
-    const { epoch, operation } = store?.partitions[partition]?.source ?? NO_REVISION;
+    const { epoch, operation } = this.#takenOver(partition, mark);
     return compareRevisions(mark, { epoch, operation }) > 0 ? { epoch, operation } : null;
+  }
+
+  /** How much of the history that `mark` belongs to the present one is known to have. */
+  #takenOver(partition: number, mark: Mark): Revision {
+    const { partitions, settings, store } = this.#clusterMap;
+    if (mark.epoch >= (partitions[partition] as MapPartition).firstEpoch) {
+      if (mark.cluster === settings.clusterId) return mark;
+      if (areOfOneCluster(mark.cluster, settings.clusterId)) return this.#recoveredAt.get(partition) ?? NO_REVISION;
+    }
+    const forks = store?.partitions[partition]?.forks.filter(({ firstEpoch }) => firstEpoch > mark.epoch) ?? [];
+    return forks.sort(compareRevisions)[0] ?? NO_REVISION;
   }
 
   /** S19: the job that drops a local copy which is needed no more; null: there is none. */

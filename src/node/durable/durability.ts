@@ -14,6 +14,7 @@ import { choiceText, isSameChoice, type StoreChoice } from '../../cluster/map-st
 import type { StoreFacts } from '../../protocol/node-facts.ts';
 import type { NodeContext } from '../context.ts';
 import type { Partitions } from '../partition/partitions.ts';
+import type { StaleReads } from '../partition/stale-reads.ts';
 import type { Peer } from '../peers/peer.ts';
 import type { Replicator } from '../replication/replicator.ts';
 import { awaitedSource } from './copy-loader.ts';
@@ -40,6 +41,7 @@ export class Durability implements OwnStoreHost {
   isThrough = false;
   readonly #context: NodeContext;
   readonly #replicator: Replicator;
+  readonly #ages: StaleReads;
   readonly #transfer: Transfer;
   readonly #own: OwnStore | null;
   readonly #choice: StoreChoice | null;
@@ -57,10 +59,17 @@ export class Durability implements OwnStoreHost {
   #hasLoadedAll = false;
   #ticks = 0;
 
-  constructor(context: NodeContext, partitions: Partitions, replicator: Replicator, transfer: Transfer) {
+  constructor(
+    context: NodeContext,
+    partitions: Partitions,
+    replicator: Replicator,
+    ages: StaleReads,
+    transfer: Transfer,
+  ) {
     const { store } = context.ports;
     this.#context = context;
     this.#replicator = replicator;
+    this.#ages = ages;
     this.#transfer = transfer;
     this.#own = store === undefined ? null : new OwnStore(context, store, partitions, this);
     this.#choice = store === undefined ? null : { kind: store.kind, mode: context.settings.storeMode ?? 'behind' };
@@ -84,7 +93,9 @@ export class Durability implements OwnStoreHost {
   // ---- roles
 
   /** Roles have changed already. */
-  clusterMapChanged({ store, partitions }: ClusterMap, before: ClusterMap | null): void {
+  clusterMapChanged({ store, partitions, settings }: ClusterMap, before: ClusterMap | null): void {
+    if (before !== null && settings.clusterId !== before.settings.clusterId)
+      this.#own?.writer.recovered(this.kept, before);
     this.isThrough = store?.mode === 'through';
     if (!isSameChoice(store, before?.store)) {
       this.#context.log.write('info', 'store of the cluster', {
@@ -104,7 +115,7 @@ export class Durability implements OwnStoreHost {
     if (known?.kept === kept && known.firstEpoch === known.entry.firstEpoch) return;
     if (known !== undefined) this.#end(known);
     if (kept === null) return;
-    const partition = new DurablePartition(this.#context, kept);
+    const partition = new DurablePartition(this.#context, kept, this.#ages);
     kept.gate = clusterMap?.store?.mode === 'through' ? partition : null;
     this.#partitions.set(id, partition);
     this.#kept = null;
@@ -268,7 +279,7 @@ export class Durability implements OwnStoreHost {
     const own = this.#used;
     const primaries = own?.isReachable ? new Set(this.kept.map(({ entry }) => entry.primary)) : [];
     for (const slot of primaries) if (slot !== members.self) this.#send(slot, { kind: 'reachable' });
-    if (own !== null && (own.session.failure === null || nowMs - own.session.failingSinceMs < STALL_MS)) return;
+    if (own !== null && own.outOfReachMs < STALL_MS) return;
     const reaches = (slot: number): boolean =>
       nowMs - (this.#reachableMs.get(slot) ?? Number.NEGATIVE_INFINITY) < SAID_MS;
     for (const { id, entry, primary } of this.kept) {

@@ -1,7 +1,9 @@
 /** What a replica knows of its partition's way into the store, for one history of it: what has changed, and what is settled. */
+
 import type { MapPartition } from '../../cluster/cluster-map.ts';
 import type { StoredPartition } from '../../cluster/map-store.ts';
 import type { RefusedRow } from '../../durable/store-port.ts';
+import { AGE_UNKNOWN } from '../../protocol/client-codec.ts';
 import { shown } from '../../protocol/deadlock-cycle.ts';
 import { hasFlag, keyEndOf, WRITE_KEY, WriteFlag } from '../../protocol/write.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
@@ -10,6 +12,7 @@ import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
+import type { StaleReads } from '../partition/stale-reads.ts';
 import { ChangeTimes } from './change-times.ts';
 import { HeldReplies, keyHashOf, READ } from './held-replies.ts';
 
@@ -35,8 +38,12 @@ export class DurablePartition {
   #refused: readonly RefusedRow[] = [];
   readonly #refusals: Map<number, string> = new Map();
   readonly #context: NodeContext;
+  readonly #ages: StaleReads;
+  /** When the state here was last known to be the latest; null: never. */
+  #latestMs: number | null = null;
 
-  constructor(context: NodeContext, kept: PartitionReplica) {
+  constructor(context: NodeContext, kept: PartitionReplica, ages: StaleReads) {
+    this.#ages = ages;
     this.#context = context;
     this.id = kept.id;
     this.kept = kept;
@@ -70,11 +77,15 @@ export class DurablePartition {
     return this.primary?.logTimeMs() ?? Math.floor(lastTimeMs + Math.max(0, this.#context.nowMs - lastTakenAtMs));
   }
 
-  /** Every write that was answered before this moment is applied here. Only a primary under its lease knows that there is no other. */
+  /**
+   * Every write that was answered before this moment is applied here (R13). Only a replica that nobody has vouched for yet goes by the
+   * time of its last entry, which may have been long on its way.
+   */
   completeUntilUnixMs(): number {
-    const { primary } = this;
-    const isLatest = primary?.serving === true && primary.lease.holds;
-    const agoMs = isLatest ? 0 : this.logTimeMs() - this.kept.state.appliedTimeMs;
+    const ageMs = this.#ages.ageMs(this.id);
+    const { nowMs } = this.#context;
+    if (ageMs !== AGE_UNKNOWN) this.#latestMs = nowMs - ageMs;
+    const agoMs = this.#latestMs === null ? this.logTimeMs() - this.kept.state.appliedTimeMs : nowMs - this.#latestMs;
     return Math.max(0, Math.floor(this.#context.ports.clock.unixMs() - agoMs));
   }
 

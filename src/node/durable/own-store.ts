@@ -156,6 +156,14 @@ export class OwnStore {
     });
   }
 
+  /** S12: for how long calls have failed, or neither batches nor beats have been answered. A long batch alone says nothing. */
+  get outOfReachMs(): number {
+    const { failure, failingSinceMs } = this.session;
+    if (failure !== null) return this.#context.nowMs - failingSinceMs;
+    const lagMs = Math.max(0, ...this.#host.kept.map((partition) => this.writer.lagMs(partition)));
+    return Math.min(lagMs, this.#watch?.unansweredMs ?? 0);
+  }
+
   /** S12: a primary that cannot reach the shared store may hand over to this node. */
   get isReachable(): boolean {
     const { nowMs } = this.#context;

@@ -26,6 +26,11 @@ export class SharedWatch {
     this.#store = store;
   }
 
+  /** Of the beat that is under way; 0: none is. */
+  get unansweredMs(): number {
+    return this.#isAsking ? this.#context.nowMs - this.#askedAtMs : 0;
+  }
+
   async tick(serves: boolean): Promise<void> {
     const { nowMs } = this.#context;
     if (this.#isAsking || nowMs - this.#askedAtMs < (this.isAlone ? BEAT_MS : BEAT_MS / 2)) return;

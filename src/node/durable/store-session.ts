@@ -195,7 +195,7 @@ export class StoreSession {
   }
 
   #logRescued(rescued: readonly Rescue[]): void {
-    const text = 'the store had rows that are newer than what the partition began anew from: keyval restore reads them';
+    const text = 'the store had rows that may be newer than what the partition went on from: keyval restore reads them';
     for (const rescue of rescued) this.#context.log.write('warn', text, { ...rescue });
   }
 
