@@ -1,6 +1,6 @@
 /** What happened in a run, counted: a kind of thing that never happens was not tried. */
 import { isDynamic } from './dynamic.ts';
-import { type FaultKind, countedKinds } from './faults.ts';
+import { countedKinds, type FaultKind } from './faults.ts';
 
 export type Outcome = 'ok' | 'fail' | 'unknown';
 
@@ -74,13 +74,13 @@ export const dynamicHappenings = {
   disksReplaced: 'damaged disks refused and replaced',
   tornWrites: 'writes to disk torn by a crash',
   refusedWrites: 'writes refused by a full disk',
-differencesStored: 'copies brought forward by a difference',
-copiesCompared: 'copies brought forward by a comparison',
-copiesWithRefusals: 'copies written without refused rows',
-answersFoundStored: 'answers whose revision was found stored',
-partitionsLoaded: 'partitions loaded from a store',
-loadsBehindMemory: 'loads that lacked changes',
-lossesAccepted: 'losses accepted by an operator',
+  differencesStored: 'copies brought forward by a difference',
+  copiesCompared: 'copies brought forward by a comparison',
+  copiesWithRefusals: 'copies written without refused rows',
+  answersFoundStored: 'answers whose revision was found stored',
+  partitionsLoaded: 'partitions loaded from a store',
+  loadsBehindMemory: 'loads that lacked changes',
+  lossesAccepted: 'losses accepted by an operator',
 } as const;
 
 export type Happening = keyof typeof happenings | keyof typeof dynamicHappenings;

@@ -53,8 +53,14 @@ export const DRILLS: Readonly<Record<DrillKind, Drill>> = {
   replace: { nodes: [3, 3, 4, 5], nodesMin: 3, kinds: DISTURBANCES, settings: () => ({}), run: replaceAll },
   zones: { nodes: [3, 6, 6, 7], nodesMin: 3, kinds: [], settings: () => ({ zones: ZONES }), run: loseZones },
   upgrade: { nodes: [3, 4], nodesMin: 3, kinds: [], settings: () => ({ isUpgraded: true, expect: 0 }), run: upgrade },
-  outage: { nodes: [3, 3, 4, 5], nodesMin: 3, kinds: ['slowStore', 'doubtStore'], settings: () => ({ store: { kind: 'local', mode: 'through' } }), run: loseAllPower },
-size: {
+  outage: {
+    nodes: [3, 3, 4, 5],
+    nodesMin: 3,
+    kinds: ['slowStore', 'doubtStore'],
+    settings: () => ({ store: { kind: 'local', mode: 'through' } }),
+    run: loseAllPower,
+  },
+  size: {
     nodes: [100],
     nodesMin: LATECOMERS + 3,
     kinds: [],
@@ -141,7 +147,10 @@ async function loseAllPower(steps: DrillSteps, random: Prng): Promise<void> {
   await steps.replaceAfter(REPLACE_AFTER_MS);
   for (let outage = 0; outage < OUTAGES; outage += 1) {
     await steps.untilWhole();
-    const isStored = (): boolean => steps.clusterMap?.store?.partitions.every(({ floor, source }) => floor.operation > 0 && floor.epoch > (source?.epoch ?? 0)) === true;
+    const isStored = (): boolean =>
+      steps.clusterMap?.store?.partitions.every(
+        ({ floor, source }) => floor.operation > 0 && floor.epoch > (source?.epoch ?? 0),
+      ) === true;
     await steps.until('S16: no floor', () => (isStored() ? flawOf(cluster) : 'the floor has not risen'));
     for (const seat of cluster.seats) cluster.crashNode(seat, true);
     steps.counters.count('fullRestarts');

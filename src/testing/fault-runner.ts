@@ -1,10 +1,11 @@
 /** Makes the faults of a list happen to a cluster, and undoes all that last at the end. */
-import { storeFaults } from './store/store-faults.ts';
+
 import type { Prng } from '../base/prng.ts';
 import type { Counters } from './counters.ts';
 import { type Fault, type FaultKind, faultText } from './faults.ts';
 import type { Seat, SimCluster } from './sim-cluster.ts';
 import type { SimProcess } from './sim-process.ts';
+import { storeFaults } from './store/store-faults.ts';
 
 /** Connections that are broken again and again last about this long. */
 const RESET_AGAIN_MS = 150;
@@ -121,7 +122,7 @@ export class FaultRunner {
     },
     slowDisk: ({ target, amount }) => this.#seat(target).disk.slowDown(amount),
     fullDisk: ({ target }) => this.#seat(target).disk.fill(),
-...storeFaults(() => this.#cluster),
+    ...storeFaults(() => this.#cluster),
   };
 
   #seat(target: number): Seat {

@@ -27,7 +27,14 @@ const plainKinds = [
 const dynamicKinds = ['stopNode', 'killAll', 'wipeDisk', 'damageDisk', 'slowDisk', 'fullDisk'] as const;
 
 /** What only a cluster with a store goes through. */
-export const storeFaultKinds = ['failStore', 'slowStore', 'doubtStore', 'refuseRows', 'damageStore', 'restoreStore'] as const;
+export const storeFaultKinds = [
+  'failStore',
+  'slowStore',
+  'doubtStore',
+  'refuseRows',
+  'damageStore',
+  'restoreStore',
+] as const;
 
 export type StoreFaultKind = (typeof storeFaultKinds)[number];
 export type FaultKind = (typeof plainKinds)[number] | (typeof dynamicKinds)[number] | StoreFaultKind;
@@ -101,17 +108,17 @@ const DURATIONS: Readonly<Record<FaultKind, readonly [low: number, high: number]
   damageDisk: [0, 0],
   slowDisk: [500, 8000],
   fullDisk: [200, 8000],
-failStore: [200, 16_000],
-slowStore: [200, 16_000],
-doubtStore: [200, 8000],
-refuseRows: [500, 8000],
-damageStore: [0, 0],
-restoreStore: [500, 30_000],
+  failStore: [200, 16_000],
+  slowStore: [200, 16_000],
+  doubtStore: [200, 8000],
+  refuseRows: [500, 8000],
+  damageStore: [0, 0],
+  restoreStore: [500, 30_000],
 };
 
 /** A disk that is to be lost or damaged is so in the next crash, which often follows soon. */
 const CRASHES_AFTER_DISK = 0.8;
-const BY_NEXT_CRASH: ReadonlySet<FaultKind> = new Set(['wipeDisk', 'damageDisk']);
+export const BY_NEXT_CRASH: ReadonlySet<FaultKind> = new Set(['wipeDisk', 'damageDisk']);
 /** Whose targets are nobody else's choice: only so many nodes may forget. */
 const FORGETS: ReadonlySet<FaultKind> = new Set(['crashNode', ...BY_NEXT_CRASH]);
 
@@ -140,12 +147,12 @@ const WEIGHTS: Readonly<Record<FaultKind, number>> = {
   damageDisk: 1,
   slowDisk: 2,
   fullDisk: 1,
-failStore: 3,
-slowStore: 3,
-doubtStore: 3,
-refuseRows: 1,
-damageStore: 1,
-restoreStore: 1,
+  failStore: 3,
+  slowStore: 3,
+  doubtStore: 3,
+  refuseRows: 1,
+  damageStore: 1,
+  restoreStore: 1,
 };
 
 /** Some kinds are left out by chance. */
@@ -232,7 +239,7 @@ export function faultText(
   const node = hosts[target % nodes] ?? `n${target + 1}`;
   const other = peer < 0 ? 'all others' : peer < nodes ? (hosts[peer] ?? `n${peer + 1}`) : `c${peer - nodes + 1}`;
   const store = `store of ${peer < 0 ? 'every node' : node}`;
-const span = `for ${forMs} ms`;
+  const span = `for ${forMs} ms`;
   const texts: Readonly<Record<FaultKind, string>> = {
     pauseNode: `${node} is paused ${span}`,
     stutterNode: `${node} stands still for ${amount} ms again and again ${span}`,
@@ -253,12 +260,12 @@ const span = `for ${forMs} ms`;
     damageDisk: `${node} will have ${amount === 1 ? 'a sector in a wrong place' : 'a flipped bit'} after the next crash`,
     slowDisk: `disk of ${node} up to ${amount} ms slower ${span}`,
     fullDisk: `disk of ${node} full ${span}`,
-failStore: `${store} down or full ${span}`,
-slowStore: `${store} slow or stalled ${span}`,
-doubtStore: `${store} answers no commit ${span}`,
-refuseRows: `the database refuses some rows ${span}`,
-damageStore: `store of ${node} damaged`,
-restoreStore: `store of ${node} backed up, and restored after ${forMs} ms`,
+    failStore: `${store} down or full ${span}`,
+    slowStore: `${store} slow or stalled ${span}`,
+    doubtStore: `${store} answers no commit ${span}`,
+    refuseRows: `the database refuses some rows ${span}`,
+    damageStore: `store of ${node} damaged`,
+    restoreStore: `store of ${node} backed up, and restored after ${forMs} ms`,
   };
   return `${(atMs / 1000).toFixed(3)} s: ${texts[kind]}`;
 }

@@ -34,7 +34,7 @@ export class KeyNames {
   }
 
   /** Of a key, or of its tag. */
-partitionOf(base: string): number {
+  partitionOf(base: string): number {
     const bytes = encoder.encode(base);
     return partitionOfSlot(hashSlot(bytes, 0, bytes.length), this.#eras.length);
   }

@@ -37,5 +37,7 @@ function furthestOf(
 
 /** The latest that any node has applied. */
 export function newestMapOf({ seats }: SimCluster): ClusterMap | null {
-  return seats.flatMap(({ node }) => node?.clusterMap ?? []).sort((one, other) => other.version - one.version)[0] ?? null;
+  return (
+    seats.flatMap(({ node }) => node?.clusterMap ?? []).sort((one, other) => other.version - one.version)[0] ?? null
+  );
 }

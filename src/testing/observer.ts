@@ -182,7 +182,7 @@ export class Observer {
       const known = (this.#histories[partition] as History).applied.get(`${epoch}/${operation}`);
       watched.chain = known?.chain ?? 0;
       const isLoaded = operation === 1 && epoch === watched.node.clusterMap?.partitions[partition]?.firstEpoch; // S17
-if (known === undefined && epoch > 0 && !isLoaded)
+      if (known === undefined && epoch > 0 && !isLoaded)
         this.#fail('R21', `partition ${partition}: a snapshot at ${epoch}/${operation}, which nobody has applied`);
     };
     const apply = state.apply.bind(state);
@@ -222,8 +222,8 @@ if (known === undefined && epoch > 0 && !isLoaded)
   #checkTail(history: History, { partition, seat, node }: Watched, before: number, name: string): void {
     if (before === history.tail) return;
     const firstEpoch = node.clusterMap?.partitions[partition]?.firstEpoch ?? 0;
-const isLoaded = node.clusterMap?.store !== undefined && Number.parseInt(history.tailName, 10) < firstEpoch; // S17
-const beganAnew = before === 0 && (isLoaded || firstEpoch === Number.parseInt(name, 10));
+    const isLoaded = node.clusterMap?.store !== undefined && Number.parseInt(history.tailName, 10) < firstEpoch; // S17
+    const beganAnew = before === 0 && (isLoaded || firstEpoch === Number.parseInt(name, 10));
     if (beganAnew) return this.#counters.count('partitionsRevived');
     this.#fail(
       'R14',

@@ -36,8 +36,8 @@ const VALUE_CHARACTERS_MAX = 100;
 const SAMPLE_STEP = 13;
 export class Recorder {
   /** Told of each revision that a client is shown. */
-onRevision: ((key: string, revision: bigint) => void) | null = null;
-readonly #world: World;
+  onRevision: ((key: string, revision: bigint) => void) | null = null;
+  readonly #world: World;
   readonly #counters: Counters;
   #operations: Recorded[] = [];
   #lastId = 0;
@@ -94,7 +94,7 @@ readonly #world: World;
 
   answered(recorded: Recorded, answer: Fields): void {
     this.#end(recorded, 'ok', answer);
-if (typeof answer.ver === 'string' && !recorded.isForgotten) this.onRevision?.(recorded.key, BigInt(answer.ver));
+    if (typeof answer.ver === 'string' && !recorded.isForgotten) this.onRevision?.(recorded.key, BigInt(answer.ver));
   }
 
   /** A request that ended with an error: certainly without effect, or nobody knows. */

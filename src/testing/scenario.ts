@@ -5,10 +5,9 @@
  * have grown over it.
  */
 
-import type { StoreChoice } from '../cluster/map-store.ts';
-import { StoreRun, withStore } from './store/store-run.ts';
 import type { Client } from '../client/client.ts';
 import type { LockOptions } from '../client/input/lock-options.ts';
+import type { StoreChoice } from '../cluster/map-store.ts';
 import { KeyvalError } from '../errors.ts';
 import { removalText } from '../node/control/removal-notices.ts';
 import type { PartitionPrimary } from '../node/partition/partition-primary.ts';
@@ -20,9 +19,18 @@ import { DrillSteps } from './drill-steps.ts';
 import { DRILLS, type Drill, type DrillKind, drillSettings } from './drills.ts';
 import { isDynamic } from './dynamic.ts';
 import { FaultRunner } from './fault-runner.ts';
-import { type Fault, type FaultKind, type FaultPlan, planFaults, storeFaultKinds, triedKinds } from './faults.ts';
+import {
+  BY_NEXT_CRASH,
+  type Fault,
+  type FaultKind,
+  type FaultPlan,
+  planFaults,
+  storeFaultKinds,
+  triedKinds,
+} from './faults.ts';
 import { Observer } from './observer.ts';
 import { type Seat, SimCluster } from './sim-cluster.ts';
+import { StoreRun, withStore } from './store/store-run.ts';
 import { type ClusterSettings, clusterSettings, LOADS, type LoadKind, type LoadSettings, pick } from './swarm.ts';
 import { Workload } from './workload.ts';
 import { type Breach, World } from './world.ts';
@@ -43,8 +51,8 @@ export interface RunOptions {
   readonly load?: LoadKind;
   /** Machines come and go (drills.ts), and the run lasts as long as that takes; default: they stay. */
   readonly drill?: DrillKind;
-/** Every node has this store, which has faults of its own; default: none. */
-readonly store?: StoreChoice;
+  /** Every node has this store, which has faults of its own; default: none. */
+  readonly store?: StoreChoice;
   /** Keep the whole trace. */
   readonly trace?: boolean;
 }
@@ -126,7 +134,7 @@ class Scenario {
   readonly #untilMs: number;
   readonly #loadSettings: LoadSettings;
   readonly #drill: Drill | null;
-readonly #store: StoreRun | null;
+  readonly #store: StoreRun | null;
   #figures: readonly string[] = [];
 
   constructor(options: RunOptions) {
@@ -135,26 +143,26 @@ readonly #store: StoreRun | null;
     this.#untilMs = (options.untilSeconds ?? this.#seconds) * 1000;
     this.#drill = options.drill === undefined ? null : DRILLS[options.drill];
     const chosen = this.#settings(options.nodes);
-const settings = options.store === undefined ? chosen : withStore(chosen, options.store);
+    const settings = options.store === undefined ? chosen : withStore(chosen, options.store);
     const isOfLocks = options.load === 'locks';
     this.#loadSettings = LOADS[options.load ?? 'all'](this.#world.random('load'));
     this.faults = options.faults ?? this.#plan(settings, options.kinds ?? this.#drill?.kinds ?? triedKinds, isOfLocks);
     this.#cluster = new SimCluster(this.#world, settings, {
       started: (seat, node) => {
-this.#observer.started(seat, node);
-this.#store?.copies.started(seat, node);
-},
+        this.#observer.started(seat, node);
+        this.#store?.copies.started(seat, node);
+      },
       ended: (node) => this.#observer.ended(node),
       nodeError: (seat, event, fields) => this.#nodeError(seat, event, fields),
     });
     this.#observer = new Observer(this.#cluster, this.#counters, (partition) => this.#lost(partition));
     this.#load = new Workload(this.#cluster, this.#loadSettings, this.#counters);
     this.#store = settings.store === undefined ? null : new StoreRun(this.#cluster, this.#counters, this.#load);
-this.#runner = new FaultRunner(this.#cluster, this.#counters, {
+    this.#runner = new FaultRunner(this.#cluster, this.#counters, {
       clientCrashed: (index) => this.#load.replace(index),
       allKilled: () => {
-if (this.#store === null) this.#load.forget('all');
-},
+        if (this.#store === null) this.#load.forget('all');
+      },
     });
     this.#world.afterStep = (process): void => {
       const seat = this.#cluster.seats.find((one) => one.process === process);
@@ -169,12 +177,16 @@ if (this.#store === null) this.#load.forget('all');
   }
 
   #lost(partition: number): void {
-if (this.#store !== null) return; // it is judged when it is loaded
+    if (this.#store !== null) return; // it is judged when it is loaded
     if (this.#drill === null) this.#load.forget(partition);
     else this.#world.fail('partition lost', `partition ${partition} is lost, though a replica of it was to survive`);
   }
 
-  #plan({ nodes, replicas, store }: ClusterSettings, kinds: readonly FaultKind[], isOfLocks: boolean): Fault[] {
+  #plan(
+    { nodes, replicas, store, isCareful }: ClusterSettings,
+    kinds: readonly FaultKind[],
+    isOfLocks: boolean,
+  ): Fault[] {
     const endMs = this.#seconds * 1000;
     const firstToCrash = this.#world.random('who may crash').below(nodes);
     const faults: Fault[] = [];
@@ -190,14 +202,15 @@ if (this.#store !== null) return; // it is judged when it is loaded
         crashable: isDynamic ? nodes : Math.min(replicas, nodes) - 1,
         firstToCrash,
         dynamic: isDynamic,
-        kinds,
+        // While an operator removes a member, one lost disk may be half of the votes.
+        kinds: store && isCareful ? kinds.filter((kind) => !BY_NEXT_CRASH.has(kind)) : kinds,
         least: 5,
         most: Math.max(6, Math.round((untilMs - beginMs) / FAULT_EVERY_MS)),
       };
       faults.push(...planFaults(random, plan));
       if (isOfLocks) faults.push(...planFaults(random, { ...plan, kinds: HOLDER_FAULTS, ...HOLDER_FAULTS_COUNT }));
-if (store === undefined || this.#drill !== null) continue;
-faults.push(...planFaults(random, { ...plan, ...STORE_FAULTS }), ...planFaults(random, { ...plan, ...OUTAGES }));
+      if (store === undefined || this.#drill !== null) continue;
+      faults.push(...planFaults(random, { ...plan, ...STORE_FAULTS }), ...planFaults(random, { ...plan, ...OUTAGES }));
     }
     return faults;
   }
@@ -205,7 +218,7 @@ faults.push(...planFaults(random, { ...plan, ...STORE_FAULTS }), ...planFaults(r
   #nodeError({ host, disk }: Seat, event: string, fields: Readonly<Record<string, unknown>>): void {
     if (disk.hasFailed || disk.isDamaged) return; // it has every right to complain
     if (this.#store?.mayLog(event)) return;
-if (event === 'partitions lost') return; // judged by the rules (R9)
+    if (event === 'partitions lost') return; // judged by the rules (R9)
     if (fields.message === removalText(disk.path)) return; // H12: its operator empties the directory
     if (event === 'peer refuses') return; // an incarnation that followed too soon on another
     this.#world.fail('node error', `${host}: ${event} ${JSON.stringify(fields)}`);
@@ -224,7 +237,7 @@ if (event === 'partitions lost') return; // judged by the rules (R9)
     this.#observer.compareStates();
     this.#judge();
     await this.#mustKeepNothingUploaded();
-await this.#store?.mustStoreEverything();
+    await this.#store?.mustStoreEverything();
     return this.#result();
   }
 
@@ -294,7 +307,7 @@ await this.#store?.mustStoreEverything();
 
   async #mustServe(): Promise<void> {
     const withinMs = HEALED_MS + (this.#store === null ? 0 : LOADED_MS);
-if (await this.#world.run(withinMs, () => this.#cluster.serving)) return;
+    if (await this.#world.run(withinMs, () => this.#cluster.serving)) return;
     const obstacles = this.#cluster.seats.flatMap(({ host, node }) =>
       (node?.context.primaries ?? []).flatMap((one) =>
         one === null || one.writable ? [] : [`${host}: ${one.obstacle()} (${followersText(one)})`],

@@ -3,8 +3,6 @@
  * restarts them; it decides nothing by itself.
  */
 
-import { MachineStore } from './store/machine-store.ts';
-import { SimDatabase } from './store/sim-database.ts';
 import type { JoinSource } from '../base/join-source.ts';
 import type { Prng } from '../base/prng.ts';
 import { Turn } from '../base/turn.ts';
@@ -24,6 +22,8 @@ import { type NodeIncarnation, startIncarnation } from './sim-node.ts';
 import { SimOperator } from './sim-operator.ts';
 import { SimProcess } from './sim-process.ts';
 import { simCrypto } from './sim-random.ts';
+import { MachineStore } from './store/machine-store.ts';
+import { SimDatabase } from './store/sim-database.ts';
 import type { ClusterSettings } from './swarm.ts';
 import type { World } from './world.ts';
 
@@ -47,8 +47,8 @@ export class Seat {
   readonly zone: string;
   readonly machine: MachineClock;
   readonly disk: SimDisk;
-readonly store: MachineStore;
-isWitness = false;
+  readonly store: MachineStore;
+  isWitness = false;
   incarnation: NodeIncarnation | null = null;
   incarnations = 0;
   /** No node is started here again. */
@@ -61,8 +61,8 @@ isWitness = false;
     this.zone = zone;
     this.machine = machine;
     this.disk = new SimDisk(world, this.host, settings.diskStepMs);
-this.store = new MachineStore(world, this.host, settings.store ?? null, database);
-this.disk.onLost = (): void => this.store.loseDisk();
+    this.store = new MachineStore(world, this.host, settings.store ?? null, database);
+    this.disk.onLost = (): void => this.store.loseDisk();
   }
 
   get node(): Node | null {
@@ -93,8 +93,8 @@ export class SimCluster {
   readonly world: World;
   readonly network: SimNetwork;
   readonly settings: ClusterSettings;
-/** For nodes with a shared store. */
-readonly database: SimDatabase = new SimDatabase();
+  /** For nodes with a shared store. */
+  readonly database: SimDatabase = new SimDatabase();
   /** The machines that there are at present. */
   seats: readonly Seat[];
   readonly clients: SimClient[] = [];
@@ -190,7 +190,7 @@ readonly database: SimDatabase = new SimDatabase();
     const clusterMap = isDynamic ? this.settings.clusterMap : usualSettings;
     const { isUpgraded, isCareful } = this.settings;
     const { store, isWitness } = seat;
-const isFounder = this.#founders.includes(seat.address);
+    const isFounder = this.#founders.includes(seat.address);
     const isNamed = isFounder && expect === 0;
     const protocolVersion =
       isUpgraded && isFounder && seat.incarnations === 1 ? PROTOCOL_VERSION_OLDEST : PROTOCOL_VERSION;
@@ -203,8 +203,8 @@ const isFounder = this.#founders.includes(seat.address);
       cluster,
       address: seat.address,
       zone: seat.zone,
-isWitness,
-storeMode: store.choice?.mode ?? 'behind',
+      isWitness,
+      storeMode: store.choice?.mode ?? 'behind',
       members: isNamed ? this.#founders : [],
       joins: isNamed ? [] : [EVERYBODY],
       expect: isFounder ? expect : 0,
@@ -253,7 +253,7 @@ storeMode: store.choice?.mode ?? 'behind',
     seat.incarnation.process.crash(silently);
     seat.incarnation = null;
     seat.disk.crash(silently);
-if (silently) seat.store.losePower();
+    if (silently) seat.store.losePower();
   }
 
   /** SIGTERM: the node goes when it has finished what is under way, or after a time. */

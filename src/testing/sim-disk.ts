@@ -53,8 +53,8 @@ export class SimDisk {
   isDamaged = false;
   /** A write has failed in the present incarnation of the node. */
   hasFailed = false;
-/** Told when the whole disk is lost, not the directory alone. */
-onLost: (() => void) | null = null;
+  /** Told when the whole disk is lost, not the directory alone. */
+  onLost: (() => void) | null = null;
   /** What the next crash does to it. */
   #losesInCrash: DiskDamage | 'everything' | null = null;
   readonly #world: World;
@@ -133,8 +133,8 @@ onLost: (() => void) | null = null;
 
   #lose(what: DiskDamage | 'everything'): void {
     if (what !== 'everything') return this.#damage(what);
-this.wipe();
-this.onLost?.();
+    this.wipe();
+    this.onLost?.();
   }
 
   /** Everything on it is gone. Nobody may use it meanwhile. */

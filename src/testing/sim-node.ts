@@ -1,6 +1,5 @@
 /** A real node in a simulated process: the same parts that start-node.ts puts together, on simulated edges. */
-import type { MachineStore } from './store/machine-store.ts';
-import { simStore } from './store/sim-store.ts';
+
 import type { Disk, Log, LogLevel } from '../base/ports.ts';
 import { Turn } from '../base/turn.ts';
 import { InlineWorkers } from '../bulk/worker-pool.ts';
@@ -12,6 +11,8 @@ import type { NodeSettings } from '../node/settings.ts';
 import type { SimNetwork } from './sim-network.ts';
 import type { SimProcess } from './sim-process.ts';
 import { simCrypto } from './sim-random.ts';
+import type { MachineStore } from './store/machine-store.ts';
+import { simStore } from './store/sim-store.ts';
 import type { World } from './world.ts';
 
 /** What one incarnation of a node is made of. */
@@ -27,7 +28,7 @@ export interface NodeIncarnationOptions {
   readonly settings: NodeSettings;
   /** Null: nothing of it is durable. */
   readonly disk: Disk | null;
-readonly store: MachineStore;
+  readonly store: MachineStore;
   /** From this much work on a turn lingers. */
   readonly busyTurn: number;
   /** Where names lead. */
@@ -63,7 +64,7 @@ export function startIncarnation(options: NodeIncarnationOptions): NodeIncarnati
     },
     disk,
     ...(store.choice && { store: simStore(store.choice.kind, store, process), progressFile: store.progressFile }),
-openBulkWriter: () => bulkWriter(ports, settings),
+    openBulkWriter: () => bulkWriter(ports, settings),
     processFacts: () => ({ pid: process.number, cpuMicros: 0, residentBytes: 0 }),
   };
   const node = new Node(settings, ports);

@@ -63,6 +63,6 @@ export class SimOperator {
 
   #say(node: Node, clusterMap: ClusterMap, onLoss: 'stop' | 'empty'): void {
     if (this.#cluster.settings.store !== undefined) return; // partitions are loaded
-if (lossPolicyOf(clusterMap) !== onLoss) node.propose({ kind: 'settings', min: null, onLoss, primaries: null });
+    if (lossPolicyOf(clusterMap) !== onLoss) node.propose({ kind: 'settings', min: null, onLoss, primaries: null });
   }
 }

@@ -4,8 +4,9 @@
  * features altogether, so that those that are left meet more often. The settings are also where rare branches are forced:
  * tiny kernels, chunks torn at any byte, memory that is almost full, leases as short as they may be.
  */
-import type { StoreChoice } from '../cluster/map-store.ts';
+
 import type { Prng } from '../base/prng.ts';
+import type { StoreChoice } from '../cluster/map-store.ts';
 import type { NodeSettings } from '../node/settings.ts';
 import { PROTOCOL_VERSION } from '../protocol/limits.ts';
 import type { NetworkOptions } from './sim-network.ts';
@@ -30,8 +31,8 @@ export interface ClusterSettings {
   readonly expect: number;
   /** The founders stand in these by turns; absent: in none. */
   readonly zones?: readonly string[];
-/** What every node is started with; absent: no store. */
-readonly store?: StoreChoice;
+  /** What every node is started with; absent: no store. */
+  readonly store?: StoreChoice;
   /** What concerns the cluster map; it counts where there is one (dynamic.ts). */
   readonly clusterMap: Pick<
     NodeSettings,

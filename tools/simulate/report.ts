@@ -1,7 +1,7 @@
 /** What came of a campaign, as tables for people. */
 import type { Counters } from '../../src/testing/counters.ts';
 import { expectedHappenings, type Happening } from '../../src/testing/counters.ts';
-import { faultText, countedKinds } from '../../src/testing/faults.ts';
+import { countedKinds, faultText } from '../../src/testing/faults.ts';
 import type { RunResult } from '../../src/testing/scenario.ts';
 
 /** Lines of the trace shown before a breach. */

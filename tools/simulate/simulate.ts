@@ -1,7 +1,8 @@
 /** `npm run simulate`: whole clusters in one process, decided by seeds, through faults. */
-import type { StoreChoice } from '../../src/cluster/map-store.ts';
+
 import { writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
+import type { StoreChoice } from '../../src/cluster/map-store.ts';
 import { runSeed } from '../../src/testing/campaign.ts';
 import { DRILLS, type DrillKind, drillKinds } from '../../src/testing/drills.ts';
 import { faultsAsText, faultsOfText } from '../../src/testing/replay.ts';
@@ -22,10 +23,10 @@ const SEEDS_PER_DRILL = 5;
 const USUAL_DRILLS: readonly DrillKind[] = ['upgrade', 'replace', 'zones', 'replace', 'zones'];
 
 const STORES = {
-'local-behind': { kind: 'local', mode: 'behind' },
-'local-through': { kind: 'local', mode: 'through' },
-'shared-behind': { kind: 'shared', mode: 'behind' },
-'shared-through': { kind: 'shared', mode: 'through' },
+  'local-behind': { kind: 'local', mode: 'behind' },
+  'local-through': { kind: 'local', mode: 'through' },
+  'shared-behind': { kind: 'shared', mode: 'behind' },
+  'shared-through': { kind: 'shared', mode: 'through' },
 } as const satisfies Record<string, StoreChoice>;
 type StoreName = keyof typeof STORES;
 const STORE_NAMES = Object.keys(STORES) as StoreName[];
@@ -38,7 +39,7 @@ interface Options {
   readonly load: LoadKind;
   readonly drill: DrillKind | 'some' | 'none';
   readonly store: StoreName | 'some' | 'all' | 'none';
-readonly once: boolean;
+  readonly once: boolean;
   readonly keepGoing: boolean;
   readonly jobs: number;
   readonly replay: number | null;
@@ -81,18 +82,25 @@ async function explain(seed: number, options: Options): Promise<string> {
 function runOptions(seed: number, options: Options): RunOptions {
   const { seconds, nodes, load } = options;
   const drill = drillOf(seed, options);
-const store = storeOf(seed, options);
-  return { seed, seconds, load, ...(nodes === null ? {} : { nodes }), ...(drill === null ? {} : { drill }), ...(store === null ? {} : { store: STORES[store] }) };
+  const store = storeOf(seed, options);
+  return {
+    seed,
+    seconds,
+    load,
+    ...(nodes === null ? {} : { nodes }),
+    ...(drill === null ? {} : { drill }),
+    ...(store === null ? {} : { store: STORES[store] }),
+  };
 }
 
 /** Where nobody says otherwise, the seed before each drill has a store. Nodes of the oldest version know of none. */
 function storeOf(seed: number, options: Options): StoreName | null {
-const { store, load } = options;
-const drill = drillOf(seed, options);
-if (store === 'none' || drill === 'upgrade') return null;
-if (store !== 'some' && store !== 'all') return store;
-const isUsual = drill === null ? load === 'all' && (seed + 1) % SEEDS_PER_DRILL === 0 : drill === 'outage';
-return store === 'all' || isUsual ? (STORE_NAMES[seed % STORE_NAMES.length] as StoreName) : null;
+  const { store, load } = options;
+  const drill = drillOf(seed, options);
+  if (store === 'none' || drill === 'upgrade') return null;
+  if (store !== 'some' && store !== 'all') return store;
+  const isUsual = drill === null ? load === 'all' && (seed + 1) % SEEDS_PER_DRILL === 0 : drill === 'outage';
+  return store === 'all' || isUsual ? (STORE_NAMES[seed % STORE_NAMES.length] as StoreName) : null;
 }
 
 /** @throws KeyvalError KV_USAGE when the drill that was asked for needs more nodes */
@@ -150,8 +158,12 @@ await runTool<Options>(
         ['some', 'none', ...drillKinds],
         'some',
       ),
-      store: oneOf('nodes have a store: in each fifth seed, in all, in none, or in all this one', ['some', 'all', 'none', ...STORE_NAMES], 'some'),
-once: flag('run each seed once instead of twice'),
+      store: oneOf(
+        'nodes have a store: in each fifth seed, in all, in none, or in all this one',
+        ['some', 'all', 'none', ...STORE_NAMES],
+        'some',
+      ),
+      once: flag('run each seed once instead of twice'),
       keepGoing: flag('go on after a seed that fails'),
       jobs: whole('processes', availableParallelism()),
       replay: whole('run this one seed and print its whole trace', null, 0),

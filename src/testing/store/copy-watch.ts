@@ -42,7 +42,10 @@ export class CopyWatch {
     const kept = replicas[partition];
     if (!kept?.applied) return (before) => this.#loads.loaded(node, partition, before.mark, to.epoch);
     const fail = (rule: string, text: string): void =>
-      this.#cluster.world.fail(rule, `partition ${partition}: the copy that ${seat.host} wrote at ${revisionText(to)} ${text}`);
+      this.#cluster.world.fail(
+        rule,
+        `partition ${partition}: the copy that ${seat.host} wrote at ${revisionText(to)} ${text}`,
+      );
     const { appliedEpoch: epoch, appliedOperation: operation } = kept.state;
     if (compareRevisions(to, { epoch, operation }) !== 0) fail('S1', `is of the state at ${epoch}/${operation}`);
     if (clusterMap?.store?.kind === 'shared' && !primaries[partition]) fail('S2', 'is not from a primary');
@@ -53,13 +56,15 @@ export class CopyWatch {
       if (refused > 0) this.#counters.count('copiesWithRefusals');
       if (rowsDigest(rows.values()) !== digest || rows.size !== to.keys) fail('S1', "is not the replica's state");
       if (refused !== mark?.refused) fail('S13', `lacks ${refused} rows, its mark says ${mark?.refused}`);
-      if (before.mark?.cluster === to.cluster && compareRevisions(to, before.mark) < 0) fail('S3', `was at ${revisionText(before.mark)} before`);
+      if (before.mark?.cluster === to.cluster && compareRevisions(to, before.mark) < 0)
+        fail('S3', `was at ${revisionText(before.mark)} before`);
     };
   }
 
   #look(): void {
     const { seats, world } = this.#cluster;
-    for (const seat of seats) for (const primary of seat.node?.context.primaries ?? []) if (primary !== null) this.#checkLag(seat, primary);
+    for (const seat of seats)
+      for (const primary of seat.node?.context.primaries ?? []) if (primary !== null) this.#checkLag(seat, primary);
     world.schedule(null, LOOK_EVERY_MS, () => this.#look());
   }
 
@@ -68,8 +73,10 @@ export class CopyWatch {
     const position = seat.store.database.copyOf(primary.id).mark?.position ?? 0;
     const owed = this.#owed.get(primary);
     if (!primary.serving || !this.#canStore(seat, primary)) this.#owed.delete(primary);
-    else if (owed === undefined || owed.position <= position) this.#owed.set(primary, { position: primary.state.keys.notes?.lastChange ?? 0, atMs: world.nowMs });
-    else if (world.nowMs - owed.atMs > LAG_MS_MAX) world.fail('S10', `partition ${primary.id}: ${seat.host} has not stored a change for a second`);
+    else if (owed === undefined || owed.position <= position)
+      this.#owed.set(primary, { position: primary.state.keys.notes?.lastChange ?? 0, atMs: world.nowMs });
+    else if (world.nowMs - owed.atMs > LAG_MS_MAX)
+      world.fail('S10', `partition ${primary.id}: ${seat.host} has not stored a change for a second`);
   }
 
   #canStore({ store, process, node }: Seat, { id, epoch }: PartitionPrimary): boolean {
@@ -96,7 +103,8 @@ export class CopyWatch {
   get unstored(): string | null {
     for (const { host, node, store } of this.#cluster.seats) {
       for (const kept of node?.context.replicas ?? []) {
-        if (kept === null || rowsDigest(store.database.copyOf(kept.id).rows.values()) === keysDigest(kept.state)) continue;
+        if (kept === null || rowsDigest(store.database.copyOf(kept.id).rows.values()) === keysDigest(kept.state))
+          continue;
         return `the store of ${host} does not have partition ${kept.id} as its memory has it`;
       }
     }

@@ -38,7 +38,11 @@ export class LoadWatch {
     this.#cluster = cluster;
     this.#counters = counters;
     this.#mayLack = mayLack;
-    this.#histories = Array.from({ length: cluster.settings.partitions }, () => ({ firstEpoch: 0, changes: [], isGivenUp: false }));
+    this.#histories = Array.from({ length: cluster.settings.partitions }, () => ({
+      firstEpoch: 0,
+      changes: [],
+      isGivenUp: false,
+    }));
   }
 
   started(seat: Seat, node: Node): void {
@@ -56,7 +60,8 @@ export class LoadWatch {
     state.restoredAt = (epoch, operation, timeMs): void => {
       restored(epoch, operation, timeMs);
       if (!node.context.elected.has(partition) || store.lastRead === null) return;
-      if (rowsDigest(store.lastRead.rows.values()) !== keysDigest(state)) this.#cluster.world.fail('S17', `partition ${partition}: ${host} has not loaded what it read`);
+      if (rowsDigest(store.lastRead.rows.values()) !== keysDigest(state))
+        this.#cluster.world.fail('S17', `partition ${partition}: ${host} has not loaded what it read`);
       this.loaded(node, partition, store.lastRead.mark, epoch);
     };
     const apply = state.apply.bind(state);
@@ -94,7 +99,11 @@ export class LoadWatch {
     if (history.isGivenUp || (mark?.refused ?? 0) > 0) this.#mayLack(partition);
     if (lost === undefined) return;
     this.#counters.count('loadsBehindMemory');
-    if (clusterMap?.store?.mode === 'behind' || seats.some(({ store }) => store.database.mayHaveUndone(partition, lost))) this.#mayLack(partition);
+    if (
+      clusterMap?.store?.mode === 'behind' ||
+      seats.some(({ store }) => store.database.mayHaveUndone(partition, lost))
+    )
+      this.#mayLack(partition);
     const untilMs = Math.max(clusterMap?.store?.partitions[partition]?.source?.untilUnixMs ?? 0, mark?.unixMs ?? 0);
     if (clusterMap?.store?.mode === 'through' || lost.unixMs + CLOCK_STEP_MS >= untilMs) return;
     const text = `${revisionText(lost)}, answered ${Math.round(untilMs - lost.unixMs)} ms before completeUntil`;

@@ -29,8 +29,8 @@ export class MachineStore {
   /** What its node has read last. */
   lastRead: SimCopy | null = null;
   /** When its node last had to wait for a transaction. */
-waitedAtMs: number = Number.NEGATIVE_INFINITY;
-readonly world: World;
+  waitedAtMs: number = Number.NEGATIVE_INFINITY;
+  readonly world: World;
   readonly random: Prng;
   readonly #troubles: Trouble[] = [];
   #troubledUntilMs: number = Number.NEGATIVE_INFINITY;
@@ -77,7 +77,8 @@ readonly world: World;
   /** The progress file is whole, an earlier one, or torn. */
   losePower(): void {
     const last = this.#progress;
-    if (last !== null) this.#progress = pick(this.random, [last, this.#syncedProgress, last.slice(0, this.random.below(last.length))]);
+    if (last !== null)
+      this.#progress = pick(this.random, [last, this.#syncedProgress, last.slice(0, this.random.below(last.length))]);
   }
 
   loseDisk(): void {

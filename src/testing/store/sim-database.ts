@@ -1,6 +1,15 @@
 /** What a simulated store holds: the file of one machine, or the database of a cluster. It outlives nodes, and knows no time. */
 import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../base/revision.ts';
-import { type BatchPart, type Claim, type Copy, type NodeRow, type RefusedRow, type Rescue, StoreError, type StoreUser } from '../../durable/store-port.ts';
+import {
+  type BatchPart,
+  type Claim,
+  type Copy,
+  type NodeRow,
+  type RefusedRow,
+  type Rescue,
+  StoreError,
+  type StoreUser,
+} from '../../durable/store-port.ts';
 import { areOfOneCluster } from '../../protocol/cluster-id.ts';
 import { keyOf, nameOf, type SimRow } from './sim-rows.ts';
 
@@ -27,7 +36,7 @@ export class SimDatabase {
   /** By partition: the highest mark ever committed. */
   readonly #highest: Map<number, Revision> = new Map();
   /** The same, when a backup was restored last. */
-#highestAtRestore: ReadonlyMap<number, Revision> = new Map();
+  #highestAtRestore: ReadonlyMap<number, Revision> = new Map();
 
   copyOf(partition: number): SimCopy {
     return this.copies.get(partition) ?? { partition, writerEpoch: 0, writer: '', mark: null, rows: new Map() };

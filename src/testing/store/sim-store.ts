@@ -3,7 +3,20 @@
  * a batch; a commit that is on its way happens whatever becomes of the node.
  */
 import type { Revision } from '../../base/revision.ts';
-import { type Batch, type BatchPart, type BatchResult, type Claim, type Copy, type NodeRow, type ReadResult, type Rescue, type Store, StoreError, type StoreKind, type StoreUser } from '../../durable/store-port.ts';
+import {
+  type Batch,
+  type BatchPart,
+  type BatchResult,
+  type Claim,
+  type Copy,
+  type NodeRow,
+  type ReadResult,
+  type Rescue,
+  type Store,
+  StoreError,
+  type StoreKind,
+  type StoreUser,
+} from '../../durable/store-port.ts';
 import { RowWriter } from '../../durable/stored-rows.ts';
 import type { SimProcess } from '../sim-process.ts';
 import type { MachineStore } from './machine-store.ts';
@@ -81,7 +94,9 @@ class SimStore<Kind extends StoreKind> {
     const { world } = this.#machine;
     const rows: SimRow[] = [];
     let activeMs = world.nowMs;
-    const lock = this.#lock(parts, () => this.kind === 'local' ? this.#process.state !== 'dead' : world.nowMs - activeMs < IDLE_MS);
+    const lock = this.#lock(parts, () =>
+      this.kind === 'local' ? this.#process.state !== 'dead' : world.nowMs - activeMs < IDLE_MS,
+    );
     try {
       for (let page = batch.next(); page !== null; page = batch.next()) {
         rows.push(...rowsOf(page.rows));
@@ -177,7 +192,8 @@ class SimStore<Kind extends StoreKind> {
   async #call<T>(body: (user: StoreUser) => Promise<T>): Promise<T> {
     const { world, random } = this.#machine;
     const user = this.#user;
-    if (this.#isBusy || user === null) world.fail('store port', `${this.#process.name} calls a store that is busy or closed`);
+    if (this.#isBusy || user === null)
+      world.fail('store port', `${this.#process.name} calls a store that is busy or closed`);
     if (user === null) throw new StoreError('passing', 'it is closed');
     this.#isBusy = true;
     try {
@@ -197,7 +213,7 @@ class SimStore<Kind extends StoreKind> {
     while (machine.is('stalled') || partitions.some((partition) => this.#database.locks.get(partition)?.())) {
       if (machine.world.nowMs > untilMs) throw new StoreError('passing', 'it does not answer');
       machine.waitedAtMs = machine.world.nowMs;
-await this.#sleep(LOOK_AGAIN_MS);
+      await this.#sleep(LOOK_AGAIN_MS);
     }
     if (machine.is('down')) throw new StoreError('passing', 'it cannot be reached');
     if (this.#database.isUnreadable) throw new StoreError('damaged', 'the file is no database');

@@ -13,13 +13,19 @@ const LOOK_EVERY_MS = 3000;
 /** A pause after a failure, a backup's delay, and the time until marks are read again. */
 const STORED_MS = 30_000;
 /** Errors that a node may log whenever a store or other nodes are away, and those that it may only where a store was harmed. */
-const OF_TROUBLE = /^(store fails|store refuses a row|stopped before everything was stored|partitions are not loaded|store is not in use)/;
+const OF_TROUBLE =
+  /^(store fails|store refuses a row|stopped before everything was stored|partitions are not loaded|store is not in use)/;
 const OF_HARM = /^(copy is damaged|copy has gone back|store was restored|store is damaged)/;
 
 /** Nodes of the oldest version have no store, and lost partitions are loaded. */
 export function withStore(chosen: ClusterSettings, store: StoreChoice): ClusterSettings {
   const { clusterMap } = chosen;
-  return { ...chosen, store, isUpgraded: false, clusterMap: { ...clusterMap, own: { ...clusterMap.own, onLoss: null } } };
+  return {
+    ...chosen,
+    store,
+    isUpgraded: false,
+    clusterMap: { ...clusterMap, own: { ...clusterMap.own, onLoss: null } },
+  };
 }
 
 export class StoreRun {
@@ -34,7 +40,10 @@ export class StoreRun {
     this.#loads = new LoadWatch(cluster, counters, (partition) => load.forget(partition));
     this.copies = new CopyWatch(cluster, counters, this.#loads);
     load.recorder.onRevision = (key, revision): void =>
-      this.copies.answered(load.names.partitionOf(key), { epoch: Number(revision >> 32n), operation: Number(BigInt.asUintN(32, revision)) });
+      this.copies.answered(load.names.partitionOf(key), {
+        epoch: Number(revision >> 32n),
+        operation: Number(BigInt.asUintN(32, revision)),
+      });
     this.#look();
   }
 
@@ -53,7 +62,10 @@ export class StoreRun {
     const { node, process } = commanderOf(cluster) ?? {};
     if (!node?.clusterMap || process?.state !== 'running' || !(this.#wasHarmed || cluster.disksReplaced > 0)) return;
     const changes = node.clusterMap.partitions.flatMap(({ primary, epoch }, partition) =>
-      primary === NO_MEMBER && node.dataPlane.durability.obstacleOf(partition)?.needsOperator ? [{ partition, epoch }] : []);
+      primary === NO_MEMBER && node.dataPlane.durability.obstacleOf(partition)?.needsOperator
+        ? [{ partition, epoch }]
+        : [],
+    );
     for (const { partition } of changes) this.#loads.lossAccepted(partition);
     this.#counters.count('lossesAccepted', changes.length);
     if (changes.length > 0) node.propose({ kind: 'ask-load', changes, acceptsLoss: true });
@@ -64,7 +76,8 @@ export class StoreRun {
     const { world } = this.#cluster;
     const untilMs = world.nowMs + STORED_MS;
     while (world.breach === null && this.copies.unstored !== null) {
-      if (world.nowMs > untilMs) world.fail('not stored', `${STORED_MS} ms after the last write ${this.copies.unstored}`);
+      if (world.nowMs > untilMs)
+        world.fail('not stored', `${STORED_MS} ms after the last write ${this.copies.unstored}`);
       await world.run(500);
     }
   }

@@ -1,6 +1,6 @@
 // What an answer promises with --store-mode through.
 import type { Client } from '../../../src/client/client.ts';
-import { LOCAL_THROUGH, SHARED_BEHIND, SHARED_THROUGH, THROUGH, scenario } from '../support/stored-cluster.ts';
+import { LOCAL_THROUGH, SHARED_BEHIND, SHARED_THROUGH, scenario, THROUGH } from '../support/stored-cluster.ts';
 
 const LARGE = 'large'.repeat(60_000);
 
@@ -13,32 +13,42 @@ const SHOWING: Readonly<Record<string, (client: Client) => Promise<unknown>>> = 
   digest: (client) => client.digest('a'),
   conflict: (client) => client.cas('a', 0n, 'other'),
   'deletion of a deleted key': (client) => client.delete('deleted'),
-  scan: (client) => Array.fromAsync(client.scan()),
-  export: (client) => Array.fromAsync(client.export()),
+  scan: (client) => client.scan()[Symbol.asyncIterator]().next(),
+  export: (client) => client.export()[Symbol.asyncIterator]().next(),
   'grant with a value': (client) => client.withLock('a', ({ value }) => value),
 };
 
-scenario('S11: no answer shows what is not stored; other keys and locks do not wait', { stores: THROUGH }, async (t, c) => {
-  const { client } = c;
-  for (const key of ['deleted', 'quiet']) await client.put(key, '0');
-  const lock = await client.lock('released');
-  const mend = c.suffer('stalled');
-  const writes = [client.put('a', '1'), client.delete('deleted'), client.put('large', LARGE), client.incr('n'), lock.release({ value: '1' })];
-  t.true(await c.waits(Promise.race(writes)));
-  const answers: Record<string, unknown> = {};
-  const asked = Object.entries(SHOWING).map(async ([name, ask]) => {
-    answers[name] = await ask(client);
-  });
-  t.is(await client.get('quiet'), '0');
-  t.is(await client.get('never'), null);
-  t.is(await client.withLock('quiet', ({ value }) => value), '0');
-  await c.sleep(500);
-  t.deepEqual(Object.keys(answers), []);
-  mend();
-  await Promise.all([...writes, ...asked]);
-  t.like(answers, { read: '1', 'stale read': '1', 'read of a deleted key': null, 'grant with a value': '1' });
-  t.true(answers['read of a large value'] === LARGE);
-});
+scenario(
+  'S11: no answer shows what is not stored; other keys and locks do not wait',
+  { stores: THROUGH },
+  async (t, c) => {
+    const { client } = c;
+    for (const key of ['deleted', 'quiet']) await client.put(key, '0');
+    const lock = await client.lock('released');
+    const mend = c.suffer('stalled');
+    const writes = [
+      client.put('a', '1'),
+      client.delete('deleted'),
+      client.put('large', LARGE),
+      client.incr('n'),
+      lock.release({ value: '1' }),
+    ];
+    t.true(await c.waits(Promise.race(writes)));
+    const answers: Record<string, unknown> = {};
+    const asked = Object.entries(SHOWING).map(async ([name, ask]) => {
+      answers[name] = await ask(client);
+    });
+    t.is(await client.get('quiet'), '0');
+    t.is(await client.get('never'), null);
+    t.is(await client.withLock('quiet', ({ value }) => value), '0');
+    await c.sleep(500);
+    t.deepEqual(Object.keys(answers), []);
+    mend();
+    await Promise.all([...writes, ...asked]);
+    t.like(answers, { read: '1', 'stale read': '1', 'read of a deleted key': null, 'grant with a value': '1' });
+    t.true(answers['read of a large value'] === LARGE);
+  },
+);
 
 scenario('S11: a backup shows no more than is stored', { stores: THROUGH }, async (t, c) => {
   const reader = c.sim.addClient();
@@ -73,43 +83,62 @@ scenario('S11: a write that waits when its primary dies is answered by the next'
   t.deepEqual(c.storedKeys(), ['n']);
 });
 
-scenario('S12: a full disk leaves the durable set before a write is answered, and comes back with it', { store: LOCAL_THROUGH }, async (t, c) => {
-  const [full] = c.backups;
-  const mend = c.suffer('full', [full]);
-  await c.client.put('a', '1');
-  t.false(c.isDurable(full));
-  mend();
-  await c.until(() => c.isDurable(full));
-  t.deepEqual(c.storedKeys(full), ['a']);
-});
-
-scenario('S12: a member does not enter the durable set while it lacks an answered write', { store: LOCAL_THROUGH }, async (t, c) => {
-  const [full] = c.backups;
-  c.suffer('full', [full]);
-  for (let index = 0; index < 10; index += 1) {
-    await c.client.incr('n');
-    await c.sleep(300);
+scenario(
+  'S12: a full disk leaves the durable set before a write is answered, and comes back with it',
+  { store: LOCAL_THROUGH },
+  async (t, c) => {
+    const [full] = c.backups;
+    const mend = c.suffer('full', [full]);
+    await c.client.put('a', '1');
     t.false(c.isDurable(full));
-  }
-});
+    mend();
+    await c.until(() => c.isDurable(full));
+    t.deepEqual(c.storedKeys(full), ['a']);
+  },
+);
 
-scenario('S12: with fewer than min files writes are refused, and stored keys are read', { store: LOCAL_THROUGH }, async (t, c) => {
-  await c.client.put('old', '1');
-  const mend = c.suffer('full', c.backups);
-  await t.throwsAsync(c.client.put('unknown', '1', { timeoutMs: 5000 }), { code: 'KV_AMBIGUOUS' });
-  await t.throwsAsync(c.client.put('refused', '1', { timeoutMs: 1000 }), { code: 'KV_NO_QUORUM', message: /the store of n\d:7001, n\d:7001 is \d+ s behind/ });
-  t.is(await c.client.get('old'), '1');
-  mend();
-  t.deepEqual(await c.content(), { old: '1', unknown: '1' });
-});
+scenario(
+  'S12: a member does not enter the durable set while it lacks an answered write',
+  { store: LOCAL_THROUGH },
+  async (t, c) => {
+    const [full] = c.backups;
+    c.suffer('full', [full]);
+    for (let index = 0; index < 10; index += 1) {
+      await c.client.incr('n');
+      await c.sleep(300);
+      t.false(c.isDurable(full));
+    }
+  },
+);
+
+scenario(
+  'S12: with fewer than min files writes are refused, and stored keys are read',
+  { store: LOCAL_THROUGH },
+  async (t, c) => {
+    await c.client.put('old', '1');
+    const mend = c.suffer('full', c.backups);
+    await t.throwsAsync(c.client.put('unknown', '1', { timeoutMs: 5000 }), { code: 'KV_AMBIGUOUS' });
+    await t.throwsAsync(c.client.put('refused', '1', { timeoutMs: 1000 }), {
+      code: 'KV_NO_QUORUM',
+      message: /the store of n\d:7001, n\d:7001 is \d+ s behind/,
+    });
+    t.is(await c.client.get('old'), '1');
+    mend();
+    t.deepEqual(await c.content(), { old: '1', unknown: '1' });
+  },
+);
 
 for (const trouble of ['down', 'stalled'] as const) {
-  scenario(`S12: a primary for which the database is ${trouble} hands over`, { stores: [SHARED_BEHIND, SHARED_THROUGH] }, async (t, c) => {
-    const former = c.primary;
-    c.suffer(trouble, [former]);
-    await Promise.allSettled([c.client.put('a', '1')]);
-    await c.until(() => c.storedKeys().includes('a'));
-    await c.sleep(40_000);
-    t.not(c.primary.host, former.host);
-  });
+  scenario(
+    `S12: a primary for which the database is ${trouble} hands over`,
+    { stores: [SHARED_BEHIND, SHARED_THROUGH] },
+    async (t, c) => {
+      const former = c.primary;
+      c.suffer(trouble, [former]);
+      await Promise.allSettled([c.client.put('a', '1', { timeoutMs: 8000 }), c.sleep(8000)]);
+      t.deepEqual(c.storedKeys(), ['a']);
+      await c.sleep(40_000);
+      t.not(c.primary.host, former.host);
+    },
+  );
 }

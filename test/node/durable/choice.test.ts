@@ -1,27 +1,35 @@
 // Which store a cluster has, and how that changes.
-import { LOCAL_BEHIND, LOCAL_THROUGH, SHARED_THROUGH, THROUGH, scenario } from '../support/stored-cluster.ts';
+import { LOCAL_BEHIND, LOCAL_THROUGH, SHARED_THROUGH, scenario, THROUGH } from '../support/stored-cluster.ts';
 
 for (const store of [LOCAL_BEHIND, SHARED_THROUGH]) {
-  scenario(`S25: a rolling restart takes a ${store.kind} store into use with its last node`, { partitions: 2 }, async (t, c) => {
-    await c.client.put('a', '1');
-    await c.roll(store, c.seats.slice(1));
-    t.is(c.map.store, undefined);
-    t.like(c.facts(c.seats[1]), { mode: 'off' });
-    await c.client.put('b', '1');
-    await c.roll(store, c.seats.slice(0, 1));
-    t.like(c.map.store, store);
-    await c.killAndStart();
-    t.deepEqual(await c.content(), { a: '1', b: '1' });
-  });
+  scenario(
+    `S25: a rolling restart takes a ${store.kind} store into use with its last node`,
+    { partitions: 2 },
+    async (t, c) => {
+      await c.client.put('a', '1');
+      await c.roll(store, c.seats.slice(1));
+      t.is(c.map.store, undefined);
+      t.like(c.facts(c.seats[1]), { mode: 'off' });
+      await c.client.put('b', '1');
+      await c.roll(store, c.seats.slice(0, 1));
+      t.like(c.map.store, store);
+      await c.killAndStart();
+      t.deepEqual(await c.content(), { a: '1', b: '1' });
+    },
+  );
 }
 
-scenario('S25: one rolling restart upgrades the oldest version and brings a store', { isUpgraded: true }, async (t, c) => {
-  await c.client.put('a', '1');
-  await c.roll(LOCAL_THROUGH);
-  await c.stored();
-  await c.killAndStart();
-  t.deepEqual(await c.content(), { a: '1' });
-});
+scenario(
+  'S25: one rolling restart upgrades the oldest version and brings a store',
+  { isUpgraded: true },
+  async (t, c) => {
+    await c.client.put('a', '1');
+    await c.roll(LOCAL_THROUGH);
+    await c.stored();
+    await c.killAndStart();
+    t.deepEqual(await c.content(), { a: '1' });
+  },
+);
 
 scenario('S25: a single node that had no store starts with one', { nodes: 1 }, async (t, c) => {
   await c.roll(LOCAL_THROUGH);
@@ -30,20 +38,24 @@ scenario('S25: a single node that had no store starts with one', { nodes: 1 }, a
   t.deepEqual(await c.content(), { a: '1' });
 });
 
-scenario('S25: mode and kind change by rolling restarts, and a former store brings nothing back', { store: LOCAL_BEHIND }, async (t, c) => {
-  await c.client.put('a', '1');
-  await c.roll(LOCAL_THROUGH);
-  await c.client.put('b', '1');
-  t.deepEqual(c.storedKeys(), ['a', 'b']);
-  await c.roll(SHARED_THROUGH);
-  await c.client.delete('a');
-  t.deepEqual(c.storedKeys(), ['b']);
-  await c.roll(null);
-  t.is(c.map.store, undefined);
-  await c.roll(LOCAL_BEHIND);
-  await c.killAndStart();
-  t.deepEqual(await c.content(), { b: '1' });
-});
+scenario(
+  'S25: mode and kind change by rolling restarts, and a former store brings nothing back',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    await c.client.put('a', '1');
+    await c.roll(LOCAL_THROUGH);
+    await c.client.put('b', '1');
+    t.deepEqual(c.storedKeys(), ['a', 'b']);
+    await c.roll(SHARED_THROUGH);
+    await c.client.delete('a');
+    t.deepEqual(c.storedKeys(), ['b']);
+    await c.roll(null);
+    t.is(c.map.store, undefined);
+    await c.roll(LOCAL_BEHIND);
+    await c.killAndStart();
+    t.deepEqual(await c.content(), { b: '1' });
+  },
+);
 
 scenario('S25: the mode changes over a stop of all', { store: LOCAL_BEHIND }, async (t, c) => {
   await c.client.put('a', '1');
@@ -64,22 +76,33 @@ scenario('S25: one node without --store says so, and the others store', { stores
 });
 
 for (const nodes of [1, 3]) {
-  scenario(`S25: ${nodes} of ${nodes} nodes that start without --store do not begin empty`, { store: LOCAL_THROUGH, nodes }, async (t, c) => {
-    await c.client.put('a', '1');
-    c.kill();
-    for (const { store } of c.seats) store.choice = null;
-    c.boot();
-    await t.throwsAsync(c.client.get('a'), { code: 'KV_NO_QUORUM', message: /--store sqlite/ });
-    for (const { store } of c.seats) store.choice = LOCAL_THROUGH;
-    await c.killAndStart();
-    t.is(await c.client.get('a'), '1');
-  });
+  scenario(
+    `S25: ${nodes} of ${nodes} nodes that start without --store do not begin empty`,
+    { store: LOCAL_THROUGH, nodes },
+    async (t, c) => {
+      await c.client.put('a', '1');
+      c.kill();
+      for (const { store } of c.seats) store.choice = null;
+      c.boot();
+      await t.throwsAsync(c.client.get('a'), { code: 'KV_NO_QUORUM' });
+      t.regex(c.obstacle, /--store sqlite/);
+      for (const { store } of c.seats) store.choice = LOCAL_THROUGH;
+      await c.killAndStart();
+      t.is(await c.client.get('a'), '1');
+    },
+  );
 }
 
-scenario('S25: a node stops at a store with another number of partitions', { store: SHARED_THROUGH, nodes: 1 }, async (t, c) => {
-  const other = c.another({ partitions: 2 });
-  for (const { store } of other.seats) store.adopts = c.map.settings.clusterId;
-  other.boot();
-  await c.until(() => other.seats[0]?.node === null);
-  t.true(c.sim.world.trace.lines.some((line) => line.includes('ends: --store simulated:shared: it has 1 partitions')));
-});
+scenario(
+  'S25: a node stops at a store with another number of partitions',
+  { store: SHARED_THROUGH, nodes: 1 },
+  async (t, c) => {
+    const other = c.another({ partitions: 2 });
+    for (const { store } of other.seats) store.adopts = c.map.settings.clusterId;
+    other.boot();
+    await c.until(() => other.seats[0]?.node === null);
+    t.true(
+      c.sim.world.trace.lines.some((line) => line.includes('ends: --store simulated:shared: it has 1 partitions')),
+    );
+  },
+);

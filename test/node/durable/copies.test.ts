@@ -1,32 +1,48 @@
 // How copies are brought forward. Each batch of each test is compared with its replica's state (src/testing/store/copy-watch.ts).
-import { BEHIND, EVERY_STORE, FLOOR_MS, LOCAL_BEHIND, LOCAL_THROUGH, SHARED_BEHIND, scenario } from '../support/stored-cluster.ts';
+import {
+  BEHIND,
+  EVERY_STORE,
+  FLOOR_MS,
+  LOCAL_BEHIND,
+  LOCAL_THROUGH,
+  SHARED_BEHIND,
+  scenario,
+} from '../support/stored-cluster.ts';
 
 const PAGE = 'x'.repeat(60_000);
 
-scenario('S1: a batch of many pages is one state, though its keys change while it is read', { stores: BEHIND }, async (t, c) => {
-  const keys = Array.from({ length: 12 }, (_, index) => `k${index}`);
-  const mend = c.suffer('stalled');
-  for (const key of keys) await c.client.put(key, PAGE);
-  await c.sleep(600);
-  await c.client.put('k0', 'changed');
-  await c.client.delete('k1');
-  await c.client.expire('k2', 600_000);
-  await c.client.put('later', '1');
-  mend();
-  await c.until(() => c.storedKeys().length > 0);
-  t.deepEqual(c.storedKeys(), keys.sort());
-  await c.stored();
-  t.true(c.storedKeys().includes('later'));
-});
+scenario(
+  'S1: a batch of many pages is one state, though its keys change while it is read',
+  { stores: BEHIND },
+  async (t, c) => {
+    const keys = Array.from({ length: 12 }, (_, index) => `k${index}`);
+    const mend = c.suffer('stalled');
+    for (const key of keys) await c.client.put(key, PAGE);
+    await c.sleep(600);
+    await c.client.put('k0', 'changed');
+    await c.client.delete('k1');
+    await c.client.expire('k2', 600_000);
+    await c.client.put('later', '1');
+    mend();
+    await c.until(() => c.storedKeys().length > 0);
+    t.deepEqual(c.storedKeys(), keys.sort());
+    await c.stored();
+    t.true(c.storedKeys().includes('later'));
+  },
+);
 
-scenario('S2: every replica writes its own file, and only the primary a shared store', { stores: BEHIND }, async (t, c) => {
-  await c.client.put('a', '1');
-  await c.stored();
-  for (const backup of c.backups) {
-    t.deepEqual(c.storedKeys(backup), ['a']);
-    t.is(c.facts(backup).batches > 0, c.map.store?.kind === 'local');
-  }
-});
+scenario(
+  'S2: every replica writes its own file, and only the primary a shared store',
+  { stores: BEHIND },
+  async (t, c) => {
+    await c.client.put('a', '1');
+    await c.stored();
+    for (const backup of c.backups) {
+      t.deepEqual(c.storedKeys(backup), ['a']);
+      t.is(c.facts(backup).batches > 0, c.map.store?.kind === 'local');
+    }
+  },
+);
 
 scenario('S3: writes, deletions and times to live reach a copy as a difference', { stores: BEHIND }, async (t, c) => {
   for (const key of ['deleted', 'expired', 'again', 'limited']) await c.client.put(key, '1');
@@ -54,46 +70,61 @@ scenario('S3: a file that slept through a deletion loses the key', { store: LOCA
   t.deepEqual(c.storedKeys(sleeper), ['new']);
 });
 
-scenario('S4: a store that is gone for long costs bounded memory and no write', { stores: BEHIND, nodes: 1, memoryBytesMax: 2 ** 22 }, async (t, c) => {
-  await c.client.put('old', '1');
-  await c.stored();
-  const mend = c.suffer('down');
-  await c.client.delete('old');
-  for (let index = 0; index < 200; index += 1) {
-    const key = `${index}`.padEnd(1000, '.');
-    await c.client.put(key, '1');
-    await c.client.delete(key);
-  }
-  await c.sleep(120_000);
-  await c.client.put('new', '1');
-  t.true(Number(c.primary.node?.context.replicas[0]?.state.keys.notes?.notedBytes) <= 2 ** 22 / 32);
-  mend();
-  await c.stored();
-  t.deepEqual(c.storedKeys(), ['new']);
-});
+scenario(
+  'S4: a store that is gone for long costs bounded memory and no write',
+  { stores: BEHIND, nodes: 1, memoryBytesMax: 2 ** 22 },
+  async (t, c) => {
+    await c.client.put('old', '1');
+    await c.stored();
+    const mend = c.suffer('down');
+    await c.client.delete('old');
+    for (let index = 0; index < 200; index += 1) {
+      const key = `${index}`.padEnd(1000, '.');
+      await c.client.put(key, '1');
+      await c.client.delete(key);
+    }
+    await c.sleep(120_000);
+    await c.client.put('new', '1');
+    t.true(Number(c.primary.node?.context.replicas[0]?.state.keys.notes?.notedBytes) <= 2 ** 22 / 32);
+    mend();
+    await c.stored();
+    t.deepEqual(c.storedKeys(), ['new']);
+  },
+);
 
-scenario('S5: a new primary stores what the dead one had not, as a difference', { store: SHARED_BEHIND }, async (t, c) => {
-  await c.client.put('a', '1');
-  await c.stored();
-  for (const { node } of c.backups) t.is(node?.context.replicas[0]?.state.keys.notes?.notedBytes, 0);
-  const { copiesCompared } = c.counters.happened;
-  await c.client.put('b', '1');
-  c.kill([c.primary]);
-  await c.served();
-  await c.stored();
-  t.deepEqual(c.storedKeys(), ['a', 'b']);
-  t.is(c.counters.happened.copiesCompared, copiesCompared);
-});
+scenario(
+  'S5: a new primary stores what the dead one had not, as a difference',
+  { store: SHARED_BEHIND },
+  async (t, c) => {
+    await c.client.put('a', '1');
+    await c.stored();
+    for (const { node } of c.backups) t.is(node?.context.replicas[0]?.state.keys.notes?.notedBytes, 0);
+    const { copiesCompared } = c.counters.happened;
+    await c.client.put('b', '1');
+    c.kill([c.primary]);
+    await c.served();
+    await c.stored();
+    t.deepEqual(c.storedKeys(), ['a', 'b']);
+    t.is(c.counters.happened.copiesCompared, copiesCompared);
+  },
+);
 
-scenario('S10: a change is stored within a second, at backups later, and many make one batch', { store: LOCAL_BEHIND }, async (t, c) => {
-  const { batches } = c.facts();
-  for (let index = 0; index < 20; index += 1) await c.client.incr('a');
-  await c.sleep(900);
-  t.is(c.facts().batches, batches + 1);
-  t.deepEqual([c.primary, ...c.backups].map((seat) => c.storedKeys(seat)), [['a'], [], []]);
-  await c.sleep(5500);
-  for (const backup of c.backups) t.deepEqual(c.storedKeys(backup), ['a']);
-});
+scenario(
+  'S10: a change is stored within a second, at backups later, and many make one batch',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    const { batches } = c.facts();
+    for (let index = 0; index < 20; index += 1) await c.client.incr('a');
+    await c.sleep(900);
+    t.is(c.facts().batches, batches + 1);
+    t.deepEqual(
+      [c.primary, ...c.backups].map((seat) => c.storedKeys(seat)),
+      [['a'], [], []],
+    );
+    await c.sleep(5500);
+    for (const backup of c.backups) t.deepEqual(c.storedKeys(backup), ['a']);
+  },
+);
 
 scenario("S10: backups store within a second while the primary's file fails", { store: LOCAL_BEHIND }, async (t, c) => {
   c.suffer('full', [c.primary]);
@@ -105,35 +136,43 @@ scenario("S10: backups store within a second while the primary's file fails", { 
 });
 
 for (const nodes of [1, 3]) {
-  scenario(`S10: a clean stop of ${nodes} of ${nodes} nodes under load loses nothing`, { stores: EVERY_STORE, nodes, partitions: 2 }, async (t, c) => {
-    const { client } = c;
-    const answered: string[] = [];
-    const write = async (): Promise<void> => {
-      for (let index = 0; ; index += 1) {
-        await client.put(`k${index}`, '1', { timeoutMs: 1000 });
-        answered.push(`k${index}`);
-        await c.sleep(5);
-      }
-    };
-    const writing = t.throwsAsync(write());
-    await c.until(() => answered.length > 5);
-    const mend = c.suffer('slow');
-    await c.stop();
-    await writing;
-    mend();
-    await c.start();
-    t.like(await c.content(), Object.fromEntries(answered.map((key) => [key, '1'])));
-  });
+  scenario(
+    `S10: a clean stop of ${nodes} of ${nodes} nodes under load loses nothing`,
+    { stores: EVERY_STORE, nodes, partitions: 2 },
+    async (t, c) => {
+      const { client } = c;
+      const answered: string[] = [];
+      const write = async (): Promise<void> => {
+        for (let index = 0; ; index += 1) {
+          await client.put(`k${index}`, '1', { timeoutMs: 1000 });
+          answered.push(`k${index}`);
+          await c.sleep(5);
+        }
+      };
+      const writing = t.throwsAsync(write());
+      await c.until(() => answered.length > 5);
+      const mend = c.suffer('slow');
+      await c.stop();
+      await writing;
+      mend();
+      await c.start();
+      t.like(await c.content(), Object.fromEntries(answered.map((key) => [key, '1'])));
+    },
+  );
 }
 
-scenario('S10: nodes that stop together wait for a store that is away for a while', { stores: BEHIND }, async (t, c) => {
-  const mend = c.suffer('down');
-  await c.client.put('a', '1');
-  await c.sleep(1000);
-  await Promise.all([c.stop(), c.sleep(12_000).then(mend)]);
-  await c.start();
-  t.is(await c.client.get('a'), '1');
-});
+scenario(
+  'S10: nodes that stop together wait for a store that is away for a while',
+  { stores: BEHIND },
+  async (t, c) => {
+    const mend = c.suffer('down');
+    await c.client.put('a', '1');
+    await c.sleep(1000);
+    await Promise.all([c.stop(), c.sleep(12_000).then(mend)]);
+    await c.start();
+    t.is(await c.client.get('a'), '1');
+  },
+);
 
 scenario('S10: a node stops though its store stays away, and says so', { stores: BEHIND, nodes: 1 }, async (t, c) => {
   c.suffer('down');
@@ -142,29 +181,37 @@ scenario('S10: a node stops though its store stays away, and says so', { stores:
   t.like(c.logged('stopped before everything was stored'), [{ partitions: 1 }]);
 });
 
-scenario('S19: a copy that has moved is dropped, but not before the floor has reached it', { store: LOCAL_THROUGH }, async (t, c) => {
-  await c.sleep(FLOOR_MS);
-  await c.client.put('a', '1');
-  await c.client.admin().changeSettings({ replicas: 2 });
-  const copies = (): number => c.seats.filter((seat) => c.storedKeys(seat).length > 0).length;
-  await c.until(() => c.seats.some(({ node }) => node?.context.replicas[0] === null));
-  await c.sleep(2000);
-  t.is(copies(), 3);
-  await c.sleep(FLOOR_MS);
-  t.is(copies(), 2);
-});
+scenario(
+  'S19: a copy that has moved is dropped, but not before the floor has reached it',
+  { store: LOCAL_THROUGH },
+  async (t, c) => {
+    await c.sleep(FLOOR_MS);
+    await c.client.put('a', '1');
+    await c.client.admin().changeSettings({ replicas: 2 });
+    const copies = (): number => c.seats.filter((seat) => c.storedKeys(seat).length > 0).length;
+    await c.until(() => c.seats.some(({ node }) => node?.context.replicas[0] === null));
+    await c.sleep(2000);
+    t.is(copies(), 3);
+    await c.sleep(FLOOR_MS);
+    t.is(copies(), 2);
+  },
+);
 
-scenario('S20: the lag is 0 at rest, and is told when it grows, each minute, and when it ends', { stores: BEHIND, nodes: 1 }, async (t, c) => {
-  const mend = c.suffer('full');
-  await c.sleep(10_000);
-  t.is(c.facts().lagMs, 0);
-  await c.client.put('a', '1');
-  await c.sleep(80_000);
-  await c.client.put('a', '2');
-  t.true(Math.abs(c.facts().lagMs - 80_000) < 8000);
-  t.is(c.facts().failure, 'the disk is full');
-  t.is(c.logged('store lags').length, 2);
-  mend();
-  await c.untilLogged('store lags no more');
-  t.like(c.facts(), { lagMs: 0, failure: null });
-});
+scenario(
+  'S20: the lag is 0 at rest, and is told when it grows, each minute, and when it ends',
+  { stores: BEHIND, nodes: 1 },
+  async (t, c) => {
+    const mend = c.suffer('full');
+    await c.sleep(10_000);
+    t.is(c.facts().lagMs, 0);
+    await c.client.put('a', '1');
+    await c.sleep(80_000);
+    await c.client.put('a', '2');
+    t.true(Math.abs(c.facts().lagMs - 80_000) < 8000);
+    t.is(c.facts().failure, 'the disk is full');
+    t.is(c.logged('store lags').length, 2);
+    mend();
+    await c.untilLogged('store lags no more');
+    t.like(c.facts(), { lagMs: 0, failure: null });
+  },
+);

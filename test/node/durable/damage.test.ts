@@ -1,6 +1,6 @@
 // Copies and files that cannot be believed, and clusters that have lost their majority.
 import type { Seat } from '../../../src/testing/sim-cluster.ts';
-import { LOCAL_THROUGH, THROUGH, scenario, type StoredCluster } from '../support/stored-cluster.ts';
+import { LOCAL_THROUGH, type StoredCluster, scenario, THROUGH } from '../support/stored-cluster.ts';
 
 scenario('S24: a copy with a flipped byte is passed over, and written anew', { store: LOCAL_THROUGH }, async (t, c) => {
   await c.client.put('a', '1');
@@ -13,18 +13,22 @@ scenario('S24: a copy with a flipped byte is passed over, and written anew', { s
   t.is(c.logged('copy is damaged').length, 1);
 });
 
-scenario('S24: the sound rows of the only copy are loaded with --accept-loss', { stores: THROUGH, replicas: 1 }, async (t, c) => {
-  for (const key of ['flipped', 'sound']) await c.client.put(key, '1');
-  c.primary.store.database.flip('flipped');
-  c.kill();
-  c.boot();
-  t.regex(String((await c.untilLogged('partitions are not loaded')).why), /every copy is damaged/);
-  await c.client.admin().loadFromStore({ acceptsLoss: true });
-  t.deepEqual(await c.content(), { sound: '1' });
-  t.like(await c.untilLogged('partitions loaded from the store'), { rowsLost: 1 });
-  await c.killAndStart();
-  t.deepEqual(await c.content(), { sound: '1' });
-});
+scenario(
+  'S24: the sound rows of the only copy are loaded with --accept-loss',
+  { stores: THROUGH, replicas: 1 },
+  async (t, c) => {
+    for (const key of ['flipped', 'sound']) await c.client.put(key, '1');
+    c.primary.store.database.flip('flipped');
+    c.kill();
+    c.boot();
+    t.regex(String((await c.untilLogged('partitions are not loaded')).why), /every copy is damaged/);
+    await c.client.admin().loadFromStore({ acceptsLoss: true });
+    t.deepEqual(await c.content(), { sound: '1' });
+    t.like(await c.untilLogged('partitions loaded from the store'), { rowsLost: 1 });
+    await c.killAndStart();
+    t.deepEqual(await c.content(), { sound: '1' });
+  },
+);
 
 scenario('S24: a damaged file is replaced from memory', { store: LOCAL_THROUGH, nodes: 1 }, async (t, c) => {
   await c.client.put('a', '1');
@@ -34,21 +38,25 @@ scenario('S24: a damaged file is replaced from memory', { store: LOCAL_THROUGH, 
   t.deepEqual(c.storedKeys(), ['a', 'b']);
 });
 
-scenario('S24: a damaged file stays while a partition waits for it', { store: LOCAL_THROUGH, nodes: 1 }, async (t, c) => {
-  const seat = c.primary;
-  await c.client.put('a', '1');
-  c.kill();
-  seat.store.local.makeUnreadable();
-  c.boot();
-  await c.untilLogged('partitions are not loaded');
-  await c.sleep(10_000);
-  t.deepEqual(c.storedKeys(seat), ['a']);
-  await c.client.admin().loadFromStore({ acceptsLoss: true });
-  await c.served();
-  await c.until(() => c.facts().failure === null);
-  await c.client.put('b', '1');
-  t.deepEqual(c.storedKeys(seat), ['b']);
-});
+scenario(
+  'S24: a damaged file stays while a partition waits for it',
+  { store: LOCAL_THROUGH, nodes: 1 },
+  async (t, c) => {
+    const seat = c.primary;
+    await c.client.put('a', '1');
+    c.kill();
+    seat.store.local.makeUnreadable();
+    c.boot();
+    await c.untilLogged('partitions are not loaded');
+    await c.sleep(10_000);
+    t.deepEqual(c.storedKeys(seat), ['a']);
+    await c.client.admin().loadFromStore({ acceptsLoss: true });
+    await c.served();
+    await c.until(() => c.facts().failure === null);
+    await c.client.put('b', '1');
+    t.deepEqual(c.storedKeys(seat), ['b']);
+  },
+);
 
 /** The others lose their state directories, and come back as new members. */
 async function recoverFrom(c: StoredCluster, survivor: Seat): Promise<void> {
@@ -60,29 +68,37 @@ async function recoverFrom(c: StoredCluster, survivor: Seat): Promise<void> {
   await c.start();
 }
 
-scenario('S9: a cluster that is recovered by force loads its store and goes on with it', { stores: THROUGH }, async (t, c) => {
-  const [survivor] = c.backups;
-  await c.client.put('a', '1');
-  c.kill();
-  c.boot([survivor]);
-  await recoverFrom(c, survivor);
-  await c.client.put('b', '1');
-  await c.killAndStart();
-  t.deepEqual(await c.content(), { a: '1', b: '1' });
-});
+scenario(
+  'S9: a cluster that is recovered by force loads its store and goes on with it',
+  { stores: THROUGH },
+  async (t, c) => {
+    const [survivor] = c.backups;
+    await c.client.put('a', '1');
+    c.kill();
+    c.boot([survivor]);
+    await recoverFrom(c, survivor);
+    await c.client.put('b', '1');
+    await c.killAndStart();
+    t.deepEqual(await c.content(), { a: '1', b: '1' });
+  },
+);
 
-scenario('S19: rows that the survivor of a forced recovery never had are rescued', { stores: THROUGH, isObserved: false }, async (t, c) => {
-  const { primary } = c;
-  const [survivor, other] = c.backups;
-  await c.client.put('known', '1');
-  const heal = c.cutOff(survivor);
-  await c.sleep(5000);
-  await c.client.put('missed', '1');
-  c.kill([primary, other]);
-  heal();
-  await recoverFrom(c, survivor);
-  await c.stored();
-  t.deepEqual(await c.content(), { known: '1' });
-  t.true(primary.store.database.rescued.includes('missed'));
-  t.false(survivor.store.database.rescued.includes('known'));
-});
+scenario(
+  'S19: rows that the survivor of a forced recovery never had are rescued',
+  { stores: THROUGH, isObserved: false },
+  async (t, c) => {
+    const { primary } = c;
+    const [survivor, other] = c.backups;
+    await c.client.put('known', '1');
+    const heal = c.cutOff(survivor);
+    await c.sleep(5000);
+    await c.client.put('missed', '1');
+    c.kill([primary, other]);
+    heal();
+    await recoverFrom(c, survivor);
+    await c.stored();
+    t.deepEqual(await c.content(), { known: '1' });
+    t.true(primary.store.database.rescued.includes('missed'));
+    t.false(survivor.store.database.rescued.includes('known'));
+  },
+);

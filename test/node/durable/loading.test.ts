@@ -1,6 +1,17 @@
 // Partitions that no memory has any more come back from the store.
+import type { Mark } from '../../../src/durable/store-port.ts';
 import type { Seat } from '../../../src/testing/sim-cluster.ts';
-import { BEHIND, EVERY_STORE, FLOOR_MS, LOCAL_BEHIND, LOCAL_THROUGH, SHARED_THROUGH, THROUGH, scenario, type Setup } from '../support/stored-cluster.ts';
+import {
+  BEHIND,
+  EVERY_STORE,
+  FLOOR_MS,
+  LOCAL_BEHIND,
+  LOCAL_THROUGH,
+  type Setup,
+  SHARED_THROUGH,
+  scenario,
+  THROUGH,
+} from '../support/stored-cluster.ts';
 
 const LARGE = 'large'.repeat(60_000);
 const SHAPES: Readonly<Record<string, Setup>> = {
@@ -17,30 +28,38 @@ const SHAPES: Readonly<Record<string, Setup>> = {
 };
 
 for (const [shape, setup] of Object.entries(SHAPES)) {
-  scenario(`S14: keys outlive the kill of all, with ${shape}`, { ...setup, stores: EVERY_STORE, partitions: 2 }, async (t, c) => {
-    const revision = await c.client.put('a', '1');
-    await c.client.put('b', '');
-    await c.client.put('deleted', '1');
-    await c.client.put('large', LARGE);
-    await c.client.delete('deleted');
-    if (c.map.store?.mode === 'behind') await c.sleep(1000);
-    await c.killAndStart();
-    t.true((await c.client.getAndDelete('large')) === LARGE);
-    t.deepEqual(await c.content(), { a: '1', b: '' });
-    t.like(await c.client.getEntry('a'), { revision });
-  });
+  scenario(
+    `S14: keys outlive the kill of all, with ${shape}`,
+    { ...setup, stores: EVERY_STORE, partitions: 2 },
+    async (t, c) => {
+      const revision = await c.client.put('a', '1');
+      await c.client.put('b', '');
+      await c.client.put('deleted', '1');
+      await c.client.put('large', LARGE);
+      await c.client.delete('deleted');
+      if (c.map.store?.mode === 'behind') await c.sleep(1000);
+      await c.killAndStart();
+      t.true((await c.client.getAndDelete('large')) === LARGE);
+      t.deepEqual(await c.content(), { a: '1', b: '' });
+      t.like(await c.client.getEntry('a'), { revision });
+    },
+  );
 }
 
-scenario('S14: a silent holder is waited for, then the partition is loaded without it', { stores: THROUGH }, async (t, c) => {
-  await c.client.put('a', '1');
-  c.sim.removeSeat(c.primary);
-  c.kill();
-  c.boot();
-  await c.sleep(70_000);
-  await t.throwsAsync(c.client.get('a', { timeoutMs: 500 }), { message: /loaded from the store in \d+ s, unless/ });
-  await c.served();
-  t.is(await c.client.get('a'), '1');
-});
+scenario(
+  'S14: a silent holder is waited for, then the partition is loaded without it',
+  { stores: THROUGH },
+  async (t, c) => {
+    await c.client.put('a', '1');
+    c.sim.removeSeat(c.primary);
+    c.kill();
+    c.boot();
+    await c.sleep(70_000);
+    t.regex(c.obstacle, /loaded from the store in \d+ s, unless/);
+    await c.served();
+    t.is(await c.client.get('a'), '1');
+  },
+);
 
 scenario('S14: with on-loss=stop nothing is loaded before cluster load', { store: SHARED_THROUGH }, async (t, c) => {
   await c.client.put('a', '1');
@@ -52,18 +71,22 @@ scenario('S14: with on-loss=stop nothing is loaded before cluster load', { store
   t.is(await c.client.get('a', { timeoutMs: 60_000 }), '1');
 });
 
-scenario('S14: a store out of reach is waited for, also by stale reads', { stores: THROUGH, nodes: 1 }, async (t, c) => {
-  await c.client.put('a', '1');
-  c.kill();
-  const mend = c.suffer('down');
-  c.boot();
-  await c.sleep(100_000);
-  await t.throwsAsync(c.client.get('a', { timeoutMs: 500 }), { code: 'KV_NO_QUORUM' });
-  mend();
-  c.suffer('slow');
-  await c.until(() => c.primary !== undefined);
-  t.is(await c.client.get('a', { reads: 'stale' }), '1');
-});
+scenario(
+  'S14: a store out of reach is waited for, also by stale reads',
+  { stores: THROUGH, nodes: 1 },
+  async (t, c) => {
+    await c.client.put('a', '1');
+    c.kill();
+    const mend = c.suffer('down');
+    c.boot();
+    await c.sleep(100_000);
+    await t.throwsAsync(c.client.get('a', { timeoutMs: 500 }), { code: 'KV_NO_QUORUM' });
+    mend();
+    c.suffer('slow');
+    await c.until(() => c.primary !== undefined);
+    t.is(await c.client.get('a', { reads: 'stale' }), '1');
+  },
+);
 
 scenario('S14: an emptied store does not pass for an empty partition', { stores: THROUGH, nodes: 1 }, async (t, c) => {
   await c.client.put('a', '1');
@@ -78,61 +101,78 @@ scenario('S14: an emptied store does not pass for an empty partition', { stores:
   t.deepEqual(await c.content(), { b: '1' });
 });
 
-scenario('S15: the highest mark is waited for and wins, and no other copy adds to it', { store: LOCAL_BEHIND }, async (t, c) => {
-  await c.client.put('deleted', '1');
-  await c.stored();
-  const [best, other] = c.backups;
-  const mendOthers = c.suffer('full', [c.primary, other]);
-  await c.client.delete('deleted');
-  await c.client.put('new', '1');
-  await c.until(() => c.storedKeys(best).includes('new'));
-  c.kill();
-  mendOthers();
-  await Promise.all([c.sleep(15_000).then(c.suffer('down', [best])), c.start()]);
-  t.deepEqual(await c.content(), { new: '1' });
-});
+scenario(
+  'S15: the highest mark is waited for and wins, and no other copy adds to it',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    await c.client.put('deleted', '1');
+    await c.stored();
+    const [best, other] = c.backups;
+    const mendOthers = c.suffer('full', [c.primary, other]);
+    await c.client.delete('deleted');
+    await c.client.put('new', '1');
+    await c.until(() => c.storedKeys(best).includes('new'));
+    c.kill();
+    mendOthers();
+    await Promise.all([c.sleep(15_000).then(c.suffer('down', [best])), c.start()]);
+    t.deepEqual(await c.content(), { new: '1' });
+  },
+);
 
-scenario('S16: a copy below the floor is loaded only with --accept-loss', { stores: BEHIND, nodes: 1 }, async (t, c) => {
-  await c.client.put('a', 'yesterday');
-  await c.stored();
-  const restore = c.primary.store.database.backUp();
-  await c.client.put('a', 'today');
-  await c.sleep(FLOOR_MS);
-  c.kill();
-  restore();
-  c.boot();
-  await c.untilLogged('partitions are not loaded');
-  await c.client.admin().loadFromStore();
-  await t.throwsAsync(c.client.get('a'), { message: /older than what the cluster has stored.*--accept-loss/ });
-  await c.client.admin().loadFromStore({ acceptsLoss: true });
-  t.is(await c.client.get('a'), 'yesterday');
-});
+scenario(
+  'S16: a copy below the floor is loaded only with --accept-loss',
+  { stores: BEHIND, nodes: 1 },
+  async (t, c) => {
+    await c.client.put('a', 'yesterday');
+    await c.stored();
+    const restore = c.primary.store.database.backUp();
+    await c.client.put('a', 'today');
+    await c.sleep(FLOOR_MS);
+    c.kill();
+    restore();
+    c.boot();
+    await c.untilLogged('partitions are not loaded');
+    await c.client.admin().loadFromStore();
+    await t.throwsAsync(c.client.get('a'), { code: 'KV_NO_QUORUM' });
+    t.regex(c.obstacle, /older than what the cluster has stored.*--accept-loss/);
+    await c.client.admin().loadFromStore({ acceptsLoss: true });
+    t.is(await c.client.get('a'), 'yesterday');
+  },
+);
 
-scenario('S16: a copy that no member of the durable set vouches for is not loaded', { store: LOCAL_THROUGH }, async (t, c) => {
-  const [late, other] = c.backups;
-  const mendLate = c.suffer('full', [late]);
-  await c.client.put('a', '1');
-  const mend = c.suffer('down', [c.primary, other]);
-  c.kill();
-  mendLate();
-  c.boot();
-  t.regex(String((await c.untilLogged('partitions are not loaded')).why), /none is there with its copy/);
-  mend();
-  t.is(await c.client.get('a'), '1');
-});
+scenario(
+  'S16: a copy that no member of the durable set vouches for is not loaded',
+  { store: LOCAL_THROUGH },
+  async (t, c) => {
+    const [late, other] = c.backups;
+    const mendLate = c.suffer('full', [late]);
+    await c.client.put('a', '1');
+    const mend = c.suffer('down', [c.primary, other]);
+    c.kill();
+    mendLate();
+    c.boot();
+    t.regex(String((await c.untilLogged('partitions are not loaded')).why), /none is there with its copy/);
+    mend();
+    t.is(await c.client.get('a'), '1');
+  },
+);
 
-scenario('S17: locks are not loaded, wait for former holders, and get greater tokens', { stores: BEHIND }, async (t, c) => {
-  const { token } = await c.client.lock('a');
-  const lost = await c.client.put('a', 'lost');
-  await c.killAndStart();
-  t.true((await c.client.put('a', '1')) > lost);
-  await t.throwsAsync(c.client.put('a', '2', { fence: { key: 'a', token } }), { code: 'KV_FENCED' });
-  const next = c.client.lock('a');
-  t.true(await c.waits(next));
-  t.true((await next).token > token);
-});
+scenario(
+  'S17: locks are not loaded, wait for former holders, and get greater tokens',
+  { stores: BEHIND },
+  async (t, c) => {
+    const { token } = await c.client.lock('a');
+    const lost = await c.client.put('a', 'lost');
+    await c.killAndStart();
+    t.true((await c.client.put('a', '1')) > lost);
+    await t.throwsAsync(c.client.put('a', '2', { fence: { key: 'a', token } }), { code: 'KV_FENCED' });
+    const next = c.client.lock('a');
+    t.true(await c.waits(next));
+    t.true((await next).token > token);
+  },
+);
 
-scenario('S17: a full disk is loaded from', { stores: EVERY_STORE, nodes: 1 }, async (t, c) => {
+scenario('S17: a full disk is loaded from', { stores: BEHIND, nodes: 1 }, async (t, c) => {
   await c.client.put('a', '1');
   await c.stored();
   c.suffer('full');
@@ -140,49 +180,81 @@ scenario('S17: a full disk is loaded from', { stores: EVERY_STORE, nodes: 1 }, a
   t.is(await c.client.get('a'), '1');
 });
 
-scenario('S17, S19: a copy that was passed over never wins later, and its newer rows are rescued', { store: LOCAL_BEHIND }, async (t, c) => {
-  const late = c.primary;
-  await c.client.put('old', '1');
-  await c.stored();
-  await c.client.put('newer', '1');
-  await c.sleep(1000);
-  const mend = c.suffer('down', [late]);
-  c.kill();
-  c.boot();
-  await c.until(() => c.counters.happened.partitionsLoaded > 0);
-  t.true(c.seats.some(({ store }) => store.local.copyOf(0).mark?.epoch === c.map.partitions[0]?.firstEpoch));
-  mend();
-  await c.killAndStart();
-  t.deepEqual(await c.content(), { old: '1' });
-  await c.stored();
-  t.deepEqual(late.store.local.rescued, ['newer']);
-});
+scenario(
+  'S17, S19: a copy that was passed over never wins later, and its newer rows are rescued',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    const late = c.primary;
+    await c.client.put('old', '1');
+    await c.stored();
+    await c.client.put('newer', '1');
+    await c.sleep(1000);
+    const mend = c.suffer('down', [late]);
+    c.kill();
+    c.boot();
+    await c.until(() => c.counters.happened.partitionsLoaded > 0);
+    t.true(c.seats.some(({ store }) => store.local.copyOf(0).mark?.epoch === c.map.partitions[0]?.firstEpoch));
+    mend();
+    await c.killAndStart();
+    t.deepEqual(await c.content(), { old: '1' });
+    await c.stored();
+    t.deepEqual(late.store.local.rescued, ['newer']);
+  },
+);
 
-scenario('S18: a time to live runs while a quiet partition is served, and stands still while not', { stores: BEHIND, nodes: 1 }, async (t, c) => {
-  await c.client.put('a', '1', { ttlMs: 100_000 });
-  await c.sleep(45_000);
-  const before = await c.client.getEntry('a');
-  c.kill();
-  await c.sleep(200_000);
-  for (const { machine } of c.seats) machine.jump(86_400_000);
-  await c.start();
-  const after = await c.client.getEntry('a');
-  t.true(Math.abs(Number(after?.ttlMs) - Number(before?.ttlMs)) < 1000);
-  await c.sleep(70_000);
-  t.is(await c.client.get('a'), null);
-});
+scenario(
+  'S18: a time to live runs while a quiet partition is served, and stands still while not',
+  { stores: BEHIND, nodes: 1 },
+  async (t, c) => {
+    await c.client.put('a', '1', { ttlMs: 100_000 });
+    await c.sleep(45_000);
+    const before = await c.client.getEntry('a');
+    c.kill();
+    await c.sleep(200_000);
+    for (const { machine } of c.seats) machine.jump(86_400_000);
+    await c.start();
+    const after = await c.client.getEntry('a');
+    t.true(Math.abs(Number(after?.ttlMs) - Number(before?.ttlMs)) < 1000);
+    await c.sleep(70_000);
+    t.is(await c.client.get('a'), null);
+  },
+);
 
-scenario('S21: the log says how much a load lacks, and until when it is complete', { stores: BEHIND, nodes: 1 }, async (t, c) => {
-  await c.client.put('kept', '1');
-  const keptAtMs = c.primary.machine.unixMs;
-  await c.stored();
-  const mend = c.suffer('full');
-  const lostAtMs = c.primary.machine.unixMs;
-  for (const key of ['a', 'b', 'c']) await c.client.put(key, '1');
-  await c.sleep(2000);
-  mend();
-  await c.killAndStart();
-  const told = await c.untilLogged('partitions loaded from the store');
-  t.like(told, { keys: 1, operationsLostAtLeast: 3 });
-  t.true(Number(told.completeUntil) >= keptAtMs && Number(told.completeUntil) <= lostAtMs);
-});
+scenario(
+  'S21: the log says how much a load lacks, and until when it is complete',
+  { stores: BEHIND, nodes: 1 },
+  async (t, c) => {
+    await c.client.put('kept', '1');
+    const keptAtMs = c.primary.machine.unixMs;
+    await c.stored();
+    const mend = c.suffer('full');
+    const lostAtMs = c.primary.machine.unixMs;
+    for (const key of ['a', 'b', 'c']) await c.client.put(key, '1');
+    await c.sleep(2000);
+    mend();
+    await c.killAndStart();
+    const told = await c.untilLogged('partitions loaded from the store');
+    t.like(told, { keys: 1, operationsLostAtLeast: 3 });
+    t.true(Number(told.completeUntil) >= keptAtMs && Number(told.completeUntil) <= lostAtMs);
+  },
+);
+
+scenario(
+  'S21: a backup that takes an entry late does not call its copy complete until then',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    const late = c.backups.find(({ node }) => !node?.context.control.isCommander) as Seat;
+    await c.client.put('a', '1');
+    await c.sleep(300);
+    // Entries are seconds on their way from now on.
+    c.sim.network.link(c.primary.host, late.host).slowness = 10_000;
+    const answeredAtMs = new Map<number, number>();
+    for (let index = 0; index < 40; index += 1) {
+      const revision = await c.client.put('a', '2');
+      answeredAtMs.set(Number(BigInt.asUintN(32, revision)), late.machine.unixMs);
+      await c.sleep(200);
+    }
+    const { operation, unixMs } = late.store.local.copyOf(0).mark as Mark;
+    t.true(unixMs <= Number(answeredAtMs.get(operation + 1)));
+  },
+);

@@ -1,5 +1,5 @@
 // One writer for each copy: among primaries, over failures, and among clusters.
-import { SHARED_BEHIND, SHARED_THROUGH, THROUGH, scenario } from '../support/stored-cluster.ts';
+import { SHARED_BEHIND, SHARED_THROUGH, scenario, THROUGH } from '../support/stored-cluster.ts';
 
 scenario('S6: the late batch of a deposed primary changes nothing', { store: SHARED_BEHIND }, async (t, c) => {
   const former = c.primary;
@@ -18,32 +18,40 @@ scenario('S6: the late batch of a deposed primary changes nothing', { store: SHA
 });
 
 for (const trouble of ['unanswered', 'cut'] as const) {
-  scenario(`S7: a commit that is ${trouble} is looked up, and counts once`, { stores: THROUGH, nodes: 1 }, async (t, c) => {
-    const { copiesCompared } = c.counters.happened;
-    const mend = c.suffer(trouble);
-    const counted = c.client.incr('n');
-    await c.untilLogged('store fails');
-    mend();
-    await counted;
-    t.deepEqual(c.storedKeys(), ['n']);
-    await c.stored();
-    t.is(c.counters.happened.copiesCompared, copiesCompared);
-    await c.killAndStart();
-    t.is(await c.client.get('n'), '1');
-  });
+  scenario(
+    `S7: a commit that is ${trouble} is looked up, and counts once`,
+    { stores: THROUGH, nodes: 1 },
+    async (t, c) => {
+      const { copiesCompared } = c.counters.happened;
+      const mend = c.suffer(trouble);
+      const counted = c.client.incr('n');
+      await c.untilLogged('store fails');
+      mend();
+      await counted;
+      t.deepEqual(c.storedKeys(), ['n']);
+      await c.stored();
+      t.is(c.counters.happened.copiesCompared, copiesCompared);
+      await c.killAndStart();
+      t.is(await c.client.get('n'), '1');
+    },
+  );
 }
 
-scenario('S8: a database that is restored under an idle cluster is noticed and written anew', { store: SHARED_THROUGH }, async (t, c) => {
-  await c.client.put('old', '1');
-  const restore = c.sim.database.backUp();
-  await c.client.delete('old');
-  await c.client.put('new', '1');
-  restore();
-  const { expected, found } = await c.untilLogged('store was restored');
-  t.not(expected, found);
-  await c.stored();
-  t.deepEqual(c.storedKeys(), ['new']);
-});
+scenario(
+  'S8: a database that is restored under an idle cluster is noticed and written anew',
+  { store: SHARED_THROUGH },
+  async (t, c) => {
+    await c.client.put('old', '1');
+    const restore = c.sim.database.backUp();
+    await c.client.delete('old');
+    await c.client.put('new', '1');
+    restore();
+    const { expected, found } = await c.untilLogged('store was restored');
+    t.not(expected, found);
+    await c.stored();
+    t.deepEqual(c.storedKeys(), ['new']);
+  },
+);
 
 scenario('S9: a second cluster stops at the store of the first', { store: SHARED_THROUGH, nodes: 1 }, async (t, c) => {
   await c.client.put('a', '1');
@@ -55,49 +63,61 @@ scenario('S9: a second cluster stops at the store of the first', { store: SHARED
   t.deepEqual(c.storedKeys(), ['a', 'b']);
 });
 
-scenario('S9: a new cluster adopts a store, with greater revisions though its clocks are behind', { stores: THROUGH, partitions: 2 }, async (t, c) => {
-  const revision = await c.client.put('a', '1');
-  const heir = c.another();
-  for (const { store, machine } of heir.seats) {
-    store.adopts = c.map.settings.clusterId;
-    machine.jump(-3_600_000);
-  }
-  c.kill();
-  await heir.start();
-  t.deepEqual(await heir.content(), { a: '1' });
-  t.true((await heir.client.put('a', '2')) > revision);
-  await heir.killAndStart();
-  t.deepEqual(await heir.content(), { a: '2' });
-});
+scenario(
+  'S9: a new cluster adopts a store, with greater revisions though its clocks are behind',
+  { stores: THROUGH, partitions: 2 },
+  async (t, c) => {
+    const revision = await c.client.put('a', '1');
+    const heir = c.another();
+    for (const { store, machine } of heir.seats) {
+      store.adopts = c.map.settings.clusterId;
+      machine.jump(-3_600_000);
+    }
+    c.kill();
+    await heir.start();
+    t.deepEqual(await heir.content(), { a: '1' });
+    t.true((await heir.client.put('a', '2')) > revision);
+    await heir.killAndStart();
+    t.deepEqual(await heir.content(), { a: '2' });
+  },
+);
 
-scenario('S9: a copy of a cluster loads nothing while the original serves', { store: SHARED_THROUGH, nodes: 1 }, async (t, c) => {
-  const twin = c.another();
-  for (const [name, bytes] of c.primary.disk.files) twin.seats[0]?.disk.files.set(name, bytes.slice());
-  twin.boot();
-  t.regex(String((await c.untilLogged('store is not in use')).why), /a copy of this cluster runs elsewhere/);
-  await c.sleep(10_000);
-  await c.client.put('a', '1');
-  c.kill();
-  await twin.served();
-  t.is(await twin.client.get('a'), '1');
-});
+scenario(
+  'S9: a copy of a cluster loads nothing while the original serves',
+  { store: SHARED_THROUGH, nodes: 1 },
+  async (t, c) => {
+    const twin = c.another();
+    for (const [name, bytes] of c.primary.disk.files) twin.seats[0]?.disk.files.set(name, bytes.slice());
+    twin.boot();
+    t.regex(String((await c.untilLogged('store is not in use')).why), /a copy of this cluster runs elsewhere/);
+    await c.sleep(10_000);
+    await c.client.put('a', '1');
+    c.kill();
+    await twin.served();
+    t.is(await twin.client.get('a'), '1');
+  },
+);
 
-scenario('S13: a refused row holds up no other, is named, and is tried again when it changes', { store: SHARED_THROUGH }, async (t, c) => {
-  await c.client.put('bad', 'former');
-  c.sim.database.refuses = (key) => key === 'bad';
-  await t.throwsAsync(c.client.put('bad', '1'), { code: 'KV_AMBIGUOUS', message: /in memory only/ });
-  await c.client.put('good', '1');
-  t.deepEqual(c.storedKeys(), ['good']);
-  t.like(c.facts(), { refusedRows: 1, refusedKeys: ['bad'] });
-  c.kill([c.primary]);
-  await c.served();
-  await c.stored();
-  t.like(c.facts(), { refusedRows: 1, refusedKeys: ['bad'] });
-  c.sim.database.refuses = () => false;
-  await c.client.put('bad', '2');
-  t.deepEqual(c.storedKeys(), ['bad', 'good']);
-  t.is(c.facts().refusedRows, 0);
-});
+scenario(
+  'S13: a refused row holds up no other, is named, and is tried again when it changes',
+  { store: SHARED_THROUGH },
+  async (t, c) => {
+    await c.client.put('bad', 'former');
+    c.sim.database.refuses = (key) => key === 'bad';
+    await t.throwsAsync(c.client.put('bad', '1'), { code: 'KV_AMBIGUOUS', message: /in memory only/ });
+    await c.client.put('good', '1');
+    t.deepEqual(c.storedKeys(), ['good']);
+    t.like(c.facts(), { refusedRows: 1, refusedKeys: ['bad'] });
+    c.kill([c.primary]);
+    await c.served();
+    await c.stored();
+    t.like(c.facts(), { refusedRows: 1, refusedKeys: ['bad'] });
+    c.sim.database.refuses = () => false;
+    await c.client.put('bad', '2');
+    t.deepEqual(c.storedKeys(), ['bad', 'good']);
+    t.is(c.facts().refusedRows, 0);
+  },
+);
 
 scenario('S13: a refused row is tried again after an hour', { store: SHARED_BEHIND, nodes: 1 }, async (t, c) => {
   c.sim.database.refuses = () => true;

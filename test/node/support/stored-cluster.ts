@@ -1,9 +1,11 @@
 /** Tests on a simulated cluster with a store. Time is virtual and passes while the test awaits; the simulator's checks are on. */
+
 import test, { type ExecutionContext } from 'ava';
 import type { Client } from '../../../src/client/client.ts';
 import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
 import { memberOf } from '../../../src/cluster/electorate.ts';
 import type { StoreChoice } from '../../../src/cluster/map-store.ts';
+import { nodeStatus } from '../../../src/node/admin/status.ts';
 import { usualSettings } from '../../../src/node/settings.ts';
 import type { StoreFacts } from '../../../src/protocol/node-facts.ts';
 import { Counters } from '../../../src/testing/counters.ts';
@@ -30,29 +32,55 @@ export const FLOOR_MS = 23_000;
 const TEST_MS_MAX = 7_200_000;
 const WAIT_MS_MAX = 200_000;
 const USUAL: ClusterSettings = {
-  cluster: 'keyval', nodes: 3, partitions: 1, replicas: 3, secret: null, memoryBytesMax: 0, connectionsMax: 100, busyTurn: 4, timersLateMs: 1, diskStepMs: 0.5, isUpgraded: false, isCareful: false, expect: 0,
+  cluster: 'keyval',
+  nodes: 3,
+  partitions: 1,
+  replicas: 3,
+  secret: null,
+  memoryBytesMax: 0,
+  connectionsMax: 100,
+  busyTurn: 4,
+  timersLateMs: 1,
+  diskStepMs: 0.5,
+  isUpgraded: false,
+  isCareful: false,
+  expect: 0,
   clusterMap: { ...usualSettings, maxLeaseMs: 10_000 },
-  network: { quality: { delayMs: 0.2, jitterMs: 0.05, bytesPerMs: 100_000, tears: 0 }, roomBytes: 2 ** 20, giveUpMs: 2000 },
+  network: {
+    quality: { delayMs: 0.2, jitterMs: 0.05, bytesPerMs: 100_000, tears: 0 },
+    roomBytes: 2 ** 20,
+    giveUpMs: 2000,
+  },
 };
 
 export interface Setup extends Partial<ClusterSettings> {
   /** The test is run with each. */
   readonly stores?: readonly StoreChoice[];
   /** False: the rules of replication are not checked, for an operator breaks them. */
-readonly isObserved?: boolean;
-/** Before the nodes start. */
+  readonly isObserved?: boolean;
+  /** Before the nodes start. */
   readonly prepare?: (cluster: StoredCluster) => void;
 }
 
 /** `body` begins when the cluster serves: three nodes and one partition, unless `setup` says otherwise. */
-export function scenario(title: string, setup: Setup, body: (t: ExecutionContext, cluster: StoredCluster) => Promise<void>): void {
+export function scenario(
+  title: string,
+  setup: Setup,
+  body: (t: ExecutionContext, cluster: StoredCluster) => Promise<void>,
+): void {
   for (const store of setup.stores ?? [setup.store]) {
     test.serial(store === undefined ? title : `${title} (${store.kind}, ${store.mode})`, async (t) => {
       const world = new World(1, { trace: true });
       const cluster = new StoredCluster(world, { ...USUAL, ...setup, ...(store && { store }) });
       setup.prepare?.(cluster);
       let hasEnded = false;
-      const ended = cluster.start().then(() => cluster.stored()).then(() => body(t, cluster)).finally(() => { hasEnded = true; });
+      const ended = cluster
+        .start()
+        .then(() => cluster.stored())
+        .then(() => body(t, cluster))
+        .finally(() => {
+          hasEnded = true;
+        });
       const running = world.run(TEST_MS_MAX, () => hasEnded);
       t.teardown(() => t.passed || t.log(world.trace.lines.slice(-40).join('\n')));
       await Promise.race([ended, running]);
@@ -130,6 +158,11 @@ export class StoredCluster {
     return seat.node?.dataPlane.durability.facts() as StoreFacts;
   }
 
+  /** What `keyval status` says stands in the way. */
+  get obstacle(): string {
+    return this.seats.map(({ node }) => node && nodeStatus(node).obstacle).join('\n');
+  }
+
   /** The fields of each line that a node has logged with this text. */
   logged(event: string): Record<string, unknown>[] {
     const lines = this.sim.world.trace.lines.filter((line) => line.includes(event) && line.endsWith('}'));
@@ -138,7 +171,9 @@ export class StoredCluster {
 
   /** All keys with their values, as a client finds them. */
   async content(): Promise<Record<string, unknown>> {
-    return Object.fromEntries(await Array.fromAsync(this.client.scan(), ({ key, value }) => [key, value]));
+    const content: Record<string, unknown> = {};
+    for await (const { key, value } of this.client.scan()) content[key] = value;
+    return content;
   }
 
   // ---- time
