@@ -37,7 +37,7 @@ test('a log of them gives the same cluster map for ever, and that is read as it 
   t.deepEqual(JSON.parse(`${Buffer.from(encodeMap(clusterMap))}`).slice(-3), [
     'local',
     'through',
-    [[[1, 2], 5, ...floor, ...source, 1790000000, 0]],
+    [[[1, 2], 5, ...floor, ...source, 1790000000, 0, [[1780000000, 7, 1790000006]]]],
   ]);
 });
 
