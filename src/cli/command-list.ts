@@ -12,6 +12,8 @@ const loaders: Readonly<Record<string, () => Promise<Command>>> = {
   scan: async () => (await import('./commands/scan.ts')).scan,
   import: async () => (await import('./commands/import.ts')).importCommand,
   export: async () => (await import('./commands/export.ts')).exportCommand,
+  backup: async () => (await import('./commands/backup.ts')).backup,
+  restore: async () => (await import('./commands/restore.ts')).restore,
   digest: async () => (await import('./commands/digest.ts')).digest,
   check: async () => (await import('./commands/check.ts')).check,
   lock: async () => (await import('./commands/lock.ts')).lock,
@@ -55,9 +57,8 @@ const otherNames: ReadonlyMap<string, string> = new Map([
   ['members', 'cluster members'],
   ['settings', 'cluster settings'],
   ['info', 'status'],
-  ['backup', 'export'],
+  ['snapshot', 'backup'],
   ['dump', 'export'],
-  ['restore', 'import'],
   ['load', 'import'],
 ]);
 

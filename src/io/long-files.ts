@@ -1,6 +1,7 @@
-/** Files of import and export: written and read from any place on, and small notes beside them that are whole or absent. */
+/** Files of imports, exports and backups: written and read from any place on, and small notes beside them that are whole or absent. */
 import { createReadStream } from 'node:fs';
 import { type FileHandle, open, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
+import { dirname } from 'node:path';
 import { KeyvalError } from '../errors.ts';
 import { fileTrouble } from './file-trouble.ts';
 
@@ -54,6 +55,15 @@ export class GrowingFile {
       return new GrowingFile(path, handle, length);
     } catch (cause) {
       throw failed('write', path, cause);
+    }
+  }
+
+  /** A new file that its owner alone may read. */
+  static async createPrivate(path: string): Promise<GrowingFile> {
+    try {
+      return new GrowingFile(path, await open(path, 'wx', 0o600), 0);
+    } catch (cause) {
+      throw failed('write', (cause as NodeJS.ErrnoException).code === 'ENOENT' ? dirname(path) : path, cause);
     }
   }
 
@@ -120,6 +130,17 @@ export async function replaceFile(from: string, to: string): Promise<void> {
     await rename(from, to);
   } catch (cause) {
     throw failed('write', to, cause);
+  }
+}
+
+/** Makes the name of a file outlive a power cut, where the system lets this user sync its folder. */
+export async function syncFolderOf(path: string): Promise<void> {
+  try {
+    await using folder = await open(dirname(path), 'r');
+    await folder.sync();
+  } catch (cause) {
+    const { code = '' } = cause as NodeJS.ErrnoException;
+    if (!['EINVAL', 'EACCES', 'EPERM', 'EISDIR'].includes(code)) throw failed('write', dirname(path), cause);
   }
 }
 

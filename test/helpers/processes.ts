@@ -145,6 +145,8 @@ const commands = [
   'scan',
   'import',
   'export',
+  'backup',
+  'restore',
   'digest',
   'check',
   'lock',

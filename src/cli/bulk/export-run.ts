@@ -13,9 +13,15 @@ import { type Pace, pause } from './pace.ts';
 import { mayPass, Patience } from './passing.ts';
 import type { Figures } from './progress.ts';
 
+/** What a run needs of the place that its pages go to. */
+export interface PageTarget extends Pick<ExportTarget, 'takeBack' | 'partitionDone'> {
+  readonly before: Pick<ExportTarget['before'], 'partitions' | 'rows'>;
+  append(text: Uint8Array, of: Pick<ExportedPage, 'partition' | 'revision'>): Promise<void>;
+}
+
 export interface ExportJob {
   readonly client: BytesClient;
-  readonly target: ExportTarget;
+  readonly target: PageTarget;
   readonly prefix: string;
   readonly pace: Pace;
   readonly timeoutMs: number;
@@ -92,7 +98,7 @@ export class ExportRun {
       for (let page = await first; page.done !== true; page = await pages.next()) {
         await pace.take(page.value.rows, interruption.signal);
         if (interruption.signal.aborted) throw new KeyvalError('KV_ABORTED', 'the export was interrupted');
-        await target.append(page.value.text);
+        await target.append(page.value.text, page.value);
         figures.rows += page.value.rows;
       }
     } finally {

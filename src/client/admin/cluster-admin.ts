@@ -85,11 +85,19 @@ const SETTLE_MS = 50;
 export class ClusterAdmin {
   readonly #dispatcher: Dispatcher;
   readonly #bounds: () => Bounds;
+  #chosen: NodeLink | undefined;
 
   /** @internal */
   constructor(dispatcher: Dispatcher, bounds: () => Bounds) {
     this.#dispatcher = dispatcher;
     this.#bounds = bounds;
+  }
+
+  /** @internal One that asks this node what any could answer. */
+  at(endpoint: string): ClusterAdmin {
+    const admin = new ClusterAdmin(this.#dispatcher, this.#bounds);
+    admin.#chosen = this.#links.find((link) => link.endpoint === endpoint);
+    return admin;
   }
 
   /** What every node says: they may differ while some cannot reach the others. */
@@ -253,7 +261,7 @@ export class ClusterAdmin {
 
   #anyLink(): NodeLink {
     const links = this.#links;
-    return links.find(({ up }) => up) ?? (links[0] as NodeLink);
+    return this.#chosen ?? links.find(({ up }) => up) ?? (links[0] as NodeLink);
   }
 
   async #ask<T>(link: NodeLink, request: ClusterRequest): Promise<T> {

@@ -1,0 +1,65 @@
+/** S26: a backup of a running cluster is an export whose pages become blocks. A partition that is cut off is taken anew. */
+import { NO_REVISION } from '../../base/revision.ts';
+import { parseRows } from '../../bulk/ndjson-rows.ts';
+import { RowReader } from '../../bulk/rows.ts';
+import type { ExportedPage } from '../../client/bulk/export.ts';
+import type { BackupWriter } from '../../durable/backup-writer.ts';
+import { KeyvalError } from '../../errors.ts';
+import { systemClock } from '../../io/clock.ts';
+import { type ExportJob, ExportRun, type PageTarget } from '../bulk/export-run.ts';
+import { clusterStateOf, mustHaveLasted } from './cluster-state.ts';
+import { type BackupJob, beginBackup } from './job.ts';
+import type { BackupOutput } from './output.ts';
+
+/** False: a signal came first. @throws KeyvalError */
+export async function backUpCluster(job: BackupJob & Omit<ExportJob, 'target'>): Promise<boolean> {
+  const { client, output, timeoutMs, retryForMs } = job;
+  const limits = { timeoutMs, retryForMs, signal: job.interruption.signal };
+  const cluster = await clusterStateOf(client, limits);
+  const writer = await beginBackup(job, cluster.id, client.partitions);
+  if (!(await new ExportRun({ ...job, target: new BackupTarget(writer, output) }).run())) return false;
+  await mustHaveLasted(client, limits, cluster, 'the backup might lack keys and is given up; run it again');
+  writer.finish();
+  return true;
+}
+
+export class BackupTarget implements PageTarget {
+  readonly before: PageTarget['before'] = { partitions: 0, rows: 0 };
+  readonly #writer: BackupWriter;
+  readonly #output: BackupOutput;
+  #isBegun = false;
+
+  constructor(writer: BackupWriter, output: BackupOutput) {
+    this.#writer = writer;
+    this.#output = output;
+  }
+
+  append(text: Uint8Array, { partition, revision }: Pick<ExportedPage, 'partition' | 'revision'>): Promise<void> {
+    if (!this.#isBegun) {
+      const state = { epoch: Number(revision >> 32n), operation: Number(revision & 0xffff_ffffn) };
+      this.#writer.partition(partition, state, systemClock.unixMs());
+      this.#isBegun = true;
+    }
+    const { rows, errors } = parseRows(text);
+    if (errors[0] !== undefined) {
+      throw new KeyvalError('KV_INTERNAL', `partition ${partition}: its node sent a wrong row: ${errors[0].message}`);
+    }
+    for (const row = new RowReader(rows); row.next(); ) {
+      const key = rows.subarray(row.keyStart, row.keyEnd);
+      this.#writer.row(key, rows.subarray(row.valueStart, row.valueEnd), NO_REVISION, row.ttlMs);
+    }
+    return this.#output.drain();
+  }
+
+  takeBack(): Promise<boolean> {
+    this.#isBegun = false;
+    this.#writer.dropPartition();
+    return this.#output.takeBack();
+  }
+
+  partitionDone(): Promise<void> {
+    this.#isBegun = false;
+    this.#writer.endPartition();
+    return this.#output.keep();
+  }
+}

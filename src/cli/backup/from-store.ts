@@ -1,0 +1,89 @@
+/**
+ * S25, S26: a backup of a store, with or without its cluster running. A copy stays in memory until it is read to its end: only then
+ * is it known which state it stands for, and that it is sound.
+ */
+import { bytesEqual } from '../../base/bytes.ts';
+import type { BackupWriter } from '../../durable/backup-writer.ts';
+import { type Copy, type Mark, StoreError, type StorePort } from '../../durable/store-port.ts';
+import { RowReader } from '../../durable/stored-rows.ts';
+import { KeyvalError } from '../../errors.ts';
+import { type BackupJob, beginBackup } from './job.ts';
+
+export interface ReadableStore extends Pick<StorePort, 'read'> {
+  readonly cluster: string;
+  readonly partitions: number;
+  readonly copies: readonly Copy[];
+}
+
+interface StoreJob extends BackupJob {
+  readonly skipsDamaged: boolean;
+}
+
+interface SoundCopy {
+  readonly partition: number;
+  readonly mark: Mark;
+  readonly pages: readonly Uint8Array[];
+}
+
+/** False: a signal came first. @throws KeyvalError KV_STORE; StoreError */
+export async function backUpStore(store: ReadableStore, job: StoreJob): Promise<boolean> {
+  const { figures, interruption, note } = job;
+  figures.total = store.partitions;
+  const writer = await beginBackup(job, store.cluster, store.partitions);
+  for (const { partition } of store.copies) {
+    if (interruption.signal.aborted) return false;
+    const copy = await readCopy(store, partition, job);
+    if (copy !== null) await writeCopy(writer, copy, job);
+  }
+  if (figures.done === 0)
+    throw new KeyvalError('KV_STORE', 'the store holds no sound partition: there is nothing to back up');
+  if (figures.done < store.partitions) {
+    note(
+      `the store holds only ${figures.done} of ${store.partitions} partitions; back up the stores of the other nodes, too`,
+    );
+  }
+  writer.finish();
+  return true;
+}
+
+/** Null: there is none, or it is left out. */
+async function readCopy(store: ReadableStore, partition: number, job: StoreJob): Promise<SoundCopy | null> {
+  const pages: Uint8Array[] = [];
+  const { mark, damage } = await store
+    .read(partition, (page) => void pages.push(page))
+    .catch((error: unknown) => {
+      if (error instanceof StoreError && error.trouble === 'damaged') return { mark: null, damage: error.message };
+      throw error;
+    });
+  if (damage === null) return mark === null ? null : { partition, mark, pages };
+  const text = `partition ${partition} of the store is damaged: ${damage}`;
+  if (!job.skipsDamaged) throw new KeyvalError('KV_STORE', `${text}; --skip-damaged backs up the other partitions`);
+  job.note(`${text}; it is left out`);
+  return null;
+}
+
+async function writeCopy(writer: BackupWriter, { partition, mark, pages }: SoundCopy, job: StoreJob): Promise<void> {
+  const prefix = new TextEncoder().encode(job.prefix);
+  if (mark.refused > 0) job.note(`partition ${partition} lacks ${mark.refused} keys that the store had refused`);
+  writer.partition(partition, mark, mark.unixMs);
+  for (const page of pages) {
+    job.figures.rows += writeRows(writer, page, prefix, mark.logMs);
+    await job.output.drain();
+  }
+  writer.endPartition();
+  await job.output.keep();
+  job.figures.done += 1;
+}
+
+/** Those with the prefix that are not due at `logMs`; gives their number. */
+function writeRows(writer: BackupWriter, page: Uint8Array, prefix: Uint8Array, logMs: number): number {
+  let count = 0;
+  for (const row = new RowReader(page); row.next(); ) {
+    const key = page.subarray(row.keyStart, row.keyEnd);
+    if (key.length < prefix.length || !bytesEqual(key, 0, prefix, 0, prefix.length)) continue;
+    if (row.deadlineMs !== 0 && row.deadlineMs <= logMs) continue;
+    writer.row(key, page.subarray(row.keyEnd, row.end), row, row.deadlineMs === 0 ? 0 : row.deadlineMs - logMs);
+    count += 1;
+  }
+  return count;
+}

@@ -1,0 +1,96 @@
+/** S26: a restore from start to end. A file is read twice, first only to check it; a pipe is checked block by block as it is restored. */
+import { bytesEqual } from '../../base/bytes.ts';
+import { type BackupContents, type BackupRow, type BackupVisitor, readBackup } from '../../durable/backup-reader.ts';
+import { KeyvalError } from '../../errors.ts';
+import { fileFacts, readPieces } from '../../io/long-files.ts';
+import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
+import type { LoaderOptions } from '../bulk/attempts.ts';
+import { countText, type Figures } from '../bulk/progress.ts';
+import type { BytesClient } from '../shared/connection.ts';
+import { quoted } from '../shared/key.ts';
+import { oneLine } from '../shared/output.ts';
+import { usage } from '../shared/values.ts';
+import { clusterStateOf, mustHaveLasted } from './cluster-state.ts';
+import type { Restorer } from './restorer.ts';
+import { mustHaveHigherRevisions } from './revision-check.ts';
+
+export interface BackupSource {
+  readonly name: string;
+  /** Null: a pipe, which can be read once. */
+  readonly size: number | null;
+  read(visitor: BackupVisitor): Promise<BackupContents>;
+}
+
+/** @throws KeyvalError KV_USAGE */
+export async function sourceAt(path: string): Promise<BackupSource> {
+  if (path === '-') {
+    const name = 'standard input';
+    if (process.stdin.isTTY) throw usage(`${name} is a terminal; name a file, or pipe a backup in`);
+    return { name, size: null, read: (visitor) => readBackup(name, process.stdin, visitor) };
+  }
+  const facts = await fileFacts(path);
+  if (facts === null) throw usage(`${path} is not there`);
+  const size = facts.regular ? facts.size : null;
+  return { name: path, size, read: (visitor) => readBackup(path, readPieces(path, 0), visitor) };
+}
+
+export interface RestoreJob {
+  readonly source: BackupSource;
+  /** Only keys of the file that begin with it. */
+  readonly prefix: Uint8Array;
+  /** Put before every key. */
+  readonly under: Uint8Array;
+  readonly acceptsLowerRevisions: boolean;
+  readonly figures: Figures;
+}
+
+/** Reads the file to its end and writes nothing. @throws KeyvalError KV_STORE, KV_BAD_KEY */
+export function checkBackup(
+  job: RestoreJob,
+  partition: BackupVisitor['partition'] = () => undefined,
+): Promise<BackupContents> {
+  return job.source.read({ partition, rows: (rows) => void wantedRows(rows, job) });
+}
+
+export async function restoreBackup(
+  client: BytesClient,
+  limits: LoaderOptions,
+  restorer: Restorer,
+  job: RestoreJob,
+): Promise<BackupContents> {
+  const { source, figures } = job;
+  const cluster = await clusterStateOf(client, limits);
+  const partition: BackupVisitor['partition'] = (saved, head) => {
+    // Under a prefix they are other keys, which never had the revisions of the backup.
+    if (job.under.length === 0 && !job.acceptsLowerRevisions) mustHaveHigherRevisions(cluster, head, saved);
+  };
+  const rows: BackupVisitor['rows'] = async (found, offset) => {
+    await restorer.restore(wantedRows(found, job));
+    figures.rows += found.length;
+    figures.done = offset;
+  };
+  if (source.size !== null) await checkBackup(job, partition);
+  const contents = await source.read({ partition, rows }).catch((error: unknown) => {
+    throw halfway(error, restorer.counts.restored);
+  });
+  await mustHaveLasted(client, limits, cluster, 'restored keys may be gone; run the restore again');
+  return contents;
+}
+
+function halfway(error: unknown, restored: number): unknown {
+  if (!(error instanceof KeyvalError) || restored === 0) return error;
+  const text = `${error.message} (${countText(restored)} keys were restored before and stay; another restore adds the rest)`;
+  return new KeyvalError(error.code, text, { cause: error });
+}
+
+/** With the keys that they are to have. @throws KeyvalError KV_BAD_KEY */
+function wantedRows(rows: readonly BackupRow[], { prefix, under }: RestoreJob): readonly BackupRow[] {
+  const wanted = rows.filter(({ key }) => key.length >= prefix.length && bytesEqual(key, 0, prefix, 0, prefix.length));
+  if (under.length === 0) return wanted;
+  return wanted.map((row) => {
+    const key = Buffer.concat([under, row.key]);
+    if (key.length <= KEY_BYTES_MAX) return { ...row, key };
+    const text = `key ${quoted(oneLine(row.key))} would have ${key.length} bytes, more than ${KEY_BYTES_MAX}; shorten --under`;
+    throw new KeyvalError('KV_BAD_KEY', text);
+  });
+}

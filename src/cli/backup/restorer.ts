@@ -1,0 +1,74 @@
+/** S26: writes the keys of a backup that are absent, and compares those that are there. So any request may be repeated. */
+import { hash } from 'node:crypto';
+import type { BackupRow } from '../../durable/backup-reader.ts';
+import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import { Attempts, type LoaderOptions } from '../bulk/attempts.ts';
+import type { Pace } from '../bulk/pace.ts';
+import type { BytesClient } from '../shared/connection.ts';
+import { quoted } from '../shared/key.ts';
+import { oneLine } from '../shared/output.ts';
+
+export interface RestorerOptions extends LoaderOptions {
+  readonly pace: Pace;
+  readonly note: (line: string) => void;
+}
+
+type Outcome = 'restored' | 'same' | 'different';
+
+/** Keys under way at a time. */
+const WINDOW = 512;
+/** Further keys that differ are only counted. */
+const NAMED_MAX = 100;
+
+export class Restorer {
+  readonly counts: Record<Outcome, number> = { restored: 0, same: 0, different: 0 };
+  readonly #client: BytesClient;
+  readonly #options: RestorerOptions;
+
+  constructor(client: BytesClient, options: RestorerOptions) {
+    this.#client = client;
+    this.#options = options;
+  }
+
+  /** @throws KeyvalError what does not pass within `retryForMs` */
+  async restore(rows: readonly BackupRow[]): Promise<void> {
+    const { pace, signal } = this.#options;
+    const size = Math.min(WINDOW, pace.portion);
+    for (let at = 0; at < rows.length; at += size) {
+      const left = new Set(rows.slice(at, at + size));
+      await pace.take(left.size, signal);
+      const attempts = new Attempts(this.#options);
+      await attempts.run('restoring keys', ({ timeoutMs }) => this.#attempt(left, attempts, timeoutMs));
+    }
+  }
+
+  /** Takes the rows that are done out of `left`. */
+  async #attempt(left: Set<BackupRow>, attempts: Attempts, timeoutMs: number): Promise<void> {
+    const results = await Promise.allSettled(
+      [...left].map(async (row) => {
+        this.#count(row.key, await this.#restoreRow(row, timeoutMs));
+        left.delete(row);
+      }),
+    );
+    if (left.size < results.length) attempts.renew();
+    for (const result of results) if (result.status === 'rejected') throw result.reason;
+  }
+
+  async #restoreRow({ key, value, ttlMs }: BackupRow, timeoutMs: number): Promise<Outcome> {
+    const options = ttlMs === 0 ? { timeoutMs } : { timeoutMs, ttlMs };
+    // A large value is not uploaded only to be refused.
+    for (let looksFirst = value.length > INLINE_VALUE_BYTES_MAX; ; looksFirst = true) {
+      const found = looksFirst ? await this.#client.digest(key, { timeoutMs }) : null;
+      if (found !== null) return found.sha256 === hash('sha256', value) ? 'same' : 'different';
+      if ((await this.#client.cas(key, 0n, value, options)).ok) return 'restored';
+    }
+  }
+
+  #count(key: Uint8Array, outcome: Outcome): void {
+    this.counts[outcome] += 1;
+    if (outcome !== 'different') return;
+    const { note } = this.#options;
+    if (this.counts.different <= NAMED_MAX) note(`key ${quoted(oneLine(key))} has another value, which stays`);
+    else if (this.counts.different === NAMED_MAX + 1) note('further keys with other values are only counted');
+  }
+}

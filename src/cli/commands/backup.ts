@@ -1,0 +1,99 @@
+/** `keyval backup`: the keys of a cluster, or of a store, in one checksummed file. */
+import { StoreError } from '../../durable/store-port.ts';
+import { ExitCode, KeyvalError } from '../../errors.ts';
+import { backUpCluster } from '../backup/from-cluster.ts';
+import { backUpStore } from '../backup/from-store.ts';
+import type { BackupJob } from '../backup/job.ts';
+import { FileOutput, StreamOutput } from '../backup/output.ts';
+import { Interruption } from '../bulk/interruption.ts';
+import { Pace } from '../bulk/pace.ts';
+import { DEFAULT_RETRY_FOR_MS } from '../bulk/passing.ts';
+import { countText, type Figures, Progress } from '../bulk/progress.ts';
+import type { Command } from '../shared/command.ts';
+import { flag, valued } from '../shared/command-line.ts';
+import { withClient } from '../shared/connection.ts';
+import { formatOf, printResult } from '../shared/output.ts';
+import { unlessReaderGone } from '../shared/streams.ts';
+import { usage, type Values } from '../shared/values.ts';
+
+/** A page may hold a value of 64 MiB. */
+const PAGE_TIMEOUT_MS = 30_000;
+
+export const backup: Command = {
+  name: 'backup',
+  operands: ['FILE'],
+  summary: 'save all keys in a file with checksums, while writes go on',
+  details: `Each partition is saved as one committed state, with times to live; locks are not. FILE appears only when it is whole and
+synced, readable by its owner alone; - is standard output. keyval restore reads it. With --store no node has to run.`,
+  options: {
+    prefix: valued('only keys that begin with this'),
+    force: flag('replace FILE, once the new one is whole'),
+    rate: valued('at most so many keys a second'),
+    'retry-for': valued('how long to try again when a node does not answer', '1m'),
+    store: valued('read this store instead of a cluster: sqlite:PATH or postgres://…'),
+    'skip-damaged': flag('with --store: leave out damaged partitions'),
+  },
+  examples: [
+    ['keyval backup monday.kvb', 'everything, to a file'],
+    ['keyval backup --prefix user: - | gzip > users.kvb.gz', 'some keys, compressed'],
+    ['keyval backup --store sqlite:keys.db keys.kvb', 'what a store holds'],
+  ],
+  run: ({ operands: [path = ''], values }) => run(path, values),
+};
+
+async function run(path: string, values: Values): Promise<number> {
+  const url = values.text('store');
+  mustFitTogether(path, url, values);
+  const format = formatOf(values);
+  const interruption = new Interruption();
+  await using output = path === '-' ? new StreamOutput() : await FileOutput.open(path, values.flag('force'));
+  const figures: Figures = { rows: 0, failed: 0, done: 0, total: 0, unit: 'partitions' };
+  using progress = new Progress('backup', figures);
+  const note = (line: string): void => progress.note(`keyval: ${line}`);
+  const job = { output, prefix: values.text('prefix') ?? '', figures, interruption, note };
+  const isWhole = await (url === undefined ? fromCluster(job, values) : fromStore(url, job, values)).catch(
+    (error: unknown) => {
+      if (interruption.signal.aborted) return false;
+      throw error;
+    },
+  );
+  if (!isWhole) {
+    note('interrupted: no backup was made');
+    return interruption.exitCode ?? ExitCode.error;
+  }
+  await output.complete();
+  progress[Symbol.dispose]();
+  const { rows: keys, done: partitions, total: partitionsTotal } = figures;
+  const seconds = progress.elapsedMs / 1000;
+  const text = `backed up ${countText(keys)} keys of ${partitions} partitions in ${seconds.toFixed(1)} s`;
+  if (path === '-') progress.note(text);
+  else await unlessReaderGone(printResult(format, { file: path, keys, partitions, partitionsTotal, seconds }, text));
+  return ExitCode.ok;
+}
+
+function mustFitTogether(path: string, url: string | undefined, values: Values): void {
+  if (path === '') throw usage('FILE is empty; name a file, or - for standard output');
+  if (path === '-' && process.stdout.isTTY)
+    throw usage('a backup is binary, and standard output is a terminal; name a file');
+  if (url === undefined && values.flag('skip-damaged')) throw usage('--skip-damaged needs --store');
+  if (url !== undefined && (values.isGiven('rate') || values.isGiven('retry-for'))) {
+    throw usage('--rate and --retry-for are for a cluster; leave them out with --store');
+  }
+}
+
+function fromCluster(job: BackupJob, values: Values): Promise<boolean> {
+  const pace = new Pace(values.whole('rate', 1));
+  const timeoutMs = values.durationMs('timeout') ?? PAGE_TIMEOUT_MS;
+  const retryForMs = values.durationMs('retry-for', 0) ?? DEFAULT_RETRY_FOR_MS;
+  return withClient(values, (client) => backUpCluster({ ...job, client, pace, timeoutMs, retryForMs }));
+}
+
+async function fromStore(url: string, job: BackupJob, values: Values): Promise<boolean> {
+  const { openStoreReader } = await import('../../io/store/store-reader.ts');
+  try {
+    const store = await openStoreReader(url);
+    return await backUpStore(store, { ...job, skipsDamaged: values.flag('skip-damaged') }).finally(() => store.close());
+  } catch (error) {
+    throw error instanceof StoreError ? new KeyvalError('KV_STORE', error.message, { cause: error }) : error;
+  }
+}

@@ -1,0 +1,96 @@
+/** `keyval restore`: the keys of a backup file into a cluster. */
+import type { BackupContents } from '../../durable/backup-reader.ts';
+import { ExitCode } from '../../errors.ts';
+import { checkBackup, type RestoreJob, restoreBackup, sourceAt } from '../backup/restore-run.ts';
+import { Restorer } from '../backup/restorer.ts';
+import { Pace } from '../bulk/pace.ts';
+import { DEFAULT_RETRY_FOR_MS } from '../bulk/passing.ts';
+import { countText, Progress } from '../bulk/progress.ts';
+import type { Command } from '../shared/command.ts';
+import { flag, valued } from '../shared/command-line.ts';
+import { openClient } from '../shared/connection.ts';
+import { quoted } from '../shared/key.ts';
+import { type Document, formatOf, printResult } from '../shared/output.ts';
+import { note, unlessReaderGone } from '../shared/streams.ts';
+import type { Values } from '../shared/values.ts';
+
+/** A value may have 64 MiB. */
+const WRITE_TIMEOUT_MS = 30_000;
+
+export const restore: Command = {
+  name: 'restore',
+  operands: ['FILE'],
+  summary: 'write the keys of a backup that the cluster does not have',
+  details: `FILE is checked to its end before anything is written; - is standard input, which is checked as it comes. No key is
+overwritten, so a restore can be interrupted and run again. Keys that are there with another value are named, and the exit code is
+4 then. Times to live go on from where they stood. The cluster may have any number of partitions.`,
+  options: {
+    under: valued('put this prefix before every key'),
+    prefix: valued('only keys of FILE that begin with this'),
+    'dry-run': flag('only check FILE and say what it holds; needs no cluster'),
+    'accept-lower-revisions': flag("also into a cluster whose revisions are not above the backup's"),
+    rate: valued('at most so many keys a second'),
+    'retry-for': valued('how long to try again what a node cannot take', '1m'),
+  },
+  examples: [
+    ['keyval restore monday.kvb', 'into an empty cluster'],
+    ['keyval restore --under monday/ monday.kvb', 'beside the present keys'],
+    ['keyval restore --dry-run monday.kvb', 'whether the file is sound'],
+    ['gunzip -c users.kvb.gz | keyval restore -', 'from a pipe'],
+  ],
+  async run({ operands: [path = ''], values }) {
+    const format = formatOf(values);
+    const source = await sourceAt(path);
+    const job: RestoreJob = {
+      source,
+      prefix: Buffer.from(values.text('prefix') ?? ''),
+      under: Buffer.from(values.text('under') ?? ''),
+      acceptsLowerRevisions: values.flag('accept-lower-revisions'),
+      figures: { rows: 0, failed: 0, done: 0, total: source.size ?? 0, unit: 'bytes' },
+    };
+    const { contents, document, text, exitCode } = await (values.flag('dry-run') ? check(job) : write(job, values));
+    const { partitions, head } = contents;
+    if (partitions < head.partitions)
+      note(`${source.name} holds only ${partitions} of the ${head.partitions} partitions of its cluster`);
+    await unlessReaderGone(printResult(format, { ...document, partitions, partitionsTotal: head.partitions }, text));
+    return exitCode;
+  },
+};
+
+interface Result {
+  readonly contents: BackupContents;
+  readonly document: Document;
+  readonly text: string;
+  readonly exitCode: number;
+}
+
+async function check(job: RestoreJob): Promise<Result> {
+  const contents = await checkBackup(job);
+  const { keys, partitions } = contents;
+  const { cluster, prefix, begunMs, version } = contents.head;
+  const begun = new Date(begunMs).toISOString();
+  const held = `${countText(keys)} keys${prefix === '' ? '' : ` with prefix ${quoted(prefix)}`} of ${partitions} partitions`;
+  const text = `${job.source.name} is sound: ${held}, from cluster ${cluster} at ${begun}`;
+  return { contents, document: { cluster, begun, version, prefix, keys }, text, exitCode: ExitCode.ok };
+}
+
+async function write(job: RestoreJob, values: Values): Promise<Result> {
+  const pace = new Pace(values.whole('rate', 1));
+  const timeoutMs = values.durationMs('timeout') ?? WRITE_TIMEOUT_MS;
+  const retryForMs = values.durationMs('retry-for', 0) ?? DEFAULT_RETRY_FOR_MS;
+  // The signal never fires: a restore has nothing to put in order, so Ctrl-C just ends the process.
+  const limits = { timeoutMs, retryForMs, signal: new AbortController().signal };
+  await using client = await openClient(values);
+  using progress = new Progress('restore', job.figures);
+  const restorer = new Restorer(client, { ...limits, pace, note: (line) => progress.note(`keyval: ${line}`) });
+  const contents = await restoreBackup(client, limits, restorer, job);
+  const { restored, same, different } = restorer.counts;
+  const skipped = contents.keys - restored - same - different;
+  const seconds = progress.elapsedMs / 1000;
+  const parts = [`restored ${countText(restored)} keys in ${seconds.toFixed(1)} s`];
+  if (same > 0) parts.push(`${countText(same)} there already`);
+  if (different > 0) parts.push(`${countText(different)} there with another value`);
+  if (skipped > 0) parts.push(`${countText(skipped)} left out by --prefix`);
+  const exitCode = different === 0 ? ExitCode.ok : ExitCode.conflict;
+  return { contents, document: { restored, same, different, skipped, seconds }, text: parts.join(', '), exitCode };
+}

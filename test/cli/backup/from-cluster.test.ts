@@ -1,0 +1,43 @@
+/** A partition that is cut off halfway leaves no trace in a backup. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import test from 'ava';
+import { BackupTarget } from '../../../src/cli/backup/from-cluster.ts';
+import { beginBackup } from '../../../src/cli/backup/job.ts';
+import { type BackupOutput, FileOutput, StreamOutput } from '../../../src/cli/backup/output.ts';
+import { keysIn, partitionsIn } from '../../helpers/backups.ts';
+import { folderFor } from '../../helpers/notes.ts';
+
+const line = (key: string, length: number): Buffer => Buffer.from(`{"key":"${key}","value":"${'v'.repeat(length)}"}\n`);
+
+async function writeWithFailover(output: BackupOutput): Promise<void> {
+  const writer = await beginBackup({ output, prefix: '' }, 'c', 2);
+  const target = new BackupTarget(writer, output);
+  await target.append(line('first', 1), { partition: 0, revision: 1n });
+  await target.partitionDone();
+  await target.append(Buffer.concat([line('written', 300_000), line('buffered', 1)]), { partition: 1, revision: 1n });
+  await target.takeBack();
+  await target.append(line('anew', 1), { partition: 1, revision: (2n << 32n) + 3n });
+  await target.partitionDone();
+  writer.finish();
+  await output.complete();
+}
+
+test('S26: only whole partitions get into a file', async (t) => {
+  const path = join(folderFor(t), 'all.kvb');
+  await using output = await FileOutput.open(path, false);
+  await writeWithFailover(output);
+  t.deepEqual(await keysIn(readFileSync(path)), ['first', 'anew']);
+  t.like((await partitionsIn(readFileSync(path)))[1], { partition: 1, epoch: 2, operation: 3 });
+});
+
+test('S26: only whole partitions get into a pipe; one too large to hold back cannot be begun again', async (t) => {
+  const written: Uint8Array[] = [];
+  const output = new StreamOutput(async (bytes) => void written.push(bytes));
+  await writeWithFailover(output);
+  t.deepEqual(await keysIn(Buffer.concat(written.splice(0))), ['first', 'anew']);
+  output.add(new Uint8Array(65 * 2 ** 20));
+  await output.drain();
+  t.is(written.length, 1);
+  t.false(await output.takeBack());
+});

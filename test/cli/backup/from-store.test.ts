@@ -1,0 +1,65 @@
+/** A backup of a store: which rows it takes, and what it says of copies that are missing or damaged. */
+import test from 'ava';
+import { backUpStore, type ReadableStore } from '../../../src/cli/backup/from-store.ts';
+import { StreamOutput } from '../../../src/cli/backup/output.ts';
+import { Interruption } from '../../../src/cli/bulk/interruption.ts';
+import { RowWriter } from '../../../src/durable/stored-rows.ts';
+import { HEAD, partitionsIn, row, type Saved, saved } from '../../helpers/backups.ts';
+
+const mark = {
+  cluster: 'c',
+  epoch: 7,
+  operation: 9,
+  position: 9,
+  logMs: 1000,
+  unixMs: HEAD.begunMs + 1,
+  keys: 4,
+  refused: 0,
+};
+
+/** Its copies have moved on since it was opened; that of partition 1 is damaged. */
+const store: ReadableStore = {
+  cluster: 'c',
+  partitions: 4,
+  copies: [0, 1].map((partition) => ({
+    partition,
+    writerEpoch: 0,
+    writer: '',
+    mark: { ...mark, operation: 1, logMs: 1 },
+  })),
+  async read(partition, take) {
+    const rows = new RowWriter();
+    for (const [name, deadlineMs] of Object.entries({ 'a:lasting': 0, 'a:due': 1000, 'a:living': 1500, b: 0 })) {
+      rows.entry(Buffer.from(name), 0, name.length, Buffer.from('v'), 0, 1, 7, 2, deadlineMs);
+    }
+    take(rows.take());
+    return { mark, damage: partition === 1 ? 'a row fails its checksum' : null };
+  },
+};
+
+async function backUp(from: ReadableStore, skipsDamaged: boolean, notes: string[] = []): Promise<Saved[]> {
+  const written: Uint8Array[] = [];
+  const output = new StreamOutput(async (bytes) => void written.push(bytes));
+  const figures = { rows: 0, failed: 0, done: 0, total: 0, unit: 'partitions' as const };
+  await backUpStore(from, {
+    output,
+    prefix: 'a:',
+    figures,
+    interruption: new Interruption(),
+    note: (line) => notes.push(line),
+    skipsDamaged,
+  });
+  await output.complete();
+  return partitionsIn(Buffer.concat(written));
+}
+
+test('S26: a damaged or empty store gives no backup', async (t) => {
+  await t.throwsAsync(backUp(store, false), { code: 'KV_STORE', message: /partition 1 .* checksum; --skip-damaged/ });
+  await t.throwsAsync(backUp({ ...store, copies: [] }, true), { code: 'KV_STORE', message: /nothing to back up/ });
+});
+
+test('S26: sound copies are taken as of their marks, and what is missing is told', async (t) => {
+  const notes: string[] = [];
+  t.deepEqual(await backUp(store, true, notes), [saved(0, [row('a:lasting', 'v'), row('a:living', 'v', 500)])]);
+  t.regex(notes.join('\n'), /^partition 1 .* left out\nthe store holds only 1 of 4 partitions/);
+});

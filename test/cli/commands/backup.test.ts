@@ -1,0 +1,137 @@
+/** `keyval backup`, as a process with real nodes, and the way back. */
+import { execFile } from 'node:child_process';
+import { readdirSync, readFileSync, statSync, utimesSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+import test, { type ExecutionContext } from 'ava';
+import { type Client, connect, type NodeOptions, type RunningNode, startNode } from '../../../src/index.ts';
+import { keysIn } from '../../helpers/backups.ts';
+import { folderFor } from '../../helpers/notes.ts';
+import { servingCluster } from '../../helpers/process-cluster.ts';
+import { cleanEnvironment, keyval, type Run, startKeyval } from '../../helpers/processes.ts';
+
+const PORT = 26_926;
+const keys = Array.from({ length: 1000 }, (_, at) => `key-${at}`).sort();
+
+async function nodeFor(t: ExecutionContext, options: NodeOptions = {}): Promise<RunningNode> {
+  const node = await startNode({ port: 0, logLevel: 'silent', partitions: 4, data: 'none', new: true, ...options });
+  t.teardown(() => node.close());
+  await node.ready();
+  return node;
+}
+
+function clientOf(endpoints: string): Promise<Client<Uint8Array>> {
+  return connect(endpoints, { codec: 'buffer', timeoutMs: 30_000, connectTimeoutMs: 30_000 });
+}
+
+async function fill(endpoints: string): Promise<void> {
+  await using client = await clientOf(endpoints);
+  await Promise.all(keys.map((key) => client.put(key, Buffer.from(key))));
+}
+
+/** A backup to `all.kvb` that has begun to write, and is stopped until SIGCONT. */
+async function stoppedBackup(t: ExecutionContext, endpoints: string, folder: string): Promise<Run> {
+  const run = startKeyval(t, endpoints, ['backup', '--force', '--rate', '300', join(folder, 'all.kvb')]);
+  const isBegun = (name: string): boolean => name.endsWith('.partial') && statSync(join(folder, name)).size > 10;
+  while (run.child.exitCode === null && !readdirSync(folder).some(isBegun)) await sleep(10);
+  run.child.kill('SIGSTOP');
+  return run;
+}
+
+test.serial('all kinds of keys come back, in another number of partitions, and again', async (t) => {
+  const [from, to] = [await nodeFor(t), await nodeFor(t, { partitions: 16 })];
+  await using source = await clientOf(from.address);
+  await using target = await clientOf(to.address);
+  const binary = Uint8Array.of(0xff, 0, 0x0a);
+  await fill(from.address);
+  await source.put(binary, new Uint8Array(0), { ttlMs: 3_600_000 });
+  await source.put('large', Buffer.alloc(3_000_000, binary));
+  const file = join(folderFor(t), 'all.kvb');
+  t.regex((await keyval(t, from.address, ['backup', file])).stdout, /^backed up 1,002 keys of 4 partitions/);
+  t.is(statSync(file).mode & 0o777, 0o600);
+  t.regex((await keyval(t, from.address, ['backup', file])).stderr, /KV_USAGE: .* there already; --force/);
+  // Both clusters may have been founded in the same second.
+  t.like(await keyval(t, to.address, ['restore', '--accept-lower-revisions', file]), { code: 0, stderr: '' });
+  t.deepEqual(await target.getMany(keys), await source.getMany(keys));
+  t.is((await target.digest('large'))?.sha256, (await source.digest('large'))?.sha256);
+  const entry = await target.getEntry(binary);
+  t.is(entry?.value.length, 0);
+  t.is(Math.ceil((entry?.ttlMs ?? 0) / 3_600_000), 1);
+  await source.delete('key-7');
+  t.regex((await keyval(t, from.address, ['restore', file])).stdout, /^restored 1 keys in .*, 1,001 there already\n/);
+});
+
+test.serial('a prefix goes to standard output; a reader that goes is a failure', async (t) => {
+  const { address } = await nodeFor(t);
+  await fill(address);
+  const run = startKeyval(t, address, ['backup', '--prefix', 'key-99', '-']);
+  t.is((await run.ended).code, 0);
+  t.deepEqual((await keysIn(run.stdoutBytes)).sort(), keys.slice(-11));
+  const gone = startKeyval(t, address, ['backup', '-']);
+  gone.child.stdout?.destroy();
+  t.is((await gone.ended).code, 1);
+});
+
+test.serial('S26: a backup goes on through writes and a primary that hangs', async (t) => {
+  const cluster = await servingCluster(t, PORT, { args: ['--partitions', '4'] });
+  const [endpoints, folder] = [cluster.addresses.join(), folderFor(t)];
+  await fill(endpoints);
+  // The first node is also the one that a client asks first about the cluster.
+  await keyval(t, endpoints, ['cluster', 'transfer', '3', '--to', `${cluster.addresses[0]}`]);
+  const run = await stoppedBackup(t, endpoints, folder);
+  cluster.signal(0, 'SIGSTOP');
+  run.child.kill('SIGCONT');
+  await fill(cluster.addresses.slice(1).join());
+  t.is((await run.ended).code, 0, run.stderr);
+  t.deepEqual((await keysIn(readFileSync(join(folder, 'all.kvb')))).sort(), keys);
+});
+
+test.serial('S26: interrupted, or with the cluster emptied halfway, it leaves the former file alone', async (t) => {
+  const [node, folder] = [await nodeFor(t, { port: PORT }), folderFor(t)];
+  await fill(node.address);
+  writeFileSync(join(folder, 'all.kvb'), 'former');
+  const interrupted = await stoppedBackup(t, node.address, folder);
+  interrupted.child.kill('SIGTERM');
+  interrupted.child.kill('SIGCONT');
+  t.like(await interrupted.ended, { code: 143, stderr: 'keyval: interrupted: no backup was made\n' });
+  const emptied = await stoppedBackup(t, node.address, folder);
+  await node.close();
+  await nodeFor(t, { port: PORT });
+  emptied.child.kill('SIGCONT');
+  t.regex((await emptied.ended).stderr, /KV_RESTARTED: every node that held partition 0 /);
+  t.deepEqual(readdirSync(folder), ['all.kvb']);
+  t.is(readFileSync(join(folder, 'all.kvb'), 'utf8'), 'former');
+});
+
+test.serial('a store is read while its node runs, and without it', async (t) => {
+  const folder = folderFor(t);
+  const [store, file] = [`sqlite:${join(folder, 'keys.db')}`, join(folder, 'all.kvb')];
+  const node = await nodeFor(t, { port: PORT, data: join(folder, 'state'), store, storeMode: 'through' });
+  await fill(node.address);
+  const args = ['backup', '--force', '--store', store, file];
+  t.regex((await keyval(t, node.address, args)).stdout, /^backed up 1,000 keys of 4 partitions/);
+  await node.close();
+  t.like(await keyval(t, node.address, args), { code: 0, stderr: '' });
+  writeFileSync(join(folder, 'keys.db'), 'no database'.repeat(100));
+  t.regex((await keyval(t, node.address, args)).stderr, /^keyval: KV_STORE: /);
+  t.deepEqual((await keysIn(readFileSync(file))).sort(), keys);
+});
+
+test.serial('the commands of the nightly service make a backup, check it and delete old ones', async (t) => {
+  const [{ address }, bin, cwd] = [await nodeFor(t), folderFor(t), folderFor(t)];
+  const root = fileURLToPath(new URL('../../..', import.meta.url));
+  const launcher = `#!/bin/sh\nexec "${process.execPath}" "${root}src/cli/keyval.ts" "$@" --timeout 30s\n`;
+  writeFileSync(join(bin, 'keyval'), launcher, { mode: 0o755 });
+  for (const name of ['keyval-old.kvb', 'keyval-recent.kvb']) writeFileSync(join(cwd, name), '');
+  utimesSync(join(cwd, 'keyval-old.kvb'), 0, 0);
+  const lines = readFileSync(join(root, 'examples/keyval-backup.service'), 'utf8').match(/(?<=^ExecStart=).*/gm) ?? [];
+  const env = { ...cleanEnvironment, KEYVAL_ENDPOINTS: address, PATH: `${bin}:${process.env.PATH}` };
+  const { stdout } = await promisify(execFile)('sh', ['-ec', lines.join('\n').replaceAll(/([$%])\1/g, '$1')], {
+    cwd,
+    env,
+  });
+  t.regex(stdout, /is sound: 0 keys of 4 partitions, from cluster [0-9a-f]+ at /);
+  t.regex(readdirSync(cwd).sort().join(' '), /^keyval-\d{8}T\d{6}Z\.kvb keyval-recent\.kvb$/);
+});

@@ -1,0 +1,63 @@
+/** `keyval restore`, as a process: what it refuses, and what it leaves alone. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import test, { type ExecutionContext } from 'ava';
+import { type Client, type RunningNode, startNode } from '../../../src/index.ts';
+import { fileOf, row, saved } from '../../helpers/backups.ts';
+import { folderFor } from '../../helpers/notes.ts';
+import { type Ended, keyval } from '../../helpers/processes.ts';
+
+let node: RunningNode;
+let client: Client;
+
+test.before(async () => {
+  node = await startNode({ port: 0, logLevel: 'silent', partitions: 2 });
+  await node.ready();
+  client = await node.client({ timeoutMs: 30_000 });
+});
+
+test.after.always(async () => {
+  await client.close();
+  await node.close();
+});
+
+function restore(t: ExecutionContext, file: Uint8Array, ...args: string[]): Promise<Ended> {
+  const path = join(folderFor(t), 'some.kvb');
+  writeFileSync(path, file);
+  return keyval(t, node.address, ['restore', ...args, path]);
+}
+
+test.serial('S26: only absent keys are written, and those that differ are named', async (t) => {
+  const revision = await client.put('a:same', 'old');
+  await client.put('a:changed\n', 'new');
+  const rows = ['a:same', 'a:changed\n', 'a:absent', 'b'].map((key) => row(key, 'old'));
+  const { code, stdout, stderr } = await restore(t, fileOf([saved(0, rows)]), '--prefix', 'a:', '--output', 'json');
+  t.is(code, 4);
+  t.like(JSON.parse(stdout), { restored: 1, same: 1, different: 1, skipped: 1 });
+  t.regex(stderr, /^keyval: key 'a:changed\\n' has another value, which stays\n.* only 1 of the 4 partitions/);
+  t.deepEqual(await client.getMany(['a:changed\n', 'a:absent', 'b']), ['new', 'old', null]);
+  t.like(await client.getEntry('a:same'), { revision });
+});
+
+test.serial('S26: nothing of a cut file is written; of a pipe what came before', async (t) => {
+  const input = fileOf([saved(0, [row('cut', 'v')])]).subarray(0, -1);
+  t.regex((await restore(t, input)).stderr, /^keyval: KV_STORE: \S+ is cut off/);
+  t.is(await client.get('cut'), null);
+  const { code, stderr } = await keyval(t, node.address, ['restore', '-'], { input });
+  t.is(code, 1);
+  t.regex(stderr, /KV_STORE: standard input is cut off .*1 keys were restored before/);
+  t.is(await client.get('cut'), 'v');
+});
+
+test.serial('S26: a cluster with lower revisions is refused before anything is written', async (t) => {
+  const file = fileOf([saved(0, [row('early', 'v')]), saved(1, [], 2 ** 32 - 1)]);
+  t.regex((await restore(t, file)).stderr, /KV_STORE: the revisions of this cluster are not above/);
+  t.is((await restore(t, file, '--under', 'x/')).code, 0);
+  t.deepEqual(await client.getMany(['early', 'x/early']), [null, 'v']);
+});
+
+test.serial('a key that is too long under the prefix is found before anything is written', async (t) => {
+  const file = fileOf([saved(0, [row('short', '')]), saved(1, [row('k'.repeat(65_535), '')])]);
+  t.regex((await restore(t, file, '--under', 'x')).stderr, /KV_BAD_KEY: .* 65536 bytes/);
+  t.is(await client.get('xshort'), null);
+});
