@@ -107,3 +107,20 @@ for (const [command, file] of Object.entries<string>(bin)) {
     t.is(stdout.trim(), version);
   });
 }
+
+test('a store runs from the build, and PostgreSQL says which package it lacks', async (t) => {
+  const program = `import { startNode } from 'keyval';
+    const options = { port: 0, data: 'none', logLevel: 'silent', storeMode: 'through' };
+    await startNode({ ...options, store: 'postgres:///keys?host=' + process.cwd() })
+      .then((node) => node.close(), (error) => console.log(error.message));
+    const node = await startNode({ ...options, store: 'sqlite:keys.db' });
+    await node.ready();
+    const client = await node.client();
+    await client.put('greeting', 'kept on a disk', { timeoutMs: 50_000 });
+    await client.close();
+    await node.close();`;
+  const cwd = installed(t, files);
+  const { stdout } = await run(process.execPath, ['--input-type=module', '-e', program], { cwd, timeout: 55_000 });
+  t.regex(stdout, /needs the package pg; install it beside keyval/);
+  t.true(readFileSync(join(cwd, 'keys.db')).includes('kept on a disk'));
+});

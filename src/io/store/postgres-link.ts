@@ -10,6 +10,8 @@ export type Statement = readonly [text: string, ...values: Value[]];
 // Every number in the tables is below 2^53. No other code in this thread uses the package.
 pg.types.setTypeParser(pg.types.builtins.INT8, Number);
 
+const KEEP_ALIVE_SECONDS = 5;
+
 const BEGIN = {
   read: 'BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY',
   write: 'BEGIN ISOLATION LEVEL READ COMMITTED',
@@ -56,6 +58,10 @@ export class PostgresLink {
     const wanted: Record<string, string | number> = {
       statement_timeout: this.#limits.statementMs,
       idle_in_transaction_session_timeout: this.#limits.idleMs,
+      // Neither of these two ends a transaction whose machine has vanished in the middle of a message.
+      tcp_user_timeout: this.#limits.statementMs,
+      tcp_keepalives_idle: KEEP_ALIVE_SECONDS,
+      tcp_keepalives_interval: KEEP_ALIVE_SECONDS,
       synchronous_commit: 'on',
       // Before a table has statistics, the planner would sort a whole copy for each page of it.
       enable_sort: 'off',

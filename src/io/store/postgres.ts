@@ -90,15 +90,17 @@ export class Postgres implements Database {
     return (await this.query(text)).map(([name]) => name as string);
   }
 
+  /** The database looks for the next rows while these are checked. */
   async *scan(partition: number): AsyncGenerator<KeyRow[]> {
-    let from: Uint8Array = new Uint8Array(0);
-    for (let limit = SCAN_ROWS; ; ) {
-      const rows = (await this.query(SCAN, partition, from, limit)) as unknown as KeyRow[];
+    for (let coming = this.query(SCAN, partition, new Uint8Array(0), SCAN_ROWS); ; ) {
+      const rows = (await coming) as unknown as KeyRow[];
       const last = rows.at(-1);
       if (last === undefined) return;
+      const from = Buffer.concat([last[0], Uint8Array.of(0)]);
+      coming = this.query(SCAN, partition, from, Math.min(SCAN_ROWS, 2 * rows.length));
+      // It may fail before it is awaited.
+      coming.catch(() => undefined);
       yield rows;
-      from = Buffer.concat([last[0], Uint8Array.of(0)]);
-      limit = Math.min(SCAN_ROWS, 2 * rows.length);
     }
   }
 

@@ -110,12 +110,12 @@ test('S7: a claim waits for a batch under way; beats do not, and few pages are p
 test('S7, S23: a batch has time limits and is synced, whatever is usual in the database', async (t) => {
   const site = await siteOf(t);
   const store = await opened(t, { ...site, url: `${site.url}%20-csynchronous_commit%3Doff` });
-  const names = ['synchronous_commit', 'statement_timeout', 'idle_in_transaction_session_timeout'];
+  const names = ['synchronous_commit', 'statement_timeout', 'idle_in_transaction_session_timeout', 'tcp_user_timeout'];
   await site.sql(
     `ALTER TABLE keyval_keys ADD seen text DEFAULT concat_ws(' ', ${names.map((name) => `current_setting('${name}')`)})`,
   );
   await store.write(batchOf(step(0, [A])));
-  t.deepEqual(await site.sql('SELECT seen FROM keyval_keys'), ['on 30s 50s']);
+  t.deepEqual(await site.sql('SELECT seen FROM keyval_keys'), ['on 30s 50s 30000']);
 });
 
 test('S13: refused rows are named and lose their former rows; all others are written', async (t) => {
@@ -205,6 +205,12 @@ test('S7: calls to a database that hangs end, and so does closing', async (t) =>
   await fails(t, hasty.write(batchOf(step(0, [A]))), 'passing', /no answer within 700 ms/);
   await fails(t, hasty.beat(true), 'passing', /timeout/);
   await Promise.all([fails(t, marksOf(patient), 'passing', /closed/), patient.close()]);
+});
+
+test('a thread that is silent beyond its limit is given up', async (t) => {
+  const site = await siteOf(t);
+  await holding(t, site, 'CREATE TABLE keyval_store ()');
+  await fails(t, opened(t, site, { limits: { silenceMs: 1 } }), 'passing', /thread of the store was blocked/);
 });
 
 test('S23: a server that has crashed is connected to anew', async (t) => {
