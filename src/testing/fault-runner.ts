@@ -2,7 +2,7 @@
 
 import type { Prng } from '../base/prng.ts';
 import type { Counters } from './counters.ts';
-import { type Fault, type FaultKind, faultText } from './faults.ts';
+import { BY_NEXT_CRASH, type Fault, type FaultKind, faultText } from './faults.ts';
 import type { Seat, SimCluster } from './sim-cluster.ts';
 import type { SimProcess } from './sim-process.ts';
 import { storeFaults } from './store/store-faults.ts';
@@ -42,6 +42,8 @@ export class FaultRunner {
   plan(faults: readonly Fault[]): void {
     const { world } = this.#cluster;
     for (const fault of faults) world.schedule(null, fault.atMs - world.nowMs, () => this.#begin(fault));
+    for (const { kind, target } of faults)
+      if (BY_NEXT_CRASH.has(kind)) this.#cluster.forgetful.add(this.#seat(target).address);
   }
 
   #begin(fault: Fault): void {

@@ -104,6 +104,8 @@ export class SimCluster {
   readonly #random: Prng;
   /** Operators that gave a node an empty directory for a damaged one. */
   disksReplaced = 0;
+  /** Addresses of the nodes whose disks a planned fault destroys. */
+  readonly forgetful: Set<string> = new Set();
   /** Nodes that ended by themselves when they were told to stop. */
   stopped = 0;
   #operator: SimOperator | null = null;

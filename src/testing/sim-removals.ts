@@ -43,7 +43,10 @@ export class SimRemovals {
     }
     if (this.#random.below(LOOKS_PER_REMOVAL) > 0) return;
     const member = members[this.#random.below(members.length)];
-    if (member !== undefined) this.#drain(node, member, NO_MEMBER);
+    // Fewer than half of those who stay may lose their disks, as of the founders: else only a forced recovery helps.
+    const forgetful = members.filter((one) => one !== member && this.#cluster.forgetful.has(one.address)).length;
+    const keepsMajority = forgetful === 0 || forgetful * 2 < members.length - 1;
+    if (member !== undefined && keepsMajority) this.#drain(node, member, NO_MEMBER);
   }
 
   #drain(node: Node, { slot, incarnation }: MapMember, to: number | null): void {
