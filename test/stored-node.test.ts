@@ -1,0 +1,132 @@
+/** A real node over real stores that are damaged, old, foreign or gone. The rules themselves are tried in node/durable/. */
+import { copyFileSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import { setTimeout } from 'node:timers/promises';
+import test, { type ExecutionContext } from 'ava';
+import type { Client, NodeOptions, RunningNode } from '../src/index.ts';
+import type { StoreFacts } from '../src/protocol/node-facts.ts';
+import { PostgresServer, queryPostgres } from '../tools/postgres.ts';
+import { startedNode } from './helpers/node.ts';
+import { keyval } from './helpers/processes.ts';
+
+function machine(t: ExecutionContext, options: NodeOptions = {}) {
+  t.timeout(180_000);
+  const folder = mkdtempSync(join(tmpdir(), 'keyval-'));
+  t.teardown(() => rmSync(folder, { recursive: true }));
+  const [file, data] = [join(folder, 'keys.db'), join(folder, 'state')];
+  const start = (more: NodeOptions = {}) =>
+    startedNode(t, { data, store: `sqlite:${file}`, partitions: 1, ...options, ...more });
+  /** From a start of the node to its stop. */
+  async function run<T>(work: (kv: Client, node: RunningNode) => Promise<T>, more: NodeOptions = {}): Promise<T> {
+    await using node = await start(more);
+    await node.ready();
+    await using kv = await node.client({ timeoutMs: 60_000 });
+    return await work(kv, node);
+  }
+  return { folder, file, data, start, run };
+}
+
+async function until(isSo: () => boolean | Promise<boolean>): Promise<void> {
+  while (!(await isSo())) await setTimeout(50);
+}
+
+const storeOf = (node: RunningNode) => node.status().store as StoreFacts;
+
+test('keys of every shape outlive a stop, and a deleted one stays away', async (t) => {
+  const { run } = machine(t, { partitions: 4 });
+  const kept = new Map([
+    ['empty', ''],
+    ['with\0nul', 'é'],
+    ['k'.repeat(65_535), 'long key'],
+    ['large', 'v'.repeat(3_000_000)],
+  ]);
+  await run(async (kv) => {
+    for (const [key, value] of kept) await kv.put(key, value);
+    await kv.put('deleted', 'x');
+  });
+  await run((kv) => kv.delete('deleted'));
+  await run(async (kv, node) => {
+    for (const [key, value] of kept) t.true((await kv.get(key)) === value);
+    t.falsy(await kv.get('deleted'));
+    t.regex((await keyval(t, node.address, ['status'])).stdout, /store sqlite:.*keys\.db, behind, lag \d+ ms/);
+  });
+});
+
+test('a row that was changed by hand closes its partition, until an operator takes the sound rows', async (t) => {
+  const { run, file } = machine(t);
+  await run((kv) => Promise.all([kv.put('sound', '1'), kv.put('changed', '2')]));
+  const database = new DatabaseSync(file);
+  database.exec("UPDATE keyval_keys SET value = x'33' WHERE value = x'32'");
+  database.close();
+  await run(async (kv, node) => {
+    t.regex(`${node.status().obstacle}`, /every copy is damaged.*keyval cluster load --accept-loss/);
+    t.like(await keyval(t, node.address, ['cluster', 'load', '--accept-loss']), { code: 0 });
+    t.is(await kv.get('sound'), '1');
+    t.falsy(await kv.get('changed'));
+  });
+  t.is(await run((kv) => kv.get('sound')), '1');
+});
+
+test('a file that is missing or no database is never taken for an empty store', async (t) => {
+  const { run, file, folder } = machine(t, { storeMode: 'through' });
+  await run((kv) => kv.put('key', 'value'));
+  copyFileSync(file, `${file}.good`);
+  rmSync(file);
+  t.regex(await run(async (_, node) => `${node.status().obstacle}`), /it was stored, and no member has a copy/);
+  copyFileSync(`${file}.good`, file);
+  t.is(await run((kv) => kv.get('key')), 'value');
+  writeFileSync(file, 'no database'.repeat(1000));
+  await run(async (kv, node) => {
+    t.regex(`${node.status().obstacle}`, /every copy is damaged/);
+    await kv.admin().loadFromStore({ acceptsLoss: true });
+    await until(() => storeOf(node).batches > 0);
+    await kv.put('key', 'anew');
+  });
+  t.true(readdirSync(folder).some((name) => name.startsWith('keys.db.damaged-')));
+  t.is(await run((kv) => kv.get('key')), 'anew');
+});
+
+test("another cluster's store stops the node, which says how to adopt it", async (t) => {
+  const { run, start, data } = machine(t);
+  await run((kv) => kv.put('key', 'value'));
+  rmSync(data, { recursive: true });
+  const stranger = await start();
+  const { code, message } = await stranger.failed;
+  await stranger.close();
+  t.is(code, 'KV_STORE');
+  const storeAdopt = /--store-adopt (\w+)/.exec(message)?.[1] ?? '';
+  t.is(await run((kv) => kv.get('key'), { storeAdopt }), 'value');
+  t.is(await run((kv) => kv.get('key')), 'value');
+});
+
+test('PostgreSQL refuses a row, goes away, and comes back without its rows', async (t) => {
+  await using postgres = await PostgresServer.create({ syncs: false });
+  const store = postgres.url();
+  const stored = async () =>
+    (await queryPostgres(store, 'SELECT key FROM keyval_keys ORDER BY key')).map(({ key }) => `${key}`).join();
+  await machine(t, { store, storeMode: 'through' }).run(async (kv, node) => {
+    await kv.put('a', '1');
+    await queryPostgres(store, "ALTER TABLE keyval_keys ADD CHECK (value <> 'bad')");
+    await Promise.all([
+      t.throwsAsync(kv.put('b', 'bad'), { code: 'KV_AMBIGUOUS', message: /refuses its row/ }),
+      kv.put('c', '3'),
+    ]);
+    t.like(storeOf(node), { refusedRows: 1, refusedKeys: ['b'] });
+    t.is(await stored(), 'a,c');
+    await kv.put('b', '2');
+
+    await postgres.stop('crash');
+    await t.throwsAsync(kv.put('d', '4'), { code: 'KV_AMBIGUOUS', message: /not in the store/ });
+    t.is(await kv.withLock('lock', () => kv.get('a')), '1');
+    t.true(storeOf(node).lagMs > 0);
+    t.false(JSON.stringify(node.status()).includes(postgres.password));
+    await postgres.start();
+    t.is(await kv.get('d'), '4');
+
+    await queryPostgres(store, 'TRUNCATE keyval_partitions, keyval_keys');
+    await kv.put('e', '5');
+    t.is(await stored(), 'a,b,c,d,e');
+  });
+});

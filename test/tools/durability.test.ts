@@ -1,0 +1,27 @@
+/** Real nodes with real stores, all killed under load. */
+import test from 'ava';
+import { crashes, faultOf } from '../../tools/durability/crashes.ts';
+
+for (const [store, mode] of [
+  ['sqlite', 'behind'],
+  ['sqlite', 'through'],
+  ['postgres', 'through'],
+] as const) {
+  test.serial(`${store}, ${mode}: what was promised is there after all nodes were killed`, async (t) => {
+    t.timeout(240_000);
+    const { rounds, faults } = await crashes({ store, mode, keys: 2000, rounds: 1, seconds: 0.8, port: 25_950 });
+    t.deepEqual(faults, []);
+    t.true(rounds.every(({ answered, lost }) => answered > 0 && (mode === 'behind' || lost === 0)));
+  });
+}
+
+test('a lost write and a deleted key that is back are faults, unless they came after the promised moment', (t) => {
+  const nowMs = Date.now() - 60_000;
+  const old = new Map([['k', 'old']]);
+  for (const value of ['new', null]) {
+    const writes = [{ key: 'k', value, calledMs: nowMs, answeredMs: nowMs + 1 }];
+    t.is(faultOf(old, writes, new Map([['k', value]]), nowMs + 2), null);
+    t.not(faultOf(old, writes, old, nowMs + 2), null);
+    t.is(faultOf(old, writes, old, nowMs), null);
+  }
+});

@@ -1,0 +1,104 @@
+/** Three nodes with state directories and a store, that can be killed and started again. */
+import { execFile } from 'node:child_process';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { usage } from '../options.ts';
+import { PostgresServer } from '../postgres.ts';
+import { format, nextFreePort, planAddresses } from '../start/addresses.ts';
+import { NodeProcess } from '../start/node-process.ts';
+import { root } from '../start/serving-cluster.ts';
+
+const NODES = 3;
+const STOP_MS = 40_000;
+
+export interface Setup {
+  readonly store: 'none' | 'sqlite' | 'postgres';
+  readonly mode: 'behind' | 'through';
+}
+
+export class StoredCluster implements AsyncDisposable {
+  readonly endpoints: readonly string[];
+  readonly #setup: Setup;
+  readonly #postgres: PostgresServer | null;
+  readonly #folder: string = mkdtempSync(join(tmpdir(), 'keyval-stored-'));
+  #nodes: NodeProcess[] = [];
+
+  /** Nothing runs yet but the database. */
+  static async prepare(setup: Setup, port: number): Promise<StoredCluster> {
+    const free = await nextFreePort(NODES, port - 1);
+    if (free === null) throw usage(`found no free port from ${port} on; choose another with --port`);
+    const { addresses } = await planAddresses(NODES, free);
+    return new StoredCluster(
+      setup,
+      addresses.map(format),
+      setup.store === 'postgres' ? await PostgresServer.create() : null,
+    );
+  }
+
+  private constructor(setup: Setup, endpoints: readonly string[], postgres: PostgresServer | null) {
+    this.#setup = setup;
+    this.endpoints = endpoints;
+    this.#postgres = postgres;
+  }
+
+  #fileOf(node: number): string {
+    return join(this.#folder, `${node}.db`);
+  }
+
+  /** Resolves when all nodes are ready. */
+  async start(): Promise<void> {
+    const { store, mode } = this.#setup;
+    const entry = join(root, 'src', 'cli', 'keyval-node.ts');
+    this.#nodes = this.endpoints.map((address, node) => {
+      const stored = ['--store', this.#postgres?.url() ?? `sqlite:${this.#fileOf(node)}`, '--store-mode', mode];
+      const own = ['--peers', this.endpoints.join(), '--listen', address, '--data', join(this.#folder, `${node}`)];
+      return new NodeProcess({
+        entry,
+        address,
+        args: store === 'none' ? own : [...own, ...stored],
+        logFile: join(this.#folder, `${node}.log`),
+      });
+    });
+    const ends = this.#nodes.map(async (node) => {
+      await node.ended;
+      throw new Error(`node ${node.address} ended:\n${node.logTail()}`);
+    });
+    await Promise.race([Promise.all(this.#nodes.map(({ ready }) => ready)), ...ends]);
+  }
+
+  async kill(): Promise<void> {
+    for (const node of this.#nodes) process.kill(node.pid as number, 'SIGKILL');
+    await Promise.all(this.#nodes.map(({ ended }) => ended));
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all(this.#nodes.map((node) => node.stop(STOP_MS)));
+  }
+
+  /** Lines of that event in the logs since the last start. */
+  logged<T>(event: string): T[] {
+    const lines = this.#nodes.flatMap(({ logFile }) => readFileSync(logFile, 'utf8').split('\n').slice(0, -1));
+    return lines.filter((line) => line.includes(`"${event}"`)).map((line) => JSON.parse(line) as T);
+  }
+
+  /** `key|value` of all rows, as psql reads them, or sqlite3 from the file of each node. */
+  rows(): Promise<string[][]> {
+    const lines = async (program: string, ...args: string[]): Promise<string[]> => {
+      const { stdout } = await promisify(execFile)(program, args, { maxBuffer: 2 ** 29 });
+      return stdout.split('\n').slice(0, -1);
+    };
+    const asText = "SELECT convert_from(key, 'UTF8'), convert_from(value, 'UTF8') FROM keyval_keys";
+    if (this.#postgres !== null) return Promise.all([lines('psql', '-XAtc', asText, this.#postgres.url())]);
+    return Promise.all(
+      this.endpoints.map((_, node) => lines('sqlite3', this.#fileOf(node), 'SELECT key, value FROM keyval_keys')),
+    );
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await Promise.all(this.#nodes.map((node) => node.stop(0)));
+    await this.#postgres?.[Symbol.asyncDispose]();
+    rmSync(this.#folder, { recursive: true, force: true });
+  }
+}
