@@ -87,7 +87,10 @@ const bashCases: readonly (readonly [string, readonly string[]])[] = [
   ['keyval lock k -- ls not', ['notes.txt']],
   ['keyval completion ', ['bash', 'zsh', 'fish']],
   ['keyval completion bash ', []],
-  ['keyval cluster ', ['status', 'members', 'partitions', 'transfer', 'settings', 'remove', 'replace', 'recover']],
+  [
+    'keyval cluster ',
+    ['status', 'members', 'partitions', 'transfer', 'settings', 'remove', 'replace', 'load', 'recover'],
+  ],
   ['keyval cluster transfer --a', ['--all-from']],
   ['keyval everything --colour ', ['red', 'green']],
   ['keyval everything --lo', ['--loud']],
