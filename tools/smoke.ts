@@ -1,8 +1,10 @@
 /**
  * `node tools/smoke.ts`: the main job once, as a user would do it: three nodes by `npm start`, the command line by `npx`, load
- * on them, and the end. Prints `✔` or `✘` for each step and ends with 1 if any failed.
+ * on them, a restart, and the end. Prints `✔` or `✘` for each step and ends with 1 if any failed.
  */
 import { execFile } from 'node:child_process';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
@@ -18,7 +20,9 @@ const root = fileURLToPath(new URL('..', import.meta.url));
 const port = await nextFreePort(NODES, FIRST_PORT);
 if (port === null) throw new Error(`no free ports near ${FIRST_PORT}`);
 const endpoints = ['--endpoints', `127.0.0.1:${port}`];
-const start = new NpmStart(root, ['--nodes', `${NODES}`, '--port', `${port}`]);
+const data = mkdtempSync(join(tmpdir(), 'keyval-smoke-'));
+const startArgs = ['--nodes', `${NODES}`, '--port', `${port}`, '--data', data];
+let start = new NpmStart(root, startArgs);
 const loadgen = join(root, 'tools', 'loadgen', 'loadgen.ts');
 
 const steps: readonly (readonly [title: string, step: () => Promise<unknown>, wanted?: RegExp])[] = [
@@ -35,6 +39,9 @@ const steps: readonly (readonly [title: string, step: () => Promise<unknown>, wa
     () => run(process.execPath, loadgen, ...endpoints, '--seconds', '5', '--verify'),
   ],
   ['SIGTERM ends npm start with 0', () => stop(), /^0$/],
+  ['npm start serves again', () => startAgain()],
+  ['the key has outlived the restart', () => run('npx', 'keyval', 'get', 'greeting', ...endpoints), /^hello$/],
+  ['SIGTERM ends the second run with 0', () => stop(), /^0$/],
   ['the ports are free again', async () => (await planAddresses(NODES, port)).taken?.host, /^undefined$/],
 ];
 
@@ -51,12 +58,18 @@ for (const [title, step, wanted = /^/] of steps) {
   }
   clearTimeout(timer);
 }
-start.kill('SIGTERM');
+await stop();
+rmSync(data, { recursive: true });
 
 /** What a program prints. */
 async function run(program: string, ...args: readonly string[]): Promise<string> {
   const { stdout } = await promisify(execFile)(program, args, { cwd: root, timeout: STEP_MS });
   return stdout.trim();
+}
+
+function startAgain(): Promise<void> {
+  start = new NpmStart(root, startArgs);
+  return start.served();
 }
 
 function stop(): Promise<number | NodeJS.Signals> {

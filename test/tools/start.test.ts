@@ -1,6 +1,10 @@
 /** `npm start` from outside: what it says, how it ends, and that no node stays behind however it ends. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
+import { connect } from '../../src/index.ts';
 import { NpmStart } from '../../tools/smoke/npm-start.ts';
 import { type Address, format, planAddresses } from '../../tools/start/addresses.ts';
 import { areFree, freePortFor } from './start/ports.ts';
@@ -13,17 +17,23 @@ const nodes = 2;
 /** The bound within which the ports must be free again after a kill −9. */
 const freeWithinMs = 2_000;
 
+const data = mkdtempSync(join(tmpdir(), 'keyval-start-'));
+test.after.always('remove what the nodes kept', () => rmSync(data, { recursive: true, maxRetries: 5 }));
+
 /** Is stopped at the end of the test, should it still run. */
 function npmStart(t: ExecutionContext, args: readonly string[]): NpmStart {
-  const run = new NpmStart(root, args);
-  t.teardown(() => run.kill('SIGTERM'));
+  const run = new NpmStart(root, [...args, '--data', data]);
+  t.teardown(async () => {
+    run.kill('SIGTERM');
+    await run.exit;
+  });
   return run;
 }
 
 async function serve(t: ExecutionContext): Promise<{ run: NpmStart; addresses: readonly Address[]; port: number }> {
   const port = await freePortFor(nodes);
   const { addresses } = await planAddresses(nodes, port);
-  const run = npmStart(t, ['--nodes', `${nodes}`, '--port', `${port}`]);
+  const run = npmStart(t, ['--nodes', `${nodes}`, '--port', `${port}`, '--empty']);
   await run.served();
   return { run, addresses, port };
 }
@@ -43,6 +53,27 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) {
     t.true(await areFree(addresses, 0));
   });
 }
+
+test.serial('a key outlives a restart, which says that locks wait; tokens grow', async (t) => {
+  const port = await freePortFor(nodes);
+  const args = ['--nodes', `${nodes}`, '--port', `${port}`];
+  const first = npmStart(t, [...args, '--empty', '--max-lease', '2s']);
+  await first.served();
+  t.notRegex(first.output, /locks wait/);
+  const before = await connect(`keyval://127.0.0.1:${port}`, { leaseMs: 2000 });
+  const { token } = await before.lock('job');
+  await before.put('greeting', 'hello');
+  await before.close();
+  first.kill('SIGINT');
+  t.is(await first.exit, 0);
+
+  const second = npmStart(t, args);
+  await second.served();
+  t.regex(second.output, /This is a restart: locks wait for about 2 s/);
+  await using after = await connect(`keyval://127.0.0.1:${port}`, { leaseMs: 2000 });
+  t.is(await after.get('greeting'), 'hello');
+  t.true((await after.lock('job')).token > token);
+});
 
 test.serial('a second one says that the port is in use, and what would do', async (t) => {
   const { port } = await serve(t);

@@ -11,6 +11,8 @@ export interface LocalClusterOptions {
   readonly addresses: readonly Address[];
   /** Where the logs go, one file per node. */
   readonly logFolder: string;
+  /** Where each node has a state directory and a SQLite file; without it nothing is kept. */
+  readonly dataFolder?: string;
   /** Options of each node, and of its Node.js. */
   readonly args?: readonly string[];
   readonly execArgv?: readonly string[];
@@ -28,15 +30,18 @@ export class LocalCluster {
   /** Resolves with the first node that ends, whether it was asked to or not. */
   readonly firstEnd: Promise<Casualty>;
 
-  constructor({ entry, addresses, logFolder, args = [], execArgv = [] }: LocalClusterOptions) {
+  constructor({ entry, addresses, logFolder, dataFolder, args = [], execArgv = [] }: LocalClusterOptions) {
     mkdirSync(logFolder, { recursive: true });
     const names = addresses.map(format);
     // Each by itself would take the machine's memory for its own.
     const env = { KEYVAL_MAX_MEMORY: `${usualMemoryLimit(machineMemoryBytes(), names.length)}` };
     this.nodes = names.map((address) => {
       const all = ['--peers', names.join(','), '--listen', address, ...args];
-      const logFile = join(logFolder, `${address.replace(':', '-')}.log`);
-      return new NodeProcess({ entry, args: all, execArgv, address, logFile, env });
+      const name = address.replace(':', '-');
+      const keepsState = dataFolder !== undefined;
+      if (keepsState) all.push('--data', join(dataFolder, name), '--store', `sqlite:${join(dataFolder, name)}.sqlite`);
+      const logFile = join(logFolder, `${name}.log`);
+      return new NodeProcess({ entry, args: all, execArgv, address, logFile, env, keepsState });
     });
     this.ready = Promise.all(this.nodes.map((node) => node.ready)).then(() => undefined);
     this.firstEnd = Promise.race(this.nodes.map(async (node) => ({ node, end: await node.ended })));

@@ -29,6 +29,8 @@ export interface NodeProcessOptions {
   readonly logFile: string;
   /** Variables that count where the environment has none of the name. */
   readonly env?: Readonly<Record<string, string>>;
+  /** Whether `args` name a state directory; otherwise the node keeps nothing. */
+  readonly keepsState?: boolean;
 }
 
 /** Nothing is kept beyond the life of the nodes. As variables: versions that do not know them pass them over. */
@@ -101,13 +103,13 @@ export class NodeProcess {
 }
 
 /** In a process group of its own: a Ctrl-C in the terminal reaches the launcher only, which then stops the nodes once. */
-function start({ entry, args, execArgv = [], logFile, env }: NodeProcessOptions): ChildProcess {
+function start({ entry, args, execArgv = [], logFile, env, keepsState }: NodeProcessOptions): ChildProcess {
   const log = openSync(logFile, 'w');
   try {
     return spawn(process.execPath, [...execArgv, entry, ...args], {
       stdio: ['ignore', log, log, 'ipc'],
       detached: true,
-      env: { ...env, ...process.env, ...fleeting, KEYVAL_EXIT_WITH_PARENT: '1' },
+      env: { ...env, ...process.env, ...(keepsState ? {} : fleeting), KEYVAL_EXIT_WITH_PARENT: '1' },
     });
   } finally {
     closeSync(log);

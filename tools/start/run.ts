@@ -1,18 +1,27 @@
 /** The course of `npm start`: build, find addresses, start the nodes, wait until somebody or something ends it. */
 import { join } from 'node:path';
 import { buildIfChanged } from '../build/build.ts';
-import { nextFreePort, type Plan, planAddresses } from './addresses.ts';
+import { type Address, nextFreePort, planAddresses } from './addresses.ts';
+import { ClusterDirectory } from './cluster-directory.ts';
 import { startLoad } from './load.ts';
 import { LocalCluster } from './local-cluster.ts';
 import { defaultPort, type StartOptions } from './options.ts';
 import type { StopReason } from './stop-signal.ts';
-import { casualtyText, loadEndedText, portInUseText, servingText, startingText, tooSlowText } from './texts.ts';
+import {
+  casualtyText,
+  failedRestartText,
+  loadEndedText,
+  portInUseText,
+  servingText,
+  startingText,
+  tooSlowText,
+} from './texts.ts';
 
 /** Nodes on one machine serve within a second or two; a slow machine gets much more. */
 const readyTimeoutMs = 60_000;
 
-/** How long the nodes may take to stop: what is in flight ends after five seconds at most; without npm we hurry. */
-const graceMs: Record<StopReason, number> = { signal: 6_000, orphaned: 1_000 };
+/** How long the nodes may take to stop: they finish what is in flight and store the last writes; without npm we hurry. */
+const graceMs: Record<StopReason, number> = { signal: 40_000, orphaned: 1_000 };
 
 /** How it ends; `text` says why, when nobody asked for it. */
 interface Ending {
@@ -31,28 +40,39 @@ async function course(root: string, options: StartOptions, stop: AbortSignal): P
   const { exitCode } = await buildIfChanged(root);
   if (exitCode !== 0) return failure('The build failed.');
   const plan = await planAddresses(options.nodes, options.port);
-  if (plan.taken !== null) return portInUse(plan, options);
+  if (plan.taken !== null) return portInUse(plan.taken, options);
   if (stop.aborted) return stopped;
+  using directory = ClusterDirectory.open(root, options);
+  if (directory === null) return portInUse(plan.addresses[0] as Address, options);
 
   console.log(startingText(plan.addresses.length));
   const cluster = new LocalCluster({
     entry: join(root, 'src', 'cli', 'keyval-node.ts'),
     addresses: plan.addresses,
-    logFolder: join(root, '.cache', 'start', `${options.port}`),
+    logFolder: directory.logFolder,
+    dataFolder: directory.path,
+    args: ['--max-lease', `${directory.maxLeaseSeconds}s`],
   });
   try {
-    return await serve(root, cluster, options, stop);
+    return await serve(root, cluster, directory, options, stop);
   } finally {
     await cluster.stop(graceMs[stop.aborted ? (stop.reason as StopReason) : 'signal']);
   }
 }
 
-async function serve(root: string, cluster: LocalCluster, options: StartOptions, stop: AbortSignal): Promise<Ending> {
+async function serve(
+  root: string,
+  cluster: LocalCluster,
+  directory: ClusterDirectory,
+  options: StartOptions,
+  stop: AbortSignal,
+): Promise<Ending> {
   const end = Promise.race([untilAborted(stop), untilCasualty(cluster, options)]);
   const early = await Promise.race([cluster.ready.then(() => null), end, untilTooSlow(cluster)]);
+  if (early?.text && directory.isRestart) return failure(`${early.text}\n${failedRestartText(directory)}`);
   if (early !== null) return early;
 
-  console.log(servingText(cluster.nodes, options.port === defaultPort));
+  console.log(servingText(cluster.nodes, options.port === defaultPort, directory));
   if (!options.load) return end;
   const load = startLoad(
     root,
@@ -72,8 +92,8 @@ function failure(text: string): Ending {
   return { exitCode: 1, text };
 }
 
-async function portInUse({ taken }: Plan, { nodes, port }: StartOptions): Promise<Ending> {
-  return failure(taken === null ? '' : portInUseText(taken, await nextFreePort(nodes, port)));
+async function portInUse(taken: Address, { nodes, port }: StartOptions): Promise<Ending> {
+  return failure(portInUseText(taken, await nextFreePort(nodes, port)));
 }
 
 function untilAborted(stop: AbortSignal): Promise<Ending> {

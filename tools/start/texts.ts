@@ -1,6 +1,8 @@
 /** What `npm start` says. */
 import { relative } from 'node:path';
+import { outlasting } from '../../src/base/clock-drift.ts';
 import type { Address } from './addresses.ts';
+import type { ClusterDirectory } from './cluster-directory.ts';
 import type { Casualty } from './local-cluster.ts';
 import type { NodeProcess } from './node-process.ts';
 
@@ -9,7 +11,11 @@ export function startingText(nodes: number): string {
 }
 
 /** `isDefaultPort`: the command line finds the nodes without being told where; otherwise one of them is enough. */
-export function servingText(nodes: readonly NodeProcess[], isDefaultPort: boolean): string {
+export function servingText(
+  nodes: readonly NodeProcess[],
+  isDefaultPort: boolean,
+  directory: ClusterDirectory,
+): string {
   const width = Math.max(...nodes.map(({ address }) => address.length));
   const lines = nodes.map(({ address, pid, logFile }) => {
     return `  ${address.padEnd(width)}   process ${pid}   log ${relative('', logFile)}`;
@@ -26,7 +32,19 @@ Try, in another terminal:
   npx keyval get greeting${endpoints}
   npx keyval lock job${endpoints} -- sleep 5
 
-Keys live in memory: they are gone when the nodes stop. Ctrl-C stops them.`;
+${keptText(directory)}
+Ctrl-C stops the nodes.`;
+}
+
+function keptText({ path, isRestart, maxLeaseSeconds }: ClusterDirectory): string {
+  const waitSeconds = Math.round(outlasting(maxLeaseSeconds * 1000) / 1000);
+  const wait = `\nThis is a restart: locks wait for about ${waitSeconds} s, until all leases of the former run have ended.`;
+  return `Keys are kept in ${relative('', path)} for the next start; --empty begins without them.
+A lease is at most ${maxLeaseSeconds} s (--max-lease).${isRestart ? wait : ''}`;
+}
+
+export function failedRestartText({ path }: ClusterDirectory): string {
+  return `The nodes started from ${relative('', path)}; --empty deletes the keys there and begins anew.`;
 }
 
 /** `freePort`: the nearest port that would do. */

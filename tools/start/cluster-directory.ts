@@ -1,0 +1,64 @@
+/**
+ * What `npm start` keeps between runs. Each port and number of nodes is a cluster of its own, because a cluster remembers its
+ * members: `PORT/3-nodes/` has a state directory and a SQLite file for each node, and `PORT/` the logs of the last run.
+ */
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { type KernelLockOutcome, takeKernelLock } from '../../src/io/kernel-lock.ts';
+import { usage } from '../options.ts';
+import { type StartOptions, usualMaxLeaseSeconds } from './options.ts';
+
+export class ClusterDirectory implements Disposable {
+  readonly path: string;
+  readonly logFolder: string;
+  /** Whether the cluster has run before. */
+  readonly isRestart: boolean;
+  readonly maxLeaseSeconds: number;
+  readonly #lock: KernelLockOutcome;
+
+  /** Null while another `npm start` has the port's directory, as one that starts or stops. @throws KeyvalError KV_USAGE */
+  static open(root: string, options: StartOptions): ClusterDirectory | null {
+    const ofPort = resolve(root, options.data, `${options.port}`);
+    let lock: KernelLockOutcome;
+    try {
+      mkdirSync(ofPort, { recursive: true });
+      lock = takeKernelLock(join(ofPort, 'lock'), join(ofPort, `lock-${process.pid}`));
+    } catch (cause) {
+      throw usage(`--data must be a directory that can be written: ${(cause as Error).message}`);
+    }
+    if (lock.kind === 'held') return null;
+    try {
+      return new ClusterDirectory(ofPort, options, lock);
+    } catch (error) {
+      release(lock);
+      throw error;
+    }
+  }
+
+  private constructor(ofPort: string, { nodes, empty, maxLease }: StartOptions, lock: KernelLockOutcome) {
+    this.#lock = lock;
+    this.logFolder = ofPort;
+    this.path = join(ofPort, nodes === 1 ? '1-node' : `${nodes}-nodes`);
+    if (empty) rmSync(this.path, { recursive: true, force: true });
+    const leaseFile = join(this.path, 'max-lease');
+    this.isRestart = existsSync(leaseFile);
+    if (!this.isRestart) {
+      mkdirSync(this.path, { recursive: true });
+      writeFileSync(leaseFile, `${maxLease ?? usualMaxLeaseSeconds}\n`, { flush: true });
+    }
+    this.maxLeaseSeconds = Number(readFileSync(leaseFile, 'utf8'));
+    const remedy = '--empty deletes its keys and begins anew';
+    if (!(this.maxLeaseSeconds >= 1)) throw usage(`the cluster's file ${leaseFile} is damaged; ${remedy}`);
+    if (maxLease !== null && maxLease !== this.maxLeaseSeconds) {
+      throw usage(`the cluster in ${this.path} has --max-lease ${this.maxLeaseSeconds}s for its life; ${remedy}`);
+    }
+  }
+
+  [Symbol.dispose](): void {
+    release(this.#lock);
+  }
+}
+
+function release(outcome: KernelLockOutcome): void {
+  if (outcome.kind === 'taken') outcome.lock.close();
+}
