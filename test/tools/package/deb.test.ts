@@ -1,0 +1,141 @@
+/**
+ * The life of the Debian package, from `npm run package` to its purge; each test goes on from the one before. It is installed
+ * in a sandbox, which needs Debian and root.
+ */
+import { execFile, spawnSync } from 'node:child_process';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import test from 'ava';
+import { root } from '../../helpers/installed-package.ts';
+import { openSandbox, type Sandbox } from './sandbox.ts';
+
+const UNIT = '/lib/systemd/system/keyval.service';
+const PATIENCE_MS = 300_000;
+const run = promisify(execFile);
+const succeeds = (script: string): boolean => spawnSync('sh', ['-c', script]).status === 0;
+const isDebian = succeeds('test -e /etc/debian_version');
+const canInstall = isDebian && succeeds('unshare --mount --net --pid --fork ip link set lo up');
+const testIf = (isPossible: boolean): typeof test.serial.skip => (isPossible ? test.serial : test.serial.skip);
+
+let packages = '';
+let firstPackage = '';
+let sandbox: Sandbox | undefined;
+
+function sh(script: string): Promise<string> {
+  return (sandbox as Sandbox).sh(script);
+}
+
+async function build(revision: number): Promise<string> {
+  const args = ['--out', packages, '--revision', `${revision}`, '--compression', 'none'];
+  return (await run('npm', ['run', '--silent', 'package', '--', ...args], { cwd: root })).stdout.trim();
+}
+
+/** Whether packages may start and stop services. */
+function allowServices(isAllowed: boolean): Promise<string> {
+  return sh(
+    `printf '#!/bin/sh\\nexit ${isAllowed ? 104 : 101}\\n' >/usr/sbin/policy-rc.d; chmod +x /usr/sbin/policy-rc.d`,
+  );
+}
+
+/** A command of the unit, to be run as the unit's user. */
+async function commandOfUnit(name: string): Promise<string> {
+  const unit = await sh(`cat ${UNIT}`);
+  const setting = (key: string): string | undefined => new RegExp(`^${key}=(.*)$`, 'm').exec(unit)?.[1];
+  const user = `--reuid ${setting('User')} --regid ${setting('Group')} --clear-groups`;
+  return `setpriv ${user} --no-new-privs --bounding-set -all env ${setting('Environment')} ${setting(name)}`;
+}
+
+testIf(isDebian)('npm run package prints the path of the package', async (t) => {
+  t.timeout(PATIENCE_MS);
+  packages = mkdtempSync(join(tmpdir(), 'keyval-packages-'));
+  firstPackage = await build(1);
+  t.regex((await run('dpkg-deb', ['--show', firstPackage])).stdout, /^keyval\t\S+-1\n$/);
+});
+
+test.after.always('close the sandbox', async () => {
+  await sandbox?.close();
+  if (packages !== '') rmSync(packages, { recursive: true });
+});
+
+testIf(isDebian && succeeds('command -v lintian'))('lintian finds no error and no warning', async (t) => {
+  t.timeout(PATIENCE_MS);
+  // The packages of these tests are not compressed, to save time.
+  const suppressed = '--suppress-tags=uses-no-compression-for-control-tarball,uses-no-compression-for-data-tarball';
+  await t.notThrowsAsync(run('lintian', ['--allow-root', suppressed, '--fail-on', 'error,warning', firstPackage]));
+});
+
+testIf(canInstall)('dpkg installs it: private directories, the service enabled, pg at hand', async (t) => {
+  sandbox = await openSandbox(packages);
+  await allowServices(false);
+  // The machine may have keyval itself, and indexing its manual pages takes long.
+  await sh('rm -f /var/lib/man-db/auto-update; dpkg --purge keyval; dpkg --install /packages/*-1_*.deb');
+  t.is(await sh('stat -c "%U:%G %a" /etc/keyval /var/lib/keyval'), 'root:keyval 750\nkeyval:keyval 700');
+  t.is(await sh('readlink /etc/systemd/system/multi-user.target.wants/keyval.service'), UNIT);
+  t.is(await sh(`cd /usr/lib/keyval; ./node -e "import('pg').then((pg) => console.log(pg.Client.name))"`), 'Client');
+});
+
+testIf(canInstall && succeeds('command -v systemd-analyze'))(
+  'systemd-analyze accepts the unit and its hardening',
+  async (t) => {
+    t.is(await sh(`systemd-analyze verify ${UNIT} 2>&1`), '');
+    t.regex(await sh(`systemd-analyze security --offline=true --threshold=20 ${UNIT}`), /exposure level .* OK/);
+  },
+);
+
+testIf(canInstall)("the unit's commands start a node on loopback, which stores keys and ends with 0", async (t) => {
+  const listening = await sh(`
+    KEYVAL_WORKER_THREADS=1 ${await commandOfUnit('ExecStart')} >/tmp/log 2>&1 &
+    MAINPID=$!
+    trap 'cat /tmp/log >&2' EXIT
+    ${await commandOfUnit('ExecStartPost')}
+    ss --listening --tcp --numeric --no-header
+    keyval put greeting hello >&2
+    echo '{"key":"row","value":"imported"}' | keyval import - >&2
+    kill $MAINPID
+    wait $MAINPID`);
+  t.regex(listening, /^LISTEN .* 127\.0\.0\.1:6234 .*$/);
+  t.notRegex(await sh('cat /tmp/log'), /"level":"error"/);
+});
+
+testIf(canInstall)('the init script starts one node, however often it is asked to', async (t) => {
+  const start = '/etc/init.d/keyval start >&2; cat /run/keyval.pid';
+  const pid = await sh(start);
+  t.is(await sh(start), pid);
+  t.is(await sh('pgrep --uid keyval'), pid);
+  t.is(await sh('/etc/init.d/keyval status'), 'keyval is running');
+});
+
+testIf(canInstall)('an upgrade restarts the node, and keeps the key and the changed configuration', async (t) => {
+  t.timeout(PATIENCE_MS);
+  await build(2);
+  await allowServices(true);
+  const before = await sh('pgrep --uid keyval');
+  await sh(`sed -i 's/{/{ "max-memory": "200M",/' /etc/keyval/node.json; dpkg --install /packages/*-2_*.deb`);
+  t.not(await sh('pgrep --uid keyval'), before);
+  t.is(await sh('keyval get greeting'), 'hello');
+  t.regex(await sh('cat /etc/keyval/node.json'), /200M/);
+});
+
+testIf(canInstall)('a start with a wrong option fails and names it', async (t) => {
+  await t.throwsAsync(sh('KEYVAL_REPLICAS=many /etc/init.d/keyval restart'), { message: /KV_USAGE.*KEYVAL_REPLICAS/ });
+  await t.throwsAsync(sh('/etc/init.d/keyval status'), { code: 3 });
+});
+
+testIf(canInstall)('the start of a founder whose peers are missing returns, and leaves it running', async (t) => {
+  const output = await sh(`
+    export KEYVAL_PEERS=127.0.0.1,127.0.0.2,127.0.0.3 KEYVAL_LISTEN=127.0.0.2 KEYVAL_READY_SECONDS=2
+    KEYVAL_DATA=/tmp/founder KEYVAL_STORE=sqlite:/tmp/founder.sqlite /etc/init.d/keyval start
+    /etc/init.d/keyval status`);
+  t.regex(output, /not ready after 2 s.*keyval is running/s);
+});
+
+testIf(canInstall)('removal stops the node and keeps keys and configuration; a purge leaves no file', async (t) => {
+  await sh('dpkg --remove keyval');
+  await t.throwsAsync(sh('pgrep --uid keyval'), { code: 1 });
+  await t.notThrowsAsync(sh('ls /etc/keyval/node.json /var/lib/keyval/keys.sqlite; test ! -e /usr/lib/keyval'));
+  await sh('dpkg --purge keyval');
+  // An overlay notes a deleted file as a character device.
+  t.is(await sh('find /changes /run -name "*keyval*" ! -type c'), '');
+});

@@ -1,0 +1,78 @@
+/** The Debian package: what lies where, its control files, and the call of dpkg-deb. */
+import { spawnSync } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { mkdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { buildIfChanged } from '../build/build.ts';
+import { usage } from '../options.ts';
+import { addDocuments, type Release } from './documents.ts';
+import { addProgram, manifestOf } from './program.ts';
+import { EXECUTABLE, Tree } from './tree.ts';
+
+export interface DebOptions {
+  readonly out: string;
+  readonly revision: number;
+  readonly maintainer: string;
+  readonly compression: string;
+}
+
+/** The files of debian/ that are packed as they are. */
+const places: readonly (readonly [name: string, path: string, mode?: number])[] = [
+  ['node.json', 'etc/keyval/node.json'],
+  ['keyval.default', 'etc/default/keyval'],
+  ['keyval.init', 'etc/init.d/keyval', EXECUTABLE],
+  ['keyval.logrotate', 'etc/logrotate.d/keyval'],
+  ['keyval.service', 'lib/systemd/system/keyval.service'],
+  ['lintian-overrides', 'usr/share/lintian/overrides/keyval'],
+];
+
+/** Returns the path of the package. @throws KeyvalError KV_USAGE */
+export async function buildDeb(root: string, { out, revision, maintainer, compression }: DebOptions): Promise<string> {
+  if (!/^[^<>\n]+ <[^<>\s]+@[^<>\s]+>$/.test(maintainer)) {
+    throw usage(`--maintainer is 'NAME <USER@HOST>', not '${maintainer}'`);
+  }
+  const architecture = dpkg('dpkg', '--print-architecture');
+  try {
+    mkdirSync(out, { recursive: true });
+  } catch (cause) {
+    throw usage(`--out must be a directory that can be written: ${(cause as Error).message}`);
+  }
+  if ((await buildIfChanged(root)).exitCode !== 0) throw usage('the source does not compile: see the errors above');
+  // With a tilde, 1.0.0-rc.1 is older than 1.0.0 for dpkg as well.
+  const release = { version: `${manifestOf(root).version.replace('-', '~')}-${revision}`, maintainer };
+
+  using tree = new Tree();
+  addProgram(tree, root);
+  addDocuments(tree, root, release);
+  for (const [name, path, mode] of places) tree.copy(source(name), path, mode);
+  addControl(tree, release, architecture);
+  const file = join(out, `keyval_${release.version}_${architecture}.deb`);
+  dpkg('dpkg-deb', '--root-owner-group', `-Z${compression}`, '--build', tree.root, file);
+  return file;
+}
+
+function addControl(tree: Tree, { version, maintainer }: Release, architecture: string): void {
+  let [conffiles, sums, kibibytes] = ['', '', 0];
+  for (const path of tree.files()) {
+    const bytes = readFileSync(join(tree.root, path));
+    kibibytes += Math.ceil(bytes.length / 1024);
+    if (path.startsWith('etc/')) conffiles += `/${path}\n`;
+    else sums += `${createHash('md5').update(bytes).digest('hex')}  ${path}\n`;
+  }
+  const fields = `Version: ${version}\nArchitecture: ${architecture}\nMaintainer: ${maintainer}\nInstalled-Size: ${kibibytes}\n`;
+  tree.write('DEBIAN/control', readFileSync(source('control'), 'utf8') + fields);
+  tree.write('DEBIAN/conffiles', conffiles);
+  tree.write('DEBIAN/md5sums', sums);
+  for (const script of ['postinst', 'prerm', 'postrm']) tree.copy(source(script), `DEBIAN/${script}`, EXECUTABLE);
+}
+
+function source(name: string): string {
+  return join(import.meta.dirname, 'debian', name);
+}
+
+function dpkg(program: string, ...args: readonly string[]): string {
+  const { error, status, stdout, stderr } = spawnSync(program, args, { encoding: 'utf8' });
+  if (error) throw usage(`${program} cannot be run (${error.message}): build the package on Debian or Ubuntu`);
+  if (status !== 0) throw usage(`${program} failed: ${stderr.trim()}`);
+  return stdout.trim();
+}

@@ -1,0 +1,62 @@
+/**
+ * What runs: the build, its libraries and a Node.js in /usr/lib/keyval, and the two commands. Debian's own Node.js is too old,
+ * so the package takes the one of package-lock.json, with which keyval is tested. Nothing is downloaded.
+ */
+import { existsSync, readFileSync } from 'node:fs';
+import { dirname, join, relative } from 'node:path';
+import { transformSync } from 'esbuild';
+import { usage } from '../options.ts';
+import { EXECUTABLE, type Tree } from './tree.ts';
+
+export const PROGRAM_DIRECTORY = 'usr/lib/keyval';
+
+/** Of a library: dot-files, tests, documents, types, its own commands, and its libraries, which are copied by themselves. */
+const NOT_LOADED =
+  /(^|\/)\.|^(node_modules|tests?|docs?|examples?|bench(marks?)?|fixtures|scripts)\/|^bin\.js$|\.([cm]?ts|map|html|png|ico|sh)$|^(?!licen[cs]e|readme).*\.md$/i;
+
+interface Manifest {
+  readonly version: string;
+  readonly dependencies?: Readonly<Record<string, string>>;
+  readonly peerDependencies?: Readonly<Record<string, string>>;
+}
+
+export function manifestOf(directory: string): Manifest {
+  return JSON.parse(readFileSync(join(directory, 'package.json'), 'utf8'));
+}
+
+export function addProgram(tree: Tree, root: string): void {
+  const inside = (path: string): string => join(PROGRAM_DIRECTORY, path);
+  tree.copy(join(root, 'node_modules/node/bin/node'), inside('node'), EXECUTABLE);
+  tree.copy(join(root, 'package.json'), inside('package.json'));
+  for (const path of ['.dist', 'src/entry', 'src/cli/bin']) {
+    tree.copyDirectory(join(root, path), inside(path), /\.c?ts$/);
+  }
+  for (const library of libraries(root)) tree.copyDirectory(library, inside(relative(root, library)), NOT_LOADED);
+
+  const waitReady = readFileSync(join(import.meta.dirname, 'wait-ready.ts'), 'utf8');
+  tree.write(inside('wait-ready.js'), transformSync(waitReady, { loader: 'ts' }).code);
+  for (const command of ['keyval', 'keyval-node']) {
+    const entry = `src/cli/bin/${command}.js`;
+    // Its first line names the system's Node.js.
+    tree.write(inside(entry), readFileSync(join(root, entry), 'utf8').replace(/^#!.*\n/, ''));
+    tree.write(`usr/bin/${command}`, `#!/bin/sh\nexec /${inside('node')} /${inside(entry)} "$@"\n`, EXECUTABLE);
+  }
+}
+
+/** The directories of keyval's dependencies and peers (`pg`), and of all that these cannot do without. */
+function libraries(root: string): Set<string> {
+  const { dependencies, peerDependencies } = manifestOf(root);
+  const found = new Set(Object.keys({ ...dependencies, ...peerDependencies }).map((name) => locate(name, root, root)));
+  for (const library of found) {
+    for (const name of Object.keys(manifestOf(library).dependencies ?? {})) found.add(locate(name, library, root));
+  }
+  return found;
+}
+
+/** As Node.js looks for a library, but not above the checkout. */
+function locate(name: string, from: string, root: string): string {
+  const library = join(from, 'node_modules', name);
+  if (existsSync(library)) return library;
+  if (relative(root, from) === '') throw usage(`the library ${name} is not installed: run npm ci`);
+  return locate(name, dirname(from), root);
+}
