@@ -1,16 +1,13 @@
 /** `keyval backup`, as a process with real nodes, and the way back. */
-import { execFile } from 'node:child_process';
-import { readdirSync, readFileSync, statSync, utimesSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
-import { promisify } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
 import { type Client, connect, type NodeOptions, type RunningNode, startNode } from '../../../src/index.ts';
 import { keysIn } from '../../helpers/backups.ts';
 import { folderFor } from '../../helpers/notes.ts';
 import { servingCluster } from '../../helpers/process-cluster.ts';
-import { cleanEnvironment, keyval, type Run, startKeyval } from '../../helpers/processes.ts';
+import { keyval, type Run, startKeyval } from '../../helpers/processes.ts';
 
 const PORT = 26_926;
 const keys = Array.from({ length: 1000 }, (_, at) => `key-${at}`).sort();
@@ -117,21 +114,4 @@ test.serial('a store is read while its node runs, and without it', async (t) => 
   writeFileSync(join(folder, 'keys.db'), 'no database'.repeat(100));
   t.regex((await keyval(t, node.address, args)).stderr, /^keyval: KV_STORE: /);
   t.deepEqual((await keysIn(readFileSync(file))).sort(), keys);
-});
-
-test.serial('the commands of the nightly service make a backup, check it and delete old ones', async (t) => {
-  const [{ address }, bin, cwd] = [await nodeFor(t), folderFor(t), folderFor(t)];
-  const root = fileURLToPath(new URL('../../..', import.meta.url));
-  const launcher = `#!/bin/sh\nexec "${process.execPath}" "${root}src/cli/keyval.ts" "$@" --timeout 30s\n`;
-  writeFileSync(join(bin, 'keyval'), launcher, { mode: 0o755 });
-  for (const name of ['keyval-old.kvb', 'keyval-recent.kvb']) writeFileSync(join(cwd, name), '');
-  utimesSync(join(cwd, 'keyval-old.kvb'), 0, 0);
-  const lines = readFileSync(join(root, 'examples/keyval-backup.service'), 'utf8').match(/(?<=^ExecStart=).*/gm) ?? [];
-  const env = { ...cleanEnvironment, KEYVAL_ENDPOINTS: address, PATH: `${bin}:${process.env.PATH}` };
-  const { stdout } = await promisify(execFile)('sh', ['-ec', lines.join('\n').replaceAll(/([$%])\1/g, '$1')], {
-    cwd,
-    env,
-  });
-  t.regex(stdout, /is sound: 0 keys of 4 partitions, from cluster [0-9a-f]+ at /);
-  t.regex(readdirSync(cwd).sort().join(' '), /^keyval-\d{8}T\d{6}Z\.kvb keyval-recent\.kvb$/);
 });

@@ -1,0 +1,30 @@
+/** examples/keyval-backup.service: its command lines, run by a shell against a real node. */
+import { execFile } from 'node:child_process';
+import { readdirSync, readFileSync, utimesSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+import test from 'ava';
+import { startNode } from '../../src/index.ts';
+import { folderFor } from '../helpers/notes.ts';
+import { cleanEnvironment } from '../helpers/processes.ts';
+
+test('the commands of the nightly service make a backup, check it and delete old ones', async (t) => {
+  const node = await startNode({ port: 0, logLevel: 'silent', partitions: 4 });
+  t.teardown(() => node.close());
+  await node.ready();
+  const [bin, cwd] = [folderFor(t), folderFor(t)];
+  const root = fileURLToPath(new URL('../..', import.meta.url));
+  const launcher = `#!/bin/sh\nexec "${process.execPath}" "${root}src/cli/keyval.ts" "$@" --timeout 30s\n`;
+  writeFileSync(join(bin, 'keyval'), launcher, { mode: 0o755 });
+  for (const name of ['keyval-old.kvb', 'keyval-recent.kvb']) writeFileSync(join(cwd, name), '');
+  utimesSync(join(cwd, 'keyval-old.kvb'), 0, 0);
+  const lines = readFileSync(join(root, 'examples/keyval-backup.service'), 'utf8').match(/(?<=^ExecStart=).*/gm) ?? [];
+  const env = { ...cleanEnvironment, KEYVAL_ENDPOINTS: node.address, PATH: `${bin}:${process.env.PATH}` };
+  const { stdout } = await promisify(execFile)('sh', ['-ec', lines.join('\n').replaceAll(/([$%])\1/g, '$1')], {
+    cwd,
+    env,
+  });
+  t.regex(stdout, /is sound: 0 keys of 4 partitions, from cluster [0-9a-f]+ at /);
+  t.regex(readdirSync(cwd).sort().join(' '), /^keyval-\d{8}T\d{6}Z\.kvb keyval-recent\.kvb$/);
+});
