@@ -147,7 +147,13 @@ function useStore(clusterMap: ClusterMap, { choice, adopts, onLoss, nowMs }: Use
     return { clusterMap, refused: 'partitions wait to be loaded from the former store' };
   }
   if (choice === null) return { clusterMap: { ...rest, version }, refused: null };
-  const store = { ...choice, partitions: clusterMap.partitions.map(({ epoch }) => neverStored(clusterMap, epoch)) };
+  // S14: what the former store has must not begin empty because the new one has no copy yet.
+  const operation = before === undefined ? 0 : 1;
+  const stored = rest.partitions.map(({ epoch }) => ({
+    ...neverStored(clusterMap, epoch),
+    floor: { epoch, operation, logMs: 0 },
+  }));
+  const store = { ...choice, partitions: stored };
   const isAdopted = adopts && before === undefined;
   const partitions = rest.partitions.map((entry) =>
     isAdopted ? { ...lost(clusterMap, entry, nowMs), version } : entry,

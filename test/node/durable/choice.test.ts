@@ -106,3 +106,17 @@ scenario(
     );
   },
 );
+
+scenario(
+  'S14, S25: a partition that only the former store has does not begin empty',
+  { store: LOCAL_THROUGH },
+  async (t, c) => {
+    await c.client.put('a', '1');
+    c.suffer('full');
+    await c.roll(SHARED_THROUGH);
+    t.like(c.map.store, SHARED_THROUGH);
+    c.kill();
+    c.boot();
+    t.regex(String((await c.untilLogged('partitions are not loaded')).why), /it was stored, and no member has a copy/);
+  },
+);

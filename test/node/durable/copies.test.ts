@@ -174,6 +174,22 @@ scenario(
   },
 );
 
+scenario(
+  'S10: nodes that stop one soon after the other store what was handed over',
+  { store: SHARED_BEHIND },
+  async (t, c) => {
+    for (const apartMs of [0, 1, 3, 10, 100, 1000, 1100]) {
+      const mend = c.suffer('down');
+      await c.client.put('a', `${apartMs}`);
+      await c.sleep(600);
+      const stops = [c.primary, ...c.backups].map((seat, index) => c.sleep(index * apartMs).then(() => c.stop([seat])));
+      await Promise.all([...stops, c.sleep(8000).then(mend)]);
+      await c.start();
+      t.is(await c.client.get('a'), `${apartMs}`);
+    }
+  },
+);
+
 scenario('S10: a node stops though its store stays away, and says so', { stores: BEHIND, nodes: 1 }, async (t, c) => {
   c.suffer('down');
   await c.client.put('a', '1');
@@ -207,6 +223,7 @@ scenario(
     await c.client.put('a', '1');
     await c.sleep(80_000);
     await c.client.put('a', '2');
+    await c.sleep(200);
     t.true(Math.abs(c.facts().lagMs - 80_000) < 8000);
     t.is(c.facts().failure, 'the disk is full');
     t.is(c.logged('store lags').length, 2);

@@ -192,7 +192,9 @@ scenario(
     const mend = c.suffer('down', [late]);
     c.kill();
     c.boot();
-    await c.until(() => c.counters.happened.partitionsLoaded > 0);
+    const speedUp = c.suffer('slow');
+    await c.until(() => c.seats.some(({ node }) => node?.context.primaries[0]));
+    speedUp();
     t.true(c.seats.some(({ store }) => store.local.copyOf(0).mark?.epoch === c.map.partitions[0]?.firstEpoch));
     mend();
     await c.killAndStart();

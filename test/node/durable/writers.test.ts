@@ -64,7 +64,7 @@ scenario('S9: a second cluster stops at the store of the first', { store: SHARED
 });
 
 scenario(
-  'S9: a new cluster adopts a store, with greater revisions though its clocks are behind',
+  'S9, S17: a new cluster adopts a store, with greater revisions though its clocks are behind',
   { stores: THROUGH, partitions: 2 },
   async (t, c) => {
     const revision = await c.client.put('a', '1');
