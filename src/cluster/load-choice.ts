@@ -77,13 +77,15 @@ export function chooseLoad(question: LoadQuestion): Load | Obstacle {
 
   const doubt = acceptsLoss ? null : doubtOf(best, candidates, awaited, stored, clusterMap);
   if (doubt !== null) return { why: `${doubt}; ${wayOut(best, question.unixMs)}`, needsOperator: true };
+  // A member that has not read a shared copy yet does not know that it is damaged.
+  const isSalvaged = best.isDamaged || (acceptsLoss && clusterMap.store?.kind === 'shared');
   const aboveEpoch = Math.max(...candidates.map(({ mark, writerEpoch }) => Math.max(writerEpoch, mark?.epoch ?? 0)));
   return {
     partition,
     epoch: entry.epoch,
     slot: best.member.slot,
     aboveEpoch,
-    source: sourceOf(best, candidates, stored),
+    source: sourceOf(best, candidates, stored, isSalvaged),
   };
 }
 
@@ -170,27 +172,29 @@ function wayOut({ mark, member, isDamaged }: Candidate, unixMs: number): string 
 }
 
 function sourceOf(
-  { mark, isDamaged }: Candidate,
+  { mark }: Candidate,
   all: readonly Candidate[],
-  { floor }: StoredPartition,
+  { floor, forks }: StoredPartition,
+  isSalvaged: boolean,
 ): Source | null {
   if (mark === null) return null;
   const later = all.flatMap(({ progress }) =>
     progress !== null && compareRevisions(progress, mark) >= 0 ? [progress] : [],
   );
   const [furthest = mark] = later.sort((one, other) => compareRevisions(other, one) || other.unixMs - one.unixMs);
-  // Below the floor the mark may be of a former history, whose positions say nothing.
+  // Positions begin anew with each load, and what was loaded is the first.
+  const isFormer = forks.some(({ firstEpoch }) => mark.epoch < firstEpoch && firstEpoch <= furthest.epoch);
   const missing = Math.max(
     compareRevisions(mark, floor) < 0 && floor.operation > 0 ? 1 : 0,
-    furthest.position - mark.position,
+    furthest.position - (isFormer ? 1 : mark.position),
   );
   return {
     epoch: mark.epoch,
     operation: mark.operation,
     logMs: Math.max(mark.logMs, floor.logMs, furthest.logMs),
-    untilUnixMs: missing > 0 ? mark.unixMs : Math.max(mark.unixMs, furthest.unixMs),
+    untilUnixMs: missing > 0 || isFormer ? mark.unixMs : Math.max(mark.unixMs, furthest.unixMs),
     missing,
-    isSalvaged: isDamaged,
+    isSalvaged,
   };
 }
 

@@ -26,7 +26,7 @@ export interface Source extends Revision {
   /** It has every write that was answered before this moment, and lacks at least so many operations (S21). */
   readonly untilUnixMs: number;
   readonly missing: number;
-  /** It is damaged, and an operator wants its sound rows. */
+  /** An operator wants its sound rows if it is damaged. */
   readonly isSalvaged: boolean;
 }
 

@@ -96,9 +96,10 @@ export class CopyWriter {
     const { id, entry, kept, settled } = partition;
     if (!this.isWriterOf(partition) || !this.#session.hasClaimed(id, entry.epoch)) return false;
     const mark = this.#session.markOf(id);
-    if (mark === null || !this.#isOfHistory(mark, entry) || this.#session.suspect.has(id))
-      return kept.applied >= settled;
-    return kept.applied >= mark.position;
+    if (mark === null || !this.#isOfHistory(mark, entry)) return kept.applied >= settled;
+    if (!this.#session.suspect.has(id)) return kept.applied >= mark.position;
+    // Its mark may be made up, or another primary may have mended the copy since.
+    return kept.applied >= Math.max(settled, Math.min(mark.position, kept.log.next));
   }
 
   #isDue(partition: DurablePartition, mark: Mark): boolean {

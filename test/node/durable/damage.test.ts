@@ -1,6 +1,6 @@
 // Copies and files that cannot be believed, and clusters that have lost their majority.
 import type { Seat } from '../../../src/testing/sim-cluster.ts';
-import { LOCAL_THROUGH, type StoredCluster, scenario, THROUGH } from '../support/stored-cluster.ts';
+import { LOCAL_THROUGH, SHARED_THROUGH, type StoredCluster, scenario, THROUGH } from '../support/stored-cluster.ts';
 
 scenario('S24: a copy with a flipped byte is passed over, and written anew', { store: LOCAL_THROUGH }, async (t, c) => {
   await c.client.put('a', '1');
@@ -27,6 +27,29 @@ scenario(
     t.like(await c.untilLogged('partitions loaded from the store'), { rowsLost: 1 });
     await c.killAndStart();
     t.deepEqual(await c.content(), { sound: '1' });
+  },
+);
+
+scenario(
+  'S3: a new primary that once found the copy damaged does not set it back',
+  { store: SHARED_THROUGH },
+  async (t, c) => {
+    await c.client.put('a', '1');
+    c.sim.database.flip('a');
+    c.kill();
+    c.boot();
+    await c.until(() => c.logged('copy is damaged').length === 3);
+    await c.sleep(2000);
+    await c.client.admin().loadFromStore({ acceptsLoss: true });
+    await c.served();
+    await c.stored();
+    // The next primary has not heard that the write is committed, and is slow to commit its barrier.
+    const [one, other] = c.backups;
+    await c.client.put('b', '1');
+    c.kill([c.primary]);
+    c.sim.network.link(one.host, other.host).slowness = 500;
+    await c.served();
+    t.deepEqual(c.storedKeys(), ['b']);
   },
 );
 

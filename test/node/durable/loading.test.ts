@@ -260,3 +260,22 @@ scenario(
     t.true(unixMs <= Number(answeredAtMs.get(operation + 1)));
   },
 );
+
+scenario(
+  'S21: writes are told as lost also where the disk has been full since the load before',
+  { store: LOCAL_BEHIND, nodes: 1 },
+  async (t, c) => {
+    for (let index = 0; index < 10; index += 1) await c.client.incr('kept');
+    await c.stored();
+    c.suffer('full');
+    await c.killAndStart();
+    await c.client.put('lost', '1');
+    await c.sleep(2000);
+    await c.killAndStart();
+    await c.sleep(1000);
+    t.deepEqual(
+      c.logged('partitions loaded').map(({ operationsLostAtLeast }) => operationsLostAtLeast !== 0),
+      [false, true],
+    );
+  },
+);
