@@ -1,6 +1,6 @@
 /**
  * The cluster map: who belongs to the cluster and who keeps which partition, as committed by Raft. Plain values that are never
- * changed in place; reducer.ts makes the next one from a command (R1). Members are named by *slot*, their place in
+ * changed in place; reducer.ts makes the next one from a command. Members are named by *slot*, their place in
  * `members`; a slot that is free again may be given to somebody else.
  */
 import type { MapStore } from './map-store.ts';

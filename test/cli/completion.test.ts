@@ -91,7 +91,7 @@ const bashCases: readonly (readonly [string, readonly string[]])[] = [
     'keyval cluster ',
     ['status', 'members', 'partitions', 'transfer', 'settings', 'remove', 'replace', 'load', 'recover'],
   ],
-  ['keyval cluster transfer --a', ['--all-from']],
+  ['keyval cluster transfer --al', ['--all-from']],
   ['keyval everything --colour ', ['red', 'green']],
   ['keyval everything --lo', ['--loud']],
   ['keyval everything k no', ['notes.txt', 'node.json']],
