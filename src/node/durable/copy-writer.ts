@@ -13,6 +13,9 @@ import { TableBatch } from './table-batch.ts';
 /** Looked at every tick, so that a batch begins within 500 ms. */
 const PRIMARY_DELAY_MS = 400;
 const BACKUP_DELAY_MS = 5000;
+/** About forty keys. A partition's turn lasts for two ticks. */
+const BUSY_NOTES_BYTES = 500;
+const TURN_MS = 200;
 /** Entries that change no key move the mark after this time, so that all copies come to the same one. */
 const MARK_DELAY_MS = { behind: 5000, through: 1000 } as const;
 const REFUSED_AGAIN_MS = 3_600_000;
@@ -110,7 +113,14 @@ export class CopyWriter {
     const mode = this.#clusterMap.store?.mode ?? 'behind';
     if (notes.lastChange <= mark.position) return nowMs - partition.writtenAtMs >= MARK_DELAY_MS[mode];
     if (mode === 'through' || (primary !== null && primary.closedFor !== null)) return true;
-    return partition.times.ageMs(mark.position, nowMs) >= this.#delayMs(partition);
+    const delayMs = this.#delayMs(partition);
+    const ageMs = partition.times.ageMs(mark.position, nowMs);
+    if (ageMs >= delayMs) return true;
+    // Busy partitions take turns, evenly over the delay: all at once would take the processor from requests for long.
+    const sinceTurnMs = (nowMs + (partition.id * delayMs) / this.#context.partitionCount) % delayMs;
+    return (
+      notes.notedBytes >= BUSY_NOTES_BYTES && sinceTurnMs < Math.min(ageMs, nowMs - partition.writtenAtMs, TURN_MS)
+    );
   }
 
   /** A backup takes its time only while the primary's copy is up to date. */
