@@ -65,6 +65,7 @@ export class Partitions {
       if (entry === old && !others) continue;
       this.#formerLeases.changed(partition, entry, old, clusterMap, before);
       if (old !== null && entry.firstEpoch !== old.firstEpoch) this.#begunAnewMs.set(partition, this.#context.nowMs);
+      else if (entry.locksFromMs !== old?.locksFromMs) this.#begunAnewMs.delete(partition); // a forced recovery
       this.#configure(partition, entry);
     }
   }
@@ -179,7 +180,7 @@ export class Partitions {
       this.#context,
       this.#host,
     );
-    primary.locksFromMs = this.#locksFromMs(partition, entry, unixMs);
+    primary.locksFromMs = this.#locksFromMs(primary, entry, unixMs);
     this.#context.primaries[partition] = primary;
     this.#reconfigure(primary, entry);
     primary.changed();
@@ -190,16 +191,24 @@ export class Partitions {
   /**
    * R9: by the own clock where the beginning was seen here; wall clocks of different nodes only where it was not. The cluster map
    * says when the longest lease is over by the clock that it was written by; holders may count by a slower one.
+   * A node that has restarted sees old beginnings again in the Raft log: the log time since a load tells how long ago it was.
    */
-  #locksFromMs(partition: number, { locksFromMs }: MapPartition, unixMs: number): number {
+  #locksFromMs(primary: PartitionPrimary, { locksFromMs }: MapPartition, unixMs: number): number {
     const { nowMs } = this.#context;
     if (locksFromMs === 0) return 0;
     const maxLeaseMs = this.#context.clusterMap?.settings.maxLeaseMs ?? 0;
     const longestMs = outlasting(maxLeaseMs);
-    const begunMs = this.#begunAnewMs.get(partition);
-    if (begunMs !== undefined) return begunMs + longestMs;
+    const begunMs = this.#begunAnewMs.get(primary.id);
+    if (begunMs !== undefined) return Math.min(begunMs, nowMs - this.#servedMs(primary)) + longestMs;
     const waitMs = Math.min(longestMs, locksFromMs - maxLeaseMs + longestMs - unixMs);
     return waitMs > 0 ? nowMs + waitMs : 0;
+  }
+
+  /** For how long a loaded partition has had entries, at least; 0 for others, whose log time may have leapt. */
+  #servedMs(primary: PartitionPrimary): number {
+    const { sinceMs } = primary.state.losses;
+    const isLoaded = Boolean(this.#context.clusterMap?.store?.partitions[primary.id]?.source);
+    return isLoaded && sinceMs > 0 ? primary.logTimeMs() - sinceMs : 0;
   }
 
   /** R5, R8: who must hold what commits, and who is to be brought there. */

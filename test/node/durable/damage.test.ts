@@ -125,3 +125,17 @@ scenario(
     t.false(survivor.store.database.rescued.includes('known'));
   },
 );
+
+scenario(
+  'R9: locks wait after a forced recovery, however long ago the last load was',
+  { stores: THROUGH },
+  async (t, c) => {
+    await c.client.put('a', '1');
+    await c.killAndStart();
+    await recoverFrom(c, c.primary);
+    await c.client.put('a', '2');
+    const lock = c.client.lock('a');
+    t.true(await c.waits(lock));
+    await lock;
+  },
+);

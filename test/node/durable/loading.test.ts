@@ -279,3 +279,16 @@ scenario(
     );
   },
 );
+
+scenario('S17: a node that restarts long after a load grants locks at once', { store: LOCAL_BEHIND }, async (t, c) => {
+  await c.client.put('a', '1');
+  await c.stored();
+  await c.killAndStart();
+  await c.sleep(20_000);
+  const { primary } = c;
+  await c.stop([primary]);
+  await c.start();
+  await c.until(() => c.primary === primary);
+  await c.client.put('a', '2');
+  t.false(await c.waits(c.client.lock('a')));
+});
