@@ -95,7 +95,7 @@ export class Deadlines {
     if (this.#isWithoutPrimary(operation))
       return new KeyvalError(
         'KV_NO_QUORUM',
-        `partition ${partition} has no primary at present; 'keyval cluster status' says whether it is lost, and what to do`,
+        `partition ${partition} has no primary at present; 'keyval cluster status' says whether it is lost, 'keyval status' why a store does not bring it back`,
       );
     if (link?.up && placed && this.#parts.session.at(partition).attaching) {
       const text = `${link.endpoint} did not let the session into partition ${partition} in time: too few of its copies may be in reach; 'keyval cluster status' tells`;

@@ -269,7 +269,7 @@ const mistakes: readonly (readonly [readonly string[], string])[] = [
   [['statsu'], "unknown action 'statsu'; did you mean status?"],
   [
     ['burn'],
-    "unknown action 'burn'; there are status, members, partitions, transfer, settings, remove, replace, recover",
+    "unknown action 'burn'; there are status, members, partitions, transfer, settings, remove, replace, load, recover",
   ],
   [['status', 'x'], "unexpected argument 'x'; write: keyval cluster status"],
   [['members', '--lost'], '--lost belongs to cluster partitions, not to cluster members'],
@@ -281,7 +281,7 @@ const mistakes: readonly (readonly [readonly string[], string])[] = [
   ],
   [
     ['settings', 'max=2'],
-    "'max=2' changes no setting; write NAME=VALUE: min (a number from 1, or auto), on-loss (stop, empty or auto), replace-after (a time from 1s, or auto), primaries (together or spread), replicas (a number from 1)",
+    "'max=2' changes no setting; write NAME=VALUE: min (a number from 1, or auto), on-loss (stop, empty, load or auto), replace-after (a time from 1s, or auto), primaries (together or spread), replicas (a number from 1)",
   ],
   [['settings', 'primaries=alone'], "primaries is together or spread, not 'alone'"],
   [['remove'], 'name the node; write: keyval cluster remove ADDRESS'],
