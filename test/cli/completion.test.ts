@@ -100,7 +100,7 @@ const bashCases: readonly (readonly [string, readonly string[]])[] = [
   ['keyval-node --', ofNode],
   ['keyval-node --log-level ', ['silent', 'fatal', 'error', 'warn', 'info', 'debug']],
   ['keyval-node --config node', ['node.json']],
-  ['keyval-node --on-loss ', ['stop', 'empty']],
+  ['keyval-node --on-loss ', ['stop', 'empty', 'load']],
   ['keyval-node --data no', ['notes.txt', 'node.json']],
   ['keyval-node --peers ', []],
   ['keyval-node --insecure --pa', ['--partitions']],
