@@ -1,4 +1,5 @@
 /** The client: what a program calls. Requests go straight to the primary of their key. */
+
 import { type OptionTable, shown } from '../base/option-table.ts';
 import { KeyvalError } from '../errors.ts';
 import { ClusterAdmin } from './admin/cluster-admin.ts';
@@ -14,6 +15,7 @@ import { BulkLoader, type LoadResult } from './bulk/bulk.ts';
 import { checkReplicas, type PartitionCheck } from './bulk/check.ts';
 import { digestOfValue, type ValueDigest } from './bulk/digest.ts';
 import { type ExportedPage, type ExportOptions, exportAll, exportPartition } from './bulk/export.ts';
+import { publishCalls } from './call-channel.ts';
 import { traceCalls } from './call-traces.ts';
 import type { ClientPorts, NodeLink } from './connection/node-link.ts';
 import { type StatusEvent, watchListeners } from './events.ts';
@@ -102,6 +104,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     this.#keepAlive = new KeepAlive(this.#dispatcher);
     // Who listens waits for something: the process stays alive for that, as it does for requests and locks.
     watchListeners(this, 'status', (isHeard) => this.#keepAlive.keepProcess(isHeard));
+    publishCalls(this, settings.cluster);
     if (settings.traceCalls) traceCalls(this);
   }
 

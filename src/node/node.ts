@@ -2,6 +2,7 @@
  * One node, put together: what all parts share (context.ts), the control plane, connections and links, the partitions it keeps,
  * and the clock that drives them. It knows no socket, no file and no timer of the system; `io/` and the simulator bring those.
  */
+
 import type { Channel, ChannelHandler, TimerHandle } from '../base/ports.ts';
 import type { ClusterMap } from '../cluster/cluster-map.ts';
 import type { Command } from '../cluster/commands.ts';
@@ -23,6 +24,7 @@ import type { ControlHost, ControlStatus } from './control/host.ts';
 import { DataPlane } from './data-plane.ts';
 import { identityOf } from './identity.ts';
 import { isCongested } from './locks/admission.ts';
+import { RequestStats } from './metrics/request-stats.ts';
 import { Links } from './peers/links.ts';
 import { logLost, logMembers } from './peers/member-log.ts';
 import { HEARTBEAT_MS, type Peer } from './peers/peer.ts';
@@ -39,6 +41,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
   readonly uploads: ClientUploads;
   readonly forwarder: Forwarder = new Forwarder();
   readonly dataPlane: DataPlane;
+  readonly requestStats: RequestStats;
   /** Told when this node cannot go on by itself; the program that runs it ends it. */
   onFailure: ((error: KeyvalError) => void) | null = null;
   readonly #duties: CommanderDuties;
@@ -66,6 +69,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
       transfer: (partition, to) => void this.#duties.transfer(partition, to),
     });
     this.#duties = new CommanderDuties(context, this.dataPlane.handOvers);
+    this.requestStats = new RequestStats(ports.clock);
     this.#requests = new RequestHandler(this);
     const peerHandler = new PeerHandler(context, this.dataPlane, this.forwarder, this);
     this.#links = new Links(context, this.connections, this.dataPlane, this.forwarder, peerHandler);

@@ -21,6 +21,8 @@ export class FrameWriter {
   buffer: Uint8Array = NONE;
   length = 0;
   #frameAt = 0;
+  /** Is shown the whole frames `bytes[0, length)` just before they leave. */
+  onFlush: ((bytes: Uint8Array, length: number) => void) | null = null;
   /** What the last turn needed: the next is likely to need as much. */
   #bytesExpected = 0;
   #sending: Uint8Array | null = null;
@@ -123,6 +125,7 @@ export class FrameWriter {
     if (this.length === 0 || this.#sending !== null) return;
     const full = this.buffer;
     const bytes = this.length;
+    this.onFlush?.(full, bytes);
     this.length = 0;
     this.buffer = NONE;
     this.#bytesExpected = Math.min(bytes, BYTES_EXPECTED_MAX);

@@ -8,6 +8,8 @@ const KEY_SHOWN_MAX = 100;
 const utf8 = new TextDecoder();
 
 export class LockLosses {
+  /** Since the node started. */
+  total = 0;
   #sessions = 0;
   #locks = 0;
   #named: string[] = [];
@@ -22,6 +24,7 @@ export class LockLosses {
     this.#context.ports.turn.wake();
     this.#sessions += 1;
     this.#locks += locks;
+    this.total += locks;
     if (this.#named.length >= NAMED_MAX) return;
     const more = locks === 1 ? '' : ` and ${locks - 1} more`;
     this.#named.push(`${session}: '${utf8.decode(key).slice(0, KEY_SHOWN_MAX)}'${more} in partition ${partition}`);

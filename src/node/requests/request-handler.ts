@@ -54,6 +54,7 @@ import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts'
 import { attachmentIn, refusedAsForeign } from '../connection/session-ownership.ts';
 import type { NodeContext } from '../context.ts';
 import type { DataPlane } from '../data-plane.ts';
+import type { RequestStats } from '../metrics/request-stats.ts';
 import { Until } from '../partition/primary-host.ts';
 import type { Forwarder } from './forwarder.ts';
 import { keepAlive, leave, refusedAsSession } from './session-requests.ts';
@@ -64,6 +65,7 @@ export interface RequestHost extends ClusterHost {
   readonly forwarder: Forwarder;
   readonly connections: Connections;
   readonly uploads: ClientUploads;
+  readonly requestStats: RequestStats;
   status(): string;
 }
 
@@ -103,6 +105,7 @@ export class RequestHandler implements FrameHandler {
 
   frame(connection: Connection): void {
     const { decoder } = connection;
+    if (connection.peer < 0) this.#host.requestStats.began(connection, decoder.opcode, decoder.messageId);
     this.request(connection, decoder.opcode, decoder.messageId, decoder.buffer, decoder.bodyStart, decoder.bodyEnd);
   }
 

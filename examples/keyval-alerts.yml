@@ -1,0 +1,49 @@
+# Prometheus alert rules for keyval. They expect one job for each cluster, named keyval or keyval-SOMETHING.
+groups:
+  - name: keyval
+    rules:
+      - alert: KeyvalNodeDown
+        expr: up{job=~"keyval(-.*)?"} == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations: { summary: '{{ $labels.instance }} does not answer.' }
+      - alert: KeyvalNoCommander
+        expr: max by (job) (keyval_is_commander) == 0
+        for: 30s
+        labels: { severity: critical }
+        annotations: { summary: 'No commander. Is a majority of the voters gone? See keyval cluster status.' }
+      - alert: KeyvalPartitionsClosed
+        expr: max by (job) (keyval_cluster_partitions{state=~"below-min|no-primary|lost"}) > 0 or max by (job) (keyval_partitions_unwritable) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations: { summary: 'Partitions take no writes. keyval status says why.' }
+      - alert: KeyvalCopiesShort
+        expr: max by (job) (keyval_cluster_partitions{state="incomplete"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations: { summary: 'Partitions lack copies and are not healed. Add a node or memory.' }
+      - alert: KeyvalMemoryNearlyFull
+        expr: keyval_memory_used_bytes / (keyval_memory_limit_bytes > 0) > 0.85
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: '{{ $labels.instance }} will soon refuse writes, and from 90 % on fills no other node.' }
+      - alert: KeyvalSlowWrites
+        expr: histogram_quantile(0.99, rate(keyval_request_duration_seconds_bucket{kind="write"}[5m])) > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: 'One write in a hundred takes more than 100 ms at {{ $labels.instance }}.' }
+      - alert: KeyvalLocksExpire
+        expr: sum by (job) (increase(keyval_locks_expired_total[10m])) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations: { summary: 'Holders keep dying or hanging with their locks. The log names them.' }
+      - alert: KeyvalStoreLags
+        expr: keyval_store_lag_seconds > 30 or keyval_store_failing == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations: { summary: '{{ $labels.instance }} does not store its keys. keyval status says why.' }
+      - alert: KeyvalStoreRefusesRows
+        expr: keyval_store_refused_rows > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: 'Some keys are in memory only. keyval status names them.' }

@@ -1,0 +1,201 @@
+/** What `/metrics` answers: always the same series, whatever the node holds and whoever uses it. */
+import { type Code, codes } from '../../errors.ts';
+import { clusterSummary } from '../admin/cluster-facts.ts';
+import type { Node } from '../node.ts';
+import type { PartitionPrimary } from '../partition/partition-primary.ts';
+import { Exposition } from './exposition.ts';
+import { BUCKETS_MS, KINDS } from './request-stats.ts';
+
+/** Errors with a series of their own. */
+const CODES: readonly Code[] = [
+  'KV_NO_QUORUM',
+  'KV_AMBIGUOUS',
+  'KV_DEADLINE',
+  'KV_OVERLOADED',
+  'KV_OUT_OF_MEMORY',
+  'KV_LOCK_BUSY',
+  'KV_FENCED',
+  'KV_NO_SESSION',
+];
+
+export function metricsText(node: Node): string {
+  const out = new Exposition();
+  node.context.touch();
+  for (const part of [ofProcess, ofRequests, ofKeysAndLocks, ofReplication, ofCluster, ofStore]) part(out, node);
+  return out.text;
+}
+
+/** Over the partitions that the node is primary of. */
+function sum({ context }: Node, of: (partition: PartitionPrimary) => number | boolean): number {
+  return context.primaries.reduce((total, partition) => total + (partition === null ? 0 : Number(of(partition))), 0);
+}
+
+function ofProcess(out: Exposition, node: Node): void {
+  const { memory, nowMs, ports, settings, startedAtMs } = node.context;
+  const { cpuMicros, residentBytes } = ports.processFacts();
+  out.gauge('keyval_build_info', 'The release of this node.', ['version', { [settings.version]: 1 }]);
+  out.gauge('keyval_ready', 'Whether /readyz says yes.', node.isServing);
+  out.gauge('keyval_uptime_seconds', 'Time since the node started.', (nowMs - startedAtMs) / 1000);
+  out.counter('process_cpu_seconds_total', 'Processor time, user and system.', cpuMicros / 1e6);
+  out.gauge('process_resident_memory_bytes', 'Resident memory.', residentBytes);
+  out.gauge('keyval_memory_used_bytes', 'Memory that counts against --max-memory.', memory.usedBytes);
+  out.gauge('keyval_memory_limit_bytes', '--max-memory; 0: no limit.', settings.memoryBytesMax);
+  out.gauge('keyval_clients', 'Clients that are connected by frames.', node.connections.clients);
+  out.gauge('keyval_connection_memory_bytes', 'Memory held for connections.', node.connections.memoryBytes);
+}
+
+function ofRequests(out: Exposition, { requestStats: stats }: Node): void {
+  const requests = KINDS.map((kind, index) => [kind, stats.requests[index]]);
+  out.counter('keyval_requests_total', 'Requests that clients sent to this node, retries included.', [
+    'kind',
+    Object.fromEntries(requests),
+  ]);
+  const observed = stats.buckets.map((counts, index) => [
+    KINDS[index],
+    { counts, sum: (stats.sumsMs[index] as number) / 1000 },
+  ]);
+  const help = 'From reading a request to sending its reply; a lock until it is granted or queued.';
+  out.histogram(
+    'keyval_request_duration_seconds',
+    help,
+    BUCKETS_MS.map((ms) => ms / 1000),
+    'kind',
+    Object.fromEntries(observed),
+  );
+  const named = Object.fromEntries(CODES.map((code) => [code, stats.errors[codes[code].wire] as number]));
+  const other = stats.errors.reduce(
+    (total, count, wire) => total + (CODES.some((code) => codes[code].wire === wire) ? 0 : count),
+    0,
+  );
+  out.counter('keyval_request_errors_total', 'Requests that were answered with an error.', [
+    'code',
+    { ...named, other },
+  ]);
+}
+
+function ofKeysAndLocks(out: Exposition, node: Node): void {
+  const { deadlocks, losses } = node.dataPlane;
+  out.gauge(
+    'keyval_keys',
+    'Keys that this node is primary of.',
+    sum(node, ({ state }) => state.keys.size),
+  );
+  out.gauge(
+    'keyval_locks_held',
+    'Locks that are held, at their primary.',
+    sum(node, ({ state }) => state.locks.size),
+  );
+  out.gauge(
+    'keyval_lock_waiters',
+    'Requests that wait for a lock, at its primary.',
+    sum(node, ({ state }) => state.locks.waiting),
+  );
+  out.gauge(
+    'keyval_sessions',
+    'Sessions, once for each partition that they are attached to.',
+    sum(node, ({ state }) => state.attachments.size),
+  );
+  out.counter('keyval_locks_expired_total', 'Locks that were lost because their lease ran out.', losses.total);
+  out.counter('keyval_deadlocks_total', 'Waits that were ended to resolve a deadlock.', deadlocks.ended);
+}
+
+function ofReplication(out: Exposition, node: Node): void {
+  const { context, dataPlane } = node;
+  const roles = { primary: sum(node, () => 1), backup: context.backups.filter((one) => one !== null).length };
+  out.gauge('keyval_partitions', 'Partitions that this node keeps.', ['role', roles]);
+  out.gauge(
+    'keyval_partitions_unwritable',
+    'Partitions that take no writes at this node, their primary.',
+    sum(node, ({ writable, kept }) => !writable || Boolean(kept.gate?.stall)),
+  );
+  out.gauge(
+    'keyval_partitions_without_lease',
+    'Partitions whose primary here holds no lease for reads.',
+    sum(node, ({ lease }) => !lease.holds),
+  );
+  out.counter('keyval_lease_waits_total', 'Reads that had to wait for such a lease.', dataPlane.parked.leaseWaits);
+  out.gauge(
+    'keyval_replication_pending_entries',
+    'Entries that are not committed yet.',
+    sum(node, ({ log, applied }) => log.next - applied),
+  );
+  out.gauge(
+    'keyval_replication_log_bytes',
+    'Log that is kept for followers.',
+    sum(node, ({ log }) => log.usedBytes),
+  );
+  out.counter('keyval_snapshots_total', 'Partitions copied between nodes.', [
+    'direction',
+    { sent: dataPlane.catchUp.sent, received: dataPlane.catchUp.installed },
+  ]);
+  out.counter(
+    'keyval_epochs_begun_total',
+    'Times that this node became primary of a partition.',
+    dataPlane.epochsBegun,
+  );
+  out.counter(
+    'keyval_hand_overs_total',
+    'Partitions that this node handed to another primary.',
+    dataPlane.handOvers.done,
+  );
+  out.gauge(
+    'keyval_peers_up',
+    'Other nodes that this one hears.',
+    context.peers.filter(({ healthy }) => healthy).length,
+  );
+}
+
+/** As this node's cluster map has it; all 0 before there is one. */
+function ofCluster(out: Exposition, { context }: Node): void {
+  const { clusterMap, control } = context;
+  const { status } = control;
+  const summary = clusterMap === null ? null : clusterSummary(clusterMap, status);
+  const { up = 0, down = 0, leaving = 0 } = summary?.members ?? {};
+  const { ok = 0, incomplete = 0, belowMin = 0, withoutPrimary = 0, lost = 0, copying = 0 } = summary?.partitions ?? {};
+  out.gauge('keyval_is_commander', 'Whether this node is the commander.', control.isCommander);
+  out.gauge('keyval_has_commander', 'Whether this node knows a commander.', status.leader !== '');
+  out.counter(
+    'keyval_commander_changes_total',
+    'Changes of the commander that this node has seen.',
+    status.leaderChanges,
+  );
+  out.gauge(
+    'keyval_cluster_protocol_version',
+    'The protocol version that every member speaks.',
+    summary?.clusterVersion ?? 0,
+  );
+  out.gauge('keyval_cluster_members', 'Members of the cluster.', ['health', { up, down, leaving }]);
+  const states = { ok, incomplete, 'below-min': belowMin, 'no-primary': withoutPrimary, lost };
+  out.gauge('keyval_cluster_partitions', 'Partitions of the cluster; incomplete: short of copies.', ['state', states]);
+  out.gauge('keyval_cluster_fills', 'Copies of partitions that are being made.', copying);
+  out.gauge(
+    'keyval_cluster_spare_nodes',
+    'Nodes that can fail at once while every partition goes on.',
+    summary?.goesOnWithout ?? 0,
+  );
+}
+
+function ofStore(out: Exposition, { dataPlane }: Node): void {
+  const {
+    mode = 'off',
+    lagMs = 0,
+    backupLagMs = 0,
+    batches = 0,
+    loading = 0,
+    refusedRows = 0,
+    failure = null,
+  } = dataPlane.durability.facts() ?? {};
+  out.gauge('keyval_store_in_use', 'Whether this node writes to a durable store.', mode !== 'off');
+  out.gauge('keyval_store_failing', 'Whether something is wrong with it; keyval status says what.', failure !== null);
+  out.gauge('keyval_store_lag_seconds', 'Age of the oldest change that is not stored.', [
+    'role',
+    { primary: lagMs / 1000, backup: backupLagMs / 1000 },
+  ]);
+  out.counter('keyval_store_batches_total', 'Transactions written to the store.', batches);
+  out.gauge('keyval_store_loading_partitions', 'Partitions that this node has still to load.', loading);
+  out.gauge(
+    'keyval_store_refused_rows',
+    'Keys that are in memory only because the database refuses them.',
+    refusedRows,
+  );
+}

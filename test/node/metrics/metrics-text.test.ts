@@ -1,0 +1,61 @@
+/** `/metrics` of a real node, and the alert rules, judged by promtool. */
+import { spawnSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { setTimeout } from 'node:timers/promises';
+import test from 'ava';
+import { connect, type RunningNode } from '../../../src/index.ts';
+import { readyNode } from '../../helpers/node.ts';
+
+const ALERTS = 'examples/keyval-alerts.yml';
+
+async function scrape({ address }: RunningNode) {
+  const text = await (await fetch(`http://${address}/metrics`)).text();
+  const lines = text.split('\n').filter((line) => /^\w/.test(line));
+  return { text, series: Object.fromEntries(lines.map((line) => [line.split(' ')[0], Number(line.split(' ')[1])])) };
+}
+
+test('requests, errors, keys and locks are counted, in series that stay the same', async (t) => {
+  const node = await readyNode(t);
+  const before = await scrape(node);
+  await using kv = await connect(node.address, { timeoutMs: 60_000 });
+  await Promise.all(['a', 'b', 'c'].map((key) => kv.put(`private-${key}`, 'text')));
+  await kv.get('private-a');
+  await t.throwsAsync(kv.incr('private-a'), { code: 'KV_NOT_INTEGER' });
+  const lock = await kv.lock('private-lock');
+  await kv.tryLock('private-lock');
+  const next = kv.lock('private-lock');
+  while (node.status().waiters === 0) await setTimeout(10);
+  const { text, series } = await scrape(node);
+  t.like(series, {
+    'keyval_requests_total{kind="read"}': 1,
+    'keyval_requests_total{kind="write"}': 4,
+    'keyval_request_duration_seconds_bucket{kind="write",le="+Inf"}': 4,
+    'keyval_request_duration_seconds_count{kind="lock"}': 3,
+    'keyval_request_errors_total{code="KV_LOCK_BUSY"}': 1,
+    'keyval_request_errors_total{code="other"}': 1,
+    'keyval_cluster_partitions{state="ok"}': 32,
+    keyval_keys: 3,
+    keyval_locks_held: 1,
+    keyval_lock_waiters: 1,
+    keyval_is_commander: 1,
+  });
+  t.true(series['keyval_request_duration_seconds_sum{kind="write"}'] > 0);
+  t.deepEqual(Object.keys(series), Object.keys(before.series));
+  t.false(text.includes('private'));
+  await lock.release();
+  await next;
+});
+
+test('alert rules and the manual name only series that exist', async (t) => {
+  const { text } = await scrape(await readyNode(t));
+  const names = [ALERTS, 'docs/metrics.md'].flatMap((file) => readFileSync(file, 'utf8').match(/\bkeyval_\w+/g) ?? []);
+  for (const name of names) t.regex(text, new RegExp(`\\b${name}\\b`));
+});
+
+test('promtool (Debian: prometheus) accepts the metrics and the alert rules', async (t) => {
+  const { text: input } = await scrape(await readyNode(t));
+  for (const args of [['metrics'], ['rules', ALERTS]]) {
+    const { status, stderr, error } = spawnSync('promtool', ['check', ...args], { encoding: 'utf8', input });
+    t.is(status, 0, stderr || error?.message);
+  }
+});
