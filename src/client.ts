@@ -43,6 +43,7 @@ export type {
   SwapOptions,
   WriteOptions,
 } from './client/input/request-options.ts';
+export type { TlsOptions } from './client/input/tls-options.ts';
 export type { LockWanted } from './client/locks/held-lock.ts';
 export { Lock, type ReleaseOptions } from './client/locks/lock.ts';
 export { LockGroup } from './client/locks/lock-group.ts';

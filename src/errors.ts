@@ -71,7 +71,8 @@ export type Code =
   | 'KV_FENCED'
   | 'KV_FENCE_PARTITION'
   | 'KV_DEADLOCK'
-  | 'KV_STORE';
+  | 'KV_STORE'
+  | 'KV_TLS';
 
 export const codes: Readonly<Record<Code, CodeInfo>> = {
   KV_USAGE: row(1, false, 'not-done', usage, 'An option or argument is wrong; the message names it.'),
@@ -192,6 +193,13 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
     'not-done',
     error,
     'A store or a backup cannot be used: damaged, newer, or of another cluster; the message says which.',
+  ),
+  KV_TLS: row(
+    37,
+    false,
+    'not-done',
+    error,
+    'One side speaks TLS and the other does not, or a certificate is refused; the message says which.',
   ),
 };
 

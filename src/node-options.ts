@@ -28,8 +28,9 @@ import {
   usualPartitions,
   usualSettings,
 } from './node/settings.ts';
+import { type NodeTlsOptions, tlsFilesOf, tlsKinds } from './tls-options.ts';
 
-export interface NodeOptions {
+export interface NodeOptions extends NodeTlsOptions {
   /** All members, own address included: `host`, `host:port`, `[v6]:port`. None: a cluster of one. */
   readonly peers?: readonly string[];
   /**
@@ -142,6 +143,7 @@ const startNodeTable: OptionTable<NodeOptions> = new OptionTable('startNode', {
   cluster: text,
   secret: bytes,
   insecure: flag,
+  ...tlsKinds,
   replicas: anything,
   min: anything,
   partitions: anything,
@@ -167,6 +169,7 @@ const startNodeTable: OptionTable<NodeOptions> = new OptionTable('startNode', {
 export interface CheckedNodeOptions {
   readonly settings: NodeSettings;
   readonly listen: Address;
+  readonly tls: ReturnType<typeof tlsFilesOf>;
   /** The state directory; null: none. */
   readonly data: string | null;
   readonly store: { readonly place: StorePlace; readonly adopt: string | null } | null;
@@ -294,7 +297,7 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
   const workerThreads = whole('worker-threads', options.workerThreads ?? defaultWorkerThreads(), 0, WORKER_THREADS_MAX);
   const dnsServers = dnsServersOf(options.dnsServers ?? []);
   const logLevel = oneOf('log-level', options.logLevel ?? 'info', logLevels);
-  return { settings, listen, data, store, dnsServers, workerThreads, logLevel };
+  return { settings, listen, tls: tlsFilesOf(options), data, store, dnsServers, workerThreads, logLevel };
 }
 
 function usage(message: string): KeyvalError {

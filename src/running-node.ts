@@ -5,13 +5,15 @@ import type { Turn } from './base/turn.ts';
 import { Client } from './client/client.ts';
 import { firstConnection } from './client/first-connection.ts';
 import { systemPorts } from './client/index.ts';
-import { type ConnectOptions, clientSettings } from './client/input/options.ts';
+import { type ClientSettings, type ConnectOptions, clientSettings } from './client/input/options.ts';
 import type { KeyvalError } from './errors.ts';
 import type { Acceptor } from './io/acceptor.ts';
 import { connectInMemory } from './io/memory-channel.ts';
+import type { NodeTls } from './io/node-tls.ts';
 import type { StateDirectory } from './io/state-directory.ts';
 import type { NodeStore } from './io/store/node-store.ts';
 import { tcpTransport } from './io/tcp-transport.ts';
+import { loadTls } from './io/tls-client.ts';
 import type { Node } from './node/node.ts';
 
 /** Requests under way get this long when a node closes. */
@@ -32,15 +34,24 @@ export class RunningNode implements AsyncDisposable {
   readonly #secret: Uint8Array | null;
   readonly #directory: StateDirectory | null;
   readonly #store: NodeStore | null;
+  readonly #tls: NodeTls | null;
   #closing: Promise<void> | null = null;
 
   /** @internal */
-  constructor(node: Node, acceptor: Acceptor, turn: Turn, directory: StateDirectory | null, store: NodeStore | null) {
+  constructor(
+    node: Node,
+    acceptor: Acceptor,
+    turn: Turn,
+    directory: StateDirectory | null,
+    store: NodeStore | null,
+    tls: NodeTls | null,
+  ) {
     this.#node = node;
     this.#acceptor = acceptor;
     this.#turn = turn;
     this.#directory = directory;
     this.#store = store;
+    this.#tls = tls;
     this.#secret = node.context.settings.secret;
     this.address = node.context.settings.address;
     this.log = node.context.ports.log;
@@ -68,17 +79,29 @@ export class RunningNode implements AsyncDisposable {
       { cluster, ...secret, ...options },
       `${this.address} (in process)`,
     );
-    const client = new Client<V>(settings, { ...systemPorts(), transport: this.#transport(), turn: this.#turn });
+    const client = new Client<V>(this.#withTls(settings), {
+      ...systemPorts(),
+      transport: this.#transport(),
+      turn: this.#turn,
+    });
     await firstConnection(client, settings.connectTimeoutMs, options.signal);
     return client;
+  }
+
+  /** A client without TLS options of its own calls other nodes as this node does. */
+  #withTls<V>(settings: ClientSettings<V>): ClientSettings<V> {
+    if (settings.tls !== null) loadTls(settings.tls);
+    if (settings.tls !== null || this.#tls === null) return settings;
+    // The renewal thread reaches even this node through a socket.
+    return { ...settings, tls: this.#tls.settings(), renewal: this.#tls.trustsItself ? settings.renewal : 'main' };
   }
 
   /** Memory for the own address, TCP for all others. */
   #transport(): Transport {
     const accept = (channel: Channel): ChannelHandler => this.#node.accept(channel);
     return {
-      connect: (address: Address, handlerOf, timeoutMs) => {
-        if (formatAddress(address) !== this.address) return tcpTransport.connect(address, handlerOf, timeoutMs);
+      connect: (address: Address, handlerOf, timeoutMs, tls) => {
+        if (formatAddress(address) !== this.address) return tcpTransport.connect(address, handlerOf, timeoutMs, tls);
         if (this.#closing !== null) return Promise.reject(new Error('the node was closed'));
         return Promise.resolve(connectInMemory(this.address, accept, handlerOf));
       },
@@ -93,6 +116,7 @@ export class RunningNode implements AsyncDisposable {
 
   async #close(): Promise<void> {
     this.#acceptor.close();
+    this.#tls?.close();
     await this.#node.stop(CLOSE_GRACE_MS);
     await this.#node.context.ports.workers.close();
     await this.#node.context.ports.liveness?.close();

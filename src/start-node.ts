@@ -7,7 +7,7 @@ import { isWeakSecret, WEAK_SECRET } from './base/weak-secret.ts';
 import type { KeyvalError } from './errors.ts';
 import type { HealthSource } from './http/http-health.ts';
 import { HttpResponder } from './http/http-responder.ts';
-import { type Acceptor, listen } from './io/acceptor.ts';
+import { type Acceptor, listen, type OnHttp } from './io/acceptor.ts';
 import { systemClock, systemTimers } from './io/clock.ts';
 import { HeldElsewhere } from './io/directory-lock.ts';
 import { LivenessThread } from './io/liveness-thread.ts';
@@ -15,6 +15,7 @@ import { createLog } from './io/log.ts';
 import { lookUpsOf } from './io/look-ups.ts';
 import { machineMemoryBytes, usualMemoryLimit } from './io/machine-memory.ts';
 import { multicastOf } from './io/multicast.ts';
+import { NodeTls } from './io/node-tls.ts';
 import { type OpenFiles, openFiles } from './io/open-files.ts';
 import { withOwnPeer } from './io/own-peer.ts';
 import { processFacts } from './io/process-facts.ts';
@@ -43,10 +44,21 @@ const BUSY_TURN = 4;
 export async function startNode(options: NodeOptions = {}): Promise<RunningNode> {
   const checked = limited(checkNodeOptions(await withOwnPeer(options), version), options.maxMemoryBytes);
   const log = createLog(checked.logLevel);
+  const tls = checked.tls && new NodeTls(checked.tls, checked.settings, log);
+  try {
+    return await startWhenFree(checked, log, tls);
+  } catch (error) {
+    tls?.close();
+    throw error;
+  }
+}
+
+/** Waits for a state directory whose holder may be ending. */
+async function startWhenFree(checked: CheckedNodeOptions, log: Log, tls: NodeTls | null): Promise<RunningNode> {
   const beganMs = systemClock.monotonicMs();
   for (let isTold = false; ; isTold = true) {
     try {
-      return await start(checked, log);
+      return await start(checked, log, tls);
     } catch (error) {
       const { cause, message } = error as KeyvalError;
       if (!(cause instanceof HeldElsewhere) || systemClock.monotonicMs() - beganMs >= cause.patienceMs) throw error;
@@ -63,15 +75,16 @@ function limited(checked: CheckedNodeOptions, asked: number | undefined): Checke
   return { ...checked, settings: { ...checked.settings, memoryBytesMax: usualMemoryLimit(machineMemoryBytes()) } };
 }
 
-async function start(asked: CheckedNodeOptions, log: Log): Promise<RunningNode> {
+async function start(asked: CheckedNodeOptions, log: Log, tls: NodeTls | null): Promise<RunningNode> {
   const early: { node: Node | null } = { node: null };
   const files = openFiles();
   const checked = { ...asked, settings: { ...asked.settings, connectionsFit: fitting(files, asked.settings) } };
   const acceptor = await listen(
     checked.listen,
     (channel) => (early.node as Node).accept(channel),
-    () => new HttpResponder(healthOf(early.node as Node)),
+    (socket) => answerProbe(socket, new HttpResponder(healthOf(early.node as Node))),
     { connectionsMax: files.connectionsMax, turnedAway: (from) => early.node?.turnedAway(from) },
+    tls?.server,
   );
   // A client that connects from here on is accepted behind this turn: up to there nothing may wait.
   const opened: { directory: StateDirectory | null } = { directory: null };
@@ -79,7 +92,7 @@ async function start(asked: CheckedNodeOptions, log: Log): Promise<RunningNode> 
     opened.directory = checked.data === null ? null : StateDirectory.open(resolve(checked.data));
     logBeginning(checked, opened.directory, log);
     logOpenFiles(files, checked.settings, log);
-    const { node, running } = run(checked, acceptor, opened.directory, log);
+    const { node, running } = run(checked, acceptor, opened.directory, log, tls);
     early.node = node;
     return running;
   } catch (error) {
@@ -109,6 +122,7 @@ function run(
   acceptor: Acceptor,
   directory: StateDirectory | null,
   log: Log,
+  tls: NodeTls | null,
 ): { readonly node: Node; readonly running: RunningNode } {
   const stored = checked.store && nodeStore({ ...checked.store, version }, directory?.path ?? null, log);
   const turn = new Turn(systemTimers.atTurnEnd, { soon: systemTimers.soon, busyAt: BUSY_TURN, lingers: 2 });
@@ -120,6 +134,7 @@ function run(
   const liveness = new LivenessThread({
     host: checked.listen.host,
     secret: checked.settings.secret,
+    tls: tls?.settings() ?? null,
     onFailure: (message) =>
       log.write('error', 'liveness thread failed: stalls of this node look like its end', { message }),
   });
@@ -128,7 +143,7 @@ function run(
     timers: systemTimers,
     random: systemRandom,
     crypto: systemCrypto,
-    transport: tcpTransportOf(checked.listen.host),
+    transport: tls?.transportOf(checked.listen.host) ?? tcpTransportOf(checked.listen.host),
     log,
     turn,
     workers,
@@ -140,9 +155,21 @@ function run(
     openBulkWriter: () => bulkWriter(running),
     processFacts,
   });
-  const running: RunningNode = new RunningNode(node, acceptor, turn, directory, stored);
+  const running: RunningNode = new RunningNode(node, acceptor, turn, directory, stored, tls);
   node.start();
   return { node, running };
+}
+
+const PROBE_MS_MAX = 5000;
+
+/** One answer, then the end. */
+function answerProbe(socket: Parameters<OnHttp>[0], responder: HttpResponder): void {
+  const timer = systemTimers.after(PROBE_MS_MAX, () => socket.destroy());
+  socket.on('close', () => timer.cancel()).on('end', () => socket.end());
+  socket.on('data', (chunk: Uint8Array) => {
+    const answer = socket.writableEnded ? null : responder.received(chunk);
+    if (answer !== null) socket.end(answer);
+  });
 }
 
 /**

@@ -40,6 +40,12 @@ export const IN_PROCESS = 'in-process:0';
 export interface Channel {
   /** Where the other side is, for logs and errors: `host:port`. */
   readonly remoteAddress: string;
+  /** Of an accepted channel this and the next two are known with its first chunk. */
+  readonly isTls?: boolean;
+  /** The common name of a verified client certificate. */
+  readonly certificateName?: string | null;
+  /** Why it must not log in: TLS is missing or unfinished, or its certificate is bad. */
+  readonly tlsFault?: string | null;
   /**
    * Hands over `bytes`. True: all of them are gone, the caller may reuse the memory at once. False: they must stay as
    * they are until `drained` is called.
@@ -65,15 +71,43 @@ export interface ChannelHandler {
   ended(error: Error | null): void;
 }
 
+/** In PEM form: the authorities that are trusted, the own certificate and its key. */
+export type TlsTexts = { [Part in 'ca' | 'cert' | 'key']?: string | undefined };
+
+/** A node's files by their paths, and whether it refuses plain text. */
+export interface NodeTlsFiles {
+  readonly cert: string;
+  readonly key: string;
+  readonly ca: string | undefined;
+  readonly isRequired: boolean;
+}
+
+/** How a caller speaks TLS. Plain data: it is sent to threads. */
+export interface TlsSettings {
+  /** As given, or as the files had them when they could last be used. */
+  texts: TlsTexts;
+  /** Paths, read for each connection. */
+  readonly files: Readonly<TlsTexts>;
+  /** `--tls allow`: a node that answers without TLS is called again in plain text. */
+  readonly allowsPlain: boolean;
+}
+
 /** Opens channels to other processes. */
 export interface Transport {
-  /** Resolves with an open channel; rejects with the system's error. `handlerOf` is called once, before any data. */
-  connect(address: Address, handlerOf: (channel: Channel) => ChannelHandler, timeoutMs: number): Promise<Channel>;
+  /** Resolves with an open channel; rejects with the system's error or KV_TLS. `handlerOf` is called once, before any data. */
+  connect(
+    address: Address,
+    handlerOf: (channel: Channel) => ChannelHandler,
+    timeoutMs: number,
+    tls?: TlsSettings | null,
+  ): Promise<Channel>;
 }
 
 export interface Address {
   readonly host: string;
   readonly port: number;
+  /** The name that was looked up to find `host`: a certificate may name either. */
+  readonly foundAs?: string;
 }
 
 /** What names lead to now. Both reject with an Error whose message says why. */

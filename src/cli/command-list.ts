@@ -22,6 +22,7 @@ const loaders: Readonly<Record<string, () => Promise<Command>>> = {
   connections: async () => (await import('./commands/connections.ts')).connections,
   cluster: async () => (await import('./commands/cluster.ts')).cluster,
   ping: async () => (await import('./commands/ping.ts')).ping,
+  tls: async () => (await import('./commands/tls.ts')).tls,
   completion: async () => (await import('./commands/completion.ts')).completion(loadCommands),
 };
 

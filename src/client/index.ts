@@ -6,6 +6,7 @@ import { systemClock, systemTimers, threadOriginMs } from '../io/clock.ts';
 import { programEnd } from '../io/program-end.ts';
 import { systemCrypto, systemRandom } from '../io/random.ts';
 import { tcpTransport } from '../io/tcp-transport.ts';
+import { loadTls } from '../io/tls-client.ts';
 import { tracedTo } from './call-traces.ts';
 import { Client } from './client.ts';
 import type { ClientPorts } from './connection/node-link.ts';
@@ -16,8 +17,8 @@ import { RenewalThread } from './renewal/thread.ts';
 
 /**
  * Connects to a cluster through any of its nodes: `keyval://host,host:port`, a `URL`, or a list of endpoints. The secret may
- * stand in the URL: `keyval://:SECRET@host`.
- * @throws KeyvalError KV_UNREACHABLE, KV_UNAUTHORIZED, KV_WRONG_CLUSTER, KV_USAGE
+ * stand in the URL: `keyval://:SECRET@host`. `keyvals://` speaks TLS.
+ * @throws KeyvalError KV_UNREACHABLE, KV_UNAUTHORIZED, KV_WRONG_CLUSTER, KV_TLS, KV_USAGE
  */
 export async function connect(
   endpoints: Endpoint | readonly Endpoint[],
@@ -38,6 +39,7 @@ export async function connect<V>(
   const settings = clientSettings(endpoints, options, `${hostname()}:${process.pid}`);
   if (options.signal?.aborted)
     throw new KeyvalError('KV_ABORTED', 'aborted before connecting', { cause: options.signal.reason });
+  if (settings.tls !== null) loadTls(settings.tls);
   const client = new Client<V>(settings, systemPorts());
   const connected = firstConnection(client, settings.connectTimeoutMs, options.signal);
   await (settings.traceCalls ? tracedTo(connect as () => unknown, connected) : connected);

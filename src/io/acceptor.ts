@@ -1,9 +1,12 @@
 /** The one accept loop of a node: hands every connection to the handler of its protocol. */
-import { createServer, type Server, type Socket } from 'node:net';
+import { createServer, type Server } from 'node:net';
 import { formatAddress } from '../base/address.ts';
 import type { Address, Channel, ChannelHandler } from '../base/ports.ts';
 import { KeyvalError } from '../errors.ts';
-import { attachAccepted, type TextResponder } from './tcp-transport.ts';
+import { type OnHttp, sortAccepted } from './first-byte.ts';
+import type { TlsServer } from './tls-server.ts';
+
+export type { HttpFacts, OnHttp } from './first-byte.ts';
 
 const BACKLOG = 1024;
 
@@ -21,18 +24,19 @@ export interface Crowd {
 }
 
 /**
- * Listens on `address`. `openText` is for those who do not speak in frames.
+ * Listens on `address`. `accept` gets every connection; its channel ends if `onHttp` takes the socket over.
  * @throws KeyvalError KV_ADDRESS_IN_USE; KV_USAGE when the address is not this machine's
  */
 export function listen(
   address: Address,
   accept: (channel: Channel) => ChannelHandler,
-  openText: (() => TextResponder) | null = null,
+  onHttp: OnHttp | null = null,
   crowd: Crowd | null = null,
+  tls: TlsServer | null = null,
 ): Promise<Acceptor> {
   return new Promise((resolve, reject) => {
-    const server = createServer({ noDelay: true, allowHalfOpen: true, pauseOnConnect: true }, (socket: Socket) =>
-      attachAccepted(socket, accept, openText),
+    const server = createServer({ noDelay: true, allowHalfOpen: true }, (socket) =>
+      sortAccepted(socket, { accept, onHttp, tls }),
     );
     // It may come again later, for one connection that could not be accepted: that must end nobody.
     server.on('error', (error: NodeJS.ErrnoException) => reject(explain(error, address)));

@@ -3,6 +3,7 @@
  * The thread is started when there is somebody to tell. Without it, should it fail, a stall looks like the node's end.
  */
 import { Worker } from 'node:worker_threads';
+import type { TlsSettings } from '../base/ports.ts';
 import type { HelloFields } from '../protocol/login.ts';
 import type { LivenessPeers, LivenessWork } from './liveness-worker.ts';
 import { ownStart, programOf } from './threads.ts';
@@ -11,6 +12,7 @@ export interface LivenessOptions {
   /** Where the node listens. */
   readonly host: string;
   readonly secret: Uint8Array | null;
+  readonly tls?: TlsSettings | null;
   /** Told once: the thread has ended by itself. */
   readonly onFailure: (message: string) => void;
   /** The file that the thread runs; for tests. */
@@ -43,9 +45,14 @@ export class LivenessThread {
   }
 
   #start(): Worker {
-    const { host, secret, filename = programOf('liveness-worker') } = this.#options;
+    const { host, secret, tls = null, filename = programOf('liveness-worker') } = this.#options;
     // Of a view the whole memory behind it would be copied, whatever else is in it.
-    const work: LivenessWork = { rounds: this.#rounds, host, secret: secret === null ? null : Uint8Array.from(secret) };
+    const work: LivenessWork = {
+      rounds: this.#rounds,
+      host,
+      tls,
+      secret: secret === null ? null : Uint8Array.from(secret),
+    };
     const worker = new Worker(new URL(filename, import.meta.url), {
       name: 'keyval liveness',
       ...ownStart(),

@@ -4,6 +4,7 @@
  */
 import { performance } from 'node:perf_hooks';
 import { parentPort, workerData } from 'node:worker_threads';
+import type { TlsSettings } from '../base/ports.ts';
 import { Turn } from '../base/turn.ts';
 import type { HelloFields } from '../protocol/login.ts';
 import { systemTimers } from './clock.ts';
@@ -18,6 +19,7 @@ export interface LivenessWork {
   /** Where the node listens. */
   readonly host: string;
   readonly secret: Uint8Array | null;
+  readonly tls: TlsSettings | null;
 }
 
 /** Whom to tell from now on, and how to log in there. */
@@ -26,8 +28,12 @@ export interface LivenessPeers {
   readonly hello: HelloFields;
 }
 
-const { rounds, host, secret } = workerData as LivenessWork;
-const linkHost: LivenessLinkHost = { transport: tcpTransportOf(host), turn: new Turn(systemTimers.atTurnEnd), secret };
+const { rounds, host, secret, tls } = workerData as LivenessWork;
+const linkHost: LivenessLinkHost = {
+  transport: tcpTransportOf(host, tls),
+  turn: new Turn(systemTimers.atTurnEnd),
+  secret,
+};
 const links = new Map<string, LivenessLink>();
 let self: HelloFields | null = null;
 

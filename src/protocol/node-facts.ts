@@ -42,6 +42,8 @@ export interface ConnectionFacts {
   readonly memoryBytes: number;
   /** It is not read at present: replies pile up, or it waits for its turn. */
   readonly paused: boolean;
+  /** It is encrypted. Older nodes do not say. */
+  readonly tls?: boolean;
 }
 
 /** A node's durable store. */

@@ -78,12 +78,18 @@ test.serial('keyval --print-config needs no command', async (t) => {
     cluster: 'blue',
     'secret-file': null,
     timeout: 3000,
+    'tls-ca': null,
+    'tls-cert': null,
+    'tls-key': null,
     output: 'json',
     $from: {
       endpoints: 'environment KEYVAL_ENDPOINTS',
       cluster: 'flag --cluster',
       'secret-file': 'default',
       timeout: `file ${file}`,
+      'tls-ca': 'default',
+      'tls-cert': 'default',
+      'tls-key': 'default',
       output: `file ${file}`,
     },
   });

@@ -1,4 +1,6 @@
 /** A node that has nothing but a cluster map: lets clients in on a real socket and answers them what it says. */
+
+import { readFileSync } from 'node:fs';
 import type { ExecutionContext } from 'ava';
 import { parseAddress } from '../../src/base/address.ts';
 import type { Address, Channel, ChannelHandler } from '../../src/base/ports.ts';
@@ -7,12 +9,14 @@ import type { Command } from '../../src/cluster/commands.ts';
 import { routingOf } from '../../src/cluster/electorate.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
 import { listen } from '../../src/io/acceptor.ts';
+import { TlsServer } from '../../src/io/tls-server.ts';
 import { answerClusterFrame, type ClusterHost } from '../../src/node/admin/cluster-requests.ts';
 import { NOBODY } from '../../src/node/connection/connection.ts';
 import type { ControlStatus } from '../../src/node/control/host.ts';
 import { encodeTable } from '../../src/protocol/hello-codec.ts';
 import { FRAME_LENGTH_MAX, PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 import * as op from '../../src/protocol/opcode.ts';
+import { tlsFilesOf } from '../../src/tls-options.ts';
 import { bytes, frame, number, type PlainFrame, readStream } from '../../tools/fuzz/world/frames.ts';
 import { controlOf } from './cluster-maps.ts';
 import { encoded, encodedBody } from './encode.ts';
@@ -42,7 +46,16 @@ export class MapNode implements ClusterHost {
 
   static async on(t: ExecutionContext, address: string, clusterMap: ClusterMap | null): Promise<MapNode> {
     const node = new MapNode(address, clusterMap);
-    const acceptor = await listen(parseAddress(address) as Address, (channel) => node.#accept(channel));
+    const files = tlsFilesOf({}); // there are some under `npm run test:tls`
+    const tls =
+      files && new TlsServer({ cert: readFileSync(files.cert, 'utf8'), key: readFileSync(files.key, 'utf8') }, true);
+    const acceptor = await listen(
+      parseAddress(address) as Address,
+      (channel) => node.#accept(channel),
+      null,
+      null,
+      tls,
+    );
     t.teardown(() => acceptor.close());
     return node;
   }

@@ -7,7 +7,7 @@ import { connect, createServer, type Socket } from 'node:net';
 import test from 'ava';
 import { Turn } from '../../src/base/turn.ts';
 import { systemTimers } from '../../src/io/clock.ts';
-import { attachSocket } from '../../src/io/tcp-transport.ts';
+import { SocketChannel } from '../../src/io/socket-channel.ts';
 import { DecodeStatus, FrameDecoder } from '../../src/protocol/frame-decoder.ts';
 import { PING } from '../../src/protocol/opcode.ts';
 import { sendFragments } from '../../src/protocol/pieces.ts';
@@ -93,7 +93,7 @@ test('a writer queue keeps large values and small frames apart on a real socket'
   const value = new Uint8Array(40 * PIECE_BYTES).fill(7);
   const chunks = await sentOverTcp(async (socket) => {
     let queue: WriterQueue | null = null;
-    attachSocket(socket, (channel) => {
+    new SocketChannel(socket.resume(), (channel) => {
       const made = new WriterQueue(channel, new Turn(systemTimers.atTurnEnd));
       queue = made;
       return { received: () => undefined, drained: () => made.drained(), ended: () => made.close() };

@@ -6,8 +6,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import test from 'ava';
+import { Certificates } from '../../tools/certificates.ts';
 import { installed, publishedFiles } from '../helpers/installed-package.ts';
-import { FileNode } from '../helpers/node.ts';
+import { FileNode, readyNode } from '../helpers/node.ts';
 
 const require = createRequire(import.meta.url);
 const run = promisify(execFile);
@@ -21,7 +22,7 @@ test.before('build and list', async () => {
 /** Ends when the node has heard of the thread, too. */
 const main = `
 async function main() {
-  const kv = await connect(process.argv[2], { name: process.argv[3] });
+  const kv = await connect(process.argv[2], { name: process.argv[3], tls: process.argv[4] && { caFile: process.argv[4] } });
   kv.on('warning', (error) => console.log(error.message));
   await kv.put('greeting', 'hello');
   const lock = await kv.lock('greeting', { fetch: true });
@@ -68,6 +69,10 @@ for (const [title, bundle, format, source] of [
     const { address } = await server.node();
     const { stdout, stderr } = await run(process.execPath, [join(folder, file as string), address, title]);
     t.deepEqual([stdout, stderr], ['hello true\n', '']);
+    using certificates = new Certificates();
+    const secured = await readyNode(t, certificates.options);
+    const args = [join(folder, file as string), secured.address, title, certificates.options.tlsCa];
+    t.is((await run(process.execPath, args)).stdout, 'hello true\n', 'over TLS');
   });
 }
 

@@ -20,6 +20,11 @@ export const cores = ['store', 'lock', 'replication', 'cluster', 'raft'] as cons
 /** The edges a client runs on: real sockets, clocks and randomness. They are all of io/ that its entry point loads. */
 export const clientEdges: readonly string[] = [
   'io/tcp-transport.ts',
+  'io/socket-channel.ts',
+  'io/tls-client.ts',
+  'io/tls-context.ts',
+  'io/watched-file.ts',
+  'io/file-trouble.ts',
   'io/clock.ts',
   'io/random.ts',
   'io/program-end.ts',
@@ -66,7 +71,12 @@ export const layers: readonly Layer[] = [
     packages: true,
   },
   ...clientEdges.map(
-    (files): Layer => ({ files, may: ['base/ports.ts', ...clientEdges], builtins: 'all', packages: false }),
+    (files): Layer => ({
+      files,
+      may: ['base/ports.ts', 'errors.ts', ...clientEdges],
+      builtins: 'all',
+      packages: false,
+    }),
   ),
   { files: 'io/store/', may: ['io/', 'base/', 'durable/', 'protocol/', 'errors.ts'], builtins: 'all', packages: true },
   {
@@ -126,10 +136,11 @@ export const layers: readonly Layer[] = [
   },
   {
     files: 'node-options.ts',
-    may: ['base/', 'durable/', 'node/', 'errors.ts'],
+    may: ['base/', 'durable/', 'node/', 'tls-options.ts', 'errors.ts'],
     builtins: 'pure',
     packages: false,
   },
+  { files: 'tls-options.ts', may: ['base/', 'errors.ts'], builtins: 'none', packages: false },
   { files: 'version.ts', may: [], builtins: 'pure', packages: false },
   {
     files: 'running-node.ts',
@@ -178,6 +189,7 @@ export const layers: readonly Layer[] = [
     files: 'cli/',
     may: [
       'cli/',
+      'tls-options.ts',
       'index.ts',
       'start-node.ts',
       'node-options.ts',

@@ -4,6 +4,7 @@
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { Certificates } from '../certificates.ts';
 import { machineFacts } from '../figures.ts';
 import { decimal, flag, oneOf, runTool, someOf, text, usage, whole } from '../options.ts';
 import { isRedisInstalled } from '../redis.ts';
@@ -32,6 +33,7 @@ await runTool(
       keys: whole('keys stored before', 100_000, 1, 10_000_000),
       port: whole('port of the nodes; the next free one is taken', 26_234, 1, 65_000),
       against: text('another checkout, with its dependencies: measured in turn with this one, nodes and client', null),
+      tls: flag('also three nodes and a client that speak TLS, measured in turn with those that do not'),
       peers: flag('also Redis through ioredis, and redlock, on servers that it starts, and only what these can do'),
       cpuProf: text(
         'folder for CPU profiles of the client and of one node; costs time, so the figures do not count',
@@ -52,6 +54,10 @@ await runTool(
     const startedAt = new Date().toISOString();
     await using started = new AsyncDisposableStack();
     const contenders = [started.use(await keyval('keyval', { checkout: root, port, keys, cpuProf }))];
+    if (options.tls) {
+      const tls = started.use(new Certificates());
+      contenders.push(started.use(await keyval('keyval over TLS', { checkout: root, port, keys, cpuProf: null, tls })));
+    }
     if (against !== null) {
       contenders.push(
         started.use(await keyval('the other checkout', { checkout: resolve(against), port, keys, cpuProf: null })),

@@ -1,5 +1,6 @@
 /** Who is measured: each has a process for its client, and servers of its own. */
 import { join } from 'node:path';
+import type { Certificates } from '../certificates.ts';
 import { Child } from '../child.ts';
 import { ServingCluster } from '../start/serving-cluster.ts';
 import type { Operation } from './cases.ts';
@@ -52,13 +53,19 @@ export interface KeyvalOptions {
   readonly keys: number;
   /** Folder for CPU profiles of the client and of one node; null: none are made. */
   readonly cpuProf: string | null;
+  readonly tls?: Certificates;
 }
 
 /** Three nodes and a client of one checkout. */
-export async function keyval(name: string, { checkout, port, keys, cpuProf }: KeyvalOptions): Promise<Contender> {
+export async function keyval(name: string, { checkout, port, keys, cpuProf, tls }: KeyvalOptions): Promise<Contender> {
   const agent = `--import=${new URL('../node-agent.ts', import.meta.url).href}`;
-  const cluster = await ServingCluster.start({ port, checkout, execArgv: cpuProf === null ? [] : [agent] });
-  const args = [checkout, cluster.endpoints.join(','), `${keys}`];
+  const cluster = await ServingCluster.start({
+    port,
+    checkout,
+    args: tls?.args ?? [],
+    execArgv: cpuProf === null ? [] : [agent],
+  });
+  const args = [checkout, cluster.endpoints.join(','), `${keys}`, tls?.options.tlsCa ?? ''];
   const client = await cluster.whileServing(contenderOf(name, './keyval.ts', args));
   let profiles = 0;
   const measure = async (slice: Slice): Promise<Measurement> => {

@@ -1,5 +1,5 @@
 /**
- * A keyval client that measures: `keyval.ts CHECKOUT ENDPOINTS KEYS`. The client is that of the checkout, which may be
+ * A keyval client that measures: `keyval.ts CHECKOUT ENDPOINTS KEYS [CA_FILE]`. The client is that of the checkout, which may be
  * another version than the bench.
  */
 import { join, resolve } from 'node:path';
@@ -10,10 +10,10 @@ import { type Contender, type Repeated, serveContender } from './measure.ts';
 import { KeySpace, lockKeys, type Store, wrongValue } from './store.ts';
 
 serveContender(async (): Promise<Contender> => {
-  const [checkout = '.', endpoints = '', keys = '0'] = process.argv.slice(2);
+  const [checkout = '.', endpoints = '', keys = '0', caFile] = process.argv.slice(2);
   const entry = pathToFileURL(join(resolve(checkout), 'src', 'index.ts')).href;
   const { connect } = (await import(entry)) as typeof import('../../src/index.ts');
-  const client = await connect(endpoints.split(','));
+  const client = await connect(endpoints.split(','), caFile ? { tls: { caFile } } : {});
   const space = new KeySpace(Number(keys));
   await space.fill(client);
   return {

@@ -7,7 +7,9 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { Certificates } from '../certificates.ts';
 import { runTool } from '../options.ts';
+import { hostsOf } from './hosts.ts';
 import { type ChaosOptions, chaosTool, type ScenarioName } from './options.ts';
 import type { Outcome } from './report.ts';
 import { runFaults } from './scenarios/faults.ts';
@@ -44,10 +46,22 @@ async function passes(name: ScenarioName, options: ChaosOptions, stop: AbortSign
   return failures.length === 0;
 }
 
+function certificatesFor({ nodes, port, losses }: ChaosOptions): Certificates {
+  const hosts = hostsOf(nodes, 0, port, 2 * losses);
+  return new Certificates(
+    [...hosts.nodes, ...hosts.spares].flatMap(({ host, address }) => [host, address.replace(/:\d+$/, '')]),
+  );
+}
+
 await runTool(chaosTool, async (options) => {
   const stop = new AbortController();
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.once(signal, () => stop.abort());
-  console.log(`seed ${options.seed}; logs and histories in ${tmpdir()} until all has held`);
+  console.log(
+    `seed ${options.seed}${options.tls ? ', TLS' : ''}; logs and histories in ${tmpdir()} until all has held`,
+  );
+  using certificates = options.tls ? certificatesFor(options) : null;
+  // Nodes, threads and programs of the run inherit them.
+  Object.assign(process.env, certificates?.variables);
   let failed = false;
   for (const name of options.scenario) {
     if (!stop.signal.aborted) failed = !(await passes(name, options, stop.signal)) || failed;

@@ -13,15 +13,29 @@ export const LEASE_MS = 10_000;
 /** The deadline of a request. */
 export const DEADLINE_MS = 5000;
 
+interface Choices {
+  readonly leaseMs?: number;
+  readonly timeoutMs?: number | undefined;
+  /** Turns TLS on; default: as the nodes of the run have it. */
+  readonly caFile?: string | undefined;
+}
+
 /** @throws KeyvalError as `connect` */
 export async function connectFrom(
   host: string,
   endpoints: readonly string[],
   name: string,
-  { leaseMs = LEASE_MS, timeoutMs = DEADLINE_MS }: { leaseMs?: number; timeoutMs?: number | undefined } = {},
+  { leaseMs = LEASE_MS, timeoutMs = DEADLINE_MS, caFile = process.env.KEYVAL_TLS_CA }: Choices = {},
 ): Promise<Client> {
   const renewal = 'main' as const; // the thread would call from another address, past the faults
-  const options = { leaseMs, timeoutMs, connectTimeoutMs: CONNECT_TIMEOUT_MS, name, renewal };
+  const options = {
+    tls: caFile ? { caFile } : false,
+    leaseMs,
+    timeoutMs,
+    connectTimeoutMs: CONNECT_TIMEOUT_MS,
+    name,
+    renewal,
+  };
   const settings = clientSettings<string>(endpoints, options, name);
   const client = new Client<string>(settings, { ...systemPorts(), transport: tcpTransportOf(host) });
   await firstConnection(client, settings.connectTimeoutMs, undefined);

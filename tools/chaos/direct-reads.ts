@@ -90,7 +90,7 @@ export class DirectReader {
     keys: readonly string[],
     routes: boolean,
   ): Promise<DirectReader> {
-    const wire = await Wire.connect(listen);
+    const wire = await Wire.connect(listen, { caFile: process.env.KEYVAL_TLS_CA });
     const heard = await wire.request('HELO', 0, hello({ flags: routes ? HelloFlag.routes : 0, name: 'chaos reads' }));
     if (heard?.opcode !== 'WLCM') throw new Error(`${listen} does not let the tool in: ${told(heard)}`);
     return new DirectReader(wire, writes, keys);

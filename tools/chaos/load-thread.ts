@@ -30,6 +30,8 @@ export interface LoadTask {
   readonly history: string;
   /** The deadline of a request, where it is not as usual. */
   readonly timeoutMs?: number | undefined;
+  /** The clients speak TLS, and trust this authority. */
+  readonly caFile?: string;
 }
 
 /** What is left to judge of the load since it began. */

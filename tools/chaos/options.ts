@@ -19,6 +19,7 @@ export interface ChaosOptions extends FaultCounts {
   readonly port: number;
   /** Null: as long as nothing is wrong with them, histories are not kept. */
   readonly history: string | null;
+  readonly tls: boolean;
   readonly verbose: boolean;
 }
 
@@ -52,6 +53,7 @@ export const chaosTool: Tool<ChaosOptions> = {
     seed: seed('decides which faults and operations come'),
     port: whole('of nodes and relays, on addresses of their own', 27_360, 1024, 65_535),
     history: text('keep the histories as FILE-1, FILE-2, …, that of locks as FILE-locks, for `npm run judge`', null),
+    tls: flag('nodes require TLS, of each other and of clients'),
     verbose: flag('a line for every fault'),
   },
 };

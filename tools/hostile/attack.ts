@@ -30,6 +30,9 @@ export interface Attack {
   run(context: AttackContext): Promise<void>;
 }
 
+/** What must hold for honest clients during an attack. */
+export const HONEST_P99_MS = 50;
+
 /** How long to wait for what must happen; where no times are judged, longer. */
 export const patience: { hangMs: number; lateMs: number } = {
   /** A node that takes longer for anything counts as hanging. */

@@ -9,14 +9,13 @@ import { loadFailures } from '../chaos/report.ts';
 import type { Figures } from '../chaos/watch.ts';
 import { Child } from '../child.ts';
 import { machineTime } from '../machine-time.ts';
-import { type Attack, type Findings, pause } from './attack.ts';
+import { type Attack, type Findings, HONEST_P99_MS, pause } from './attack.ts';
 import type { AttackOrder, AttackOutcome } from './attacker.ts';
 import { factsOf, forgetPeak, type ProcessFacts } from './facts.ts';
 import { startTargets, type Targets } from './targets.ts';
 import { Watch } from './watch.ts';
 
 /** What must hold. */
-const HONEST_P99_MS = 50;
 const GROWTH_BYTES: number = 128 * 1024 * 1024;
 
 /** The nodes and the clients have reached their usual size after this. */

@@ -1,6 +1,8 @@
 /** A socket of the attacker: it sends whatever it is told to, and hears frames. */
 import { EventEmitter } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
+import { connect as connectTls } from 'node:tls';
 import { codeOfWire } from '../../src/errors.ts';
 import { DecodeStatus, FrameDecoder } from '../../src/protocol/frame-decoder.ts';
 import { decodeWelcome, type Welcome } from '../../src/protocol/hello-codec.ts';
@@ -31,6 +33,8 @@ export interface WireOptions {
   readonly from?: string;
   /** Bytes that are read ahead while nobody takes them. */
   readonly readAheadBytes?: number;
+  /** It speaks TLS, and trusts this authority. */
+  readonly caFile?: string | undefined;
 }
 
 export class Wire {
@@ -63,7 +67,7 @@ export class Wire {
   }
 
   /** `address`: host:port. */
-  static connect(address: string, { from, readAheadBytes }: WireOptions = {}): Promise<Wire> {
+  static connect(address: string, { from, readAheadBytes, caFile }: WireOptions = {}): Promise<Wire> {
     const [host = '', port] = address.split(':');
     return new Promise((resolve, reject) => {
       const options = { host, port: Number(port), noDelay: true, timeout: CONNECT_TIMEOUT_MS };
@@ -74,7 +78,10 @@ export class Wire {
       });
       socket.once('error', reject);
       socket.once('timeout', () => socket.destroy(new Error(`no connection to ${address}`)));
-      socket.once('connect', () => resolve(new Wire(socket.setTimeout(0))));
+      socket.once('connect', () => {
+        socket.setTimeout(0);
+        resolve(new Wire(caFile ? connectTls({ socket, host, ca: readFileSync(caFile) }) : socket));
+      });
     });
   }
 

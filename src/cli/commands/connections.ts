@@ -31,6 +31,7 @@ export const connections: Command = {
 };
 
 export function connectionsText(found: readonly NodeConnections[]): string {
+  const hasTls = found.some((node) => node.connections.some(({ tls }) => tls));
   const rows = found.flatMap(({ endpoint, connections: list }) =>
     list.map((facts) => [
       endpoint,
@@ -43,12 +44,13 @@ export function connectionsText(found: readonly NodeConnections[]): string {
       bytesText(facts.unsentBytes),
       bytesText(facts.memoryBytes),
       facts.paused ? 'paused' : 'open',
+      ...(hasTls ? [facts.tls ? 'yes' : 'no'] : []),
     ]),
   );
   const down = found.flatMap(({ endpoint, error }) =>
     error === null ? [] : [`${endpoint} is down: ${error.code}: ${error.message}`],
   );
-  return [fittedTable([HEADINGS, ...rows], YIELDING), down.join('\n')]
+  return [fittedTable([hasTls ? [...HEADINGS, 'TLS'] : HEADINGS, ...rows], YIELDING), down.join('\n')]
     .filter((paragraph) => paragraph !== '')
     .join('\n\n');
 }

@@ -17,6 +17,7 @@ import { configurationOf, type Found, placeText, sourceText } from '../config/co
 import type { Setting } from '../config/kinds.ts';
 import type { RawValues } from '../shared/values.ts';
 import { NODE_FILE_VARIABLE, nodeOptionTable } from './node-option-table.ts';
+import { tlsProblems } from './tls-option-table.ts';
 
 export interface NodeConfiguration {
   /** For `startNode`; of use when there are no problems. */
@@ -47,7 +48,7 @@ export async function nodeConfiguration(
   return {
     options,
     found: whole.checked === null ? [...found.values()] : withDerived(found, whole.checked),
-    problems: [...single, ...whole.problems, ...foreign],
+    problems: [...single, ...whole.problems, ...foreign, ...tlsProblems(whole.checked)],
     summary: whole.checked === null ? '' : summaryOf(whole.checked, found),
   };
 }

@@ -46,6 +46,7 @@ import {
 } from '../config/kinds.ts';
 import { type ConfigOption, yargsOptions } from '../config/option.ts';
 import { flag, type OptionTable, valued } from '../shared/command-line.ts';
+import { tlsOptionTable } from './tls-option-table.ts';
 
 /** An option and the member of NodeOptions that it gives. The secret has none: it is read from its file. */
 export interface NodeOption extends ConfigOption {
@@ -294,6 +295,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     standard: DEFAULT_CLUSTER,
     describe: 'name of the cluster',
   },
+  ...tlsOptionTable,
   {
     name: 'secret-file',
     field: null,

@@ -4,6 +4,7 @@ import { DEFAULT_CLUSTER } from '../../node/settings.ts';
 import { CLUSTER_FORM, CLUSTER_RULE } from '../../node-options.ts';
 import { choice, list, path, text, time } from '../config/kinds.ts';
 import type { ConfigOption } from '../config/option.ts';
+import { clientTlsOptions } from './client-tls.ts';
 import { formats } from './output.ts';
 
 /** The variable that names the file: not that of the nodes, whose file has other members. */
@@ -33,6 +34,7 @@ export const clientOptionTable: readonly ConfigOption[] = [
     standard: null,
     describe: 'file with the secret of the cluster',
   },
+  ...clientTlsOptions,
   {
     name: 'timeout',
     kind: time(1),

@@ -5,6 +5,7 @@ import { connect } from '../../client/index.ts';
 import type { ConnectOptions } from '../../client/input/options.ts';
 import { readSecretFile } from '../../io/files.ts';
 import { DEFAULT_ENDPOINT } from './client-option-table.ts';
+import { tlsOptionOf } from './client-tls.ts';
 import { note } from './streams.ts';
 import type { Values } from './values.ts';
 
@@ -27,6 +28,7 @@ export async function openClient(values: Values, extras: Extras = {}): Promise<B
   if (secret !== null && process.stderr.isTTY && isWeakSecret(secret)) note(WEAK_SECRET);
   return connect(endpoints, {
     codec: 'buffer',
+    ...tlsOptionOf(values),
     connectTimeoutMs: timeoutMs ?? CONNECT_TIMEOUT_MS,
     ...(timeoutMs === undefined ? {} : { timeoutMs }),
     ...(cluster === undefined ? {} : { cluster }),

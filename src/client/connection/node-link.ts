@@ -14,6 +14,7 @@ import type {
   Random,
   TimerHandle,
   Timers,
+  TlsSettings,
   Transport,
 } from '../../base/ports.ts';
 import type { Turn } from '../../base/turn.ts';
@@ -45,6 +46,7 @@ export interface ClientPorts {
 }
 
 export interface LinkOptions {
+  readonly tls?: TlsSettings | null;
   readonly cluster: string;
   readonly name: string;
   readonly secret: Uint8Array | null;
@@ -132,13 +134,16 @@ export class NodeLink implements ChannelHandler {
     const address = parseAddress(this.endpoint);
     try {
       if (address === null) throw new Error('not an address');
-      await this.#ports.transport.connect(address, (channel) => this.#begin(channel), this.#options.connectTimeoutMs);
+      const { connectTimeoutMs, tls } = this.#options;
+      await this.#ports.transport.connect(address, (channel) => this.#begin(channel), connectTimeoutMs, tls);
     } catch (cause) {
       if (this.state === 'closed') return;
       const text = cause instanceof Error ? cause.message : String(cause);
-      this.lastError = new KeyvalError('KV_UNREACHABLE', `${this.endpoint}: ${text}`, { cause });
+      const isRefused = cause instanceof KeyvalError && cause.code === 'KV_TLS';
+      this.lastError = new KeyvalError(isRefused ? 'KV_TLS' : 'KV_UNREACHABLE', `${this.endpoint}: ${text}`, { cause });
       this.#again();
-      this.#owner.linkFailed(this, this.lastError);
+      if (isRefused) this.#owner.linkRefused(this, this.lastError);
+      else this.#owner.linkFailed(this, this.lastError);
     }
   }
 

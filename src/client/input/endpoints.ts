@@ -17,8 +17,8 @@ export interface Endpoints {
 }
 
 /** A comma between endpoints. One in a secret has an @ behind it, before any other URL begins. */
-const COMMA = /,(?!(?:(?!keyval:\/\/).)*@)/is;
-const ENDPOINT = /^\s*(keyval:\/\/)?(?:(.*)@)?(.*?)\/?\s*$/is;
+const COMMA = /,(?!(?:(?!keyvals?:\/\/).)*@)/is;
+const ENDPOINT = /^\s*(keyvals?:\/\/)?(?:(.*)@)?(.*?)\/?\s*$/is;
 /** A zone of IPv6 as URLs write it (RFC 6874). */
 const ZONE = /%25(?=\w+\])/;
 
@@ -38,6 +38,11 @@ export function parseEndpoints(given: Endpoint | readonly Endpoint[]): Endpoints
   });
   if (secrets.size > 1) throw usage('the endpoints name different secrets; a cluster has one');
   return { addresses: [...new Set(addresses)], secret: [...secrets][0] };
+}
+
+/** Whether any of them begins with `keyvals://`: then all nodes are called with TLS. */
+export function asksForTls(given: Endpoint | readonly Endpoint[]): boolean {
+  return [given].flat().some((one) => /(?:^|,)\s*keyvals:\/\//i.test(textOf(one)));
 }
 
 /** The endpoints in a text with commas. */

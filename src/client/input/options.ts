@@ -1,12 +1,14 @@
 /** What `connect` takes, checked and with its defaults. */
-import { bytes, flag, type Kind, number, OptionTable, signal, text } from '../../base/option-table.ts';
+import { anything, bytes, flag, type Kind, number, OptionTable, signal, text } from '../../base/option-table.ts';
+import type { TlsSettings } from '../../base/ports.ts';
 import { bareSecret } from '../../base/secret.ts';
 import { KeyvalError } from '../../errors.ts';
 import { ReadsFlag } from '../../protocol/client-codec.ts';
 import { bufferCodec, type Codec, jsonCodec, stringCodec } from './codecs.ts';
-import { type Endpoint, parseEndpoints } from './endpoints.ts';
+import { asksForTls, type Endpoint, parseEndpoints } from './endpoints.ts';
 import { mustBeLease } from './lock-options.ts';
 import { mustFit } from './request-options.ts';
+import { type TlsOptions, tlsSettingsOf } from './tls-options.ts';
 
 /**
  * `strict`: the latest, whatever clocks do; costs a round between the nodes. `lease`: the latest, as long as clocks run
@@ -45,6 +47,8 @@ export interface ConnectOptions<V = string> {
   readonly releaseOnExit?: boolean | 'exit';
   /** How fresh what is read must be; default: as the nodes were told (--reads). */
   readonly reads?: ReadMode;
+  /** TLS to all nodes, whose certificates are always verified. Default: true with `keyvals://`. */
+  readonly tls?: boolean | TlsOptions;
   /** Name of the cluster; default `keyval`. */
   readonly cluster?: string;
   /** Shared secret, when the nodes have one (--secret-file); before one that stands in a URL. */
@@ -76,6 +80,7 @@ const connectTable: OptionTable<ConnectOptions<never>> = new OptionTable('connec
   hangBudgetMs: number,
   releaseOnExit: { words: "true, false or 'exit'", fits: (value) => typeof value === 'boolean' || value === 'exit' },
   reads: text,
+  tls: anything,
   cluster: text,
   secret: bytes,
   name: text,
@@ -94,6 +99,7 @@ export interface ClientSettings<V> {
   readonly releaseOnExit: boolean | 'exit';
   /** `ReadsFlag` of every read that does not say otherwise. */
   readonly readFlags: number;
+  readonly tls: TlsSettings | null;
   readonly cluster: string;
   readonly secret: Uint8Array | null;
   readonly name: string;
@@ -122,6 +128,7 @@ export function clientSettings<V>(
     hangBudgetMs: hangBudgetOf(options.hangBudgetMs ?? usualHangBudget(leaseMs)),
     releaseOnExit: options.releaseOnExit ?? 'exit',
     readFlags: readFlagsOf(options.reads, ReadsFlag.byNode),
+    tls: tlsSettingsOf(options.tls, asksForTls(endpoints)),
     cluster: options.cluster ?? 'keyval',
     secret: secretOf(options.secret ?? secret),
     name: options.name ?? defaultName,

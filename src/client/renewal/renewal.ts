@@ -66,6 +66,7 @@ export class Renewal {
       endpoints: [...new Set([...members, ...endpoints])],
       // Of a view the whole memory behind it would be copied, whatever else is in it.
       login: {
+        tls: login.tls ?? null,
         cluster,
         name,
         connectTimeoutMs,

@@ -206,6 +206,7 @@ export class Connections {
       unsentBytes: connection.queue.queuedBytes,
       memoryBytes: connection.memoryBytes + this.#uploads.bytesOf(connection),
       paused: connection.paused,
+      tls: connection.channel.isTls === true,
     };
   }
 

@@ -86,6 +86,7 @@ export class LoginHandler implements FrameHandler {
   #hello(connection: Connection, body: Uint8Array): void {
     const { settings, ports, stopping } = this.#context;
     const hello = decodeHello(body);
+    checkTls(connection, hello);
     const { secret, address } = settings;
     if (stopping) {
       throw new KeyvalError('KV_STOPPING', `${secret === null ? address : 'the node'} is stopping; ask another one`);
@@ -146,7 +147,7 @@ export class LoginHandler implements FrameHandler {
 
   badLength(connection: Connection, length: number): void {
     const text = `a frame of ${length} bytes was announced; 8 to ${LOGIN_FRAME_LENGTH_MAX} are allowed before the login`;
-    this.#fail(connection, 0, 'KV_BAD_FRAME', text);
+    this.#fail(connection, 0, 'KV_BAD_FRAME', connection.channel.tlsFault ?? text);
   }
 
   #fail(connection: Connection, messageId: number, code: Code, message: string): void {
@@ -167,11 +168,14 @@ export class LoginHandler implements FrameHandler {
 
   /** The login has taken too long. */
   tooLate(connection: Connection): void {
+    if (connection.channel.tlsFault && connection.bytesIn === 0) return connection.destroy();
     this.#fail(connection, 0, 'KV_DEADLINE', `no login within ${LOGIN_TIMEOUT_MS} ms`);
     connection.endSoon();
   }
 
   closed(connection: Connection): void {
+    const { tlsFault, remoteAddress } = connection.channel;
+    if (tlsFault && connection.bytesIn === 0) this.#strangers.refused(remoteAddress, 'KV_TLS', tlsFault);
     this.#pending.delete(connection.id);
     this.#connections.strangerClosed(connection);
   }
@@ -187,6 +191,13 @@ function checkHello(hello: Hello, isOpen: boolean): void {
     );
   }
   if (hello.role > Role.liveness) throw new KeyvalError('KV_BAD_REQUEST', `HELO: there is no role ${hello.role}`);
+}
+
+/** Callers of older versions would take KV_TLS for a bug. */
+const KV_TLS_SINCE = 4;
+
+function checkTls({ channel: { tlsFault } }: Connection, { version }: Hello): void {
+  if (tlsFault) throw new KeyvalError(version >= KV_TLS_SINCE ? 'KV_TLS' : 'KV_UNAUTHORIZED', tlsFault);
 }
 
 function checkCluster(hello: Hello, settings: NodeSettings): void {

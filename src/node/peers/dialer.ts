@@ -57,6 +57,7 @@ export class Dialer implements FrameHandler {
       );
     } catch (cause) {
       this.#peer.reason = `cannot connect: ${cause instanceof Error ? cause.message : String(cause)}`;
+      if (cause instanceof KeyvalError && cause.code === 'KV_TLS') this.#refused(cause);
       this.#again();
     }
   }

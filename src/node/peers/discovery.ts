@@ -155,7 +155,7 @@ export class Discovery {
     if (lookUps === undefined) throw new Error('there is no way to look up names here');
     if (source.kind === 'srv') return lookUps.services(source.name);
     const hosts = await lookUps.hosts(source.name);
-    return hosts.map((host) => ({ host, port: source.port }));
+    return hosts.map((host) => ({ host, port: source.port, foundAs: source.name }));
   }
 
   // ── who is there ──

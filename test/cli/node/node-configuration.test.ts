@@ -94,6 +94,10 @@ const samples: Readonly<Record<string, readonly (readonly [unknown, Setting])[]>
   'max-connections': [['1', 1], ['2', 2], same(3)],
   'worker-threads': [['0', 0], ['2', 2], same(3)],
   cluster: [same('a'), same('b'), same('c')],
+  'tls-cert': [['a.pem', resolve('a.pem')], same('/b.pem'), same('/c.pem')],
+  'tls-key': [['a.pem', resolve('a.pem')], same('/b.pem'), same('/c.pem')],
+  'tls-ca': [['a.pem', resolve('a.pem')], same('/b.pem'), same('/c.pem')],
+  tls: [same('allow'), same('require'), same('allow')],
   'secret-file': [
     ['package.json', resolve('package.json')],
     ['tsconfig.json', resolve('tsconfig.json')],

@@ -3,6 +3,7 @@ import { type Attack, pause } from '../attack.ts';
 import { bursts } from './bursts.ts';
 import { crowds } from './crowds.ts';
 import { garbage } from './garbage.ts';
+import { handshakes } from './handshakes.ts';
 import { impostors } from './impostors.ts';
 import { tamperedLinks } from './links.ts';
 import { neverRead } from './never-read.ts';
@@ -18,4 +19,5 @@ export const attacks: readonly Attack[] = [
   ...crowds,
   ...impostors,
   tamperedLinks,
+  ...handshakes,
 ];

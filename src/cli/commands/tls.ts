@@ -1,0 +1,72 @@
+/** `keyval tls init|issue FOLDER`: an authority and certificates for a first cluster. It asks no node. */
+import { parseAddress } from '../../base/address.ts';
+import { ExitCode } from '../../errors.ts';
+import { AUTHORITY_DAYS, CertificateAuthority } from '../../io/certificate-authority.ts';
+import type { Command } from '../shared/command.ts';
+import { valued } from '../shared/command-line.ts';
+import { formatOf, printResults } from '../shared/output.ts';
+import { table } from '../shared/table.ts';
+import { usage, type Values } from '../shared/values.ts';
+
+const actions = ['init', 'issue'];
+const DAYS = 730;
+/** So that `keyval` and curl work on the node's own machine. */
+const LOOPBACK = ['localhost', '127.0.0.1', '::1'];
+const CLIENT_FORM = /^[\w.@-]{1,64}$/;
+
+export const tls: Command = {
+  name: 'tls',
+  operands: ['ACTION', 'FOLDER'],
+  choices: { ACTION: actions },
+  summary: `make certificates for TLS: ${actions.join(', ')}`,
+  details: `tls init FOLDER: a new authority (ca.pem, ca.key), and certificates signed by it.
+
+tls issue FOLDER: more certificates from that authority; those of the same names are renewed.
+
+Both need the program openssl. Everybody gets ca.pem; ca.key belongs on no node.`,
+  options: {
+    nodes: valued('a certificate for each of these hosts, as in --peers, with commas'),
+    also: valued("further hosts in each node's certificate: a load balancer, the name of --join dns:"),
+    clients: valued('a client certificate for each of these users, with commas'),
+    days: valued('how long the certificates are valid', `${DAYS}`),
+  },
+  examples: [
+    ['keyval tls init certs --nodes 10.0.0.1,10.0.0.2,10.0.0.3', 'for a cluster of three'],
+    ['keyval tls issue certs --nodes 10.0.0.4 --clients alice', 'one more node, and a user'],
+  ],
+  async run({ operands: [action = '', folder = ''], values }) {
+    if (!actions.includes(action)) throw usage(`unknown action '${action}'; there are ${actions.join(', ')}`);
+    const format = formatOf(values);
+    const [nodes, also, clients] = [hostsOf(values, 'nodes'), hostsOf(values, 'also'), clientsOf(values)];
+    const days = values.whole('days', 1, AUTHORITY_DAYS) ?? DAYS;
+    if (nodes.length + clients.length === 0)
+      throw usage('say whom certificates are for: --nodes HOSTS, --clients USERS');
+    const authority = action === 'init' ? CertificateAuthority.create(folder) : CertificateAuthority.open(folder);
+    const lines = [
+      { for: 'authority', cert: authority.cert, key: authority.key },
+      ...nodes.map((host) => ({ for: `node ${host}`, ...authority.node([host, ...also, ...LOOPBACK], days) })),
+      ...clients.map((name) => ({ for: `client ${name}`, ...authority.client(name, days) })),
+    ];
+    const text = table([['FOR', 'CERTIFICATE', 'KEY'], ...lines.map((line) => [line.for, line.cert, line.key])]);
+    await printResults(format, { document: { certificates: lines }, lines, text });
+    return ExitCode.ok;
+  },
+};
+
+/** Without their ports, each once. */
+function hostsOf(values: Values, option: string): string[] {
+  const hosts = (values.list(option) ?? []).map((text) => {
+    const wildcard = /^\*\.[^:]+$/.test(text) ? '*.' : '';
+    const address = parseAddress(text.slice(wildcard.length));
+    if (address === null) throw usage(`--${option}: '${text}' is no host; write a name, *.name or an IP address`);
+    return wildcard + address.host.replace(/%.*/, '').toLowerCase();
+  });
+  return [...new Set(hosts)];
+}
+
+function clientsOf(values: Values): string[] {
+  const names = values.list('clients') ?? [];
+  const wrong = names.find((name) => !CLIENT_FORM.test(name));
+  if (wrong === undefined) return [...new Set(names)];
+  throw usage(`--clients: a name is 1 to 64 letters, digits, dots, dashes, underscores or @, not '${wrong}'`);
+}

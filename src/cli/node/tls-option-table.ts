@@ -1,0 +1,56 @@
+/** The options of `keyval-node` for TLS, and the check of their files. */
+import { KeyvalError } from '../../errors.ts';
+import { namedFilesOf, nodeCertificate } from '../../io/node-certificate.ts';
+import { readNamedFile } from '../../io/watched-file.ts';
+import type { CheckedNodeOptions } from '../../node-options.ts';
+import { type NodeTlsOptions, tlsModes } from '../../tls-options.ts';
+import { choice, path } from '../config/kinds.ts';
+import type { ConfigOption } from '../config/option.ts';
+
+export const tlsOptionTable: readonly (ConfigOption & { field: keyof NodeTlsOptions; environment: string })[] = [
+  {
+    name: 'tls-cert',
+    field: 'tlsCert',
+    environment: 'KEYVAL_TLS_CERT',
+    kind: path(),
+    standard: null,
+    describe: "PEM file with this node's certificate; turns TLS on",
+  },
+  {
+    name: 'tls-key',
+    field: 'tlsKey',
+    environment: 'KEYVAL_TLS_KEY',
+    kind: path(),
+    standard: null,
+    describe: 'PEM file with the private key of that certificate',
+  },
+  {
+    name: 'tls-ca',
+    field: 'tlsCa',
+    environment: 'KEYVAL_TLS_CA',
+    kind: path(),
+    standard: null,
+    standardText: 'the public ones for nodes, none for clients',
+    describe: 'PEM file with the authorities that sign nodes and clients',
+  },
+  {
+    name: 'tls',
+    field: 'tls',
+    environment: 'KEYVAL_TLS',
+    kind: choice(tlsModes),
+    standard: null,
+    standardText: 'require, with a certificate',
+    describe: 'whether clients and other nodes must speak TLS',
+  },
+];
+
+export function tlsProblems(checked: CheckedNodeOptions | null): readonly string[] {
+  if (checked === null || checked.tls === null) return [];
+  try {
+    nodeCertificate(checked.tls, namedFilesOf(checked.tls).map(readNamedFile), checked.settings);
+    return [];
+  } catch (error) {
+    if (error instanceof KeyvalError) return [error.message];
+    throw error;
+  }
+}

@@ -1,0 +1,24 @@
+/** The options of `keyval` for TLS. Its certificate has variables of its own, so that it never takes a node's. */
+import type { ConnectOptions } from '../../client/input/options.ts';
+import { path } from '../config/kinds.ts';
+import type { ConfigOption } from '../config/option.ts';
+import type { Values } from './values.ts';
+
+function file(name: string, environment: string, describe: string): ConfigOption {
+  return { name, environment, kind: path(), standard: null, describe };
+}
+
+export const clientTlsOptions: readonly ConfigOption[] = [
+  file(
+    'tls-ca',
+    'KEYVAL_TLS_CA',
+    'PEM file with the authorities that sign the nodes; turns TLS on, as keyvals:// does',
+  ),
+  file('tls-cert', 'KEYVAL_TLS_CLIENT_CERT', 'PEM file with a client certificate'),
+  file('tls-key', 'KEYVAL_TLS_CLIENT_KEY', 'PEM file with its private key'),
+];
+
+export function tlsOptionOf(values: Values): Pick<ConnectOptions, 'tls'> {
+  const tls = { caFile: values.text('tls-ca'), certFile: values.text('tls-cert'), keyFile: values.text('tls-key') };
+  return Object.values(tls).some((given) => given !== undefined) ? { tls } : {};
+}

@@ -1,0 +1,101 @@
+/** The node's side of TLS handshakes, on sockets that the acceptor hands over. */
+import type { Socket } from 'node:net';
+import { createServer, type Server, type TLSSocket } from 'node:tls';
+import type { TlsTexts } from '../base/ports.ts';
+import type { SocketChannel, SocketParts } from './socket-channel.ts';
+import { certificateFault, contextOptions, reasonOf } from './tls-context.ts';
+
+/** Each costs a signature on the main thread: a crowd that begins at once must not hold up requests and heartbeats. */
+export const HANDSHAKES_PER_TURN = 4;
+
+interface Handshake {
+  readonly channel: SocketChannel;
+  readonly done: (secured: Socket) => void;
+}
+
+export class TlsServer {
+  /** Connections without TLS are refused. */
+  readonly isRequired: boolean;
+  readonly #server: Server;
+  readonly #handshakes: WeakMap<Socket, Handshake> = new WeakMap();
+  readonly #waiting: Set<Socket> = new Set();
+  #isScheduled = false;
+
+  constructor(texts: TlsTexts, isRequired: boolean) {
+    this.isRequired = isRequired;
+    this.#server = createServer({
+      ...contextOptions(texts),
+      // The public authorities, which count where none is named, must not vouch for users.
+      requestCert: texts.ca !== undefined,
+      // A client needs no certificate, and one with a bad certificate is told why.
+      rejectUnauthorized: false,
+    });
+    this.#server.on('secureConnection', (secured) => this.#secured(secured));
+    this.#server.on('tlsClientError', (error, secured) => {
+      const channel = this.#handshakeOf(secured)?.channel;
+      if (channel !== undefined) channel.tlsFault = `the TLS handshake failed: ${reasonOf(error)}`;
+      secured.destroy();
+    });
+  }
+
+  /** For the handshakes from now on. */
+  use(texts: TlsTexts): void {
+    this.#server.setSecureContext(contextOptions(texts));
+  }
+
+  /** Moves the channel to a TLS socket and calls `done`; or the channel ends, with a `tlsFault`. */
+  secure(socket: Socket, channel: SocketChannel, done: Handshake['done']): void {
+    channel.isInHandshake = true;
+    channel.tlsFault = 'the TLS handshake was not finished';
+    socket.allowHalfOpen = false;
+    this.#handshakes.set(socket, { channel, done });
+    this.#waiting.add(socket.once('close', () => this.#waiting.delete(socket)));
+    this.#schedule();
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    setImmediate(() => this.#beginSome());
+  }
+
+  #beginSome(): void {
+    this.#isScheduled = false;
+    let begun = 0;
+    for (const socket of this.#waiting) {
+      if (begun === HANDSHAKES_PER_TURN) return this.#schedule();
+      begun += 1;
+      this.#waiting.delete(socket);
+      if (!socket.destroyed) this.#server.emit('connection', socket);
+    }
+  }
+
+  #handshakeOf(secured: TLSSocket): Handshake | undefined {
+    return this.#handshakes.get((secured as SocketParts)._parent as Socket);
+  }
+
+  #secured(secured: TLSSocket): void {
+    const handshake = this.#handshakeOf(secured);
+    if (handshake === undefined) return void secured.destroy();
+    const { channel, done } = handshake;
+    secured.allowHalfOpen = true;
+    secured.disableRenegotiation();
+    channel.isInHandshake = false;
+    channel.tlsFault = null;
+    channel.moveTo(secured);
+    identify(secured, channel);
+    done(secured);
+  }
+}
+
+function identify(secured: TLSSocket, channel: SocketChannel): void {
+  const certificate = secured.getPeerX509Certificate();
+  if (certificate === undefined) return;
+  if (!secured.authorized) {
+    channel.tlsFault = `the client's certificate ${certificateFault(String(secured.authorizationError), "the node's --tls-ca")}`;
+    return;
+  }
+  // Of several common names none counts.
+  const name: unknown = certificate.toLegacyObject().subject?.CN;
+  channel.certificateName = typeof name === 'string' ? name : null;
+}

@@ -1,0 +1,57 @@
+/** `keyval tls`, and the command lines with what it makes. */
+import { X509Certificate } from 'node:crypto';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import test, { type ExecutionContext } from 'ava';
+import { tls } from '../../../src/cli/commands/tls.ts';
+import { nodeConfiguration } from '../../../src/cli/node/node-configuration.ts';
+import { Values } from '../../../src/cli/shared/values.ts';
+import { keyval, servingNode } from '../../helpers/processes.ts';
+
+function emptyFolder(t: ExecutionContext): string {
+  const folder = mkdtempSync(join(tmpdir(), 'keyval-tls-'));
+  t.teardown(() => rmSync(folder, { recursive: true }));
+  return folder;
+}
+
+function run(action: string, folder: string, options: object): Promise<number> {
+  return tls.run({ operands: [action, folder], command: [], values: new Values({ _: [], ...options }) });
+}
+
+test('init and issue make what a node and a client need', async (t) => {
+  const folder = join(emptyFolder(t), 'certs');
+  const file = (name: string): string => join(folder, name);
+  const fine = { code: 0, stderr: '' };
+  t.like(await keyval(t, '', ['tls', 'init', folder, '--nodes', 'db1:7000', '--also', '*.kv.test']), fine);
+  await t.throwsAsync(run('init', folder, { nodes: 'db1' }), { message: /ca\.pem exists already/ });
+  t.like(await keyval(t, '', ['tls', 'issue', folder, '--clients', 'alice']), fine);
+  t.is(readdirSync(folder).length, 6);
+  for (const name of ['ca', 'node-db1', 'client-alice']) t.is(statSync(file(`${name}.key`)).mode & 0o777, 0o600);
+  t.is(new X509Certificate(readFileSync(file('node-db1.pem'))).checkHost('a.kv.test'), '*.kv.test');
+  const pair = (name: string): string[] => ['--tls-cert', file(`${name}.pem`), '--tls-key', file(`${name}.key`)];
+  const { address } = await servingNode(t, [...pair('node-db1'), '--tls-ca', file('ca.pem')]);
+  const env = { KEYVAL_TLS_CA: file('ca.pem') };
+  t.regex((await keyval(t, address, ['connections', ...pair('client-alice')], { env })).stdout, /TLS\n.*yes\n/);
+  const careless = await keyval(t, `keyvals://${address}`, ['ping'], { env: { NODE_TLS_REJECT_UNAUTHORIZED: '0' } });
+  t.regex(careless.stderr, /keyval: KV_TLS: .* not signed by an authority in --tls-ca/);
+  const raw = { _: [], 'tls-cert': file('node-db1.pem'), 'tls-key': file('ca.key') };
+  t.regex((await nodeConfiguration(raw, {}, { tryAddress: false })).problems.join(), /is not the key of/);
+});
+
+test('mistakes are named, and leave no file', async (t) => {
+  const folder = emptyFolder(t);
+  const mistakes = [
+    ['make', { nodes: 'a' }, /unknown action/],
+    ['init', {}, /--nodes HOSTS/],
+    ['init', { nodes: 'a\nb=c' }, /is no host/],
+    ['init', { clients: '../a' }, /--clients: a name is/],
+    ['init', { nodes: 'a', days: '0' }, /--days/],
+    ['issue', { nodes: 'a' }, /ca\.pem does not exist/],
+  ] as const;
+  for (const [action, options, message] of mistakes)
+    await t.throwsAsync(run(action, folder, options), { code: 'KV_USAGE', message });
+  const { stderr } = await keyval(t, '', ['tls', 'init', folder, '--nodes', 'a'], { env: { PATH: folder } });
+  t.regex(stderr, /needs the program openssl/);
+  t.deepEqual(readdirSync(folder), []);
+});

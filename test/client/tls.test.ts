@@ -1,0 +1,95 @@
+/** Clients and one node, with TLS on either side or both. */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import test from 'ava';
+import { type Client, type ConnectOptions, connect } from '../../src/index.ts';
+import { Certificates } from '../../tools/certificates.ts';
+import { codeIn, hello, Wire } from '../../tools/hostile/wire.ts';
+import { readyNode } from '../helpers/node.ts';
+import { eventually } from '../helpers/tls.ts';
+
+const own = new Certificates();
+const { authority, options } = own;
+const caFile = authority.cert;
+test.after.always(() => own[Symbol.dispose]());
+
+function client(endpoint: string, tls?: ConnectOptions['tls']): Promise<Client> {
+  const patient = { name: 'test', connectTimeoutMs: 30_000, timeoutMs: 30_000 };
+  return connect<string>(endpoint, tls === undefined ? patient : { ...patient, tls });
+}
+
+test('a large value goes both ways', async (t) => {
+  const { address } = await readyNode(t, options);
+  await using kv = await client(`keyvals://${address}`, { ca: readFileSync(caFile) });
+  const value = Array.from({ length: 500_000 }, (_, index) => index).join();
+  await kv.put('large', value);
+  t.true((await kv.get('large')) === value);
+});
+
+test('the renewal thread speaks TLS, with the former file where that is half written', async (t) => {
+  const { address } = await readyNode(t, { ...options, tls: 'allow' });
+  const copy = join(own.folder, 'copy.pem');
+  writeFileSync(copy, readFileSync(caFile));
+  await using kv = await client(address, { caFile: copy });
+  writeFileSync(copy, readFileSync(caFile).subarray(0, 200));
+  await using _lock = await kv.lock('k');
+  const encrypted = async (): Promise<unknown[]> =>
+    (await kv.connections()).flatMap((node) =>
+      node.connections.filter(({ role }) => role === 'client').map(({ tls }) => tls),
+    );
+  await eventually(async () => (await encrypted()).length === 2);
+  t.deepEqual(await encrypted(), [true, true]);
+});
+
+test('plain text is refused where TLS is required, in a code that the caller knows; the probes answer', async (t) => {
+  const { address } = await readyNode(t, options);
+  await t.throwsAsync(client(address), { code: 'KV_TLS', message: /takes TLS only.*keyvals:/ });
+  const old = await Wire.connect(address);
+  t.is(codeIn(await old.request('HELO', 0, hello({ version: 1, owner: null }), 30_000)), 'KV_UNAUTHORIZED');
+  old.destroy();
+  t.is((await fetch(`http://${address}/livez`)).status, 200);
+});
+
+test('a client that asks for TLS never goes on without', async (t) => {
+  const { address } = await readyNode(t);
+  const refusal = { code: 'KV_TLS', message: /does not speak TLS/ };
+  await t.throwsAsync(client(`keyval://${address},keyvals://${address}`), refusal);
+  await t.throwsAsync(client(address, { caFile }), refusal);
+});
+
+test('bad certificates of either side are refused by name', async (t) => {
+  using foreign = new Certificates();
+  const { address } = await readyNode(t, options);
+  await t.throwsAsync(client(address, true), { code: 'KV_TLS', message: /node's certificate is not signed/ });
+  const bad = [
+    [authority.client('expired', 0), /client's certificate has expired/],
+    [foreign.authority.client('alice', 1), /client's certificate is not signed/],
+    [authority.node(['other'], 1), /client's certificate is for another purpose/],
+  ] as const;
+  await delay(1100);
+  for (const [{ cert: certFile, key: keyFile }, message] of bad)
+    await t.throwsAsync(client(address, { caFile, certFile, keyFile }), { code: 'KV_TLS', message });
+});
+
+test('mistakes in the option are named, and show no key', async (t) => {
+  const { address } = await readyNode(t, options);
+  const key = readFileSync(options.tlsKey, 'utf8');
+  const mistakes: readonly (readonly [unknown, RegExp])[] = [
+    [false, /keyvals:\/\/ asks for TLS/],
+    [key, /tls is true, false or an object/],
+    [null, /options are an object/],
+    [{ rejectUnauthorized: false }, /unknown option 'rejectUnauthorized'/],
+    [{ ca: caFile }, /tls\.ca holds no certificate/],
+    [{ ca: '' }, /tls\.ca holds no certificate/],
+    [{ ca: '', caFile }, /one of the two/],
+    [{ caFile: `${caFile}-not` }, /does not exist/],
+    [{ key }, /needs both/],
+    [{ certFile: caFile, key }, /tls\.key is not the key of/],
+    [{ certFile: caFile, keyFile: key }, /not its text/],
+  ];
+  for (const [tls, message] of mistakes) {
+    const error = await t.throwsAsync(client(`keyvals://${address}`, tls as never), { code: 'KV_USAGE', message });
+    t.notRegex(error.message, /BEGIN/);
+  }
+});
