@@ -72,6 +72,7 @@ export type Code =
   | 'KV_FENCE_PARTITION'
   | 'KV_DEADLOCK'
   | 'KV_STORE'
+  | 'KV_FORBIDDEN'
   | 'KV_TLS';
 
 export const codes: Readonly<Record<Code, CodeInfo>> = {
@@ -95,7 +96,13 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
     'The two sides speak no common protocol version; upgrade the older one.',
   ),
   KV_WRONG_CLUSTER: row(8, false, 'not-done', error, 'The node belongs to a cluster of another name; check --cluster.'),
-  KV_UNAUTHORIZED: row(9, false, 'not-done', error, 'The secret is missing or wrong; check --secret-file.'),
+  KV_UNAUTHORIZED: row(
+    9,
+    false,
+    'not-done',
+    error,
+    'The secret, or the user and password, are missing or wrong; check --secret-file or --user.',
+  ),
   KV_CONFIG_MISMATCH: row(
     10,
     false,
@@ -193,6 +200,13 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
     'not-done',
     error,
     'A store or a backup cannot be used: damaged, newer, or of another cluster; the message says which.',
+  ),
+  KV_FORBIDDEN: row(
+    36,
+    false,
+    'not-done',
+    error,
+    'The user lacks a right for this key or command; the message names it.',
   ),
   KV_TLS: row(
     37,

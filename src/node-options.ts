@@ -58,6 +58,8 @@ export interface NodeOptions extends NodeTlsOptions {
   readonly cluster?: string;
   /** Shared secret of nodes and clients. */
   readonly secret?: string | Uint8Array;
+  /** Path of a file with users and their rights, read again when it changes. Needs `secret`. */
+  readonly users?: string;
   /** Allows listening beyond this machine without a secret. */
   readonly insecure?: boolean;
   /** Copies of each partition; default 3, capped by the number of members. */
@@ -142,6 +144,7 @@ const startNodeTable: OptionTable<NodeOptions> = new OptionTable('startNode', {
   port: anything,
   cluster: text,
   secret: bytes,
+  users: text,
   insecure: flag,
   ...tlsKinds,
   replicas: anything,
@@ -176,6 +179,7 @@ export interface CheckedNodeOptions {
   /** To be asked instead of the system's; none: those. */
   readonly dnsServers: readonly string[];
   readonly workerThreads: number;
+  readonly users?: string | undefined;
   readonly logLevel: LogLevel | 'silent';
 }
 
@@ -243,6 +247,9 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
   const joins = joinsOf(options.join ?? [], port);
   const { listen, address } = placeOf({ ...options, members, joins, port });
   const secret = secretOf(options.secret);
+  const { users } = options;
+  if (users !== undefined && secret === null)
+    throw usage('--users needs --secret-file FILE: without a secret anybody could log in as a node');
   if (!isLoopback(listen.host) && secret === null && options.insecure !== true) {
     throw usage(
       `listening on ${formatAddress(listen)}, beyond this machine, needs --secret-file FILE (the same secret on all nodes and clients), or --insecure for a network that you trust`,
@@ -297,7 +304,7 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
   const workerThreads = whole('worker-threads', options.workerThreads ?? defaultWorkerThreads(), 0, WORKER_THREADS_MAX);
   const dnsServers = dnsServersOf(options.dnsServers ?? []);
   const logLevel = oneOf('log-level', options.logLevel ?? 'info', logLevels);
-  return { settings, listen, tls: tlsFilesOf(options), data, store, dnsServers, workerThreads, logLevel };
+  return { settings, listen, tls: tlsFilesOf(options), data, store, dnsServers, workerThreads, users, logLevel };
 }
 
 function usage(message: string): KeyvalError {

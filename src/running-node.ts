@@ -28,6 +28,8 @@ export class RunningNode implements AsyncDisposable {
    * Resolves when the node cannot go on by itself, with the reason: its directory is full or damaged. It is to be closed then.
    */
   readonly failed: Promise<KeyvalError>;
+  /** @internal The watch on its users file. */
+  users: { close(): void } | null = null;
   readonly #node: Node;
   readonly #acceptor: Acceptor;
   readonly #turn: Turn;
@@ -116,6 +118,7 @@ export class RunningNode implements AsyncDisposable {
 
   async #close(): Promise<void> {
     this.#acceptor.close();
+    this.users?.close();
     this.#tls?.close();
     await this.#node.stop(CLOSE_GRACE_MS);
     await this.#node.context.ports.workers.close();

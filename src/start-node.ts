@@ -29,6 +29,7 @@ import type { BulkWriter } from './node/ports.ts';
 import type { NodeSettings } from './node/settings.ts';
 import { type CheckedNodeOptions, checkNodeOptions, type NodeOptions } from './node-options.ts';
 import { RunningNode } from './running-node.ts';
+import { WatchedUsers } from './start-users.ts';
 import { version } from './version.ts';
 
 /** So often a state directory is asked for again whose holder may be ending. */
@@ -87,16 +88,20 @@ async function start(asked: CheckedNodeOptions, log: Log, tls: NodeTls | null): 
     tls?.server,
   );
   // A client that connects from here on is accepted behind this turn: up to there nothing may wait.
-  const opened: { directory: StateDirectory | null } = { directory: null };
+  const opened: { directory: StateDirectory | null; users: WatchedUsers | null } = { directory: null, users: null };
   try {
+    opened.users = checked.users === undefined ? null : new WatchedUsers(checked.users, log);
     opened.directory = checked.data === null ? null : StateDirectory.open(resolve(checked.data));
     logBeginning(checked, opened.directory, log);
     logOpenFiles(files, checked.settings, log);
     const { node, running } = run(checked, acceptor, opened.directory, log, tls);
+    opened.users?.feed(node.context.access);
+    running.users = opened.users;
     early.node = node;
     return running;
   } catch (error) {
     acceptor.close();
+    opened.users?.close();
     await opened.directory?.close();
     throw error;
   }

@@ -145,6 +145,8 @@ export interface Log {
 /** Keyed hashing for the login (HMAC-SHA256). */
 export interface Crypto {
   hmac(secret: Uint8Array, parts: readonly Uint8Array[]): Uint8Array;
+  /** Stretches a password to 32 bytes, off this thread. The cost is part of the protocol: N = 32,768, r = 8, p = 1. */
+  scrypt(password: Uint8Array, salt: Uint8Array): Promise<Uint8Array>;
   /** Compares in constant time. */
   equal(a: Uint8Array, b: Uint8Array): boolean;
 }

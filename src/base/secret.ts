@@ -48,6 +48,7 @@ export function* secretSpellings(given: Uint8Array): Generator<Uint8Array> {
 /** A text for a message: without the secret of a URL in it. The user of a database is none. */
 export function withoutSecret(text: string): string {
   return text
+    .replace(/^[\w.%@-]*(?<!^sqlite):(?!\/\/).*@/s, '') // an endpoint needs no scheme
     .replaceAll(/(?<=[?&])(?:ssl)?password=[^&]*&|[?&](?:ssl)?password=[^&]*$/gi, '')
     .replace(/(?<=postgres(?:ql)?):\/\/([\w.%-]+)(?::.*)?@|:\/\/.*@/s, (_, user) => (user ? `://${user}@` : '://'));
 }

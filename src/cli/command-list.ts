@@ -21,6 +21,7 @@ const loaders: Readonly<Record<string, () => Promise<Command>>> = {
   status: async () => (await import('./commands/status.ts')).status,
   connections: async () => (await import('./commands/connections.ts')).connections,
   cluster: async () => (await import('./commands/cluster.ts')).cluster,
+  user: async () => (await import('./commands/user.ts')).user,
   ping: async () => (await import('./commands/ping.ts')).ping,
   tls: async () => (await import('./commands/tls.ts')).tls,
   completion: async () => (await import('./commands/completion.ts')).completion(loadCommands),

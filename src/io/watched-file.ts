@@ -6,6 +6,7 @@ import { readFileSync, type Stats, statSync } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';
 import { KeyvalError } from '../errors.ts';
 import { fileTrouble } from './file-trouble.ts';
+import { encodingOfJson } from './text-encoding.ts';
 
 const LOOK_MS = 1000;
 /** More is a mistyped path. */
@@ -78,7 +79,7 @@ export class WatchedFiles<T> {
 export function readNamedFile(file: NamedFile): string {
   try {
     mustBeSmall(statSync(file.path));
-    return readFileSync(file.path, 'utf8');
+    return textOf(readFileSync(file.path));
   } catch (cause) {
     throw unreadable(file, cause);
   }
@@ -87,10 +88,15 @@ export function readNamedFile(file: NamedFile): string {
 async function readAgain(file: NamedFile): Promise<string> {
   try {
     mustBeSmall(await stat(file.path));
-    return await readFile(file.path, 'utf8');
+    return textOf(await readFile(file.path));
   } catch (cause) {
     throw unreadable(file, cause);
   }
+}
+
+/** As editors save it: with a byte order mark or without, in UTF-8 or UTF-16. */
+function textOf(bytes: Uint8Array): string {
+  return new TextDecoder(encodingOfJson(bytes)).decode(bytes);
 }
 
 /** Reading a pipe a second time would wait for ever. */

@@ -6,6 +6,7 @@ import { Arena } from '../base/arena.ts';
 import type { Log, Random } from '../base/ports.ts';
 import type { ClusterMap } from '../cluster/cluster-map.ts';
 import { NO_MEMBER, type RoutingTable } from '../protocol/hello-codec.ts';
+import { Access } from './access/access.ts';
 import type { PeerIdentity } from './connection/peer-hello.ts';
 import type { ControlPlane } from './control/control-plane.ts';
 import { identityOf } from './identity.ts';
@@ -38,6 +39,7 @@ export class NodeContext {
   readonly control: ControlPlane;
   readonly arena: Arena;
   readonly memory: NodeMemory;
+  readonly access: Access;
 
   /** All other nodes that have ever been linked, by their index (links.ts adds them). */
   readonly peers: Peer[] = [];
@@ -71,6 +73,7 @@ export class NodeContext {
     this.control = control;
     this.arena = new Arena({ low: ports.random.u32(), high: ports.random.u32() });
     this.memory = new NodeMemory(this.arena, settings.memoryBytesMax);
+    this.access = new Access(settings.secret, ports);
     this.startedAtMs = ports.clock.monotonicMs();
     this.nowMs = this.startedAtMs;
     this.#tickedAtMs = this.startedAtMs;

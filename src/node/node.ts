@@ -10,6 +10,7 @@ import type { KeyvalError } from '../errors.ts';
 import type { FrameWriter } from '../protocol/frame-writer.ts';
 import { INCARNATION_BYTES } from '../protocol/hello-codec.ts';
 import { LOGIN_TIMEOUT_MS } from '../protocol/limits.ts';
+import type { User } from './access/user.ts';
 import { readiness } from './admin/readiness.ts';
 import { nodeStatus } from './admin/status.ts';
 import { ClientUploads } from './connection/client-uploads.ts';
@@ -33,6 +34,7 @@ import type { NodePorts } from './ports.ts';
 import { Forwarder } from './requests/forwarder.ts';
 import { RequestHandler, type RequestHost } from './requests/request-handler.ts';
 import { TablePushes } from './requests/table-pushes.ts';
+import { UserGate } from './requests/user-gate.ts';
 import type { NodeSettings } from './settings.ts';
 
 export class Node implements ControlHost, PeerHost, RequestHost {
@@ -73,7 +75,9 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     this.#requests = new RequestHandler(this);
     const peerHandler = new PeerHandler(context, this.dataPlane, this.forwarder, this);
     this.#links = new Links(context, this.connections, this.dataPlane, this.forwarder, peerHandler);
-    this.#login = new LoginHandler(context, this.connections, this.#requests, this.#links);
+    const handlers = { unlimited: this.#requests, ofUsers: new UserGate(this.#requests, this.uploads) };
+    this.#login = new LoginHandler(context, this.connections, handlers, this.#links);
+    context.access.onCurtailed = (users): void => this.connections.dropUsers(users);
     this.#pushes = new TablePushes(context, this.connections);
     this.#turnHook = (): void => this.#endOfTurn();
     for (const address of settings.members) if (address !== settings.address) this.#links.to(address);
@@ -228,8 +232,8 @@ export class Node implements ControlHost, PeerHost, RequestHost {
 
   // ---- for operators
 
-  status(): string {
-    return JSON.stringify(nodeStatus(this));
+  status(user: User | null = null): string {
+    return JSON.stringify(nodeStatus(this, user));
   }
 
   get address(): string {

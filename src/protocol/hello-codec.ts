@@ -9,10 +9,10 @@
  * Each side proves itself to the other (login-proofs.ts), and nothing that is said can be replayed.
  *
  * HELO   versionOldest u16 | version u16 | role u8 | flags u8 | nonce 16 bytes | cluster text8 | name text8 |
- *        with role client: owner 8 bytes, with which the ids of its sessions begin (may be left out)
+ *        with role client: owner 8 bytes, with which the ids of its sessions begin (may be left out); with the flag: user text8
  *        with role peer: incarnation 8 bytes | address text8 | partitions u16 | replicas u8 | count u16 |
  *        address text8 × count | nodeId u48 | clusterId text8 ('' none yet)
- * CHAL   nonce 16 bytes | between nodes that speak version 2: version u16
+ * CHAL   nonce 16 bytes | between nodes that speak version 2: version u16 | to a user: salt 16 bytes
  * PROV   proof 32 bytes | between nodes that speak version 2: address text8 (of the node that is called)
  * WLCM   version u16 | incarnation 8 bytes | proof 32 bytes (zeros without secret) | table |
  *        nodeId u48 | clusterId text8 ('' none yet) | address text8 (of the node itself)
@@ -31,7 +31,11 @@ export const Role = { client: 0, control: 1, bulk: 2, liveness: 3 } as const;
 export const HelloFlag = {
   /** The sender finds primaries itself: answer MOVD instead of forwarding. */
   routes: 1,
+  /** A client logs in as the user named behind its owner. */
+  user: 2,
 } as const;
+/** In place of a user's name: the client certificate says who it is. */
+export const BY_CERTIFICATE = '';
 
 export const NONCE_BYTES = 16;
 export const PROOF_BYTES = 32;
@@ -55,6 +59,8 @@ export interface Hello {
   readonly name: string;
   /** With role client: whose sessions it will speak of; null: it does not say. */
   readonly owner: Uint8Array | null;
+  /** With role client and an owner: as whom it logs in; absent: by the secret. */
+  readonly user?: string;
   /** With any role but client. */
   readonly peer: PeerHello | null;
 }
@@ -118,11 +124,12 @@ export function encodeHello(writer: FrameWriter, hello: Hello): void {
   writer.u16(hello.versionOldest);
   writer.u16(hello.version);
   writer.u8(hello.role);
-  writer.u8(hello.flags);
+  writer.u8(hello.user === undefined ? hello.flags : hello.flags | HelloFlag.user);
   writer.bytes(hello.nonce, 0, NONCE_BYTES);
   writeText(writer, hello.cluster);
   writeText(writer, hello.name);
   if (hello.owner !== null) writer.bytes(hello.owner, 0, OWNER_BYTES);
+  if (hello.user !== undefined) writeText(writer, hello.user);
   if (hello.peer !== null) encodePeer(writer, hello.peer);
 }
 
@@ -148,7 +155,9 @@ export function decodeHello(bytes: Uint8Array): Hello {
   const name = reader.text();
   const peer = role === Role.client ? null : decodePeer(reader);
   const owner = peer !== null || reader.isAtEnd ? null : reader.bytes(OWNER_BYTES);
-  return { versionOldest, version, role, flags, nonce, cluster, name, owner, peer };
+  const hello = { versionOldest, version, role, flags, nonce, cluster, name, owner, peer };
+  const namesUser = owner !== null && (flags & HelloFlag.user) !== 0;
+  return namesUser ? { ...hello, user: reader.text() } : hello;
 }
 
 function decodePeer(reader: BodyReader): PeerHello {

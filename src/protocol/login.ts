@@ -61,6 +61,11 @@ export class Caller {
     this.#hello = { ...hello, version, versionOldest: PROTOCOL_VERSION_OLDEST, nonce };
   }
 
+  /** As it was sent. */
+  get helloBody(): Uint8Array {
+    return this.#helloBody;
+  }
+
   /** Speaks first. */
   start(writer: FrameWriter): void {
     writer.begin(HELO, 0);
@@ -89,7 +94,7 @@ export class Caller {
     if (this.#secret === null) {
       throw new KeyvalError(
         'KV_UNAUTHORIZED',
-        'the node asks for a secret; give it with --secret-file (or the option secret)',
+        'the node asks for a secret; give it with --secret-file (or the option secret), or log in with --user',
       );
     }
     this.#checkChallenge(challenge);

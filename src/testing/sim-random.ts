@@ -29,5 +29,6 @@ export const simCrypto: Crypto = {
     }
     return out;
   },
+  scrypt: (password, salt) => Promise.resolve(simCrypto.hmac(password, [salt])),
   equal: (a, b) => a.length === b.length && a.every((byte, at) => byte === b[at]),
 };

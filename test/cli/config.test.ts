@@ -77,6 +77,8 @@ test.serial('keyval --print-config needs no command', async (t) => {
     endpoints: ['127.0.0.1:26900'],
     cluster: 'blue',
     'secret-file': null,
+    user: null,
+    'password-file': null,
     timeout: 3000,
     'tls-ca': null,
     'tls-cert': null,
@@ -86,6 +88,8 @@ test.serial('keyval --print-config needs no command', async (t) => {
       endpoints: 'environment KEYVAL_ENDPOINTS',
       cluster: 'flag --cluster',
       'secret-file': 'default',
+      user: 'default',
+      'password-file': 'default',
       timeout: `file ${file}`,
       'tls-ca': 'default',
       'tls-cert': 'default',
@@ -127,7 +131,7 @@ test('keyval: a secret in a URL reaches the client whole, and is not printed', a
     const { values, printed } = await clientConfiguration(raw, environment);
     t.is(values.list('endpoints')?.join(','), url);
     t.regex(printed, /keyval:\/\/a/);
-    t.notRegex(printed, /sword|fish/);
+    t.notRegex(printed, /\bsword|fish/);
   }
   const wrong = clientConfiguration({ _: [], timeout: url }, {});
   t.notRegex((await t.throwsAsync(wrong, { code: 'KV_USAGE' }))?.message ?? '', /sword|fish/);

@@ -26,7 +26,7 @@ const anyHello: fc.Arbitrary<codec.Hello> = fc
   .record({
     versionOldest: u16,
     version: u16,
-    flags: u8,
+    flags: u8.map((flags) => flags & ~2), // that of a user brings a field with it
     nonce: bytes(codec.NONCE_BYTES),
     cluster: text,
     name: text,

@@ -24,6 +24,7 @@ export const clientEdges: readonly string[] = [
   'io/tls-client.ts',
   'io/tls-context.ts',
   'io/watched-file.ts',
+  'io/text-encoding.ts',
   'io/file-trouble.ts',
   'io/clock.ts',
   'io/random.ts',
@@ -149,9 +150,11 @@ export const layers: readonly Layer[] = [
     builtins: 'pure',
     packages: false,
   },
+  { files: 'start-users.ts', may: ['node/access/', 'io/', 'base/'], builtins: 'pure', packages: false },
   {
     files: 'start-node.ts',
     may: [
+      'start-users.ts',
       'running-node.ts',
       'node-options.ts',
       'version.ts',

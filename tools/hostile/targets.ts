@@ -3,10 +3,12 @@ import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { connect } from '../../src/index.ts';
 import { spreadPrimaries } from '../../test/cluster/support/counting.ts';
+import { usersText } from '../../test/helpers/users.ts';
 import { plainHosts } from '../chaos/hosts.ts';
 import { Load } from '../chaos/load.ts';
 import { ChaosNodes } from '../chaos/nodes.ts';
 import type { AttackContext } from './attack.ts';
+import { TENANT } from './attacks/users.ts';
 
 const SECRET = 'known to those who may come in';
 const PARTITIONS = 32;
@@ -35,6 +37,8 @@ export interface Targets extends AsyncDisposable {
 export async function startTargets({ folder, port, rate, seed, timeoutMs }: TargetsOptions): Promise<Targets> {
   const secretFile = join(folder, 'secret');
   await writeFile(secretFile, SECRET);
+  const usersFile = join(folder, 'users.json');
+  await writeFile(usersFile, usersText([TENANT]));
   await using started = new AsyncDisposableStack();
   const start = async (
     name: string,
@@ -49,7 +53,7 @@ export async function startTargets({ folder, port, rate, seed, timeoutMs }: Targ
     '--partitions',
     `${PARTITIONS}`,
   ]);
-  const lone = await start('guarded', ['127.0.0.1'], port + 1, ['--secret-file', secretFile]);
+  const lone = await start('guarded', ['127.0.0.1'], port + 1, ['--secret-file', secretFile, '--users', usersFile]);
   const nodes = cluster.all.map(({ name }) => name);
   // Attacks aim at keys of each node, and at those that it has to ask others for.
   await using operator = await connect(nodes, { connectTimeoutMs: START_MS_MAX });

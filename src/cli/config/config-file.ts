@@ -4,10 +4,10 @@
  */
 import { dirname } from 'node:path';
 import * as v from 'valibot';
+import { JsonDocument, JsonMistake, type JsonPath, type Place } from '../../base/json-text.ts';
 import { nearest } from '../../base/nearest.ts';
 import { KeyvalError } from '../../errors.ts';
 import { readConfigText } from '../../io/files.ts';
-import { JsonDocument, JsonMistake, type JsonPath, type Place } from './json-text.ts';
 import { placed, type Setting } from './kinds.ts';
 import type { ConfigOption } from './option.ts';
 import { fileSchema, unknownMembers } from './schema.ts';

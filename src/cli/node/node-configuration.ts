@@ -18,6 +18,7 @@ import type { Setting } from '../config/kinds.ts';
 import type { RawValues } from '../shared/values.ts';
 import { NODE_FILE_VARIABLE, nodeOptionTable } from './node-option-table.ts';
 import { tlsProblems } from './tls-option-table.ts';
+import { usersProblems } from './users-option.ts';
 
 export interface NodeConfiguration {
   /** For `startNode`; of use when there are no problems. */
@@ -41,7 +42,7 @@ export async function nodeConfiguration(
   const { found, problems } = await configurationOf({ options: nodeOptionTable, raw, environment, fileVariable });
   const secret = await secretOf(found);
   const options = { ...optionsOf(found), ...(secret.bytes === null ? {} : { secret: secret.bytes }) };
-  const single = [...problems, ...secret.problems, ...tooLittleMemory(found)];
+  const single = [...problems, ...secret.problems, ...usersProblems(options.users), ...tooLittleMemory(found)];
   // What options mean together cannot be said of options that are wrong by themselves.
   const whole = problems.length > 0 ? { checked: null, problems: [] } : await checkTogether(options, found);
   const foreign = whole.checked === null || !tryAddress ? [] : await foreignAddress(whole.checked.listen, found);

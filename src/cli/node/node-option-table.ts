@@ -47,6 +47,7 @@ import {
 import { type ConfigOption, yargsOptions } from '../config/option.ts';
 import { flag, type OptionTable, valued } from '../shared/command-line.ts';
 import { tlsOptionTable } from './tls-option-table.ts';
+import { usersOption } from './users-option.ts';
 
 /** An option and the member of NodeOptions that it gives. The secret has none: it is read from its file. */
 export interface NodeOption extends ConfigOption {
@@ -304,6 +305,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     standard: null,
     describe: 'file with the secret that nodes and clients share',
   },
+  usersOption,
   {
     name: 'insecure',
     field: 'insecure',

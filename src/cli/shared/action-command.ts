@@ -5,20 +5,23 @@ import type { Action } from '../cluster/action.ts';
 import type { OptionTable } from './command-line.ts';
 import { usage, type Values } from './values.ts';
 
-export interface ActionCommand {
+/** An action without what it does. */
+export type ActionWords = Omit<Action, 'run'>;
+
+export interface ActionCommand<A extends ActionWords = ActionWords> {
   readonly name: string;
-  readonly actions: readonly Action[];
+  readonly actions: readonly A[];
   readonly options: OptionTable;
 }
 
 /** The action, when operand and options fit it. @throws KeyvalError KV_USAGE */
-export function chosenAction(
-  command: ActionCommand,
+export function chosenAction<A extends ActionWords>(
+  command: ActionCommand<A>,
   name: string,
   operand: string,
   values: Values,
   second = '',
-): Action {
+): A {
   const action = actionOf(command, name);
   if (operand !== '' && !action.takesOperand)
     throw usage(`unexpected argument '${operand}'; write: keyval ${command.name} ${action.synopsis}`);
@@ -29,7 +32,7 @@ export function chosenAction(
   return action;
 }
 
-function actionOf({ actions }: ActionCommand, name: string): Action {
+function actionOf<A extends ActionWords>({ actions }: ActionCommand<A>, name: string): A {
   const action = actions.find((one) => one.name === name || one.formerName === name);
   if (action !== undefined) return action;
   const names = actions.map((one) => one.name);
@@ -38,7 +41,7 @@ function actionOf({ actions }: ActionCommand, name: string): Action {
 }
 
 /** An option of another action would be passed over in silence. */
-function checkOptions({ name, actions, options }: ActionCommand, action: Action, values: Values): void {
+function checkOptions({ name, actions, options }: ActionCommand, action: ActionWords, values: Values): void {
   const foreign = Object.keys(options).find((option) => values.isGiven(option) && !action.options.includes(option));
   if (foreign === undefined) return;
   const owner = actions.find((one) => one.options.includes(foreign));

@@ -6,6 +6,7 @@ import { choice, list, path, text, time } from '../config/kinds.ts';
 import type { ConfigOption } from '../config/option.ts';
 import { clientTlsOptions } from './client-tls.ts';
 import { formats } from './output.ts';
+import { userOptions } from './user-options.ts';
 
 /** The variable that names the file: not that of the nodes, whose file has other members. */
 export const CLIENT_FILE_VARIABLE = 'KEYVAL_CLIENT_CONFIG';
@@ -35,6 +36,7 @@ export const clientOptionTable: readonly ConfigOption[] = [
     describe: 'file with the secret of the cluster',
   },
   ...clientTlsOptions,
+  ...userOptions,
   {
     name: 'timeout',
     kind: time(1),

@@ -7,6 +7,7 @@ import { readSecretFile } from '../../io/files.ts';
 import { DEFAULT_ENDPOINT } from './client-option-table.ts';
 import { tlsOptionOf } from './client-tls.ts';
 import { note } from './streams.ts';
+import { userOptionsOf } from './user-options.ts';
 import type { Values } from './values.ts';
 
 /** Without --timeout: long enough for a node that is just starting, short enough for a person. */
@@ -33,6 +34,7 @@ export async function openClient(values: Values, extras: Extras = {}): Promise<B
     ...(timeoutMs === undefined ? {} : { timeoutMs }),
     ...(cluster === undefined ? {} : { cluster }),
     ...(secret === null ? {} : { secret }),
+    ...(await userOptionsOf(values)),
     ...extras,
   });
 }

@@ -21,12 +21,21 @@ import type { Turn } from '../../base/turn.ts';
 import { KeyvalError } from '../../errors.ts';
 import { DecodeStatus, FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
-import { decodeTable, HelloFlag, Role, type RoutingTable, type Welcome } from '../../protocol/hello-codec.ts';
+import {
+  BY_CERTIFICATE,
+  decodeTable,
+  HelloFlag,
+  Role,
+  type RoutingTable,
+  type Welcome,
+} from '../../protocol/hello-codec.ts';
 import { Caller, checkTable, decodeFail } from '../../protocol/login.ts';
-import { FAIL, LOST, opcodeName, TABL, WNTD } from '../../protocol/opcode.ts';
+import { CHAL, FAIL, LOST, opcodeName, PROV, TABL, WNTD } from '../../protocol/opcode.ts';
 import { WriterQueue } from '../../protocol/writer-queue.ts';
+import type { UserLogin } from '../input/user-login.ts';
 import type { RenewalHost } from '../renewal/work.ts';
 import type { Operation } from '../requests/operation.ts';
+import { PasswordLogin } from './password-login.ts';
 import { Pending, UNASKED } from './pending.ts';
 import { isReplyTo } from './reply-check.ts';
 
@@ -50,6 +59,8 @@ export interface LinkOptions {
   readonly cluster: string;
   readonly name: string;
   readonly secret: Uint8Array | null;
+  /** With a user there is no secret. */
+  readonly user?: UserLogin | null;
   readonly connectTimeoutMs: number;
   /** With which the ids of the client's sessions begin. */
   readonly owner: Uint8Array;
@@ -92,6 +103,7 @@ export class NodeLink implements ChannelHandler {
   readonly #options: LinkOptions;
   readonly #owner: LinkOwner;
   readonly #backoff: Backoff;
+  readonly #password: PasswordLogin | null;
   #channel: Channel | null = null;
   #queue: WriterQueue | null = null;
   #decoder: FrameDecoder = new FrameDecoder();
@@ -106,6 +118,7 @@ export class NodeLink implements ChannelHandler {
     this.#ports = ports;
     this.#options = options;
     this.#owner = owner;
+    this.#password = options.user ? new PasswordLogin(options.user, ports) : null;
     const random = (): number => ports.random.u32() / 2 ** 32;
     this.#backoff = new Backoff({ baseMs: RETRY_BASE_MS, capMs: RETRY_CAP_MS, random });
   }
@@ -157,8 +170,14 @@ export class NodeLink implements ChannelHandler {
     }
     this.state = 'login';
     const { cluster, name, secret, owner } = this.#options;
+    const user = userNameOf(this.#options);
     const hello = { role: Role.client, flags: HelloFlag.routes, cluster, name, owner, peer: null };
-    this.#caller = new Caller(hello, secret, this.#ports.crypto, this.#ports.random);
+    this.#caller = new Caller(
+      user === undefined ? hello : { ...hello, user },
+      secret,
+      this.#ports.crypto,
+      this.#ports.random,
+    );
     this.#caller.start(this.#queue.frames);
     // A node that does not answer, though it can be reached, is given up: what it said may be lost for good.
     this.#loginTimer = this.#ports.timers.after(this.#options.connectTimeoutMs, () => channel.destroy());
@@ -225,14 +244,17 @@ export class NodeLink implements ChannelHandler {
   #login(decoder: FrameDecoder): void {
     let welcome: Welcome | null;
     try {
+      if (decoder.opcode === CHAL && this.#password !== null) return this.#prove(this.#password, decoder);
       welcome = (this.#caller as Caller).received(decoder, this.frames);
       if (welcome !== null) {
+        this.#password?.checkNode(welcome.proof);
         this.clusterId = welcome.clusterId;
         this.#owner.admit(welcome);
       }
     } catch (error) {
       if (!(error instanceof KeyvalError)) throw error;
       this.lastError = error;
+      this.#password?.refused(error);
       this.#channel?.destroy();
       this.#owner.linkRefused(this, error);
       return;
@@ -247,6 +269,23 @@ export class NodeLink implements ChannelHandler {
     this.#owner.linkUp(this, welcome.table);
   }
 
+  /** Answers CHAL once the password is stretched. @throws KeyvalError */
+  #prove(password: PasswordLogin, { buffer, bodyStart, bodyEnd }: FrameDecoder): void {
+    const channel = this.#channel;
+    password.answer([(this.#caller as Caller).helloBody, Uint8Array.from(buffer.subarray(bodyStart, bodyEnd))]).then(
+      (proof) => {
+        if (proof === null || channel !== this.#channel || this.state !== 'login') return;
+        this.frames.begin(PROV, 0);
+        this.frames.bytes(proof, 0, proof.length);
+        this.frames.end();
+      },
+      (cause) => {
+        this.lastError = new KeyvalError('KV_INTERNAL', `the password could not be hashed: ${cause}`, { cause });
+        channel?.destroy();
+      },
+    );
+  }
+
   drained(): void {
     this.#queue?.drained();
   }
@@ -254,6 +293,7 @@ export class NodeLink implements ChannelHandler {
   ended(cause: Error | null): void {
     this.#loginTimer?.cancel();
     this.#queue?.close();
+    this.#password?.ended();
     this.#channel = null;
     const wasUp = this.state === 'up';
     if (this.state === 'closed') return;
@@ -287,4 +327,11 @@ export class NodeLink implements ChannelHandler {
     channel.end();
     channel.destroy();
   }
+}
+
+/** As whom HELO asks to log in; undefined: by the secret, if there is one. */
+function userNameOf({ user, secret, tls }: LinkOptions): string | undefined {
+  if (user) return user.name;
+  const hasCertificate = (tls?.texts.cert ?? tls?.files.cert) !== undefined;
+  return secret === null && hasCertificate ? BY_CERTIFICATE : undefined;
 }

@@ -1,6 +1,7 @@
 /**
  * The nodes to connect to, as people write them: `host`, `host:port`, `[v6]:port`, several with commas, `keyval://` before them
- * and a slash behind, a `URL`; with the secret, where it stands there: `keyval://:SECRET@host`. No message shows that.
+ * and a slash behind, a `URL`; with the secret, where it stands there: `keyval://:SECRET@host`, or with a user:
+ * `keyval://NAME:PASSWORD@host`. No message shows these.
  */
 import { formatAddress, parseAddress } from '../../base/address.ts';
 import { shown } from '../../base/option-table.ts';
@@ -14,7 +15,11 @@ export interface Endpoints {
   readonly addresses: readonly string[];
   /** Undefined: none is named. */
   readonly secret: string | undefined;
+  readonly user?: string;
+  readonly password?: string;
 }
+
+type Login = Partial<Omit<Endpoints, 'addresses'>>;
 
 /** A comma between endpoints. One in a secret has an @ behind it, before any other URL begins. */
 const COMMA = /,(?!(?:(?!keyvals?:\/\/).)*@)/is;
@@ -26,18 +31,21 @@ const ZONE = /%25(?=\w+\])/;
 export function parseEndpoints(given: Endpoint | readonly Endpoint[]): Endpoints {
   const texts = (Array.isArray(given) ? given : [given]).flatMap((one) => splitEndpoints(textOf(one)));
   if (texts.length === 0) throw usage('no endpoint is given; write host, host:port or [v6]:port');
-  const secrets = new Set<string>();
+  const logins: Login[] = [];
   const addresses = texts.map((text) => {
     const [, scheme, user, rest = ''] = ENDPOINT.exec(text) ?? [];
-    if (user !== undefined) secrets.add(secretIn(user));
+    if (scheme === undefined && /^\w+:\//.test(user ?? '')) throw usage('a URL begins with keyval:// or keyvals://');
+    if (user !== undefined) logins.push(loginIn(user));
     const host = scheme === undefined ? rest : rest.replace(ZONE, '%');
     const address = parseAddress(host);
     if (address !== null && address.port > 0) return formatAddress(address);
-    // What begins with a colon may be a secret whose @ is missing.
-    throw usage(`'${rest.replace(/^:.*/s, '')}' is no endpoint; write host, host:port or [v6]:port`);
+    // What begins with a colon may be a secret whose @ is missing; so may a port that is none be a password.
+    const told = scheme === undefined ? rest : rest.replace(/(?<=^[^:[]+:)(?!\d{1,5}$).*/s, '…');
+    throw usage(`'${told.replace(/^:.*/s, '')}' is no endpoint; write host, host:port or [v6]:port`);
   });
-  if (secrets.size > 1) throw usage('the endpoints name different secrets; a cluster has one');
-  return { addresses: [...new Set(addresses)], secret: [...secrets][0] };
+  if (new Set(logins.map((login) => JSON.stringify(login))).size > 1)
+    throw usage('the endpoints name different secrets or users; a client has one');
+  return { addresses: [...new Set(addresses)], secret: undefined, ...logins[0] };
 }
 
 /** Whether any of them begins with `keyvals://`: then all nodes are called with TLS. */
@@ -58,14 +66,18 @@ function textOf(endpoint: unknown): string {
 }
 
 /** What stands before the @. */
-function secretIn(user: string): string {
-  if (!user.startsWith(':'))
-    throw usage('there are no users, only a secret with a colon before it: keyval://:SECRET@host');
-  const secret = user.slice(1);
+function loginIn(text: string): Login {
+  const colon = text.indexOf(':');
+  if (colon < 0) return { user: unescaped(text) };
+  const password = unescaped(text.slice(colon + 1));
+  return colon === 0 ? { secret: password } : { user: unescaped(text.slice(0, colon)), password };
+}
+
+function unescaped(text: string): string {
   try {
-    return decodeURIComponent(secret);
+    return decodeURIComponent(text);
   } catch {
-    return secret; // a % of its own
+    return text; // a % of its own
   }
 }
 

@@ -9,6 +9,7 @@ import { asksForTls, type Endpoint, parseEndpoints } from './endpoints.ts';
 import { mustBeLease } from './lock-options.ts';
 import { mustFit } from './request-options.ts';
 import { type TlsOptions, tlsSettingsOf } from './tls-options.ts';
+import { type UserLogin, userLoginOf } from './user-login.ts';
 
 /**
  * `strict`: the latest, whatever clocks do; costs a round between the nodes. `lease`: the latest, as long as clocks run
@@ -53,6 +54,10 @@ export interface ConnectOptions<V = string> {
   readonly cluster?: string;
   /** Shared secret, when the nodes have one (--secret-file); before one that stands in a URL. */
   readonly secret?: string | Uint8Array;
+  /** User to log in as, when the nodes have --users; before one that stands in a URL, and before any secret. */
+  readonly user?: string;
+  /** Its password. It is proven, never sent. */
+  readonly password?: string;
   /** Shown in listings of sessions; default: host name and process id. */
   readonly name?: string;
   /** Errors tell where in the program the call was made. Costs some microseconds a call; default false. */
@@ -83,6 +88,8 @@ const connectTable: OptionTable<ConnectOptions<never>> = new OptionTable('connec
   tls: anything,
   cluster: text,
   secret: bytes,
+  user: text,
+  password: anything, // a complaint from this table would show it
   name: text,
   traceCalls: flag,
   signal,
@@ -102,6 +109,7 @@ export interface ClientSettings<V> {
   readonly tls: TlsSettings | null;
   readonly cluster: string;
   readonly secret: Uint8Array | null;
+  readonly user: UserLogin | null;
   readonly name: string;
   readonly traceCalls: boolean;
 }
@@ -117,7 +125,8 @@ export function clientSettings<V>(
 ): ClientSettings<V> {
   mustFit(connectTable, options as ConnectOptions<never>);
   const leaseMs = mustBeLease(options.leaseMs ?? 10_000);
-  const { addresses, secret } = parseEndpoints(endpoints);
+  const { addresses, secret, ...named } = parseEndpoints(endpoints);
+  const user = userLoginOf(options.user ?? named.user, options.password ?? named.password);
   return {
     endpoints: addresses,
     codec: codecOf(options.codec),
@@ -130,7 +139,8 @@ export function clientSettings<V>(
     readFlags: readFlagsOf(options.reads, ReadsFlag.byNode),
     tls: tlsSettingsOf(options.tls, asksForTls(endpoints)),
     cluster: options.cluster ?? 'keyval',
-    secret: secretOf(options.secret ?? secret),
+    secret: user === null ? secretOf(options.secret ?? secret) : null,
+    user,
     name: options.name ?? defaultName,
     traceCalls: options.traceCalls ?? false,
   };

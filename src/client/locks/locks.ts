@@ -126,6 +126,7 @@ export class Locks<V> implements LockHost<V> {
       lock.assertHeld(); // else it may be the value of the next holder
       return new Lock(this, held, this.#decoded(content));
     } catch (error) {
+      if ((error as KeyvalError).code === 'KV_FORBIDDEN' && lock.held) return lock; // the user may lock and not read
       await lock[Symbol.asyncDispose]();
       throw error;
     }

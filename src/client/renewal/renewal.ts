@@ -71,6 +71,7 @@ export class Renewal {
         name,
         connectTimeoutMs,
         secret: secret === null ? null : Uint8Array.from(secret),
+        user: login.user ?? null,
         owner: Uint8Array.from(owner),
       },
       session: Uint8Array.from(session.id),

@@ -33,6 +33,7 @@ import {
   partitionFacts,
   slotAt,
 } from './cluster-facts.ts';
+import { permitted } from './command-rights.ts';
 import { type Asker, lockRequestIn, type OperatorLockRequests } from './operator-lock-requests.ts';
 import { removalIn, removalRequestIn } from './removal-request.ts';
 
@@ -78,8 +79,9 @@ export function answerClusterFrame(
   try {
     const document = parsed(bytes.subarray(start, end), LOCK_REQUEST_BYTES_MAX);
     const ofLocks = locks === null || document === null ? null : lockRequestIn(document);
-    if (locks !== null && ofLocks !== null) return locks.answer(ofLocks, to, messageId);
-    replyDocument(to, messageId, answerClusterRequest(host, requestOf(bytes.subarray(start, end))));
+    if (locks !== null && ofLocks !== null) return locks.answer(permitted(to.user, ofLocks), to, messageId);
+    const request = permitted(to.user, requestOf(bytes.subarray(start, end)));
+    replyDocument(to, messageId, answerClusterRequest(host, request));
   } catch (error) {
     if (!(error instanceof KeyvalError)) throw error;
     replyFail(to, messageId, error.code, error.message);

@@ -1,9 +1,11 @@
 /** What a node says of itself when asked (STAT): plain facts, one JSON object. */
 import { hexOf } from '../../base/bytes.ts';
+import { ALL_KEYS, type User } from '../access/user.ts';
 import type { Node } from '../node.ts';
 import { partitionWithoutPrimary } from './readiness.ts';
 
-export function nodeStatus(node: Node): Record<string, unknown> {
+/** A `user` is told names of keys only where it may read all. */
+export function nodeStatus(node: Node, user: User | null = null): Record<string, unknown> {
   const { context, connections } = node;
   const { settings, ports, control, memory } = context;
   const primaries = context.primaries.filter((partition) => partition !== null);
@@ -25,7 +27,9 @@ export function nodeStatus(node: Node): Record<string, unknown> {
     cpuMicros: facts.cpuMicros,
     memory: { usedBytes: memory.usedBytes, maxBytes: settings.memoryBytesMax, residentBytes: facts.residentBytes },
     keptIn: 'memory',
-    ...(store === null ? {} : { store }),
+    ...(store === null
+      ? {}
+      : { store: user === null || user.may('read', ALL_KEYS) ? store : { ...store, refusedKeys: [] } }),
     workers: ports.workers.stats,
     keys: sum(primaries, (partition) => partition.state.keys.size),
     locks: sum(primaries, (partition) => partition.state.locks.size),

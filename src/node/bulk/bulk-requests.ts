@@ -11,6 +11,7 @@ import { type Code, KeyvalError } from '../../errors.ts';
 import { LOAD_BYTES_MAX } from '../../protocol/limits.ts';
 import { LOAD_FLAGS, LOAD_LINES, writeLoaded } from '../../protocol/load-codec.ts';
 import { LODD } from '../../protocol/opcode.ts';
+import { forbiddenText } from '../access/user.ts';
 import type { Connection } from '../connection/connection.ts';
 import { lateness, layoutText, type Refusal, STOPPING } from '../connection/refusals.ts';
 import { replyFail } from '../connection/reply.ts';
@@ -194,6 +195,8 @@ export class BulkRequests {
     const key = bytes.subarray(row.keyStart, row.keyEnd);
     const value = bytes.subarray(row.valueStart, row.valueEnd);
     load.underWay += 1;
+    const { user } = load.to;
+    if (user && !user.may('write', key)) return load.failed(line, 'KV_FORBIDDEN', forbiddenText(user, 'write', key));
     this.#underWay += 1;
     (this.#opened as BulkWriter).put(key, value, row.ttlMs, load.untilMs - nowMs).then(
       () => {

@@ -10,6 +10,7 @@ import { DecodeStatus, FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { LOGIN_FRAME_LENGTH_MAX } from '../../protocol/limits.ts';
 import { WriterQueue } from '../../protocol/writer-queue.ts';
+import type { User } from '../access/user.ts';
 import { type FairShare, type Sharer, unitsOf } from './fair-share.ts';
 import { NO_AGE, sendLargeValue } from './large-values.ts';
 import { replyFail } from './reply.ts';
@@ -55,6 +56,10 @@ export class Connection implements ChannelHandler, Sharer {
   owner: string = NOBODY;
   /** Whose connection its HELO has said it is; null: it has not. */
   client: string | null = null;
+  /** Whose rights bound it; null: it has proven the secret, or there is none. */
+  user: User | null = null;
+  /** Of a user: the owner that its HELO has named, hexadecimal, and the one that stands for it in the cluster. */
+  alias: { readonly claimed: string; readonly owner: Uint8Array } | null = null;
   /** Sessions that it has brought, hexadecimal, and the partitions they were attached to over it. */
   sessions: Map<string, NumberSet> | null = null;
   /** Its requests that were handed on to other nodes and are not answered yet. */

@@ -4,6 +4,7 @@
  */
 import type { Channel } from '../../base/ports.ts';
 import type { ConnectionFacts } from '../../protocol/node-facts.ts';
+import type { User } from '../access/user.ts';
 import type { NodeContext } from '../context.ts';
 import type { NodeSettings } from '../settings.ts';
 import { ClientCount } from './client-count.ts';
@@ -84,6 +85,12 @@ export class Connections {
       if (connection.peer >= 0) connection.destroy();
       else connection.endSoon();
     }
+  }
+
+  /** What these users have under way (waits, exports, loads) ends. Their clients ask again, under the rights that hold now. */
+  dropUsers(users: ReadonlySet<User>): void {
+    for (const connection of [...this])
+      if (connection.user !== null && users.has(connection.user)) connection.destroy();
   }
 
   [Symbol.iterator](): IterableIterator<Connection> {

@@ -1,6 +1,7 @@
 /**
  * The node's side of the login: who may come in as what. A refused caller gets one FAIL with a code and is closed. Where a
  * secret is set, nothing of this node and its cluster is told before it was proven; a client that has proven it is told all.
+ * Users come in as clients only, and their requests pass a gate.
  */
 import { assert } from '../../base/assert.ts';
 import { hexOf } from '../../base/bytes.ts';
@@ -17,6 +18,7 @@ import {
 } from '../../protocol/limits.ts';
 import { Callee } from '../../protocol/login.ts';
 import { FAIL, HELO, opcodeName, PROV } from '../../protocol/opcode.ts';
+import type { User } from '../access/user.ts';
 import type { NodeContext } from '../context.ts';
 import type { Links } from '../peers/links.ts';
 import type { NodeSettings } from '../settings.ts';
@@ -24,9 +26,16 @@ import { type Connection, type FrameHandler, NOBODY } from './connection.ts';
 import type { Connections } from './connections.ts';
 import { checkCalled, checkPeerHello } from './peer-hello.ts';
 import { RefusalLog } from './refusal-log.ts';
+import { UserCallee } from './user-callee.ts';
+
+/** Who handles the requests of clients. */
+export interface ClientHandlers {
+  readonly unlimited: FrameHandler;
+  readonly ofUsers: FrameHandler;
+}
 
 interface Pending {
-  readonly callee: Callee;
+  readonly callee: Callee | UserCallee;
   readonly hello: Hello;
   isProven: boolean;
 }
@@ -34,7 +43,7 @@ interface Pending {
 export class LoginHandler implements FrameHandler {
   readonly #context: NodeContext;
   readonly #connections: Connections;
-  readonly #requests: FrameHandler;
+  readonly #requests: ClientHandlers;
   readonly #links: Pick<Links, 'accepted'>;
   readonly #pending: Map<number, Pending> = new Map();
   /** Apart, so that strangers cannot hide what the log says of those who have proven the secret. */
@@ -42,7 +51,12 @@ export class LoginHandler implements FrameHandler {
   readonly #proven: RefusalLog;
 
   /** Clients go on to `requests`, other nodes to `links`. */
-  constructor(context: NodeContext, connections: Connections, requests: FrameHandler, links: Pick<Links, 'accepted'>) {
+  constructor(
+    context: NodeContext,
+    connections: Connections,
+    requests: ClientHandlers,
+    links: Pick<Links, 'accepted'>,
+  ) {
     this.#context = context;
     this.#connections = connections;
     this.#requests = requests;
@@ -84,7 +98,7 @@ export class LoginHandler implements FrameHandler {
   }
 
   #hello(connection: Connection, body: Uint8Array): void {
-    const { settings, ports, stopping } = this.#context;
+    const { settings, ports, stopping, access } = this.#context;
     const hello = decodeHello(body);
     checkTls(connection, hello);
     const { secret, address } = settings;
@@ -92,24 +106,29 @@ export class LoginHandler implements FrameHandler {
       throw new KeyvalError('KV_STOPPING', `${secret === null ? address : 'the node'} is stopping; ask another one`);
     }
     checkHello(hello, secret === null);
-    const callee = new Callee(secret, ports.crypto, ports.random);
+    const callee =
+      hello.user !== undefined && access.hasUsers
+        ? new UserCallee(hello.user, connection.channel, access, ports.random)
+        : new Callee(secret, ports.crypto, ports.random);
     // Another node has to prove that it means this one; one of version 1 and clients cannot.
     const version = hello.peer === null ? 1 : Math.min(hello.version, settings.own.protocolVersion);
     this.#pending.set(connection.id, { callee, hello, isProven: false });
     if (callee.hello(body, version, connection.frames)) this.#welcome(connection, callee, hello);
   }
 
-  #welcome(connection: Connection, callee: Callee, hello: Hello): void {
+  #welcome(connection: Connection, callee: Callee | UserCallee, hello: Hello): void {
     const { settings, identity, incarnation, table } = this.#context;
     checkCluster(hello, settings);
-    const client = hello.owner === null ? null : hexOf(hello.owner);
+    const user = callee instanceof UserCallee ? callee.user : null;
+    const owner = user === null ? hello.owner : this.#bind(connection, user, hello.owner as Uint8Array);
+    const client = owner === null ? null : hexOf(owner);
     if (hello.peer !== null) checkPeerHello(hello.peer, hello.version, identity);
     else if (connection.channel.remoteAddress !== IN_PROCESS) {
       const full = this.#connections.fullFor(client);
       if (full !== null) throw new KeyvalError('KV_OVERLOADED', `${settings.address} has ${full}`);
     }
     connection.loggedIn();
-    connection.name = hello.name;
+    connection.name = user === null ? hello.name : `${user.name}@${hello.name}`;
     connection.client = client;
     connection.owner = client ?? NOBODY;
     connection.routes = (hello.flags & HelloFlag.routes) !== 0;
@@ -122,8 +141,16 @@ export class LoginHandler implements FrameHandler {
     this.#pending.delete(connection.id);
   }
 
+  /** The connection is that of `user`; gives the owner of its sessions. */
+  #bind(connection: Connection, user: User, claimed: Uint8Array): Uint8Array {
+    const owner = this.#context.access.ownerOf(user, claimed);
+    connection.user = user;
+    connection.alias = { claimed: hexOf(claimed), owner };
+    return owner;
+  }
+
   #welcomeClient(connection: Connection): void {
-    connection.handler = this.#requests;
+    connection.handler = connection.user === null ? this.#requests.unlimited : this.#requests.ofUsers;
     this.#connections.welcomeClient(connection);
   }
 

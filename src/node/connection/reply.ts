@@ -5,6 +5,8 @@ import * as codec from '../../protocol/client-codec.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { DONE, FAIL, GOTK, LKDK, MOVD, WAIT } from '../../protocol/opcode.ts';
 import type { KeyTable } from '../../store/key-table.ts';
+import { deadlockTextFor } from '../access/deadlock-text.ts';
+import type { User } from '../access/user.ts';
 
 /** The caller: a connection. */
 export interface ReplyTarget {
@@ -14,6 +16,8 @@ export interface ReplyTarget {
   readonly peer: number;
   readonly frames: FrameWriter;
   readonly closed: boolean;
+  /** Whose rights bound it, if anybody's. */
+  readonly user?: User | null;
   /** With which the ids of the sessions begin that it speaks of, hexadecimal; or `NOBODY`. */
   owner: string;
   /** Work for the request at hand beyond its bytes, in units of fair-share.ts; its handler adds it. */
@@ -38,7 +42,8 @@ export interface ReplyTarget {
 export function replyFail(to: ReplyTarget, messageId: number, code: Code, text: string): void {
   if (to.closed) return;
   if (code === 'KV_NO_QUORUM') to.turnedAway = true;
-  codec.writeFail(to.frames, FAIL, messageId, codes[code].wire, text);
+  const told = code === 'KV_DEADLOCK' && to.user ? deadlockTextFor(to.user, text) : text;
+  codec.writeFail(to.frames, FAIL, messageId, codes[code].wire, told);
 }
 
 /** Another member is primary of the partition; NO_MEMBER: none that is known. `flags`: `MovedFlag`. */

@@ -1,7 +1,7 @@
 /** Requests that a primary has seen before join the one under way, or get the answer that was kept (R22). */
 
 import { readU48 } from '../../base/bytes.ts';
-import { hasFlag, WRITE_SPAN, WriteFlag } from '../../protocol/write.ts';
+import { hasFlag, keyEndOf, WRITE_KEY, WRITE_SPAN, WriteFlag } from '../../protocol/write.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import { type Outcomes, RecordStatus } from '../../replication/outcomes.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
@@ -75,11 +75,11 @@ export class Retries {
     start: number,
   ): void {
     const { locks } = this.#partition.state;
-    const fetches = hasFlag(bytes, start, WriteFlag.wantsValue);
     if (kind !== EntryKind.acquire) return replyFail(to, messageId, 'KV_AMBIGUOUS', FORGOTTEN_TEXT);
     to.units += unitsOfRequests(locks.looksFor(attachment));
     const waiter = locks.waiterOf(attachment, sequence);
     if (waiter >= 0) {
+      const fetches = this.#fetches(waiter, bytes, start);
       // Of a wait that was queued under a former primary nobody here knows how long it was to be.
       const spanMs = readU48(bytes, start + WRITE_SPAN);
       if (this.#waits.isKnown(waiter)) this.#waits.answerTo(waiter, to, messageId, fetches);
@@ -87,8 +87,15 @@ export class Retries {
       return replyQueued(to, messageId);
     }
     const held = locks.heldFor(attachment, sequence);
-    if (held >= 0) return this.#grants.answer(held, to, messageId, fetches);
+    if (held >= 0) return this.#grants.answer(held, to, messageId, this.#fetches(held, bytes, start));
     replyFail(to, messageId, 'KV_LOCK_BUSY', BUSY_TEXT);
+  }
+
+  /** A retry gets the value only where it names the key of `request`: a user's rights were checked for the key that it names. */
+  #fetches(request: number, bytes: Uint8Array, start: number): boolean {
+    if (!hasFlag(bytes, start, WriteFlag.wantsValue)) return false;
+    const { locks } = this.#partition.state;
+    return locks.find(bytes, start + WRITE_KEY, keyEndOf(bytes, start)) === locks.requests.lock(request);
   }
 }
 

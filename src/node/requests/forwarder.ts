@@ -5,17 +5,22 @@
  *
  *      caller ── id 7 ──► here ── OWNR, id n ──► primary        n ↔ (caller, 7)
  */
-import { MOVED_FLAGS, MovedFlag } from '../../protocol/client-codec.ts';
+
+import { readU16 } from '../../base/bytes.ts';
+import { codeOfWire } from '../../errors.ts';
+import { FAIL_CODE, FAIL_TEXT, MOVED_FLAGS, MovedFlag } from '../../protocol/client-codec.ts';
 import { writeHex } from '../../protocol/control-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
-import { GETK, MOVD, OWNR, SCAN, WAIT } from '../../protocol/opcode.ts';
+import { FAIL, GETK, MOVD, OWNR, SCAN, WAIT } from '../../protocol/opcode.ts';
 import { NOBODY } from '../connection/connection.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 
 /** Requests forwarded and not yet answered, of all callers and of one; one more is refused with KV_OVERLOADED. */
 export const FORWARDS_MAX = 65_536;
 export const FORWARDS_PER_CALLER_MAX = 16_384;
+
+const utf8 = new TextDecoder();
 
 export interface ForwardingCaller extends ReplyTarget {
   /** Its requests that are under way here. */
@@ -61,6 +66,7 @@ export class Forwarder {
     const caller = this.#callers[number] ?? null;
     if (caller === null || this.#members[number] !== member) return;
     if (frame.opcode === MOVD) replyMovedOn(caller, this.#messageIds[number] as number, frame);
+    else if (frame.opcode === FAIL && caller.user) replyFailAnew(caller, this.#messageIds[number] as number, frame);
     else if (!caller.closed) {
       caller.frames.begin(frame.opcode, this.#messageIds[number] as number);
       caller.frames.bytes(frame.buffer, frame.bodyStart, frame.bodyEnd);
@@ -94,6 +100,16 @@ function writeOwner(link: FrameWriter, owner: string): void {
   link.begin(OWNR, 0);
   if (owner !== NOBODY) writeHex(link, owner);
   link.end();
+}
+
+/** The primary does not know the user: what the text may show is decided here. */
+function replyFailAnew(
+  caller: ForwardingCaller,
+  messageId: number,
+  { buffer, bodyStart, bodyEnd }: FrameDecoder,
+): void {
+  const code = codeOfWire(readU16(buffer, bodyStart + FAIL_CODE));
+  replyFail(caller, messageId, code, utf8.decode(buffer.subarray(bodyStart + FAIL_TEXT, bodyEnd)));
 }
 
 /** The primary has changed meanwhile: who does not find primaries itself is told what it means for the request (R24). */

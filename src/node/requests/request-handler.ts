@@ -66,7 +66,7 @@ export interface RequestHost extends ClusterHost {
   readonly connections: Connections;
   readonly uploads: ClientUploads;
   readonly requestStats: RequestStats;
-  status(): string;
+  status(user: Connection['user']): string;
 }
 
 /** The kind of a WANT. */
@@ -372,7 +372,8 @@ export class RequestHandler implements FrameHandler {
     const what = end > start ? (bytes[start] as number) : codec.StatusOf.node;
     if (end - start > 1 || what > codec.StatusOf.connections) return void malformed(from, messageId, 'STAT');
     from.units += STATUS_UNITS;
-    const text = what === codec.StatusOf.node ? this.#host.status() : JSON.stringify(this.#host.connections.list());
+    const text =
+      what === codec.StatusOf.node ? this.#host.status(from.user) : JSON.stringify(this.#host.connections.list());
     from.frames.begin(op.STAD, messageId);
     const body = utf8.encode(text);
     from.frames.bytes(body, 0, body.length);

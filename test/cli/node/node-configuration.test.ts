@@ -103,6 +103,7 @@ const samples: Readonly<Record<string, readonly (readonly [unknown, Setting])[]>
     ['tsconfig.json', resolve('tsconfig.json')],
     [resolve('README.md'), resolve('README.md')],
   ],
+  users: [['a.json', resolve('a.json')], same('/b.json'), same('/c.json')],
   insecure: [same(true), ['false', false], same(true)],
   'log-level': [same('fatal'), same('error'), same('warn')],
 };

@@ -20,6 +20,7 @@ test('defaults', (t) => {
     tls: null,
     cluster: 'keyval',
     secret: null,
+    user: null,
     name: 'here:1',
     traceCalls: false,
     releaseOnExit: 'exit',
@@ -40,7 +41,7 @@ test('what is given is taken', (t) => {
     secret: 'ü',
   };
   const { endpoints: _, ...taken } = settings(given);
-  t.deepEqual(taken, { ...given, readFlags: 0, tls: null, secret: new Uint8Array(Buffer.from('ü')) });
+  t.deepEqual(taken, { ...given, readFlags: 0, tls: null, user: null, secret: new Uint8Array(Buffer.from('ü')) });
   t.is(settings({ leaseMs: 300 }).hangBudgetMs, 150, 'half the lease');
   t.is(settings({ leaseMs: 100 }).hangBudgetMs, 100, 'or the least');
   t.is(settings({ hangBudgetMs: Number.POSITIVE_INFINITY }).hangBudgetMs, Number.POSITIVE_INFINITY);

@@ -19,6 +19,7 @@ export const hello: BodyCodec = {
       cluster: textOf(fields, 'cluster'),
       name: textOf(fields, 'name'),
       owner: fields.owner === undefined ? null : unhex(fields.owner),
+      ...(fields.user === undefined ? {} : { user: textOf(fields, 'user') }),
       peer: fields.role === login.Role.client ? null : peerOf(fields),
     }),
 };

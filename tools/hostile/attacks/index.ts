@@ -7,6 +7,7 @@ import { handshakes } from './handshakes.ts';
 import { impostors } from './impostors.ts';
 import { tamperedLinks } from './links.ts';
 import { neverRead } from './never-read.ts';
+import { users } from './users.ts';
 
 /** What the others are to be compared with. */
 const calm: Attack = { name: 'calm', does: 'nothing', run: ({ seconds }) => pause(seconds * 1000) };
@@ -18,6 +19,7 @@ export const attacks: readonly Attack[] = [
   ...bursts,
   ...crowds,
   ...impostors,
+  ...users,
   tamperedLinks,
   ...handshakes,
 ];

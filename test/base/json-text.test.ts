@@ -1,7 +1,7 @@
 /** JSON with places: the same documents as JSON.parse, and every mistake at its line and column. */
 import test from 'ava';
 import fc from 'fast-check';
-import { JsonDocument, JsonMistake } from '../../../src/cli/config/json-text.ts';
+import { JsonDocument, JsonMistake } from '../../src/base/json-text.ts';
 
 function mistake(text: string): string {
   try {

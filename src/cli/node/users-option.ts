@@ -1,0 +1,25 @@
+/** `--users` of `keyval-node`, and the check of its file. */
+import { KeyvalError } from '../../errors.ts';
+import { readNamedFile } from '../../io/watched-file.ts';
+import { parseUsers } from '../../node/access/users-document.ts';
+import { path } from '../config/kinds.ts';
+import type { NodeOption } from './node-option-table.ts';
+
+export const usersOption: NodeOption = {
+  name: 'users',
+  field: 'users',
+  environment: 'KEYVAL_USERS',
+  kind: path(),
+  standard: null,
+  describe: 'file with users and their rights, read again when it changes; needs a secret',
+};
+
+export function usersProblems(file: string | undefined): readonly string[] {
+  try {
+    if (file !== undefined) parseUsers(readNamedFile({ option: '--users', path: file }), file);
+    return [];
+  } catch (error) {
+    if (error instanceof KeyvalError) return [error.message];
+    throw error;
+  }
+}

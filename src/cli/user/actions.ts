@@ -1,0 +1,125 @@
+/** What `keyval user` does to a users file. */
+import { randomUUID } from 'node:crypto';
+import { KeyvalError } from '../../errors.ts';
+import { editFile } from '../../io/edited-file.ts';
+import { type NamedFile, readNamedFile } from '../../io/watched-file.ts';
+import { type Grants, RIGHTS } from '../../node/access/user.ts';
+import { parseUsers, type UserEntry, type UsersDocument } from '../../node/access/users-document.ts';
+import type { ActionWords } from '../shared/action-command.ts';
+import { type Format, printResult, printResults } from '../shared/output.ts';
+import { note } from '../shared/streams.ts';
+import { table } from '../shared/table.ts';
+import { usage, type Values } from '../shared/values.ts';
+import { newPasswordHash } from './new-password.ts';
+
+interface Job {
+  readonly file: NamedFile;
+  readonly name: string;
+  readonly values: Values;
+  readonly format: Format;
+}
+
+export interface UserAction extends ActionWords {
+  run(job: Job): Promise<void>;
+}
+
+const add: UserAction = {
+  name: 'add',
+  synopsis: 'add NAME',
+  summary: 'a new user with a password, or with --certificate, and the rights that are named',
+  options: ['users', 'certificate', ...RIGHTS],
+  takesOperand: true,
+  async run(job) {
+    const { file, name, values } = job;
+    const grants = grantsOf(values);
+    const certificate = values.text('certificate');
+    const login = certificate === undefined ? { passwordHash: await newPasswordHash(values) } : { certificate };
+    await change(job, 'added', (users) => {
+      if (!users.some((user) => user.name === name)) return [...users, { name, ...login, ...grants }];
+      const text = `${file.path} has the user '${name}' already; edit its rights there, or use keyval user passwd`;
+      throw new KeyvalError('KV_CONFLICT', text);
+    });
+    if (Object.keys(grants).length === 0) note(`user '${name}' has no rights; grant them in ${file.path}`);
+  },
+};
+
+const passwd: UserAction = {
+  name: 'passwd',
+  synopsis: 'passwd NAME',
+  summary: "another password; the user's connections are closed",
+  options: ['users'],
+  takesOperand: true,
+  async run(job) {
+    indexIn(usersIn(job.file), job);
+    const passwordHash = await newPasswordHash(job.values);
+    await change(job, 'changed', (users) => {
+      const index = indexIn(users, job);
+      return users.with(index, { ...(users[index] as UserEntry), passwordHash });
+    });
+  },
+};
+
+const rm: UserAction = {
+  name: 'rm',
+  synopsis: 'rm NAME',
+  summary: 'remove a user; its connections are closed',
+  options: ['users'],
+  takesOperand: true,
+  run: (job) => change(job, 'removed', (users) => users.toSpliced(indexIn(users, job), 1)),
+};
+
+const ls: UserAction = {
+  name: 'ls',
+  synopsis: 'ls',
+  summary: 'check the file, and list users and rights',
+  options: ['users'],
+  takesOperand: false,
+  run({ file, format }) {
+    const users = usersIn(file);
+    const lines = users.map(({ passwordHash, ...user }) => ({ ...user, hasPassword: passwordHash !== undefined }));
+    const text = table([['NAME', 'LOGIN', 'READ', 'WRITE', 'LOCK', 'ADMIN'], ...users.map(rowOf)]);
+    return printResults(format, { document: { users: lines }, lines, text });
+  },
+};
+
+export const actions: readonly UserAction[] = [add, passwd, rm, ls];
+
+function rowOf(user: UserEntry): string[] {
+  const logins = [user.passwordHash && 'password', user.certificate && `certificate ${user.certificate}`];
+  const rights = RIGHTS.map((right) => user[right]?.map((prefix) => JSON.stringify(prefix)).join(' '));
+  return [user.name, logins.filter(Boolean).join(', '), ...rights].map((cell) => cell || '-');
+}
+
+/** All keys are `*` here: an empty prefix is more often a stray comma or an unset variable. */
+function grantsOf(values: Values): Grants {
+  const granted = RIGHTS.filter((right) => values.isGiven(right)).map((right) => {
+    const prefixes = values.list(right) ?? [];
+    if (prefixes.includes('')) throw usage(`--${right} has an empty prefix; for all keys write --${right} '*'`);
+    return [right, prefixes.map((prefix) => prefix.replace(/\*$/, ''))];
+  });
+  return Object.fromEntries(granted);
+}
+
+function usersIn(file: NamedFile): readonly UserEntry[] {
+  return parseUsers(readNamedFile(file), file.path).users;
+}
+
+function indexIn(users: readonly UserEntry[], { file, name }: Job): number {
+  const index = users.findIndex((user) => user.name === name);
+  if (index < 0) throw new KeyvalError('KV_NOT_FOUND', `${file.path} has no user '${name}'; see keyval user ls`);
+  return index;
+}
+
+async function change(
+  { file, name, format }: Job,
+  done: string,
+  edit: (users: readonly UserEntry[]) => readonly UserEntry[],
+): Promise<void> {
+  await editFile(file, (before) => {
+    const { seed = randomUUID(), users }: UsersDocument = before ? parseUsers(before, file.path) : { users: [] };
+    const after = `${JSON.stringify({ seed, users: edit(users) }, null, 2)}\n`;
+    parseUsers(after, `${file.path} as it would be`);
+    return after;
+  });
+  await printResult(format, { user: name, done }, `user '${name}' ${done}`);
+}

@@ -1,0 +1,40 @@
+/** The password that a user is to get: from --password-file, from standard input, or typed twice at a terminal. */
+import { createInterface } from 'node:readline';
+import { mustBePassword } from '../../client/input/user-login.ts';
+import { systemCrypto, systemRandom } from '../../io/random.ts';
+import { formatHash } from '../../node/access/hash-text.ts';
+import { hashPassword, PASSWORD_BYTES_MAX, SALT_BYTES } from '../../protocol/password-proofs.ts';
+import { readInput } from '../shared/streams.ts';
+import { passwordIn, readPasswordFile } from '../shared/user-options.ts';
+import { usage, type Values } from '../shared/values.ts';
+
+/** @throws KeyvalError KV_USAGE */
+export async function newPasswordHash(values: Values): Promise<string> {
+  const password = await newPassword(values);
+  if (password === '') throw usage('the password is empty; give it on standard input or with --password-file');
+  const salt = new Uint8Array(SALT_BYTES);
+  systemRandom.fill(salt);
+  return formatHash(await hashPassword(systemCrypto, mustBePassword(password), salt));
+}
+
+async function newPassword(values: Values): Promise<string> {
+  // What a variable or a configuration file names is the caller's own password.
+  if (values.isGiven('password-file')) return await readPasswordFile(values.text('password-file') as string);
+  return process.stdin.isTTY ? await typedTwice() : passwordIn(await readInput(4 * PASSWORD_BYTES_MAX));
+}
+
+async function typedTwice(): Promise<string> {
+  // Without an output nothing is echoed.
+  using reader = createInterface({ input: process.stdin, terminal: true, historySize: 0 });
+  const lines = reader[Symbol.asyncIterator]();
+  const ask = async (prompt: string): Promise<string> => {
+    process.stderr.write(prompt);
+    const { done, value } = await lines.next();
+    process.stderr.write('\n');
+    if (done) throw usage('no password was typed; nothing is changed');
+    return value;
+  };
+  const password = await ask('Password: ');
+  if (password !== (await ask('Again: '))) throw usage('the two passwords differ; nothing is changed');
+  return password;
+}

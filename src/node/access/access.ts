@@ -1,0 +1,190 @@
+/**
+ * Who may come in: the users in force, and the checks of their credentials. A name that does not exist goes through the same
+ * steps as one that does, against a made-up hash that no password fits.
+ */
+import { hexOf } from '../../base/bytes.ts';
+import type { Clock, Crypto } from '../../base/ports.ts';
+import { bareSecret } from '../../base/secret.ts';
+import { KeyvalError } from '../../errors.ts';
+import { NO_PROOF, OWNER_BYTES } from '../../protocol/hello-codec.ts';
+import {
+  hashPassword,
+  isClientProof,
+  nodeProof,
+  type PasswordHash,
+  SALT_BYTES,
+  type Transcript,
+  USER_NAME_FORM,
+} from '../../protocol/password-proofs.ts';
+import { Guesses, sourceOf } from './guesses.ts';
+import { HashQueue } from './hash-queue.ts';
+import { parseHash } from './hash-text.ts';
+import { User } from './user.ts';
+import type { UserEntry, UsersDocument } from './users-document.ts';
+
+export type Credentials =
+  | { readonly name: string; readonly password: string }
+  | { readonly secret: string }
+  | { readonly certificateName: string };
+
+interface Account {
+  readonly user: User;
+  readonly hash: PasswordHash | null;
+  /** Hash and certificate name as the file has them: the account ends when they change. */
+  readonly login: string;
+  /** Keyed digest of the password once it was found right, so that it is hashed once. */
+  knownDigest: Uint8Array;
+}
+
+/** Whoever knows the cluster's secret. No user can have its name. */
+export const SUPERUSER: User = new User('(secret)', { read: [''], write: [''], lock: [''], admin: [''] });
+
+const utf8 = new TextEncoder();
+
+export class Access {
+  /** There is neither a secret nor are there users: everybody may do everything. */
+  readonly isOpen: boolean;
+  /** Whether the node was given a users file. */
+  hasUsers = false;
+  /** Told of the users that have lost a right or their login. */
+  onCurtailed: ((users: ReadonlySet<User>) => void) | null = null;
+  readonly #secret: Uint8Array;
+  readonly #crypto: Crypto;
+  readonly #guesses: Guesses;
+  readonly #queue: HashQueue = new HashQueue();
+  /** Passwords being hashed: connections that bring the same one meanwhile share the result. */
+  readonly #checks: Map<string, Promise<User>> = new Map();
+  #accounts: ReadonlyMap<string, Account> = new Map();
+  readonly #byCertificate: Map<string, User> = new Map();
+  #seed: Uint8Array = NO_PROOF;
+
+  constructor(secret: Uint8Array | null, { crypto, clock }: { readonly crypto: Crypto; readonly clock: Clock }) {
+    this.isOpen = secret === null;
+    this.#secret = bareSecret(secret ?? NO_PROOF);
+    this.#crypto = crypto;
+    this.#guesses = new Guesses(clock);
+  }
+
+  /** These users are in force from now on, also for those that have logged in. */
+  replace({ seed = '', users }: UsersDocument): void {
+    const before = this.#accounts;
+    const accounts = new Map<string, Account>();
+    const curtailed = new Set<User>();
+    this.#byCertificate.clear();
+    for (const entry of users) {
+      const former = before.get(entry.name);
+      const account = former?.login === loginOf(entry) ? former : accountOf(entry);
+      if (account.user.regrant(entry)) curtailed.add(account.user);
+      accounts.set(entry.name, account);
+      if (entry.certificate !== undefined) this.#byCertificate.set(entry.certificate, account.user);
+    }
+    for (const [name, account] of before) {
+      if (accounts.get(name) === account) continue;
+      account.user.revoke();
+      curtailed.add(account.user);
+    }
+    this.#accounts = accounts;
+    this.#seed = utf8.encode(seed);
+    this.hasUsers = true;
+    if (curtailed.size > 0) this.onCurtailed?.(curtailed);
+  }
+
+  /** For credentials that come as they are. `from`: `host:port`. @throws KeyvalError KV_UNAUTHORIZED, KV_OVERLOADED */
+  async authenticate(credentials: Credentials, from: string): Promise<User> {
+    if (this.isOpen) return SUPERUSER;
+    if ('certificateName' in credentials) return this.byCertificate(credentials.certificateName);
+    if ('secret' in credentials) return this.#bySecret(credentials.secret, sourceOf(from));
+    return await this.#byPassword(credentials.name, credentials.password, sourceOf(from));
+  }
+
+  /** `name`: of a verified client certificate. @throws KeyvalError KV_UNAUTHORIZED */
+  byCertificate(name: string | null): User {
+    const user = name === null ? undefined : this.#byCertificate.get(name);
+    if (user !== undefined) return user;
+    const why = name === null ? 'the node has verified no client certificate' : 'no user has this client certificate';
+    throw new KeyvalError('KV_UNAUTHORIZED', `${why}; give a user and a password, or the secret`);
+  }
+
+  saltOf(name: string): Uint8Array {
+    return this.#hashOf(name).salt;
+  }
+
+  /** The login over frames; gives the node's own proof, too. @throws KeyvalError KV_UNAUTHORIZED, KV_OVERLOADED */
+  byProof(name: string, said: Transcript, proof: Uint8Array, from: string): { user: User; proof: Uint8Array } {
+    if (!USER_NAME_FORM.test(name)) throw wrongLogin();
+    const refund = this.#guesses.charge(sourceOf(from), name);
+    const account = this.#accounts.get(name);
+    const hash = this.#hashOf(name);
+    if (!isClientProof(this.#crypto, hash, said, proof) || account === undefined) throw wrongLogin();
+    refund();
+    return { user: account.user, proof: nodeProof(this.#crypto, hash, said) };
+  }
+
+  /**
+   * With what the ids of a user's sessions begin in the cluster, where its client calls them `claimed`. Every node comes to the
+   * same bytes, and no user can choose them: so none can name the session of another.
+   */
+  ownerOf({ name }: User, claimed: Uint8Array): Uint8Array {
+    return this.#digest(`owner ${name} `, claimed).slice(0, OWNER_BYTES);
+  }
+
+  #bySecret(secret: string, source: string): User {
+    const refund = this.#guesses.charge(source, SUPERUSER.name);
+    const given = this.#digest('secret', bareSecret(utf8.encode(secret)));
+    if (!this.#crypto.equal(given, this.#digest('secret', this.#secret))) {
+      throw new KeyvalError('KV_UNAUTHORIZED', 'the secret is wrong');
+    }
+    refund();
+    return SUPERUSER;
+  }
+
+  #byPassword(name: string, password: string, source: string): Promise<User> {
+    if (!this.hasUsers || !USER_NAME_FORM.test(name)) throw wrongLogin();
+    const digest = this.#digest(`password ${name} `, utf8.encode(password));
+    const key = `${source} ${hexOf(digest)}`;
+    let check = this.#checks.get(key);
+    if (check === undefined) {
+      check = this.#check(name, password, digest, source).finally(() => this.#checks.delete(key));
+      this.#checks.set(key, check);
+    }
+    return check;
+  }
+
+  async #check(name: string, password: string, digest: Uint8Array, source: string): Promise<User> {
+    const crypto = this.#crypto;
+    const refund = this.#guesses.charge(source, name);
+    const account = this.#accounts.get(name);
+    const { salt, storedKey } = this.#hashOf(name);
+    const fits = async (): Promise<boolean> =>
+      crypto.equal((await hashPassword(crypto, password, salt)).storedKey, storedKey);
+    const isKnown = crypto.equal(digest, account?.knownDigest ?? NO_PROOF);
+    const isRight = isKnown || (await this.#queue.run(source, this.#guesses.isFamiliar(source, name), fits));
+    if (!isRight || !account?.user.isValid) throw wrongLogin();
+    account.knownDigest = digest;
+    refund();
+    return account.user;
+  }
+
+  /** Made-up salts come from the seed: from the secret they would let any stranger try guesses against that. */
+  #hashOf(name: string): PasswordHash {
+    const salt = this.#crypto.hmac(this.#seed, [utf8.encode(name)]).slice(0, SALT_BYTES);
+    return this.#accounts.get(name)?.hash ?? { salt, storedKey: NO_PROOF, nodeKey: NO_PROOF };
+  }
+
+  #digest(purpose: string, bytes: Uint8Array): Uint8Array {
+    return this.#crypto.hmac(this.#secret, [utf8.encode(purpose), bytes]);
+  }
+}
+
+function loginOf({ passwordHash = '', certificate = '' }: UserEntry): string {
+  return `${passwordHash} ${certificate}`;
+}
+
+function accountOf(entry: UserEntry): Account {
+  const hash = entry.passwordHash === undefined ? null : parseHash(entry.passwordHash);
+  return { user: new User(entry.name, {}), hash, login: loginOf(entry), knownDigest: NO_PROOF };
+}
+
+function wrongLogin(): KeyvalError {
+  return new KeyvalError('KV_UNAUTHORIZED', 'the user name or the password is wrong');
+}

@@ -1,0 +1,33 @@
+/** Which right a command of CLUS takes. One that is not listed takes `admin` for all keys. */
+import { KeyvalError } from '../../errors.ts';
+import type { ClusterRequest } from '../../protocol/cluster-facts.ts';
+import type { LockRequest } from '../../protocol/lock-facts.ts';
+import { ALL_KEYS, forbiddenText, type User } from '../access/user.ts';
+import { keyBytesOf } from '../locks/lock-facts.ts';
+
+/** Gives the request back. A caller that is no user may do everything. @throws KeyvalError KV_FORBIDDEN */
+export function permitted<R extends ClusterRequest | LockRequest>(user: User | null | undefined, request: R): R {
+  const refusal = user ? refusalOf(user, request) : null;
+  if (refusal !== null) throw new KeyvalError('KV_FORBIDDEN', refusal);
+  return request;
+}
+
+function refusalOf(user: User, request: ClusterRequest | LockRequest): string | null {
+  const toSee = (key: Uint8Array): string | null => (user.maySeeLocks(key) ? null : forbiddenText(user, 'lock', key));
+  const toRule = (key: Uint8Array): string | null =>
+    user.may('admin', key) ? null : forbiddenText(user, 'admin', key);
+  switch (request.command) {
+    case 'status':
+    case 'members':
+    case 'partitions':
+      return null;
+    case 'locks':
+      return toSee(keyBytesOf(request.prefix) ?? ALL_KEYS);
+    case 'lock':
+      return toSee(keyBytesOf(request.name) ?? ALL_KEYS);
+    case 'break-lock':
+      return toRule(keyBytesOf(request.name) ?? ALL_KEYS);
+    default:
+      return toRule(ALL_KEYS);
+  }
+}

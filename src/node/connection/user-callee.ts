@@ -1,0 +1,61 @@
+/** The node's side of a user's login, by password or by client certificate; `Callee` is the same for the secret. */
+import type { Channel, Random } from '../../base/ports.ts';
+import type { FrameWriter } from '../../protocol/frame-writer.ts';
+import { BY_CERTIFICATE, encodeWelcome, NO_PROOF, NONCE_BYTES, type Welcome } from '../../protocol/hello-codec.ts';
+import { CHAL, WLCM } from '../../protocol/opcode.ts';
+import { SALT_BYTES, type Transcript } from '../../protocol/password-proofs.ts';
+import type { Access } from '../access/access.ts';
+import type { User } from '../access/user.ts';
+
+export class UserCallee {
+  /** Null until the caller has proven who it is. */
+  user: User | null = null;
+  readonly #name: string;
+  readonly #channel: Channel;
+  readonly #access: Access;
+  readonly #random: Random;
+  #said: Transcript | null = null;
+  #proof: Uint8Array = NO_PROOF;
+
+  constructor(name: string, channel: Channel, access: Access, random: Random) {
+    this.#name = name;
+    this.#channel = channel;
+    this.#access = access;
+    this.#random = random;
+  }
+
+  /** True: the certificate has proven the user. False: a challenge was sent. @throws KeyvalError KV_UNAUTHORIZED */
+  hello(body: Uint8Array, _version: number, writer: FrameWriter): boolean {
+    if (this.#name === BY_CERTIFICATE) {
+      this.user = this.#access.byCertificate(this.#channel.certificateName ?? null);
+      return true;
+    }
+    const challenge = new Uint8Array(NONCE_BYTES + SALT_BYTES);
+    this.#random.fill(challenge.subarray(0, NONCE_BYTES));
+    challenge.set(this.#access.saltOf(this.#name), NONCE_BYTES);
+    this.#said = [body, challenge];
+    writer.begin(CHAL, 0);
+    writer.bytes(challenge, 0, challenge.length);
+    writer.end();
+    return false;
+  }
+
+  /** Gives '': a user's proof names no node. @throws KeyvalError KV_UNAUTHORIZED, KV_OVERLOADED */
+  proof(body: Uint8Array): string {
+    const { user, proof } = this.#access.byProof(
+      this.#name,
+      this.#said as Transcript,
+      body,
+      this.#channel.remoteAddress,
+    );
+    this.user = user;
+    this.#proof = proof;
+    return '';
+  }
+
+  welcome(welcome: Omit<Welcome, 'proof'>, writer: FrameWriter): void {
+    writer.begin(WLCM, 0);
+    encodeWelcome(writer, { ...welcome, proof: this.#proof });
+    writer.end();
+  }
+}

@@ -1,0 +1,42 @@
+/** `--users`: the file is read when the node starts, and again whenever it changes. */
+import { resolve } from 'node:path';
+import type { Log } from './base/ports.ts';
+import { WatchedFiles } from './io/watched-file.ts';
+import type { Access } from './node/access/access.ts';
+import { parseUsers, type UsersDocument } from './node/access/users-document.ts';
+
+export class WatchedUsers {
+  readonly #path: string;
+  readonly #log: Log;
+  readonly #file: WatchedFiles<UsersDocument>;
+  #access: Access | null = null;
+
+  /** @throws KeyvalError KV_USAGE when the file cannot be read or has a mistake */
+  constructor(given: string, log: Log) {
+    const path = resolve(given);
+    this.#path = path;
+    this.#log = log;
+    this.#file = new WatchedFiles({
+      files: [{ option: '--users', path }],
+      parse: ([text = '']) => parseUsers(text, path),
+      changed: () => this.#apply(),
+      refused: (message) => log.write('warn', 'users file refused: the former users stay in force', { message }),
+    });
+  }
+
+  /** `access` has the users of the file from now on. */
+  feed(access: Access): void {
+    this.#access = access;
+    this.#apply();
+  }
+
+  #apply(): void {
+    const { current } = this.#file;
+    this.#access?.replace(current);
+    this.#log.write('info', 'users file read', { path: this.#path, users: current.users.length });
+  }
+
+  close(): void {
+    this.#file.close();
+  }
+}

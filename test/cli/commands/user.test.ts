@@ -1,0 +1,56 @@
+/** `keyval user`, and `keyval` as a user. */
+import { chmodSync, readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import test from 'ava';
+import { readyNode } from '../../helpers/node.ts';
+import { folderFor } from '../../helpers/notes.ts';
+import { type Ended, keyval } from '../../helpers/processes.ts';
+import { secretFile } from '../../helpers/secret-file.ts';
+import { usersText } from '../../helpers/users.ts';
+
+test.serial('add, passwd, rm and ls make a file that a node lets its users in by', async (t) => {
+  const users = join(folderFor(t), 'users.json');
+  const user = (line: string, input = '', file = users): Promise<Ended> =>
+    keyval(t, '', ['user', ...line.split(' '), '--users', file], { input });
+  t.like(await user('add anna --read * --write a/,b/* --write c/', 'first\n'), {
+    code: 0,
+    stdout: "user 'anna' added\n",
+  });
+  t.is(statSync(users).mode & 0o777, 0o600);
+  chmodSync(users, 0o640);
+  symlinkSync(users, `${users}.link`);
+  t.is((await user('passwd anna', 'swordfish\r\n', `${users}.link`)).code, 0);
+  t.is(statSync(users).mode & 0o777, 0o640);
+  t.regex((await user('add bert --certificate b')).stderr, /has no rights/);
+  t.is((await user('rm bert')).code, 0);
+  t.regex((await user('ls')).stdout, /^NAME.*\nanna +password +"" +"a\/" "b\/" "c\/" +- +-\n$/);
+
+  const { address } = await readyNode(t, { secret: 's', users });
+  const env = { KEYVAL_USER: 'anna', KEYVAL_PASSWORD: 'swordfish' };
+  t.is((await keyval(t, address, ['put', 'a/1', 'x'], { env })).code, 0);
+  const login = ['--user', 'anna', '--password-file', secretFile(t, '\ufeffswordfish\r\n')];
+  t.regex((await keyval(t, address, ['put', 'z', 'x', ...login])).stderr, /^keyval: KV_FORBIDDEN: /);
+  const { stdout } = await keyval(t, `anna:swordfish@${address}`, ['--print-config'], { env });
+  t.deepEqual([stdout.includes(address), stdout.includes('swordfish')], [true, false]);
+});
+
+test.serial('a mistake changes nothing, and shows no password', async (t) => {
+  const folder = folderFor(t);
+  const users = join(folder, 'users.json');
+  const text = usersText([{ name: 'anna' }]);
+  writeFileSync(users, text);
+  const refused = async (line: string, expected: RegExp): Promise<void> => {
+    const { stderr } = await keyval(t, '', ['user', ...line.split(' ')], { env: { KEYVAL_USERS: users } });
+    t.regex(stderr, expected);
+    t.notRegex(stderr, /swordfish/);
+  };
+  await refused('add anna --certificate a', /KV_CONFLICT/);
+  await refused('add bert swordfish', /comes on standard input/);
+  await refused('add bert', /the password is empty/);
+  await refused('add bert --read a/,', /an empty prefix/);
+  await refused('rm bert', /KV_NOT_FOUND/);
+  t.deepEqual(readdirSync(folder), ['users.json']);
+  writeFileSync(`${users}.editing`, '');
+  await refused('rm anna', /another command is changing the file/);
+  t.is(readFileSync(users, 'utf8'), text);
+});

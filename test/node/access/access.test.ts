@@ -1,0 +1,121 @@
+/** Credentials and guesses, with a clock that the test moves and a cheap hash whose runs are counted. */
+import test from 'ava';
+import type { KeyvalError } from '../../../src/errors.ts';
+import { Access, type Credentials } from '../../../src/node/access/access.ts';
+import { GUESSES_PER_NAME, GUESSES_PER_SOURCE, NAME_REFILL_MS, sourceOf } from '../../../src/node/access/guesses.ts';
+import { WAITING_MAX, WAITING_PER_SOURCE_MAX } from '../../../src/node/access/hash-queue.ts';
+import { formatHash } from '../../../src/node/access/hash-text.ts';
+import { hashPassword } from '../../../src/protocol/password-proofs.ts';
+import { simCrypto } from '../../../src/testing/sim-random.ts';
+
+const passwordHash = formatHash(await hashPassword(simCrypto, 'right', new Uint8Array(16)));
+const RIGHT = { name: 'anna', password: 'right' };
+
+class Door {
+  nowMs = 0;
+  readonly hashed: string[] = [];
+  readonly access: Access;
+
+  constructor(seed = 'seed') {
+    const scrypt = (password: Uint8Array, salt: Uint8Array): Promise<Uint8Array> => {
+      this.hashed.push(Buffer.from(password).toString());
+      return simCrypto.scrypt(password, salt);
+    };
+    const clock = { monotonicMs: () => this.nowMs, unixMs: () => 0 };
+    this.access = new Access(Buffer.from('secret\n'), { crypto: { ...simCrypto, scrypt }, clock });
+    this.access.replace({
+      seed,
+      users: [
+        { name: 'anna', passwordHash, read: ['a/'] },
+        { name: 'bert', certificate: 'b' },
+      ],
+    });
+  }
+
+  /** The user's name, or the code of the refusal. */
+  knock(credentials: Credentials, host = 'here'): Promise<string> {
+    return this.access.authenticate(credentials, `${host}:1`).then(
+      ({ name }) => name,
+      ({ code }: KeyvalError) => code,
+    );
+  }
+}
+
+test('password, certificate and secret let in; nothing else does', async (t) => {
+  const door = new Door();
+  t.is(await door.knock(RIGHT), 'anna');
+  t.is(await door.knock({ certificateName: 'b' }), 'bert');
+  t.is(await door.knock({ secret: 'secret' }), '(secret)');
+  for (const wrong of [
+    { ...RIGHT, password: '' },
+    { name: 'bert', password: '' },
+    { certificateName: 'anna' },
+    { secret: 'right' },
+  ])
+    t.is(await door.knock(wrong), 'KV_UNAUTHORIZED');
+});
+
+test('an unknown name costs a hash and has a steady salt, as a known one does', async (t) => {
+  const { access, hashed } = new Door();
+  const refusalOf = (name: string): Promise<Error> =>
+    t.throwsAsync(access.authenticate({ name, password: 'x' }, 'a:1'));
+  t.deepEqual(await refusalOf('anna'), await refusalOf('nobody'));
+  t.is(hashed.length, 2);
+  t.deepEqual(access.saltOf('nobody'), new Door().access.saltOf('nobody'));
+  t.notDeepEqual(access.saltOf('nobody'), access.saltOf('no-one'));
+  t.notDeepEqual(access.saltOf('nobody'), new Door('other').access.saltOf('nobody'));
+});
+
+test('a right password is hashed once, however many bring it, and uses up no guesses', async (t) => {
+  const door = new Door();
+  const answers = await Promise.all(Array.from({ length: 100 }, () => door.knock(RIGHT)));
+  for (let count = 0; count < 100; count += 1) answers.push(await door.knock(RIGHT));
+  t.deepEqual([...new Set(answers), ...door.hashed], ['anna', 'right']);
+});
+
+test('guesses at a name or the secret are limited where they come from, and for a while', async (t) => {
+  for (const [wrong, right] of [
+    [{ ...RIGHT, password: 'x' }, RIGHT],
+    [{ secret: 'x' }, { secret: 'secret' }],
+  ] as const) {
+    const door = new Door();
+    const name = await door.knock(right);
+    for (let count = 0; count < GUESSES_PER_NAME; count += 1) t.is(await door.knock(wrong), 'KV_UNAUTHORIZED');
+    t.is(await door.knock(right), 'KV_OVERLOADED');
+    t.is(await door.knock(right, 'elsewhere'), name);
+    door.nowMs += NAME_REFILL_MS;
+    t.is(await door.knock(right), name);
+  }
+});
+
+test('guesses at many names are limited, and spare a user that has come from there', async (t) => {
+  const door = new Door();
+  await door.knock(RIGHT);
+  for (let count = 0; count < GUESSES_PER_SOURCE; count += 1) await door.knock({ name: `n${count}`, password: 'x' });
+  t.is(await door.knock({ name: 'more', password: 'x' }), 'KV_OVERLOADED');
+  t.is(await door.knock(RIGHT), 'anna');
+});
+
+test('passwords that wait are bounded, and sources take turns', async (t) => {
+  const [one, many] = [new Door(), new Door()];
+  const guesses = Array.from({ length: 100 }, (_, count) => ({ name: `n${count}`, password: 'x' }));
+  await Promise.all([...guesses.map((guess) => one.knock(guess)), one.knock(RIGHT, 'elsewhere')]);
+  t.deepEqual([one.hashed.length, one.hashed[1]], [WAITING_PER_SOURCE_MAX + 1, 'right']);
+  await Promise.all(guesses.map((guess) => many.knock(guess, guess.name)));
+  t.is(many.hashed.length, WAITING_MAX);
+});
+
+test('a user that is removed may nothing, nor comes in by a check that was under way', async (t) => {
+  const [before, meanwhile] = [new Door(), new Door()];
+  const user = await before.access.authenticate(RIGHT, 'a:1');
+  const key = Buffer.from('a/1');
+  t.deepEqual([user.may('read', key), user.may('read', key, 0, 1), user.may('write', key)], [true, false, false]);
+  const answer = meanwhile.knock(RIGHT);
+  for (const { access } of [before, meanwhile]) access.replace({ users: [] });
+  t.deepEqual([user.isValid, user.may('read', key), await answer], [false, false, 'KV_UNAUTHORIZED']);
+});
+
+test('a source is a host, or a /64', (t) => {
+  const sources = ['10.0.0.1:5', '[::ffff:10.0.0.1]:6', '[2001:db8::1]:5', '2001:db8::7:8:9:a:5'].map(sourceOf);
+  t.deepEqual(sources, ['10.0.0.1', '10.0.0.1', '2001:db8:0:0', '2001:db8:0:0']);
+});

@@ -1,0 +1,32 @@
+/** Mistakes in a users file are told by their place, and show no value. */
+import test from 'ava';
+import { parseUsers } from '../../../src/node/access/users-document.ts';
+import { refusal } from '../../helpers/refusal.ts';
+import { HASH, usersText } from '../../helpers/users.ts';
+
+for (const [users, expected] of [
+  ['{"name":"a","password":"swordfish"}', /:2:24: a user is an object with/],
+  ['{"name":"a","passwordHash":"swordfish"}', /:2:28: "passwordHash" is a hash/],
+  ['{"name":"a","passwordHash":swordfish}', /not a word without quotes/],
+  ['{"name":"a:swordfish"}', /"name" is 1 to 64/],
+  ['{"name":"a","read":"app/"}', /a right is a list/],
+  ['{"name":"a","read":["caf\ufffd"]}', /save the file as UTF-8/],
+  ['{"name":"a","read":[],"read":[""]}', /a second time/],
+  ['{"name":"a"},{"name":"a"}', /the same "name"/],
+  ['{"name":"a","certificate":"c"},{"name":"b","certificate":"c"}', /the same "certificate"/],
+  [`{"name":"a","passwordHash":"${HASH}"}`, /has a "seed"/],
+] as const) {
+  test(`refused: ${users.slice(0, 40)}`, (t) => {
+    const text = refusal(() => parseUsers(`{"users":[\n${users}]}`, 'u.json'));
+    t.regex(text, /^KV_USAGE: --users: u\.json:\d+:\d+: /);
+    t.regex(text, expected);
+    t.notRegex(text, /swordfish/);
+  });
+}
+
+test('a file that is cut anywhere is refused', (t) => {
+  const text = usersText([{ name: 'a', read: [''] }]);
+  t.like(parseUsers(text, 'u').users, [{ name: 'a', read: [''] }]);
+  for (let end = 0; end < text.length; end += 1)
+    t.throws(() => parseUsers(text.slice(0, end), 'u'), { code: 'KV_USAGE' });
+});

@@ -1,0 +1,207 @@
+/** What users may ask of three nodes, frame by frame; two of the nodes forward. Port 28910. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import test, { type ExecutionContext } from 'ava';
+import { connect } from '../../../src/index.ts';
+import { RIGHTS, type Right } from '../../../src/node/access/user.ts';
+import * as b from '../../helpers/bodies.ts';
+import { LocalCluster } from '../../helpers/local-cluster.ts';
+import { RawClient } from '../../helpers/raw-client.ts';
+import { codeIn, nextMessageId, RawSession, revisionIn, type SessionWrite } from '../../helpers/raw-session.ts';
+import { PASSWORD, rawUser, userHello, userProof, usersText } from '../../helpers/users.ts';
+
+const folder = mkdtempSync(join(tmpdir(), 'keyval-users-'));
+const users = join(folder, 'users.json');
+const ALL = { read: [''], write: [''], lock: [''], admin: [''] };
+writeFileSync(
+  users,
+  usersText([
+    ...RIGHTS.map((right) => ({ name: `no-${right}`, ...ALL, [right]: ['own/'] })),
+    { name: 'tenant', read: ['own/'], write: ['own/'], lock: ['own/'] },
+    { name: 'guest' },
+  ]),
+);
+const cluster = await LocalCluster.on(28_910, {
+  secret: 's',
+  users,
+  partitions: 1,
+  deadlockPeriodMs: 100,
+  deadlockAfterMs: 50,
+});
+const { addresses } = cluster;
+const root = await connect(addresses, { secret: 's', timeoutMs: 30_000, renewal: 'main', name: 'root' });
+
+test.after.always(async () => {
+  await root.close();
+  await cluster.close();
+  rmSync(folder, { recursive: true });
+});
+
+async function as(
+  t: ExecutionContext,
+  name: string,
+  address = addresses[0] as string,
+  owner?: Buffer,
+): Promise<RawClient> {
+  const client = await rawUser(address, name, owner);
+  t.teardown(() => client.destroy());
+  return client;
+}
+
+async function answer(client: RawClient, opcode: string, body?: Uint8Array): Promise<string> {
+  return codeIn(await client.request(opcode, nextMessageId(), body));
+}
+
+const write = (parts: Partial<SessionWrite> = {}): Buffer =>
+  b.write({ attachment: 1n, sequence: 1, key: 'k', ...parts });
+const clus = (command: string, fields: object = {}): Buffer => Buffer.from(JSON.stringify({ command, ...fields }));
+const hash = (kind: number, key: string): Buffer =>
+  Buffer.concat([b.u32(1000), b.u8(kind), b.u16(0), b.u64(0n), b.bytes16(Buffer.from(key))]);
+
+const needs: readonly (readonly [what: string, body: Buffer, ...rights: Right[]])[] = [
+  ['GETK', b.getk('k'), 'read'],
+  ['SCAN', b.scan({ partition: 0, prefix: 'own' }), 'read'],
+  ['XPRT', b.scan({ partition: 0, values: false }), 'read'],
+  ['HASH of a key', hash(0, 'k'), 'read'],
+  ['HASH of a partition', hash(1, ''), 'read'],
+  ['PUTK', write(), 'write'],
+  ['PUTK uploaded', write({ flags: b.UPLOADED, payload: b.uploadReference(1, 1) }), 'write'],
+  ['PUTK under its own lock', write({ flags: b.FENCED, payload: b.fence(1n) }), 'write', 'lock'],
+  ['PUTK under another lock', write({ key: 'own/k', flags: b.FENCED, payload: b.fence(1n, 'k') }), 'lock'],
+  ['CASK', write({ flags: b.IF_REVISION }), 'write'],
+  ['DELK', write(), 'write'],
+  ['TTLK', write(), 'write'],
+  ['INCR', write({ payload: b.i64(0n) }), 'read', 'write'],
+  ['LCKK', write(), 'lock'],
+  ['LCKK with the value', write({ flags: b.FETCH }), 'lock'],
+  ['ULKK', write()],
+  ['ULKK that stores', write({ flags: b.STORE }), 'write'],
+  ['STAT', b.u8(0)],
+  ['STAT of connections', b.u8(1), 'admin'],
+  ['CLUS status', clus('status')],
+  ['CLUS break-lock', clus('break-lock', { name: { key: 'k' }, tokens: ['1'] }), 'admin'],
+  ['CLUS break-lock below the prefix', clus('break-lock', { name: { key: 'own/k' }, tokens: ['1'] })],
+  ['CLUS transfer', clus('transfer', { partition: 9 }), 'admin'],
+  ['CLUS settings', clus('settings', { replicas: 0 }), 'admin'],
+  ['CLUS remove', clus('remove', { address: 'none:1' }), 'admin'],
+  ['CLUS load', clus('load', { acceptsLoss: false }), 'admin'],
+  ['CLUS reform', clus('reform', { isTrial: true }), 'admin'],
+];
+
+for (const right of RIGHTS) {
+  test.serial(`exactly the requests that take ${right} are refused without it, also in a batch`, async (t) => {
+    for (const address of addresses) {
+      const client = await as(t, `no-${right}`, address);
+      for (const [what, body, ...rights] of needs) {
+        const opcode = what.slice(0, 4);
+        client.send('BTCH', 1, b.frame(opcode, 2, body));
+        for (const code of [codeIn(await client.reply(2)), await answer(client, opcode, body)])
+          t.is(code === 'KV_FORBIDDEN', rights.includes(right), `${what}: ${code}`);
+      }
+    }
+  });
+}
+
+test.serial('locks are listed and shown below the prefix only', async (t) => {
+  const client = await as(t, 'tenant');
+  const survey = { from: { partition: 0, slot: 0 }, limit: 10 };
+  t.is(await answer(client, 'CLUS', clus('locks', survey)), 'KV_FORBIDDEN');
+  t.is(await answer(client, 'CLUS', clus('lock', { name: { key: 'k' } })), 'KV_FORBIDDEN');
+  t.is(await answer(client, 'CLUS', clus('locks', { ...survey, prefix: { key: 'own/' } })), 'CLUD');
+});
+
+test.serial('loads are checked row by row, and a refused large value is forgotten', async (t) => {
+  const options = { password: PASSWORD, timeoutMs: 30_000, connectTimeoutMs: 30_000 };
+  await using kv = await connect(addresses, { ...options, user: 'tenant' });
+  const loaded = await kv.load('{"key":"own/row","value":"1"}\n{"key":"row","value":"2"}');
+  t.like(loaded, { rows: 1, failures: [{ line: 2, code: 'KV_FORBIDDEN' }] });
+  t.like(await kv.load('{"key":"row","value":"2"}\n'.repeat(100)), { rows: 0, failed: 100 });
+  t.deepEqual(await root.getMany(['own/row', 'row']), ['1', null]);
+  const large = 'x'.repeat(200_000);
+  for (let count = 0; count < 6; count += 1) await t.throwsAsync(kv.put('large', large), { code: 'KV_FORBIDDEN' });
+  await kv.put('own/large', large);
+  await using guest = await connect(addresses, { ...options, user: 'guest' });
+  await t.throwsAsync(guest.put('large', large), { code: 'KV_FORBIDDEN', message: /for no key/ });
+});
+
+test.serial("a user cannot act under another's session, by whichever id it knows it", async (t) => {
+  const session = new RawSession(await as(t, 'tenant'), 1);
+  const key = 'own/held';
+  const revision = revisionIn(await session.write('LCKK', { key }));
+  const release = await session.body({ key, revision });
+  const listed = /"session":"(\w+)"/.exec(
+    (
+      await Promise.all(
+        addresses.map(
+          async (address) =>
+            (
+              await (await as(t, 'tenant', address)).request('CLUS', 1, clus('lock', { name: { key } }))
+            ).body,
+        ),
+      )
+    ).join(),
+  );
+  for (const id of [session.id, Buffer.from(listed?.[1] as string, 'hex')]) {
+    for (const address of addresses) {
+      const thief = await as(t, 'no-admin', address, id.subarray(0, 8));
+      t.is(await answer(thief, 'ULKK', release), 'KV_NO_SESSION');
+      await answer(thief, 'CLOS', b.keep(id, [0]));
+    }
+  }
+  t.is(await answer(await as(t, 'tenant', addresses[1]), 'ULKK', release), 'DONE', 'the user itself can, at any node');
+});
+
+test.serial(
+  'a lock brings no value that may not be read, nor when it is asked for again under another key',
+  async (t) => {
+    await root.put('unread', 'classified');
+    const session = new RawSession(await as(t, 'no-read'), 1);
+    const first = await session.write('LCKK', { key: 'unread', sequence: 1, flags: b.FETCH });
+    const again = await session.write('LCKK', { key: 'own/x', sequence: 1, flags: b.FETCH });
+    for (const { opcode, body } of [first, again]) t.deepEqual([opcode, body.length], ['LKDK', 8]);
+  },
+);
+
+test.serial("a deadlock's text hides the keys of others, also when it is forwarded", async (t) => {
+  for (const [round, address] of addresses.entries()) {
+    const victim = await as(t, 'tenant', address);
+    const clients = [await as(t, 'no-admin'), await as(t, 'no-read'), victim];
+    const sessions = clients.map((client) => new RawSession(client, 1));
+    const keys = [`own/a${round}`, `classified${round}`, `own/c${round}`];
+    const flow = 2 * (round + 1);
+    for (const [at, session] of sessions.entries())
+      await session.write('LCKK', { key: keys[at] as string, payload: b.lockOf(5, { flow }) });
+    for (const [at, session] of sessions.entries()) {
+      await new Promise((resolve) => setTimeout(resolve, 20)); // the youngest wait is ended
+      await session.write(
+        'LCKK',
+        { key: keys[(at + 1) % 3] as string, span: 60_000, payload: b.lockOf(5, { flow: flow + 1 }) },
+        7,
+      );
+    }
+    const text = (await victim.reply(7)).body.toString();
+    t.regex(text, /'own\/a\d'.*'\(hidden\)'/);
+    t.notRegex(text, /classified/);
+  }
+});
+
+test.serial('a proof is good once, and never for a node', async (t) => {
+  const attempt = async (hello: Buffer, prove: (challenge: Buffer) => Uint8Array): Promise<string> => {
+    const client = await RawClient.connect(addresses[0] as string);
+    t.teardown(() => client.destroy());
+    return answer(client, 'PROV', prove((await client.request('HELO', 0, hello)).body));
+  };
+  const hello = userHello('tenant');
+  const earlier = await RawClient.connect(addresses[0] as string);
+  const proof = userProof(hello, (await earlier.request('HELO', 0, hello)).body);
+  t.is((await earlier.request('PROV', 0, proof)).opcode, 'WLCM');
+  t.is(await answer(earlier, 'OWNR', b.OWNER), 'KV_UNKNOWN_OPCODE');
+  earlier.destroy();
+  t.is(await attempt(hello, () => proof), 'KV_UNAUTHORIZED');
+  const peer = Buffer.concat([b.peerHello({ address: '127.0.0.9:1', members: [] }), b.text8('tenant')]);
+  for (const role of [1, 2, 3]) {
+    const ofNode = b.hello({ version: 4, role, flags: 2, peer });
+    t.is(await attempt(ofNode, (challenge) => userProof(ofNode, challenge)), 'KV_UNAUTHORIZED');
+  }
+});

@@ -1,0 +1,82 @@
+/** Against the node with users: guessed passwords, and a user that asks for more than it may. */
+import type { UserEntry } from '../../../src/node/access/users-document.ts';
+import * as opcodes from '../../../src/protocol/opcode.ts';
+import * as bodies from '../../../test/helpers/bodies.ts';
+import { userHello, userProof } from '../../../test/helpers/users.ts';
+import { type Attack, onEach, untilOver } from '../attack.ts';
+import { randomBytes } from '../place.ts';
+import { codeIn, Wire } from '../wire.ts';
+
+export const TENANT: UserEntry = { name: 'tenant', read: ['own/'], write: ['own/'], lock: ['own/'] };
+const GUESSER = '127.0.1.201';
+const HONEST = '127.0.1.202';
+
+/** Without `proof` the right one is given. */
+async function login(
+  address: string,
+  name: string,
+  from: string,
+  proof?: Buffer,
+): Promise<{ wire: Wire; answer: string }> {
+  const wire = await Wire.connect(address, { from });
+  const hello = userHello(name);
+  const challenge = await wire.request('HELO', 0, hello);
+  if (challenge?.opcode !== 'CHAL') return { wire, answer: `${codeIn(challenge)} before the proof` };
+  return { wire, answer: codeIn(await wire.request('PROV', 0, proof ?? userProof(hello, challenge.body))) };
+}
+
+const guesses: Attack = {
+  name: 'password-guesses',
+  does: 'wrong proofs for a user and for names that do not exist, while that user logs in from elsewhere',
+  timed: false,
+  async run({ guarded, seconds, random, tally }) {
+    let limited = 0;
+    const guess = async (number: number): Promise<void> => {
+      const name = number % 2 === 0 ? TENANT.name : `nobody${number}`;
+      const { wire, answer } = await login(guarded, name, GUESSER, randomBytes(random, 31 + (number % 3)));
+      wire.destroy();
+      tally.attempts += 1;
+      tally.refused += 1;
+      if (answer === 'KV_OVERLOADED') limited += 1;
+      else tally.expect(answer === 'KV_UNAUTHORIZED', `a guess was answered by ${answer}`);
+    };
+    await onEach(Array.from({ length: 100 }).keys(), 8, guess);
+    await untilOver(seconds, { atATime: 8, perSecond: 200 }, guess);
+    const { wire, answer } = await login(guarded, TENANT.name, HONEST);
+    wire.destroy();
+    tally.expect(answer === 'WLCM', `the user is locked out: ${answer}`);
+    tally.expect(limited > 0, 'guesses are not limited');
+    tally.notes.push(`${tally.attempts - limited} guesses were looked at`);
+  },
+};
+
+/** Answered whatever their body is, or not at all. */
+const HARMLESS = ['PING', 'TABL', 'DROP', 'STGE', 'LOAD'];
+
+const trespass: Attack = {
+  name: 'trespass',
+  does: "every opcode with somebody else's key, whole and cut at every byte, by a user",
+  timed: false,
+  async run({ guarded, tally }) {
+    const { wire } = await login(guarded, TENANT.name, HONEST);
+    const key = 'other/key';
+    const whole = [
+      bodies.getk(key),
+      bodies.scan({ partition: 0, prefix: key }),
+      bodies.write({ attachment: 1n, sequence: 1, key }),
+    ];
+    const cuts = whole.flatMap((body) => Array.from(body, (_, at) => body.subarray(0, at + 1)));
+    for (const opcode of Object.keys(opcodes).filter((name) => /^[A-Z]{4}$/.test(name) && !HARMLESS.includes(name))) {
+      for (const body of cuts) {
+        tally.attempts += 1;
+        const answer = codeIn(await wire.request(opcode, tally.attempts, body));
+        if (/^KV_(?!INTERNAL)/.test(answer)) tally.refused += 1;
+        else tally.failed(`${opcode} was answered by ${answer}`);
+        if (answer === 'KV_UNKNOWN_OPCODE') break;
+      }
+    }
+    wire.destroy();
+  },
+};
+
+export const users: readonly Attack[] = [guesses, trespass];
