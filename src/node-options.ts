@@ -10,6 +10,7 @@ import { REPLICAS_MAX } from './base/replicas.ts';
 import { bareSecret, withoutSecret } from './base/secret.ts';
 import { parseStoreUrl, STORE_MISTAKE, type StorePlace } from './durable/store-url.ts';
 import { KeyvalError } from './errors.ts';
+import { type HttpOptions, type HttpSettings, httpKinds, httpSettingsOf } from './http/http-options.ts';
 import { addressOf, placeOf } from './node/own-address.ts';
 import {
   DEADLOCK_MS_MAX,
@@ -30,7 +31,7 @@ import {
 } from './node/settings.ts';
 import { type NodeTlsOptions, tlsFilesOf, tlsKinds } from './tls-options.ts';
 
-export interface NodeOptions extends NodeTlsOptions {
+export interface NodeOptions extends NodeTlsOptions, HttpOptions {
   /** All members, own address included: `host`, `host:port`, `[v6]:port`. None: a cluster of one. */
   readonly peers?: readonly string[];
   /**
@@ -147,6 +148,7 @@ const startNodeTable: OptionTable<NodeOptions> = new OptionTable('startNode', {
   users: text,
   insecure: flag,
   ...tlsKinds,
+  ...httpKinds,
   replicas: anything,
   min: anything,
   partitions: anything,
@@ -172,6 +174,7 @@ const startNodeTable: OptionTable<NodeOptions> = new OptionTable('startNode', {
 export interface CheckedNodeOptions {
   readonly settings: NodeSettings;
   readonly listen: Address;
+  readonly http: HttpSettings;
   readonly tls: ReturnType<typeof tlsFilesOf>;
   /** The state directory; null: none. */
   readonly data: string | null;
@@ -304,7 +307,8 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
   const workerThreads = whole('worker-threads', options.workerThreads ?? defaultWorkerThreads(), 0, WORKER_THREADS_MAX);
   const dnsServers = dnsServersOf(options.dnsServers ?? []);
   const logLevel = oneOf('log-level', options.logLevel ?? 'info', logLevels);
-  return { settings, listen, tls: tlsFilesOf(options), data, store, dnsServers, workerThreads, users, logLevel };
+  const http = httpSettingsOf(options);
+  return { settings, listen, tls: tlsFilesOf(options), http, data, store, dnsServers, workerThreads, users, logLevel };
 }
 
 function usage(message: string): KeyvalError {

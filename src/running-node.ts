@@ -3,9 +3,11 @@ import { formatAddress } from './base/address.ts';
 import type { Address, Channel, ChannelHandler, Log, Transport } from './base/ports.ts';
 import type { Turn } from './base/turn.ts';
 import { Client } from './client/client.ts';
+import type { ClientPorts } from './client/connection/node-link.ts';
 import { firstConnection } from './client/first-connection.ts';
 import { systemPorts } from './client/index.ts';
 import { type ClientSettings, type ConnectOptions, clientSettings } from './client/input/options.ts';
+import { Flows } from './client/locks/flows.ts';
 import type { KeyvalError } from './errors.ts';
 import type { Acceptor } from './io/acceptor.ts';
 import { connectInMemory } from './io/memory-channel.ts';
@@ -30,6 +32,8 @@ export class RunningNode implements AsyncDisposable {
   readonly failed: Promise<KeyvalError>;
   /** @internal The watch on its users file. */
   users: { close(): void } | null = null;
+  /** @internal */
+  http: { close(): Promise<void> } | null = null;
   readonly #node: Node;
   readonly #acceptor: Acceptor;
   readonly #turn: Turn;
@@ -74,20 +78,29 @@ export class RunningNode implements AsyncDisposable {
 
   /** A client in this program; requests for this node's own partitions pass through no socket. */
   async client<V = string>(options: ConnectOptions<V> = {}): Promise<Client<V>> {
-    const secret = this.#secret === null ? {} : { secret: this.#secret };
-    const cluster = this.#node.context.settings.cluster;
-    const settings = clientSettings<V>(
-      [this.address],
-      { cluster, ...secret, ...options },
-      `${this.address} (in process)`,
-    );
-    const client = new Client<V>(this.#withTls(settings), {
-      ...systemPorts(),
-      transport: this.#transport(),
-      turn: this.#turn,
-    });
+    const settings = this.#settingsOf(options);
+    const client = new Client<V>(settings, this.#ports());
     await firstConnection(client, settings.connectTimeoutMs, options.signal);
     return client;
+  }
+
+  /** @internal The same at once. `owner`: with which the ids of its sessions begin; null: drawn by chance. */
+  connecting<V>(options: ConnectOptions<V>, owner: Uint8Array | null): Client<V> {
+    const ports = this.#ports();
+    const flows = new Flows(ports.random);
+    if (owner !== null) flows.owner.set(owner);
+    return new Client<V>(this.#settingsOf(options), ports, flows);
+  }
+
+  #settingsOf<V>(options: ConnectOptions<V>): ClientSettings<V> {
+    const secret = this.#secret === null ? {} : { secret: this.#secret };
+    const cluster = this.#node.context.settings.cluster;
+    const name = `${this.address} (in process)`;
+    return this.#withTls(clientSettings<V>([this.address], { cluster, ...secret, ...options }, name));
+  }
+
+  #ports(): ClientPorts {
+    return { ...systemPorts(), transport: this.#transport(), turn: this.#turn };
   }
 
   /** A client without TLS options of its own calls other nodes as this node does. */
@@ -120,6 +133,7 @@ export class RunningNode implements AsyncDisposable {
     this.#acceptor.close();
     this.users?.close();
     this.#tls?.close();
+    await this.http?.close();
     await this.#node.stop(CLOSE_GRACE_MS);
     await this.#node.context.ports.workers.close();
     await this.#node.context.ports.liveness?.close();

@@ -5,9 +5,7 @@ import type { Address, Log } from './base/ports.ts';
 import { Turn } from './base/turn.ts';
 import { isWeakSecret, WEAK_SECRET } from './base/weak-secret.ts';
 import type { KeyvalError } from './errors.ts';
-import type { HealthSource } from './http/http-health.ts';
-import { HttpResponder } from './http/http-responder.ts';
-import { type Acceptor, listen, type OnHttp } from './io/acceptor.ts';
+import { type Acceptor, listen } from './io/acceptor.ts';
 import { systemClock, systemTimers } from './io/clock.ts';
 import { HeldElsewhere } from './io/directory-lock.ts';
 import { LivenessThread } from './io/liveness-thread.ts';
@@ -29,6 +27,7 @@ import type { BulkWriter } from './node/ports.ts';
 import type { NodeSettings } from './node/settings.ts';
 import { type CheckedNodeOptions, checkNodeOptions, type NodeOptions } from './node-options.ts';
 import { RunningNode } from './running-node.ts';
+import { type NodeHttp, startHttp } from './start-http.ts';
 import { WatchedUsers } from './start-users.ts';
 import { version } from './version.ts';
 
@@ -77,13 +76,13 @@ function limited(checked: CheckedNodeOptions, asked: number | undefined): Checke
 }
 
 async function start(asked: CheckedNodeOptions, log: Log, tls: NodeTls | null): Promise<RunningNode> {
-  const early: { node: Node | null } = { node: null };
+  const early: { node: Node | null; http: NodeHttp | null } = { node: null, http: null };
   const files = openFiles();
   const checked = { ...asked, settings: { ...asked.settings, connectionsFit: fitting(files, asked.settings) } };
   const acceptor = await listen(
     checked.listen,
     (channel) => (early.node as Node).accept(channel),
-    (socket) => answerProbe(socket, new HttpResponder(healthOf(early.node as Node))),
+    (socket, facts) => (early.http as NodeHttp).accept(socket, facts),
     { connectionsMax: files.connectionsMax, turnedAway: (from) => early.node?.turnedAway(from) },
     tls?.server,
   );
@@ -98,6 +97,8 @@ async function start(asked: CheckedNodeOptions, log: Log, tls: NodeTls | null): 
     opened.users?.feed(node.context.access);
     running.users = opened.users;
     early.node = node;
+    early.http = startHttp(node, checked.http, (options, owner) => running.connecting(options, owner));
+    running.http = early.http;
     return running;
   } catch (error) {
     acceptor.close();
@@ -163,31 +164,6 @@ function run(
   const running: RunningNode = new RunningNode(node, acceptor, turn, directory, stored, tls);
   node.start();
   return { node, running };
-}
-
-const PROBE_MS_MAX = 5000;
-
-/** One answer, then the end. */
-function answerProbe(socket: Parameters<OnHttp>[0], responder: HttpResponder): void {
-  const timer = systemTimers.after(PROBE_MS_MAX, () => socket.destroy());
-  socket.on('close', () => timer.cancel()).on('end', () => socket.end());
-  socket.on('data', (chunk: Uint8Array) => {
-    const answer = socket.writableEnded ? null : responder.received(chunk);
-    if (answer !== null) socket.end(answer);
-  });
-}
-
-/**
- * For /livez and /readyz: who answers at all lives. Where there is a secret, those who do not know it learn no addresses
- * from the reasons.
- */
-function healthOf(node: Node): HealthSource {
-  const shown = (reasons: readonly string[]): readonly string[] =>
-    node.context.settings.secret === null || reasons.length === 0 ? reasons : ['not ready; `keyval status` says why'];
-  return {
-    live: () => [],
-    ready: () => shown(node.context.stopping ? ['the node is stopping'] : node.obstacles()),
-  };
 }
 
 function logBeginning({ settings }: CheckedNodeOptions, directory: StateDirectory | null, log: Log): void {

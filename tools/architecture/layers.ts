@@ -108,7 +108,8 @@ export const layers: readonly Layer[] = [
   },
   {
     files: 'http/',
-    may: ['http/', 'node/', 'base/', 'protocol/', 'errors.ts'],
+    may: ['http/', 'node/', 'client/', 'base/', 'protocol/', 'errors.ts'],
+    mayTypes: ['io/http-connections.ts', 'io/http-exchange.ts'],
     builtins: 'pure',
     packages: true,
   },
@@ -137,7 +138,7 @@ export const layers: readonly Layer[] = [
   },
   {
     files: 'node-options.ts',
-    may: ['base/', 'durable/', 'node/', 'tls-options.ts', 'errors.ts'],
+    may: ['base/', 'durable/', 'node/', 'tls-options.ts', 'http/http-options.ts', 'errors.ts'],
     builtins: 'pure',
     packages: false,
   },
@@ -150,10 +151,12 @@ export const layers: readonly Layer[] = [
     builtins: 'pure',
     packages: false,
   },
+  { files: 'start-http.ts', may: ['http/', 'node/', 'io/'], builtins: 'none', packages: false },
   { files: 'start-users.ts', may: ['node/access/', 'io/', 'base/'], builtins: 'pure', packages: false },
   {
     files: 'start-node.ts',
     may: [
+      'start-http.ts',
       'start-users.ts',
       'running-node.ts',
       'node-options.ts',

@@ -1,6 +1,8 @@
 /** The settings that `keyval cluster settings` changes: what each may be, and how it is shown. A later one is a line more here. */
+
+import { durationMsOf } from '../../base/quantities.ts';
 import type { ClusterSummary, SettingsChange } from '../../protocol/cluster-facts.ts';
-import { durationMsOf, usage } from '../shared/values.ts';
+import { usage } from '../shared/values.ts';
 
 const MS_PER_SECOND = 1000;
 

@@ -1,4 +1,6 @@
 /** `keyval expire KEY TTL`. */
+
+import { durationMsOf } from '../../base/quantities.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { valued } from '../shared/command-line.ts';
@@ -6,7 +8,7 @@ import { withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
 import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
 import { formatOf, printResult } from '../shared/output.ts';
-import { durationMsOf, usage } from '../shared/values.ts';
+import { usage } from '../shared/values.ts';
 
 const NEVER = 'never';
 

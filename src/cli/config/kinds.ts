@@ -6,10 +6,10 @@ import { resolve } from 'node:path';
 import * as v from 'valibot';
 import { parseAddress } from '../../base/address.ts';
 import { JOIN_RULE, parseJoinSource } from '../../base/join-source.ts';
+import { bytesOf, durationMsOf } from '../../base/quantities.ts';
 import { splitEndpoints } from '../../client/input/endpoints.ts';
 import { parseStoreUrl, STORE_MISTAKE, STORE_RULE } from '../../durable/store-url.ts';
 import type { Completes } from '../shared/command-line.ts';
-import { bytesOf, durationMsOf } from '../shared/values.ts';
 
 export type Setting = string | number | boolean | readonly string[];
 

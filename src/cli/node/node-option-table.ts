@@ -46,6 +46,7 @@ import {
 } from '../config/kinds.ts';
 import { type ConfigOption, yargsOptions } from '../config/option.ts';
 import { flag, type OptionTable, valued } from '../shared/command-line.ts';
+import { httpOptionTable } from './http-option-table.ts';
 import { tlsOptionTable } from './tls-option-table.ts';
 import { usersOption } from './users-option.ts';
 
@@ -297,6 +298,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     describe: 'name of the cluster',
   },
   ...tlsOptionTable,
+  ...httpOptionTable,
   {
     name: 'secret-file',
     field: null,

@@ -2,6 +2,7 @@
  * The values of options, read from text. yargs keeps them as text, so that a mistake gets a sentence that names the
  * option and what it takes.
  */
+import { bytesOf, durationMsOf } from '../../base/quantities.ts';
 import { KeyvalError } from '../../errors.ts';
 
 /** What yargs made of a command line: operands, and options as text, true, or a list when given more than once. */
@@ -9,9 +10,6 @@ export interface RawValues {
   readonly _: readonly string[];
   readonly [name: string]: unknown;
 }
-
-const UNIT_MS: Readonly<Record<string, number>> = { '': 1, ms: 1, s: 1000, m: 60_000, h: 3_600_000 };
-const UNIT_BYTES: Readonly<Record<string, number>> = { '': 1, K: 2 ** 10, M: 2 ** 20, G: 2 ** 30 };
 
 export class Values {
   readonly #raw: RawValues;
@@ -100,23 +98,6 @@ export class Values {
     const value = this.#raw[name] ?? this.#elsewhere[name];
     return Array.isArray(value) ? value.at(-1) : value;
   }
-}
-
-/** Milliseconds in `250`, `250ms`, `1.5s`, `10m`, `1h`; null when it is none of these. */
-export function durationMsOf(text: string): number | null {
-  return quantity(text, /^(\d+(?:\.\d+)?)(|ms|s|m|h)$/, UNIT_MS);
-}
-
-/** Bytes in `1048576`, `1024K`, `1M`, `1.5G`; null when it is none of these. */
-export function bytesOf(text: string): number | null {
-  return quantity(text.toUpperCase(), /^(\d+(?:\.\d+)?)(|K|M|G)$/, UNIT_BYTES);
-}
-
-function quantity(text: string, form: RegExp, units: Readonly<Record<string, number>>): number | null {
-  const match = form.exec(text);
-  if (match === null) return null;
-  const size = Math.round(Number(match[1]) * (units[match[2] as string] as number));
-  return Number.isSafeInteger(size) ? size : null;
 }
 
 /** A revision as it is printed; `what` names it in the error. */

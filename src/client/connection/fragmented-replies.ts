@@ -29,6 +29,7 @@ export class FragmentedReplies {
     const totalAt = !isPage && ((head[0] as number) & GotFlag.stale) !== 0 ? GOT_STALE_VALUE : GOT_VALUE;
     const total = head.length < totalAt + 4 ? bytesMax + 1 : readU32(head, totalAt);
     if (total > bytesMax) throw new KeyvalError('KV_BAD_FRAME', 'a value of impossible length was announced');
+    operation.reserve?.(total);
     this.#partial.set(operation, { link, head, value: new Uint8Array(total), received: 0 });
   }
 

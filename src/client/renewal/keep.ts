@@ -33,23 +33,27 @@ export function ask(
   answered: (kept: Kept | null) => void,
 ): void {
   const { ports, session } = dispatcher;
-  const body = new Uint8Array(KEEP_PARTITIONS + partitions.length * 2);
-  body.set(session.id, KEEP_SESSION);
-  writeU16(body, KEEP_COUNT, partitions.length);
-  partitions.forEach((partition, index) => {
-    writeU16(body, KEEP_PARTITIONS + index * 2, partition);
-  });
   const deadline = ports.clock.monotonicMs() + timeoutMs;
   const read = (answer: unknown): void => answered(keptIn(answer as Uint8Array));
   const request = new Operation(opcode, '', null, deadline, read, () => answered(null));
-  request.body = body;
+  request.body = keepBody(session.id, partitions);
   request.link = link;
   request.shape = Shape.raw;
   dispatcher.submit(request);
 }
 
+export function keepBody(session: Uint8Array, partitions: readonly number[]): Uint8Array {
+  const body = new Uint8Array(KEEP_PARTITIONS + partitions.length * 2);
+  body.set(session, KEEP_SESSION);
+  writeU16(body, KEEP_COUNT, partitions.length);
+  partitions.forEach((partition, index) => {
+    writeU16(body, KEEP_PARTITIONS + index * 2, partition);
+  });
+  return body;
+}
+
 /** KEPT: two lists. The second may be left out. */
-function keptIn(body: Uint8Array): Kept {
+export function keptIn(body: Uint8Array): Kept {
   const [renewed, end] = listIn(body, 0);
   const [elsewhere] = listIn(body, end);
   return { renewed, elsewhere };

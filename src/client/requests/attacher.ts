@@ -27,7 +27,7 @@ export class Attacher {
 
   constructor(session: Session, name: string, clock: Clock) {
     this.#session = session;
-    this.#name = new TextEncoder().encode(name).slice(0, NAME_BYTES_MAX);
+    this.#name = new TextEncoder().encode(name);
     this.#clock = clock;
   }
 
@@ -62,7 +62,7 @@ export class Attacher {
     request.partition = partition;
     request.shape = Shape.revision;
     request.link = link;
-    request.body = this.#body(partition);
+    request.body = attachBody(this.#session.id, partition, leaseMs, this.#name);
     return request;
   }
 
@@ -78,18 +78,19 @@ export class Attacher {
     request.body = body;
     return request;
   }
+}
 
-  #body(partition: number): Uint8Array {
-    const { leaseMs, id } = this.#session;
-    const body = new Uint8Array(codec.ATTACH_NAME + this.#name.length);
-    writeU32(body, 0, leaseMs);
-    writeU16(body, codec.ATTACH_PARTITION, partition);
-    body.set(id, codec.ATTACH_SESSION);
-    writeU32(body, codec.ATTACH_LEASE, leaseMs);
-    body[codec.ATTACH_NAME_LENGTH] = this.#name.length;
-    body.set(this.#name, codec.ATTACH_NAME);
-    return body;
-  }
+/** Of a long name the beginning is taken. */
+export function attachBody(session: Uint8Array, partition: number, leaseMs: number, name: Uint8Array): Uint8Array {
+  const shown = name.subarray(0, NAME_BYTES_MAX);
+  const body = new Uint8Array(codec.ATTACH_NAME + shown.length);
+  writeU32(body, 0, leaseMs);
+  writeU16(body, codec.ATTACH_PARTITION, partition);
+  body.set(session, codec.ATTACH_SESSION);
+  writeU32(body, codec.ATTACH_LEASE, leaseMs);
+  body[codec.ATTACH_NAME_LENGTH] = shown.length;
+  body.set(shown, codec.ATTACH_NAME);
+  return body;
 }
 
 function halves(revision: bigint): { epoch: number; operation: number } {

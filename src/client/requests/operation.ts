@@ -40,6 +40,8 @@ export class Operation {
   partition = -1;
   /** Body of a request without a key. */
   body: Uint8Array | null = null;
+  /** Is told the size of an answer in pieces before memory is taken for it; what it throws ends the request. */
+  reserve: ((bytes: number) => void) | null = null;
 
   // State over the attempts.
   /** Sequence number in its attachment, or NO_SEQUENCE. */

@@ -99,7 +99,8 @@ export class Retries {
   }
 
   sessionLost(operation: Operation, error: KeyvalError): void {
-    const { session } = this.#parts;
+    const { session, endings } = this.#parts;
+    if (operation.body !== null) return endings.reject(operation, error); // it names a session of its own
     const { partition } = operation;
     if (session.at(partition).is(operation.attachEpoch, operation.attachOperation))
       this.#parts.attachmentLost(partition, error.message);

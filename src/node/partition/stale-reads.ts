@@ -28,9 +28,8 @@ export class StaleReads {
 
   /** Answers the GETK whose body ends with its key; false: the partition is not kept here. */
   get(partition: number, to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number): boolean {
-    const kept = this.#context.replicas[partition] ?? null;
-    if (kept === null || !this.#isWhole(partition)) return false;
-    if (kept.replica.isEmpty && this.#context.clusterMap?.store !== undefined) return false; // it may be about to be loaded
+    const kept = this.readable(partition);
+    if (kept === null) return false;
     const keyStart = start + codec.READ_KEY;
     const { keys } = kept.state;
     const keyEnd = keyStart + readU16(bytes, start + codec.READ_KEY_LENGTH);
@@ -39,6 +38,14 @@ export class StaleReads {
     const gate = kept.gate?.isKeyUnsettled(slot, bytes, keyStart, keyEnd) ? kept.gate : null;
     replyValue(to, messageId, keys, slot, ttlMs, gate, this.ageMs(partition));
     return true;
+  }
+
+  /** The copy here; null: there is none that may be read. */
+  readable(partition: number): PartitionReplica | null {
+    const kept = this.#context.replicas[partition] ?? null;
+    if (kept === null || !this.#isWhole(partition)) return null;
+    if (kept.replica.isEmpty && this.#context.clusterMap?.store !== undefined) return null; // it may be about to be loaded
+    return kept;
   }
 
   #isWhole(partition: number): boolean {

@@ -4,6 +4,7 @@ import { bursts } from './bursts.ts';
 import { crowds } from './crowds.ts';
 import { garbage } from './garbage.ts';
 import { handshakes } from './handshakes.ts';
+import { httpAttacks } from './http.ts';
 import { impostors } from './impostors.ts';
 import { tamperedLinks } from './links.ts';
 import { neverRead } from './never-read.ts';
@@ -18,6 +19,7 @@ export const attacks: readonly Attack[] = [
   ...neverRead,
   ...bursts,
   ...crowds,
+  ...httpAttacks,
   ...impostors,
   ...users,
   tamperedLinks,

@@ -1,0 +1,49 @@
+/** How answers look: documents, bytes, and errors with the status of their code. */
+import { type Code, KeyvalError } from '../errors.ts';
+import type { HttpExchange } from '../io/http-exchange.ts';
+
+const STATUSES: Partial<Record<Code, number>> = {
+  KV_USAGE: 400,
+  KV_BAD_REQUEST: 400,
+  KV_BAD_KEY: 400,
+  KV_FENCE_PARTITION: 400,
+  KV_UNAUTHORIZED: 401,
+  KV_FORBIDDEN: 403,
+  KV_NOT_FOUND: 404,
+  KV_LOCK_BUSY: 409,
+  KV_NOT_HELD: 409,
+  KV_CONFLICT: 412,
+  KV_FENCED: 412,
+  KV_TOO_LARGE: 413,
+  KV_OVERLOADED: 429,
+};
+
+/** R24: every status but 504 promises that nothing was done. */
+export function statusOf({ code, outcome }: KeyvalError): number {
+  return outcome === 'unknown' ? 504 : (STATUSES[code] ?? 503);
+}
+
+/** No cache keeps an answer, and no browser takes it for another type. */
+export function answerBytes(exchange: HttpExchange, status: number, type: string, body: Buffer): void {
+  exchange.answerHeaders.push('Content-Type', type, 'Cache-Control', 'no-store', 'X-Content-Type-Options', 'nosniff');
+  exchange.answer(status, body);
+}
+
+export function answerJson(exchange: HttpExchange, status: number, document: object): void {
+  const body = Buffer.from(`${JSON.stringify(document)}\n`);
+  if (status < 400) exchange.reserve(body.length);
+  answerBytes(exchange, status, 'application/json', body);
+}
+
+export function answerError(exchange: HttpExchange, error: KeyvalError, status: number = statusOf(error)): void {
+  const { code, message, outcome, revision } = error;
+  const { answerHeaders } = exchange;
+  if (status === 401) answerHeaders.push('WWW-Authenticate', 'Basic realm="keyval", charset="UTF-8"');
+  if (status === 429 || status === 503) answerHeaders.push('Retry-After', '1');
+  if (revision) answerHeaders.push('ETag', `"${revision}"`);
+  answerJson(exchange, status, { code, message, outcome });
+}
+
+export function usage(message: string): KeyvalError {
+  return new KeyvalError('KV_USAGE', message);
+}

@@ -1,0 +1,116 @@
+/** The clients inside the node through which HTTP reaches the cluster. They are made when they are first needed. */
+import type { Client } from '../client/client.ts';
+import type { Codec } from '../client/input/codecs.ts';
+import type { ConnectOptions } from '../client/input/options.ts';
+import type { Dispatcher } from '../client/requests/dispatcher.ts';
+import { KeyvalError } from '../errors.ts';
+import type { NodeContext } from '../node/context.ts';
+import { SESSIONS_PER_CONNECTION_MAX } from '../node/requests/session-requests.ts';
+import { OWNER_BYTES } from '../protocol/hello-codec.ts';
+import { INLINE_VALUE_BYTES_MAX } from '../protocol/limits.ts';
+
+/** `owner`: with which the ids of the client's sessions begin; null: drawn by chance. */
+export type OpenClient = (options: ConnectOptions<Buffer>, owner: Uint8Array | null) => Client<Buffer>;
+
+/** A value that came in pieces has memory of its own already. */
+const codec: Codec<Buffer> = {
+  encode: (value) => value,
+  decode: (bytes, start, end) =>
+    start === 0 && end > INLINE_VALUE_BYTES_MAX
+      ? Buffer.from(bytes.buffer, bytes.byteOffset, end)
+      : Buffer.from(bytes.subarray(start, end)),
+};
+
+/** The same at every node, so that each may speak of the sessions that another has begun. No user can claim it: `Access.ownerOf`. */
+export const LOCK_OWNER: Uint8Array = Buffer.alloc(OWNER_BYTES, 'HTTP');
+
+/** Walks over all keys at a time. */
+const WALKS_MAX = 32;
+
+interface LockClient {
+  readonly client: Client<Buffer>;
+  sessions: number;
+  requests: number;
+}
+
+export class Clients {
+  readonly #context: NodeContext;
+  readonly #openClient: OpenClient;
+  readonly #open: Set<Client<Buffer>> = new Set();
+  #keys: Client<Buffer> | null = null;
+  #locks: LockClient | null = null;
+  #walks = 0;
+  #isClosed = false;
+
+  constructor(context: NodeContext, openClient: OpenClient) {
+    this.#context = context;
+    this.#openClient = openClient;
+  }
+
+  get keys(): Client<Buffer> {
+    this.#keys ??= this.#make(null);
+    return this.#keys;
+  }
+
+  /** @throws KeyvalError KV_OVERLOADED */
+  async walking<T>(walk: () => Promise<T>): Promise<T> {
+    if (this.#walks >= WALKS_MAX)
+      throw new KeyvalError('KV_OVERLOADED', `${WALKS_MAX} prefixes are being listed or deleted here; try again`);
+    this.#walks += 1;
+    try {
+      await this.#routed(this.keys);
+      return await walk();
+    } finally {
+      this.#walks -= 1;
+    }
+  }
+
+  /**
+   * A connection brings only so many sessions, and those that run out or end at another node stay counted. So a client gives way
+   * to a new one in time, and is closed behind its last request.
+   */
+  async locking<T>(newSessions: number, work: (dispatcher: Dispatcher) => Promise<T>): Promise<T> {
+    this.#locks ??= { client: this.#make(LOCK_OWNER), sessions: 0, requests: 0 };
+    const used = this.#locks;
+    used.requests += 1;
+    used.sessions += newSessions;
+    if (used.sessions >= SESSIONS_PER_CONNECTION_MAX) this.#locks = null;
+    try {
+      return await work(await this.#routed(used.client));
+    } finally {
+      used.requests -= 1;
+      if (used !== this.#locks && used.requests === 0 && this.#open.delete(used.client)) void used.client.close();
+    }
+  }
+
+  /** When the client knows the partitions. @throws KeyvalError KV_UNREACHABLE */
+  async #routed({ dispatcher, timeoutMs }: Client<Buffer>): Promise<Dispatcher> {
+    for (let ms = 1; dispatcher.router.partitions !== this.#context.partitionCount; ms *= 2) {
+      if (ms > timeoutMs / 2)
+        throw dispatcher.links[0]?.lastError ?? new KeyvalError('KV_UNREACHABLE', 'this node does not serve yet');
+      await this.#context.pause(ms);
+    }
+    return dispatcher;
+  }
+
+  #make(owner: Uint8Array | null): Client<Buffer> {
+    const { settings, clusterMap } = this.#context;
+    if (this.#isClosed) throw new KeyvalError('KV_STOPPING', 'the node is stopping; ask another one');
+    if (clusterMap === null)
+      throw new KeyvalError('KV_NO_QUORUM', 'this node belongs to no cluster yet; `keyval status` says why');
+    const name = `${settings.address} (HTTP)`;
+    const client = this.#openClient({ codec, name, leaseMs: this.usualLeaseMs, renewal: 'main' }, owner);
+    this.#open.add(client);
+    return client;
+  }
+
+  get usualLeaseMs(): number {
+    const { settings, clusterMap } = this.#context;
+    return Math.min(10_000, (clusterMap?.settings ?? settings).maxLeaseMs);
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await Promise.all([...this.#open].map((client) => client.close()));
+  }
+}

@@ -1,0 +1,39 @@
+/** The first keys in the order of their bytes, out of any number that come in no order; in bounded memory. */
+
+const PAGE_BYTES_MAX: number = 1024 * 1024;
+
+export class FirstKeys {
+  readonly #limit: number;
+  readonly #after: string;
+  /** One character for each byte: strings compare faster than buffers. */
+  readonly #keys: string[] = [];
+  #bytes = 0;
+  /** The least key that was left out. */
+  #beyond: string | null = null;
+
+  constructor(limit: number, after: Buffer | undefined) {
+    this.#limit = limit;
+    this.#after = after?.toString('latin1') ?? '';
+  }
+
+  add(bytes: Uint8Array): void {
+    const key = Buffer.from(bytes).toString('latin1');
+    if (key <= this.#after || (this.#beyond !== null && key >= this.#beyond)) return;
+    this.#bytes += key.length;
+    if (this.#keys.push(key) > 2 * this.#limit || this.#bytes > 2 * PAGE_BYTES_MAX) this.#trim();
+  }
+
+  #trim(): void {
+    this.#keys.sort();
+    while (this.#keys.length > this.#limit || this.#bytes > PAGE_BYTES_MAX) {
+      this.#beyond = this.#keys.pop() as string;
+      this.#bytes -= this.#beyond.length;
+    }
+  }
+
+  page(): { readonly keys: Buffer[]; readonly hasMore: boolean } {
+    this.#trim();
+    // A key that was deleted and written again meanwhile may have come twice.
+    return { keys: [...new Set(this.#keys)].map((key) => Buffer.from(key, 'latin1')), hasMore: this.#beyond !== null };
+  }
+}

@@ -1,0 +1,80 @@
+/** The way of every HTTP request: probe, or else TLS, host and origin, login, route, right. */
+import { KeyvalError } from '../errors.ts';
+import type { HttpExchange } from '../io/http-exchange.ts';
+import type { User } from '../node/access/user.ts';
+import type { Node } from '../node/node.ts';
+import { answerError, usage } from './answers.ts';
+import { answerPreflight, Browsers } from './browsers.ts';
+import { mustHave } from './call.ts';
+import { Clients, type OpenClient } from './clients.ts';
+import type { HttpSettings } from './http-options.ts';
+import { Logins } from './logins.ts';
+import { Parameters, percentDecoded } from './parameters.ts';
+import { answerProbe } from './probes.ts';
+import { type Methods, routeOf } from './routes.ts';
+
+const NO_QUERY = new Parameters('', []);
+const PATHS_TEXT = 'there are /kv/KEY, /kv/PREFIX/, /lock/KEY, /metrics, /openapi.json, /livez and /readyz';
+
+export class Gateway {
+  readonly #node: Node;
+  readonly #clients: Clients;
+  readonly #browsers: Browsers;
+  readonly #logins: Logins;
+
+  constructor(node: Node, settings: HttpSettings, openClient: OpenClient) {
+    this.#node = node;
+    this.#clients = new Clients(node.context, openClient);
+    this.#browsers = new Browsers(settings, node.context.settings.address);
+    this.#logins = new Logins(node.context.access);
+  }
+
+  /** Answers, whatever happens. */
+  async serve(exchange: HttpExchange): Promise<void> {
+    const { url, method, headers, connection } = exchange;
+    const pathEnd = url.search(/[?#]|$/);
+    const path = url.slice(0, pathEnd);
+    let caller: User | null = null;
+    try {
+      if (path === '/livez' || path === '/readyz') return answerProbe(exchange, path, this.#node);
+      if (connection.facts.isPlainRefused)
+        throw new KeyvalError('KV_FORBIDDEN', 'this node takes only TLS (--tls require); use https://');
+      this.#browsers.check(exchange);
+      if (method === 'OPTIONS' && headers.origin !== undefined) return answerPreflight(exchange);
+      caller = this.#logins.known(exchange) ?? (await this.#logins.logIn(exchange));
+      if (url.includes('#')) throw usage('a # in a key is written %23');
+      await this.#route(exchange, caller, path, url.slice(pathEnd + 1));
+    } catch (error) {
+      if (caller === null) connection.isLast = true;
+      answerError(exchange, error instanceof KeyvalError ? error : this.#unexpected(error));
+    }
+  }
+
+  #route(exchange: HttpExchange, caller: User, path: string, search: string): Promise<void> | void {
+    const [methods, encoded] = routeOf(path);
+    if (methods === undefined) throw new KeyvalError('KV_NOT_FOUND', PATHS_TEXT);
+    const route = methods[exchange.method === 'HEAD' ? 'GET' : exchange.method];
+    if (route === undefined) return refuseMethod(exchange, methods, path);
+    const key = percentDecoded(encoded);
+    if (route.right !== null) mustHave(caller, route.right, key);
+    const query = search === '' ? NO_QUERY : new Parameters(search, route.query ?? []);
+    return route.serve({ exchange, caller, key, query, node: this.#node, clients: this.#clients });
+  }
+
+  #unexpected(error: unknown): KeyvalError {
+    this.#node.context.log.write('error', 'HTTP request failed', { stack: `${(error as Error).stack}` });
+    return new KeyvalError('KV_INTERNAL', "a bug in keyval; please report it with the line in the node's log");
+  }
+
+  /** Locks that are held stay so. */
+  close(): Promise<void> {
+    return this.#clients.close();
+  }
+}
+
+function refuseMethod(exchange: HttpExchange, methods: Methods, path: string): void {
+  const allowed = Object.keys(methods).join(', ').replace('GET', 'GET, HEAD');
+  const hint = path.endsWith('/') ? '; the last slash of a key is written %2F' : '';
+  exchange.answerHeaders.push('Allow', allowed);
+  answerError(exchange, usage(`this path takes ${allowed}, not ${exchange.method}${hint}`), 405);
+}

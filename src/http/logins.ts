@@ -1,0 +1,59 @@
+/** Who sends a request. Every request carries its credentials, for a proxy mixes callers; the same ones are checked once per connection. */
+import { formatAddress, isLoopback } from '../base/address.ts';
+import { KeyvalError } from '../errors.ts';
+import type { HttpConnection } from '../io/http-connections.ts';
+import type { HttpExchange } from '../io/http-exchange.ts';
+import { type Access, type Credentials, SUPERUSER } from '../node/access/access.ts';
+import type { User } from '../node/access/user.ts';
+
+/** Credentials that one connection is remembered with. */
+const LOGINS_MAX = 16;
+
+export class Logins {
+  readonly #access: Access;
+  /** By the Authorization header. A map compares hashes first, so its time tells nothing of another caller's header. */
+  readonly #known: WeakMap<HttpConnection, Map<string | undefined, User>> = new WeakMap();
+
+  constructor(access: Access) {
+    this.#access = access;
+  }
+
+  /** Null: `logIn` has to tell. */
+  known({ connection, headers }: HttpExchange): User | null {
+    const caller = this.#known.get(connection)?.get(headers.authorization);
+    return caller?.isValid ? caller : null;
+  }
+
+  /** @throws KeyvalError KV_UNAUTHORIZED, KV_OVERLOADED */
+  async logIn({ connection, headers: { authorization } }: HttpExchange): Promise<User> {
+    const caller = await this.#authenticate(connection, authorization);
+    connection.all.admit(connection);
+    const known = this.#known.get(connection) ?? new Map();
+    if (known.size >= LOGINS_MAX) known.clear();
+    this.#known.set(connection, known.set(authorization, caller));
+    return caller;
+  }
+
+  async #authenticate({ remoteHost, socket, facts }: HttpConnection, header: string | undefined): Promise<User> {
+    if (this.#access.isOpen) {
+      if (isLoopback(remoteHost)) return SUPERUSER;
+      throw unauthorized('HTTP from another machine needs a login; start the node with --users or --secret-file');
+    }
+    const from = formatAddress({ host: remoteHost, port: socket.remotePort ?? 0 });
+    return this.#access.authenticate(credentialsOf(header, facts.certificateName), from);
+  }
+}
+
+function credentialsOf(header: string | undefined, certificateName: string | null): Credentials {
+  if (header === undefined && certificateName !== null) return { certificateName };
+  const [, scheme, given] = /^(basic|bearer) +(.+)$/i.exec(header ?? '') ?? [];
+  if (given === undefined) throw unauthorized('log in with Authorization: Basic or Bearer, as curl -u NAME does');
+  const text = Buffer.from(given, scheme?.toLowerCase() === 'basic' ? 'base64' : 'latin1').toString();
+  const colon = text.indexOf(':');
+  const password = text.slice(colon + 1);
+  return colon > 0 ? { name: text.slice(0, colon), password } : { secret: password };
+}
+
+function unauthorized(message: string): KeyvalError {
+  return new KeyvalError('KV_UNAUTHORIZED', message);
+}

@@ -1,0 +1,75 @@
+/** What stands in a URL or a form: decoded once, to bytes, and then taken as it is. */
+import { durationMsOf } from '../base/quantities.ts';
+import { nameOf } from '../client/input/naming.ts';
+import { usage } from './answers.ts';
+
+const PERCENT = 0x25;
+const BAD_ESCAPE = /%(?![0-9a-f]{2})/i;
+
+/** `text` has one character for each byte. @throws KeyvalError KV_USAGE */
+export function percentDecoded(text: string): Buffer {
+  const bytes = Buffer.from(text, 'latin1');
+  if (!text.includes('%')) return bytes;
+  if (BAD_ESCAPE.test(text)) throw usage('a % is followed by two hexadecimal digits; write the sign itself as %25');
+  let length = 0;
+  for (let at = 0; at < bytes.length; length += 1) {
+    const isEscape = bytes[at] === PERCENT;
+    bytes[length] = isEscape ? Number.parseInt(text.slice(at + 1, at + 3), 16) : (bytes[at] as number);
+    at += isEscape ? 3 : 1;
+  }
+  return bytes.subarray(0, length);
+}
+
+export function percentEncoded(bytes: Buffer): string {
+  return bytes.toString('latin1').replaceAll(/[^\w.~-]/g, (sign) => `%${Buffer.from(sign, 'latin1').toString('hex')}`);
+}
+
+/** Null: the text is no revision and no token. */
+export function revisionIn(text: string): bigint | null {
+  return /^[1-9]\d{0,19}$/.test(text) && BigInt(text) < 2n ** 64n ? BigInt(text) : null;
+}
+
+/** A query or a form. Every mistake is KV_USAGE: a misspelt `ttlMs` must not store a key for ever. */
+export class Parameters {
+  readonly #values: Map<string, Buffer> = new Map();
+
+  constructor(text: string, known: readonly string[]) {
+    for (const [pair] of text.matchAll(/[^&]+/g)) {
+      const [name = ''] = pair.split('=', 1);
+      if (!known.includes(name))
+        throw usage(`there is no parameter ${nameOf(name)}; this request takes ${known.join(', ') || 'none'}`);
+      if (this.#values.has(name)) throw usage(`the parameter ${name} is given twice`);
+      this.#values.set(name, percentDecoded(pair.slice(name.length + 1).replaceAll('+', ' ')));
+    }
+  }
+
+  bytes(name: string): Buffer | undefined {
+    return this.#values.get(name);
+  }
+
+  text(name: string): string | undefined {
+    return this.#values.get(name)?.toString();
+  }
+
+  flag(name: string): boolean {
+    const text = this.text(name);
+    if (text === undefined || text === 'false' || text === '0') return false;
+    if (text === '' || text === 'true' || text === '1') return true;
+    throw usage(`${name} stands alone, or is true or false, not ${nameOf(text)}`);
+  }
+
+  whole(name: string, most: number): number | undefined {
+    const text = this.text(name);
+    if (text === undefined) return undefined;
+    if (/^[1-9]\d*$/.test(text) && Number(text) <= most) return Number(text);
+    throw usage(`${name} is a whole number from 1 to ${most}, not ${nameOf(text) || 'empty'}`);
+  }
+
+  durationMs(name: string, least: number, most: number): number | undefined {
+    const text = this.text(name);
+    if (text === undefined) return undefined;
+    const ms = durationMsOf(text);
+    if (ms !== null && ms >= least && ms <= most) return ms;
+    throw usage(`${name} is ${least} to ${most} milliseconds, or a time like 30s, not ${nameOf(text) || 'empty'}`);
+  }
+}

@@ -1,0 +1,24 @@
+/** `/livez` and `/readyz`: everybody who can connect gets one answer, without a login. */
+import type { HttpExchange } from '../io/http-exchange.ts';
+import type { Node } from '../node/node.ts';
+import { answerJson } from './answers.ts';
+
+const REASONS_MAX = 10;
+
+export function answerProbe(exchange: HttpExchange, path: '/livez' | '/readyz', node: Node): void {
+  exchange.connection.isLast = true;
+  if (exchange.method !== 'GET' && exchange.method !== 'HEAD') {
+    exchange.answerHeaders.push('Allow', 'GET, HEAD');
+    return answerJson(exchange, 405, { error: 'only GET and HEAD' });
+  }
+  const reasons = path === '/livez' ? [] : obstaclesOf(node);
+  if (reasons.length === 0) answerJson(exchange, 200, { status: 'ok' });
+  else answerJson(exchange, 503, { status: 'no', reasons });
+}
+
+/** Reasons name addresses, which a node that asks for a login keeps from strangers. */
+function obstaclesOf(node: Node): readonly string[] {
+  const { stopping, access } = node.context;
+  const reasons = stopping ? ['the node is stopping'] : node.obstacles().slice(0, REASONS_MAX);
+  return access.isOpen || reasons.length === 0 ? reasons : ['not ready; `keyval status` says why'];
+}

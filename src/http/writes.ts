@@ -1,0 +1,132 @@
+/** PUT, POST and DELETE of a key, with their conditions, fences and times to live. */
+import { nameOf } from '../client/input/naming.ts';
+import type { DeleteOptions, SwapOptions, WriteOptions } from '../client/input/request-options.ts';
+import { KeyvalError } from '../errors.ts';
+import { VALUE_BYTES_MAX } from '../protocol/limits.ts';
+import { answerError, answerJson, usage } from './answers.ts';
+import { type Call, mustHave } from './call.ts';
+import { Parameters, percentDecoded, percentEncoded, revisionIn } from './parameters.ts';
+import { notFound } from './reads.ts';
+
+const TTL_MS_MAX: number = 2 ** 47;
+/** A form is taken apart in one go. */
+const FORM_BYTES_MAX: number = 256 * 1024;
+/** For `If-Match: *`: any revision will do but 0, which means absent. */
+const FIRST_GUESS = 1n;
+const ATTEMPTS_MAX = 16;
+
+export async function putKey(call: Call): Promise<void> {
+  const options = { ...ttlOf(call), ...fenceOf(call, call.key) };
+  const condition = conditionOf(call);
+  const value = await bodyOf(call, VALUE_BYTES_MAX);
+  mustHave(call.caller, 'write', call.key); // a body may take long
+  stored(call, 200, await under(condition, (only) => call.clients.keys.put(call.key, value, { ...options, ...only })));
+}
+
+export async function postKey(call: Call): Promise<void> {
+  return create(call, call.key, await bodyOf(call, VALUE_BYTES_MAX));
+}
+
+export async function postForm(call: Call): Promise<void> {
+  const [key, value] = await fieldsOf(call.exchange.header('content-type') ?? '', await bodyOf(call, FORM_BYTES_MAX));
+  if (key === undefined || value === undefined) throw usage('the form needs the fields key and value');
+  return create(call, key, value);
+}
+
+async function fieldsOf(type: string, body: Buffer): Promise<(Buffer | undefined)[]> {
+  const names = ['key', 'value'];
+  if (/^application\/x-www-form-urlencoded\b/i.test(type)) {
+    const form = new Parameters(body.toString('latin1'), names);
+    return names.map((name) => form.bytes(name));
+  }
+  const form = await new Response(new Uint8Array(body), { headers: { 'content-type': type } }).formData().catch(() => {
+    throw usage('POST /kv takes a form, URL-encoded or multipart; send other bodies to /kv/KEY');
+  });
+  if (`${[...form.keys()].sort()}` !== `${names}`) throw usage('the form has the fields key and value, and no others');
+  return Promise.all(names.map(async (name) => Buffer.from(await new Blob(form.getAll(name)).arrayBuffer())));
+}
+
+async function create(call: Call, key: Buffer, value: Buffer): Promise<void> {
+  const { exchange, caller, clients } = call;
+  mustHave(caller, 'write', key);
+  if (conditionOf(call)) throw usage('POST creates a key, so If-Match cannot hold; use PUT');
+  const { ok, revision } = await clients.keys.cas(key, 0n, value, { ...ttlOf(call), ...fenceOf(call, key) });
+  if (!ok) {
+    const text = `the key ${nameOf(key)} exists; PUT replaces it`;
+    return answerError(exchange, new KeyvalError('KV_CONFLICT', text, { revision }), 409);
+  }
+  exchange.answerHeaders.push('Location', `/kv/${percentEncoded(key)}`);
+  stored(call, 201, revision);
+}
+
+export async function deleteKey(call: Call): Promise<void> {
+  const isStrict = call.query.flag('strict');
+  const fence = fenceOf(call, call.key);
+  const wasThere = await under(conditionOf(call), (only) => call.clients.keys.delete(call.key, { ...fence, ...only }));
+  if (isStrict && !wasThere) notFound(call);
+  else answerJson(call.exchange, 200, { deleted: Number(wasThere) });
+}
+
+function stored({ exchange }: Call, status: number, revision: bigint): void {
+  exchange.answerHeaders.push('ETag', `"${revision}"`);
+  answerJson(exchange, status, { revision: `${revision}` });
+}
+
+function bodyOf({ exchange }: Call, bytesMax: number): Promise<Buffer> {
+  const { headers } = exchange;
+  const isCoded = (headers['transfer-encoding']?.toLowerCase() ?? 'chunked') !== 'chunked';
+  if (isCoded || headers['content-range'] !== undefined || (headers['content-encoding'] ?? 'identity') !== 'identity')
+    throw usage('a value is stored whole and as it is sent: leave out Content-Range, and every encoding but chunked');
+  return exchange.body(bytesMax);
+}
+
+function ttlOf({ exchange, query }: Call): SwapOptions {
+  const ttlMs = query.whole('ttlMs', TTL_MS_MAX);
+  const seconds = exchange.header('x-ttl');
+  if (seconds === undefined) return ttlMs === undefined ? {} : { ttlMs };
+  if (ttlMs !== undefined) throw usage('give X-TTL or ttlMs, not both');
+  if (/^\d{1,11}(?:\.\d+)?$/.test(seconds) && Number(seconds) > 0) return { ttlMs: Number(seconds) * 1000 };
+  throw usage(`X-TTL is a number of seconds above 0, not ${nameOf(seconds) || 'empty'}`);
+}
+
+/** Takes the right to lock, since the answer tells whether the lock is held. */
+function fenceOf({ exchange, caller }: Call, key: Buffer): WriteOptions {
+  const text = exchange.header('fencing-token');
+  const lock = exchange.header('fencing-key');
+  if (text === undefined && lock === undefined) return {};
+  const token = revisionIn(text ?? '');
+  if (token === null) throw usage('Fencing-Token is the token of a lock, in decimal digits');
+  const fence = { key: lock === undefined ? key : percentDecoded(lock), token };
+  mustHave(caller, 'lock', fence.key);
+  return { fence };
+}
+
+/** The revision that the key must have, 0n for absent; null: no condition. */
+function conditionOf({ exchange: { headers } }: Call): bigint | '*' | null {
+  const { 'if-match': match, 'if-none-match': noneMatch } = headers;
+  if (noneMatch === '*' && match === undefined) return 0n;
+  if (noneMatch !== undefined) throw usage('a write takes If-None-Match only as *, and without If-Match');
+  if (match === undefined || match === '*') return match ?? null;
+  const revision = revisionIn(match.replace(/^"(.*)"$/, '$1'));
+  if (revision === null) throw usage(`If-Match is * or one ETag of the key, not ${nameOf(match) || 'empty'}`);
+  return revision;
+}
+
+function under<T>(condition: bigint | '*' | null, write: (only: DeleteOptions) => Promise<T>): Promise<T> {
+  return condition === '*' ? whileThere(write) : write(condition === null ? {} : { ifRevision: condition });
+}
+
+/** A refusal tells the key's revision, under which the write is tried again. */
+async function whileThere<T>(write: (only: DeleteOptions) => Promise<T>): Promise<T> {
+  let ifRevision = FIRST_GUESS;
+  for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt += 1) {
+    try {
+      return await write({ ifRevision });
+    } catch (error) {
+      const { code, revision } = error as KeyvalError;
+      if (code !== 'KV_CONFLICT' || !revision) throw error;
+      ifRevision = revision;
+    }
+  }
+  throw new KeyvalError('KV_OVERLOADED', 'others write the key all the time; try again');
+}

@@ -1,0 +1,29 @@
+/** Puts the HTTP server of a node and its routes together. */
+import type { OpenClient } from './http/clients.ts';
+import { Gateway } from './http/gateway.ts';
+import type { HttpSettings } from './http/http-options.ts';
+import type { OnHttp } from './io/acceptor.ts';
+import { usualHttpLimits } from './io/http-connections.ts';
+import { HttpServer } from './io/http-server.ts';
+import type { Node } from './node/node.ts';
+
+/** Requests under way get this long when the node closes. */
+const CLOSE_GRACE_MS = 2000;
+
+export interface NodeHttp {
+  readonly accept: OnHttp;
+  close(): Promise<void>;
+}
+
+export function startHttp(node: Node, settings: HttpSettings, openClient: OpenClient): NodeHttp {
+  // Most open files stay for clients and other nodes.
+  const files = node.context.settings.connectionsFit ?? Number.POSITIVE_INFINITY;
+  const connectionsMax = Math.min(usualHttpLimits.connectionsMax, Math.ceil(files / 4));
+  const strangersMax = Math.min(usualHttpLimits.strangersMax, Math.ceil(files / 8));
+  const gateway = new Gateway(node, settings, openClient);
+  const server = new HttpServer({ ...usualHttpLimits, connectionsMax, strangersMax }, gateway.serve.bind(gateway));
+  return {
+    accept: server.accept.bind(server),
+    close: () => server.close(CLOSE_GRACE_MS).then(() => gateway.close()),
+  };
+}

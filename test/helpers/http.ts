@@ -1,0 +1,93 @@
+/** HTTP as tests speak it: paths go out as they are written, and every answer is held against the node's OpenAPI description. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { type IncomingHttpHeaders, type IncomingMessage, type RequestOptions, request } from 'node:http';
+import { connect, type Socket } from 'node:net';
+import { buffer } from 'node:stream/consumers';
+import { setTimeout as delay } from 'node:timers/promises';
+import { openApi } from '../../src/http/openapi.ts';
+import { routes } from '../../src/http/routes.ts';
+
+type Json = ReturnType<typeof JSON.parse>;
+
+export interface Answer {
+  readonly status: number;
+  readonly headers: IncomingHttpHeaders;
+  readonly bytes: Buffer;
+  readonly text: string;
+  readonly json: Json;
+}
+
+/** `line`: method and path. */
+export type Ask = (line: string, body?: string | Buffer, headers?: Record<string, string>) => Promise<Answer>;
+
+export const description: Json = JSON.parse(JSON.stringify(openApi(routes, '')));
+const GENERAL_HEADERS = /^(content-|access-control-|cache-control|connection|x-content-type-options|www-authenticate)/;
+
+export function httpOf(address: string, options: RequestOptions = {}): Ask {
+  return async (line, body = '', sent = {}) => {
+    const [method = '', path = ''] = line.split(' ');
+    const asked = request(`http://${address}`, { ...options, method, path, headers: sent }).end(body);
+    asked.on('error', () => undefined); // the rest of a refused body cannot be written
+    const [response] = (await once(asked, 'response')) as [IncomingMessage];
+    const { statusCode: status = 0, headers } = response;
+    const bytes = await buffer(response);
+    const text = bytes.toString();
+    const json = headers['content-type'] === 'application/json' && text !== '' ? JSON.parse(text) : undefined;
+    const answer = { status, headers, bytes, text, json };
+    mustBeDescribed(method, path.replace(/\?.*/, ''), answer);
+    return answer;
+  };
+}
+
+function mustBeDescribed(method: string, path: string, { status, headers, text, json }: Answer): void {
+  const template = path.replace(/(?<=^\/(?:kv|lock)\/).+/, (rest) => (rest.endsWith('/') ? '{prefix}/' : '{key}'));
+  const operation = description.paths[template]?.[method.toLowerCase()];
+  const what = `not described: ${status} to ${method} ${template}`;
+  if (operation === undefined) return assert(status >= 400 || method === 'OPTIONS', what);
+  const response = operation.responses[status];
+  assert(response, what);
+  const named = Object.keys(response.headers).map((name) => name.toLowerCase());
+  for (const name of Object.keys(headers))
+    assert(GENERAL_HEADERS.test(name) || named.includes(name), `${what}: ${name}`);
+  if (response.content === undefined) return assert.equal(text, '', what);
+  const content = response.content[`${headers['content-type']}`.replace(/;.*/, '')];
+  assert(content && (json === undefined || fits(json, content.schema)), `${what}: ${text.slice(0, 200)}`);
+}
+
+/** Stricter than JSON Schema: a member that is not described does not fit. */
+function fits(value: Json, schema: Json): boolean {
+  if (schema === undefined) return false;
+  if (schema.$ref) return fits(value, description.components.schemas[schema.$ref.split('/').at(-1)]);
+  if (schema.oneOf) return schema.oneOf.filter((one: Json) => fits(value, one)).length === 1;
+  if (schema.enum) return schema.enum.includes(value);
+  if (schema.type === 'array') return Array.isArray(value) && value.every((item) => fits(item, schema.items));
+  if (schema.type === 'integer') return Number.isInteger(value) && value >= schema.minimum;
+  if (typeof value !== schema.type) return false;
+  if (schema.pattern) return new RegExp(schema.pattern).test(value);
+  if (schema.properties === undefined) return true;
+  return [...schema.required, ...Object.keys(value)].every((name) => fits(value[name], schema.properties[name]));
+}
+
+/** A connection that has sent `bytes`, whatever they are. */
+export class RawHttp {
+  readonly socket: Socket;
+  heard = '';
+  /** All that was heard, once the connection is closed. */
+  readonly closed: Promise<string>;
+
+  constructor(address: string, bytes: string, localAddress = '127.0.0.1') {
+    const { hostname, port } = new URL(`http://${address}`);
+    this.socket = connect({ host: hostname, port: Number(port), localAddress }).on('error', () => undefined);
+    this.socket.setEncoding('latin1').on('data', (text) => {
+      this.heard += text;
+    });
+    this.closed = new Promise((resolve) => this.socket.on('close', () => resolve(this.heard)));
+    this.socket.write(bytes, 'latin1');
+  }
+}
+
+export async function until(holds: () => boolean | Promise<boolean>): Promise<void> {
+  for (const endMs = performance.now() + 30_000; !(await holds()); await delay(10))
+    assert(performance.now() < endMs, `never came true: ${holds}`);
+}

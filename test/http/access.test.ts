@@ -1,0 +1,125 @@
+/** Who gets in over HTTP and HTTPS, and what each may do. */
+import { execFile } from 'node:child_process';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { Agent } from 'node:http';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import test, { type ExecutionContext } from 'ava';
+import { Logins } from '../../src/http/logins.ts';
+import type { NodeOptions } from '../../src/index.ts';
+import type { HttpExchange } from '../../src/io/http-exchange.ts';
+import { type Access, SUPERUSER } from '../../src/node/access/access.ts';
+import { Certificates } from '../../tools/certificates.ts';
+import { httpOf, until } from '../helpers/http.ts';
+import { readyNode } from '../helpers/node.ts';
+import { folderFor } from '../helpers/notes.ts';
+import { PASSWORD, usersText } from '../helpers/users.ts';
+
+const USERS = [
+  { name: 'anna', read: ['app/'], write: ['app/', 'log/'], lock: ['app/'] },
+  { name: 'ben', certificate: 'ben', read: ['app/'], lock: ['app/'] },
+];
+const FORBIDDEN = { status: 403, json: { code: 'KV_FORBIDDEN' } };
+const run = promisify(execFile);
+
+async function guarded(t: ExecutionContext, options: NodeOptions = {}) {
+  const users = join(folderFor(t), 'users.json');
+  writeFileSync(users, usersText(USERS));
+  const { address } = await readyNode(t, { secret: 'swordfish', users, ...options });
+  // One connection for all callers, as behind a proxy.
+  const agent = new Agent({ keepAlive: true, maxSockets: 1 });
+  const as = (name: string) => httpOf(address, { agent, auth: `${name}:${PASSWORD}` });
+  return { address, users, anna: as('anna'), ben: as('ben'), nobody: as('nobody'), ask: httpOf(address, { agent }) };
+}
+
+test.serial('curl puts, gets, lists and locks over HTTPS with a user, as docs/http.md shows it', async (t) => {
+  using certificates = new Certificates();
+  const { address, anna, ask } = await guarded(t, certificates.options);
+  const page = readFileSync(new URL('../../docs/http.md', import.meta.url), 'utf8');
+  const commands = page
+    .match(/(?<=```sh\n).*?(?=```)/gs)
+    ?.join('')
+    .replaceAll('http://127.0.0.1:6234', `https://${address}`);
+  const env = { PATH: process.env.PATH, CURL_CA_BUNDLE: certificates.options.tlsCa, PASSWORD };
+  const { stdout } = await run('sh', ['-ec', `curl() { command curl -u "anna:$PASSWORD" "$@"; }\n${commands}`], {
+    env,
+  });
+  t.regex(stdout, /^{"revision".*\nhello\["app\/greeting"\]\n{"revision".*\n{"token".*\n{"released":true}\n$/);
+
+  const curl = async (...args: string[]) =>
+    (await run('curl', [...args, `https://${address}/kv/app/job`], { env })).stdout;
+  const { cert, key } = certificates.authority.client('ben', 1);
+  t.is(await curl('--cert', cert, '--key', key), 'done');
+  t.regex(await curl('--cert', cert, '--key', key, '-X', 'DELETE'), /KV_FORBIDDEN/);
+  t.regex(await curl(), /KV_UNAUTHORIZED/);
+  t.like(await anna('GET /kv/app/job'), FORBIDDEN, 'plain text');
+  t.like(await ask('GET /readyz'), { status: 200 });
+});
+
+test.serial('each request needs its own credentials, for as long as they are valid', async (t) => {
+  const { ask, anna, nobody, users } = await guarded(t);
+  for (const path of ['/kv/app/', '/metrics', '/openapi.json']) {
+    t.like(await anna(`GET ${path}`), { status: 200 });
+    t.like(await ask(`GET ${path}`), { status: 401, headers: { connection: 'close' } });
+  }
+  const bearer = (token: string) =>
+    ask('GET /kv/app/', Buffer.alloc(0), { authorization: `Bearer ${Buffer.from(token).toString('latin1')}` });
+  for (const token of ['swordfish', ':swordfish', `anna:${PASSWORD}`]) t.like(await bearer(token), { status: 200 });
+  t.like(await bearer('sardine'), { status: 401 });
+  t.deepEqual(await bearer('anna:wrong'), await nobody('GET /kv/app/'));
+  t.like(await anna('GET /metrics'), { status: 200 });
+  writeFileSync(users, usersText(USERS.slice(1)));
+  await until(async () => (await anna('GET /metrics')).status === 401);
+});
+
+test.serial('rights hold on every route, and a session is of no use to another user', async (t) => {
+  const { anna, ben } = await guarded(t);
+  for (const line of ['GET /kv/log/1', 'GET /kv/x?local', 'GET /kv/', 'DELETE /kv/?all', 'POST /lock/log/1'])
+    t.like(await anna(line), FORBIDDEN, line);
+  for (const line of ['PUT /kv/app/1', 'POST /kv/app/1', 'DELETE /kv/app/1', 'DELETE /kv/app/'])
+    t.like(await ben(line), FORBIDDEN, line);
+  t.like(
+    await ben('POST /kv', 'key=app/1&value=1', { 'content-type': 'application/x-www-form-urlencoded' }),
+    FORBIDDEN,
+  );
+  t.like(await anna('PUT /kv/log/1', '', { 'fencing-token': '1' }), FORBIDDEN);
+  const path = `/lock/app/1?session=${(await anna('POST /lock/app/1?lease=1m')).json.session}`;
+  for (const method of ['PUT', 'DELETE']) t.like(await ben(`${method} ${path}`), { status: 409 });
+  t.like(await anna(`DELETE ${path}`), { status: 200 });
+});
+
+test('an open node serves loopback alone, whatever others send; a login is remembered for its connection', async (t) => {
+  const logins = new Logins({ isOpen: true } as Access);
+  const from = (remoteHost: string) =>
+    ({
+      headers: { authorization: 'Bearer x' },
+      connection: { remoteHost, all: { admit: () => undefined } },
+    }) as unknown as HttpExchange;
+  await t.throwsAsync(logins.logIn(from('192.0.2.1')), { code: 'KV_UNAUTHORIZED' });
+  const near = from('::ffff:127.0.0.1');
+  await logins.logIn(near);
+  t.deepEqual([logins.known(near), logins.known(from('::1'))], [SUPERUSER, null]);
+});
+
+test('browsers get in only under allowed hosts, from allowed origins', async (t) => {
+  const origin = 'https://app.example';
+  const ask = httpOf((await readyNode(t, { httpHosts: ['KV.example'], httpOrigins: [`${origin}/`] })).address);
+  for (const headers of [
+    { host: '127.0.0.1.evil.example' },
+    { origin: `${origin}.evil` },
+    { origin: 'null' },
+    { 'sec-fetch-site': 'cross-site' },
+  ]) {
+    t.like(await ask('POST /kv/k', '', headers), FORBIDDEN);
+    t.like(await ask('GET /livez', '', headers), { status: 200 });
+  }
+  for (const host of ['kv.Example:80', 'localhost', '[::1]:1'])
+    t.like(await ask('GET /kv/k', '', { host }), { status: 404 });
+  const headers = { 'access-control-allow-origin': origin };
+  t.like(await ask('OPTIONS /kv/k', '', { origin }), { status: 204, headers });
+  t.like(await ask('PUT /kv/k', '', { origin }), { status: 200, headers });
+  for (const wrong of ['*', 'null:', `${origin}/path`]) {
+    await t.throwsAsync(readyNode(t, { httpOrigins: [wrong] }), { message: /^--http-origins/ });
+    await t.throwsAsync(readyNode(t, { httpHosts: [wrong] }), { message: /^--http-hosts/ });
+  }
+});

@@ -1,0 +1,214 @@
+/** Keys and prefixes over HTTP. */
+import { randomBytes } from 'node:crypto';
+import { DatabaseSync } from 'node:sqlite';
+import test from 'ava';
+import fc from 'fast-check';
+import { FirstKeys } from '../../src/http/first-keys.ts';
+import { percentEncoded } from '../../src/http/parameters.ts';
+import { description, httpOf, RawHttp, until } from '../helpers/http.ts';
+import { FileNode, readyNode, startedNode } from '../helpers/node.ts';
+import { folderFor } from '../helpers/notes.ts';
+
+const shared = new FileNode();
+const started = (async () => {
+  const { address } = await shared.node();
+  return { address, ask: httpOf(address), client: await shared.client() };
+})();
+const FORM = { 'content-type': 'application/x-www-form-urlencoded' };
+
+test('a value comes back as it was stored, with its revision, and never as HTML', async (t) => {
+  const { ask, client } = await started;
+  t.like(await ask('GET /kv/page'), { status: 404, json: { code: 'KV_NOT_FOUND', outcome: 'not-done' } });
+  const { json } = await ask('PUT /kv/page', '<script>é', { 'content-type': 'text/html' });
+  t.like(await client.getEntry('page'), { value: '<script>é', revision: BigInt(json.revision) });
+  const etag = `"${json.revision}"`;
+  const headers = {
+    etag,
+    'content-length': '10',
+    'content-type': 'application/octet-stream',
+    'x-content-type-options': 'nosniff',
+    'x-ttl': undefined,
+  };
+  t.like(await ask('GET /kv/page'), { status: 200, text: '<script>é', headers });
+  t.like(await ask('HEAD /kv/page'), { status: 200, text: '', headers });
+  t.like(await ask('GET /kv/page', '', { 'if-none-match': etag }), { status: 304 });
+  t.like(await ask('GET /kv/page', '', { 'if-match': '"7"' }), { status: 412 });
+  t.like(await ask('DELETE /kv/page?strict'), { status: 200, json: { deleted: 1 } });
+  t.like(await ask('DELETE /kv/page'), { status: 200, json: { deleted: 0 } });
+  t.like(await ask('DELETE /kv/page?strict'), { status: 404 });
+});
+
+test('values of every size, announced or chunked', async (t) => {
+  const { ask } = await started;
+  for (const size of [0, 1024, 1025, 65_536, 65_537, 3_000_000]) {
+    for (const headers of [{}, { 'transfer-encoding': 'chunked' }]) {
+      const value = randomBytes(size);
+      await ask('PUT /kv/sized', value, headers);
+      t.true((await ask('GET /kv/sized')).bytes.equals(value), `${size}`);
+    }
+  }
+});
+
+test('a key is decoded once, and then taken as it is', async (t) => {
+  const { ask, client } = await started;
+  const keys = {
+    'a//b': 'a//b',
+    'a%2Fc': 'a/c',
+    'a%2f': 'a/',
+    '%252F': '%2F',
+    '../x+y': '../x+y',
+    '%0D%0A%00': '\r\n\0',
+    '/%C3%A9': '/é',
+  };
+  for (const [path, key] of Object.entries(keys)) {
+    const { headers } = await ask(`POST /kv/${path}`, path);
+    t.is(await client.get(key), path);
+    t.is((await ask(`GET ${headers.location}`)).text, path);
+  }
+  t.like(await ask('PUT /kv/a/'), { status: 405, headers: { allow: 'GET, HEAD, DELETE' } });
+});
+
+test('times to live', async (t) => {
+  const { ask } = await started;
+  await ask('PUT /kv/seconds', 'v', { 'x-ttl': '3600' });
+  await ask('POST /kv/ms?ttlMs=3600000', 'v');
+  for (const key of ['seconds', 'ms'])
+    t.is(Math.ceil(Number((await ask(`GET /kv/${key}`)).headers['x-ttl']) / 100), 36);
+  await ask('PUT /kv/ms?ttlMs=1', 'v');
+  await until(async () => (await ask('GET /kv/ms')).status === 404);
+});
+
+test('conditions', async (t) => {
+  const { ask } = await started;
+  t.like(await ask('PUT /kv/if', '0', { 'if-match': '*' }), { status: 412 });
+  const { etag = '' } = (await ask('PUT /kv/if', '1', { 'if-none-match': '*' })).headers;
+  t.like(await ask('PUT /kv/if', '2', { 'if-none-match': '*' }), { status: 412, headers: { etag } });
+  t.like(await ask('POST /kv/if', '2'), { status: 409, json: { code: 'KV_CONFLICT' } });
+  t.like(await ask('PUT /kv/if', '3', { 'if-match': etag }), { status: 200 });
+  for (const method of ['PUT', 'DELETE'])
+    t.like(await ask(`${method} /kv/if`, '', { 'if-match': etag }), { status: 412 });
+  t.is((await ask('GET /kv/if')).text, '3');
+  t.like(await ask('DELETE /kv/if', '', { 'if-match': '*' }), { json: { deleted: 1 } });
+});
+
+test('forms', async (t) => {
+  const { ask, address, client } = await started;
+  t.like(await ask('POST /kv', 'key=a+form&value=%C3%A9=é', FORM), { status: 201 });
+  t.like(await ask('POST /kv', 'key=a+form&value=', FORM), { status: 409 });
+  const body = new FormData();
+  body.set('key', 'parts');
+  body.set('value', new Blob(['file']));
+  await (await fetch(`http://${address}/kv`, { method: 'POST', body })).text();
+  t.deepEqual(await client.getMany(['a form', 'parts']), ['é=é', 'file']);
+  for (const form of ['key=x', 'key=&value=1', 'key=x&value=1&ttl=1'])
+    t.like(await ask('POST /kv', form, FORM), { status: 400 });
+  t.like(await ask('POST /kv', '{}'), { status: 400 });
+  t.like(await ask('POST /kv', 'x'.repeat(2_000_000), { ...FORM, 'transfer-encoding': 'chunked' }), { status: 413 });
+});
+
+test('a mistake is named, and nothing is stored', async (t) => {
+  const { ask, client } = await started;
+  for (const rest of ['?ttl=5', '?ttlMs=0', '?ttlMs=', '?ttlMs=1&ttlMs=2', '%', '%zz', '#x'])
+    t.like(await ask(`PUT /kv/wrong${rest}`, 'v'), { status: 400, json: { code: 'KV_USAGE' } }, rest);
+  for (const name of ['X-TTL', 'If-Match', 'If-None-Match', 'Fencing-Token', 'Content-Range'])
+    for (const value of ['', '0', '9'.repeat(20)])
+      t.regex((await ask('PUT /kv/wrong', 'v', { [name]: value })).json.message, new RegExp(name));
+  t.is(await client.get('wrong'), null);
+});
+
+test('listings are sorted, and their pages bring every key once', async (t) => {
+  const { ask, client } = await started;
+  const keys = Array.from({ length: 300 }, (_, index) => `list/${index} +&`).sort();
+  await Promise.all([...keys, 'list', 'lists/1'].map((key) => client.put(key, 'v'.repeat(10_000))));
+  for (const first of ['?limit=100', '?limit=100&local', '?values']) {
+    const pages = [];
+    for (let query: string | undefined = first; query !== undefined; ) {
+      const { json, headers } = await ask(`GET /kv/list/${query}`);
+      pages.push(json);
+      query = /<(.*)>/.exec(`${headers.link}`)?.[1];
+    }
+    t.is(pages.length, 3);
+    t.deepEqual(
+      pages.flat().map((row) => row.key ?? row),
+      keys,
+    );
+  }
+  t.like(await ask('DELETE /kv/list/', '', { 'fencing-token': '1' }), { status: 400 });
+  t.like(await ask('DELETE /kv/list/'), { json: { deleted: 300 } });
+  t.like(await ask('DELETE /kv/list/?strict'), { status: 404 });
+  t.deepEqual((await ask('GET /kv/lists/')).json, ['lists/1']);
+});
+
+test('a listing shows what is no text in base64, and of a large value the size', async (t) => {
+  const { ask } = await started;
+  const key = Buffer.from('odd/\xff', 'latin1');
+  const key64 = key.toString('base64');
+  const { revision } = (await ask(`PUT /kv/${percentEncoded(key)}`, key)).json;
+  await ask('PUT /kv/odd/large', Buffer.alloc(2_000_000));
+  t.deepEqual((await ask('GET /kv/odd/')).json, ['odd/large', { key64 }]);
+  t.deepEqual((await ask('GET /kv/odd/?values')).json, [
+    { key: 'odd/large', bytes: 2_000_000 },
+    { key64, value64: key64, revision },
+  ]);
+});
+
+test('the first keys are those of a full sort', (t) => {
+  const keys = fc.uniqueArray(fc.uint8Array({ minLength: 1, maxLength: 2 }), { selector: String, size: 'medium' });
+  const property = fc.property(keys, fc.integer({ min: 1, max: 9 }), (all, limit) => {
+    const found = new FirstKeys(limit, undefined);
+    for (const key of all) found.add(key);
+    const sorted = all.map((key) => Buffer.from(key)).sort(Buffer.compare);
+    t.deepEqual(found.page(), { keys: sorted.slice(0, limit), hasMore: all.length > limit });
+  });
+  fc.assert(property, { seed: 1 });
+});
+
+test('the root is deleted only with ?all', async (t) => {
+  const ask = httpOf((await readyNode(t)).address);
+  await ask('PUT /kv/k', 'v');
+  for (const query of ['', '?all=false', '?all=no']) t.like(await ask(`DELETE /kv/${query}`), { status: 400 });
+  t.deepEqual((await ask('GET /kv/')).json, ['k']);
+  t.like(await ask('DELETE /kv/?all'), { json: { deleted: 1 } });
+});
+
+test('pipelined requests take effect in their order', async (t) => {
+  const { address } = await started;
+  const put = (value: string): string => `PUT /kv/piped HTTP/1.1\r\nContent-Length: 3\r\n\r\n${value}`;
+  const get = 'GET /kv/piped HTTP/1.1\r\n';
+  const { closed } = new RawHttp(address, `${put('one')}${get}\r\n${put('two')}${get}Connection: close\r\n\r\n`);
+  t.regex(await closed, /\noneHTTP.*\ntwo$/s);
+});
+
+test('a node without a cluster: 503, certainly not done', async (t) => {
+  const listen = '127.0.0.1:26905';
+  await startedNode(t, { listen, peers: [listen, '127.0.0.2:26905'] });
+  for (const line of ['PUT /kv/k', 'GET /kv/', 'POST /lock/k'])
+    t.like(await httpOf(listen)(line), { status: 503, headers: { 'retry-after': '1' }, json: { outcome: 'not-done' } });
+});
+
+test('the description that is served is the one that all answers are held against; each operation exists', async (t) => {
+  const ask = httpOf((await readyNode(t)).address);
+  const { paths, components } = (await ask('GET /openapi.json')).json;
+  t.deepEqual([paths, components], [description.paths, description.components]);
+  for (const path of Object.keys(paths)) {
+    const { parameters = [], ...operations } = paths[path];
+    for (const method of Object.keys(operations)) {
+      t.true((await ask(`${method.toUpperCase()} ${path.replace(/\{.*\}/, 'x')}`)).status < 500);
+      for (const { name, schema } of [...parameters, ...(operations[method].parameters ?? [])]) t.truthy(schema, name);
+    }
+  }
+  t.regex((await ask('GET /metrics')).text, /^# TYPE keyval_/m);
+});
+
+test('S11: what the store lacks is not listed, not even locally', async (t) => {
+  const folder = folderFor(t);
+  const node = await readyNode(t, { store: `sqlite:${folder}/keys.db`, storeMode: 'through', partitions: 1 });
+  const ask = httpOf(node.address);
+  await until(async () => (await ask('PUT /kv/a')).status === 200);
+  using database = new DatabaseSync(`${folder}/keys.db`, { timeout: 30_000 });
+  database.exec('BEGIN IMMEDIATE');
+  const writing = ask('PUT /kv/b');
+  await until(() => node.status().keys === 2);
+  t.like(await ask('GET /kv/?local'), { status: 503 });
+  t.like(await writing, { status: 504, json: { outcome: 'unknown' } });
+});

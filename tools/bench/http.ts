@@ -1,0 +1,83 @@
+/** `npm run http-bench`: GET of a key beside Node's bare HTTP server, which answers the same bytes, in alternating rounds. */
+import { connect } from 'node:net';
+import { RawHttp, until } from '../../test/helpers/http.ts';
+import { Child } from '../child.ts';
+import { machineFacts, machineText, spreadOf, spreadText, table } from '../figures.ts';
+import { decimal, runTool, whole, wholes } from '../options.ts';
+import { ServingCluster } from '../start/serving-cluster.ts';
+
+const VALUE = 'v'.repeat(100);
+const REQUEST = 'GET /kv/bench HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n';
+
+/** One request after the other. Answers are compared, not parsed, so that the server is what is measured. */
+function count(address: string, answer: Buffer, untilMs: number): Promise<number> {
+  const { hostname: host, port } = new URL(`http://${address}`);
+  const buffer = Buffer.alloc(answer.length);
+  let received = 0;
+  return new Promise((resolve, reject) => {
+    const callback = (length: number): boolean => {
+      const at = received % answer.length;
+      received += length;
+      if (buffer.compare(answer, at, Math.min(answer.length, at + length), 0, length) !== 0)
+        socket.destroy(new Error(`${address} answered ${buffer.subarray(0, length)}`));
+      else if (at + length < answer.length) return true;
+      else if (performance.now() < untilMs) socket.write(REQUEST);
+      else socket.end(() => resolve(received / answer.length));
+      return true;
+    };
+    const socket = connect({ host, port: Number(port), noDelay: true, onread: { buffer, callback } });
+    socket.on('error', reject).on('close', () => reject(new Error(`${address} closed a connection`)));
+    socket.write(REQUEST);
+  });
+}
+
+async function rate(address: string, answer: string, connections: number, seconds: number): Promise<number> {
+  const startMs = performance.now();
+  const one = (): Promise<number> => count(address, Buffer.from(answer), startMs + seconds * 1000);
+  const counts = await Promise.all(Array.from({ length: connections }, one));
+  return (counts.reduce((sum, each) => sum + each) * 1000) / (performance.now() - startMs);
+}
+
+async function answerOf(node: string): Promise<string> {
+  await (await fetch(`http://${node}/kv/bench`, { method: 'PUT', body: VALUE })).text();
+  const raw = new RawHttp(node, REQUEST);
+  await until(() => raw.heard.endsWith(VALUE));
+  raw.socket.destroy();
+  return raw.heard;
+}
+
+await runTool(
+  {
+    name: 'http-bench',
+    about: "Reads a value of 100 bytes over HTTP from one node, and the same answer from Node's bare http server.",
+    options: {
+      connections: wholes('kept-alive connections', [1, 64], 1000),
+      seconds: decimal('of each round', 2),
+      rounds: whole('after one to warm up', 5),
+      port: whole('from which on a free one is looked for', 27_900),
+    },
+  },
+  async ({ connections, seconds, rounds, port }) => {
+    console.log(machineText(machineFacts()));
+    await using cluster = await ServingCluster.start({ port, nodes: 1 });
+    await using child = new Child(new URL('./http-bare.ts', import.meta.url));
+    const node = cluster.endpoints[0] as string;
+    const answer = await answerOf(node);
+    const bare = `127.0.0.1:${await child.ask<number>(answer)}`;
+    const rows: string[][] = [];
+    for (const atATime of connections) {
+      const figures: number[][] = [];
+      for (let round = 0; round <= rounds; round += 1) {
+        const ours = await rate(node, answer, atATime, seconds);
+        const theirs = await rate(bare, answer, atATime, seconds);
+        if (round > 0) figures.push([ours, theirs, ours / theirs]);
+      }
+      rows.push([
+        `${atATime}`,
+        ...[0, 1, 2].map((at) => spreadText(spreadOf(figures.map((row) => row[at] as number)))),
+      ]);
+    }
+    console.log(table(['connections', 'keyval, requests/s', 'bare http, requests/s', 'ratio'], rows));
+    return 0;
+  },
+);
