@@ -57,6 +57,8 @@ test('alone, with nothing said: a cluster of one on this machine', (t) => {
     listen: { host: '127.0.0.1', port: 6234 },
     data: null,
     http: { hosts: [], origins: [] },
+    tls: null,
+    users: undefined,
     workerThreads: defaultWorkerThreads(),
     logLevel: 'info',
   });

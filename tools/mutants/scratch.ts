@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { changed, type Mutant, ROOT, readSource } from './mutant.ts';
 
-const COPIED = ['src', 'tools', 'test', 'package.json', 'tsconfig.json'] as const;
+const COPIED = ['src', 'tools', 'test', 'docs', 'package.json', 'tsconfig.json'] as const;
 
 export class Scratch implements Disposable {
   readonly directory: string = mkdtempSync(join(tmpdir(), 'keyval-mutant-'));
