@@ -93,6 +93,7 @@ async function start(asked: CheckedNodeOptions, log: Log, tls: NodeTls | null): 
     opened.directory = checked.data === null ? null : StateDirectory.open(resolve(checked.data));
     logBeginning(checked, opened.directory, log);
     logOpenFiles(files, checked.settings, log);
+    tls?.logCertificate();
     const { node, running } = run(checked, acceptor, opened.directory, log, tls);
     opened.users?.feed(node.context.access);
     running.users = opened.users;

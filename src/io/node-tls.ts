@@ -39,14 +39,13 @@ export class NodeTls {
       changed: ({ texts }) => {
         this.server.use(texts);
         this.#calling = { ...this.settings(), files: {} };
-        this.#logCertificate();
+        this.logCertificate();
       },
       refused: (message) => log.write('error', 'TLS files refused: the former ones stay in force', { message }),
     });
     this.server = new TlsServer(this.#watched.current.texts, files.isRequired);
     this.#calling = { ...this.settings(), files: {} };
     this.#timer = setInterval(() => this.#logExpiry(), EXPIRY_LOOK_MS).unref();
-    this.#logCertificate();
   }
 
   /** Of the certificate in force, since 1970. */
@@ -85,7 +84,7 @@ export class NodeTls {
     this.#log.write('warn', 'peer speaks no TLS: its links are not encrypted (--tls allow)', { peer });
   }
 
-  #logCertificate(): void {
+  logCertificate(): void {
     const { certificate, doubt } = this.#watched.current;
     const { subjectAltName: hosts, serialNumber: serial, validToDate: expires } = certificate;
     const tls = this.#files.isRequired ? 'require' : 'allow';
