@@ -31,7 +31,7 @@ export interface LoadTask {
   /** The deadline of a request, where it is not as usual. */
   readonly timeoutMs?: number | undefined;
   /** The clients speak TLS, and trust this authority. */
-  readonly caFile?: string;
+  readonly caFile?: string | undefined;
 }
 
 /** What is left to judge of the load since it began. */

@@ -8,6 +8,8 @@ export interface AttackContext {
   /** A node alone, with a secret. */
   readonly guarded: string;
   readonly secret: string;
+  /** Where the cluster requires TLS: the folder of its authority. */
+  readonly authority?: string | undefined;
   /** About how long the attack goes on. */
   readonly seconds: number;
   /** Connections of the attack that holds many. */
@@ -27,11 +29,10 @@ export interface Attack {
   readonly does: string;
   /** False: the node of the honest clients is not the one attacked, and its times say nothing. */
   readonly timed?: boolean;
+  /** It gets a cluster that requires TLS. */
+  readonly needsTls?: boolean;
   run(context: AttackContext): Promise<void>;
 }
-
-/** What must hold for honest clients during an attack. */
-export const HONEST_P99_MS = 50;
 
 /** How long to wait for what must happen; where no times are judged, longer. */
 export const patience: { hangMs: number; lateMs: number } = {

@@ -2,6 +2,7 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { Certificates } from '../certificates.ts';
 import { judgeHistories } from '../chaos/judging.ts';
 import type { Load } from '../chaos/load.ts';
 import type { Recorded } from '../chaos/load-thread.ts';
@@ -9,13 +10,14 @@ import { loadFailures } from '../chaos/report.ts';
 import type { Figures } from '../chaos/watch.ts';
 import { Child } from '../child.ts';
 import { machineTime } from '../machine-time.ts';
-import { type Attack, type Findings, HONEST_P99_MS, pause } from './attack.ts';
+import { type Attack, type Findings, pause } from './attack.ts';
 import type { AttackOrder, AttackOutcome } from './attacker.ts';
 import { factsOf, forgetPeak, type ProcessFacts } from './facts.ts';
-import { startTargets, type Targets } from './targets.ts';
+import { startTargets, type Targets, type TargetsOptions } from './targets.ts';
 import { Watch } from './watch.ts';
 
 /** What must hold. */
+const HONEST_P99_MS = 50;
 const GROWTH_BYTES: number = 128 * 1024 * 1024;
 
 /** The nodes and the clients have reached their usual size after this. */
@@ -52,6 +54,18 @@ export interface Row {
 
 /** `told` gets each row as it is done. */
 export async function runHostile(options: HostileOptions, told: (row: Row) => void): Promise<Row[]> {
+  const plain = options.attacks.filter(({ needsTls }) => !needsTls);
+  const secured = options.attacks.filter(({ needsTls }) => needsTls);
+  const rows = plain.length === 0 ? [] : await onOneCluster({ ...options, attacks: plain }, told);
+  if (secured.length === 0 || rows.some(({ crashes }) => crashes > 0)) return rows;
+  using tls = new Certificates();
+  return [...rows, ...(await onOneCluster({ ...options, attacks: secured, tls }, told))];
+}
+
+async function onOneCluster(
+  options: HostileOptions & Pick<TargetsOptions, 'tls'>,
+  told: (row: Row) => void,
+): Promise<Row[]> {
   const folder = await mkdtemp(join(tmpdir(), 'keyval-hostile-'));
   const rows: Row[] = [];
   {
@@ -80,7 +94,7 @@ class Stand implements AsyncDisposable {
     this.#options = options;
     this.#targets = targets;
     this.#load = targets.load;
-    this.#watches = targets.order.nodes.map((address) => new Watch(address));
+    this.#watches = targets.order.nodes.map((address) => new Watch(address, targets.caFile));
   }
 
   async warmUp(): Promise<void> {

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { connect } from '../../src/index.ts';
 import { spreadPrimaries } from '../../test/cluster/support/counting.ts';
 import { usersText } from '../../test/helpers/users.ts';
+import type { Certificates } from '../certificates.ts';
 import { plainHosts } from '../chaos/hosts.ts';
 import { Load } from '../chaos/load.ts';
 import { ChaosNodes } from '../chaos/nodes.ts';
@@ -24,17 +25,20 @@ export interface TargetsOptions {
   readonly seed: number;
   /** Their deadline. */
   readonly timeoutMs?: number;
+  /** The cluster requires TLS. */
+  readonly tls?: Certificates;
 }
 
 export interface Targets extends AsyncDisposable {
   readonly cluster: ChaosNodes;
   readonly lone: ChaosNodes;
   readonly load: Load;
+  readonly caFile: string | undefined;
   /** What an attack is told. */
-  readonly order: Pick<AttackContext, 'nodes' | 'guarded' | 'secret' | 'port'>;
+  readonly order: Pick<AttackContext, 'nodes' | 'guarded' | 'secret' | 'port' | 'authority'>;
 }
 
-export async function startTargets({ folder, port, rate, seed, timeoutMs }: TargetsOptions): Promise<Targets> {
+export async function startTargets({ folder, port, rate, seed, timeoutMs, tls }: TargetsOptions): Promise<Targets> {
   const secretFile = join(folder, 'secret');
   await writeFile(secretFile, SECRET);
   const usersFile = join(folder, 'users.json');
@@ -52,15 +56,17 @@ export async function startTargets({ folder, port, rate, seed, timeoutMs }: Targ
   const cluster = await start('nodes', ['127.0.0.1', '127.0.0.2', '127.0.0.3'], port, [
     '--partitions',
     `${PARTITIONS}`,
+    ...(tls?.args ?? []),
   ]);
   const lone = await start('guarded', ['127.0.0.1'], port + 1, ['--secret-file', secretFile, '--users', usersFile]);
   const nodes = cluster.all.map(({ name }) => name);
+  const caFile = tls?.options.tlsCa;
   // Attacks aim at keys of each node, and at those that it has to ask others for.
-  await using operator = await connect(nodes, { connectTimeoutMs: START_MS_MAX });
+  await using operator = await connect(nodes, { connectTimeoutMs: START_MS_MAX, tls: caFile ? { caFile } : false });
   await spreadPrimaries(operator, nodes);
-  const task = { ...HONEST, endpoints: nodes, rate, seed, history: join(folder, 'history'), timeoutMs };
+  const task = { ...HONEST, endpoints: nodes, rate, seed, history: join(folder, 'history'), timeoutMs, caFile };
   const load = started.use(await Load.start(task, PARTITIONS));
-  const order = { nodes, guarded: lone.all[0]?.name ?? '', secret: SECRET, port: port + 2 };
+  const order = { nodes, guarded: lone.all[0]?.name ?? '', secret: SECRET, port: port + 2, authority: tls?.folder };
   const all = started.move();
-  return { cluster, lone, load, order, [Symbol.asyncDispose]: () => all.disposeAsync() };
+  return { cluster, lone, load, caFile, order, [Symbol.asyncDispose]: () => all.disposeAsync() };
 }

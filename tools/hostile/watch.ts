@@ -9,10 +9,12 @@ export class Watch {
   storedBytes = 0;
   #complaints: string[] = [];
   readonly #address: string;
+  readonly #caFile: string | undefined;
   readonly #done: Promise<void>;
   #stopped = false;
 
-  constructor(address: string) {
+  constructor(address: string, caFile?: string) {
+    this.#caFile = caFile;
     this.#address = address;
     this.#done = this.#run();
   }
@@ -32,7 +34,7 @@ export class Watch {
   }
 
   async #ask(): Promise<void> {
-    const { wire } = await Wire.login(this.#address, { name: 'watch' });
+    const { wire } = await Wire.login(this.#address, { name: 'watch' }, { caFile: this.#caFile });
     for (let id = 1; !this.#stopped; id += 1) {
       const heard = await wire.request('STAT', id, Buffer.alloc(0), patience.hangMs);
       if (wire.closed) throw new Error('a client that only looks was dropped');
