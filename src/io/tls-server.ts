@@ -5,9 +5,6 @@ import type { TlsTexts } from '../base/ports.ts';
 import type { SocketChannel, SocketParts } from './socket-channel.ts';
 import { certificateFault, contextOptions, reasonOf } from './tls-context.ts';
 
-/** Each costs a signature on the main thread: a crowd that begins at once must not hold up requests and heartbeats. */
-export const HANDSHAKES_PER_TURN = 4;
-
 interface Handshake {
   readonly channel: SocketChannel;
   readonly done: (secured: Socket) => void;
@@ -56,18 +53,17 @@ export class TlsServer {
   #schedule(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    setImmediate(() => this.#beginSome());
+    setImmediate(() => this.#beginNext());
   }
 
-  #beginSome(): void {
+  /** One a turn, for each costs a signature: a crowd that begins at once must not hold up requests and heartbeats. */
+  #beginNext(): void {
     this.#isScheduled = false;
-    let begun = 0;
-    for (const socket of this.#waiting) {
-      if (begun === HANDSHAKES_PER_TURN) return this.#schedule();
-      begun += 1;
-      this.#waiting.delete(socket);
-      if (!socket.destroyed) this.#server.emit('connection', socket);
-    }
+    const [socket] = this.#waiting;
+    if (socket === undefined) return;
+    this.#waiting.delete(socket);
+    if (!socket.destroyed) this.#server.emit('connection', socket);
+    this.#schedule();
   }
 
   #handshakeOf(secured: TLSSocket): Handshake | undefined {
