@@ -135,9 +135,9 @@ async function connectionsOf(dispatcher: Dispatcher, link: NodeLink, bounds: Bou
   }
 }
 
-/** @throws KeyvalError KV_ABORTED: that says nothing of the node */
+/** @throws KeyvalError KV_ABORTED, KV_FORBIDDEN: these say nothing of the node */
 function failureOf(error: unknown): { code: string; message: string } {
-  if (error instanceof KeyvalError && error.code === 'KV_ABORTED') throw error;
+  if (error instanceof KeyvalError && (error.code === 'KV_ABORTED' || error.code === 'KV_FORBIDDEN')) throw error;
   const code = error instanceof KeyvalError ? error.code : 'KV_INTERNAL';
   return { code, message: error instanceof Error ? error.message : String(error) };
 }

@@ -142,7 +142,8 @@ export class LockAdmin {
           if (!link.up && link.lastError !== null) throw link.lastError;
           return await this.#surveyOf(link, limit, what);
         } catch (error) {
-          if (!(error instanceof KeyvalError) || error.code === 'KV_ABORTED') throw error;
+          if (!(error instanceof KeyvalError) || error.code === 'KV_ABORTED' || error.code === 'KV_FORBIDDEN')
+            throw error;
           errors.push({ endpoint: link.endpoint, error });
           return [];
         }

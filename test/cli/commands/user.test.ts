@@ -29,7 +29,8 @@ test.serial('add, passwd, rm and ls make a file that a node lets its users in by
   const env = { KEYVAL_USER: 'anna', KEYVAL_PASSWORD: 'swordfish' };
   t.is((await keyval(t, address, ['put', 'a/1', 'x'], { env })).code, 0);
   const login = ['--user', 'anna', '--password-file', secretFile(t, '\ufeffswordfish\r\n')];
-  t.regex((await keyval(t, address, ['put', 'z', 'x', ...login])).stderr, /^keyval: KV_FORBIDDEN: /);
+  for (const command of ['locks', 'connections'])
+    t.regex((await keyval(t, address, [command, ...login])).stderr, /^keyval: KV_FORBIDDEN: /);
   const { stdout } = await keyval(t, `anna:swordfish@${address}`, ['--print-config'], { env });
   t.deepEqual([stdout.includes(address), stdout.includes('swordfish')], [true, false]);
 });
