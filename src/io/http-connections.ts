@@ -7,6 +7,8 @@ export interface HttpLimits {
   /** Connections that were let in, and those that were not yet. */
   readonly connectionsMax: number;
   readonly strangersMax: number;
+  /** Beyond so many, a new connection ends with its first answer. */
+  readonly keptAliveMax: number;
   /** Of all large bodies under way, in both directions. */
   readonly bodyBytesMax: number;
   /** How long a connection may stay in each phase; what moves in a body or an answer earns time. */
@@ -18,6 +20,7 @@ type Phase = 'head' | 'body' | 'work' | 'answer' | 'idle' | 'closing';
 export const usualHttpLimits: HttpLimits = {
   connectionsMax: 4096,
   strangersMax: 1024,
+  keptAliveMax: 1024,
   bodyBytesMax: 256 * 1024 * 1024,
   // Idle for longer than load balancers keep a connection, so that it is they who close it.
   phaseMs: { head: 5000, body: 10_000, work: Number.POSITIVE_INFINITY, answer: 30_000, idle: 75_000, closing: 2000 },
@@ -140,6 +143,7 @@ export class HttpConnections {
   admit(connection: HttpConnection): void {
     if (!this.#strangers.has(connection)) return;
     const { size } = this.#admitted;
+    if (size >= this.limits.keptAliveMax) connection.isLast = true;
     if (size >= this.limits.connectionsMax) {
       const idle = this.#oldestIdle();
       if (idle === null)

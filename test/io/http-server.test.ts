@@ -76,6 +76,14 @@ test('strangers push out strangers, new callers idle ones, and nobody a busy one
   t.regex(await busy.closed, / 200 .*xy$/s);
 });
 
+test('only so many connections are kept alive; further ones are answered and closed', async (t) => {
+  const { send } = await echo(t, { keptAliveMax: 1 });
+  const kept = send(GET);
+  await until(() => kept.heard !== '');
+  t.regex(await send(GET).closed, / 200 .*Connection: close/s);
+  t.false(kept.socket.closed);
+});
+
 test('a flood of pipelined requests ends its connection', async (t) => {
   const { send, seen } = await echo(t, {});
   await send(GET.repeat(1000)).closed;

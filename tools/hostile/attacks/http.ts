@@ -89,7 +89,7 @@ const idle: Attack = {
     });
     await pause(seconds * 1000);
     const open = held.filter(({ socket }) => !socket.closed);
-    tally.notes.push(`${open.length} held, ${held.length - open.length} pushed out`);
+    tally.notes.push(`${open.length} held, ${held.length - open.length} closed by the node`);
     for (const [index, { socket }] of open.entries()) {
       socket.destroy();
       if (index % 50 === 0) await pause(10);
