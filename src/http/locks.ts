@@ -6,6 +6,7 @@
  *
  * So another user, key or lease names a session that does not exist, and the id in a listing does not lead to the `session`.
  */
+import { CLOCK_DRIFT } from '../base/clock-drift.ts';
 import { nameOf } from '../client/input/naming.ts';
 import { type DetachedGrant, DetachedLock } from '../client/locks/detached-lock.ts';
 import { KeyvalError } from '../errors.ts';
@@ -64,7 +65,9 @@ function attempt(call: Call, leaseMs: number, waitMs: number, beganMs: number): 
     }
     session.writeBigUInt64BE(grant.attachment, ATTACHMENT);
     session.writeBigUInt64BE(grant.token, TOKEN);
-    answerJson(exchange, 200, { ...described(session), waitedMs: Math.floor(lock.renewedAtMs - beganMs) });
+    // The caller counts its first lease from the end of this time, by a clock that may be slower than the node's.
+    const waitedMs = Math.floor((lock.renewedAtMs - beganMs) / (1 + CLOCK_DRIFT));
+    answerJson(exchange, 200, { ...described(session), waitedMs });
   });
 }
 

@@ -35,6 +35,7 @@ export class Logins {
   }
 
   async #authenticate({ remoteHost, socket, facts }: HttpConnection, header: string | undefined): Promise<User> {
+    if (facts.tlsFault) throw unauthorized(facts.tlsFault);
     if (this.#access.isOpen) {
       if (isLoopback(remoteHost)) return SUPERUSER;
       throw unauthorized('HTTP from another machine needs a login; start the node with --users or --secret-file');

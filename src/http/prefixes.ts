@@ -11,7 +11,8 @@ import { notFound, readEntry, tellAge } from './reads.ts';
 export const USUAL_LIMIT = 1000;
 export const LIMIT_MAX = 10_000;
 const KEYS_PER_TURN = 256;
-const READS_AT_ONCE = 16;
+/** Few: a primary stops reading a connection that has 16 large replies under way, and all HTTP callers share it. */
+const READS_AT_ONCE = 4;
 /** A page ends once it has so many bytes of values; of a larger value it tells the size. */
 const VALUES_BYTES_MAX: number = 1024 * 1024;
 const CONDITIONS = ['if-match', 'if-none-match', 'fencing-token', 'fencing-key'];
@@ -51,10 +52,13 @@ async function* batchesOf(call: Call): AsyncGenerator<Uint8Array[]> {
 async function rowsOf(call: Call, keys: readonly Buffer[], isLocal: boolean): Promise<(object | null)[]> {
   const rows: (object | null)[] = [];
   let bytes = 0;
-  while (rows.length < keys.length) {
+  // A value that is too large for a page crosses the network all the same.
+  let passedOver = 0;
+  while (rows.length < keys.length && passedOver < VALUES_BYTES_MAX) {
     const next = keys.slice(rows.length, rows.length + READS_AT_ONCE);
     for (const { key, entry, size } of await Promise.all(next.map((one) => readUnlessLarge(call, one, isLocal)))) {
       if (entry === null) {
+        passedOver += size;
         rows.push(size === 0 ? null : { ...field('key', key), bytes: size });
         continue;
       }

@@ -76,7 +76,8 @@ const prefix: Methods = {
   },
 };
 
-const held = { right: 'lock', query: ['session'], headers: ['Lock-Session'] } as const;
+/** The session is bound to its user and key: a holder keeps its lock when the right is withdrawn, as over frames. */
+const held = { right: null, query: ['session'], headers: ['Lock-Session'] } as const;
 
 const lock: Methods = {
   POST: {

@@ -43,6 +43,9 @@ async function fieldsOf(type: string, body: Buffer): Promise<(Buffer | undefined
     throw usage('POST /kv takes a form, URL-encoded or multipart; send other bodies to /kv/KEY');
   });
   if (`${[...form.keys()].sort()}` !== `${names}`) throw usage('the form has the fields key and value, and no others');
+  // Parts that are no files come decoded, with this character for each byte that is no UTF-8.
+  if ([...form.values()].some((field) => typeof field === 'string' && field.includes('\ufffd')))
+    throw usage('a field of the form is no UTF-8 text; send bytes as a file, as curl -F value=@FILE does');
   return Promise.all(names.map(async (name) => Buffer.from(await new Blob(form.getAll(name)).arrayBuffer())));
 }
 

@@ -17,6 +17,8 @@ export interface HttpFacts {
   readonly isTls: boolean;
   /** Of a verified client certificate. */
   readonly certificateName: string | null;
+  /** Why the client's certificate was refused. */
+  readonly tlsFault?: string;
   /** Plain text on `--tls require`: only the probes answer. */
   readonly isPlainRefused: boolean;
 }
@@ -43,14 +45,14 @@ function sortNext(socket: Socket, channel: SocketChannel, protocols: Protocols):
 
 function sort(first: Buffer, socket: Socket, channel: SocketChannel, protocols: Protocols): void {
   const { onHttp, tls } = protocols;
-  const { isTls, certificateName } = channel;
+  const { isTls, certificateName, tlsFault } = channel;
   const beginsTls = !isTls && first[0] === TLS_HANDSHAKE;
   const isPlainRefused = !isTls && tls?.isRequired === true;
   if (beginsTls && tls !== null) {
     tls.secure(unread(socket, first), channel, (secured) => sortNext(secured, channel, protocols));
   } else if (onHttp !== null && isLetter(first[0] as number)) {
     channel.release();
-    onHttp(unread(socket, first), { isTls, certificateName, isPlainRefused });
+    onHttp(unread(socket, first), { isTls, certificateName, isPlainRefused, ...(tlsFault && { tlsFault }) });
   } else {
     if (beginsTls) channel.tlsFault = NO_TLS;
     if (isPlainRefused) channel.tlsFault = TLS_ONLY;

@@ -52,6 +52,9 @@ test.serial('curl puts, gets, lists and locks over HTTPS with a user, as docs/ht
   t.is(await curl('--cert', cert, '--key', key), 'done');
   t.regex(await curl('--cert', cert, '--key', key, '-X', 'DELETE'), /KV_FORBIDDEN/);
   t.regex(await curl(), /KV_UNAUTHORIZED/);
+  using foreign = new Certificates();
+  const forged = foreign.authority.client('ben', 1);
+  t.regex(await curl('--cert', forged.cert, '--key', forged.key), /the client's certificate/);
   t.like(await anna('GET /kv/app/job'), FORBIDDEN, 'plain text');
   t.like(await ask('GET /readyz'), { status: 200 });
 });
@@ -73,7 +76,7 @@ test.serial('each request needs its own credentials, for as long as they are val
 });
 
 test.serial('rights hold on every route, and a session is of no use to another user', async (t) => {
-  const { anna, ben } = await guarded(t);
+  const { anna, ben, users } = await guarded(t);
   for (const line of ['GET /kv/log/1', 'GET /kv/x?local', 'GET /kv/', 'DELETE /kv/?all', 'POST /lock/log/1'])
     t.like(await anna(line), FORBIDDEN, line);
   for (const line of ['PUT /kv/app/1', 'POST /kv/app/1', 'DELETE /kv/app/1', 'DELETE /kv/app/'])
@@ -85,6 +88,8 @@ test.serial('rights hold on every route, and a session is of no use to another u
   t.like(await anna('PUT /kv/log/1', '', { 'fencing-token': '1' }), FORBIDDEN);
   const path = `/lock/app/1?session=${(await anna('POST /lock/app/1?lease=1m')).json.session}`;
   for (const method of ['PUT', 'DELETE']) t.like(await ben(`${method} ${path}`), { status: 409 });
+  writeFileSync(users, usersText([{ name: 'anna' }]));
+  await until(async () => (await anna('GET /kv/app/')).status === 403);
   t.like(await anna(`DELETE ${path}`), { status: 200 });
 });
 
@@ -93,7 +98,7 @@ test('an open node serves loopback alone, whatever others send; a login is remem
   const from = (remoteHost: string) =>
     ({
       headers: { authorization: 'Bearer x' },
-      connection: { remoteHost, all: { admit: () => undefined } },
+      connection: { remoteHost, facts: {}, all: { admit: () => undefined } },
     }) as unknown as HttpExchange;
   await t.throwsAsync(logins.logIn(from('192.0.2.1')), { code: 'KV_UNAUTHORIZED' });
   const near = from('::ffff:127.0.0.1');

@@ -100,6 +100,12 @@ test('forms', async (t) => {
   body.set('value', new Blob(['file']));
   await (await fetch(`http://${address}/kv`, { method: 'POST', body })).text();
   t.deepEqual(await client.getMany(['a form', 'parts']), ['é=é', 'file']);
+  const part = (name: string) => `--b\r\nContent-Disposition: form-data; name="${name}"\r\n\r\n\xff\r\n`;
+  const binary = Buffer.from(`${part('key')}${part('value')}--b--\r\n`, 'latin1');
+  t.regex(
+    (await ask('POST /kv', binary, { 'content-type': 'multipart/form-data; boundary=b' })).json.message,
+    /no UTF-8/,
+  );
   for (const form of ['key=x', 'key=&value=1', 'key=x&value=1&ttl=1'])
     t.like(await ask('POST /kv', form, FORM), { status: 400 });
   t.like(await ask('POST /kv', '{}'), { status: 400 });
@@ -150,6 +156,12 @@ test('a listing shows what is no text in base64, and of a large value the size',
     { key: 'odd/large', bytes: 2_000_000 },
     { key64, value64: key64, revision },
   ]);
+});
+
+test('values that are too large for a page end it, too', async (t) => {
+  const { ask } = await started;
+  for (const name of 'abcde') await ask(`PUT /kv/blobs/${name}`, Buffer.alloc(1_100_000));
+  t.is((await ask('GET /kv/blobs/?values')).json.length, 4);
 });
 
 test('the first keys are those of a full sort', (t) => {

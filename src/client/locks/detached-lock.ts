@@ -67,7 +67,12 @@ export class DetachedLock {
       return grant;
     } catch (error) {
       // Where this fails too, the lease ends the session.
-      await this.#repeat((deadlineMs) => this.#leave(deadlineMs)).catch(() => undefined);
+      const hasLeft = await this.#repeat((deadlineMs) => this.#leave(deadlineMs)).catch(() => false);
+      const mayHold = !hasLeft && (this.renewedAtMs > 0 || wait.signal.aborted);
+      if (mayHold) {
+        const text = `the lock may be taken until its lease ends: ${(error as Error).message}`;
+        throw naming(new KeyvalError('KV_AMBIGUOUS', text, { cause: error }), this.#key);
+      }
       throw error instanceof KeyvalError ? naming(error, this.#key) : error;
     }
   }

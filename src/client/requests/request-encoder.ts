@@ -1,11 +1,11 @@
 /** Requests as frames: the key, the time left, and the fixed part of writes. Nothing is made per request. */
 
-import { writeU32 } from '../../base/bytes.ts';
+import { readU48, writeU32, writeU48 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/ports.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
-import { LOAD } from '../../protocol/opcode.ts';
-import { beginWrite, fenceTail, WriteFlag } from '../../protocol/write.ts';
+import { LCKK, LOAD } from '../../protocol/opcode.ts';
+import { beginWrite, fenceTail, WRITE_SPAN, WriteFlag } from '../../protocol/write.ts';
 import type { Fence } from '../input/fence.ts';
 import { type Key, KeyBuffer } from '../input/key-buffer.ts';
 import type { Operation } from './operation.ts';
@@ -59,6 +59,11 @@ export class RequestEncoder {
   body(frames: FrameWriter, operation: Operation): void {
     const body = operation.body as Uint8Array;
     if (operation.opcode === LOAD) writeU32(body, 0, this.#timeLeft(operation));
+    if (operation.opcode === LCKK) {
+      // A new primary counts the wait anew: it is told what is left of it.
+      const leftMs = Math.ceil(operation.queuedUntilMs - operation.timeoutMs - this.#clock.monotonicMs());
+      writeU48(body, WRITE_SPAN, Math.min(readU48(body, WRITE_SPAN), Math.max(1, leftMs)));
+    }
     frames.begin(operation.opcode, operation.messageId);
     frames.bytes(body, 0, body.length);
     frames.end();
