@@ -15,7 +15,8 @@ export class TlsServer {
   readonly isRequired: boolean;
   readonly #server: Server;
   readonly #handshakes: WeakMap<Socket, Handshake> = new WeakMap();
-  readonly #waiting: Set<Socket> = new Set();
+  /** By the caller's host. Hosts take turns, so that a crowd from one keeps no other client or node waiting. */
+  readonly #waiting: Map<string | undefined, Set<Socket>> = new Map();
   #isScheduled = false;
 
   constructor(texts: TlsTexts, isRequired: boolean) {
@@ -46,7 +47,9 @@ export class TlsServer {
     channel.tlsFault = 'the TLS handshake was not finished';
     socket.allowHalfOpen = false;
     this.#handshakes.set(socket, { channel, done });
-    this.#waiting.add(socket.once('close', () => this.#waiting.delete(socket)));
+    const line = this.#waiting.get(socket.remoteAddress) ?? new Set();
+    line.add(socket.once('close', () => line.delete(socket)));
+    this.#waiting.set(socket.remoteAddress, line);
     this.#schedule();
   }
 
@@ -59,10 +62,14 @@ export class TlsServer {
   /** One a turn, for each costs a signature: a crowd that begins at once must not hold up requests and heartbeats. */
   #beginNext(): void {
     this.#isScheduled = false;
-    const [socket] = this.#waiting;
-    if (socket === undefined) return;
-    this.#waiting.delete(socket);
-    if (!socket.destroyed) this.#server.emit('connection', socket);
+    const [first] = this.#waiting;
+    if (first === undefined) return;
+    const [host, line] = first;
+    const [socket] = line;
+    this.#waiting.delete(host);
+    if (socket !== undefined) line.delete(socket);
+    if (line.size > 0) this.#waiting.set(host, line);
+    if (socket?.destroyed === false) this.#server.emit('connection', socket);
     this.#schedule();
   }
 
