@@ -5,6 +5,9 @@ import type { TlsTexts } from '../base/ports.ts';
 import type { SocketChannel, SocketParts } from './socket-channel.ts';
 import { certificateFault, contextOptions, reasonOf } from './tls-context.ts';
 
+/** Each holds buffers of OpenSSL. One more pushes out the oldest, so that silent callers lock nobody out. */
+const UNDER_WAY_MAX = 512;
+
 interface Handshake {
   readonly channel: SocketChannel;
   readonly done: (secured: Socket) => void;
@@ -17,6 +20,7 @@ export class TlsServer {
   readonly #handshakes: WeakMap<Socket, Handshake> = new WeakMap();
   /** By the caller's host. Hosts take turns, so that a crowd from one keeps no other client or node waiting. */
   readonly #waiting: Map<string | undefined, Set<Socket>> = new Map();
+  readonly #underWay: Set<Socket> = new Set();
   #isScheduled = false;
 
   constructor(texts: TlsTexts, isRequired: boolean) {
@@ -69,8 +73,15 @@ export class TlsServer {
     this.#waiting.delete(host);
     if (socket !== undefined) line.delete(socket);
     if (line.size > 0) this.#waiting.set(host, line);
-    if (socket?.destroyed === false) this.#server.emit('connection', socket);
+    if (socket?.destroyed === false) this.#begin(socket);
     this.#schedule();
+  }
+
+  #begin(socket: Socket): void {
+    this.#underWay.add(socket.once('close', () => this.#underWay.delete(socket)));
+    const [oldest] = this.#underWay;
+    if (this.#underWay.size > UNDER_WAY_MAX) oldest?.destroy();
+    this.#server.emit('connection', socket);
   }
 
   #handshakeOf(secured: TLSSocket): Handshake | undefined {
@@ -81,6 +92,7 @@ export class TlsServer {
     const handshake = this.#handshakeOf(secured);
     if (handshake === undefined) return void secured.destroy();
     const { channel, done } = handshake;
+    this.#underWay.delete((secured as SocketParts)._parent as Socket);
     secured.allowHalfOpen = true;
     secured.disableRenegotiation();
     channel.isInHandshake = false;
