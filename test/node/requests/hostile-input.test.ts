@@ -42,7 +42,8 @@ for (const [title, bytes] of [...garbage, ...tooLongBeforeLogin]) {
     const said = await client.next();
     t.is(codeIn(said), 'KV_BAD_FRAME');
     t.is(said.messageId, 0);
-    t.regex(describe(said), /a frame of \d+ bytes was announced; 8 to 4096 are allowed before the login/);
+    const tooLong = /a frame of \d+ bytes was announced; 8 to 4096 are allowed before the login/;
+    t.regex(describe(said), title.includes('TLS') ? /speaks TLS, and this node has no --tls-cert/ : tooLong);
     await client.closed;
   });
 }
