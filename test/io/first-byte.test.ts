@@ -58,7 +58,13 @@ test('HTTP gets every byte in order, and the name of a verified certificate only
     await post(connectTls({ ...address, ca, ...pair }));
   t.deepEqual(facts, [
     { isTls: false, certificateName: null, isPlainRefused: true },
-    ...[null, 'alice', null].map((certificateName) => ({ isTls: true, certificateName, isPlainRefused: false })),
+    ...[null, 'alice'].map((certificateName) => ({ isTls: true, certificateName, isPlainRefused: false })),
+    {
+      isTls: true,
+      certificateName: null,
+      isPlainRefused: false,
+      tlsFault: "the client's certificate is not signed by an authority in the node's --tls-ca",
+    },
   ]);
   t.is(open.size, 0);
 });
