@@ -57,7 +57,8 @@ export async function connectTo({ endpoints, cluster, secretFile }: LoadOptions,
 export class LoadThread implements FlowHost {
   readonly mix: Mix;
   readonly picker: Picker;
-  readonly pacer: Pacer | null;
+  /** Its timetable begins with the run: other threads may take a while to start. */
+  pacer: Pacer | null = null;
   readonly nowNs: () => number;
   readonly #task: ThreadTask;
   readonly #client: Client;
@@ -78,7 +79,6 @@ export class LoadThread implements FlowHost {
     this.mix = new Mix(parseMix(options.mix));
     this.picker = pickerOf(options.keys, options.zipf);
     this.nowNs = clockFrom(originNs);
-    this.pacer = options.rate === null ? null : this.#pacer(NS_PER_SECOND / options.rate);
     this.#opsLeft = ops === null ? Infinity : Math.floor(ops / threads) + (thread < ops % threads ? 1 : 0);
     const path = `${history}.part-${thread}`;
     const ids = { writer: thread, writers: threads + 1 };
@@ -113,6 +113,8 @@ export class LoadThread implements FlowHost {
 
   /** Runs all loops to their end. */
   async run(): Promise<ThreadCounts> {
+    const { rate } = this.#task.options;
+    if (rate !== null) this.pacer = this.#pacer(NS_PER_SECOND / rate);
     const { options } = this.#task;
     const revisions = options.mix.includes('cas') ? new BigUint64Array(options.keys) : null;
     await Promise.all(Array.from({ length: options.loops }, (_, loop) => this.#flow(loop, revisions)));
