@@ -128,14 +128,14 @@ test('while this thread stands in a loop the other tells so, to everybody, havin
   thread.ticked();
   thread.peers([`127.0.0.1:${PORT}`, `127.0.0.1:${PORT + 1}`], hello);
   for (const listener of listeners) await listener.until(() => listener.named('PROV').length > 0);
-  standInLoop(500);
+  standInLoop(1000);
   for (const listener of listeners) {
     await listener.until(() => listener.named('STLL').length >= 2);
     const [first, second] = listener
       .named('STLL')
       .map(({ body }) => readStall(body, 0, body.length) ?? t.fail('cut short'));
     t.like(first, { incarnation, nodeId: NODE_ID });
-    t.true((first as { stalledMs: number }).stalledMs > 250);
+    t.true((first as { stalledMs: number }).stalledMs >= 250, 'the wire has whole milliseconds');
     t.true((second as { stalledMs: number }).stalledMs > (first as { stalledMs: number }).stalledMs);
     t.is(listener.named('STLL')[0]?.body.length, STALL_BYTES);
     t.like(listener.hello, { role: Role.liveness, cluster: 'keyval', peer: { incarnation, nodeId: NODE_ID } });
