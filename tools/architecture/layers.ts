@@ -58,6 +58,7 @@ export const layers: readonly Layer[] = [
     builtins: 'pure',
     packages: false,
   },
+  { files: 'gossip/', may: ['gossip/', 'base/', 'errors.ts'], builtins: 'none', packages: false },
   {
     files: 'protocol/',
     may: ['protocol/', 'base/', 'errors.ts'],
