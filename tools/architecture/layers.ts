@@ -59,6 +59,15 @@ export const layers: readonly Layer[] = [
     packages: false,
   },
   { files: 'gossip/', may: ['gossip/', 'base/', 'errors.ts'], builtins: 'none', packages: false },
+  { files: 'vine/member/', may: ['vine/', 'gossip/', 'base/', 'errors.ts'], builtins: 'none', packages: false },
+  // Clients load these: no core and no socket.
+  {
+    files: 'vine/',
+    may: ['vine/', 'gossip/limits.ts', 'base/', 'errors.ts'],
+    mayTypes: ['gossip/ports.ts'],
+    builtins: 'pure',
+    packages: false,
+  },
   {
     files: 'protocol/',
     may: ['protocol/', 'base/', 'errors.ts'],
@@ -84,6 +93,7 @@ export const layers: readonly Layer[] = [
   {
     files: 'io/',
     may: ['io/', 'base/address.ts', 'base/ports.ts', 'base/turn.ts', 'bulk/', 'protocol/', 'errors.ts'],
+    mayTypes: ['gossip/ports.ts'],
     builtins: 'all',
     packages: true,
   },
