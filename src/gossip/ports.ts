@@ -50,6 +50,11 @@ export interface Change {
   readonly origin: string;
   /** When it was written, in the cluster's time. */
   readonly timeMs: number;
+  /** With the time, its stamp (V12). A deletion that is no longer kept has the stamp of the value that it removed. */
+  readonly counter: number;
+  readonly writer: number;
+  /** Among its writer's writes (V14). */
+  readonly number: number;
 }
 
 /** Called in the middle of the member's work: a listener notes what it is told, and neither throws nor calls the member. */

@@ -1,0 +1,64 @@
+/** When this member begins an exchange: while it is new, when checksums keep differing, and every 30 s (V17). */
+import type { Member } from './members/member.ts';
+import type { Parts } from './parts.ts';
+import type { Checksums } from './wire/messages.ts';
+
+const EVERY_MS = 30_000;
+const EVERY_WHILE_NEW_MS = 500;
+/** Two probes later, whatever their jitter. */
+const DIFFERS_FOR_MS = 1900;
+const CALLS_MAX = 2;
+
+export class ExchangeSchedule {
+  readonly #parts: Parts;
+  /** Since when every probe has shown a difference, without news that would explain it. */
+  readonly #differsMs: Record<keyof Checksums, number> = { mapSum: Infinity, memberSum: Infinity };
+  readonly #calls = new Set<Member>();
+  /** The last difference that an exchange was to remove. */
+  #tried = { sums: '', atMs: 0 };
+  #lastMs: number;
+  #pauseMs = EVERY_WHILE_NEW_MS;
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+    this.#lastMs = parts.context.nowMs;
+  }
+
+  tick(): void {
+    const { context, members, exchanges } = this.#parts;
+    if (members.live.length === 0) this.#lastMs = context.nowMs;
+    if (context.nowMs - this.#lastMs < (exchanges.isSynced ? EVERY_MS : this.#pauseMs)) return;
+    // Members that have started together drift apart.
+    this.#lastMs = context.nowMs - (exchanges.isSynced ? context.below(EVERY_MS / 10) : 0);
+    this.#pauseMs = Math.min(EVERY_MS, 1.2 * this.#pauseMs);
+    for (const member of context.sample(members.live, 1)) void this.#begin(member);
+  }
+
+  heardNews(of: keyof Checksums): void {
+    this.#differsMs[of] = Infinity;
+  }
+
+  /** The answer to a probe. `isUrgent`: no news gets through to this member (V7). */
+  compare(member: Member, theirs: Checksums, isUrgent: boolean): void {
+    const { context, map, members } = this.#parts;
+    const { nowMs } = context;
+    const differsMs = this.#differsMs;
+    differsMs.mapSum = theirs.mapSum === map.sum ? Infinity : Math.min(differsMs.mapSum, nowMs);
+    differsMs.memberSum = theirs.memberSum === members.sum ? Infinity : Math.min(differsMs.memberSum, nowMs);
+    if (nowMs - Math.min(differsMs.mapSum, differsMs.memberSum) < (isUrgent ? 0 : DIFFERS_FOR_MS)) return;
+    const sums = [map.sum, members.sum, theirs.mapSum, theirs.memberSum].join();
+    if (sums === this.#tried.sums && nowMs - this.#tried.atMs < EVERY_MS) return;
+    void this.#begin(member).then((hasRun) => {
+      if (hasRun) this.#tried = { sums, atMs: nowMs };
+    });
+  }
+
+  async #begin(member: Member): Promise<boolean> {
+    const { exchanges } = this.#parts;
+    if (exchanges.isBusy || this.#calls.size >= CALLS_MAX || this.#calls.has(member)) return false;
+    this.#calls.add(member);
+    const hasRun = await exchanges.with(member);
+    this.#calls.delete(member);
+    return hasRun;
+  }
+}

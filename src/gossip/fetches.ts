@@ -1,0 +1,46 @@
+/** Fetches values that fit no datagram from a member that has told of them (V16). */
+import type { Write } from './map/entry.ts';
+import type { Member } from './members/member.ts';
+import type { Parts } from './parts.ts';
+
+const AT_ONCE = 3;
+/** More are left to exchanges. */
+const WAITING_MAX = 4096;
+/** After this the next teller is asked as well. */
+const PATIENCE_MS = 1000;
+
+export class Fetches {
+  readonly #parts: Parts;
+  readonly #waiting = new Map<string, { readonly write: Write; readonly teller: Member }>();
+  readonly #running = new Set<string>();
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+  }
+
+  noticed(write: Write, teller: Member | undefined): void {
+    if (teller === undefined || !this.#parts.map.lacks(write) || this.#waiting.size >= WAITING_MAX) return;
+    this.#waiting.set(write.key, { write, teller });
+    this.#start();
+  }
+
+  #start(): void {
+    for (const [key, { write, teller }] of this.#waiting) {
+      if (this.#running.size >= AT_ONCE || this.#parts.context.isStopped) return;
+      if (this.#running.has(key)) continue;
+      this.#waiting.delete(key);
+      if (this.#parts.map.lacks(write)) void this.#fetch(key, teller);
+    }
+  }
+
+  async #fetch(key: string, teller: Member): Promise<void> {
+    const { context, requests } = this.#parts;
+    this.#running.add(key);
+    const fetched = requests.ask(teller, { kind: 'read', key }).then((reply) => {
+      if (reply?.kind === 'found' && reply.entry !== null) this.#parts.take(reply.entry);
+    });
+    await context.within(PATIENCE_MS, fetched);
+    this.#running.delete(key);
+    this.#start();
+  }
+}

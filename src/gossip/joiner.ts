@@ -1,0 +1,123 @@
+/** Calls the addresses given to `join` wherever no living member is known at them, and now and then a dead member (V9). */
+import { TICK_MS } from './context.ts';
+import type { Parts } from './parts.ts';
+import { streamFailed } from './wire/stream.ts';
+
+const CALL_EVERY_MS = 5000;
+const CALLS_WHEN_ALONE = 3;
+/** Of a source all of whose addresses lead to living members. */
+const RESOLVE_AGAIN_MS = 30_000;
+/** Programs that start together miss each other at first: that is worth no warning. */
+const WARN_AFTER_MS = 3000;
+
+interface Source {
+  readonly givenMs: number;
+  /** With the incarnation that answered there last. Null: not resolved yet. */
+  addresses: Map<string, number | null> | null;
+  resolvedMs: number;
+  isResolving: boolean;
+}
+
+export class Joiner {
+  readonly #parts: Parts;
+  readonly #sources = new Map<string, Source>();
+  readonly #calling = new Set<string>();
+  #pauseMs = CALL_EVERY_MS;
+  #calledMs = 0;
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+  }
+
+  /** Some source may lead to another member than this one. */
+  get isSeeking(): boolean {
+    const { id } = this.#parts.context;
+    return [...this.#sources.values()].some(
+      ({ addresses }) => addresses === null || [...addresses.values()].some((found) => found !== id),
+    );
+  }
+
+  join(text: string): void {
+    if (this.#sources.has(text)) return;
+    const { nowMs } = this.#parts.context;
+    const source: Source = { givenMs: nowMs, addresses: null, resolvedMs: -Infinity, isResolving: false };
+    this.#sources.set(text, source);
+    this.#pauseMs = TICK_MS;
+    this.#calledMs = nowMs;
+    void this.#seek(text, source, CALLS_WHEN_ALONE);
+  }
+
+  unjoin(text: string): void {
+    this.#sources.delete(text);
+  }
+
+  tick(): void {
+    const { context, members, exchanges } = this.#parts;
+    if (context.nowMs - this.#calledMs < this.#pauseMs) return;
+    this.#calledMs = context.nowMs;
+    this.#pauseMs = Math.min(CALL_EVERY_MS, 1.5 * this.#pauseMs);
+    const calls = members.live.length === 0 ? CALLS_WHEN_ALONE : 1;
+    const due = [...this.#sources].filter(([, source]) => this.#isDue(source));
+    for (const [text, source] of context.sample(due, calls)) void this.#seek(text, source, calls);
+    // The retired of a whole day must not crowd out those that were lost a moment ago.
+    const lost = members.lost();
+    const recent = lost.filter(({ state }) => state === 'dead');
+    for (const member of context.sample(recent.length > 0 && context.below(2) === 0 ? recent : lost, 1))
+      void exchanges.with(member);
+  }
+
+  #isDue(source: Source): boolean {
+    const { context, members } = this.#parts;
+    if (source.isResolving) return false;
+    return (
+      members.live.length === 0 ||
+      context.nowMs - source.resolvedMs >= RESOLVE_AGAIN_MS ||
+      this.#lost(source).length > 0
+    );
+  }
+
+  #lost({ addresses }: Source): string[] {
+    const { context, members } = this.#parts;
+    return [...(addresses ?? [])]
+      .filter(
+        ([address, id]) => !this.#calling.has(address) && id !== context.id && (id === null || !members.isLive(id)),
+      )
+      .map(([address]) => address);
+  }
+
+  async #seek(text: string, source: Source, calls: number): Promise<void> {
+    const { context } = this.#parts;
+    source.isResolving = true;
+    try {
+      const found = await context.ports.resolve(text);
+      source.addresses = new Map(found.map((address) => [address, source.addresses?.get(address) ?? null]));
+      source.resolvedMs = context.nowMs;
+    } catch (error) {
+      this.#failed(source, text, error as Error);
+    }
+    source.isResolving = false;
+    if (this.#sources.get(text) !== source) return;
+    for (const address of context.sample(this.#lost(source), calls)) void this.#call(source, address);
+  }
+
+  async #call(source: Source, address: string): Promise<void> {
+    const { context, members, streams, exchanges } = this.#parts;
+    this.#calling.add(address);
+    try {
+      const stream = await streams.toAddress(address, 'exchange');
+      source.addresses?.set(address, stream.id);
+      if (stream.id === context.id || members.isLive(stream.id)) stream.close();
+      else await exchanges.run(stream);
+    } catch (error) {
+      streamFailed(error);
+      this.#failed(source, address, error as Error);
+    }
+    this.#calling.delete(address);
+  }
+
+  #failed(source: Source, address: string, { message }: Error): void {
+    const { context, members } = this.#parts;
+    if (members.live.length > 0 || context.nowMs - source.givenMs < WARN_AFTER_MS) return;
+    context.warn('gossip cannot join, and keeps trying', { address, why: message });
+  }
+}

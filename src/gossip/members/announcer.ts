@@ -1,0 +1,50 @@
+/** Tells the listener who has come and gone, and holds back the returns of a member that flaps (V11). */
+import type { GossipContext } from '../context.ts';
+import type { Member } from './member.ts';
+
+const FLAPS = 3;
+const FLAPS_WITHIN_MS = 5 * 60_000;
+const STEADY_MS = 30_000;
+
+export class Announcer {
+  readonly #context: GossipContext;
+  /** By name, so that a program that crashes and restarts in a loop counts too. */
+  readonly #deathsMs = new Map<string, number[]>();
+  readonly #heldSinceMs = new Map<Member, number>();
+
+  constructor(context: GossipContext) {
+    this.#context = context;
+  }
+
+  came(member: Member): void {
+    if (this.#recentDeaths(member.name).length < FLAPS) return this.#announce(member, 'alive');
+    this.#heldSinceMs.set(member, this.#context.nowMs);
+    this.#context.warn('gossip member flaps: it is announced after 30 s without a gap', { member: member.name });
+  }
+
+  went(member: Member): void {
+    const { name, state } = member;
+    if (state !== 'left') this.#deathsMs.set(name, [...this.#recentDeaths(name), this.#context.nowMs].slice(-FLAPS));
+    if (!this.#heldSinceMs.delete(member)) this.#announce(member, state === 'left' ? state : 'dead');
+  }
+
+  tick(): void {
+    for (const [member, sinceMs] of this.#heldSinceMs) {
+      if (member.state !== 'alive' || this.#context.nowMs - sinceMs < STEADY_MS) continue;
+      this.#heldSinceMs.delete(member);
+      this.#announce(member, 'alive');
+    }
+  }
+
+  sweep(): void {
+    for (const name of this.#deathsMs.keys()) if (this.#recentDeaths(name).length === 0) this.#deathsMs.delete(name);
+  }
+
+  #recentDeaths(name: string): number[] {
+    return this.#deathsMs.get(name)?.filter((atMs) => this.#context.nowMs - atMs < FLAPS_WITHIN_MS) ?? [];
+  }
+
+  #announce(member: Member, state: 'alive' | 'dead' | 'left'): void {
+    this.#context.listener.memberChanged({ ...member.info(), state });
+  }
+}

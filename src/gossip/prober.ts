@@ -1,0 +1,222 @@
+/** Failure detection: direct and indirect probes, and Lifeguard's doubt in oneself (V6 to V8). Time-outs count ticks. */
+import { isLive, type Member } from './members/member.ts';
+import type { Parts } from './parts.ts';
+import { encode } from './wire/fields.ts';
+import type { Link } from './wire/link.ts';
+import { type Ack, MESSAGE, type Ping } from './wire/messages.ts';
+
+/** Of the direct half of a probe, and of the indirect one. */
+const HALF_TICKS = 2;
+const HELPERS = 3;
+const SCORE_MAX = 8;
+const RELAYS_MAX = 64;
+/** After so many answers by TCP without one datagram between them, loss is no likely cause. */
+const BLOCKED_AFTER = 5;
+
+interface Probe {
+  readonly target: Member;
+  readonly sequence: number;
+  readonly sentMs: number;
+  /** The target's, at the start: a later one shows that it lives. */
+  readonly refutation: number;
+  readonly halfTicks: number;
+  ticks: number;
+  isAnswered: boolean;
+  /** Helpers were asked, and none has said a word. */
+  isUnheard: boolean;
+}
+
+export class Prober {
+  readonly #parts: Parts;
+  /** Still to be probed in this round, from the end. */
+  readonly #order: Member[] = [];
+  /** Pings sent for others, by their sequence here. */
+  readonly #relays = new Map<number, { readonly link: Link; readonly sequence: number }>();
+  /** Of this member's name, and not yet heard from. */
+  readonly #namesakes = new Set<Member>();
+  #probe: Probe | null = null;
+  #sequence = 0;
+  #score = 0;
+  #tcpAnswers = 0;
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+  }
+
+  /** A newcomer takes a random place in the round. A namesake is next: it is a predecessor, or a mistake to be told. */
+  came(member: Member): void {
+    const { self } = this.#parts.members;
+    if (member.name !== self.name) return this.#shuffleIn(member);
+    this.#namesakes.add(member);
+    member.reachedAt ??= member.addresses.every((address) => self.addresses.includes(address))
+      ? (member.addresses[0] ?? null)
+      : null;
+  }
+
+  doubtSelf(): void {
+    this.#score = Math.min(SCORE_MAX, this.#score + 1);
+  }
+
+  tick(hasPaused: boolean): void {
+    const probe = this.#probe;
+    if (hasPaused) this.doubtSelf();
+    if (probe === null) return this.#begin(this.#next());
+    if (hasPaused && !probe.isAnswered && isLive(probe.target)) return this.#begin(probe.target);
+    probe.ticks += 1;
+    if (probe.ticks === probe.halfTicks && !probe.isAnswered) this.#tryOtherWays(probe);
+    if (probe.ticks < 2 * (probe.isAnswered ? HALF_TICKS : probe.halfTicks)) return;
+    this.#judge(probe);
+    this.#begin(this.#next());
+  }
+
+  heardOn(link: Link): void {
+    const member = this.#parts.members.get(link.id);
+    this.#tcpAnswers = 0;
+    if (member === undefined) return;
+    member.tcpAnswers = 0;
+    member.answeredAs(link.id, link.address);
+  }
+
+  answer({ sequence, records }: Ping, from: number): Ack {
+    const { members, map, time } = this.#parts;
+    for (const record of records) members.merge(record);
+    return {
+      kind: 'ack',
+      sequence,
+      records: members.recordsFor(from),
+      timeMs: time.nowMs,
+      mapSum: map.sum,
+      memberSum: members.sum,
+    };
+  }
+
+  /** `askedMs`: when the request left, where it went by TCP. */
+  acked(ack: Ack, askedMs?: number): void {
+    const { members, datagrams, time, schedule } = this.#parts;
+    for (const record of ack.records) members.merge(record);
+    const relay = this.#relays.get(ack.sequence);
+    if (relay !== undefined) {
+      this.#relays.delete(ack.sequence);
+      datagrams.answer(relay.link, { kind: 'pinged', sequence: relay.sequence, isAlive: true });
+    }
+    const probe = this.#probe;
+    if (probe?.sequence !== ack.sequence) return;
+    probe.isAnswered = true;
+    time.sample(ack.timeMs, askedMs ?? probe.sentMs);
+    schedule.compare(probe.target, ack, askedMs !== undefined && this.#isBlocked(probe.target));
+  }
+
+  /** Another member asks this one to probe for it. */
+  pingFor(link: Link, sequence: number, id: number): void {
+    const { members, datagrams } = this.#parts;
+    const target = members.get(id);
+    datagrams.answer(link, { kind: 'pinged', sequence, isAlive: false });
+    if (target === undefined) return;
+    this.#sequence += 1;
+    this.#relays.set(this.#sequence, { link, sequence });
+    if (this.#relays.size > RELAYS_MAX) this.#relays.delete(this.#relays.keys().next().value as number);
+    datagrams.tell(target, this.#ping(target, this.#sequence));
+  }
+
+  pinged(sequence: number, isAlive: boolean): void {
+    if (this.#probe?.sequence !== sequence) return;
+    this.#probe.isUnheard = false;
+    this.#probe.isAnswered ||= isAlive;
+  }
+
+  #shuffleIn(member: Member): void {
+    const order = this.#order;
+    const at = this.#parts.context.below(order.length + 1);
+    order.push(order[at] ?? member);
+    order[at] = member;
+  }
+
+  #next(): Member | undefined {
+    const { live } = this.#parts.members;
+    for (const namesake of this.#namesakes) {
+      if (isLive(namesake)) return namesake;
+      this.#namesakes.delete(namesake);
+    }
+    while (this.#order.length > 0) {
+      const member = this.#order.pop() as Member;
+      if (isLive(member)) return member;
+    }
+    for (const member of live) this.#shuffleIn(member);
+    return this.#order.pop();
+  }
+
+  #ping(target: Member, sequence: number): Ping {
+    return { kind: 'ping', sequence, records: this.#parts.members.recordsFor(target.id) };
+  }
+
+  #begin(target: Member | undefined): void {
+    this.#probe = null;
+    if (target === undefined) return;
+    this.#sequence += 1;
+    this.#probe = {
+      target,
+      sequence: this.#sequence,
+      sentMs: this.#parts.context.nowMs,
+      refutation: target.refutation,
+      halfTicks: HALF_TICKS * (1 + this.#score),
+      ticks: 0,
+      isAnswered: false,
+      isUnheard: false,
+    };
+    target.isReplaced = false;
+    this.#parts.datagrams.tell(target, this.#ping(target, this.#sequence));
+  }
+
+  #tryOtherWays(probe: Probe): void {
+    const { context, members, datagrams, requests } = this.#parts;
+    const { target, sequence } = probe;
+    const ping = this.#ping(target, sequence);
+    const helpers = context.sample(
+      members.live.filter((member) => member !== target && member.state === 'alive'),
+      HELPERS,
+    );
+    probe.isUnheard = helpers.length > 0;
+    for (const helper of helpers) datagrams.tell(helper, { kind: 'pingFor', sequence, target: target.id });
+    datagrams.greet(target, encode(MESSAGE, ping));
+    const askedMs = context.nowMs;
+    void requests.ask(target, ping).then((reply) => reply?.kind === 'ack' && this.acked(reply, askedMs));
+  }
+
+  #isBlocked(target: Member): boolean {
+    target.tcpAnswers += 1;
+    this.#tcpAnswers += 1;
+    if (Math.max(target.tcpAnswers, this.#tcpAnswers) < BLOCKED_AFTER) return false;
+    this.#parts.context.warn('UDP is blocked: gossip goes by TCP, and more slowly', {
+      member: target.name,
+      address: target.reachedAt,
+    });
+    return true;
+  }
+
+  #judge({ target, sequence, refutation, isAnswered, isUnheard }: Probe): void {
+    const { context, members, datagrams } = this.#parts;
+    if (isAnswered) {
+      this.#score = Math.max(0, this.#score - 1);
+      if (this.#namesakes.delete(target)) this.#tellOfNamesake(target);
+      return;
+    }
+    if (isUnheard) this.doubtSelf();
+    if (!isLive(target) || target.refutation !== refutation) return;
+    if (target.isReplaced) return members.declare(target, 'dead');
+    members.declare(target, 'suspect');
+    context.counts.suspicions += 1;
+    context.listener.suspected?.(target.info());
+    datagrams.tell(target, this.#ping(target, sequence));
+  }
+
+  #tellOfNamesake(other: Member): void {
+    const { context, members } = this.#parts;
+    const keepsName = members.self.isOlderThan(other);
+    context.warn('two gossip members have one name: the older keeps it; give the other a name of its own', {
+      name: other.name,
+      other: other.addresses,
+      keepsName,
+    });
+    context.listener.nameShared?.(other.info(), keepsName);
+  }
+}
