@@ -57,7 +57,7 @@ export class ExchangeSchedule {
     const { exchanges } = this.#parts;
     if (exchanges.isBusy || this.#calls.size >= CALLS_MAX || this.#calls.has(member)) return false;
     this.#calls.add(member);
-    const hasRun = await exchanges.with(member);
+    const hasRun = (await exchanges.with(member)) !== 'failed';
     this.#calls.delete(member);
     return hasRun;
   }

@@ -1,12 +1,12 @@
 /**
  * Anti-entropy over one connection (V13, V15, V17). Both sides take the same steps: clocks, meeting, the lists of members if
- * they differ, and if the maps differ: digests, batches of unseen entries, and which values each still has.
+ * they differ, and if the maps differ: digests, batches of unseen entries, and which values each still has. Last, a receipt.
  */
 import { type Entry, sizeOf } from './map/entry.ts';
 import type { Slot } from './map/snapshot.ts';
 import { ADDRESS_BYTES_MAX, type Member } from './members/member.ts';
 import type { Parts } from './parts.ts';
-import { BATCH, CLOCK, DIGESTS, HASHES, MEETING, MEMBERS, type Meeting, WRITERS } from './wire/messages.ts';
+import { BATCH, CLOCK, DIGESTS, HASHES, MEETING, MEMBERS, type Meeting, RECEIPT, WRITERS } from './wire/messages.ts';
 import { type Stream, streamFailed } from './wire/stream.ts';
 
 const AT_ONCE = 2;
@@ -14,9 +14,12 @@ const AT_ONCE = 2;
 const BATCH_BYTES = 256 * 1024;
 const BATCH_PAUSE_MS = 25;
 /** Of an entry's fixed fields. */
-const ENTRY_BYTES = 33;
+const ENTRY_BYTES = 34;
 /** So many entries of one exchange go on as news; the rest by further exchanges. */
 const NEWS_MAX = 256;
+
+/** Of a whole exchange: whether the other side keeps all that it was sent. It does not if it is ending, or full. */
+export type Outcome = 'kept' | 'unkept' | 'failed';
 
 export class Exchanges {
   /** A whole exchange has brought what the cluster knew before this member started (V20). */
@@ -32,22 +35,21 @@ export class Exchanges {
     return this.#running >= AT_ONCE;
   }
 
-  /** True: it was whole. */
-  async with(member: Member): Promise<boolean> {
+  async with(member: Member): Promise<Outcome> {
     const stream = await this.#parts.streams.toMember(member, 'exchange').catch(streamFailed);
-    return stream !== null && this.run(stream);
+    return stream === null ? 'failed' : this.run(stream);
   }
 
   /** As caller or callee; closes the connection. */
-  async run(stream: Stream): Promise<boolean> {
+  async run(stream: Stream): Promise<Outcome> {
     try {
       await this.#agreeOnTime(stream);
-      const isWhole = await this.#meet(stream);
+      const outcome = await this.#meet(stream);
       void stream.end();
-      return isWhole;
+      return outcome;
     } catch (error) {
       stream.close();
-      return streamFailed(error) ?? false;
+      return streamFailed(error) ?? 'failed';
     }
   }
 
@@ -66,7 +68,7 @@ export class Exchanges {
     if (stream.calledAt === null) tell();
   }
 
-  async #meet(stream: Stream): Promise<boolean> {
+  async #meet(stream: Stream): Promise<Outcome> {
     const { context, members, map } = this.#parts;
     const { id, calledAt } = stream;
     const mine: Meeting = {
@@ -95,26 +97,29 @@ export class Exchanges {
           spreads,
         );
       }
-      if (mine.mapSum !== theirs.mapSum || mine.vectorSum !== theirs.vectorSum) {
-        if (mine.isBusy || theirs.isBusy) return false;
-        await this.#evenOut(stream, spreads);
-      }
-      this.isSynced ||= theirs.isSynced || this.#includesOldest(id);
+      const differs = mine.mapSum !== theirs.mapSum || mine.vectorSum !== theirs.vectorSum;
+      if (differs && (mine.isBusy || theirs.isBusy)) return 'failed';
+      const hasAll = !differs || (await this.#evenOut(stream, spreads));
+      this.isSynced ||= hasAll && (theirs.isSynced || this.#beginsCluster(id));
       context.counts.exchanges += 1;
-      return true;
+      return (await stream.swap(RECEIPT, hasAll && !this.#parts.isEnding)) ? 'kept' : 'unkept';
     } finally {
       if (!mine.isBusy) this.#running -= 1;
     }
   }
 
-  /** Two newcomers learn nothing from each other; but where all are new, the oldest has missed nothing. */
-  #includesOldest(id: number): boolean {
+  /**
+   * Two newcomers learn nothing from each other. But where all are new the oldest has missed nothing, unless the join
+   * addresses name as many more that nobody has reached.
+   */
+  #beginsCluster(id: number): boolean {
     const { self, live } = this.#parts.members;
     const oldest = live.reduce((best, member) => (member.isOlderThan(best) ? member : best), self);
-    return oldest === self || oldest.id === id;
+    return (oldest === self || oldest.id === id) && this.#parts.joiner.missing <= live.length;
   }
 
-  async #evenOut(stream: Stream, spreads: boolean): Promise<void> {
+  /** False: this member has refused some entry. */
+  async #evenOut(stream: Stream, spreads: boolean): Promise<boolean> {
     const { map, members } = this.#parts;
     const before = map.snapshot();
     const theirs = await stream.swap(DIGESTS, before.digests());
@@ -129,6 +134,7 @@ export class Exchanges {
     const teller = members.get(stream.id)?.name ?? '';
     for (const entry of after.droppedBy(differing, held)) if (!refused.has(entry.key)) map.drop(entry, teller);
     if (refused.size === 0) map.catchUp(theirs);
+    return refused.size === 0;
   }
 
   /** Returns the keys whose entries this member has refused. */

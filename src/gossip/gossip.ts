@@ -1,20 +1,18 @@
 /** One member of the gossip, without I/O of its own: all that the rest of keyval sees of it. Rules: docs/design/gossip.md. */
+
 import type { Channel, ChannelHandler } from '../base/ports.ts';
 import { KeyvalError } from '../errors.ts';
 import { GossipContext } from './context.ts';
+import { handOver } from './hand-over.ts';
 import { NAME_BYTES_MAX } from './limits.ts';
 import { checkWrite, type Entry, shownKey } from './map/entry.ts';
 import type { Member } from './members/member.ts';
-import { placesOf } from './members/places.ts';
 import { Parts } from './parts.ts';
 import type { Change, GossipCounts, GossipListener, GossipPorts, GossipSettings, MemberInfo, Quorum } from './ports.ts';
 import { QuorumCall } from './quorum-call.ts';
 import { utf8 } from './wire/fields.ts';
 import { serveRequests } from './wire/requests.ts';
 
-const HAND_OVER_MS = 1700;
-/** A member that takes longer may be dead: another one is tried beside it. */
-const HAND_OVER_AGAIN_MS = 400;
 const GOOD_BYE_MS = 300;
 const GOOD_BYES = 3;
 
@@ -116,7 +114,7 @@ export class Gossip {
   }
 
   placesOf(key: string, n: number): MemberInfo[] {
-    return this.#infos(placesOf(this.#parts.members.all(), key, n));
+    return this.#infos(this.#parts.places.of(key, n));
   }
 
   /** This one first; also those that died or left within a day. */
@@ -145,8 +143,9 @@ export class Gossip {
   }
 
   async #end(): Promise<void> {
-    const { context, members, requests, hasWritten } = this.#parts;
-    if (hasWritten) await this.#handOver();
+    const { context, members, requests, map } = this.#parts;
+    this.#parts.isEnding = true;
+    if (map.bytes > 0) await handOver(this.#parts);
     members.self.state = 'left';
     members.self.sinceMs = context.nowMs;
     const told = context
@@ -154,21 +153,6 @@ export class Gossip {
       .map((member) => requests.ask(member, { kind: 'ping', sequence: 0, records: members.recordsFor(member.id) }));
     await context.within(GOOD_BYE_MS, Promise.all(told));
     this.stop();
-  }
-
-  /** News may be lost or skip numbers: a whole exchange leaves neither a write nor a gap behind. */
-  async #handOver(): Promise<void> {
-    const parts = this.#parts;
-    const { context, members, exchanges } = parts;
-    const untilMs = context.nowMs + HAND_OVER_MS;
-    const handed = Promise.withResolvers<true>();
-    while (!context.isStopped && context.nowMs < untilMs && (members.live.length > 0 || !parts.isSynced)) {
-      const [member] = context.sample(members.live, 1);
-      if (member !== undefined) void exchanges.with(member).then((isWhole) => isWhole && handed.resolve(true));
-      const waitMs = member === undefined ? HAND_OVER_AGAIN_MS / 10 : HAND_OVER_AGAIN_MS;
-      if (await context.within(Math.min(waitMs, untilMs - context.nowMs), handed.promise)) return;
-    }
-    if (context.nowMs >= untilMs) context.warn('gossip ends before another member has confirmed its last writes', {});
   }
 
   #check(key: string, value: Uint8Array | null): void {

@@ -37,6 +37,15 @@ export class Joiner {
     );
   }
 
+  /** How many join addresses lead to no living member that this one knows. */
+  get missing(): number {
+    const { self, live } = this.#parts.members;
+    const known = new Set([self, ...live].flatMap(({ routes }) => routes));
+    return new Set(
+      [...this.#sources.values()].flatMap((source) => this.#lost(source)).filter((address) => !known.has(address)),
+    ).size;
+  }
+
   join(text: string): void {
     if (this.#sources.has(text)) return;
     const { nowMs } = this.#parts.context;
@@ -79,9 +88,7 @@ export class Joiner {
   #lost({ addresses }: Source): string[] {
     const { context, members } = this.#parts;
     return [...(addresses ?? [])]
-      .filter(
-        ([address, id]) => !this.#calling.has(address) && id !== context.id && (id === null || !members.isLive(id)),
-      )
+      .filter(([, id]) => id !== context.id && (id === null || !members.isLive(id)))
       .map(([address]) => address);
   }
 
@@ -97,7 +104,13 @@ export class Joiner {
     }
     source.isResolving = false;
     if (this.#sources.get(text) !== source) return;
-    for (const address of context.sample(this.#lost(source), calls)) void this.#call(source, address);
+    const lost = this.#lost(source);
+    // Behind a balanced address there may be others than the one that answered: of all members, one or two look again.
+    const looksAgain = lost.length === 0 && context.below(this.#parts.members.live.length + 1) < 2;
+    const addresses = (looksAgain ? [...(source.addresses?.keys() ?? [])] : lost).filter(
+      (address) => !this.#calling.has(address) && !(looksAgain && context.settings.addresses.includes(address)),
+    );
+    for (const address of context.sample(addresses, calls)) void this.#call(source, address);
   }
 
   async #call(source: Source, address: string): Promise<void> {

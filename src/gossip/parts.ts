@@ -1,4 +1,5 @@
 /** Puts the parts of a member together, and hands each message and tick to the part that it is for. */
+
 import { unreachable } from '../base/assert.ts';
 import { type GossipContext, TICK_MS } from './context.ts';
 import { ExchangeSchedule } from './exchange-schedule.ts';
@@ -6,9 +7,10 @@ import { Exchanges } from './exchanges.ts';
 import { Fetches } from './fetches.ts';
 import { Joiner } from './joiner.ts';
 import { ClusterTime } from './map/cluster-time.ts';
-import type { Entry, Stamp } from './map/entry.ts';
+import { compareStamps, type Entry, type Stamp } from './map/entry.ts';
 import { GossipMap } from './map/gossip-map.ts';
 import { MemberTable } from './members/member-table.ts';
+import { Places } from './members/places.ts';
 import { News } from './news.ts';
 import { Prober } from './prober.ts';
 import { Datagrams } from './wire/datagrams.ts';
@@ -27,6 +29,7 @@ export class Parts {
   readonly time: ClusterTime;
   readonly map: GossipMap;
   readonly members: MemberTable;
+  readonly places: Places;
   readonly datagrams: Datagrams;
   readonly streams: Streams;
   readonly requests: Requests;
@@ -35,6 +38,7 @@ export class Parts {
   readonly exchanges: Exchanges = new Exchanges(this);
   readonly joiner: Joiner = new Joiner(this);
   hasWritten = false;
+  isEnding = false;
   readonly #prober = new Prober(this);
   readonly #fetches = new Fetches(this);
   #tickedMs: number;
@@ -53,6 +57,7 @@ export class Parts {
         if (wasDead) this.datagrams.doubtLinks();
       },
     });
+    this.places = new Places(this.members);
     this.datagrams = new Datagrams(context, handshake, (messages, link) => this.#heard(messages, link));
     this.streams = new Streams(context, handshake);
     this.requests = new Requests(context, this.streams);
@@ -86,8 +91,10 @@ export class Parts {
   answer(request: Request, from: number): Reply {
     if (request.kind === 'ping') return this.#prober.answer(request, from);
     if (request.kind === 'read') return { kind: 'found', entry: this.map.get(request.key), isSynced: this.isSynced };
-    if (!this.isSynced || !this.take(request.entry)) return { kind: 'written', outcome: 'refused' };
-    return { kind: 'written', outcome: this.map.holds(request.entry) ? 'held' : 'gone' };
+    if (!this.isSynced || !this.take(request.entry)) return { kind: 'written', outcome: 'refused', later: null };
+    const held = this.map.get(request.entry.key);
+    const order = held === null ? -1 : compareStamps(held, request.entry);
+    return { kind: 'written', outcome: order < 0 ? 'gone' : 'held', later: order > 0 ? held : null };
   }
 
   #heard(messages: readonly Message[], link: Link): void {
@@ -134,7 +141,7 @@ export class Parts {
     if (nowMs - this.#sweptMs < SWEEP_MS) return;
     this.#sweptMs = nowMs;
     this.members.sweep();
-    this.map.sweep();
+    this.map.sweep(this.members.lost().length > 0);
     this.datagrams.sweep((id) => this.members.isLive(id));
   }
 }

@@ -20,6 +20,7 @@ interface Probe {
   /** The target's, at the start: a later one shows that it lives. */
   readonly refutation: number;
   readonly halfTicks: number;
+  readonly isRepeated: boolean;
   ticks: number;
   isAnswered: boolean;
   /** Helpers were asked, and none has said a word. */
@@ -61,7 +62,9 @@ export class Prober {
     const probe = this.#probe;
     if (hasPaused) this.doubtSelf();
     if (probe === null) return this.#begin(this.#next());
-    if (hasPaused && !probe.isAnswered && isLive(probe.target)) return this.#begin(probe.target);
+    // Once only: a member that stalls all the time must find the dead too.
+    if (hasPaused && !probe.isAnswered && !probe.isRepeated && isLive(probe.target))
+      return this.#begin(probe.target, true);
     probe.ticks += 1;
     if (probe.ticks === probe.halfTicks && !probe.isAnswered) this.#tryOtherWays(probe);
     if (probe.ticks < 2 * (probe.isAnswered ? HALF_TICKS : probe.halfTicks)) return;
@@ -149,7 +152,7 @@ export class Prober {
     return { kind: 'ping', sequence, records: this.#parts.members.recordsFor(target.id) };
   }
 
-  #begin(target: Member | undefined): void {
+  #begin(target: Member | undefined, isRepeated = false): void {
     this.#probe = null;
     if (target === undefined) return;
     this.#sequence += 1;
@@ -159,6 +162,7 @@ export class Prober {
       sentMs: this.#parts.context.nowMs,
       refutation: target.refutation,
       halfTicks: HALF_TICKS * (1 + this.#score),
+      isRepeated,
       ticks: 0,
       isAnswered: false,
       isUnheard: false,

@@ -2,7 +2,6 @@
 import { KeyvalError } from '../errors.ts';
 import { compareStamps, type Entry, newestOf, shownKey } from './map/entry.ts';
 import { isLive, type Member } from './members/member.ts';
-import { placesOf } from './members/places.ts';
 import type { Parts } from './parts.ts';
 import type { Quorum } from './ports.ts';
 import type { Reply, Request } from './wire/messages.ts';
@@ -30,17 +29,13 @@ export class QuorumCall {
   async get(): Promise<Entry | null> {
     const { needed } = this.#quorum;
     await this.#place(needed);
-    let answers = await this.#read(needed);
-    for (let newest = newestOf(answers); newest !== null; newest = newestOf(answers)) {
-      const entry = newest;
-      const others = answers.filter((answer) => answer === null || compareStamps(answer, entry) !== 0);
-      if (others.length === 0 || (await this.#write(entry, Math.max(needed, this.#majority)))) {
-        this.#parts.take(entry);
-        return entry;
-      }
-      answers = others;
-    }
-    return null;
+    const answers = await this.#read(needed);
+    const newest = newestOf(answers);
+    if (newest === null) return null;
+    const agree = answers.every((answer) => answer !== null && compareStamps(answer, newest) === 0);
+    const entry = agree ? newest : await this.#repair(newest, answers.includes(null));
+    if (entry !== null) this.#parts.take(entry);
+    return entry;
   }
 
   async set(value: Uint8Array | null): Promise<void> {
@@ -63,7 +58,7 @@ export class QuorumCall {
         throw this.#error(`this member has not joined the others within ${this.#quorum.timeoutMs} ms`);
       await parts.context.sleep(Math.min(ASK_AGAIN_MS, this.#leftMs));
     }
-    const places = placesOf(parts.members.all(), this.#key, this.#quorum.n);
+    const places = parts.places.of(this.#key, this.#quorum.n);
     this.#places = places.filter(isLive);
     if (this.#places.length >= needed) return;
     const dead = places.filter((member) => !isLive(member));
@@ -77,12 +72,18 @@ export class QuorumCall {
     );
   }
 
-  /** False: a member has seen this write before and knows that it was deleted. */
-  async #write(entry: Entry, needed: number): Promise<boolean> {
-    const outcomes = await this.#gather({ kind: 'write', entry }, needed, (reply) =>
-      reply.kind === 'written' && reply.outcome !== 'refused' ? reply.outcome : undefined,
+  /** `mayBeDeleted`: a member that answered with nothing may have forgotten a deletion, which others still have. */
+  async #repair(entry: Entry, mayBeDeleted: boolean): Promise<Entry | null> {
+    const replies = await this.#write(entry, Math.max(this.#quorum.needed, this.#majority));
+    const later = mayBeDeleted ? newestOf(replies.map((reply) => reply.later)) : null;
+    if (later !== null) return this.#repair(later, false);
+    return replies.some(({ outcome }) => outcome === 'gone') ? null : entry;
+  }
+
+  #write(entry: Entry, needed: number): Promise<Extract<Reply, { kind: 'written' }>[]> {
+    return this.#gather({ kind: 'write', entry }, needed, (reply) =>
+      reply.kind === 'written' && reply.outcome !== 'refused' ? reply : undefined,
     );
-    return !outcomes.includes('gone');
   }
 
   /** Asks all places, each again until `answerOf` finds an answer in its reply. */

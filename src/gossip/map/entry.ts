@@ -15,12 +15,19 @@ export interface Write extends Stamp {
   readonly number: number;
 }
 
+export type Numbered = Pick<Write, 'writer' | 'number'>;
+
+export const BEATEN_MAX = 8;
+export const NONE_BEATEN: readonly Numbered[] = [];
+
 export interface Entry extends Write {
   readonly origin: string;
   /** Null: a deletion. */
   readonly value: Uint8Array | null;
   /** For how long the sender has kept a deletion: otherwise new members would hand it on for ever. */
   readonly ageMs: number;
+  /** Values that it has beaten and the sender's vector does not cover: nothing else keeps them out (V15). */
+  readonly beaten: readonly Numbered[];
 }
 
 const COUNTER_MAX = 0xffff;
@@ -45,7 +52,7 @@ export function stampAbove(last: Stamp | null, nowMs: number, writer: number): S
 
 /** What it counts towards the map's limit. */
 export function sizeOf({ key, value }: Pick<Entry, 'key' | 'value'>): number {
-  return key.length + (value?.length ?? 0);
+  return (/^[ -~]*$/.test(key) ? key : utf8(key)).length + (value?.length ?? 0);
 }
 
 /** For messages. */

@@ -4,12 +4,25 @@ import { hashOf, plus } from '../checksum.ts';
 import { type GossipContext, randomId } from '../context.ts';
 import { KEYS_MAX, MAP_BYTES_MAX } from '../limits.ts';
 import type { ClusterTime } from './cluster-time.ts';
-import { compareStamps, type Entry, newestOf, type Stamp, shownKey, sizeOf, stampAbove, type Write } from './entry.ts';
+import {
+  BEATEN_MAX,
+  compareStamps,
+  type Entry,
+  NONE_BEATEN,
+  newestOf,
+  type Stamp,
+  shownKey,
+  sizeOf,
+  stampAbove,
+  type Write,
+} from './entry.ts';
 import { type Slot, Snapshot } from './snapshot.ts';
 import { VersionVector, type WriterProgress } from './version-vector.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
+/** Beyond this, deletions make room after their hour. */
+const CROWDED_KEYS = 0.8 * KEYS_MAX;
 
 export class GossipMap {
   readonly vector: VersionVector = new VersionVector();
@@ -39,10 +52,10 @@ export class GossipMap {
   }
 
   /** As it is sent. */
-  entryOf({ entry, keptSinceMs }: Slot): Entry {
-    return entry.value !== null
-      ? entry
-      : { ...entry, ageMs: Math.min(DAY_MS, Math.ceil(this.#context.nowMs - keptSinceMs)) };
+  entryOf(slot: Slot): Entry {
+    const { entry, keptSinceMs } = slot;
+    const ageMs = entry.value === null ? Math.min(DAY_MS, Math.ceil(this.#context.nowMs - keptSinceMs)) : 0;
+    return { ...entry, ageMs, beaten: this.#uncovered(slot.beaten) };
   }
 
   *values(): Generator<Entry> {
@@ -67,19 +80,29 @@ export class GossipMap {
     }
     const { timeMs, counter, writer } = stampAbove(newestOf([this.get(key), above]), this.#time.nowMs, this.#writer);
     const number = this.vector.upTo(writer) + 1;
-    const entry = { key, timeMs, counter, writer, number, origin: this.#context.settings.name, value, ageMs: 0 };
+    const entry = {
+      key,
+      timeMs,
+      counter,
+      writer,
+      number,
+      origin: this.#context.settings.name,
+      value,
+      ageMs: 0,
+      beaten: NONE_BEATEN,
+    };
     this.vector.saw(writer, number, timeMs, this.#context.nowMs);
     this.#replace(entry);
-    return entry;
+    return this.get(key) as Entry;
   }
 
   /** Whether this write would become the key's last. */
   lacks(write: Write): boolean {
-    return write.number > this.vector.upTo(write.writer) && !this.holds(write);
+    return write.number > this.vector.upTo(write.writer) && !this.#holds(write);
   }
 
   /** This write, or a later one. */
-  holds(write: Write): boolean {
+  #holds(write: Write): boolean {
     const slot = this.#slots.get(write.key);
     return slot !== undefined && compareStamps(slot.entry, write) >= 0;
   }
@@ -87,11 +110,11 @@ export class GossipMap {
   /** A write that another member has sent. What is refused does not count as seen. */
   take(entry: Entry): 'taken' | 'old' | 'refused' {
     if (entry.number <= this.vector.upTo(entry.writer)) return 'old';
-    const isOld = this.holds(entry);
+    const isOld = this.#holds(entry);
     if (!isOld && this.#refuses(entry)) return 'refused';
     this.#checkOwnNumber(entry.writer, entry.number);
     this.vector.saw(entry.writer, entry.number, entry.timeMs, this.#context.nowMs);
-    if (isOld) this.#beat(this.#slots.get(entry.key) as Slot, entry);
+    if (isOld) this.#beat(this.#slots.get(entry.key) as Slot, entry, entry.beaten);
     else this.#replace(entry);
     return isOld ? 'old' : 'taken';
   }
@@ -123,14 +146,18 @@ export class GossipMap {
     }
   }
 
-  /** Forgets the deletions whose work the vector does now. */
-  sweep(): void {
+  /** Forgets the deletions whose work the vector does now. `missesMembers`: they may come back with older writes. */
+  sweep(missesMembers: boolean): void {
     if (this.#deletions.size === 0) return;
     const { nowMs } = this.#context;
+    const timeMs = this.#time.nowMs;
     const { oldestGapMs } = this.vector;
     for (const slot of this.#deletions) {
-      const keptMs = oldestGapMs <= slot.keptSinceMs + HOUR_MS ? DAY_MS : HOUR_MS;
-      if (nowMs - slot.keptSinceMs >= keptMs && this.#uncovered(slot) === null) this.#remove(slot);
+      const keptMs = nowMs - slot.keptSinceMs;
+      // The next write of the key has to be stamped above one from a clock that was ahead.
+      if (keptMs < HOUR_MS || slot.entry.timeMs >= timeMs || this.#uncovered(slot.beaten).length > 0) continue;
+      const mayBeNeeded = keptMs < DAY_MS && (missesMembers || oldestGapMs <= slot.keptSinceMs + HOUR_MS);
+      if (!mayBeNeeded || this.#slots.size > CROWDED_KEYS) this.#remove(slot);
     }
   }
 
@@ -165,32 +192,30 @@ export class GossipMap {
     const former = this.#slots.get(entry.key);
     if (former !== undefined) this.#release(former);
     const slot = this.#insert(entry);
-    if (former !== undefined) {
-      slot.beaten = this.#uncovered(former);
-      this.#beat(slot, former.entry);
-    }
+    if (former !== undefined) this.#beat(slot, former.entry, former.beaten);
     if (entry.value !== null || (former !== undefined && former.entry.value !== null))
       this.#context.listener.changed(entry);
   }
 
-  #beat(slot: Slot, loser: Entry): void {
+  /** The winner takes over what the loser has kept out. */
+  #beat(slot: Slot, loser: Entry, keptOut: Entry['beaten']): void {
     const { value, writer, number } = loser;
-    if (value === null || compareStamps(slot.entry, loser) === 0) return;
-    slot.keptSinceMs = this.#context.nowMs;
-    if (number <= this.vector.upTo(writer)) return;
-    slot.beaten ??= new Map();
-    slot.beaten.set(writer, Math.max(number, slot.beaten.get(writer) ?? 0));
+    const isValue = value !== null && compareStamps(slot.entry, loser) !== 0;
+    if (isValue) slot.keptSinceMs = this.#context.nowMs;
+    slot.beaten = this.#uncovered([...slot.beaten, ...keptOut, ...(isValue ? [{ writer, number }] : [])]);
   }
 
-  #uncovered({ beaten }: Slot): Slot['beaten'] {
-    if (beaten === null) return null;
-    for (const [writer, number] of beaten) if (number <= this.vector.upTo(writer)) beaten.delete(writer);
-    return beaten.size === 0 ? null : beaten;
+  /** The highest of each writer that lies beyond the vector. */
+  #uncovered(beaten: Entry['beaten']): Entry['beaten'] {
+    const open = beaten.filter(({ writer, number }) => number > this.vector.upTo(writer));
+    if (open.length === 0) return NONE_BEATEN;
+    const highest = new Map(open.sort((a, b) => a.number - b.number).map((one) => [one.writer, one]));
+    return [...highest.values()].slice(-BEATEN_MAX);
   }
 
   #insert(entry: Entry): Slot {
     const hash = entry.value === null ? 0 : hashOf(entry.key, entry.timeMs, entry.counter, entry.writer);
-    const slot: Slot = { entry, hash, keptSinceMs: this.#context.nowMs - entry.ageMs, beaten: null };
+    const slot: Slot = { entry, hash, keptSinceMs: this.#context.nowMs - entry.ageMs, beaten: entry.beaten };
     this.#slots.set(entry.key, slot);
     if (entry.value === null) this.#deletions.add(slot);
     this.#count(slot, 1);

@@ -10,8 +10,8 @@ export interface Slot {
   readonly hash: number;
   /** When a deletion last beat a value; monotonic. */
   keptSinceMs: number;
-  /** By writer, the number of a beaten value that the vector does not cover yet: only this slot keeps it out. */
-  beaten: Map<number, number> | null;
+  /** As an entry's, kept up to date. */
+  beaten: Entry['beaten'];
 }
 
 export interface WriterDigest extends WriterProgress {
@@ -43,7 +43,8 @@ export class Snapshot {
 
   /** The writers of which the other side holds other values than this one, as far as it has seen them. */
   differingFrom(theirs: readonly WriterDigest[]): WriterDigest[] {
-    return theirs.filter((digest) => this.#sumUpTo(digest) !== digest.sum);
+    const onceEach = new Map(theirs.map((digest) => [digest.writer, digest]));
+    return [...onceEach.values()].filter((digest) => this.#sumUpTo(digest) !== digest.sum);
   }
 
   hashesOf(writers: readonly number[]): number[] {

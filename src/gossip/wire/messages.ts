@@ -8,7 +8,7 @@ import {
   VALUE_BYTES_MAX,
   VALUE_TAG_BYTES,
 } from '../limits.ts';
-import type { Entry, Write } from '../map/entry.ts';
+import { BEATEN_MAX, type Entry, type Write } from '../map/entry.ts';
 import type { WriterDigest } from '../map/snapshot.ts';
 import { ACCUSERS_MAX, ADDRESS_BYTES_MAX, type MemberRecord, STATES } from '../members/member.ts';
 import { bytes, flag, type Layout, list, oneOf, orNull, struct, text, u16, u32, u48, u53, union } from './fields.ts';
@@ -34,6 +34,7 @@ const entry = struct<Entry>({
   origin: name,
   value: orNull(bytes(VALUE_BYTES_MAX + VALUE_TAG_BYTES)),
   ageMs: u32,
+  beaten: list(struct({ writer: u53, number: u48 }), BEATEN_MAX),
 });
 
 /** The sender's own record, and the receiver's where the sender doubts it. */
@@ -102,14 +103,14 @@ export type Request =
 export type Reply =
   | Ack
   | { readonly kind: 'found'; readonly entry: Entry | null; readonly isSynced: boolean }
-  /** `held`: this write or a later one. `gone`: seen before, and deleted since. */
-  | { readonly kind: 'written'; readonly outcome: 'held' | 'gone' | 'refused' };
+  /** `held`: this write, or the `later` one. `gone`: seen before, and deleted since. */
+  | { readonly kind: 'written'; readonly outcome: 'held' | 'gone' | 'refused'; readonly later: Entry | null };
 
 export const REQUEST: Layout<Request> = union<Request>({ ping, read: { key }, write: { entry } });
 export const REPLY: Layout<Reply> = union<Reply>({
   ack,
   found: { entry: orNull(entry), isSynced: flag },
-  written: { outcome: oneOf(['held', 'gone', 'refused']) },
+  written: { outcome: oneOf(['held', 'gone', 'refused']), later: orNull(entry) },
 });
 
 // The steps of an exchange, in their order. Both sides send each of them.
@@ -150,3 +151,5 @@ export const DIGESTS: Layout<readonly WriterDigest[]> = list(struct({ writer: u5
 export const BATCH: Layout<Batch> = struct({ entries: list(entry), isLast: flag });
 export const WRITERS: Layout<readonly number[]> = list(u53);
 export const HASHES: Layout<readonly number[]> = list(u48);
+/** True: the sender has taken everything, and is not ending. */
+export const RECEIPT: Layout<boolean> = flag;

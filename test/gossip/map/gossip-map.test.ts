@@ -11,6 +11,7 @@ import type { GossipPorts } from '../../../src/gossip/ports.ts';
 
 const HOUR_MS = 3_600_000;
 const VALUE = Uint8Array.of(1);
+const idOf = (entry: Entry | null): string => `${entry?.writer} ${entry?.number}`;
 
 function replicas() {
   let nowMs = 0;
@@ -23,9 +24,9 @@ function replicas() {
     });
     return new GossipMap(context, new ClusterTime(context));
   }) as [GossipMap, GossipMap, GossipMap];
-  const pass = (ms: number): void => {
+  const pass = (ms: number, missesMembers = false): void => {
     nowMs += ms;
-    for (const map of all) map.sweep();
+    for (const map of all) map.sweep(missesMembers);
   };
   return { all, a: all[0], b: all[1], c: all[2], pass };
 }
@@ -55,12 +56,12 @@ test('V5, V14, V15: whatever is lost, repeated or broken off, replicas end equal
   const holds = fc.property(steps, (script) => {
     const { all, a, pass } = replicas();
     const writes: Entry[] = [];
-    const deleted = new Set<Entry | null>();
+    const deleted = new Set<string>();
     let transfers: Generator<void>[] = [];
     for (const [kind, at, pick] of script) {
       const map = all[at] as GossipMap;
       const key = `k${pick % 3}`;
-      if (kind === 'delete') deleted.add(map.get(key));
+      if (kind === 'delete') deleted.add(idOf(map.get(key)));
       if (kind === 'set' || kind === 'delete') writes.push(map.write(key, kind === 'set' ? VALUE : null));
       if (kind === 'news' && writes.length > 0) map.take(writes[pick % writes.length] as Entry);
       if (kind === 'begin') transfers.push(transfer(map, all[(at + 1 + (pick % 2)) % 3] as GossipMap));
@@ -75,8 +76,8 @@ test('V5, V14, V15: whatever is lost, repeated or broken off, replicas end equal
     return all.every(
       (map) =>
         map.sum === a.sum &&
-        lastValues.every((entry) => map.get(entry.key) === entry) &&
-        [...map.values()].every((entry) => !deleted.has(entry) && a.get(entry.key) === entry),
+        lastValues.every((entry) => idOf(map.get(entry.key)) === idOf(entry)) &&
+        [...map.values()].every((entry) => !deleted.has(idOf(entry)) && idOf(a.get(entry.key)) === idOf(entry)),
     );
   });
   t.notThrows(() => fc.assert(holds, { seed: 15, numRuns: 1000 }));
@@ -107,6 +108,41 @@ test('V15: a gap keeps deletions for a day, and that of a value beyond it until 
   reconcile([a, b]);
   pass(HOUR_MS);
   t.deepEqual([a.get('k'), b.get('k')], [null, null]);
+});
+
+test('V15: a newcomer is told which value beyond a gap a deletion keeps out', (t) => {
+  const { a, b, c, pass } = replicas();
+  a.write('k', VALUE);
+  const second = a.write('k', VALUE);
+  b.take(second);
+  b.write('k', null);
+  reconcile([b, c]);
+  pass(1000 * HOUR_MS);
+  t.is(c.take(second), 'old');
+});
+
+test('V15: while members are missing, a deletion waits a day for their older writes', (t) => {
+  const { a, b, pass } = replicas();
+  const older = b.write('k', VALUE);
+  pass(60_000);
+  a.write('k', null);
+  a.write('other', null);
+  pass(23 * HOUR_MS, true);
+  t.is(a.take(older), 'old');
+  pass(HOUR_MS, true);
+  t.is(a.get('other'), null);
+});
+
+test('V15: a key that was stamped a year ahead and deleted can be written again', (t) => {
+  const { a, b, pass } = replicas();
+  b.write('k', VALUE);
+  b.shiftStamps(8760 * HOUR_MS);
+  reconcile([a, b]);
+  a.write('k', null);
+  pass(48 * HOUR_MS);
+  const again = a.write('k', VALUE);
+  reconcile([a, b]);
+  t.deepEqual([a.get('k'), b.get('k')], [again, again]);
 });
 
 test('V15: of writers without entries the oldest are forgotten, and no writer with one', (t) => {

@@ -18,6 +18,7 @@ const entries = fc.record(
     number: upTo(48),
     origin: text,
     value: fc.option(fc.uint8Array()),
+    beaten: fc.array(fc.record({ writer: upTo(53), number: upTo(48) }, plain), { maxLength: 8 }),
     ageMs: upTo(32),
   },
   plain,
@@ -77,8 +78,8 @@ test('version 1 keeps its bytes', (t) => {
   const u53 = (digit: number): string => `00${u48(digit)}`;
   const write = { key: 'k', timeMs: 1, counter: 2, writer: 3, number: 4 };
   const writeHex = `0001 6b ${u48(1)} 0002 ${u53(3)} ${u48(4)}`;
-  const entry = { ...write, origin: 'o', value: Uint8Array.of(9), ageMs: 5 };
-  const entryHex = `${writeHex} 01 6f 01 00000001 09 00000005`;
+  const entry = { ...write, origin: 'o', value: Uint8Array.of(9), ageMs: 5, beaten: [{ writer: 6, number: 7 }] };
+  const entryHex = `${writeHex} 01 6f 01 00000001 09 00000005 01 ${u53(6)} ${u48(7)}`;
   const record = {
     id: 1,
     refutation: 2,
@@ -102,7 +103,7 @@ test('version 1 keeps its bytes', (t) => {
   is(wire.REQUEST, { kind: 'read', key: 'k' }, '01 0001 6b');
   is(wire.REQUEST, { kind: 'write', entry }, `02 ${entryHex}`);
   is(wire.REPLY, { kind: 'found', entry: null, isSynced: true }, '01 00 01');
-  is(wire.REPLY, { kind: 'written', outcome: 'gone' }, '02 01');
+  is(wire.REPLY, { kind: 'written', outcome: 'gone', later: null }, '02 01 00');
   is(wire.CLOCK, { timeMs: 1, upMs: 2, isSettled: true }, `${u48(1)} ${u48(2)} 01`);
   is(
     wire.MEETING,

@@ -1,0 +1,36 @@
+/** The last exchange of a member that ends, with one that stays: news may be lost, or skip numbers (V11). */
+import type { Member } from './members/member.ts';
+import type { Parts } from './parts.ts';
+
+const HAND_OVER_MS = 1700;
+/** A member that takes longer may be dead: another one is tried beside it. */
+const PATIENCE_MS = 400;
+const AGAIN_MS = 40;
+
+export async function handOver(parts: Parts): Promise<void> {
+  const { context, members, exchanges } = parts;
+  const untilMs = context.nowMs + HAND_OVER_MS;
+  const asked = new Set<Member>();
+  let running = 0;
+  let isKept = false;
+  const offer = async (member: Member): Promise<void> => {
+    asked.add(member);
+    running += 1;
+    const outcome = await exchanges.with(member);
+    running -= 1;
+    isKept ||= outcome === 'kept';
+    if (outcome !== 'failed') return;
+    asked.delete(member);
+    await context.sleep(AGAIN_MS);
+  };
+  while (!isKept && !context.isStopped && context.nowMs < untilMs) {
+    const [member] = context.sample(
+      members.live.filter((one) => !asked.has(one)),
+      1,
+    );
+    if (member === undefined && running === 0 && (parts.isSynced || asked.size > 0)) return;
+    const waitMs = Math.min(member === undefined ? AGAIN_MS : PATIENCE_MS, untilMs - context.nowMs);
+    await context.within(waitMs, member && offer(member));
+  }
+  if (!isKept && parts.hasWritten) context.warn('gossip ends before another member has confirmed its last writes', {});
+}
