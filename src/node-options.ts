@@ -2,6 +2,7 @@
 
 import { availableParallelism } from 'node:os';
 import { DEFAULT_PORT, formatAddress, isLoopback, parseAddress } from './base/address.ts';
+import { CLUSTER_FORM, CLUSTER_RULE } from './base/cluster-name.ts';
 import { isPartitionCount } from './base/hash-slot.ts';
 import { JOIN_RULE, type JoinSource, parseJoinSource } from './base/join-source.ts';
 import { anything, bytes, flag, OptionTable, text, texts } from './base/option-table.ts';
@@ -214,9 +215,7 @@ export function defaultWorkerThreads(processors: number = availableParallelism()
   return processors <= 2 ? 0 : Math.min(4, processors - 1);
 }
 
-/** What the name of a cluster looks like, and the same in words. */
-export const CLUSTER_FORM: RegExp = /^[A-Za-z0-9._-]{1,64}$/;
-export const CLUSTER_RULE = '1 to 64 letters, digits, dots, dashes or underscores';
+export { CLUSTER_FORM, CLUSTER_RULE };
 export const CLUSTER_ID_FORM: RegExp = /^[0-9a-f]+(~[0-9]+-[0-9a-f]+)?$/;
 export const CLUSTER_ID_RULE = 'the id of a cluster';
 export const ZONE_FORM: RegExp = CLUSTER_FORM;

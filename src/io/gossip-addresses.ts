@@ -1,6 +1,6 @@
 /** Where others may reach a member that listens on all interfaces. */
 import { networkInterfaces } from 'node:os';
-import { formatAddress } from '../base/address.ts';
+import { formatAddress, isWildcard } from '../base/address.ts';
 import type { Address } from '../base/ports.ts';
 
 /** Bridges to a machine's own containers and guests: many machines have the same address there. */
@@ -9,10 +9,6 @@ const LOCAL_BRIDGE = /^(?:docker|br-|virbr|cni|podman|lx[cd]br|veth|vboxnet|vmne
 const IPV6_LINK_LOCAL = /^fe[89ab].:/i;
 
 type Interfaces = Record<string, readonly { readonly address: string; readonly internal: boolean }[] | undefined>;
-
-export function isWildcard(host: string): boolean {
-  return host === '0.0.0.0' || host === '::';
-}
 
 /** The likeliest first; loopback comes last. */
 export function ownAddresses(bound: Address, interfaces: Interfaces = networkInterfaces()): string[] {

@@ -1,6 +1,6 @@
 /** Where a node listens, and the address by which the others know it, as they follow from its options and its machine. */
 import { networkInterfaces } from 'node:os';
-import { formatAddress, isLoopback, parseAddress } from '../base/address.ts';
+import { formatAddress, isLoopback, isWildcard, parseAddress } from '../base/address.ts';
 import type { JoinSource } from '../base/join-source.ts';
 import type { Address } from '../base/ports.ts';
 import { withoutSecret } from '../base/secret.ts';
@@ -42,10 +42,6 @@ function usage(message: string): KeyvalError {
 function addressesOfMachine(): readonly string[] {
   const cards = Object.values(networkInterfaces()).flatMap((entries) => entries ?? []);
   return cards.map(({ address }) => address);
-}
-
-function isWildcard(host: string): boolean {
-  return host === '0.0.0.0' || host === '::';
 }
 
 // ── with --peers, or alone ──

@@ -76,6 +76,23 @@ for (const [title, bundle, format, source] of [
   });
 }
 
+for (const [title, bundle, format, source] of [
+  ['esbuild', esbuild, 'cjs', `const { Vine } = require('keyval/vine');`],
+  ['webpack', webpack, 'esm', `import Vine from 'keyval/vine';`],
+] as const) {
+  test(`${title}: a vine in one file, without packages`, async (t) => {
+    const app = installed(t, files);
+    const name = format === 'esm' ? 'program.mjs' : 'program.cjs';
+    const program = `const vine = Vine().listen('127.0.0.1').set('k', 'v');
+      vine.on('data', 'k').then(console.log).then(() => vine.end());`;
+    writeFileSync(join(app, name), source + program);
+    await bundle(join(app, name), join(app, 'out'), format);
+    rmSync(join(app, 'node_modules'), { recursive: true });
+    t.notRegex(readFileSync(join(app, 'out', name), 'utf8'), /pino|piscina/);
+    t.is((await run(process.execPath, [join(app, 'out', name)])).stdout, 'v\n');
+  });
+}
+
 test('what brings the whole of keyval, as require() does, runs as well', async (t) => {
   const app = installed(t, files);
   writeFileSync(join(app, 'program.cjs'), `const { connect } = require('keyval');${main}`);

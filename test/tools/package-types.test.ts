@@ -15,15 +15,28 @@ test.before('build and list', async () => {
 
 test('they name nothing internal, no rule of the design, and no module of Node.js', (t) => {
   const types = files.filter((file) => file.startsWith('.dist/types/'));
-  t.is(types.length, 8);
+  t.is(types.filter((file) => !file.includes('/shared')).length, 8);
   const text = types.map((file) => readFileSync(join(root, file), 'utf8')).join('');
-  t.deepEqual(text.match(/@internal|^ +protected .*|.*'node:.*|.*\bDispatcher\b.*|.*\b[RLHS]\d{1,2}\b.*/gm), null);
+  t.deepEqual(text.match(/@internal|^ +protected .*|.*'node:.*|.*\bDispatcher\b.*|.*\b[RLHSV]\d{1,2}\b.*/gm), null);
 });
 
 const program = `
 import { Client, connect, KeyvalError, type Lock, startNode } from 'keyval';
 import { connect as lean } from 'keyval/client';
 import { simulate } from 'keyval/testing';
+import Usual, { Vine } from 'keyval/vine';
+
+export async function gossip(): Promise<void> {
+  const vine: Vine = new Usual({ name: 'a' }).listen(8000).join(8000, 'b').set('k', 1);
+  Vine().on('data', 'k', (value, { origin }) => void [value, origin.length]).on('quorum', (topic) => topic.length);
+  const values: (number | undefined)[] = [vine.get<number>('k'), await vine.get<number>('k', { r: 2 })];
+  values.push(await vine.on<number>('data', 'k'));
+  for await (const value of vine.on<number>('gossip', 'k')) values.push(value);
+  // @ts-expect-error: no such event
+  vine.on('date', () => undefined);
+  // @ts-expect-error: internal
+  void vine.fail;
+}
 
 export async function program(): Promise<void> {
   const client = await connect('keyval://127.0.0.1');

@@ -60,6 +60,18 @@ for (const [title, type, load] of [
   });
 }
 
+test('keyval/vine gives one Vine, however it is loaded', async (t) => {
+  const program = `const whole = require('keyval/vine');
+    import('keyval/vine').then(({ default: usual, Vine, KeyvalError }) => console.log(
+      new Set([whole, whole.Vine, whole.default, usual, Vine]).size,
+      new Set([whole.KeyvalError, KeyvalError, require('keyval').KeyvalError]).size,
+      whole().set('k', 'v').get('k')));`;
+  const { stdout } = await run(process.execPath, ['--input-type=commonjs', '-e', program], {
+    cwd: installed(t, files),
+  });
+  t.is(stdout, '1 1 v\n');
+});
+
 test('without a build, as from git without scripts, each says in a line what to do', async (t) => {
   const app = installed(
     t,

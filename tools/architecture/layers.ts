@@ -59,6 +59,13 @@ export const layers: readonly Layer[] = [
     packages: false,
   },
   { files: 'gossip/', may: ['gossip/', 'base/', 'errors.ts'], builtins: 'none', packages: false },
+  { files: 'vine.ts', may: ['vine/', 'errors.ts'], builtins: 'none', packages: false },
+  {
+    files: 'vine/standalone/',
+    may: ['vine/', 'gossip/', 'io/', 'node/peers/multicast-search.ts', 'base/', 'errors.ts'],
+    builtins: 'pure',
+    packages: false,
+  },
   { files: 'vine/member/', may: ['vine/', 'gossip/', 'base/', 'errors.ts'], builtins: 'none', packages: false },
   // Clients load these: no core and no socket.
   {

@@ -7,7 +7,12 @@ import { join } from 'node:path';
 import { type Complaints, run } from './run.ts';
 
 /** By the name of the file: its module. */
-const entries: Readonly<Record<string, string>> = { index: 'index', client: 'client', testing: 'testing/index' };
+const entries: Readonly<Record<string, string>> = {
+  index: 'index',
+  client: 'client',
+  testing: 'testing/index',
+  vine: 'vine',
+};
 
 /**
  * At the head of each file. `AbortSignal` is that of whatever types the program has, or the little that there is to say of it.
@@ -63,5 +68,5 @@ const MADE_BY_KEYVAL = /^(?=declare class .*\{\n {4}#private;)declare /gm;
 function finish(file: string): void {
   const text = readFileSync(file, 'utf8').replaceAll(MADE_BY_KEYVAL, 'declare abstract ');
   writeFileSync(file, text);
-  writeFileSync(file.replace(/\.ts$/, '.cts'), text.replaceAll(/(from '\.\/\w+)\.js'/g, "$1.cjs'"));
+  writeFileSync(file.replace(/\.ts$/, '.cts'), text.replaceAll(/((?:from|import) '\.\/\w+)\.js'/g, "$1.cjs'"));
 }

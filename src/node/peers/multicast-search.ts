@@ -3,23 +3,32 @@
  * that an answer brings is an address. To strangers nothing is answered, to anybody no more than it has sent, and to all
  * together only so often.
  */
-import { parseAddress } from '../../base/address.ts';
-import type { Address, MulticastGroup } from '../../base/ports.ts';
+import { isWildcard, parseAddress } from '../../base/address.ts';
+import type { Address, Clock, Crypto, Multicast, MulticastGroup, Random } from '../../base/ports.ts';
 import {
   type Datagram,
   decodeDatagram,
   encodeDatagram,
   MULTICAST_NONCE_BYTES,
 } from '../../protocol/multicast-codec.ts';
-import type { NodeContext } from '../context.ts';
 import { CANDIDATES_MAX } from './candidates.ts';
 
 /** So long answers are waited for. */
 const ANSWERS_MS = 1000;
 const ANSWERS_PER_SECOND = 10;
 
+/** A node, or a vine without one. */
+interface Searcher {
+  readonly settings: { readonly cluster: string; readonly secret: Uint8Array | null; readonly address: string };
+  readonly ports: { readonly clock: Clock; readonly crypto: Crypto; readonly multicast?: Multicast };
+  readonly random: Random;
+  pause(ms: number): Promise<void>;
+}
+
 export class MulticastSearch {
-  readonly #context: NodeContext;
+  readonly #context: Searcher;
+  /** How users ask for the search, for messages. */
+  readonly #option: string;
   readonly #group: Address;
   #opening: Promise<MulticastGroup> | null = null;
   #isStopped = false;
@@ -30,7 +39,8 @@ export class MulticastSearch {
   #answers = 0;
   #secondMs = Number.NEGATIVE_INFINITY;
 
-  constructor(context: NodeContext, group: Address) {
+  constructor(context: Searcher, group: Address, option = '--join multicast') {
+    this.#option = option;
     this.#context = context;
     this.#group = group;
   }
@@ -68,7 +78,7 @@ export class MulticastSearch {
     if (this.#found.length > 0) return this.#found;
     const secret = settings.secret === null ? 'without a secret' : "with this node's secret";
     throw new Error(
-      `nobody of the cluster '${settings.cluster}' ${secret} answers; the others need --join multicast, too`,
+      `nobody of the cluster '${settings.cluster}' ${secret} answers; the others need ${this.#option}, too`,
     );
   }
 
@@ -89,7 +99,8 @@ export class MulticastSearch {
       if (!isOwn) void this.#answer(datagram, from);
     } else if (isOwn && this.#found.length < CANDIDATES_MAX) {
       const address = parseAddress(datagram.address);
-      if (address !== null) this.#found.push(address);
+      // A vine that listens on all interfaces is reached where its answer came from.
+      if (address !== null) this.#found.push(isWildcard(address.host) ? { ...address, host: from.host } : address);
     }
   }
 

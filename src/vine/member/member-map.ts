@@ -71,7 +71,7 @@ export class MemberMap implements MapBackend<false>, GossipListener {
   get(key: string): Change | undefined {
     if (this.#member !== null) return this.#member.get(key);
     const value = this.#early.get(key) ?? null;
-    return value === null ? undefined : { key, value, origin: '', timeMs: 0 };
+    return value === null ? undefined : { key, value, origin: '', timeMs: 0, counter: 0, writer: 0, number: 0 };
   }
 
   keys(): string[] {

@@ -18,8 +18,12 @@ export async function resolveSource(
   return found;
 }
 
+/** Of a host that `parseAddress` has taken. */
+export function isIp(host: string): boolean {
+  return host.includes(':') || /^[\d.]+$/.test(host);
+}
+
 export async function resolveAddress({ host, port }: Address, lookUps: LookUps): Promise<string[]> {
-  const isIp = host.includes(':') || /^[\d.]+$/.test(host);
-  const hosts = isIp ? [host] : await lookUps.hosts(host);
+  const hosts = isIp(host) ? [host] : await lookUps.hosts(host);
   return hosts.map((found) => formatAddress({ host: found, port }));
 }

@@ -1,0 +1,20 @@
+/**
+ * Who is there and what they are doing, without a server. Each line that you type becomes your status; Ctrl-D leaves.
+ *
+ *     npx node examples/presence.ts ada 8000
+ *     npx node examples/presence.ts bob 8001 127.0.0.1:8000
+ */
+import { createInterface } from 'node:readline';
+import { Vine } from 'keyval/vine';
+
+const [name = 'anonymous', port, ...others] = process.argv.slice(2);
+
+const vine = Vine({ name, cluster: 'presence', secret: process.env.VINE_SECRET })
+  .listen(port)
+  .join(others)
+  .set(name, 'just arrived')
+  .on('data', (who, status) => console.log(`${who}: ${status ?? 'has signed off'}`))
+  .on('member', (member) => console.log(`${member.name} ${member.state === 'left' ? 'has' : 'is'} ${member.state}`));
+
+for await (const line of createInterface({ input: process.stdin })) vine.set(name, line);
+await vine.delete(name).end();
