@@ -11,6 +11,7 @@ export class SimEvent {
   readonly process: SimProcess | null;
   readonly run: () => void;
   cancelled = false;
+  isTimer = false;
 
   constructor(atMs: number, id: number, process: SimProcess | null, run: () => void) {
     this.atMs = atMs;

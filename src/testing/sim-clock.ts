@@ -78,7 +78,9 @@ export class SimTimers implements Timers {
 
   after(afterMs: number, run: () => void): TimerHandle {
     const ownMs = afterMs >= TIMER_MS_MIN ? afterMs : TIMER_MS_MIN;
-    return this.#world.schedule(this.#process, ownMs / this.#rate + this.#random.float() * this.#lateMsMax, run);
+    const event = this.#world.schedule(this.#process, ownMs / this.#rate + this.#random.float() * this.#lateMsMax, run);
+    event.isTimer = true;
+    return event;
   }
 
   soon(run: () => void): void {

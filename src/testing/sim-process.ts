@@ -58,12 +58,13 @@ export class SimProcess {
     if (this.state === 'running') this.state = 'paused';
   }
 
-  /** Everything that was due meanwhile happens now, in order. */
-  resume(): void {
+  /** Everything that was due meanwhile happens now, in order; or, as in Node.js, all timers before any socket. */
+  resume(timersFirst = false): void {
     if (this.state !== 'paused') return;
     this.state = 'running';
     const missed = this.#missed;
     this.#missed = [];
+    if (timersFirst) missed.sort((a, b) => Number(b.isTimer) - Number(a.isTimer));
     for (const event of missed) if (!event.cancelled) this.#world.reschedule(event);
   }
 

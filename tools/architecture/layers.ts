@@ -137,6 +137,7 @@ export const layers: readonly Layer[] = [
     builtins: 'all',
     packages: false,
   },
+  { files: 'testing/gossip/', may: ['testing/', 'gossip/', 'base/', 'errors.ts'], builtins: 'none', packages: false },
   {
     files: 'testing/',
     may: [
