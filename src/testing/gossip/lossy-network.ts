@@ -29,7 +29,13 @@ export interface PacketFaults {
   garbage: number;
 }
 
-export const NO_PACKET_FAULTS: Readonly<PacketFaults> = { loss: 0, duplicates: 0, reordering: 0, replays: 0, garbage: 0 };
+export const NO_PACKET_FAULTS: Readonly<PacketFaults> = {
+  loss: 0,
+  duplicates: 0,
+  reordering: 0,
+  replays: 0,
+  garbage: 0,
+};
 
 /** True: nothing passes from the one host to the other. */
 export type Barrier = (from: string, to: string, protocol: 'udp' | 'tcp') => boolean;

@@ -73,7 +73,9 @@ export class SimGossip implements Surroundings {
   /** Between these members' machines and all others. */
   cut(side: readonly SimMember[], only?: 'udp' | 'tcp'): () => void {
     const hosts = new Set(side.map(({ host }) => host));
-    return this.network.block((from, to, protocol) => (only ?? protocol) === protocol && hosts.has(from) !== hosts.has(to));
+    return this.network.block(
+      (from, to, protocol) => (only ?? protocol) === protocol && hosts.has(from) !== hosts.has(to),
+    );
   }
 
   cutOneWay(senders: readonly SimMember[], receivers: readonly SimMember[]): () => void {
@@ -128,7 +130,8 @@ export function disagreement(members: readonly SimMember[]): string | null {
   }
   const expected = valuesOf(first);
   for (const member of members) {
-    const [odd] = valuesOf(member).symmetricDifference(expected);
+    const values = valuesOf(member);
+    const odd = [...values, ...expected].find((value) => values.has(value) !== expected.has(value));
     if (odd !== undefined) return `only one of ${first.name} and ${member.name} has ${odd}`;
   }
   return null;

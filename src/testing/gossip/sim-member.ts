@@ -20,6 +20,8 @@ export interface MemberOptions {
   readonly addresses?: readonly string[];
   readonly clockOffsetMs?: number;
   readonly clockRate?: number;
+  /** It is restored from a snapshot of that member's start: it draws the same random numbers. */
+  readonly cloneOf?: SimMember;
 }
 
 /** Hears what the listeners of all members hear. */
@@ -77,7 +79,12 @@ export class SimMember {
     this.host = host;
     this.address = `${host}:${PORT}`;
     this.machine = new MachineClock(world, options.clockRate ?? 1, options.clockOffsetMs ?? 0);
-    const running = { name: `${name}#${number}`, host, machine: this.machine, timersLateMs: 1 };
+    const running = {
+      name: options.cloneOf?.process.name ?? `${name}#${number}`,
+      host,
+      machine: this.machine,
+      timersLateMs: 1,
+    };
     this.process = new SimProcess(world, network, number, running);
     const settings = { name, cluster, secret: bytesOf(options.secret), addresses: options.addresses ?? [this.address] };
     this.gossip = new Gossip(settings, this.#ports(), this.#listener());
@@ -209,7 +216,8 @@ export class SimMember {
     const who = this.process.name;
     return {
       changed: (change) => {
-        if (trace.wanted) trace.line(who, `${change.key} = ${textOf(change)?.slice(0, 12)} by ${change.origin} at ${change.timeMs}`);
+        if (trace.wanted)
+          trace.line(who, `${change.key} = ${textOf(change)?.slice(0, 12)} by ${change.origin} at ${change.timeMs}`);
         for (const watcher of watchers) watcher.changed?.(this, change);
       },
       memberChanged: (member) => {

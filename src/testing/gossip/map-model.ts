@@ -1,0 +1,81 @@
+/**
+ * What a last-writer-wins map may show, judged by the writes made and the changes told. Every value is written once. Stamps are known
+ * by their milliseconds, so of two writes in one millisecond either may win, but the loser never returns.
+ */
+import type { Change } from '../../gossip/ports.ts';
+import type { World } from '../world.ts';
+import { type SimMember, textOf, type Watcher } from './sim-member.ts';
+
+/** V15. Afterwards an older write that the deletion never met is no longer beaten by it. */
+const DELETION_KEPT_MS = 3_500_000;
+
+interface Write {
+  readonly value: string | undefined;
+  readonly stampMs: number;
+  readonly madeAtMs: number;
+  readonly shownBy: Set<SimMember>;
+}
+
+export class MapModel implements Watcher {
+  readonly #world: World;
+  readonly #writes: Map<string, Write[]> = new Map();
+  #isWriting = false;
+
+  constructor(world: World) {
+    this.#world = world;
+  }
+
+  /** Only keys that are written through here are judged. To delete, the member must have a value. */
+  write(member: SimMember, key: string, value: string | null): void {
+    if (!this.#writes.has(key)) this.#writes.set(key, []);
+    this.#isWriting = true;
+    member.set(key, value);
+    this.#isWriting = false;
+    if ((member.get(key) ?? null) !== value)
+      this.#world.fail('V12 own write', `${member.name} could not change ${key}`);
+  }
+
+  changed(at: SimMember, change: Change): void {
+    const writes = this.#writes.get(change.key);
+    if (writes === undefined) return;
+    const value = textOf(change);
+    if (this.#isWriting)
+      writes.push({ value, stampMs: change.timeMs, madeAtMs: this.#world.nowMs, shownBy: new Set() });
+    const write = writes.findLast((one) => one.value === value && one.stampMs === change.timeMs);
+    const rule = this.#broken(at, writes, value, write);
+    if (rule !== null)
+      this.#world.fail(rule, `${at.name} shows ${change.key} = ${value?.slice(0, 12)} of ${change.timeMs}`);
+    write?.shownBy.add(at);
+  }
+
+  #broken(at: SimMember, writes: readonly Write[], value: string | undefined, write: Write | undefined): string | null {
+    const possible = this.#possible(writes, [at]);
+    if (value === undefined) return possible.some((one) => one.value === undefined) ? null : 'V15 value lost';
+    if (write === undefined) return 'V12 never written so';
+    if (write.shownBy.has(at)) return 'V14 value came back';
+    return possible.includes(write) ? null : 'V12 older after newer';
+  }
+
+  /** The writes that nothing beats which one of these members has shown. */
+  #possible(writes: readonly Write[], members: readonly SimMember[]): Write[] {
+    const keptSinceMs = this.#world.nowMs - DELETION_KEPT_MS;
+    const forgottenMs = newestMs(writes.filter(({ value, madeAtMs }) => value === undefined && madeAtMs < keptSinceMs));
+    const shownMs = newestMs(writes.filter(({ shownBy }) => members.some((member) => shownBy.has(member))));
+    return writes.filter(({ stampMs }) => stampMs >= shownMs || shownMs <= forgottenMs);
+  }
+
+  /** When all has healed, each key holds the last write that reached a survivor. */
+  judge(survivors: readonly SimMember[]): void {
+    for (const [key, writes] of this.#writes) {
+      if (!writes.some(({ shownBy }) => survivors.some((member) => shownBy.has(member)))) continue;
+      const expected = this.#possible(writes, survivors).map(({ value }) => value);
+      const odd = survivors.find((member) => !expected.includes(member.get(key)));
+      if (odd !== undefined)
+        this.#world.fail('V12 last write', `${odd.name} ends with ${key} = ${odd.get(key)?.slice(0, 12)}`);
+    }
+  }
+}
+
+function newestMs(writes: readonly Write[]): number {
+  return writes.reduce((newest, { stampMs }) => Math.max(newest, stampMs), 0);
+}

@@ -1,0 +1,126 @@
+import test from 'ava';
+import { carrying, DAY, HOUR, logOf, MINUTE, scene, sleep, tapped, valuesOf } from './scene.ts';
+
+test('V14: news that waited in a socket for hours does not bring back what was deleted', async (t) => {
+  const { sim, all, a, b, told } = await scene(3);
+  const sent = tapped(sim);
+  const heal = sim.cutOneWay([a], [b]);
+  a.set('k', 'doomed');
+  await sim.run(400);
+  heal();
+  a.set('k', null);
+  await sim.run(MINUTE);
+  await sleep(sim, 2 * HOUR);
+  t.is(b.gossip.size.bytes, 0);
+  for (const datagram of carrying(sent, 'doomed')) sim.network.deliver(datagram, 0);
+  await sim.run(1000);
+  t.deepEqual(told(/m2: k/), ['m2: k = doomed', 'm2: k = null']);
+  t.deepEqual(valuesOf(all, 'k'), [undefined]);
+});
+
+test('V14: a number that news has skipped is not taken for seen', async (t) => {
+  const { sim, all, a, b } = await scene(3);
+  const heal = sim.cut([b]);
+  a.set('skipped', '1');
+  await sim.run(1500);
+  heal();
+  a.set('heard', '2');
+  await sim.run(100);
+  t.deepEqual([b.get('skipped'), b.get('heard')], [undefined, '2']);
+  await sim.converge();
+  t.deepEqual(valuesOf(all, 'skipped'), ['1']);
+});
+
+test('V14: a member that is restored from a snapshot goes on as a new writer', async (t) => {
+  const { sim, a, b } = await scene(3);
+  b.set('before', '1');
+  await sim.converge();
+  const restored = sim.restart(b, { cloneOf: b });
+  t.is(restored.incarnation, b.incarnation);
+  await sim.converge();
+  restored.set('after', '2');
+  await sim.converge();
+  t.deepEqual([a.get('before'), a.get('after')], ['1', '2']);
+  t.regex(logOf(restored), /new writer/);
+});
+
+test('V15: a half that is cut off for over an hour comes back with its own changes', async (t) => {
+  const { sim, a, c, d } = await scene(4);
+  const keys = ['deleted here', 'deleted there', 'here', 'there', 'both', 'untouched'];
+  for (const key of keys) a.set(key, 'old');
+  await sim.converge();
+  const heal = sim.cut([c, d]);
+  a.set('deleted here', null);
+  d.set('deleted there', null);
+  for (const key of ['here', 'both']) a.set(key, 'a');
+  await sim.run(HOUR + MINUTE);
+  for (const key of ['there', 'both']) d.set(key, 'd');
+  heal();
+  await sim.converge(20_000);
+  t.deepEqual(
+    keys.map((key) => a.get(key)),
+    [undefined, undefined, 'a', 'd', 'd', 'old'],
+  );
+});
+
+test('V15: a member that was away for days brings back nothing deleted, even to members that never saw the deletion', async (t) => {
+  const { sim, a, b, c, told } = await scene(3);
+  a.set('theirs', 'doomed');
+  c.set('its own', 'doomed');
+  await sim.converge();
+  const heal = sim.cut([c]);
+  for (const key of ['theirs', 'its own']) b.set(key, null);
+  c.set('meanwhile', 'kept');
+  await sim.run(MINUTE);
+  await sleep(sim, 10 * DAY);
+  t.is(a.gossip.size.bytes, 0);
+  const heir = sim.start();
+  await sim.converge(5000, [a, b, heir]);
+  for (const member of [a, b]) await sim.finish(member.end());
+  heal();
+  c.gossip.join(heir.address);
+  await sim.converge();
+  t.deepEqual(
+    [...c.gossip.values()].map(({ key }) => key),
+    ['meanwhile'],
+  );
+  t.deepEqual(told(/m4: .* = /), ['m4: meanwhile = kept']);
+  t.is(told(/m3: .* = null/).length, 2);
+});
+
+test('V15: within its hour a deletion beats an older write that it has never met', async (t) => {
+  const { sim, all, a, c } = await scene(3);
+  const heal = sim.cut([c]);
+  c.set('k', 'older');
+  await sim.run(1000);
+  a.set('k', null);
+  await sleep(sim, 55 * MINUTE);
+  heal();
+  await sim.converge();
+  t.deepEqual(valuesOf(all, 'k'), [undefined]);
+});
+
+test('V15: a deletion is kept for days while the value that it beat lies beyond a gap', async (t) => {
+  const { sim, all, a, b } = await scene(2);
+  b.set('k', 'never news');
+  b.set('k', 'doomed');
+  t.true(await sim.run(100, () => a.get('k') === 'doomed'));
+  const heal = sim.cut([b]);
+  a.set('k', null);
+  await sleep(sim, 3 * DAY);
+  heal();
+  await sim.converge();
+  t.deepEqual(valuesOf(all, 'k'), [undefined]);
+});
+
+test('V15: exchanges that break off lose nothing', async (t) => {
+  const { sim, a } = await scene(1);
+  for (let key = 0; key < 40; key += 1) a.gossip.set(`k${key}`, new Uint8Array(30_000));
+  const b = sim.start();
+  for (const keys of [1, 20]) {
+    await sim.run(MINUTE, () => b.gossip.size.keys >= keys);
+    t.true(sim.network.reset(a.host, b.host) > 0);
+  }
+  await sim.converge();
+  t.is(b.gossip.size.keys, 40);
+});

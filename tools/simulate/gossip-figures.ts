@@ -1,0 +1,67 @@
+/** The figures of one simulated gossip cluster with a secret, a line as soon as it is measured. */
+import { bytesPerSecond, falseAlarms, healing, spread } from '../../src/testing/gossip/measures.ts';
+import { SimGossip } from '../../src/testing/gossip/sim-gossip.ts';
+import type { SimMember } from '../../src/testing/gossip/sim-member.ts';
+import { digits, spreadOf, spreadText } from '../figures.ts';
+
+interface Options {
+  readonly seed: number;
+  /** This and the next in per cent. */
+  readonly loss: number;
+  readonly slow: number;
+  readonly minutes: number;
+  readonly changes: number;
+}
+
+const MINUTE_MS = 60_000;
+const VALUE = 'v'.repeat(100);
+/** A slow member stalls and runs by turns, each for a random time up to this. */
+const STALL_MS_MAX = 5000;
+const RUN_MS_MAX = 1000;
+
+export async function* gossipFigures(size: number, options: Options): AsyncGenerator<string> {
+  const sim = new SimGossip({ seed: options.seed, loss: options.loss / 100, secret: 'a secret' });
+  await sim.grow(size, 10 * MINUTE_MS);
+  yield `started one after the other, all know each other after ${digits(sim.world.nowMs / 1000)} s`;
+  await sim.run(MINUTE_MS);
+  yield `bytes a member and second, at rest: ${digits(await bytesPerSecond(sim, () => sim.run(MINUTE_MS)))}`;
+  yield* changeFigures(sim, options);
+  yield* alarmFigures(sim, options);
+  for (const count of new Set([Math.ceil(size / 10), size >> 1])) {
+    const { ms, deaths } = await healing(sim, count, 2 * MINUTE_MS);
+    yield `${count} cut off for 2 minutes: maps and member lists are equal ${digits(ms / 1000)} s later, ${deaths} taken for dead on their own side`;
+  }
+  yield `${digits(sim.world.nowMs / MINUTE_MS)} minutes simulated in all`;
+}
+
+async function* changeFigures(sim: SimGossip, { changes }: Options): AsyncGenerator<string> {
+  const { members } = sim;
+  const random = sim.world.random('writers');
+  const [seconds, hops]: [number[], number[]] = [[], []];
+  const bytes = await bytesPerSecond(sim, async () => {
+    const beganMs = sim.world.nowMs;
+    for (let change = 1; change <= changes; change += 1) {
+      const took = await spread(sim, members[random.below(members.length)] as SimMember, `key${change}`, VALUE);
+      seconds.push(took.ms / 1000);
+      hops.push(took.hops);
+      await sim.run(Math.max(0, beganMs + change * 1000 - sim.world.nowMs));
+    }
+  });
+  yield `bytes a member and second, with a change of ${VALUE.length} bytes a second: ${digits(bytes)}`;
+  yield `a change is everywhere after ${spreadText(spreadOf(seconds))} s and ${spreadText(spreadOf(hops), String)} hops`;
+}
+
+async function* alarmFigures(sim: SimGossip, options: Options): AsyncGenerator<string> {
+  const { members } = sim;
+  const slow = members.slice(members.length - Math.round((members.length * options.slow) / 100));
+  const cures = slow.map((member) => member.slowDown(STALL_MS_MAX, RUN_MS_MAX));
+  const alarms = await falseAlarms(sim, slow, options.minutes * MINUTE_MS);
+  const hourly = (count: number): string => `${count} (${Math.round((count * 60) / options.minutes)} an hour)`;
+  yield `with ${slow.length} slow members for ${options.minutes} minutes, in the whole cluster:`;
+  for (const [who, { suspicions, deaths }] of Object.entries(alarms)) {
+    yield `  ${who} members suspected: ${hourly(suspicions)}, taken for dead: ${hourly(deaths)}`;
+  }
+  for (const cure of cures) cure();
+  await sim.run(STALL_MS_MAX);
+  await sim.converge(5 * MINUTE_MS);
+}

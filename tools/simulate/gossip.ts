@@ -1,0 +1,56 @@
+/** `npm run simulate:gossip`: figures of large simulated clusters, or many small ones under random faults. */
+import { MEMBERS_MAX } from '../../src/gossip/limits.ts';
+import { runFaults } from '../../src/testing/gossip/fault-run.ts';
+import { digits } from '../figures.ts';
+import { decimal, runTool, usage, whole, wholes } from '../options.ts';
+import { gossipFigures } from './gossip-figures.ts';
+
+Error.stackTraceLimit = 4; // failed connections are many, and each makes errors
+
+function print(line: string): void {
+  process.stdout.write(`${line}\n`);
+}
+
+async function runSeeds(first: number, count: number, trace: boolean): Promise<number> {
+  const totals = new Map<string, number>();
+  let failed = 0;
+  for (let seed = first; seed < first + count; seed += 1) {
+    const { world, counts } = await runFaults(seed, trace);
+    for (const [kind, times] of counts) totals.set(kind, (totals.get(kind) ?? 0) + times);
+    if (trace) print(world.trace.lines.join('\n'));
+    if (world.breach === null) continue;
+    failed += 1;
+    print(`${world.breach.rule}: ${world.breach.text}\n  npm run simulate:gossip -- --replay ${seed}`);
+  }
+  print([...totals].map(([kind, times]) => `${kind}: ${times}`).join(', '));
+  print(`${count - failed} of ${count} seeds passed`);
+  return failed === 0 ? 0 : 1;
+}
+
+await runTool(
+  {
+    name: 'simulate:gossip',
+    about: 'Measures the gossip in the simulator; with --seeds, checks it under random faults.',
+    notes: 'For example: npm run simulate:gossip -- --members 100 --minutes 60\nExit code 1: a rule was broken.',
+    options: {
+      members: wholes('sizes to measure, with commas', [100, 1000], MEMBERS_MAX),
+      loss: decimal('per cent of packets that are lost', 10, 50, 0),
+      slow: decimal('per cent of members that are slow while false alarms are counted', 5, 100, 0),
+      minutes: decimal('simulated minutes in which false alarms are counted', 10),
+      changes: whole('changes whose spread is timed', 50),
+      seed: whole('the seed of the figures, or the first of --seeds', 1, 0),
+      seeds: whole('run so many seeds with random faults', null),
+      replay: whole('run this seed with random faults, and print what happens', null, 0),
+    },
+  },
+  async ({ members, seeds, replay, ...options }) => {
+    if (replay !== null) return await runSeeds(replay, 1, true);
+    if (seeds !== null) return await runSeeds(options.seed, seeds, false);
+    if (members.includes(1)) throw usage('--members: gossip takes at least 2');
+    for (const size of members) {
+      print(`${size} members (log₂ N = ${digits(Math.log2(size))}), ${options.loss} % loss, seed ${options.seed}`);
+      for await (const line of gossipFigures(size, options)) print(`  ${line}`);
+    }
+    return 0;
+  },
+);
