@@ -13,6 +13,8 @@ const REPEAT_MS = 200;
 /** To one member in one round: well within its socket's buffer. */
 const DATAGRAMS_MAX = 16;
 const STALE_MS = 10_000;
+/** With news of so many members under way, that of others waits for the next repeat: it would cost 300 datagrams a second. */
+const CROWDED = 16;
 
 interface Item {
   readonly addedMs: number;
@@ -49,7 +51,8 @@ export class News {
     const { context, members } = this.#parts;
     if (members.live.length === 0) return;
     this.#repeats.of(subject).delete(subject);
-    this.#queue(this.#first, subject, { addedMs: context.nowMs, bytes: null, sent: 0 });
+    const waits = typeof subject !== 'string' && subject !== members.self && this.#repeats.members.size >= CROWDED;
+    this.#queue(waits ? this.#repeats : this.#first, subject, { addedMs: context.nowMs, bytes: null, sent: 0 });
   }
 
   /** Sends now what has not left yet. */
@@ -74,10 +77,10 @@ export class News {
   }
 
   #send(round: Round): void {
-    const { context, members, datagrams } = this.#parts;
+    const { members, datagrams } = this.#parts;
     const sendsMax = Math.max(8, 4 * Math.ceil(Math.log10(members.live.length + 2)));
     const due = this.#takeDue(round);
-    const targets = context.sample(members.live, FANOUT);
+    const targets = this.#targets(round);
     for (const target of targets) {
       const items = [...due.values()].filter(({ sent }) => sent < sendsMax);
       for (const item of items) item.sent += 1;
@@ -85,6 +88,14 @@ export class News {
     }
     for (const [subject, item] of due)
       if (targets.length > 0 && item.sent < sendsMax) this.#queue(this.#repeats, subject, item);
+  }
+
+  /** Chance alone leaves somebody out of one change in fifteen (99 members, 10 % loss); but everybody is somebody's neighbour. */
+  #targets(round: Round): Member[] {
+    const { context, members } = this.#parts;
+    const drawn = context.sample(members.live, FANOUT);
+    const neighbour = round === this.#repeats ? members.neighbour : undefined;
+    return neighbour === undefined ? drawn : [...new Set([neighbour, ...drawn])].slice(0, FANOUT);
   }
 
   #takeDue(round: Round): Map<Subject, Item> {

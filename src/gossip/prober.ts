@@ -197,17 +197,18 @@ export class Prober {
     return true;
   }
 
-  #judge({ target, sequence, refutation, isAnswered, isUnheard }: Probe): void {
+  #judge({ target, sequence, refutation, ticks, isAnswered, isUnheard }: Probe): void {
     const { context, members, datagrams } = this.#parts;
     if (isAnswered) {
-      this.#score = Math.max(0, this.#score - 1);
+      // An answer that needed the stretch is no reason to shorten it.
+      if (ticks <= 2 * HALF_TICKS) this.#score = Math.max(0, this.#score - 1);
       if (this.#namesakes.delete(target)) this.#tellOfNamesake(target);
       return;
     }
     if (isUnheard) this.doubtSelf();
     if (!isLive(target) || target.refutation !== refutation) return;
     if (target.isReplaced) return members.declare(target, 'dead');
-    members.declare(target, 'suspect');
+    members.declare(target, 'suspect', [context.id]);
     context.counts.suspicions += 1;
     context.listener.suspected?.(target.info());
     datagrams.tell(target, this.#ping(target, sequence));

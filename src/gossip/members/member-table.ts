@@ -37,6 +37,7 @@ export class MemberTable {
   /** Dead, retired or left, in the order in which this member learnt it. */
   readonly #gone = new Set<Member>();
   #addressesLearnt = 0;
+  #neighbour: Member | undefined;
 
   constructor(context: GossipContext, events: MemberEvents) {
     const { name, addresses } = context.settings;
@@ -63,6 +64,14 @@ export class MemberTable {
     return [this.self, ...this.#others.values()];
   }
 
+  /** The next living member on the ring of incarnations (V16). */
+  get neighbour(): Member | undefined {
+    const own = this.self.id;
+    const distance = ({ id }: Member): number => id - own + (id > own ? 0 : 2 ** 53);
+    if (this.live.length > 0) this.#neighbour ??= this.live.reduce((a, b) => (distance(a) < distance(b) ? a : b));
+    return this.#neighbour;
+  }
+
   /** Those that died and may come back. */
   lost(): Member[] {
     return [...this.#gone].filter(({ state }) => state !== 'left');
@@ -79,6 +88,8 @@ export class MemberTable {
   merge(record: MemberRecord, spreads = true): void {
     if (record.id === this.self.id) return this.#refute(record);
     const known = this.#others.get(record.id);
+    if (known !== undefined && this.#isPremature(record, known))
+      return this.merge({ ...record, state: 'suspect', ageMs: 0 });
     const member = known ?? this.#add(record);
     if (member === null) return;
     const order = known === undefined ? 1 : compare(record, known);
@@ -92,13 +103,15 @@ export class MemberTable {
   mergeList(records: readonly MemberRecord[], spreads: boolean): void {
     for (const record of records) {
       const isHearsay = (record.state === 'dead' || record.state === 'retired') && this.isLive(record.id);
-      this.merge(isHearsay ? { ...record, state: 'suspect', ageMs: 0 } : record, spreads || isHearsay);
+      this.merge(
+        isHearsay ? { ...record, state: 'suspect', accusers: NOBODY, ageMs: 0 } : record,
+        spreads || isHearsay,
+      );
     }
   }
 
   /** This member's own finding. */
-  declare(member: Member, state: 'suspect' | 'dead' | 'retired'): void {
-    const accusers = state === 'suspect' ? [this.self.id] : NOBODY;
+  declare(member: Member, state: 'suspect' | 'dead' | 'retired', accusers: readonly number[] = NOBODY): void {
     this.merge({ ...member.record(this.#context.nowMs), state, accusers });
   }
 
@@ -118,7 +131,8 @@ export class MemberTable {
     const { nowMs } = this.#context;
     for (const member of this.#suspects) {
       member.sinceMs = Math.min(nowMs, member.sinceMs + pausedMs);
-      if (nowMs - member.sinceMs >= this.#suspicionMs(member)) this.declare(member, 'dead');
+      if (nowMs - member.sinceMs < this.#suspicionMs(member)) continue;
+      this.declare(member, 'dead', member.accusers.length > 0 ? member.accusers : [this.self.id]);
     }
     this.#announcer.tick();
   }
@@ -137,6 +151,13 @@ export class MemberTable {
       if (living.has(member.name) || (isMajority && nowMs - member.sinceMs >= RETIRE_MS))
         this.declare(member, 'retired');
     }
+  }
+
+  /** A suspicion has run out that this member has hardly heard of: behind a cut, perhaps, where the suspect could not hear it either. */
+  #isPremature({ state, accusers, refutation }: MemberRecord, known: Member): boolean {
+    if (state !== 'dead' || accusers.length === 0 || !isLive(known)) return false;
+    const isSuspected = known.state === 'suspect' && known.refutation === refutation;
+    return !isSuspected || this.#context.nowMs - known.sinceMs < SUSPICION_MS * 0.75;
   }
 
   #suspicionMs({ accusers }: Member): number {
@@ -182,7 +203,7 @@ export class MemberTable {
     member.state = record.state;
     member.refutation = record.refutation;
     member.addresses = record.addresses;
-    member.accusers = record.state === 'suspect' ? record.accusers : NOBODY;
+    member.accusers = record.accusers.length > 0 ? record.accusers : NOBODY;
     member.sinceMs = Math.floor(this.#context.nowMs) - record.ageMs;
     this.sum = plus(this.sum, hashOfMember(member) - hashBefore);
     if (member.state === 'suspect') this.#suspects.add(member);
@@ -190,6 +211,7 @@ export class MemberTable {
     if (isLive(member)) this.#gone.delete(member);
     else this.#gone.add(member);
     if (wasLive === isLive(member)) return;
+    this.#neighbour = undefined;
     if (wasLive) {
       this.live.splice(this.live.indexOf(member), 1);
       this.#announcer.went(member);

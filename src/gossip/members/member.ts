@@ -14,6 +14,7 @@ export interface MemberRecord {
   readonly id: number;
   readonly refutation: number;
   readonly state: State;
+  /** Of a suspicion, and of the death that it ended in. A death without any is certain (V6). */
   readonly accusers: readonly number[];
   /** Since it died or left. */
   readonly ageMs: number;

@@ -10,6 +10,8 @@ export interface Layout<T> {
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+/** Written faster than the encoder is called. */
+const SHORT_ASCII = /^[ -~]{0,64}$/;
 const scratch = new ByteWriter();
 
 export function encode<T>(layout: Layout<T>, value: T): Uint8Array {
@@ -93,8 +95,13 @@ export function bytes(max: number): Layout<Uint8Array> {
 
 export function text(bytesMax: number): Layout<string> {
   const raw = bytes(bytesMax);
+  const length = lengthUpTo(bytesMax);
   return {
-    write: (writer, value) => raw.write(writer, utf8(value)),
+    write(writer, value) {
+      if (!SHORT_ASCII.test(value)) return raw.write(writer, utf8(value));
+      length.write(writer, value.length);
+      for (let at = 0; at < value.length; at += 1) writer.u8(value.charCodeAt(at));
+    },
     read(reader) {
       const read = raw.read(reader);
       // For short ASCII a call of the decoder costs several times as much.

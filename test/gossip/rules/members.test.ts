@@ -84,6 +84,15 @@ test('V7: a member that was cut off and holds all others dead convinces nobody',
   t.deepEqual(told(/m[1-4]: m[1-4] dead/), []);
 });
 
+test('V7: a cut that heals just as a suspicion runs out brings no death to the other side', async (t) => {
+  const { sim, e, told } = await scene(6);
+  const heal = sim.cut([e]);
+  t.true(await sim.run(MINUTE, () => told(/m5: .* dead/).length > 0));
+  heal();
+  await sim.run(30_000);
+  t.deepEqual(told(/m[^5]: m[^5] dead/), []);
+});
+
 test('V7: a member whose UDP is blocked stays alive, keeps up by TCP and logs it', async (t) => {
   const { sim, all, a, d, told } = await scene(4);
   sim.cut([d], 'udp');

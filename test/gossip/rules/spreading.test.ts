@@ -31,6 +31,21 @@ test('V16: at 10 % loss a change reaches 32 members within 2·log₂ N hops, and
   t.true((await bytesPerSecond(sim, () => sim.run(10_000))) < 1000);
 });
 
+test('V16: each member is sent every repeat of some other, so that chance leaves nobody out', async (t) => {
+  const { sim, all, a } = await scene(12);
+  const sent = tapped(sim);
+  const values = ['first', 'second', 'third', 'fourth'];
+  for (const value of values) {
+    a.set('k', value);
+    await sim.run(1000);
+  }
+  const repeats = (sender: string, receiver: string): boolean =>
+    values.every(
+      (value) => carrying(sent, value).filter(({ from, to }) => from === sender && to === receiver).length >= 2,
+    );
+  t.true(all.every((receiver) => all.some((sender) => repeats(sender.address, receiver.address))));
+});
+
 test('V16: each member fetches a large value once, and most not from its writer', async (t) => {
   const { sim, all, a } = await scene(16);
   const before = a.gossip.counts.bytesSent;
