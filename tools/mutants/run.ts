@@ -23,7 +23,10 @@ function print(line: string): void {
 }
 
 function choose(mutants: readonly Mutant[], only: string | null): readonly Mutant[] {
-  const chosen = mutants.filter(({ breaks, rule }) => only === null || breaks.includes(only) || rule === only);
+  const chosen = mutants.filter(
+    ({ breaks, rule, how }) =>
+      only === null || breaks.includes(only) || rule === only || (only.includes('/') && how.startsWith(only)),
+  );
   if (chosen.length === 0) throw usage(`--only: no mutant, and no rule, is called '${only}'`);
   return chosen;
 }
@@ -68,7 +71,7 @@ await runTool(
     about: 'Breaks the rules one by one, each in a copy of the source; every one must be noticed.',
     notes: 'For example: npm run mutants -- --only R5',
     options: {
-      only: text('the mutants of this rule, or whose name contains this', null),
+      only: text('the mutants of this rule, or whose name contains this, or of the tests at this path', null),
       seeds: whole('seeds at most, where it is not as the mutant says', null),
       seconds: decimal('virtual seconds of a seed, where they are not 30, or 20 of Raft alone', null),
       jobs: whole('mutants tried at a time', 1),

@@ -1,7 +1,4 @@
-/**
- * What a last-writer-wins map may show, judged by the writes made and the changes told. Every value is written once. Stamps are known
- * by their milliseconds, so of two writes in one millisecond either may win, but the loser never returns.
- */
+/** What a last-writer-wins map may show, judged by the writes made and the changes told. Every value is written once. */
 import type { Change } from '../../gossip/ports.ts';
 import type { World } from '../world.ts';
 import { type SimMember, textOf, type Watcher } from './sim-member.ts';
@@ -11,7 +8,7 @@ const DELETION_KEPT_MS = 3_500_000;
 
 interface Write {
   readonly value: string | undefined;
-  readonly stampMs: number;
+  readonly stamp: bigint;
   readonly madeAtMs: number;
   readonly shownBy: Set<SimMember>;
 }
@@ -40,8 +37,8 @@ export class MapModel implements Watcher {
     if (writes === undefined) return;
     const value = textOf(change);
     if (this.#isWriting)
-      writes.push({ value, stampMs: change.timeMs, madeAtMs: this.#world.nowMs, shownBy: new Set() });
-    const write = writes.findLast((one) => one.value === value && one.stampMs === change.timeMs);
+      writes.push({ value, stamp: stampOf(change), madeAtMs: this.#world.nowMs, shownBy: new Set() });
+    const write = writes.findLast((one) => one.value === value && one.stamp === stampOf(change));
     const rule = this.#broken(at, writes, value, write);
     if (rule !== null)
       this.#world.fail(rule, `${at.name} shows ${change.key} = ${value?.slice(0, 12)} of ${change.timeMs}`);
@@ -59,9 +56,9 @@ export class MapModel implements Watcher {
   /** The writes that nothing beats which one of these members has shown. */
   #possible(writes: readonly Write[], members: readonly SimMember[]): Write[] {
     const keptSinceMs = this.#world.nowMs - DELETION_KEPT_MS;
-    const forgottenMs = newestMs(writes.filter(({ value, madeAtMs }) => value === undefined && madeAtMs < keptSinceMs));
-    const shownMs = newestMs(writes.filter(({ shownBy }) => members.some((member) => shownBy.has(member))));
-    return writes.filter(({ stampMs }) => stampMs >= shownMs || shownMs <= forgottenMs);
+    const forgotten = newestOf(writes.filter(({ value, madeAtMs }) => value === undefined && madeAtMs < keptSinceMs));
+    const shown = newestOf(writes.filter(({ shownBy }) => members.some((member) => shownBy.has(member))));
+    return writes.filter(({ stamp }) => stamp >= shown || shown <= forgotten);
   }
 
   /** When all has healed, each key holds the last write that reached a survivor. */
@@ -76,6 +73,10 @@ export class MapModel implements Watcher {
   }
 }
 
-function newestMs(writes: readonly Write[]): number {
-  return writes.reduce((newest, { stampMs }) => Math.max(newest, stampMs), 0);
+function newestOf(writes: readonly Write[]): bigint {
+  return writes.reduce((newest, { stamp }) => (stamp > newest ? stamp : newest), 0n);
+}
+
+function stampOf({ timeMs, counter, writer }: Change): bigint {
+  return (BigInt(timeMs) << 80n) + (BigInt(counter) << 64n) + BigInt(writer);
 }

@@ -139,8 +139,8 @@ export function disagreement(members: readonly SimMember[]): string | null {
 
 function valuesOf({ gossip }: SimMember): Set<string> {
   const values = new Set<string>();
-  for (const { key, value, origin, timeMs } of gossip.values()) {
-    values.add(`${key} by ${origin} at ${timeMs} (hash ${value && hashBytes(value, 0, value.length)})`);
+  for (const { key, value, origin, timeMs, counter } of gossip.values()) {
+    values.add(`${key} by ${origin} at ${timeMs}.${counter} (hash ${value && hashBytes(value, 0, value.length)})`);
   }
   return values;
 }

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { carrying, DAY, HOUR, logOf, MINUTE, scene, sleep, tapped, valuesOf } from './scene.ts';
+import { carrying, DAY, HOUR, logOf, MINUTE, scene, sleep, tapped, valuesOf, YEAR } from './scene.ts';
 
 test('V14: news that waited in a socket for hours does not bring back what was deleted', async (t) => {
   const { sim, all, a, b, told } = await scene(3);
@@ -88,29 +88,57 @@ test('V15: a member that was away for days brings back nothing deleted, even to 
   t.is(told(/m3: .* = null/).length, 2);
 });
 
-test('V15: within its hour a deletion beats an older write that it has never met', async (t) => {
+test('V15: while a member is missing, a deletion of hours ago beats an older write that it has never met', async (t) => {
   const { sim, all, a, c } = await scene(3);
   const heal = sim.cut([c]);
   c.set('k', 'older');
   await sim.run(1000);
   a.set('k', null);
-  await sleep(sim, 55 * MINUTE);
+  await sim.run(MINUTE);
+  await sleep(sim, 23 * HOUR);
   heal();
   await sim.converge();
   t.deepEqual(valuesOf(all, 'k'), [undefined]);
 });
 
-test('V15: a deletion is kept for days while the value that it beat lies beyond a gap', async (t) => {
-  const { sim, all, a, b } = await scene(2);
-  b.set('k', 'never news');
-  b.set('k', 'doomed');
-  t.true(await sim.run(100, () => a.get('k') === 'doomed'));
+test('V15: a deletion is kept for days, also by newcomers, while the value that it beat lies beyond a gap', async (t) => {
+  const { sim, a, b, c } = await scene(3);
+  c.set('k', 'never news');
+  c.set('k', 'doomed');
+  await sim.run(1000);
+  c.kill();
   const heal = sim.cut([b]);
   a.set('k', null);
+  const heir = sim.start();
+  await sim.run(MINUTE);
   await sleep(sim, 3 * DAY);
+  await sim.finish(a.end());
+  heal();
+  b.gossip.join(heir.address);
+  await sim.converge();
+  t.deepEqual(valuesOf([b, heir], 'k'), [undefined]);
+});
+
+test('V15: a key that was stamped a year ahead, and deleted days ago, can be written again', async (t) => {
+  const { sim, all, a, c } = await scene(4);
+  const ahead = sim.start({ join: [], clockOffsetMs: YEAR });
+  const witness = sim.start({ join: [ahead.address], clockOffsetMs: YEAR });
+  await sim.run(500);
+  witness.kill();
+  ahead.set('k', 'ahead');
+  ahead.gossip.join(a.address);
+  await sim.run(500);
+  ahead.kill();
+  await sim.run(MINUTE);
+  t.true((c.gossip.get('k')?.timeMs ?? 0) > a.gossip.nowMs() + YEAR - DAY);
+  const heal = sim.cut([c]);
+  a.set('k', null);
+  await sim.run(MINUTE);
+  await sleep(sim, 2 * DAY);
+  a.set('k', 'new');
   heal();
   await sim.converge();
-  t.deepEqual(valuesOf(all, 'k'), [undefined]);
+  t.deepEqual(valuesOf(all, 'k'), ['new']);
 });
 
 test('V15: exchanges that break off lose nothing', async (t) => {

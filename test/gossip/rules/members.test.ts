@@ -84,6 +84,16 @@ test('V7: a member that was cut off and holds all others dead convinces nobody',
   t.deepEqual(told(/m[1-4]: m[1-4] dead/), []);
 });
 
+test('V7: nor does a majority convince the members that it has retired of each other', async (t) => {
+  const { sim, d, e, told } = await scene(5);
+  const heal = sim.cut([d, e]);
+  await sim.run(MINUTE);
+  await sleep(sim, 10 * MINUTE);
+  heal();
+  await sim.converge();
+  t.deepEqual(told(/m[45]: m[45] dead/), []);
+});
+
 test('V7: a cut that heals just as a suspicion runs out brings no death to the other side', async (t) => {
   const { sim, e, told } = await scene(6);
   const heal = sim.cut([e]);
@@ -153,6 +163,27 @@ test("V8: a member's own pause does not count against its suspects", async (t) =
   t.deepEqual(told(/dead/), []);
 });
 
+test('V8: a member that stalls all the time still finds the dead', async (t) => {
+  const { sim, a, b } = await scene(2);
+  for (let stall = 0; stall < 40; stall += 1) {
+    if (stall === 5) b.kill();
+    a.pause(600);
+    await sim.run(1500);
+  }
+  t.is(a.stateOf(b), 'dead');
+});
+
+test('V9: a balanced join address that first leads to the caller itself is called again', async (t) => {
+  const { sim, a } = await scene(2);
+  const balanced = '10.9.9.9:8000';
+  const added = sim.start({ join: [balanced] });
+  sim.network.listen(balanced, added.process, (channel) => added.gossip.accept(channel));
+  await sim.run(1000);
+  sim.network.listen(balanced, a.process, (channel) => a.gossip.accept(channel));
+  await sim.run(MINUTE);
+  t.is(a.stateOf(added), 'alive');
+});
+
 test('V9: halves that hold each other dead meet again, though their join address is gone', async (t) => {
   const { sim, a, b, c, d } = await scene(5);
   a.kill();
@@ -207,6 +238,17 @@ test('V11: a rolling restart brings no suspicion and no death, and keeps the las
   }
   t.deepEqual(told(/suspected|dead/), []);
   t.is(sim.members[0]?.gossip.size.keys, 5);
+});
+
+test('V11: members that end together hand their writes to the one that stays', async (t) => {
+  for (const seed of [1, 2, 3, 4]) {
+    const { sim, all, a } = await scene(5, { seed });
+    const ending = all.slice(1);
+    for (const member of ending) member.set(member.name, 'v'.repeat(5000));
+    sim.cut([a], 'udp');
+    await sim.finish(Promise.all(ending.map((member) => member.end())));
+    t.is(a.gossip.size.keys, 4);
+  }
 });
 
 test('V11: a member that is cut off ends all the same, logs what it could not hand over, and falls silent', async (t) => {

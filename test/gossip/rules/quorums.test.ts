@@ -55,6 +55,25 @@ test('V20: a new member does not say that there is nothing before its first exch
   t.deepEqual(await sim.finish(Promise.all([a.quorumGet(key, 1, 1), added.quorumGet(key, 1, 1)])), ['v', 'v']);
 });
 
+for (const isCut of [false, true]) {
+  test(`V20: newcomers that meet each other first do not answer for the cluster${isCut ? ' that they cannot reach' : ''}`, async (t) => {
+    for (const seed of [1, 2, 3, 4, 5]) {
+      const { sim, all, a } = await scene(3, { seed });
+      await sim.finish(a.quorumSet('k', 'v', 3, 3));
+      if (isCut) sim.cut(all);
+      const added = all.map(() => sim.start({ join: [] }));
+      sim.names.set(
+        'all.test',
+        sim.members.map(({ address }) => address),
+      );
+      for (const { gossip } of added) gossip.join('all.test');
+      if (isCut) await sim.run(5000);
+      const reads = added.map((member) => member.quorumGet('k', 3, 2).catch(({ code }) => code));
+      t.deepEqual(new Set(await sim.finish(Promise.all(reads))), new Set([isCut ? 'KV_NO_QUORUM' : 'v']));
+    }
+  });
+}
+
 test('V21: the later of two sets wins, though its clock is behind and no news has reached it', async (t) => {
   const { sim, a } = await scene(2);
   const behind = sim.start({ clockOffsetMs: -80 });
@@ -90,6 +109,31 @@ test('V21: read repair does not undo a deletion that is no longer kept', async (
   t.deepEqual([a.gossip.size.bytes, b.gossip.size.bytes, c.get('k')], [0, 0, 'doomed']);
   t.is(await sim.finish(c.quorumGet('k', 3, 2)), undefined);
   t.deepEqual(valuesOf([a, b], 'k'), [undefined]);
+});
+
+test('V21: nor does it where one member has forgotten the deletion and another still keeps it', async (t) => {
+  const { sim, a: forgetful, b: stale } = await scene(2);
+  const keeper = sim.start({ clockRate: 0.99 });
+  await sim.converge();
+  await sim.finish(keeper.quorumSet('k', 'doomed', 3, 3));
+  const heal = sim.cut([stale]);
+  keeper.set('k', null);
+  await sim.run(1500);
+  for (const member of sim.members) member.pause(HOUR);
+  await sim.run(HOUR + 50);
+  heal();
+  await sim.finish(stale.quorumGet('opens the connections', 3, 3));
+  t.deepEqual(
+    [forgetful.gossip.last('k'), keeper.gossip.last('k')?.value, stale.get('k')],
+    [undefined, null, 'doomed'],
+  );
+  // The forgetful one answers the read, the keeper the repair.
+  keeper.pause(100);
+  const { bytesSent } = forgetful.gossip.counts;
+  const read = stale.quorumGet('k', 3, 2);
+  await sim.run(50, () => forgetful.gossip.counts.bytesSent > bytesSent);
+  forgetful.pause(500);
+  t.is(await sim.finish(read), undefined);
 });
 
 test('V22: calls fail after 1 s while too few answer, at once when too few are alive, and change nothing', async (t) => {
