@@ -32,6 +32,7 @@ export type { Endpoint } from './client/input/endpoints.ts';
 export type { Fence } from './client/input/fence.ts';
 export type { Key } from './client/input/key-buffer.ts';
 export type { ConvertOptions, FullLockModeName, LockModeName, LockOptions } from './client/input/lock-options.ts';
+export type { NearCacheOptions } from './client/input/near-cache-options.ts';
 export type { ConnectOptions, ReadMode, RenewalMode } from './client/input/options.ts';
 export type {
   DeleteOptions,
@@ -64,4 +65,4 @@ export type {
   StatusAnswer,
   TransferAnswer,
 } from './protocol/cluster-facts.ts';
-export type { ConnectionFacts, SpreadMs, WorkerFacts } from './protocol/node-facts.ts';
+export type { ConnectionFacts, HotKeyFacts, SpreadMs, WorkerFacts } from './protocol/node-facts.ts';

@@ -13,6 +13,7 @@ import { parseStoreUrl, STORE_MISTAKE, type StorePlace } from './durable/store-u
 import { KeyvalError } from './errors.ts';
 import { type HttpOptions, type HttpSettings, httpKinds, httpSettingsOf } from './http/http-options.ts';
 import { addressOf, placeOf } from './node/own-address.ts';
+import { type HotOptions, hotKinds, hotSettingsOf } from './node/popular/hot-options.ts';
 import {
   DEADLOCK_MS_MAX,
   DEFAULT_CLUSTER,
@@ -32,7 +33,7 @@ import {
 } from './node/settings.ts';
 import { type NodeTlsOptions, tlsFilesOf, tlsKinds } from './tls-options.ts';
 
-export interface NodeOptions extends NodeTlsOptions, HttpOptions {
+export interface NodeOptions extends NodeTlsOptions, HttpOptions, HotOptions {
   /** All members, own address included: `host`, `host:port`, `[v6]:port`. None: a cluster of one. */
   readonly peers?: readonly string[];
   /**
@@ -166,6 +167,7 @@ const startNodeTable: OptionTable<NodeOptions> = new OptionTable('startNode', {
   maxLeaseMs: anything,
   deadlockPeriodMs: anything,
   deadlockAfterMs: anything,
+  ...hotKinds,
   maxMemoryBytes: anything,
   maxConnections: anything,
   workerThreads: anything,
@@ -292,6 +294,7 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
       DEADLOCK_MS_MAX,
     ),
     deadlockAfterMs: whole('deadlock-after', options.deadlockAfterMs ?? DEFAULT_DEADLOCK_AFTER_MS, 0, DEADLOCK_MS_MAX),
+    ...hotSettingsOf(options),
     secret,
     memoryBytesMax: whole('max-memory', options.maxMemoryBytes ?? 0, 0, Number.MAX_SAFE_INTEGER),
     connectionsMax: whole('max-connections', options.maxConnections ?? DEFAULT_CONNECTIONS_MAX, 1, CONNECTIONS_MAX),

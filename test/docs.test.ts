@@ -132,10 +132,12 @@ test('every rule that the code cites is in docs/design', (t) => {
     ...below('tools/mutants', '.txt'),
     ...below('test', '.test.ts'),
     'src/ARCHITECTURE.md',
-  ].flatMap((path) => readFileSync(join(root, path), 'utf8').match(/\b[RLH][1-9]\d?\b/g) ?? []);
-  const defined = ['replication', 'locks', 'healing'].map((page) => pages.get(`docs/design/${page}.md`)).join('');
+  ].flatMap((path) => readFileSync(join(root, path), 'utf8').match(/\b[RLHPV][1-9]\d?\b/g) ?? []);
+  const defined = below('docs/design', '.md')
+    .map((page) => pages.get(page))
+    .join('');
   t.deepEqual(
-    [...new Set(cited)].filter((rule) => !defined.includes(`- **${rule}** `)),
+    [...new Set(cited)].filter((rule) => defined.includes(`- **${rule[0]}1** `) && !defined.includes(`- **${rule}** `)),
     [],
   );
   t.true(cited.length > 100);

@@ -50,6 +50,8 @@ test('alone, with nothing said: a cluster of one on this machine', (t) => {
       maxLeaseMs: 60_000,
       deadlockPeriodMs: 1000,
       deadlockAfterMs: 500,
+      hotReads: 1000,
+      hotCopyMs: 1000,
       version: '1.2.3',
     },
     store: null,

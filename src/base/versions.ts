@@ -8,3 +8,5 @@ export const EXPIRE_VERSION = 2;
 export const HEALING_VERSION = 3;
 /** The cluster map names a durable store, and partitions are loaded from it. */
 export const STORE_VERSION = 4;
+/** Primaries lend copies of popular keys. */
+export const COPIES_VERSION = 4;

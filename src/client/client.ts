@@ -15,6 +15,7 @@ import { BulkLoader, type LoadResult } from './bulk/bulk.ts';
 import { checkReplicas, type PartitionCheck } from './bulk/check.ts';
 import { digestOfValue, type ValueDigest } from './bulk/digest.ts';
 import { type ExportedPage, type ExportOptions, exportAll, exportPartition } from './bulk/export.ts';
+import { CachedReads } from './cache/cached-reads.ts';
 import { publishCalls } from './call-channel.ts';
 import { traceCalls } from './call-traces.ts';
 import type { ClientPorts, NodeLink } from './connection/node-link.ts';
@@ -58,6 +59,8 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   readonly #codec: Codec<V>;
   readonly #ports: ClientPorts;
   readonly #dispatcher: Dispatcher;
+  /** Shared with the sessions for other leases, whose writes are this client's own, too. */
+  readonly #cache: CachedReads;
   readonly #bulk: BulkLoader;
   readonly #locks: Locks<V>;
   readonly #keepAlive: KeepAlive;
@@ -70,12 +73,18 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   #closing: Promise<void> | null = null;
 
   /** @internal `connect` makes clients. */
-  constructor(settings: ClientSettings<V>, ports: ClientPorts, flows: Flows = new Flows(ports.random)) {
+  constructor(
+    settings: ClientSettings<V>,
+    ports: ClientPorts,
+    flows: Flows = new Flows(ports.random),
+    cache: CachedReads = new CachedReads(settings, ports),
+  ) {
     super(settings, ports.clock);
     this.#settings = settings;
     this.#usualLock = lockSettings(NO_OPTIONS, settings);
     this.#codec = settings.codec;
     this.#ports = ports;
+    this.#cache = cache;
     this.#dispatcher = new Dispatcher(
       settings.endpoints,
       ports,
@@ -93,13 +102,14 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
         lockWanted: (...wanted) => this.#locks.wanted(...wanted),
         lockBroken: (partition) => this.#locks.doubt([partition]),
       },
+      cache,
     );
     this.#bulk = new BulkLoader(this.#dispatcher);
     this.#flows = flows;
     this.#renewal = this.#renewalBy(ports.renewal);
     this.#locks = new Locks<V>(this.#dispatcher, this, settings.codec, flows, this.#renewal);
     this.#sessions = new LeaseSessions((leaseMs) =>
-      new Client(withLease(settings, leaseMs), ports, flows).on('warning', (error) => this.#warn(error)),
+      new Client(withLease(settings, leaseMs), ports, flows, cache).on('warning', (error) => this.#warn(error)),
     );
     this.#keepAlive = new KeepAlive(this.#dispatcher);
     // Who listens waits for something: the process stays alive for that, as it does for requests and locks.
@@ -153,6 +163,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   /** @internal */
   protected override submit(operation: Operation, signal: AbortSignal | undefined): void {
     if (operation.fence !== null) this.#mustStand(operation.fence);
+    if (operation.isCached && this.#closing === null && !signal?.aborted && this.#cache.begin(operation)) return;
     if (signal !== undefined && !listen(this.#dispatcher, operation, signal)) return;
     this.#dispatcher.submit(operation);
   }
@@ -375,6 +386,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     await Promise.all([leaving, this.#renewal?.close()]);
     this.#deaf?.();
     await this.#dispatcher.close(GOODBYE_MS);
+    this.#cache.clear();
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -22,6 +22,7 @@ import { StaleReads } from './partition/stale-reads.ts';
 import { StrictReads } from './partition/strict-reads.ts';
 import { Leases } from './peers/leases.ts';
 import type { Peer } from './peers/peer.ts';
+import { PopularKeys } from './popular/popular-keys.ts';
 import { CatchUp } from './replication/catch-up.ts';
 import { Followers } from './replication/followers.ts';
 import { HandOvers } from './replication/hand-overs.ts';
@@ -54,6 +55,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   readonly leasedAnswers: LeasedAnswers;
   readonly strictReads: StrictReads;
   readonly staleReads: StaleReads;
+  readonly popularKeys: PopularKeys;
   readonly parked: ParkedRequests;
   /** What time ends, and locks that are lost or wait for each other. */
   readonly clearance: Clearance;
@@ -82,6 +84,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.durability = new Durability(context, this.partitions, this.replicator, this.staleReads, host.transfer);
     this.handOvers = new HandOvers(context, this.#inSync, this.durability);
     this.leasedAnswers = new LeasedAnswers(context, this.leases);
+    this.popularKeys = new PopularKeys(context, this.leasedAnswers);
     this.strictReads = new StrictReads(context, host.handleAgain);
     this.parked = new ParkedRequests(context, host.handleAgain);
     this.clearance = new Clearance(context);
@@ -212,7 +215,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     let bytes = this.largeWrites.bytes + this.catchUp.bytes + this.parked.bytes + this.strictReads.bytes;
     for (const { uploads } of this.#context.peers) bytes += uploads.bytes;
     for (const replica of this.#context.replicas) bytes += replica?.namedBytes ?? 0;
-    return bytes + this.durability.bytes;
+    return bytes + this.durability.bytes + this.popularKeys.bytes;
   }
 
   // ---- time
@@ -246,6 +249,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.catchUp.tick();
     this.largeWrites.tick();
     this.strictReads.tick();
+    this.popularKeys.tick();
     this.deadlocks.tick();
     this.durability.tick();
     if (this.parked.size > 0 || this.replicator.pending) ports.turn.wake();

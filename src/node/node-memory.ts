@@ -60,8 +60,8 @@ export class NodeMemory {
   }
 
   /**
-   * The same for what a snapshot sets aside. It may not take the last of it: when memory runs short, an export or a digest is
-   * given up before a write is refused.
+   * The same for what a snapshot sets aside, and for copies of popular keys. They may not take the last of it: when memory runs
+   * short, they are given up before a write is refused.
    */
   reserveForSnapshot(bytes: number): boolean {
     return this.hasRoom(bytes + this.#bytesMax * LEFT_TO_WRITES_SHARE) && this.reserve(bytes);

@@ -3,6 +3,7 @@ import type { JoinSource } from '../base/join-source.ts';
 import type { LossPolicy } from '../cluster/cluster-map.ts';
 import type { OwnOptions } from '../cluster/silence.ts';
 import { LEASE_MS_MAX, PROTOCOL_VERSION } from '../protocol/limits.ts';
+import { type HotOptions, usualHotSettings } from './popular/hot-options.ts';
 
 /** What becomes of partitions that nobody holds any more: they wait for an operator, or begin anew and empty. */
 export type OnLoss = LossPolicy;
@@ -10,7 +11,7 @@ export type OnLoss = LossPolicy;
 /** How reads are served that do not say it: confirmed by a majority, or under the primary's lease. */
 export type Reads = 'strict' | 'lease';
 
-export interface NodeSettings {
+export interface NodeSettings extends Required<HotOptions> {
   readonly cluster: string;
   /** Own address, as the others know it: `host:port`. */
   readonly address: string;
@@ -88,8 +89,10 @@ export const usualSettings: Pick<
   | 'maxLeaseMs'
   | 'deadlockPeriodMs'
   | 'deadlockAfterMs'
+  | keyof HotOptions
   | 'own'
 > = {
+  ...usualHotSettings,
   minInSync: DEFAULT_MIN_IN_SYNC,
   isNew: true,
   onLoss: 'stop',

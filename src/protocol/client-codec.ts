@@ -22,6 +22,19 @@ export const ReadsFlag = {
   stale: 0x30,
 } as const;
 
+/** Further flags of a GETK that says `lease`. */
+export const CacheFlag = {
+  /** A copy may answer (P1). */
+  cached: 0x04,
+  /** With `cached`: the caller asks for a copy of its own. */
+  keeps: 0x08,
+} as const;
+export const CACHED_READ: number = ReadsFlag.lease | CacheFlag.cached;
+
+export function isCachedRead(flags: number): boolean {
+  return (flags & (ReadsFlag.mask | CacheFlag.cached)) === CACHED_READ;
+}
+
 export const READ_FLAGS = 4;
 export const READ_KEY_LENGTH = 5;
 export const READ_KEY = 7;

@@ -65,3 +65,15 @@ export interface StoreFacts {
   /** What is wrong; null: nothing. */
   readonly failure: string | null;
 }
+
+/** A popular key at one node. */
+export interface HotKeyFacts {
+  /** For people: cut when it is long, and without control characters. */
+  readonly key: string;
+  readonly role: 'primary' | 'copy';
+  /** What this node served in the last second. The primary estimates it, and says 0 below a tenth of --hot-reads. */
+  readonly readsPerSecond: number;
+  /** Other nodes and near caches that this node has lent it to. */
+  readonly nodes: number;
+  readonly clients: number;
+}

@@ -101,6 +101,11 @@ export const DLKV = 0x444c4b56;
 // The durable store
 export const STOR = 0x53544f52;
 
+// Copies of popular keys; COPY also goes to clients
+export const LEND = 0x4c454e44;
+export const BORW = 0x424f5257;
+export const COPY = 0x434f5059;
+
 // On a liveness link
 export const STLL = 0x53544c4c;
 

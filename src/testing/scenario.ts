@@ -142,10 +142,10 @@ class Scenario {
     this.#seconds = options.seconds ?? SECONDS;
     this.#untilMs = (options.untilSeconds ?? this.#seconds) * 1000;
     this.#drill = options.drill === undefined ? null : DRILLS[options.drill];
-    const chosen = this.#settings(options.nodes);
+    this.#loadSettings = LOADS[options.load ?? 'all'](this.#world.random('load'));
+    const chosen = { ...this.#settings(options.nodes), hot: this.#loadSettings.hot };
     const settings = options.store === undefined ? chosen : withStore(chosen, options.store);
     const isOfLocks = options.load === 'locks';
-    this.#loadSettings = LOADS[options.load ?? 'all'](this.#world.random('load'));
     this.faults = options.faults ?? this.#plan(settings, options.kinds ?? this.#drill?.kinds ?? triedKinds, isOfLocks);
     this.#cluster = new SimCluster(this.#world, settings, {
       started: (seat, node) => {

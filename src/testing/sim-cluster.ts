@@ -201,6 +201,7 @@ export class SimCluster {
     const settings = {
       ...usualSettings,
       ...clusterMap,
+      ...this.settings.hot,
       own: { ...clusterMap.own, protocolVersion, onLoss },
       cluster,
       address: seat.address,

@@ -6,7 +6,9 @@
  */
 
 import type { Prng } from '../base/prng.ts';
+import type { NearCacheSettings } from '../client/input/near-cache-options.ts';
 import type { StoreChoice } from '../cluster/map-store.ts';
+import type { HotOptions } from '../node/popular/hot-options.ts';
 import type { NodeSettings } from '../node/settings.ts';
 import { PROTOCOL_VERSION } from '../protocol/limits.ts';
 import type { NetworkOptions } from './sim-network.ts';
@@ -33,6 +35,8 @@ export interface ClusterSettings {
   readonly zones?: readonly string[];
   /** What every node is started with; absent: no store. */
   readonly store?: StoreChoice;
+  /** Absent: as usual. */
+  readonly hot?: HotOptions | undefined;
   /** What concerns the cluster map; it counts where there is one (dynamic.ts). */
   readonly clusterMap: Pick<
     NodeSettings,
@@ -58,6 +62,9 @@ export interface LoadSettings {
   /** Times to live lie around this. */
   readonly ttlMs: number;
   readonly largeBytes: number;
+  /** With these options of the nodes, each client makes cached reads beside its flows; every other one has the near cache. */
+  readonly hot?: Required<HotOptions>;
+  readonly nearCache?: NearCacheSettings;
 }
 
 const actions = [
@@ -189,19 +196,30 @@ function loadSettings(random: Prng): LoadSettings {
   };
 }
 
-/** What clients are to do: everything, or hardly anything but locks, many of them, in short sections, or but large values. */
-export type LoadKind = 'all' | 'locks' | 'large';
+/** What clients are to do: everything, or hardly anything but locks, many of them, in short sections, or but large values, or popular keys. */
+export type LoadKind = 'all' | 'locks' | 'large' | 'popular';
 
 export const LOADS: Readonly<Record<LoadKind, (random: Prng) => LoadSettings>> = {
   all: loadSettings,
   locks: lockLoad,
   large: largeLoad,
+  popular: popularLoad,
 };
 
 const NO_WEIGHTS: Readonly<Record<Action, number>> = Object.fromEntries(actions.map((action) => [action, 0])) as Record<
   Action,
   number
 >;
+
+function popularLoad(random: Prng): LoadSettings {
+  return {
+    ...loadSettings(random),
+    keys: 2,
+    largeBytes: 70_000,
+    hot: { hotReads: pick(random, [5, 20]), hotCopyMs: pick(random, [200, 1000, 1000, 3000]) },
+    nearCache: { keys: pick(random, [2, 100]), maxAgeMs: pick(random, [300, 10_000]) },
+  };
+}
 
 function largeLoad(random: Prng): LoadSettings {
   return { ...loadSettings(random), thinkMs: 20, weights: { ...NO_WEIGHTS, get: 1, put: 1, large: 20 } };

@@ -4,6 +4,8 @@
  */
 import type { Prng } from '../base/prng.ts';
 import type { Client } from '../client/client.ts';
+import type { NearCacheSettings } from '../client/input/near-cache-options.ts';
+import { CachedReader } from './cached-reader.ts';
 import type { Counters } from './counters.ts';
 import { Flow } from './flow.ts';
 import { KeyNames } from './key-names.ts';
@@ -66,7 +68,13 @@ export class Workload {
 
   #newClient(index: number): SimClient {
     const { leaseMs, timeoutMs } = this.settings;
-    return this.cluster.addClient({ leaseMs, timeoutMs, connectTimeoutMs: 2000 }, index);
+    const nearCache = this.nearCacheOf(index);
+    const cache = nearCache === null ? {} : ({ nearCache, reads: 'lease' } as const);
+    return this.cluster.addClient({ leaseMs, timeoutMs, connectTimeoutMs: 2000, ...cache }, index);
+  }
+
+  nearCacheOf(index: number): NearCacheSettings | null {
+    return index % 2 === 0 ? null : (this.settings.nearCache ?? null);
   }
 
   /** Client `index` has crashed; another takes its place. */
@@ -79,9 +87,10 @@ export class Workload {
   }
 
   #begin(client: SimClient): void {
-    const { flowsPerClient, weights } = this.settings;
+    const { flowsPerClient, weights, hot } = this.settings;
     for (let flow = 1; flow <= flowsPerClient; flow += 1)
       this.#run(client, `${flow}`, (name, luck) => new Flow(this, client, name, luck));
+    if (hot !== undefined) this.#run(client, 'cached', (name, luck) => new CachedReader(this, client, name, luck));
     if (weights.scan > 0) this.#run(client, 'scans', (name, luck) => new LastingScans(this, client, name, luck));
   }
 

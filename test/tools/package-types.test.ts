@@ -17,7 +17,7 @@ test('they name nothing internal, no rule of the design, and no module of Node.j
   const types = files.filter((file) => file.startsWith('.dist/types/'));
   t.is(types.filter((file) => !file.includes('/shared')).length, 8);
   const text = types.map((file) => readFileSync(join(root, file), 'utf8')).join('');
-  t.deepEqual(text.match(/@internal|^ +protected .*|.*'node:.*|.*\bDispatcher\b.*|.*\b[RLHSV]\d{1,2}\b.*/gm), null);
+  t.deepEqual(text.match(/@internal|^ +protected .*|.*'node:.*|.*\bDispatcher\b.*|.*\b[RLHSPV]\d{1,2}\b.*/gm), null);
 });
 
 const program = `

@@ -21,6 +21,8 @@ const SHRINK_SECONDS_MAX = 3600;
 /** Where nobody says otherwise, each fifth seed is a drill: these by turns. */
 const SEEDS_PER_DRILL = 5;
 const USUAL_DRILLS: readonly DrillKind[] = ['upgrade', 'replace', 'zones', 'replace', 'zones'];
+/** And this one of so many has popular keys. */
+const POPULAR = { seed: 8, of: 10 } as const;
 
 const STORES = {
   'local-behind': { kind: 'local', mode: 'behind' },
@@ -86,7 +88,7 @@ function runOptions(seed: number, options: Options): RunOptions {
   return {
     seed,
     seconds,
-    load,
+    load: load === 'all' && drill === null && seed % POPULAR.of === POPULAR.seed ? 'popular' : load,
     ...(nodes === null ? {} : { nodes }),
     ...(drill === null ? {} : { drill }),
     ...(store === null ? {} : { store: STORES[store] }),
@@ -149,8 +151,8 @@ await runTool<Options>(
       seconds: whole('virtual seconds under faults', 60),
       nodes: whole('nodes of each cluster; without it the seed decides', null),
       load: oneOf(
-        'what clients do: everything, hardly anything but locks, or large values',
-        ['all', 'locks', 'large'],
+        'what clients do: everything (in each tenth seed with popular keys), hardly anything but locks, large values, or popular keys',
+        ['all', 'locks', 'large', 'popular'],
         'all',
       ),
       drill: oneOf(

@@ -4,10 +4,12 @@ import { type Client, KeyvalError } from '../../src/index.ts';
 const KEYS = 20;
 const TTL_MS = 3_600_000;
 
-/** Gives those that were not answered so: `done`, or the code of an error. Keys lie at all nodes. */
+/** Gives those that were not answered so: `done`, or the code of an error. Keys lie at all nodes. Cached reads work at any version. */
 export async function answeredOtherwise(client: Client, expected: string): Promise<string[]> {
   const keys = Array.from({ length: KEYS }, (_, index) => `new:${index}`);
   await Promise.all(keys.map((key) => client.put(key, '1')));
+  const cached = await client.getMany(keys, { reads: 'cached' });
+  if (cached.some((value) => value !== '1')) return [`cached reads: ${cached}`];
   const calls = keys.flatMap((key) => [
     outcomeOf(`expire ${key}`, client.expire(key, TTL_MS)),
     outcomeOf(`incr ${key}`, client.incr(key, 1, { ttlMs: TTL_MS })),

@@ -11,7 +11,7 @@ import { bytesField, type Document, documentText, formatOf } from '../shared/out
 import { print } from '../shared/streams.ts';
 import { usage } from '../shared/values.ts';
 
-const READ_MODES: readonly ReadMode[] = ['strict', 'lease', 'stale'];
+const READ_MODES: readonly ReadMode[] = ['strict', 'lease', 'cached', 'stale'];
 const LINE_END = Buffer.from('\n');
 
 export const get: Command = {
@@ -25,7 +25,7 @@ export const get: Command = {
     ...keyOptions,
     raw: flag('print the bytes of the value and nothing else, no line end'),
     reads: valued(
-      'how fresh it must be: strict, lease, or stale, which any copy answers [default: as the nodes were told]',
+      'how fresh it must be: strict, lease, cached (as old as --hot-copy at most), or stale, which any replica answers [default: as the nodes were told]',
     ),
   },
   examples: [
@@ -66,6 +66,6 @@ interface Found extends Entry<Uint8Array> {
 }
 
 function documentOf({ key, value, revision, ttlMs, staleMs }: Found, reads?: ReadMode): Document {
-  const age = reads === 'stale' ? { staleMs: Number.isFinite(staleMs) ? staleMs : null } : {};
+  const age = reads === 'stale' || reads === 'cached' ? { staleMs: Number.isFinite(staleMs) ? staleMs : null } : {};
   return { ...keyField(key), ...bytesField('value', value), revision: `${revision}`, ttlMs, ...age };
 }

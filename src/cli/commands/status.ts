@@ -3,8 +3,10 @@ import type { ClusterStatus, NodeFacts, NodeStatus } from '../../client/admin/cl
 import { ExitCode } from '../../errors.ts';
 import type { StatusAnswer } from '../../protocol/cluster-facts.ts';
 import type { SpreadMs } from '../../protocol/node-facts.ts';
+import { hotRows, hotText } from '../cluster/hot-keys.ts';
 import { bestView, canLoseText, NO_COMMANDER } from '../cluster/status.ts';
 import type { Command } from '../shared/command.ts';
+import { flag } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { type Document, formatOf, printResults } from '../shared/output.ts';
 import { bytesText, fittedTable, spanText } from '../shared/table.ts';
@@ -17,10 +19,11 @@ export const status: Command = {
   summary: 'show every node: state, keys, locks, sessions, memory, partitions',
   details:
     'Exit code 0 when every partition takes writes, otherwise 5. Keys, locks and sessions are counted at the primary.',
-  options: {},
+  options: { hot: flag('show the popular keys instead: their reads a second, and who holds copies') },
   examples: [
     ['keyval status', 'a table for people'],
     ['keyval status --output json', 'everything the nodes tell'],
+    ['keyval status --hot', 'the keys that are read most'],
   ],
   async run({ values }) {
     const format = formatOf(values);
@@ -29,8 +32,14 @@ export const status: Command = {
     const partitions = partitionsOf(found);
     const keptIn = 'memory';
     const document = { cluster: found.cluster, ...standing(best), nodes: found.nodes, partitions, keptIn };
-    const text = statusText(found, best);
-    await printResults(format, { document, lines: found.nodes.map((node) => ({ ...node })), text });
+    if (values.flag('hot')) {
+      const hot = hotRows(found).map((row) => ({ ...row }));
+      const text = [hotText(hot), ...found.nodes.flatMap((node) => problemOf(node) ?? [])].join('\n');
+      await printResults(format, { document: { cluster: found.cluster, hot }, lines: hot, text });
+    } else {
+      const text = statusText(found, best);
+      await printResults(format, { document, lines: found.nodes.map((node) => ({ ...node })), text });
+    }
     return partitions.serving === partitions.total ? ExitCode.ok : ExitCode.noQuorum;
   },
 };

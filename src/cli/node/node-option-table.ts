@@ -1,7 +1,9 @@
 /** The options of `keyval-node`: the one table from which command line, variables, file, help and completion derive. */
+
 import { DEFAULT_PORT } from '../../base/address.ts';
 import { SLOTS } from '../../base/hash-slot.ts';
 import type { NodeOptions } from '../../index.ts';
+import { HOT_READS_MAX, usualHotSettings } from '../../node/popular/hot-options.ts';
 import {
   DEFAULT_CLUSTER,
   DEFAULT_CONNECTIONS_MAX,
@@ -262,6 +264,23 @@ export const nodeOptionTable: readonly NodeOption[] = [
     standard: DEFAULT_DEADLOCK_AFTER_MS,
     standardText: '500ms',
     describe: 'how long a wait for a lock must have lasted to be part of a deadlock',
+  },
+  {
+    name: 'hot-reads',
+    field: 'hotReads',
+    environment: 'KEYVAL_HOT_READS',
+    kind: whole(0, HOT_READS_MAX),
+    standard: usualHotSettings.hotReads,
+    describe: 'reads a second above which a key is popular, 0 for never',
+  },
+  {
+    name: 'hot-copy',
+    field: 'hotCopyMs',
+    environment: 'KEYVAL_HOT_COPY',
+    kind: time(0),
+    standard: usualHotSettings.hotCopyMs,
+    standardText: '1s',
+    describe: 'how old a cached read may be, 50ms to 60s, 0 for no copies',
   },
   {
     name: 'max-memory',

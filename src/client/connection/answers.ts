@@ -2,6 +2,7 @@
 import { readBigU64, readI32, readU16, readU32, readU48 } from '../../base/bytes.ts';
 import { KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/client-codec.ts';
+import { copyValueStart } from '../../protocol/copy-codec.ts';
 import { EXPORTED_TEXT } from '../../protocol/export-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { Codec } from '../input/codecs.ts';
@@ -31,8 +32,8 @@ export interface Entry<V> {
   /** Time left to live, null when it does not expire. */
   readonly ttlMs: number | null;
   /**
-   * Of a `stale` read: so many milliseconds ago, at most, this was the latest, seen from the node that answered; Infinity:
-   * it cannot tell. Null: the read promised more.
+   * Of a `stale` or `cached` read: at most so many milliseconds before the call this was the latest; Infinity: the node
+   * cannot tell. Null: the read promised more.
    */
   readonly staleMs: number | null;
 }
@@ -84,6 +85,22 @@ export function readWhole<V>(whole: WholeValue, shape: number, decode: Codec<V>)
   if (shape === Shape.content) return { bytes: whole.value, revision: readBigU64(whole.head, codec.GOT_EPOCH) };
   const value = decode.decode(whole.value, 0, whole.value.length);
   return shape === Shape.value ? value : entryOf(whole.head, 0, value);
+}
+
+/** The same of the COPY in `bytes[start, end)`. Who has kept it says how old it is now, and what its key has left to live. */
+export function readCopy<V>(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  shape: number,
+  decode: Codec<V>,
+  staleMs: number = readU32(bytes, start + codec.GOT_AGE),
+  ttlMs: number = readU48(bytes, start + codec.GOT_TTL),
+): V | Entry<V> | null {
+  if (((bytes[start] as number) & codec.GotFlag.value) === 0) return null;
+  const value = decode.decode(bytes, copyValueStart(bytes, start), end);
+  if (shape === Shape.value) return value;
+  return { value, revision: readBigU64(bytes, start + codec.GOT_EPOCH), ttlMs: ttlMs === 0 ? null : ttlMs, staleMs };
 }
 
 function entryOf<V>(body: Uint8Array, start: number, value: V): Entry<V> {

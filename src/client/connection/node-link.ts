@@ -19,6 +19,7 @@ import type {
 } from '../../base/ports.ts';
 import type { Turn } from '../../base/turn.ts';
 import { KeyvalError } from '../../errors.ts';
+import { isCopy } from '../../protocol/copy-codec.ts';
 import { DecodeStatus, FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import {
@@ -30,7 +31,7 @@ import {
   type Welcome,
 } from '../../protocol/hello-codec.ts';
 import { Caller, checkTable, decodeFail } from '../../protocol/login.ts';
-import { CHAL, FAIL, LOST, opcodeName, PROV, TABL, WNTD } from '../../protocol/opcode.ts';
+import { CHAL, COPY, FAIL, LOST, opcodeName, PROV, TABL, WNTD } from '../../protocol/opcode.ts';
 import { WriterQueue } from '../../protocol/writer-queue.ts';
 import type { UserLogin } from '../input/user-login.ts';
 import type { RenewalHost } from '../renewal/work.ts';
@@ -82,6 +83,8 @@ export interface LinkOwner {
   wanted(bytes: Uint8Array, start: number, end: number): void;
   /** LOST lies there. */
   lost(bytes: Uint8Array, start: number, end: number): void;
+  /** The body of a COPY with the new value of a key that was lent. */
+  copyPushed(body: Uint8Array): void;
   /** A reply to `operation`; its body lies in `frame`. */
   reply(link: NodeLink, operation: Operation, frame: FrameDecoder): void;
 }
@@ -228,6 +231,8 @@ export class NodeLink implements ChannelHandler {
     if (opcode === FAIL) this.lastError = decodeFail(buffer.slice(bodyStart, bodyEnd));
     if (opcode === WNTD) this.#owner.wanted(buffer, bodyStart, bodyEnd);
     if (opcode === LOST) this.#owner.lost(buffer, bodyStart, bodyEnd);
+    if (opcode === COPY && isCopy(buffer, bodyStart, bodyEnd))
+      this.#owner.copyPushed(buffer.subarray(bodyStart, bodyEnd));
     if (opcode !== TABL) return true;
     try {
       const table = decodeTable(buffer.slice(bodyStart, bodyEnd));

@@ -1,5 +1,6 @@
 /** Which replies a request can get, and how long they are at least. A node that sends any other cannot be followed. */
 import * as codec from '../../protocol/client-codec.ts';
+import { isCopy } from '../../protocol/copy-codec.ts';
 import { EXPORTED_TEXT, HASHED_DIGEST } from '../../protocol/export-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import { LOADED_FAILURES } from '../../protocol/load-codec.ts';
@@ -22,6 +23,8 @@ export function isReplyTo(operation: Operation, frame: FrameDecoder): boolean {
       return isDoneBy(operation.opcode) && bytes >= doneBytes(operation, frame);
     case op.LKDK:
       return operation.opcode === op.LCKK && bytes >= TOKEN_BYTES;
+    case op.COPY:
+      return operation.isCached && isCopy(frame.buffer, frame.bodyStart, frame.bodyEnd);
     case op.WAIT:
       return operation.opcode === op.LCKK;
     case op.FRAG:

@@ -70,6 +70,11 @@ export class Router {
     return this.#places[this.#primaries[partition] as number] ?? null;
   }
 
+  /** The link of the member at a place of the table. */
+  linkAt(member: number): NodeLink | null {
+    return this.#places[member] ?? null;
+  }
+
   /**
    * Any member that is connected, but not `except`. Of two drawn by chance the one that owes fewer answers: who is frozen
    * soon owes many. Null: there is none.

@@ -3,10 +3,11 @@ import { anything, bytes, flag, type Kind, number, OptionTable, signal, text } f
 import type { TlsSettings } from '../../base/ports.ts';
 import { bareSecret } from '../../base/secret.ts';
 import { KeyvalError } from '../../errors.ts';
-import { ReadsFlag } from '../../protocol/client-codec.ts';
+import { CACHED_READ, ReadsFlag } from '../../protocol/client-codec.ts';
 import { bufferCodec, type Codec, jsonCodec, stringCodec } from './codecs.ts';
 import { asksForTls, type Endpoint, parseEndpoints } from './endpoints.ts';
 import { mustBeLease } from './lock-options.ts';
+import { type NearCacheOptions, type NearCacheSettings, nearCacheOf } from './near-cache-options.ts';
 import { mustFit } from './request-options.ts';
 import { type TlsOptions, tlsSettingsOf } from './tls-options.ts';
 import { type UserLogin, userLoginOf } from './user-login.ts';
@@ -14,9 +15,10 @@ import { type UserLogin, userLoginOf } from './user-login.ts';
 /**
  * `strict`: the latest, whatever clocks do; costs a round between the nodes. `lease`: the latest, as long as clocks run
  * evenly. `stale`: what some replica holds, possibly old; any node that is connected is asked, and answers even while the
- * primary does not. `getEntry` tells how old it may be. Scans ask the primary all the same.
+ * primary does not. `cached`: as `lease`, or from a copy of a popular key that is no older than the nodes' --hot-copy.
+ * Of these two `getEntry` tells how old the value may be. Scans ask the primary all the same.
  */
-export type ReadMode = 'strict' | 'lease' | 'stale';
+export type ReadMode = 'strict' | 'lease' | 'cached' | 'stale';
 
 export type RenewalMode = 'thread' | 'main';
 
@@ -46,8 +48,10 @@ export interface ConnectOptions<V = string> {
    * the signal itself is left to do so. `false`: never.
    */
   readonly releaseOnExit?: boolean | 'exit';
-  /** How fresh what is read must be; default: as the nodes were told (--reads). */
+  /** How fresh what is read must be; default: as the nodes were told (--reads), with `nearCache` `cached`. */
   readonly reads?: ReadMode;
+  /** Keeps copies of keys that are read again and again in this process, for `cached` reads; default false. */
+  readonly nearCache?: boolean | NearCacheOptions;
   /** TLS to all nodes, whose certificates are always verified. Default: true with `keyvals://`. */
   readonly tls?: boolean | TlsOptions;
   /** Name of the cluster; default `keyval`. */
@@ -85,6 +89,7 @@ const connectTable: OptionTable<ConnectOptions<never>> = new OptionTable('connec
   hangBudgetMs: number,
   releaseOnExit: { words: "true, false or 'exit'", fits: (value) => typeof value === 'boolean' || value === 'exit' },
   reads: text,
+  nearCache: anything,
   tls: anything,
   cluster: text,
   secret: bytes,
@@ -106,6 +111,7 @@ export interface ClientSettings<V> {
   readonly releaseOnExit: boolean | 'exit';
   /** `ReadsFlag` of every read that does not say otherwise. */
   readonly readFlags: number;
+  readonly nearCache: NearCacheSettings | null;
   readonly tls: TlsSettings | null;
   readonly cluster: string;
   readonly secret: Uint8Array | null;
@@ -127,6 +133,7 @@ export function clientSettings<V>(
   const leaseMs = mustBeLease(options.leaseMs ?? 10_000);
   const { addresses, secret, ...named } = parseEndpoints(endpoints);
   const user = userLoginOf(options.user ?? named.user, options.password ?? named.password);
+  const nearCache = nearCacheOf(options.nearCache);
   return {
     endpoints: addresses,
     codec: codecOf(options.codec),
@@ -136,7 +143,8 @@ export function clientSettings<V>(
     renewal: renewalOf(options.renewal ?? 'thread'),
     hangBudgetMs: hangBudgetOf(options.hangBudgetMs ?? usualHangBudget(leaseMs)),
     releaseOnExit: options.releaseOnExit ?? 'exit',
-    readFlags: readFlagsOf(options.reads, ReadsFlag.byNode),
+    readFlags: readFlagsOf(options.reads, nearCache === null ? ReadsFlag.byNode : CACHED_READ),
+    nearCache,
     tls: tlsSettingsOf(options.tls, asksForTls(endpoints)),
     cluster: options.cluster ?? 'keyval',
     secret: user === null ? secretOf(options.secret ?? secret) : null,
@@ -164,8 +172,10 @@ export function readFlagsOf(reads: ReadMode | undefined, otherwise: number): num
     case 'lease':
     case 'stale':
       return ReadsFlag[reads];
+    case 'cached':
+      return CACHED_READ;
     default:
-      throw new KeyvalError('KV_USAGE', `there are no reads '${reads}'; use strict, lease or stale`);
+      throw new KeyvalError('KV_USAGE', `there are no reads '${reads}'; use strict, lease, cached or stale`);
   }
 }
 

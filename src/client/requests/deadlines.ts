@@ -12,7 +12,7 @@ import type { Waiting } from './waiting.ts';
 
 /** Deadlines are checked this often. */
 const SWEEP_MS = 50;
-/** A read that any replica may answer waits so long for the one that was asked. */
+/** A read that others may answer, too, waits so long for the one that was asked. */
 const REPLICA_PATIENCE_MS = 300;
 
 export interface DeadlineParts {
@@ -59,7 +59,8 @@ export class Deadlines {
     for (const link of links) {
       for (const operation of link.pending) {
         if (operation.deadlineMs <= now) this.#expireSent(link, operation);
-        else if (operation.isStale && operation.sentAtMs + REPLICA_PATIENCE_MS <= now) this.#turnAway(link, operation);
+        else if (operation.asked !== null && operation.sentAtMs + REPLICA_PATIENCE_MS <= now)
+          this.#turnAway(link, operation);
       }
     }
     this.#parts.swept();

@@ -13,6 +13,7 @@ import * as codec from '../../protocol/client-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { RoutingTable, Welcome } from '../../protocol/hello-codec.ts';
 import { ATCH } from '../../protocol/opcode.ts';
+import type { CachedReads } from '../cache/cached-reads.ts';
 import { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import { LinkSet } from '../connection/link-set.ts';
 import { type ClientPorts, type LinkOptions, type LinkOwner, NodeLink } from '../connection/node-link.ts';
@@ -52,6 +53,7 @@ export class Dispatcher implements LinkOwner {
   readonly #links: LinkSet;
   readonly #events: DispatcherEvents;
   readonly #fragments: FragmentedReplies = new FragmentedReplies();
+  readonly #cache: CachedReads | null;
   readonly #waiting: Waiting;
   readonly #endings: Endings;
   readonly #retries: Retries;
@@ -66,12 +68,13 @@ export class Dispatcher implements LinkOwner {
     leaseMs: number,
     decode: Codec<unknown>,
     events: DispatcherEvents,
+    cache: CachedReads | null = null,
   ) {
     const { clock, timers, random } = ports;
     const session = new Session(leaseMs, ports.random, options.owner);
     const waiting = new Waiting(ports, (operation) => this.#sender.attempt(operation));
     const fragments = this.#fragments;
-    const endings = new Endings(session, waiting, fragments);
+    const endings = new Endings(session, waiting, fragments, cache);
     const links = new LinkSet(endpoints, (endpoint) => new NodeLink(endpoint, ports, options, this));
     const attachmentLost = this.attachmentLost.bind(this);
     const retries = new Retries({ clock, session, waiting, endings, fragments, attachmentLost });
@@ -79,6 +82,7 @@ export class Dispatcher implements LinkOwner {
     this.ports = ports;
     this.session = session;
     this.#events = events;
+    this.#cache = cache;
     this.#waiting = waiting;
     this.#endings = endings;
     this.#links = links;
@@ -86,7 +90,8 @@ export class Dispatcher implements LinkOwner {
     const { name } = options;
     const attached = events.attached.bind(events);
     this.#sender = new Sender({ clock, random, name, router, session, waiting, endings, retries, attached });
-    this.#replies = new Replies({ router, session, endings, retries, fragments, decode });
+    const askElsewhere = this.#askElsewhere.bind(this);
+    this.#replies = new Replies({ router, session, endings, retries, fragments, decode, cache, askElsewhere });
     this.#deadlines = new Deadlines({
       timers,
       clock,
@@ -96,7 +101,7 @@ export class Dispatcher implements LinkOwner {
       waiting,
       endings,
       swept: () => this.#letGo(),
-      askElsewhere: (operation) => this.#askElsewhere(operation),
+      askElsewhere,
     });
     links.openGiven();
   }
@@ -132,6 +137,10 @@ export class Dispatcher implements LinkOwner {
   lost(bytes: Uint8Array, start: number, end: number): void {
     if (end - start < codec.LOST_BYTES || bytes[start + codec.LOST_CAUSE] !== codec.LostCause.broken) return;
     this.#events.lockBroken(readU16(bytes, start + codec.LOST_PARTITION));
+  }
+
+  copyPushed(body: Uint8Array): void {
+    this.#cache?.pushed(body);
   }
 
   attachmentLost(partition: number, reason: string): void {
@@ -206,7 +215,7 @@ export class Dispatcher implements LinkOwner {
     }
   }
 
-  /** A read that any replica may answer has waited long for one: it is frozen, perhaps. */
+  /** A read that several may answer has got nothing of use from one: it is frozen, perhaps. */
   #askElsewhere(operation: Operation): void {
     this.#fragments.forget(operation);
     this.#sender.attempt(operation);

@@ -1,5 +1,6 @@
 /** How a request ends: it settles exactly once, and everything kept for it is let go. */
 import { KeyvalError } from '../../errors.ts';
+import type { CachedReads } from '../cache/cached-reads.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import { naming } from '../input/naming.ts';
 import type { Operation } from './operation.ts';
@@ -11,10 +12,12 @@ export class Endings {
   readonly #session: Session;
   readonly #waiting: Waiting;
   readonly #fragments: FragmentedReplies;
+  readonly #cache: CachedReads | null;
   /** Requests under way. */
   active = 0;
 
-  constructor(session: Session, waiting: Waiting, fragments: FragmentedReplies) {
+  constructor(session: Session, waiting: Waiting, fragments: FragmentedReplies, cache: CachedReads | null) {
+    this.#cache = cache;
     this.#session = session;
     this.#waiting = waiting;
     this.#fragments = fragments;
@@ -53,6 +56,7 @@ export class Endings {
     if (!operation.released) {
       operation.released = true;
       this.active -= 1;
+      this.#cache?.ended(operation);
     }
     operation.unlisten?.();
     operation.unlisten = null;

@@ -4,7 +4,7 @@ import { EventEmitter } from 'node:events';
 import { type OptionTable, shown } from '../../base/option-table.ts';
 import type { Clock } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
-import { ReadsFlag } from '../../protocol/client-codec.ts';
+import { CACHED_READ, ReadsFlag } from '../../protocol/client-codec.ts';
 import * as op from '../../protocol/opcode.ts';
 import { SPAN_AS_IT_IS } from '../../protocol/write.ts';
 import { type Content, type Entry, Shape, type SwapResult } from '../connection/answers.ts';
@@ -118,7 +118,7 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
   }
 
   get #fresh(): ReadOptions {
-    return this.#usualReads === ReadsFlag.stale ? { reads: 'strict' } : {};
+    return this.#usualReads === ReadsFlag.stale || this.#usualReads === CACHED_READ ? { reads: 'strict' } : {};
   }
 
   /** @internal */

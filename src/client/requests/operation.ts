@@ -4,8 +4,9 @@
  */
 import type { TimerHandle } from '../../base/ports.ts';
 import type { KeyvalError } from '../../errors.ts';
-import { ReadsFlag } from '../../protocol/client-codec.ts';
+import { isCachedRead, ReadsFlag } from '../../protocol/client-codec.ts';
 import { GETK } from '../../protocol/opcode.ts';
+import type { CachedRead } from '../cache/cached-reads.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Fence } from '../input/fence.ts';
 import type { Key } from '../input/key-buffer.ts';
@@ -63,9 +64,11 @@ export class Operation {
   lastError: KeyvalError | null = null;
   /** The node it must go to; null: wherever its partition's primary is. */
   link: NodeLink | null = null;
-  /** Of a read that any replica may answer: who was asked last, and whether somebody had nothing to read. */
+  /** Of a read that others than the primary may answer: who was asked last, and whether somebody had nothing to read. */
   asked: NodeLink | null = null;
   missed = false;
+  /** Of a read that began as a cached one. */
+  cached: CachedRead | null = null;
   /** Delay before the last retry, and the timer of the next. */
   delayMs = 0;
   retry: TimerHandle | null = null;
@@ -90,6 +93,11 @@ export class Operation {
   /** A read that any replica may answer (R13). */
   get isStale(): boolean {
     return this.opcode === GETK && (this.flags & ReadsFlag.mask) === ReadsFlag.stale;
+  }
+
+  /** A read that a copy may answer (P1). */
+  get isCached(): boolean {
+    return this.opcode === GETK && isCachedRead(this.flags);
   }
 
   /** No other attempt is made by itself: one has begun, or none is wanted. */

@@ -1,8 +1,10 @@
 /** What a node answers: ends the request, or leads to its next attempt. */
 import type { KeyvalError } from '../../errors.ts';
+import { ReadsFlag } from '../../protocol/client-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import { decodeFail } from '../../protocol/login.ts';
 import * as op from '../../protocol/opcode.ts';
+import type { CachedReads } from '../cache/cached-reads.ts';
 import * as answers from '../connection/answers.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import type { NodeLink } from '../connection/node-link.ts';
@@ -20,6 +22,9 @@ export interface ReplyParts {
   readonly retries: Retries;
   readonly fragments: FragmentedReplies;
   readonly decode: Codec<unknown>;
+  readonly cache: CachedReads | null;
+  /** Makes the next attempt of a read at once. */
+  askElsewhere(operation: Operation): void;
 }
 
 export class Replies {
@@ -29,14 +34,18 @@ export class Replies {
   readonly #retries: Retries;
   readonly #fragments: FragmentedReplies;
   readonly #decode: Codec<unknown>;
+  readonly #cache: CachedReads | null;
+  readonly #askElsewhere: (operation: Operation) => void;
 
-  constructor({ router, session, endings, retries, fragments, decode }: ReplyParts) {
+  constructor({ router, session, endings, retries, fragments, decode, cache, askElsewhere }: ReplyParts) {
     this.#router = router;
     this.#session = session;
     this.#endings = endings;
     this.#retries = retries;
     this.#fragments = fragments;
     this.#decode = decode;
+    this.#cache = cache;
+    this.#askElsewhere = askElsewhere;
   }
 
   /** Takes a reply to `operation`; its body lies in `frame`. */
@@ -49,6 +58,8 @@ export class Replies {
         return this.#done(link, operation, frame);
       case op.LKDK:
         return this.#settled(link, operation, answers.readGrant(frame));
+      case op.COPY:
+        return this.#copy(link, operation, frame);
       case op.WAIT:
         return this.#queued(operation);
       case op.FRAG:
@@ -65,8 +76,28 @@ export class Replies {
   #got(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
     try {
       if (!answers.isFragmented(frame))
-        return this.#settled(link, operation, answers.readGot(frame, operation.shape, this.#decode));
+        return this.#read(link, operation, answers.readGot(frame, operation.shape, this.#decode));
       this.#fragments.begin(link, operation, answers.bodyOf(frame));
+    } catch (error) {
+      this.#finish(link, operation, undecodable(error));
+    }
+  }
+
+  /** A cached read that the primary has answered as any other is not old at all. */
+  #read(link: NodeLink, operation: Operation, result: unknown): void {
+    const isAged = operation.cached !== null && operation.shape === answers.Shape.entry && result !== null;
+    this.#settled(link, operation, isAged ? { ...(result as answers.Entry<unknown>), staleMs: 0 } : result);
+  }
+
+  #copy(link: NodeLink, operation: Operation, { buffer, bodyStart, bodyEnd }: FrameDecoder): void {
+    const { cached, shape } = operation;
+    if (cached === null || !this.#cache?.accepts(cached, buffer, bodyStart, bodyEnd)) {
+      link.pending.remove(operation);
+      operation.flags = ReadsFlag.lease;
+      return this.#askElsewhere(operation);
+    }
+    try {
+      this.#settled(link, operation, answers.readCopy(buffer, bodyStart, bodyEnd, shape, this.#decode));
     } catch (error) {
       this.#finish(link, operation, undecodable(error));
     }
@@ -76,7 +107,7 @@ export class Replies {
     const whole = this.#fragments.add(link, operation, frame);
     if (whole === null) return;
     try {
-      this.#settled(link, operation, answers.readWhole(whole, operation.shape, this.#decode));
+      this.#read(link, operation, answers.readWhole(whole, operation.shape, this.#decode));
     } catch (error) {
       this.#finish(link, operation, undecodable(error));
     }
@@ -99,6 +130,7 @@ export class Replies {
 
   #moved(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
     link.pending.remove(operation);
+    if (operation.cached !== null && operation.asked === link) return this.#askElsewhere(operation);
     operation.missed = true;
     this.#router.moved(operation.partition, link, answers.readMoved(frame));
     this.#retries.moved(operation, link, answers.movedUnknown(frame));

@@ -64,7 +64,7 @@ export async function* scan<V>(
     throw new KeyvalError('KV_USAGE', `pageSize is 1 to ${SCAN_PAGE_ENTRIES_MAX}, not ${pageSize}`);
   }
   const prefixBytes = bytesOfPrefix(prefix);
-  const flags = readFlags | (values ? codec.ScanFlag.values : 0);
+  const flags = (readFlags & codec.ReadsFlag.mask) | (values ? codec.ScanFlag.values : 0);
   const remember = (): SeenKeys => new SeenKeys(dispatcher.ports.random);
   for (const partition of allPartitions(dispatcher.router)) {
     const pages = pagesOf(partition, remember, async (cursor) => {
@@ -76,7 +76,7 @@ export async function* scan<V>(
     for await (const entries of pages) {
       for (const entry of entries) {
         if (!entry.large) yield entry;
-        else yield* fetchLarge(client, entry, read);
+        else yield* fetchLarge(client, entry, codec.isCachedRead(readFlags) ? { ...read, reads: 'lease' } : read);
       }
     }
   }

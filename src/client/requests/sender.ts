@@ -4,7 +4,9 @@
  */
 
 import type { Clock, Random } from '../../base/ports.ts';
+import { COPIES_VERSION } from '../../base/versions.ts';
 import { KeyvalError } from '../../errors.ts';
+import { ReadsFlag } from '../../protocol/client-codec.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import * as op from '../../protocol/opcode.ts';
 import { WriteFlag } from '../../protocol/write.ts';
@@ -68,13 +70,26 @@ export class Sender {
     if (operation.retry !== null) operation.cancelRetry();
     if (!this.#router.known) return this.#waiting.add(operation);
     if (operation.body === null && !this.#place(operation)) return;
-    const link = operation.link ?? (operation.isStale ? this.#anyReplica(operation) : this.#primaryOf(operation));
+    const link = operation.link ?? this.#linkFor(operation);
     if (link === null) return this.#waiting.add(operation);
     if (!link.up) return this.#waitFor(operation, link);
     if (link.version < operation.version) return this.#retries.failed(operation, tooOld(link));
     if (operation.body !== null) return this.#sendBody(operation, link);
     if (operation.opcode === op.GETK) return this.#sendGet(operation, link);
     this.#sendWrite(operation, link);
+  }
+
+  #linkFor(operation: Operation): NodeLink | null {
+    if (operation.cached !== null) return this.#holderOrPrimary(operation, operation.cached.member);
+    return operation.isStale ? this.#anyReplica(operation) : this.#primaryOf(operation);
+  }
+
+  /** P5: the holder of a copy has one attempt. */
+  #holderOrPrimary(operation: Operation, member: number): NodeLink | null {
+    const primary = this.#primaryOf(operation);
+    const holder = operation.attempts === 0 && member >= 0 ? this.#router.linkAt(member) : null;
+    operation.asked = holder?.up && holder !== primary ? holder : null;
+    return operation.asked ?? primary;
   }
 
   #primaryOf({ partition }: Operation): NodeLink | null {
@@ -126,6 +141,10 @@ export class Sender {
     if (operation.isStale) {
       operation.asked = link;
       operation.sentAtMs = this.#clock.monotonicMs();
+    }
+    if (operation.cached !== null) {
+      operation.sentAtMs = operation.cached.askedMs;
+      if (link.version < COPIES_VERSION) operation.flags = ReadsFlag.lease;
     }
     this.#sent(operation, link);
     this.#encoder.get(link.frames, operation);

@@ -2,9 +2,10 @@
 import { hexOf } from '../../base/bytes.ts';
 import { ALL_KEYS, type User } from '../access/user.ts';
 import type { Node } from '../node.ts';
+import { hotFacts } from '../popular/hot-facts.ts';
 import { partitionWithoutPrimary } from './readiness.ts';
 
-/** A `user` is told names of keys only where it may read all. */
+/** A `user` is told names of keys only where it may read them. */
 export function nodeStatus(node: Node, user: User | null = null): Record<string, unknown> {
   const { context, connections } = node;
   const { settings, ports, control, memory } = context;
@@ -15,6 +16,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
   const store = durability.facts();
   const stalled = primaries.flatMap(({ kept }) => kept.gate?.stall ?? []);
   const stuck = primaries.find((partition) => !partition.writable);
+  const hot = hotFacts(node.dataPlane.popularKeys, user);
   return {
     cluster: settings.cluster,
     address: settings.address,
@@ -30,6 +32,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
     ...(store === null
       ? {}
       : { store: user === null || user.may('read', ALL_KEYS) ? store : { ...store, refusedKeys: [] } }),
+    ...(hot.length === 0 ? {} : { hot }),
     workers: ports.workers.stats,
     keys: sum(primaries, (partition) => partition.state.keys.size),
     locks: sum(primaries, (partition) => partition.state.locks.size),

@@ -21,7 +21,8 @@ const CODES: readonly Code[] = [
 export function metricsText(node: Node): string {
   const out = new Exposition();
   node.context.touch();
-  for (const part of [ofProcess, ofRequests, ofKeysAndLocks, ofReplication, ofCluster, ofStore]) part(out, node);
+  for (const part of [ofProcess, ofRequests, ofKeysAndLocks, ofReplication, ofCluster, ofStore, ofPopularKeys])
+    part(out, node);
   return out.text;
 }
 
@@ -198,4 +199,15 @@ function ofStore(out: Exposition, { dataPlane }: Node): void {
     'Keys that are in memory only because the database refuses them.',
     refusedRows,
   );
+}
+
+function ofPopularKeys(out: Exposition, node: Node): void {
+  const { popular, lender, borrower, bytes } = node.dataPlane.popularKeys;
+  const hot = popular.filter(({ reads }) => reads > node.context.settings.hotReads);
+  out.gauge('keyval_hot_keys', 'Keys of which this primary serves more than --hot-reads.', hot.length);
+  out.counter('keyval_copies_lent_total', 'Copies of keys lent, renewals included.', ['to', lender.lent]);
+  out.counter('keyval_copy_updates_total', 'New values sent to holders of copies.', lender.newValues.sent);
+  out.gauge('keyval_copies_held', 'Keys that this node borrows from their primaries.', borrower.borrowed.size);
+  out.counter('keyval_copy_reads_total', 'Cached reads answered from copies at this node.', borrower.served);
+  out.gauge('keyval_copy_memory_bytes', 'Memory for copies and for notes of their holders.', bytes);
 }

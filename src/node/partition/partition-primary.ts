@@ -82,6 +82,8 @@ export class PartitionPrimary {
   readonly holders: Map<number, Set<number>> = new Map();
   /** It waits for its share of what is cleared away in a turn. */
   clearing = false;
+  /** Told of each entry that is applied, while keys of the partition are lent. */
+  onApplied: ((log: ReplicationLog, position: number) => void) | null = null;
   readonly #context: NodeContext;
   readonly #host: PrimaryHost;
   #epochStartMs = 0; // monotonic
@@ -336,6 +338,7 @@ export class PartitionPrimary {
       kept.applied += 1;
       const kind = log.kind(position);
       state.apply(log, position);
+      this.onApplied?.(log, position);
       this.#answer(kind, position);
       if (kind === EntryKind.expireKey) this.#expiryApplied(position);
     }

@@ -83,6 +83,10 @@ export class PeerHandler implements FrameHandler {
       case op.DLKA:
       case op.DLKV:
         return this.#check(dataPlane.deadlocks.frame(peer, connection), connection);
+      case op.LEND:
+      case op.BORW:
+      case op.COPY:
+        return this.#check(dataPlane.popularKeys.frame(peer, connection), connection);
       case op.CONF:
       case op.CNFD:
       case op.LRLS:

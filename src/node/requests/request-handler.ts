@@ -188,10 +188,15 @@ export class RequestHandler implements FrameHandler {
     if (keyStart + keyLength !== end) return void malformed(from, messageId, 'GETK');
     if (this.#late(from, messageId, bytes, start)) return;
     const partition = this.#partitionOf(bytes, keyStart, end);
-    const isStale = ((bytes[start + codec.READ_FLAGS] as number) & codec.ReadsFlag.mask) === codec.ReadsFlag.stale;
+    const flags = bytes[start + codec.READ_FLAGS] as number;
+    const isStale = (flags & codec.ReadsFlag.mask) === codec.ReadsFlag.stale;
     if (isStale && this.#host.dataPlane.staleReads.get(partition, from, messageId, bytes, start)) return;
+    const { popularKeys } = this.#host.dataPlane;
+    const isCached = codec.isCachedRead(flags) && from.peer < 0;
+    if (isCached && popularKeys.get(partition, from, messageId, bytes, start, end)) return;
     const primary = this.#context.primaries[partition] ?? null;
     if (primary === null) return this.#elsewhere(partition, op.GETK, from, messageId, bytes, start, end);
+    if (!isCached) popularKeys.counts.read(bytes, keyStart, end, false);
     if (!primary.serving && primary.starting) return this.#wait(partition, op.GETK, from, messageId, bytes, start, end);
     primary.reads.get(from, messageId, bytes, start, op.GETK);
   }

@@ -66,7 +66,7 @@ test.serial('get --reads says how fresh the value must be; a stale one comes wit
   t.false('staleMs' in leased);
   t.deepEqual(
     await run(t, ['get', 'fresh', '--reads', 'fresh']),
-    failure(2, "KV_USAGE: --reads is strict, lease, stale, not 'fresh'"),
+    failure(2, "KV_USAGE: --reads is strict, lease, cached, stale, not 'fresh'"),
   );
 });
 

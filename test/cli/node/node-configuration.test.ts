@@ -86,6 +86,16 @@ const samples: Readonly<Record<string, readonly (readonly [unknown, Setting])[]>
     ['0', 0],
     ['250', 250],
   ],
+  'hot-reads': [
+    ['50', 50],
+    ['0', 0],
+    [20_000, 20_000],
+  ],
+  'hot-copy': [
+    ['2s', 2000],
+    ['0', 0],
+    ['250', 250],
+  ],
   'max-memory': [
     ['1M', 2 ** 20],
     ['2M', 2 ** 21],

@@ -17,6 +17,7 @@ test('defaults', (t) => {
     renewal: 'thread',
     hangBudgetMs: 5000,
     readFlags: 0,
+    nearCache: null,
     tls: null,
     cluster: 'keyval',
     secret: null,
@@ -41,7 +42,14 @@ test('what is given is taken', (t) => {
     secret: 'ü',
   };
   const { endpoints: _, ...taken } = settings(given);
-  t.deepEqual(taken, { ...given, readFlags: 0, tls: null, user: null, secret: new Uint8Array(Buffer.from('ü')) });
+  t.deepEqual(taken, {
+    ...given,
+    readFlags: 0,
+    nearCache: null,
+    tls: null,
+    user: null,
+    secret: new Uint8Array(Buffer.from('ü')),
+  });
   t.is(settings({ leaseMs: 300 }).hangBudgetMs, 150, 'half the lease');
   t.is(settings({ leaseMs: 100 }).hangBudgetMs, 100, 'or the least');
   t.is(settings({ hangBudgetMs: Number.POSITIVE_INFINITY }).hangBudgetMs, Number.POSITIVE_INFINITY);

@@ -4,6 +4,7 @@
  */
 import type { FrameWriter } from '../../../src/protocol/frame-writer.ts';
 import * as control from './control-bodies.ts';
+import { copy } from './copy-body.ts';
 import * as deadlock from './deadlock-bodies.ts';
 import { type BodyCodec, type Fields, ofLayout } from './layout.ts';
 import * as bulk from './load-bodies.ts';
@@ -71,6 +72,9 @@ export const bodyCodecs: Readonly<Record<string, BodyCodec>> = {
   WISH: peer.requestTransfer,
   OWNR: anything,
   STLL: peer.stall,
+  LEND: anything,
+  BORW: anything,
+  COPY: copy,
   DLKQ: deadlock.asked,
   DLKA: deadlock.reported,
   DLKV: deadlock.condemned,

@@ -1,0 +1,175 @@
+/**
+ * Copies that this node holds of other primaries' keys. It asks for one when it is offered, asks again at half of its time,
+ * whoever is primary then, and stops when few read it (P5). It answers cached reads from it, and lends it to nobody (P3).
+ */
+import { readU32 } from '../../base/bytes.ts';
+import { COPIES_VERSION } from '../../base/versions.ts';
+import { GOT_EPOCH, GOT_FLAGS, GOT_TTL, GotFlag } from '../../protocol/client-codec.ts';
+import { COPY_LENT, COPY_STAMP, copyKeyStart, copyValueStart } from '../../protocol/copy-codec.ts';
+import { LentCopy } from '../../protocol/lent-copy.ts';
+import { BORW, COPY } from '../../protocol/opcode.ts';
+import type { ReplyTarget } from '../connection/reply.ts';
+import type { NodeContext } from '../context.ts';
+import { bytesInMap, KeyMap } from './key-map.ts';
+import { isBackedUp } from './loan.ts';
+
+/** P6. */
+const BYTES_MAX: number = 64 * 1024 * 1024;
+/** P5: a copy that serves less than this share of --hot-reads for so long is given back. */
+export const QUIET_SHARE = 0.1;
+const QUIET_MS = 10_000;
+/** Bounds of the time between two requests for a copy; an answer is waited for as long as the upper one. */
+const AGAIN_MS_MIN = 20;
+const AGAIN_MS_MAX = 400;
+
+export interface Borrowed {
+  readonly key: Uint8Array;
+  readonly partition: number;
+  copy: LentCopy | null;
+  /** Of the last BORW; 0: it is answered. */
+  messageId: number;
+  askedMs: number;
+  askedUnixMs: number;
+  /** Since the last count, and a second before it. */
+  reads: number;
+  readsPerSecond: number;
+  busyAtMs: number;
+}
+
+export class Borrower {
+  readonly borrowed: KeyMap<Borrowed>;
+  bytes = 0;
+  /** Reads answered from copies so far. */
+  served = 0;
+  readonly #context: NodeContext;
+  #lastMessageId = 0;
+  /** The wall clock is read once for each reading of the monotonic one. */
+  #unixMs = 0;
+  #unixReadAtMs = -1;
+
+  constructor(context: NodeContext) {
+    this.#context = context;
+    this.borrowed = new KeyMap(context.arena);
+  }
+
+  /** Answers a cached read of the key `bytes[start, end)`; false: there is no copy. */
+  answer(to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number): boolean {
+    const borrowed = this.borrowed.get(bytes, start, end);
+    if (borrowed === null) return false;
+    this.#renew(borrowed);
+    const { copy } = borrowed;
+    const { nowMs } = this.#context;
+    const ageMs = copy === null ? -1 : copy.ageMs(nowMs, this.#wallClock());
+    if (copy === null || ageMs < 0 || to.closed) return false;
+    const { frames } = to;
+    const { body } = copy;
+    frames.begin(COPY, messageId);
+    frames.u8((body[GOT_FLAGS] as number) | GotFlag.stale);
+    frames.bytes(body, GOT_EPOCH, GOT_TTL);
+    frames.u48(copy.ttlMs(nowMs));
+    frames.u32(ageMs);
+    frames.bytes(body, COPY_STAMP, COPY_LENT);
+    frames.u32(0); // lent for no time
+    frames.u8(0);
+    frames.u16(0);
+    frames.bytes(body, copyValueStart(body, 0), body.length);
+    frames.end();
+    borrowed.reads += 1;
+    this.served += 1;
+    return true;
+  }
+
+  #wallClock(): number {
+    const { nowMs, ports } = this.#context;
+    if (nowMs !== this.#unixReadAtMs) this.#unixMs = ports.clock.unixMs();
+    this.#unixReadAtMs = nowMs;
+    return this.#unixMs;
+  }
+
+  /** LEND. */
+  offered(partition: number, key: Uint8Array): void {
+    const { settings, nowMs } = this.#context;
+    if (settings.hotReads === 0 || settings.hotCopyMs === 0) return;
+    if (this.borrowed.get(key) !== null || !this.#grow(bytesInMap(key.length))) return;
+    const borrowed: Borrowed = {
+      key: key.slice(),
+      partition,
+      copy: null,
+      messageId: 0,
+      askedMs: Number.NEGATIVE_INFINITY,
+      askedUnixMs: 0,
+      reads: 0,
+      readsPerSecond: 0,
+      busyAtMs: nowMs,
+    };
+    this.borrowed.add(borrowed);
+    this.#renew(borrowed);
+  }
+
+  /** COPY: the answer to a BORW or, with message id 0, a new value. */
+  received(messageId: number, body: Uint8Array): void {
+    const borrowed = this.borrowed.get(body, copyKeyStart(body, 0), copyValueStart(body, 0));
+    if (borrowed === null) return;
+    const { nowMs, settings } = this.#context;
+    const bytesBefore = bytesOf(borrowed);
+    if (messageId === 0) borrowed.copy?.update(body.slice(), nowMs);
+    else if (messageId === borrowed.messageId) {
+      borrowed.messageId = 0;
+      if (readU32(body, COPY_LENT) > 0) borrowed.copy = new LentCopy(body.slice(), borrowed, nowMs, settings.hotCopyMs);
+    }
+    if (!this.#grow(bytesOf(borrowed) - bytesBefore)) this.#giveBack(borrowed, bytesBefore);
+  }
+
+  /** False: there is no room. */
+  #grow(bytes: number): boolean {
+    if (bytes > 0 && (this.bytes + bytes > BYTES_MAX || !this.#context.memory.reserveForSnapshot(bytes))) return false;
+    this.bytes += bytes;
+    return true;
+  }
+
+  #giveBack(borrowed: Borrowed, bytes: number = bytesOf(borrowed)): void {
+    this.bytes -= bytes;
+    this.borrowed.delete(borrowed);
+  }
+
+  #renew(borrowed: Borrowed): void {
+    const context = this.#context;
+    const { key, copy, messageId, askedMs, partition } = borrowed;
+    const halfMs = copy === null || messageId !== 0 ? AGAIN_MS_MAX : copy.lifeMs / 2;
+    if (context.nowMs - askedMs < Math.max(AGAIN_MS_MIN, Math.min(AGAIN_MS_MAX, halfMs))) return;
+    const peer = context.members.peerOf(context.primaryOf(partition));
+    if (!peer?.control || peer.protocolVersion < COPIES_VERSION || isBackedUp(peer.control)) return;
+    this.#lastMessageId = (this.#lastMessageId % 0x3fff_ffff) + 1;
+    borrowed.messageId = this.#lastMessageId;
+    borrowed.askedMs = context.nowMs;
+    borrowed.askedUnixMs = this.#wallClock();
+    const { frames } = peer.control;
+    frames.begin(BORW, borrowed.messageId);
+    frames.bytes(key, 0, key.length);
+    frames.end();
+  }
+
+  tick(): void {
+    if (this.borrowed.size === 0) return;
+    const { primaries, memory } = this.#context;
+    for (const borrowed of this.borrowed.values()) {
+      if (primaries[borrowed.partition] || memory.full) this.#giveBack(borrowed);
+      else this.#renew(borrowed);
+    }
+  }
+
+  /** The reads of the last `seconds` decide what is kept. */
+  count(seconds: number): void {
+    const { nowMs, settings } = this.#context;
+    for (const borrowed of this.borrowed.values()) {
+      borrowed.readsPerSecond = Math.round(borrowed.reads / seconds);
+      borrowed.reads = 0;
+      if (borrowed.readsPerSecond >= settings.hotReads * QUIET_SHARE) borrowed.busyAtMs = nowMs;
+      else if (nowMs - borrowed.busyAtMs >= QUIET_MS) this.#giveBack(borrowed);
+    }
+  }
+}
+
+function bytesOf({ key, copy }: Borrowed): number {
+  return bytesInMap(key.length) + (copy?.body.length ?? 0);
+}

@@ -1,0 +1,37 @@
+/** What a node tells of popular keys (STAT): those that it is primary of and those that it holds copies of, the most read first. */
+import { shown } from '../../protocol/deadlock-cycle.ts';
+import type { HotKeyFacts } from '../../protocol/node-facts.ts';
+import type { User } from '../access/user.ts';
+import type { Loan } from './loan.ts';
+import type { PopularKeys } from './popular-keys.ts';
+
+const KEYS_MAX = 100;
+/** More of a key is never shown. */
+const SHOWN_BYTES_MAX = 1024;
+
+const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
+
+type Row = Omit<HotKeyFacts, 'key'> & { readonly key: Uint8Array };
+
+/** A `user` is told only keys that it may read. */
+export function hotFacts({ popular, lender, borrower }: PopularKeys, user: User | null): HotKeyFacts[] {
+  const counted = new Set(popular.map(({ key }) => lender.loans.get(key)));
+  const rows: Row[] = [
+    ...popular.map(({ key, reads }) => ofPrimary(key, reads, lender.loans.get(key))),
+    ...lender.mostLent.filter((loan) => !counted.has(loan)).map((loan) => ofPrimary(loan.key, 0, loan)),
+    ...borrower.borrowed
+      .values()
+      .filter(({ copy }) => copy !== null)
+      .map(({ key, readsPerSecond }): Row => ({ key, role: 'copy', readsPerSecond, nodes: 0, clients: 0 })),
+  ];
+  return rows
+    .filter(({ key }) => user === null || user.may('read', key))
+    .sort((one, other) => other.readsPerSecond - one.readsPerSecond)
+    .slice(0, KEYS_MAX)
+    .map((row) => ({ ...row, key: shown(utf8.decode(row.key.subarray(0, SHOWN_BYTES_MAX))) }));
+}
+
+function ofPrimary(key: Uint8Array, readsPerSecond: number, loan: Loan | null): Row {
+  const nodes = loan?.nodes.length ?? 0;
+  return { key, role: 'primary', readsPerSecond, nodes, clients: Math.max(0, (loan?.holders.size ?? 0) - nodes) };
+}

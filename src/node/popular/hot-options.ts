@@ -1,0 +1,32 @@
+/** The options of a node that concern popular keys. */
+import { type Kinds, number } from '../../base/option-table.ts';
+import { KeyvalError } from '../../errors.ts';
+
+export interface HotOptions {
+  /** A key that its primary serves more often than this in a second is popular; default 1,000; 0: none is. */
+  readonly hotReads?: number;
+  /** How old a copy of a key may get at other nodes and in near caches, milliseconds; default 1,000; 0: none is lent. */
+  readonly hotCopyMs?: number;
+}
+
+export const hotKinds: Kinds<HotOptions> = { hotReads: number, hotCopyMs: number };
+export const usualHotSettings: Required<HotOptions> = { hotReads: 1000, hotCopyMs: 1000 };
+export const HOT_READS_MAX = 1_000_000_000;
+const HOT_COPY_MS_MIN = 50;
+const HOT_COPY_MS_MAX = 60_000;
+
+/** @throws KeyvalError KV_USAGE */
+export function hotSettingsOf(options: HotOptions): Required<HotOptions> {
+  const { hotReads = usualHotSettings.hotReads, hotCopyMs = usualHotSettings.hotCopyMs } = options;
+  if (!isWithin(hotReads, 0, HOT_READS_MAX))
+    throw new KeyvalError('KV_USAGE', `--hot-reads is a whole number from 0 to ${HOT_READS_MAX}, not ${hotReads}`);
+  if (hotCopyMs !== 0 && !isWithin(hotCopyMs, HOT_COPY_MS_MIN, HOT_COPY_MS_MAX)) {
+    const rule = `a time from ${HOT_COPY_MS_MIN}ms to ${HOT_COPY_MS_MAX / 1000}s, or 0 for no copies`;
+    throw new KeyvalError('KV_USAGE', `--hot-copy is ${rule}, not ${hotCopyMs}ms`);
+  }
+  return { hotReads, hotCopyMs };
+}
+
+function isWithin(value: number, least: number, most: number): boolean {
+  return Number.isInteger(value) && value >= least && value <= most;
+}

@@ -1,0 +1,169 @@
+/**
+ * The primary's side of copies (P3): it lends a key as it would answer a read, under its lease (R12), and notes who holds it.
+ * The notes serve new values and the naming of holders; no promise rests on them, and they end with the epoch.
+ */
+import { readU16 } from '../../base/bytes.ts';
+import { NO_MEMBER } from '../../cluster/cluster-map.ts';
+import { keyEndOf, WRITE_KEY } from '../../protocol/write.ts';
+import { EntryKind } from '../../replication/entry-kind.ts';
+import { EXPIRE_KEY, EXPIRE_KEY_LENGTH, requestStart } from '../../replication/entry-layout.ts';
+import { ENTRY_HEAD_BYTES, type ReplicationLog } from '../../replication/replication-log.ts';
+import type { ReplyTarget } from '../connection/reply.ts';
+import type { NodeContext } from '../context.ts';
+import { writesKey } from '../durable/durable-partition.ts';
+import type { LeasedAnswers } from '../partition/leased-answers.ts';
+import type { PartitionPrimary } from '../partition/partition-primary.ts';
+import { bytesInMap, KeyMap } from './key-map.ts';
+import { isBackedUp, Loan, UNFIT } from './loan.ts';
+import { NewValues } from './new-values.ts';
+
+/** P6: of all notes. Those of clients leave half of it to those of nodes. */
+const BYTES_MAX: number = 32 * 1024 * 1024;
+const HOLDER_BYTES = 64;
+const MOST_LENT = 256;
+/** A node that has not asked again for so long has given its copy back. */
+const NODE_SILENT_MS = 1000;
+
+export class Lender {
+  readonly loans: KeyMap<Loan>;
+  readonly newValues: NewValues;
+  bytes = 0;
+  /** The loans with most holders, as of the last sweep. */
+  mostLent: readonly Loan[] = [];
+  /** Copies so far, renewals included. */
+  readonly lent: { node: number; client: number } = { node: 0, client: 0 };
+  readonly #context: NodeContext;
+  readonly #leased: Pick<LeasedAnswers, 'may'>;
+
+  constructor(context: NodeContext, leased: Pick<LeasedAnswers, 'may'>) {
+    this.#context = context;
+    this.#leased = leased;
+    this.loans = new KeyMap(context.arena);
+    this.newValues = new NewValues(context);
+  }
+
+  #vouches(primary: PartitionPrimary, to: ReplyTarget): boolean {
+    if (this.#context.settings.hotCopyMs === 0 || to.closed) return false;
+    return primary.serving && this.#leased.may(primary.lease, to);
+  }
+
+  /** Answers a cached read with the nodes that hold copies. False: none does, or it is to be answered as any read. */
+  name(
+    primary: PartitionPrimary,
+    to: ReplyTarget,
+    messageId: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+  ): boolean {
+    const loan = this.loans.get(bytes, start, end);
+    if (loan?.primary !== primary || loan.nodes.length === 0 || !this.#vouches(primary, to)) return false;
+    const slot = loan.find();
+    if (slot <= UNFIT) return false;
+    loan.answer(to.frames, messageId, slot, 0, this.#context.members.self);
+    return true;
+  }
+
+  /** Answers a cached read with a copy for a near cache, also where there is no room to note it. False: as above. */
+  lendToClient(
+    primary: PartitionPrimary,
+    to: ReplyTarget,
+    messageId: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+  ): boolean {
+    if (!this.#vouches(primary, to)) return false;
+    const { settings, members } = this.#context;
+    const loan = this.#loanOf(primary, bytes, start, end);
+    const slot = loan.find();
+    if (slot <= UNFIT) return false;
+    this.#note(loan, to, settings.hotCopyMs, BYTES_MAX / 2);
+    loan.answer(to.frames, messageId, slot, settings.hotCopyMs, members.self);
+    this.lent.client += 1;
+    return true;
+  }
+
+  /** Answers BORW. */
+  lendToNode(primary: PartitionPrimary, to: ReplyTarget, messageId: number, key: Uint8Array): void {
+    const loan = this.#loanOf(primary, key, 0, key.length);
+    const slot = this.#vouches(primary, to) && !isBackedUp(to) ? loan.find() : UNFIT;
+    loan.send(to.frames, messageId, slot, this.#context.settings.hotCopyMs);
+    if (slot <= UNFIT) return;
+    this.#note(loan, to, NODE_SILENT_MS, BYTES_MAX);
+    this.#listNodes(loan);
+    this.lent.node += 1;
+  }
+
+  /** A new one is kept from its first holder on. */
+  #loanOf(primary: PartitionPrimary, bytes: Uint8Array, start: number, end: number): Loan {
+    const loan = this.loans.get(bytes, start, end);
+    if (loan?.primary === primary) return loan;
+    if (loan !== null) this.#forget(loan);
+    return new Loan(bytes.slice(start, end), primary);
+  }
+
+  #note(loan: Loan, holder: ReplyTarget, forMs: number, bytesMax: number): void {
+    const { memory, nowMs } = this.#context;
+    if (!loan.holders.has(holder)) {
+      const isNew = loan.holders.size === 0;
+      const needed = HOLDER_BYTES + (isNew ? bytesInMap(loan.key.length) : 0);
+      if (this.bytes + needed > bytesMax || !memory.reserveForSnapshot(needed)) return;
+      this.bytes += needed;
+      if (isNew) this.loans.add(loan);
+      loan.primary.onApplied = this.#applied;
+    }
+    loan.holders.set(holder, nowMs + forMs);
+  }
+
+  #listNodes(loan: Loan): void {
+    const nodes = new Set<number>();
+    for (const { peer } of loan.holders.keys()) if (peer >= 0) nodes.add(this.#context.peers[peer]?.slot ?? NO_MEMBER);
+    nodes.delete(NO_MEMBER);
+    loan.nodes = [...nodes];
+  }
+
+  #forget(loan: Loan): void {
+    this.bytes -= bytesInMap(loan.key.length) + loan.holders.size * HOLDER_BYTES;
+    loan.holders.clear();
+    this.loans.delete(loan);
+  }
+
+  readonly #applied = (log: ReplicationLog, position: number): void => {
+    const loan = this.#writtenBy(log, position);
+    if (loan === null) return;
+    loan.stamp();
+    this.newValues.add(loan);
+  };
+
+  #writtenBy(log: ReplicationLog, position: number): Loan | null {
+    const { data } = log;
+    const kind = log.kind(position);
+    if (kind === EntryKind.expireKey) {
+      const body = log.offset(position) + ENTRY_HEAD_BYTES;
+      return this.loans.get(data, body + EXPIRE_KEY, body + EXPIRE_KEY + readU16(data, body + EXPIRE_KEY_LENGTH));
+    }
+    const request = requestStart(log, position);
+    return writesKey(kind, data, request) ? this.loans.get(data, request + WRITE_KEY, keyEndOf(data, request)) : null;
+  }
+
+  /** Forgets the holders whose copies have ended. Writes to a partition without loans are not looked at. */
+  sweep(): void {
+    const { nowMs, primaries } = this.#context;
+    for (const primary of primaries) if (primary !== null) primary.onApplied = null;
+    for (const loan of this.loans.values()) {
+      for (const [holder, untilMs] of loan.holders) {
+        if (nowMs < untilMs && !holder.closed && !loan.primary.ended) continue;
+        loan.holders.delete(holder);
+        this.bytes -= HOLDER_BYTES;
+      }
+      if (loan.nodes.length > 0) this.#listNodes(loan);
+      if (loan.holders.size === 0) this.#forget(loan);
+      else loan.primary.onApplied = this.#applied;
+    }
+    this.mostLent = this.loans
+      .values()
+      .sort((one, other) => other.holders.size - one.holders.size)
+      .slice(0, MOST_LENT);
+  }
+}

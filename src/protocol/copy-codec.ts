@@ -1,0 +1,29 @@
+/**
+ * The frame that carries a copy of a popular key. It begins as a stale GOTK does.
+ *
+ *     COPY   flags u8 | revision u64 | ttlMs u48 | ageMs u32 | stamp u64 | lentMs u32 | count u8 | keyLength u16 |
+ *            member u16 × count | key | value …
+ *
+ * The stamp names an entry of the partition's log after which the key was as shown. Unlike a revision it also orders
+ * deletions and new times to live. The key is left out in the answer to a GETK.
+ */
+import { readU16 } from '../base/bytes.ts';
+
+export const COPY_STAMP = 19;
+export const COPY_LENT = 27;
+export const COPY_COUNT = 31;
+export const COPY_KEY_LENGTH = 32;
+export const COPY_MEMBERS = 34;
+
+export function copyKeyStart(bytes: Uint8Array, start: number): number {
+  return start + COPY_MEMBERS + 2 * (bytes[start + COPY_COUNT] as number);
+}
+
+export function copyValueStart(bytes: Uint8Array, start: number): number {
+  return copyKeyStart(bytes, start) + readU16(bytes, start + COPY_KEY_LENGTH);
+}
+
+/** Whether the body is as long as its fields say. */
+export function isCopy(bytes: Uint8Array, start: number, end: number): boolean {
+  return end - start >= COPY_MEMBERS && copyValueStart(bytes, start) <= end;
+}

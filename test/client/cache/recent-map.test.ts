@@ -1,0 +1,15 @@
+import test from 'ava';
+import { RecentMap } from '../../../src/client/cache/recent-map.ts';
+
+test('P6: names and items stay within their bytes, also when one grows', (t) => {
+  const map = new RecentMap<string>(10, 30);
+  const kept = (): string => [...'abcd'].map((name) => map.peek(name)).join('');
+  for (const name of 'abcd') map.set(name, name, 9);
+  t.is(kept(), 'bcd');
+  map.get('b');
+  map.resize('d', 19);
+  t.is(kept(), 'bd');
+  map.clear();
+  map.set('a', 'a', 29);
+  t.is(kept(), 'a');
+});

@@ -1,0 +1,149 @@
+// Copies on nodes, in a simulated cluster.
+import type { Client } from '../../../src/client/client.ts';
+import { User } from '../../../src/node/access/user.ts';
+import { metricsText } from '../../../src/node/metrics/metrics-text.ts';
+import type { Node } from '../../../src/node/node.ts';
+import type { Seat } from '../../../src/testing/sim-cluster.ts';
+import { holdersIn, nearClient, popularAt, readFor, readsAt } from '../support/readers.ts';
+import { type StoredCluster, scenario } from '../support/stored-cluster.ts';
+
+const HOT = { hot: { hotReads: 40 } };
+/** Holders are no replicas, so that writes go on without them. */
+const APART = { ...HOT, replicas: 1 };
+
+/** A client that has just been told that two more nodes hold 'a'. */
+async function spread(c: StoredCluster): Promise<Client> {
+  await c.client.put('a', 'old');
+  await readFor(c, c.sim.addClient({ reads: 'cached' }).client, 3500);
+  const { client } = c.sim.addClient({ reads: 'cached' });
+  await client.ping();
+  await client.get('a');
+  return client;
+}
+
+async function valuesOf(client: Client, reads: 'cached' | 'lease' | 'strict' = 'cached'): Promise<unknown[]> {
+  return [...new Set(await client.getMany(Array(30).fill('a'), { reads }))].sort();
+}
+
+function deafen(c: StoredCluster): Seat {
+  const holder = holdersIn(c).find(({ node, address }) => node?.controlStatus().leader !== address) as Seat;
+  c.sim.network.cut(c.primary.host, holder.host);
+  return holder;
+}
+
+scenario(
+  'P5: holders double each second, share the reads, and give the key back',
+  { ...HOT, nodes: 6 },
+  async (t, c) => {
+    const { client } = c.sim.addClient({ reads: 'cached' });
+    const counts = new Set<number>();
+    for (let step = 0; step < 12; step += 1) {
+      counts.add(holdersIn(c).length);
+      await readFor(c, client, 500);
+    }
+    t.deepEqual([...counts], [0, 1, 2, 4, 5]);
+    const before = c.seats.map((seat) => readsAt([seat]));
+    await readFor(c, client, 2000);
+    for (const seat of c.seats) t.true(readsAt([seat]) - (before[seat.index] as number) > 100, seat.host);
+    await c.sleep(8000);
+    t.is(holdersIn(c).length, 5);
+    await c.sleep(8000);
+    for (const seat of c.seats) t.is(popularAt(seat).bytes, 0);
+  },
+);
+
+scenario('P4: a key that is read less than --hot-reads stays at its primary', {}, async (t, c) => {
+  await spread(c);
+  t.is(holdersIn(c).length, 0);
+  t.deepEqual(popularAt(c.primary).popular, []);
+});
+
+scenario('P1, P2: a holder that hears nothing holds up no write, and its copy ends', APART, async (t, c) => {
+  const client = await spread(c);
+  const holder = deafen(c);
+  t.false(await c.waits(c.client.put('a', 'new')));
+  await c.sleep(100);
+  const entries = await Promise.all(Array.from({ length: 30 }, () => client.getEntry('a')));
+  const old = entries.filter((entry) => entry?.value === 'old');
+  t.true(old.length > 0 && old.every((entry) => (entry?.staleMs as number) >= 100));
+  t.deepEqual([await valuesOf(client, 'lease'), await valuesOf(client, 'strict')], [['new'], ['new']]);
+  await c.sleep(780);
+  const before = readsAt([holder]);
+  t.deepEqual(await valuesOf(client), ['new']);
+  t.true(readsAt([holder]) > before);
+});
+
+scenario('P2: the wall clock ends a copy, too', APART, async (t, c) => {
+  const client = await spread(c);
+  deafen(c).machine.jump(5000);
+  await c.client.put('a', 'new');
+  await c.sleep(20);
+  t.deepEqual(await valuesOf(client), ['new']);
+});
+
+scenario('P1: a client takes no copy that lacks its own write', APART, async (t, c) => {
+  const client = await spread(c);
+  deafen(c);
+  await client.delete('a');
+  for (let round = 0; round < 3; round += 1) t.deepEqual(await valuesOf(client), [null]);
+});
+
+scenario('P5: a frozen holder is asked once', APART, async (t, c) => {
+  const client = await spread(c);
+  deafen(c).process?.pause();
+  t.false(await c.waits(valuesOf(client)));
+  t.deepEqual(await Promise.race([valuesOf(client), c.sleep(50)]), ['old']);
+});
+
+scenario('P3: after a failover holders borrow from the new primary', HOT, async (t, c) => {
+  const client = await spread(c);
+  c.kill([c.primary]);
+  await c.client.put('a', 'new');
+  await c.sleep(1000);
+  const { borrower } = popularAt(c.backups[0]);
+  const { served } = borrower;
+  for (let round = 0; round < 2; round += 1) t.deepEqual(await valuesOf(client), ['new']);
+  t.true(borrower.served > served);
+  t.is(popularAt(c.primary).borrower.bytes, 0);
+});
+
+scenario('P6: a node that is short of memory takes no copy', { ...APART, memoryBytesMax: 2 ** 24 }, async (t, c) => {
+  const [short, other] = c.seats.filter((seat) => seat !== c.primary) as [Seat, Seat];
+  const { arena, memory } = (short.node as Node).context;
+  memory.measure([], 0.95 * 2 ** 24 + arena.usedBytes);
+  memory.isDue = (): boolean => false;
+  t.deepEqual(await valuesOf(await spread(c)), ['old']);
+  t.is(popularAt(short).bytes, 0);
+  t.true(popularAt(other).bytes > 0);
+});
+
+scenario('with --hot-copy 0 nothing is lent', { hot: { hotReads: 40, hotCopyMs: 0 } }, async (t, c) => {
+  await spread(c);
+  await nearClient(c);
+  t.deepEqual(popularAt(c.primary).lender.lent, { node: 0, client: 0 });
+});
+
+scenario(
+  'older nodes are offered nothing, and answer cached reads as any',
+  { ...HOT, isUpgraded: true },
+  async (t, c) => {
+    await c.client.put('a', 'old');
+    const { client } = await nearClient(c);
+    await c.sleep(50);
+    t.like(await client.getEntry('a'), { value: 'old', staleMs: 0 });
+    await c.roll(null, [c.primary]);
+    await c.sleep(20_000);
+    t.deepEqual(await valuesOf(await spread(c)), ['old']);
+    t.is(holdersIn(c).length, 0);
+  },
+);
+
+scenario('status shows a key to those who may read it, on one line; metrics only count it', HOT, async (t, c) => {
+  await readFor(c, c.client, 2500, 'pay/\u001b[2J\n');
+  const node = c.primary.node as Node;
+  const told = (prefix: string): unknown => JSON.parse(node.status(new User('anna', { read: [prefix] }))).hot;
+  t.like(told('pay/'), [{ key: 'pay/\ufffd[2J\ufffd', role: 'primary', nodes: 0 }]);
+  t.is(told('shop/'), undefined);
+  t.regex(metricsText(node), /^keyval_hot_keys 1$/m);
+  t.notRegex(metricsText(node), /pay\//);
+});

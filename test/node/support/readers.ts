@@ -1,0 +1,42 @@
+/** Clients of a simulated cluster that make cached reads. */
+import type { Client } from '../../../src/client/client.ts';
+import type { ConnectOptions } from '../../../src/client/input/options.ts';
+import type { PopularKeys } from '../../../src/node/popular/popular-keys.ts';
+import type { Seat, SimClient } from '../../../src/testing/sim-cluster.ts';
+import type { StoredCluster } from './stored-cluster.ts';
+
+export function popularAt({ node }: Seat): PopularKeys {
+  return node?.dataPlane.popularKeys as PopularKeys;
+}
+
+export function holdersIn(c: StoredCluster): Seat[] {
+  return c.seats.filter(
+    (seat) =>
+      seat.node &&
+      popularAt(seat)
+        .borrower.borrowed.values()
+        .some(({ copy }) => copy),
+  );
+}
+
+/** Reads that have come to the nodes so far. */
+export function readsAt(seats: readonly Seat[]): number {
+  return seats.reduce((sum, { node }) => sum + (node?.requestStats.requests[0] ?? 0), 0);
+}
+
+/** About 500 reads a second. */
+export async function readFor(c: StoredCluster, client: Client, ms: number, key = 'a'): Promise<void> {
+  for (const untilMs = c.sim.world.nowMs + ms; c.sim.world.nowMs < untilMs; await c.sleep(20))
+    await client.getMany(Array(10).fill(key));
+}
+
+/** A client whose near cache has just asked for `keys`. */
+export async function nearClient(
+  c: StoredCluster,
+  keys: readonly string[] = ['a'],
+  options: ConnectOptions = {},
+): Promise<SimClient> {
+  const sim = c.sim.addClient({ nearCache: true, ...options });
+  for (let read = 0; read < 3; read += 1) await sim.client.getMany(keys);
+  return sim;
+}

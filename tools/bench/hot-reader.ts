@@ -1,0 +1,52 @@
+/** One client process of `npm run hot-bench`: reads one key as fast as it can, and tells its count when it is asked. */
+import { type Client, type ConnectOptions, connect } from '../../src/client.ts';
+import { answerQuestions } from '../child.ts';
+
+export interface Reading {
+  readonly endpoints: readonly string[];
+  readonly options: Pick<ConnectOptions, 'reads' | 'nearCache'>;
+  readonly key: string;
+  readonly loops: number;
+}
+
+/** Since the question before. */
+export interface Counted {
+  readonly readsPerSecond: number;
+  readonly oldestMs: number;
+}
+
+/** So many reads ask for the age as well. */
+const READS_PER_ENTRY = 64;
+
+let client: Client | null = null;
+let running: Promise<unknown> = Promise.resolve();
+let reads = 0;
+let oldestMs = 0;
+let sinceMs = 0;
+
+async function loop(kv: Client, key: string): Promise<void> {
+  for (let own = 0; client === kv; own += 1) {
+    if (own % READS_PER_ENTRY === 0) {
+      const entry = await kv.getEntry(key);
+      oldestMs = Math.max(oldestMs, entry?.staleMs ?? 0);
+    } else if ((await kv.get(key)) === null) throw new Error(`'${key}' was not found`);
+    reads += 1;
+  }
+}
+
+answerQuestions(async (question: Reading | 'count' | 'stop'): Promise<Counted> => {
+  const nowMs = performance.now();
+  const counted = { readsPerSecond: (reads * 1000) / (nowMs - sinceMs), oldestMs };
+  [reads, oldestMs, sinceMs] = [0, 0, nowMs];
+  if (question === 'stop') {
+    const kv = client;
+    client = null;
+    await running;
+    await kv?.close();
+  } else if (question !== 'count') {
+    const kv = await connect(question.endpoints, { ...question.options, timeoutMs: 30_000 });
+    client = kv;
+    running = Promise.all(Array.from({ length: question.loops }, () => loop(kv, question.key)));
+  }
+  return counted;
+});

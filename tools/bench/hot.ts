@@ -1,0 +1,145 @@
+/** `npm run hot-bench`: one key that several processes read as fast as they can, without copies and with, while it is written. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type Client, connect } from '../../src/client.ts';
+import { judgeHistory } from '../../src/testing/checkers/index.ts';
+import { Child } from '../child.ts';
+import { digits, machineFacts, machineText, quantile, table } from '../figures.ts';
+import { decimal, runTool, whole } from '../options.ts';
+import { ServingCluster } from '../start/serving-cluster.ts';
+import type { Counted, Reading } from './hot-reader.ts';
+
+const WAYS: Readonly<Record<string, Reading['options'] | null>> = {
+  'no readers': null,
+  'without copies': { reads: 'lease' },
+  'copies on nodes': { reads: 'cached' },
+  'near cache': { nearCache: true },
+};
+const COLUMNS = [
+  '',
+  'reads/s',
+  'reads/s at the primary',
+  'oldest, ms',
+  'put p50, ms',
+  'put p99, ms',
+  'lease reads and puts',
+];
+const VALUE_BYTES = 100;
+const WRITE_PAUSE_MS = 20;
+const READ_PAUSE_MS = 2;
+
+/** Writes of the key and lease reads of it, from two clients, as a history for the judge. */
+class Witnesses {
+  readonly history: string[] = [];
+  readonly putsMs: number[] = [];
+  readonly #writer: Client;
+  readonly #reader: Client;
+  readonly #key: string;
+  #lastId = 0;
+
+  constructor(writer: Client, reader: Client, key: string) {
+    this.#writer = writer;
+    this.#reader = reader;
+    this.#key = key;
+  }
+
+  async run(seconds: number): Promise<void> {
+    const untilMs = performance.now() + seconds * 1000;
+    const repeat = async (step: () => Promise<unknown>, pauseMs: number): Promise<void> => {
+      do await step().then(() => sleep(pauseMs));
+      while (performance.now() < untilMs);
+    };
+    this.putsMs.length = 0;
+    await Promise.all([repeat(() => this.put(), WRITE_PAUSE_MS), repeat(() => this.#get(), READ_PAUSE_MS)]);
+  }
+
+  async put(): Promise<void> {
+    const v = `${this.#lastId}`.padEnd(VALUE_BYTES, '.');
+    this.putsMs.push(
+      await this.#record('put', { v }, async () => ({ ver: `${await this.#writer.put(this.#key, v)}` })),
+    );
+  }
+
+  #get(): Promise<number> {
+    return this.#record('get', {}, async () => ({ v: await this.#reader.get(this.#key, { reads: 'lease' }) }));
+  }
+
+  /** Gives the milliseconds that it took. */
+  async #record(f: string, a: object, call: () => Promise<object>): Promise<number> {
+    this.#lastId += 1;
+    const id = this.#lastId;
+    const fromMs = performance.now();
+    const o = await call();
+    const untilMs = performance.now();
+    this.history.push(
+      JSON.stringify({ t: 'call', id, p: f, ts: Math.floor(fromMs * 1e6), f, k: this.#key, a }),
+      JSON.stringify({ t: 'ret', id, ts: Math.ceil(untilMs * 1e6), r: 'ok', o }),
+    );
+    return untilMs - fromMs;
+  }
+}
+
+/** Reads that have come to the nodes so far, and that no copy there has answered. */
+async function readsAtPrimaries(endpoints: readonly string[]): Promise<number> {
+  const texts = await Promise.all(endpoints.map(async (node) => (await fetch(`http://${node}/metrics`)).text()));
+  const sum = (series: string): number =>
+    texts.reduce((total, text) => total + Number.parseFloat(text.split(`\n${series} `)[1] ?? ''), 0);
+  return sum('keyval_requests_total{kind="read"}') - sum('keyval_copy_reads_total');
+}
+
+await runTool(
+  {
+    name: 'hot-bench',
+    about:
+      'Processes read one key as fast as they can: without copies, from copies on nodes, from near caches. Beside them it is written and read under leases, and that history is judged.',
+    options: {
+      clients: whole('processes that read', 8),
+      loops: whole('reads under way in each', 64),
+      nodes: whole('of the cluster', 3),
+      seconds: decimal('for which each way is measured', 10),
+      warmUp: decimal('seconds before, in which copies spread', 6),
+      port: whole('from which on a free one is looked for', 28_100, 1, 65_000),
+    },
+    notes: 'Exit code 1: a history is not linearizable.',
+  },
+  async ({ clients, loops, nodes, seconds, warmUp, port }) => {
+    console.log(machineText(machineFacts()));
+    await using cluster = await ServingCluster.start({ port, nodes });
+    const { endpoints } = cluster;
+    await using writer = await connect(endpoints, { timeoutMs: 30_000 });
+    await using reader = await connect(endpoints, { timeoutMs: 30_000 });
+    await using stack = new AsyncDisposableStack();
+    const children = Array.from({ length: clients }, () =>
+      stack.use(new Child(new URL('./hot-reader.ts', import.meta.url))),
+    );
+    const rows: string[][] = [];
+    let isLinearizable = true;
+    for (const [key, options] of Object.entries(WAYS)) {
+      const askAll = (question: unknown): Promise<Counted[]> =>
+        cluster.whileServing(
+          Promise.all(options === null ? [] : children.map((child) => child.ask<Counted>(question))),
+        );
+      const witnesses = new Witnesses(writer, reader, key);
+      await witnesses.put();
+      await askAll({ endpoints, options, key, loops });
+      await witnesses.run(warmUp);
+      await askAll('count');
+      const [before, fromMs] = [await readsAtPrimaries(endpoints), performance.now()];
+      await witnesses.run(seconds);
+      const atPrimary = (((await readsAtPrimaries(endpoints)) - before) * 1000) / (performance.now() - fromMs);
+      const counts = await askAll('stop');
+      const { verdict } = judgeHistory(witnesses.history);
+      isLinearizable &&= verdict === 'linearizable';
+      const reads = counts.reduce((sum, { readsPerSecond }) => sum + readsPerSecond, 0);
+      rows.push([
+        key,
+        ...[reads, atPrimary, Math.max(0, ...counts.map(({ oldestMs }) => oldestMs))].map((count) =>
+          Math.round(count).toLocaleString('en'),
+        ),
+        ...[0.5, 0.99].map((share) => digits(quantile(witnesses.putsMs, share))),
+        `${witnesses.history.length / 2}: ${verdict}`,
+      ]);
+    }
+    console.log(table(COLUMNS, rows));
+    return isLinearizable ? 0 : 1;
+  },
+);
