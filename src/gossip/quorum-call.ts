@@ -58,6 +58,9 @@ export class QuorumCall {
         throw this.#error(`this member has not joined the others within ${this.#quorum.timeoutMs} ms`);
       await parts.context.sleep(Math.min(ASK_AGAIN_MS, this.#leftMs));
     }
+    // The first member of a group joins nobody, and may be called a moment before the others arrive.
+    while (parts.places.of(this.#key, needed).length < needed && this.#leftMs > 0)
+      await parts.context.sleep(Math.min(ASK_AGAIN_MS, this.#leftMs));
     const places = parts.places.of(this.#key, this.#quorum.n);
     this.#places = places.filter(isLive);
     if (this.#places.length >= needed) return;

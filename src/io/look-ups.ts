@@ -20,12 +20,13 @@ const meanings: Readonly<Record<string, string>> = {
   ESERVFAIL: 'the name server has failed to find out',
 };
 
-/** `servers`: `host:port` of those to be asked; none: as the system is set up. */
-export function lookUpsOf(servers: readonly string[]): LookUps {
+/** `servers`: `host:port` of those to be asked; none: as the system is set up. `cancel` ends the questions to name servers. */
+export function lookUpsOf(servers: readonly string[]): LookUps & { cancel(): void } {
   const resolver = new dns.Resolver({ timeout: TIMEOUT_MS, tries: TRIES });
   if (servers.length > 0)
     resolver.setServers(servers.map((server) => formatAddress(parseAddress(server, DNS_PORT) as Address)));
   return {
+    cancel: () => resolver.cancel(),
     hosts: (name) => told(servers.length > 0 ? resolved(resolver, name) : lookedUp(name)),
     services: (name) =>
       told(resolver.resolveSrv(name).then((records) => records.map(({ name: host, port }) => ({ host, port })))),

@@ -1,6 +1,6 @@
 /** Finds the addresses behind what a vine joins: by name servers, or by asking a multicast group as nodes do. */
 import { formatAddress } from '../../base/address.ts';
-import type { Address, LookUps } from '../../base/ports.ts';
+import type { Address } from '../../base/ports.ts';
 import { systemClock, systemTimers } from '../../io/clock.ts';
 import { lookUpsOf } from '../../io/look-ups.ts';
 import { multicastOf } from '../../io/multicast.ts';
@@ -13,7 +13,7 @@ import { joinSourceOf } from './places.ts';
 export class Finder {
   readonly #settings: VineSettings;
   readonly #bound: Address;
-  readonly #lookUps: LookUps;
+  readonly #lookUps: ReturnType<typeof lookUpsOf>;
   readonly #searches = new Map<string, MulticastSearch>();
 
   constructor(settings: VineSettings, bound: Address) {
@@ -42,6 +42,7 @@ export class Finder {
   }
 
   stop(): void {
+    this.#lookUps.cancel();
     for (const search of this.#searches.values()) search.stop();
   }
 

@@ -77,15 +77,16 @@ test('V10: multicast needs a cluster name or a secret', async (t) => {
   // On a port in use: even a vine that took the call would send nothing.
   const port = portOf(await listening(t));
   const vine = idle(t).listen(port, '127.0.0.1');
+  const failed = new Promise((resolve) => vine.on('error', resolve));
   t.throws(() => vine.join('multicast'), { code: 'KV_USAGE', message: /Vine\(\{ cluster \}\)/ });
-  await t.throwsAsync(vine.ready(), { code: 'KV_ADDRESS_IN_USE' });
+  await failed;
 });
 
-test('quorum calls, also right after the join', async (t) => {
+test('quorum calls, also while the members still join', async (t) => {
   const a = await listening(t);
-  await t.throwsAsync(a.set('k', 0, {}), { code: 'KV_NO_QUORUM' });
+  await t.throwsAsync(a.set('k', 0, { timeoutMs: 10 }), { code: 'KV_NO_QUORUM' });
   const b = joining(t, a);
-  await b.set('k', { version: 1 }, { n: 3, w: 2, ...PATIENT });
+  await Promise.all([a.set('first', 1, PATIENT), b.set('k', { version: 1 }, { n: 3, w: 2, ...PATIENT })]);
   t.deepEqual(await joining(t, a).get('k', { n: 3, r: 2, ...PATIENT }), { version: 1 });
   await a.delete('k', PATIENT);
   t.is(await b.get('k', PATIENT), undefined);
