@@ -10,7 +10,7 @@ spec:
   # Nodes are ready only after they have found each other.
   publishNotReadyAddresses: true
   selector: { app: keyval }
-  ports: [{ name: keyval, port: 6234 }]
+  ports: [{ name: keyval, port: 6234 }, { name: gossip, port: 6234, protocol: UDP }]
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -55,7 +55,7 @@ spec:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             # As a variable, so that `kubectl exec keyval-0 -- keyval status` has it too.
             - { name: KEYVAL_SECRET_FILE, value: /secret/secret }
-          ports: [{ name: keyval, containerPort: 6234 }]
+          ports: [{ name: keyval, containerPort: 6234 }, { name: gossip, containerPort: 6234, protocol: UDP }]
           livenessProbe: { httpGet: { path: /livez, port: keyval }, timeoutSeconds: 5 }
           readinessProbe: { httpGet: { path: /readyz, port: keyval }, periodSeconds: 2 }
           resources: { requests: { cpu: 1 }, limits: { memory: 4Gi } }

@@ -65,4 +65,16 @@ export type {
   StatusAnswer,
   TransferAnswer,
 } from './protocol/cluster-facts.ts';
-export type { ConnectionFacts, HotKeyFacts, SpreadMs, WorkerFacts } from './protocol/node-facts.ts';
+export type { ConnectionFacts, GossipFacts, HotKeyFacts, SpreadMs, WorkerFacts } from './protocol/node-facts.ts';
+export type { SharedVine } from './vine/shared-vine.ts';
+export type {
+  ElectionOptions,
+  ElectionResult,
+  KeyListener,
+  KeyValues,
+  QuorumOptions,
+  VineChange,
+  VineEvents,
+  VineMember,
+  VineReadyOptions,
+} from './vine/types.ts';

@@ -11,6 +11,7 @@ import { REPLICAS_MAX } from './base/replicas.ts';
 import { bareSecret, withoutSecret } from './base/secret.ts';
 import { parseStoreUrl, STORE_MISTAKE, type StorePlace } from './durable/store-url.ts';
 import { KeyvalError } from './errors.ts';
+import { type GossipMode, type GossipOptions, gossipModeOf } from './gossip-options.ts';
 import { type HttpOptions, type HttpSettings, httpKinds, httpSettingsOf } from './http/http-options.ts';
 import { addressOf, placeOf } from './node/own-address.ts';
 import { type HotOptions, hotKinds, hotSettingsOf } from './node/popular/hot-options.ts';
@@ -33,7 +34,7 @@ import {
 } from './node/settings.ts';
 import { type NodeTlsOptions, tlsFilesOf, tlsKinds } from './tls-options.ts';
 
-export interface NodeOptions extends NodeTlsOptions, HttpOptions, HotOptions {
+export interface NodeOptions extends NodeTlsOptions, HttpOptions, HotOptions, GossipOptions {
   /** All members, own address included: `host`, `host:port`, `[v6]:port`. None: a cluster of one. */
   readonly peers?: readonly string[];
   /**
@@ -151,6 +152,7 @@ const startNodeTable: OptionTable<NodeOptions> = new OptionTable('startNode', {
   insecure: flag,
   ...tlsKinds,
   ...httpKinds,
+  gossip: text,
   replicas: anything,
   min: anything,
   partitions: anything,
@@ -178,6 +180,7 @@ export interface CheckedNodeOptions {
   readonly settings: NodeSettings;
   readonly listen: Address;
   readonly http: HttpSettings;
+  readonly gossip: GossipMode;
   readonly tls: ReturnType<typeof tlsFilesOf>;
   /** The state directory; null: none. */
   readonly data: string | null;
@@ -309,8 +312,8 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
   const workerThreads = whole('worker-threads', options.workerThreads ?? defaultWorkerThreads(), 0, WORKER_THREADS_MAX);
   const dnsServers = dnsServersOf(options.dnsServers ?? []);
   const logLevel = oneOf('log-level', options.logLevel ?? 'info', logLevels);
-  const http = httpSettingsOf(options);
-  return { settings, listen, tls: tlsFilesOf(options), http, data, store, dnsServers, workerThreads, users, logLevel };
+  const protocols = { tls: tlsFilesOf(options), http: httpSettingsOf(options), gossip: gossipModeOf(options) };
+  return { settings, listen, ...protocols, data, store, dnsServers, workerThreads, users, logLevel };
 }
 
 function usage(message: string): KeyvalError {

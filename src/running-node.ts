@@ -8,7 +8,7 @@ import { firstConnection } from './client/first-connection.ts';
 import { systemPorts } from './client/index.ts';
 import { type ClientSettings, type ConnectOptions, clientSettings } from './client/input/options.ts';
 import { Flows } from './client/locks/flows.ts';
-import type { KeyvalError } from './errors.ts';
+import { KeyvalError } from './errors.ts';
 import type { Acceptor } from './io/acceptor.ts';
 import { connectInMemory } from './io/memory-channel.ts';
 import type { NodeTls } from './io/node-tls.ts';
@@ -17,6 +17,8 @@ import type { NodeStore } from './io/store/node-store.ts';
 import { tcpTransport } from './io/tcp-transport.ts';
 import { loadTls } from './io/tls-client.ts';
 import type { Node } from './node/node.ts';
+import type { NodeGossip } from './start-gossip.ts';
+import type { SharedVine } from './vine/shared-vine.ts';
 
 /** Requests under way get this long when a node closes. */
 const CLOSE_GRACE_MS = 5000;
@@ -34,6 +36,8 @@ export class RunningNode implements AsyncDisposable {
   users: { close(): void } | null = null;
   /** @internal */
   http: { close(): Promise<void> } | null = null;
+  /** @internal */
+  gossip: NodeGossip | null = null;
   readonly #node: Node;
   readonly #acceptor: Acceptor;
   readonly #turn: Turn;
@@ -74,6 +78,15 @@ export class RunningNode implements AsyncDisposable {
   /** What `status` says of this node. */
   status(): Record<string, unknown> {
     return JSON.parse(this.#node.status()) as Record<string, unknown>;
+  }
+
+  /** The map that the nodes gossip, as this one has it, and elections. @throws KeyvalError KV_USAGE where gossip is off */
+  get vine(): SharedVine<false> {
+    if (this.gossip !== null) return this.gossip.vine;
+    throw new KeyvalError(
+      'KV_USAGE',
+      `${this.address} runs with gossip: 'off'; start it without that to use node.vine`,
+    );
   }
 
   /** A client in this program; requests for this node's own partitions pass through no socket. */
@@ -133,8 +146,9 @@ export class RunningNode implements AsyncDisposable {
     this.#acceptor.close();
     this.users?.close();
     this.#tls?.close();
-    await this.http?.close();
-    await this.#node.stop(CLOSE_GRACE_MS);
+    await Promise.all([this.gossip?.vine.end(), this.http?.close()]);
+    const stopped = this.#node.stop(CLOSE_GRACE_MS);
+    await Promise.all([stopped, this.gossip?.close(stopped)]);
     await this.#node.context.ports.workers.close();
     await this.#node.context.ports.liveness?.close();
     await this.#store?.close();

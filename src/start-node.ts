@@ -27,6 +27,7 @@ import type { BulkWriter } from './node/ports.ts';
 import type { NodeSettings } from './node/settings.ts';
 import { type CheckedNodeOptions, checkNodeOptions, type NodeOptions } from './node-options.ts';
 import { RunningNode } from './running-node.ts';
+import { type NodeGossip, startGossip } from './start-gossip.ts';
 import { type NodeHttp, startHttp } from './start-http.ts';
 import { WatchedUsers } from './start-users.ts';
 import { version } from './version.ts';
@@ -76,7 +77,7 @@ function limited(checked: CheckedNodeOptions, asked: number | undefined): Checke
 }
 
 async function start(asked: CheckedNodeOptions, log: Log, tls: NodeTls | null): Promise<RunningNode> {
-  const early: { node: Node | null; http: NodeHttp | null } = { node: null, http: null };
+  const early: { node: Node | null; http: NodeHttp | null; gossip?: NodeGossip | null } = { node: null, http: null };
   const files = openFiles();
   const checked = { ...asked, settings: { ...asked.settings, connectionsFit: fitting(files, asked.settings) } };
   const acceptor = await listen(
@@ -85,6 +86,7 @@ async function start(asked: CheckedNodeOptions, log: Log, tls: NodeTls | null): 
     (socket, facts) => (early.http as NodeHttp).accept(socket, facts),
     { connectionsMax: files.connectionsMax, turnedAway: (from) => early.node?.turnedAway(from) },
     tls?.server,
+    (channel) => early.gossip?.accept(channel) ?? null,
   );
   // A client that connects from here on is accepted behind this turn: up to there nothing may wait.
   const opened: { directory: StateDirectory | null; users: WatchedUsers | null } = { directory: null, users: null };
@@ -100,6 +102,8 @@ async function start(asked: CheckedNodeOptions, log: Log, tls: NodeTls | null): 
     early.node = node;
     early.http = startHttp(node, checked.http, (options, owner) => running.connecting(options, owner));
     running.http = early.http;
+    early.gossip = startGossip(node, checked, acceptor.address, () => running.connecting({}, null));
+    running.gossip = early.gossip;
     return running;
   } catch (error) {
     acceptor.close();

@@ -56,6 +56,7 @@ test('alone, with nothing said: a cluster of one on this machine', (t) => {
     },
     store: null,
     dnsServers: [],
+    gossip: 'on',
     listen: { host: '127.0.0.1', port: 6234 },
     data: null,
     http: { hosts: [], origins: [] },

@@ -10,3 +10,5 @@ export const HEALING_VERSION = 3;
 export const STORE_VERSION = 4;
 /** Primaries lend copies of popular keys. */
 export const COPIES_VERSION = 4;
+/** Nodes gossip, and answer VINE. */
+export const GOSSIP_VERSION = 4;

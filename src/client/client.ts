@@ -2,6 +2,7 @@
 
 import { type OptionTable, shown } from '../base/option-table.ts';
 import { KeyvalError } from '../errors.ts';
+import type { SharedVine } from '../vine/shared-vine.ts';
 import { ClusterAdmin } from './admin/cluster-admin.ts';
 import {
   type ClusterStatus,
@@ -20,7 +21,7 @@ import { publishCalls } from './call-channel.ts';
 import { traceCalls } from './call-traces.ts';
 import type { ClientPorts, NodeLink } from './connection/node-link.ts';
 import { type StatusEvent, watchListeners } from './events.ts';
-import type { Codec } from './input/codecs.ts';
+import { type Codec, stringCodec } from './input/codecs.ts';
 import type { Fence } from './input/fence.ts';
 import type { Key } from './input/key-buffer.ts';
 import {
@@ -49,6 +50,7 @@ import { Dispatcher } from './requests/dispatcher.ts';
 import { KeyRequests } from './requests/key-requests.ts';
 import type { Operation } from './requests/operation.ts';
 import { type ScannedEntry, type ScanOptions, scan } from './requests/scan.ts';
+import { clientVine } from './vine/client-vine.ts';
 
 /** How long `close` waits for the nodes to hear that the session ends. */
 const GOODBYE_MS = 1000;
@@ -70,6 +72,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   readonly #renewal: Renewal | null;
   /** Ends listening to the end of the program. */
   #deaf: (() => void) | null = null;
+  #vine: SharedVine<true> | null = null;
   #closing: Promise<void> | null = null;
 
   /** @internal `connect` makes clients. */
@@ -351,6 +354,16 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     return this.#flows.run(body);
   }
 
+  /** The map that the nodes gossip, and elections. It costs nothing until it is used, and ends with the client. */
+  get vine(): SharedVine<true> {
+    this.#vine ??= clientVine(this.#dispatcher, this.#settings, () => {
+      const settings = { ...this.#settings, codec: stringCodec };
+      return new Client(settings, this.#ports, this.#flows).on('warning', (error) => this.#warn(error));
+    });
+    if (this.#closing !== null) void this.#vine.end();
+    return this.#vine;
+  }
+
   /** Round trips to every node that the client knows. */
   async ping(endpoint?: string, options?: RequestOptions): Promise<PingResult[]> {
     return pingNodes(this.#dispatcher, this.#bounds(options, tables.ping), endpoint);
@@ -380,6 +393,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
 
   async #close(): Promise<void> {
     this.#locks.endWaits();
+    if (this.#vine !== null) await this.#vine.end();
     await this.#sessions.close();
     this.#locks.close(); // others have them as soon as the good-bye arrives
     const leaving = this.#keepAlive.leave(GOODBYE_MS, (partitions) => this.#locks.hasLeft(partitions));

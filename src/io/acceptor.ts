@@ -3,7 +3,7 @@ import { createServer, type Server } from 'node:net';
 import { formatAddress } from '../base/address.ts';
 import type { Address, Channel, ChannelHandler } from '../base/ports.ts';
 import { KeyvalError } from '../errors.ts';
-import { type OnHttp, sortAccepted } from './first-byte.ts';
+import { type OnGossip, type OnHttp, sortAccepted } from './first-byte.ts';
 import type { TlsServer } from './tls-server.ts';
 
 export type { HttpFacts, OnHttp } from './first-byte.ts';
@@ -33,10 +33,11 @@ export function listen(
   onHttp: OnHttp | null = null,
   crowd: Crowd | null = null,
   tls: TlsServer | null = null,
+  onGossip: OnGossip | null = null,
 ): Promise<Acceptor> {
   return new Promise((resolve, reject) => {
     const server = createServer({ noDelay: true, allowHalfOpen: true }, (socket) =>
-      sortAccepted(socket, { accept, onHttp, tls }),
+      sortAccepted(socket, { accept, onHttp, onGossip, tls }),
     );
     // It may come again later, for one connection that could not be accepted: that must end nobody.
     server.on('error', (error: NodeJS.ErrnoException) => reject(explain(error, address)));

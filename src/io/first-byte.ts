@@ -1,9 +1,10 @@
 /**
- * Sorts an accepted connection by its first byte, and again inside TLS: 0x16 is TLS, a letter HTTP, anything else frames. It
- * is a channel from the start, so that the node's bounds on connections without a login hold for silence and handshakes too.
+ * Sorts an accepted connection by its first byte, and again inside TLS: 0x16 is TLS, a letter HTTP, 0xd6 gossip, anything else
+ * frames. It is a channel from the start, so that the node's bounds on connections without a login hold for silence and handshakes too.
  */
 import { Socket } from 'node:net';
 import type { Channel, ChannelHandler } from '../base/ports.ts';
+import { GOSSIP_FIRST_BYTE } from '../gossip/limits.ts';
 import { chunksTo, readingFor, SocketChannel, type SocketParts } from './socket-channel.ts';
 import type { TlsServer } from './tls-server.ts';
 
@@ -26,7 +27,11 @@ export interface HttpFacts {
 /** Owns the socket from now on, its time limits too. Its bytes are unread, and flow with the first listener for `data`. */
 export type OnHttp = (socket: Socket, facts: HttpFacts) => void;
 
+/** Null: the connection is closed. */
+export type OnGossip = (channel: Channel) => ChannelHandler | null;
+
 export interface Protocols {
+  readonly onGossip: OnGossip | null;
   readonly accept: (channel: Channel) => ChannelHandler;
   readonly onHttp: OnHttp | null;
   readonly tls: TlsServer | null;
@@ -44,7 +49,7 @@ function sortNext(socket: Socket, channel: SocketChannel, protocols: Protocols):
 }
 
 function sort(first: Buffer, socket: Socket, channel: SocketChannel, protocols: Protocols): void {
-  const { onHttp, tls } = protocols;
+  const { onHttp, onGossip, tls } = protocols;
   const { isTls, certificateName, tlsFault } = channel;
   const beginsTls = !isTls && first[0] === TLS_HANDSHAKE;
   const isPlainRefused = !isTls && tls?.isRequired === true;
@@ -53,12 +58,22 @@ function sort(first: Buffer, socket: Socket, channel: SocketChannel, protocols: 
   } else if (onHttp !== null && isLetter(first[0] as number)) {
     channel.release();
     onHttp(unread(socket, first), { isTls, certificateName, isPlainRefused, ...(tlsFault && { tlsFault }) });
+  } else if (onGossip !== null && first[0] === GOSSIP_FIRST_BYTE) {
+    const mayGossip = !isPlainRefused && tlsFault === null;
+    toGossip(first, socket, channel, mayGossip ? onGossip(channel) : null);
   } else {
     if (beginsTls) channel.tlsFault = NO_TLS;
     if (isPlainRefused) channel.tlsFault = TLS_ONLY;
     readFrames(socket, channel);
     chunksTo(channel.handler)(first);
   }
+}
+
+function toGossip(first: Buffer, socket: Socket, channel: SocketChannel, handler: ChannelHandler | null): void {
+  if (handler === null) return channel.destroy();
+  channel.handOver(handler);
+  socket.on('data', chunksTo(handler));
+  chunksTo(handler)(first);
 }
 
 /** As a method of HTTP begins. Frames begin with the upper byte of a length, which is far smaller. */

@@ -19,12 +19,13 @@ export interface GossipSocket {
   close(): Promise<void>;
 }
 
-/** `received` may keep the bytes. @throws KeyvalError KV_ADDRESS_IN_USE, KV_USAGE */
+/** `received` may keep the bytes. `isShared`: with multicast groups on that port. @throws KeyvalError KV_ADDRESS_IN_USE, KV_USAGE */
 export async function openGossipSocket(
   asked: Address,
   received: (datagram: Uint8Array, from: string) => void,
+  isShared = false,
 ): Promise<GossipSocket> {
-  const socket = await bind(asked).catch((error) => {
+  const socket = await bind(asked, isShared).catch((error) => {
     throw listenError(error, 'UDP', asked);
   });
   socket.on('error', ignoreLoss);
@@ -52,12 +53,13 @@ export async function openGossipSocket(
 /** Gossip repeats what matters. */
 function ignoreLoss(): void {}
 
-async function bind({ host, port }: Address): Promise<Socket> {
+async function bind({ host, port }: Address, reuseAddr: boolean): Promise<Socket> {
   const address = isIP(host) === 0 ? (await lookup(host)).address : host;
   const family = isIP(address);
   // Node's own look-up takes a tick even for an IP address: a good-bye just before `close` would never leave.
   const socket = createSocket({
     type: family === 6 ? 'udp6' : 'udp4',
+    reuseAddr,
     lookup: (ip, _, found) => found(null, ip, family),
   });
   try {

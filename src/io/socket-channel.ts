@@ -26,7 +26,7 @@ export class SocketChannel implements Channel {
   tlsFault: string | null = null;
   /** During a TLS handshake nothing can be written, and there is no orderly end. */
   isInHandshake = false;
-  readonly handler: ChannelHandler;
+  handler: ChannelHandler;
   #socket: Socket;
   /** One for all writes: nothing is made per write. */
   readonly #written: () => void = () => this.#afterWrite();
@@ -50,6 +50,13 @@ export class SocketChannel implements Channel {
     this.#socket = socket;
     this.isTls = 'encrypted' in socket;
     this.#listenTo(socket);
+  }
+
+  /** The channel ends for its handler, and goes on for another. */
+  handOver(next: ChannelHandler): void {
+    const former = this.handler;
+    this.handler = next;
+    former.ended(null);
   }
 
   /** The channel ends, and its socket goes on for somebody else. */

@@ -32,6 +32,7 @@ import { HEARTBEAT_MS, type Peer } from './peers/peer.ts';
 import { PeerHandler, type PeerHost } from './peers/peer-handler.ts';
 import type { NodePorts } from './ports.ts';
 import { Forwarder } from './requests/forwarder.ts';
+import type { GossipService } from './requests/gossip-service.ts';
 import { RequestHandler, type RequestHost } from './requests/request-handler.ts';
 import { TablePushes } from './requests/table-pushes.ts';
 import { UserGate } from './requests/user-gate.ts';
@@ -46,6 +47,8 @@ export class Node implements ControlHost, PeerHost, RequestHost {
   readonly requestStats: RequestStats;
   /** Told when this node cannot go on by itself; the program that runs it ends it. */
   onFailure: ((error: KeyvalError) => void) | null = null;
+  /** Null: it is off. */
+  gossip: GossipService | null = null;
   readonly #duties: CommanderDuties;
   readonly #requests: RequestHandler;
   readonly #links: Links;
@@ -196,6 +199,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     logMembers(context.log, clusterMap, before);
     logLost(context.log, clusterMap, before);
     this.dataPlane.clusterMapChanged(clusterMap, before);
+    this.gossip?.tick();
   }
 
   /** R18: another primary cannot reach the members in `slots`. */
@@ -227,6 +231,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     this.#pushes.tick();
     this.#login.tick();
     this.#requests.tick();
+    this.gossip?.tick();
     this.#checkServing();
   }
 

@@ -25,6 +25,22 @@ export interface WorkerFacts {
   readonly runMs: SpreadMs;
 }
 
+/** A node's part in the gossip. */
+export interface GossipFacts {
+  /** False: it gossips over TCP alone. */
+  readonly udp: boolean;
+  /** Those that it takes for alive, itself included. */
+  readonly members: number;
+  readonly keys: number;
+  readonly bytes: number;
+  readonly datagramsSent: number;
+  readonly bytesSent: number;
+  /** Datagrams and connections: garbage, replays, other clusters. */
+  readonly refused: number;
+  readonly exchanges: number;
+  readonly suspicions: number;
+}
+
 /** One connection of a node. */
 export interface ConnectionFacts {
   readonly id: number;

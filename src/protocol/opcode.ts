@@ -32,6 +32,7 @@ export const LOAD = 0x4c4f4144;
 export const PING = 0x50494e47;
 export const STAT = 0x53544154;
 export const TABL = 0x5441424c;
+export const VINE = 0x56494e45;
 export const CLUS = 0x434c5553;
 
 // Replies
@@ -50,6 +51,7 @@ export const STGD = 0x53544744;
 export const LODD = 0x4c4f4444;
 export const PONG = 0x504f4e47;
 export const STAD = 0x53544144;
+export const VIND = 0x56494e44;
 export const CLUD = 0x434c5544;
 export const MOVD = 0x4d4f5644;
 export const FAIL = 0x4641494c;

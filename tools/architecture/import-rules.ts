@@ -51,7 +51,7 @@ function packageName(target: string): string {
 }
 
 const clientEntries = ['client.ts', 'client/index.ts'];
-const clientMayLoad = ['client/', 'base/', 'protocol/', 'errors.ts', ...clientEdges];
+const clientMayLoad = ['client/', 'vine/', 'gossip/limits.ts', 'base/', 'protocol/', 'errors.ts', ...clientEdges];
 
 /** What the client's entry point loads, step by step, is no server code and no package. */
 export function clientEntryRule(tree: SourceTree): Violation[] {

@@ -99,12 +99,27 @@ export const layers: readonly Layer[] = [
   { files: 'io/store/', may: ['io/', 'base/', 'durable/', 'protocol/', 'errors.ts'], builtins: 'all', packages: true },
   {
     files: 'io/',
-    may: ['io/', 'base/address.ts', 'base/ports.ts', 'base/turn.ts', 'bulk/', 'protocol/', 'errors.ts'],
+    may: [
+      'io/',
+      'base/address.ts',
+      'base/ports.ts',
+      'base/turn.ts',
+      'bulk/',
+      'gossip/limits.ts',
+      'protocol/',
+      'errors.ts',
+    ],
     mayTypes: ['gossip/ports.ts'],
     builtins: 'all',
     packages: true,
   },
-  { files: 'client.ts', may: ['client/', 'protocol/', 'errors.ts'], builtins: 'none', packages: false },
+  {
+    files: 'client.ts',
+    may: ['client/', 'protocol/', 'errors.ts'],
+    mayTypes: ['vine/'],
+    builtins: 'none',
+    packages: false,
+  },
   {
     files: 'client/index.ts',
     may: ['client/', 'base/', 'protocol/', 'errors.ts', ...clientEdges],
@@ -120,9 +135,25 @@ export const layers: readonly Layer[] = [
   },
   {
     files: 'client/',
-    may: ['client/', 'base/', 'protocol/', 'errors.ts'],
+    may: ['client/', 'vine/shared-vine.ts', 'base/', 'protocol/', 'errors.ts'],
+    mayTypes: ['vine/backend.ts', 'gossip/ports.ts'],
     builtins: 'pure',
     packages: false,
+  },
+  {
+    files: 'node-gossip/real-edges.ts',
+    may: ['node-gossip/', 'gossip/', 'vine/member/', 'io/', 'base/'],
+    mayTypes: ['node/context.ts'],
+    builtins: 'none',
+    packages: false,
+  },
+  // V1: node/ imports nothing of gossip, and gossip runs nothing of node/ but replies.
+  {
+    files: 'node-gossip/',
+    may: ['node-gossip/', 'gossip/', 'vine/', 'node/connection/reply.ts', 'base/', 'protocol/', 'errors.ts'],
+    mayTypes: ['node/'],
+    builtins: 'none',
+    packages: true,
   },
   {
     files: 'http/',
@@ -157,17 +188,25 @@ export const layers: readonly Layer[] = [
   },
   {
     files: 'node-options.ts',
-    may: ['base/', 'durable/', 'node/', 'tls-options.ts', 'http/http-options.ts', 'errors.ts'],
+    may: ['base/', 'durable/', 'node/', 'tls-options.ts', 'http/http-options.ts', 'gossip-options.ts', 'errors.ts'],
     builtins: 'pure',
     packages: false,
   },
   { files: 'tls-options.ts', may: ['base/', 'errors.ts'], builtins: 'none', packages: false },
+  { files: 'gossip-options.ts', may: ['errors.ts'], builtins: 'none', packages: false },
   { files: 'version.ts', may: [], builtins: 'pure', packages: false },
   {
     files: 'running-node.ts',
     may: ['client/', 'base/', 'errors.ts', 'io/memory-channel.ts', ...clientEdges],
-    mayTypes: ['node/', 'io/'],
+    mayTypes: ['node/', 'io/', 'vine/', 'start-gossip.ts'],
     builtins: 'pure',
+    packages: false,
+  },
+  {
+    files: 'start-gossip.ts',
+    may: ['node-gossip/', 'vine/', 'client/', 'base/', 'errors.ts'],
+    mayTypes: ['node/node.ts', 'node-options.ts'],
+    builtins: 'none',
     packages: false,
   },
   { files: 'start-http.ts', may: ['http/', 'node/', 'io/'], builtins: 'none', packages: false },
@@ -175,6 +214,7 @@ export const layers: readonly Layer[] = [
   {
     files: 'start-node.ts',
     may: [
+      'start-gossip.ts',
       'start-http.ts',
       'start-users.ts',
       'running-node.ts',
@@ -214,6 +254,7 @@ export const layers: readonly Layer[] = [
     files: 'cli/',
     may: [
       'cli/',
+      'gossip-options.ts',
       'tls-options.ts',
       'index.ts',
       'start-node.ts',

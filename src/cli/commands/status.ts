@@ -85,6 +85,7 @@ export function statusText(found: ClusterStatus, best: StatusAnswer | null = nul
     headline,
     nodes,
     workers.join('\n'),
+    upNodes(found).flatMap(gossipOf).join('\n'),
     problems.join('\n'),
     upNodes(found).flatMap(storeOf).join('\n') || VOLATILE,
   ];
@@ -139,6 +140,13 @@ function workersOf({ endpoint, workers }: UpNode): string {
   const counts = `${threads} of ${threadsMax} worker threads up; ${tasks} tasks${troubles}, ${inline} on the main thread`;
   if (tasks === 0) return `${endpoint}: ${counts}`;
   return `${endpoint}: ${counts}; ${queued} queued; waited ${spreadText(queueMs)}; ran ${spreadText(runMs)}`;
+}
+
+/** Only where gossip is in use. */
+function gossipOf({ endpoint, gossip }: UpNode): string[] {
+  if (gossip === undefined || gossip.keys === 0) return [];
+  const { members, keys, bytes, udp } = gossip;
+  return [`${endpoint}: gossip${udp ? '' : ' without UDP'}; members: ${members}; keys: ${keys}, ${bytesText(bytes)}`];
 }
 
 function storeOf({ endpoint, store }: UpNode): string[] {

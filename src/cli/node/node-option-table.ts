@@ -2,6 +2,7 @@
 
 import { DEFAULT_PORT } from '../../base/address.ts';
 import { SLOTS } from '../../base/hash-slot.ts';
+import { gossipModes } from '../../gossip-options.ts';
 import type { NodeOptions } from '../../index.ts';
 import { HOT_READS_MAX, usualHotSettings } from '../../node/popular/hot-options.ts';
 import {
@@ -318,6 +319,14 @@ export const nodeOptionTable: readonly NodeOption[] = [
   },
   ...tlsOptionTable,
   ...httpOptionTable,
+  {
+    name: 'gossip',
+    field: 'gossip',
+    environment: 'KEYVAL_GOSSIP',
+    kind: choice(gossipModes),
+    standard: 'on',
+    describe: 'gossip for kv.vine, by UDP and TCP or by TCP alone',
+  },
   {
     name: 'secret-file',
     field: null,

@@ -1,7 +1,7 @@
 /** Asking nodes about themselves: `ping` and `status`. */
 import { KeyvalError } from '../../errors.ts';
 import { StatusOf } from '../../protocol/client-codec.ts';
-import type { ConnectionFacts, HotKeyFacts, StoreFacts, WorkerFacts } from '../../protocol/node-facts.ts';
+import type { ConnectionFacts, GossipFacts, HotKeyFacts, StoreFacts, WorkerFacts } from '../../protocol/node-facts.ts';
 import { PING, STAT } from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { type Bounds, NO_PARTITION, requestBody } from '../requests/body-request.ts';
@@ -30,6 +30,8 @@ export interface NodeFacts {
   readonly store?: StoreFacts;
   /** Its popular keys, at most 100; absent: none. */
   readonly hot?: readonly HotKeyFacts[];
+  /** Absent where gossip is off, or the node belongs to no cluster yet. */
+  readonly gossip?: GossipFacts;
   readonly workers: WorkerFacts;
   readonly keys: number;
   readonly locks: number;

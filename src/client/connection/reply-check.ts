@@ -78,6 +78,7 @@ const rareReplies: ReadonlyMap<number, { readonly opcode: number; readonly bytes
   [op.STGE, { opcode: op.STGD, bytesMin: 0 }],
   [op.PING, { opcode: op.PONG, bytesMin: 0 }],
   [op.STAT, { opcode: op.STAD, bytesMin: 0 }],
+  [op.VINE, { opcode: op.VIND, bytesMin: 0 }],
   [op.CLUS, { opcode: op.CLUD, bytesMin: 0 }],
   [op.XPRT, { opcode: op.XPRD, bytesMin: EXPORTED_TEXT }],
   [op.HASH, { opcode: op.HSHD, bytesMin: HASHED_DIGEST }],

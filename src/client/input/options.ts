@@ -62,7 +62,7 @@ export interface ConnectOptions<V = string> {
   readonly user?: string;
   /** Its password. It is proven, never sent. */
   readonly password?: string;
-  /** Shown in listings of sessions; default: host name and process id. */
+  /** Shown in listings of sessions, and votes in elections; default: host name and process id. */
   readonly name?: string;
   /** Errors tell where in the program the call was made. Costs some microseconds a call; default false. */
   readonly traceCalls?: boolean;
@@ -117,6 +117,8 @@ export interface ClientSettings<V> {
   readonly secret: Uint8Array | null;
   readonly user: UserLogin | null;
   readonly name: string;
+  /** The caller has given the name. */
+  readonly isNamed: boolean;
   readonly traceCalls: boolean;
 }
 
@@ -150,6 +152,7 @@ export function clientSettings<V>(
     secret: user === null ? secretOf(options.secret ?? secret) : null,
     user,
     name: options.name ?? defaultName,
+    isNamed: options.name !== undefined,
     traceCalls: options.traceCalls ?? false,
   };
 }

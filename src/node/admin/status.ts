@@ -14,6 +14,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
   const facts = ports.processFacts();
   const { durability } = node.dataPlane;
   const store = durability.facts();
+  const gossip = node.gossip?.facts();
   const stalled = primaries.flatMap(({ kept }) => kept.gate?.stall ?? []);
   const stuck = primaries.find((partition) => !partition.writable);
   const hot = hotFacts(node.dataPlane.popularKeys, user);
@@ -33,6 +34,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
       ? {}
       : { store: user === null || user.may('read', ALL_KEYS) ? store : { ...store, refusedKeys: [] } }),
     ...(hot.length === 0 ? {} : { hot }),
+    ...(gossip && { gossip }),
     workers: ports.workers.stats,
     keys: sum(primaries, (partition) => partition.state.keys.size),
     locks: sum(primaries, (partition) => partition.state.locks.size),

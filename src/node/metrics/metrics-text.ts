@@ -21,7 +21,16 @@ const CODES: readonly Code[] = [
 export function metricsText(node: Node): string {
   const out = new Exposition();
   node.context.touch();
-  for (const part of [ofProcess, ofRequests, ofKeysAndLocks, ofReplication, ofCluster, ofStore, ofPopularKeys])
+  for (const part of [
+    ofProcess,
+    ofRequests,
+    ofKeysAndLocks,
+    ofReplication,
+    ofCluster,
+    ofStore,
+    ofPopularKeys,
+    ofGossip,
+  ])
     part(out, node);
   return out.text;
 }
@@ -174,6 +183,15 @@ function ofCluster(out: Exposition, { context }: Node): void {
     'Nodes that can fail at once while every partition goes on.',
     summary?.goesOnWithout ?? 0,
   );
+}
+
+function ofGossip(out: Exposition, { gossip }: Node): void {
+  const { members = 0, keys = 0, bytes = 0, bytesSent = 0, refused = 0 } = gossip?.facts() ?? {};
+  out.gauge('keyval_gossip_members', 'Members that gossip takes for alive here; 0: it is off.', members);
+  out.gauge('keyval_gossip_keys', 'Keys of the gossiped map.', keys);
+  out.gauge('keyval_gossip_map_bytes', 'Size of the gossiped map; writes fail at 64 MiB.', bytes);
+  out.counter('keyval_gossip_sent_bytes_total', 'Gossip sent to other nodes.', bytesSent);
+  out.counter('keyval_gossip_refused_total', 'Datagrams and connections that gossip has refused.', refused);
 }
 
 function ofStore(out: Exposition, { dataPlane }: Node): void {

@@ -57,9 +57,10 @@ import type { DataPlane } from '../data-plane.ts';
 import type { RequestStats } from '../metrics/request-stats.ts';
 import { Until } from '../partition/primary-host.ts';
 import type { Forwarder } from './forwarder.ts';
+import { answerVine, type GossipHost } from './gossip-service.ts';
 import { keepAlive, leave, refusedAsSession } from './session-requests.ts';
 
-export interface RequestHost extends ClusterHost {
+export interface RequestHost extends ClusterHost, GossipHost {
   readonly context: NodeContext;
   readonly dataPlane: DataPlane;
   readonly forwarder: Forwarder;
@@ -163,6 +164,8 @@ export class RequestHandler implements FrameHandler {
         return this.#status(from, messageId, bytes, start, end);
       case op.CLUS:
         return answerClusterFrame(this.#host, from, messageId, bytes, start, end, this.#operatorLocks);
+      case op.VINE:
+        return answerVine(this.#host, from, messageId, bytes.subarray(start, end));
       case op.TABL:
         from.frames.begin(op.TABL, messageId);
         encodeTable(from.frames, this.#context.table);

@@ -8,6 +8,7 @@ import * as codec from '../../protocol/client-codec.ts';
 import { EXPORT_PREFIX, HASH_KEY } from '../../protocol/export-codec.ts';
 import { OWNER_BYTES } from '../../protocol/hello-codec.ts';
 import * as op from '../../protocol/opcode.ts';
+import { VINE_COMMAND, VINE_KEY, VineCommand, vineKeyEnd } from '../../protocol/vine-codec.ts';
 import {
   fenceLength,
   hasFlag,
@@ -73,6 +74,8 @@ export class UserGate implements FrameHandler {
       case op.KEEP:
       case op.CLOS:
         return bindSession(from, bodyStart + codec.KEEP_SESSION);
+      case op.VINE:
+        return admitsGossip(from);
       case op.STAT:
         return bodyEnd === bodyStart || buffer[bodyStart] === codec.StatusOf.node || needs(from, 'admin', 0, 0);
       case op.CLUS: // each command is checked in admin/command-rights.ts
@@ -107,6 +110,16 @@ export class UserGate implements FrameHandler {
 function admitsRead(from: Connection, offset: number): boolean {
   const { bodyStart, bodyEnd } = from.decoder;
   return bodyStart + offset > bodyEnd ? refusedAsCut(from) : needs(from, 'read', bodyStart + offset, bodyEnd);
+}
+
+/** Without a key nothing is written, and node-gossip/change-pages.ts leaves out what the user may not read. */
+function admitsGossip(from: Connection): boolean {
+  const { buffer, bodyStart, bodyEnd } = from.decoder;
+  const start = bodyStart + VINE_KEY;
+  const end = vineKeyEnd(buffer, bodyStart, bodyEnd);
+  if (end < 0) return refusedAsCut(from);
+  const right = buffer[bodyStart + VINE_COMMAND] === VineCommand.set ? 'write' : 'read';
+  return end === start || needs(from, right, start, end);
 }
 
 function admitsKey(from: Connection, start: number, end: number): boolean {

@@ -80,6 +80,8 @@ export const bodyCodecs: Readonly<Record<string, BodyCodec>> = {
   DLKV: deadlock.condemned,
   SNAP: peer.snapshot,
   SNPD: peer.snapshotTaken,
+  VINE: anything,
+  VIND: anything,
   CLUS: anything,
   CLUD: anything,
   FNDQ: control.bootstrapAsked,

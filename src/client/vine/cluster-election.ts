@@ -1,0 +1,207 @@
+/**
+ * One voter's part in an election that a cluster decides (V23, V24). Each step reads the election's key and changes it by
+ * compare-and-set, so a step may fail anywhere and be repeated.
+ *
+ *      open ──the vote that reaches min──► decided ──the listener has finished──► done
+ *        └──► expired
+ *
+ * The deciding vote is cast, and the listener runs, under the key's lock. The other voters wait in line for that lock: one
+ * that gets it and still finds `decided` takes over. The key's time to live is the election's clock.
+ */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import type { Clock, Timers } from '../../base/ports.ts';
+import { KeyvalError } from '../../errors.ts';
+import { fromBase64, toBase64 } from '../../protocol/vine-codec.ts';
+import type { ElectionListener, ElectionRules, OpenElection } from '../../vine/backend.ts';
+import type { Client } from '../client.ts';
+import type { Lock } from '../locks/lock.ts';
+import { type BallotBox, type Choice, ELECTION_PREFIX, nextBox, parseBox, withVote } from './ballot-box.ts';
+import { pause } from './pause.ts';
+
+/** The key outlives its election by this, for voters that are late or take over. */
+const KEPT_MS = 3_600_000;
+const LOOK_MS = 250;
+const LOCK_WAIT_MS = 10_000;
+
+/** The election whose listener has made the present call. */
+const telling = new AsyncLocalStorage<ClusterElection>();
+
+export interface Voter {
+  readonly kv: Client;
+  readonly name: string;
+  readonly clock: Clock;
+  readonly timers: Timers;
+}
+
+interface Found {
+  readonly box: BallotBox;
+  readonly revision: bigint;
+  /** Below 0 when the election's time is over. */
+  readonly leftMs: number;
+}
+
+export class ClusterElection implements OpenElection {
+  readonly #voter: Voter;
+  readonly #rules: ElectionRules;
+  readonly #listener: ElectionListener;
+  readonly #key: string;
+  readonly #ending: AbortController = new AbortController();
+  #wake: AbortController = new AbortController();
+  #untilMs: number;
+  /** 0: it has entered none yet. */
+  #round = 0;
+  #choice: string | null = null;
+  #lock: Lock | null = null;
+  #isDecided = false;
+  #isTold = false;
+  #isOver = false;
+  /** Ends the wait for the listener, and says whether that counts as finished. */
+  #endTelling: ((hasFinished: boolean) => void) | null = null;
+
+  constructor(voter: Voter, rules: ElectionRules, listener: ElectionListener) {
+    this.#voter = voter;
+    this.#rules = rules;
+    this.#listener = listener;
+    this.#key = `${ELECTION_PREFIX}${rules.topic}`;
+    this.#untilMs = voter.clock.monotonicMs() + rules.leftMs;
+  }
+
+  vote(value: Uint8Array): void {
+    this.#choice = toBase64(value);
+    this.#wake.abort();
+  }
+
+  /** A listener that ends its own vine has finished; one that is still running after this turn is taken over. */
+  end(): void {
+    if (telling.getStore() === this) this.#endTelling?.(true);
+    else this.#voter.timers.atTurnEnd(() => this.#endTelling?.(false));
+    this.#ending.abort();
+    this.#wake.abort();
+  }
+
+  /** Never rejects. */
+  async run(): Promise<void> {
+    while (!this.#isOver) {
+      try {
+        await this.#step();
+      } catch (error) {
+        await this.#stumbled(error as KeyvalError);
+      }
+    }
+    await this.#unlock();
+  }
+
+  async #stumbled(error: KeyvalError): Promise<void> {
+    const mayPass =
+      error.retryable || error.outcome === 'unknown' || ['KV_FENCED', 'KV_NO_SESSION'].includes(error.code);
+    const hasTime = this.#leftMs + (this.#isDecided ? KEPT_MS : 0) > 0;
+    if (error.code === 'KV_LOCK_BUSY' || (mayPass && hasTime)) await this.#rest(LOOK_MS);
+    else this.#finish(() => this.#listener.failed(error));
+  }
+
+  get #leftMs(): number {
+    return this.#untilMs - this.#voter.clock.monotonicMs();
+  }
+
+  async #step(): Promise<void> {
+    const found = await this.#read();
+    if (this.#round === 0 && !isCurrent(found)) return this.#openNext(found);
+    if (this.#round === 0) this.#enter(found as Found);
+    if (found?.box.round !== this.#round) return this.#conclude(this.#isDecided || found?.box.lastDone === this.#round);
+    const { state } = found.box;
+    if (state === 'open') return this.#whileOpen(found);
+    if (state === 'decided') return this.#whileDecided(found);
+    this.#conclude(state === 'done');
+  }
+
+  async #openNext(former: Found | null): Promise<void> {
+    const leftMs = this.#leftMs;
+    if (leftMs <= 0) return this.#conclude(former?.box.state === 'done');
+    await this.#write({ revision: former?.revision ?? 0n, leftMs }, nextBox(this.#rules, former?.box ?? null));
+  }
+
+  #enter({ box, leftMs }: Found): void {
+    const { topic, min, total } = this.#rules;
+    if (box.min !== min || box.total !== total) {
+      const text = `the election '${topic}' was opened with min ${box.min} of ${box.total}, not ${min} of ${total}; give all voters the same`;
+      throw new KeyvalError('KV_USAGE', text);
+    }
+    this.#round = box.round;
+    this.#untilMs = this.#voter.clock.monotonicMs() + leftMs;
+  }
+
+  async #whileOpen(found: Found): Promise<void> {
+    const { box, leftMs } = found;
+    if (leftMs <= 0) return this.#write(found, { ...box, state: 'expired', choices: [] });
+    const next = this.#choice === null ? null : withVote(box, this.#voter.name, this.#choice);
+    if (next === null) {
+      await this.#unlock();
+      return this.#rest(Math.min(LOOK_MS, leftMs));
+    }
+    // Of a voter that leaves, the vote still counts, and another voter is told.
+    if (next.state === 'open' || this.#ending.signal.aborted) return this.#write(found, next);
+    if (!this.#lock?.held) return this.#takeLock(Math.min(LOCK_WAIT_MS, leftMs));
+    await this.#write(found, next, this.#lock);
+  }
+
+  async #whileDecided(found: Found): Promise<void> {
+    this.#isDecided = true;
+    if (this.#isTold) return this.#write(found, { ...found.box, state: 'done', choices: [] });
+    if (this.#choice === null || this.#ending.signal.aborted) return this.#conclude(true);
+    if (!this.#lock?.held) return this.#takeLock(LOCK_WAIT_MS);
+    const { value, voters } = found.box.choices[0] as Choice;
+    const decision = { value: fromBase64(value), voters, token: this.#lock.token };
+    this.#isTold = true;
+    const hasFinished = await new Promise<boolean>((resolve) => {
+      this.#endTelling = resolve;
+      void telling.run(this, () => this.#listener.quorum(decision)).then(() => resolve(true));
+    });
+    this.#isOver = !hasFinished;
+  }
+
+  #conclude(hadQuorum: boolean): void {
+    this.#finish(() => (hadQuorum ? this.#listener.closed() : this.#listener.expired()));
+  }
+
+  #finish(tell: () => void): void {
+    this.#isOver = true;
+    if (!this.#isTold && !this.#ending.signal.aborted) tell();
+  }
+
+  async #rest(ms: number): Promise<void> {
+    this.#isOver = this.#ending.signal.aborted;
+    if (!this.#isOver) await pause(this.#voter.timers, ms, this.#wake.signal);
+    this.#wake = new AbortController();
+  }
+
+  async #read(): Promise<Found | null> {
+    const entry = await this.#voter.kv.getEntry(this.#key, { reads: 'strict' });
+    if (entry === null) return null;
+    return { box: parseBox(this.#key, entry.value), revision: entry.revision, leftMs: (entry.ttlMs ?? 1) - KEPT_MS };
+  }
+
+  /** The next step sees whether it took effect. */
+  async #write({ revision, leftMs }: Omit<Found, 'box'>, box: BallotBox, fence?: Lock): Promise<void> {
+    const options = { ttlMs: Math.ceil(leftMs + KEPT_MS), ...(fence && { fence }) };
+    await this.#voter.kv.cas(this.#key, revision, JSON.stringify(box), options);
+  }
+
+  async #takeLock(waitMs: number): Promise<void> {
+    const { signal } = this.#ending;
+    try {
+      this.#lock = await this.#voter.kv.lock(this.#key, { waitMs, signal, fetch: false, label: 'election' });
+    } catch (error) {
+      if (!signal.aborted) throw error;
+    }
+  }
+
+  /** A lock that cannot be released ends with its lease. */
+  async #unlock(): Promise<void> {
+    if (this.#lock?.held) await this.#lock.release().catch(() => undefined);
+  }
+}
+
+/** Whether a voter that comes now belongs to this election, and not to the next one on its topic. */
+function isCurrent(found: Found | null): boolean {
+  return found !== null && found.box.state !== 'expired' && (found.leftMs > 0 || found.box.state === 'decided');
+}

@@ -1,0 +1,32 @@
+/** The elections of `kv.vine` and `node.vine`. They have a client of their own, which is made for the first one. */
+import type { ElectionBackend, ElectionListener, ElectionRules, OpenElection } from '../../vine/backend.ts';
+import type { Client } from '../client.ts';
+import { outside } from '../locks/flows.ts';
+import { ClusterElection, type Voter } from './cluster-election.ts';
+
+export class ClusterElections implements ElectionBackend {
+  readonly #voter: Omit<Voter, 'kv'>;
+  readonly #openClient: () => Client;
+  readonly #running: Map<ClusterElection, Promise<unknown>> = new Map();
+  #kv: Client | null = null;
+
+  constructor(voter: Omit<Voter, 'kv'>, openClient: () => Client) {
+    this.#voter = voter;
+    this.#openClient = openClient;
+  }
+
+  open(rules: ElectionRules, listener: ElectionListener): OpenElection {
+    this.#kv ??= this.#openClient();
+    const election = new ClusterElection({ ...this.#voter, kv: this.#kv }, rules, listener);
+    const forget = (): boolean => this.#running.delete(election);
+    outside(() => this.#running.set(election, election.run().then(forget)));
+    return election;
+  }
+
+  /** Votes that were cast, and that a listener has finished, are still written. */
+  async end(): Promise<void> {
+    for (const election of this.#running.keys()) election.end();
+    await Promise.all(this.#running.values());
+    await this.#kv?.close();
+  }
+}

@@ -1,0 +1,75 @@
+/**
+ * Which node a client asks about gossip. It stays with one for as long as that answers, so that it reads its own writes.
+ * It prefers nodes that have had an exchange, then the endpoints that it was given.
+ */
+import { KeyvalError } from '../../errors.ts';
+import { VineCommand } from '../../protocol/vine-codec.ts';
+import type { NodeLink } from '../connection/node-link.ts';
+import type { Dispatcher } from '../requests/dispatcher.ts';
+import { isNodeLost, VineNode } from './vine-node.ts';
+
+export class NodeChoice {
+  readonly #dispatcher: Dispatcher;
+  readonly #given: readonly string[];
+  /** Those that have failed are asked last. */
+  readonly #failed: WeakSet<NodeLink> = new WeakSet();
+  #chosen: VineNode | null = null;
+  #searching: Promise<VineNode> | null = null;
+
+  constructor(dispatcher: Dispatcher, given: readonly string[]) {
+    this.#dispatcher = dispatcher;
+    this.#given = given;
+  }
+
+  /** Asks each node at most once. @throws KeyvalError KV_UNREACHABLE for now; KV_VERSION, KV_USAGE: no node gossips */
+  node(): Promise<VineNode> {
+    if (this.#chosen?.isFresh) return Promise.resolve(this.#chosen);
+    this.#searching ??= this.#search().finally(() => {
+      this.#searching = null;
+    });
+    return this.#searching;
+  }
+
+  lost(node: VineNode): void {
+    if (node !== this.#chosen) return;
+    this.#chosen = null;
+    this.#failed.add(node.link);
+    node.leave();
+  }
+
+  async #search(): Promise<VineNode> {
+    const errors: KeyvalError[] = [];
+    let best: VineNode | null = null;
+    for (const link of this.#candidates()) {
+      const node = new VineNode(this.#dispatcher, link);
+      try {
+        const { isSynced } = await node.ask<{ isSynced: boolean }>(VineCommand.hello, '', {});
+        this.#failed.delete(link);
+        if (best === null || isSynced) best = node;
+        if (isSynced) break;
+      } catch (error) {
+        this.#failed.add(link);
+        errors.push(error as KeyvalError);
+      }
+    }
+    if (best?.link !== this.#chosen?.link) this.#chosen?.leave();
+    this.#chosen = best;
+    if (best === null) throw noNode(errors);
+    return best;
+  }
+
+  #candidates(): NodeLink[] {
+    const { links, ports } = this.#dispatcher;
+    const rankOf = (link: NodeLink): number =>
+      (this.#failed.has(link) ? 2 : 0) + (this.#given.includes(link.endpoint) ? 0 : 1) + ports.random.u32() / 2 ** 32;
+    const ranked = links.map((link) => ({ link, rank: link === this.#chosen?.link ? -1 : rankOf(link) }));
+    return ranked.sort((one, other) => one.rank - other.rank).map(({ link }) => link);
+  }
+}
+
+function noNode(errors: readonly KeyvalError[]): KeyvalError {
+  const [first] = errors;
+  if (first !== undefined && !errors.some(isNodeLost)) return first;
+  const reasons = errors.slice(0, 5).map(({ message }) => message);
+  return new KeyvalError('KV_UNREACHABLE', `no node serves gossip: ${reasons.join('; ')}`);
+}

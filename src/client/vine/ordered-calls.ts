@@ -1,0 +1,134 @@
+/**
+ * Reads and writes of gossip reach a node in the order of their calls, a batch at a time. When the node is lost, the first
+ * unanswered call and all behind it go to the next one.
+ */
+import { KeyvalError } from '../../errors.ts';
+import { type VineArguments, VineCommand } from '../../protocol/vine-codec.ts';
+import type { ClientPorts } from '../connection/node-link.ts';
+import type { NodeChoice } from './node-choice.ts';
+import { pause } from './pause.ts';
+import { isNodeLost, type VineNode } from './vine-node.ts';
+
+const BATCH_CALLS = 64;
+const BATCH_BYTES: number = 128 * 1024;
+export const RETRY_MS = 100;
+
+interface Call {
+  readonly command: number;
+  readonly key: string;
+  readonly args: VineArguments;
+  readonly calledAtMs: number;
+  readonly resolve: (answer: unknown) => void;
+  readonly reject: (error: KeyvalError) => void;
+  /** It is a write that some node may have taken. */
+  isInDoubt: boolean;
+}
+
+export class OrderedCalls {
+  readonly #choice: NodeChoice;
+  readonly #ports: ClientPorts;
+  readonly #timeoutMs: number;
+  readonly #ending: AbortController = new AbortController();
+  #queue: Call[] = [];
+  #isRunning = false;
+  /** Time in a queue that moves does not count against a call. */
+  #answeredAtMs: number = Number.NEGATIVE_INFINITY;
+
+  constructor(choice: NodeChoice, ports: ClientPorts, timeoutMs: number) {
+    this.#choice = choice;
+    this.#ports = ports;
+    this.#timeoutMs = timeoutMs;
+  }
+
+  call<T>(command: number, key = '', args: VineArguments = {}): Promise<T> {
+    const calledAtMs = this.#ports.clock.monotonicMs();
+    return new Promise<unknown>((resolve, reject) =>
+      this.#add({ command, key, args, calledAtMs, resolve, reject, isInDoubt: false }),
+    ) as Promise<T>;
+  }
+
+  end(): void {
+    this.#ending.abort();
+  }
+
+  #add(call: Call): void {
+    this.#queue.push(call);
+    if (!this.#isRunning) void this.#run();
+  }
+
+  async #run(): Promise<void> {
+    const { signal } = this.#ending;
+    this.#isRunning = true;
+    while (this.#queue.length > 0 && !signal.aborted) {
+      try {
+        await this.#sendBatch(await this.#choice.node());
+      } catch (error) {
+        this.#queue = this.#queue.filter((call) => this.#outlives(call, error as KeyvalError));
+        if (this.#queue.length > 0) await pause(this.#ports.timers, RETRY_MS, signal);
+      }
+    }
+    for (const call of this.#queue.splice(0)) fail(call, new KeyvalError('KV_CLOSED', 'the vine has ended'));
+    this.#isRunning = false;
+  }
+
+  #nextBatch(): Call[] {
+    let count = 0;
+    for (let bytes = 0; count < BATCH_CALLS && bytes < BATCH_BYTES; count += 1)
+      bytes += this.#queue[count]?.args.value?.length ?? 0;
+    return this.#queue.splice(0, count);
+  }
+
+  /** @throws KeyvalError when the node is lost */
+  async #sendBatch(node: VineNode): Promise<void> {
+    const plain: Call[] = [];
+    const answers: Promise<unknown>[] = [];
+    for (const call of this.#nextBatch()) {
+      const answer = send(node, call);
+      if (call.args.quorum !== undefined) answer.then(call.resolve, (error) => this.#quorumFailed(node, call, error));
+      else {
+        plain.push(call);
+        answers.push(answer);
+      }
+    }
+    for (const [index, result] of (await Promise.allSettled(answers)).entries()) {
+      const call = plain[index] as Call;
+      if (result.status === 'fulfilled') call.resolve(result.value);
+      else if (!isNodeLost(result.reason)) fail(call, result.reason);
+      else {
+        this.#choice.lost(node);
+        this.#queue.unshift(...plain.slice(index));
+        throw result.reason;
+      }
+      this.#answeredAtMs = this.#ports.clock.monotonicMs();
+    }
+  }
+
+  /** Quorum calls hold up no others. A write in doubt is not repeated: it could undo one that has completed since (V22). */
+  #quorumFailed(node: VineNode, call: Call, error: KeyvalError): void {
+    if (isNodeLost(error)) this.#choice.lost(node);
+    if (call.isInDoubt) fail(call, error);
+    else if (this.#outlives(call, error)) this.#add(call);
+  }
+
+  /** False: the call has failed with that error. */
+  #outlives(call: Call, error: KeyvalError): boolean {
+    const waitedMs = this.#ports.clock.monotonicMs() - Math.max(call.calledAtMs, this.#answeredAtMs);
+    if (isNodeLost(error) && waitedMs < this.#timeoutMs) return true;
+    fail(call, isNodeLost(error) ? new KeyvalError('KV_UNREACHABLE', error.message) : error);
+    return false;
+  }
+}
+
+async function send(node: VineNode, call: Call): Promise<unknown> {
+  const { command, key, args, isInDoubt } = call;
+  call.isInDoubt = command === VineCommand.set;
+  return node.ask(command, key, args).catch((error: KeyvalError) => {
+    if (error.code === 'KV_MOVED' || !isNodeLost(error)) call.isInDoubt = isInDoubt;
+    throw error;
+  });
+}
+
+function fail({ key, isInDoubt, reject }: Call, cause: KeyvalError): void {
+  const text = `the write of '${key}' may or may not have taken effect: ${cause.message}`;
+  reject(isInDoubt ? new KeyvalError('KV_AMBIGUOUS', text, { cause }) : cause);
+}

@@ -1,0 +1,16 @@
+/** Waiting that a signal cuts short. */
+import type { Timers } from '../../base/ports.ts';
+
+/** Never rejects. */
+export function pause(timers: Timers, ms: number, signal: AbortSignal): Promise<void> {
+  if (signal.aborted) return Promise.resolve();
+  return new Promise((resolve) => {
+    const end = (): void => {
+      timer.cancel();
+      signal.removeEventListener('abort', end);
+      resolve();
+    };
+    const timer = timers.after(ms, end);
+    signal.addEventListener('abort', end);
+  });
+}

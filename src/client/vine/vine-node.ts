@@ -1,0 +1,88 @@
+/** One node whose gossip a client uses, from the greeting until the client leaves it. */
+import { GOSSIP_VERSION } from '../../base/versions.ts';
+import { KeyvalError } from '../../errors.ts';
+import { VINE } from '../../protocol/opcode.ts';
+import { encodeVine, type VineArguments, type VineReply } from '../../protocol/vine-codec.ts';
+import type { NodeLink } from '../connection/node-link.ts';
+import { NO_PARTITION, requestBody } from '../requests/body-request.ts';
+import type { Dispatcher } from '../requests/dispatcher.ts';
+
+/** A node that takes longer than this to answer from its memory is left. */
+const PATIENCE_MS = 1500;
+/** Clocks drift apart: a node that was not heard for so long is greeted again. */
+const FRESH_MS = 5000;
+
+const utf8 = new TextDecoder();
+
+export class VineNode {
+  readonly link: NodeLink;
+  readonly #dispatcher: Dispatcher;
+  readonly #incarnation: string | null;
+  readonly #underWay: Set<AbortController> = new Set();
+  /** The node's clock is at least so far ahead of the client's. */
+  #aheadMs: number | null = null;
+  #heardAtMs = 0;
+
+  constructor(dispatcher: Dispatcher, link: NodeLink) {
+    this.#dispatcher = dispatcher;
+    this.link = link;
+    this.#incarnation = link.incarnation;
+  }
+
+  get isFresh(): boolean {
+    return this.#dispatcher.ports.clock.monotonicMs() - this.#heardAtMs < FRESH_MS;
+  }
+
+  /** @throws KeyvalError KV_MOVED when the node has certainly not served it, and another may */
+  async ask<T>(
+    command: number,
+    key: string,
+    args: VineArguments,
+    stop: AbortController = new AbortController(),
+  ): Promise<T> {
+    const { link } = this;
+    const { clock } = this.#dispatcher.ports;
+    if (!link.up || link.incarnation !== this.#incarnation) throw this.#declined('is not connected');
+    if (link.version < GOSSIP_VERSION)
+      throw new KeyvalError('KV_VERSION', `${link.endpoint} is older than gossip; upgrade it to use kv.vine`);
+    const patientUntilMs = clock.monotonicMs() + PATIENCE_MS;
+    const bound = this.#aheadMs === null ? {} : { untilMs: Math.floor(patientUntilMs + this.#aheadMs) };
+    this.#underWay.add(stop);
+    const body = await requestBody(this.#dispatcher, {
+      opcode: VINE,
+      body: encodeVine(command, key, { ...args, ...bound }),
+      partition: NO_PARTITION,
+      link,
+      once: true,
+      deadlineMs: patientUntilMs + (args.waitMs ?? args.quorum?.timeoutMs ?? 0),
+      signal: stop.signal,
+    }).finally(() => this.#underWay.delete(stop));
+    const reply = this.#read(body);
+    this.#heardAtMs = clock.monotonicMs();
+    this.#aheadMs = reply.nowMs - this.#heardAtMs;
+    if (reply.declined !== undefined) throw this.#declined(reply.declined);
+    return reply as T;
+  }
+
+  #read(body: Uint8Array): VineReply {
+    try {
+      return { ...JSON.parse(utf8.decode(body)) };
+    } catch (cause) {
+      throw new KeyvalError('KV_BAD_FRAME', `${this.link.endpoint} answered VINE with what is no JSON`, { cause });
+    }
+  }
+
+  #declined(why: string): KeyvalError {
+    return new KeyvalError('KV_MOVED', `${this.link.endpoint} ${why}`);
+  }
+
+  /** What is under way fails with KV_ABORTED. */
+  leave(): void {
+    for (const stop of this.#underWay) stop.abort();
+  }
+}
+
+/** Whether the error is about the way to a node, and no answer to what was asked. */
+export function isNodeLost({ code }: KeyvalError): boolean {
+  return ['KV_MOVED', 'KV_UNREACHABLE', 'KV_DEADLINE', 'KV_ABORTED', 'KV_BAD_FRAME', 'KV_CLOSED'].includes(code);
+}

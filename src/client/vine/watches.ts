@@ -1,0 +1,74 @@
+/** What listeners of `kv.vine` hear: changes by long polls, members by comparing lists. Both go on at any other node. */
+import type { Timers } from '../../base/ports.ts';
+import type { MemberInfo } from '../../gossip/ports.ts';
+import {
+  type ChangePage,
+  VINE_WAIT_MS_MAX,
+  type VineArguments,
+  VineCommand,
+  type WireChange,
+} from '../../protocol/vine-codec.ts';
+import { HeardKeys } from './heard-keys.ts';
+import { pause } from './pause.ts';
+import type { VineNode } from './vine-node.ts';
+
+const LOOK_MS = 1000;
+const DOUBTS_AT_A_TIME = 64;
+
+/** Called again and again. Aborting `stop` ends what it waits for. */
+export type WatchStep = (node: VineNode, stop: AbortController) => Promise<void>;
+
+export interface MembersReply {
+  readonly members: MemberInfo[];
+  /** Incarnations that count as alive for listeners (V11). */
+  readonly announced: readonly string[];
+}
+
+/** `key` empty: all keys. */
+export function changeWatch(key: string, changed: (change: WireChange) => void): WatchStep {
+  const heard = new HeardKeys();
+  let last = { feed: '', cursor: 0, floor: 0 };
+  let waitMs = 0;
+  const take = (change: WireChange | undefined): void => {
+    if (change !== undefined && heard.take(change)) changed(change);
+  };
+  return async (node, stop) => {
+    const args: VineArguments = { feed: last.feed, cursor: last.cursor, waitMs };
+    const { changes, hasMore, ...page } = await node.ask<ChangePage>(VineCommand.changes, key, args, stop);
+    if (page.feed !== last.feed || page.floor > Math.max(last.floor, last.cursor)) heard.doubtAll();
+    last = page;
+    changes.forEach(take);
+    const doubts = heard.nextDoubts(hasMore ? 0 : DOUBTS_AT_A_TIME);
+    const answers = await Promise.all(
+      doubts.map((doubt) => node.ask<{ change?: WireChange }>(VineCommand.get, doubt.key, { since: doubt.since })),
+    );
+    for (const { change } of answers) take(change);
+    if (!heard.hasDoubts) waitMs = VINE_WAIT_MS_MAX;
+    else waitMs = answers.some(({ change }) => change !== undefined) ? 0 : LOOK_MS;
+  };
+}
+
+export function memberWatch(timers: Timers, changed: (member: MemberInfo) => void): WatchStep {
+  let before: ReadonlyMap<string, MemberInfo> | null = null;
+  return async (node, stop) => {
+    const { members, announced } = await node.ask<MembersReply>(VineCommand.members, '', {}, stop);
+    const living = members.filter(({ isSelf, incarnation }) => isSelf || announced.includes(incarnation));
+    const now = new Map(living.map((member) => [member.incarnation, member]));
+    for (const [incarnation, member] of before ?? []) {
+      if (now.has(incarnation)) continue;
+      const hasLeft = members.some((one) => one.incarnation === incarnation && one.state === 'left');
+      changed({ ...member, isSelf: false, state: hasLeft ? 'left' : 'dead' });
+    }
+    for (const member of living) if (before?.has(member.incarnation) === false) changed({ ...member, state: 'alive' });
+    before = now;
+    await pause(timers, LOOK_MS, stop.signal);
+  };
+}
+
+/** A long poll cannot tell a quiet node from a frozen one. */
+export function heartbeat(timers: Timers): WatchStep {
+  return async (node, stop) => {
+    await pause(timers, LOOK_MS, stop.signal);
+    await node.ask(VineCommand.hello, '', {}, stop);
+  };
+}

@@ -1,0 +1,56 @@
+/** Puts the gossip of a node together, beside the node: its member, its sockets and `node.vine`. */
+import type { Address, Channel, ChannelHandler } from './base/ports.ts';
+import type { Client } from './client/client.ts';
+import { ClusterElections } from './client/vine/cluster-elections.ts';
+import { KeyvalError } from './errors.ts';
+import type { Node } from './node/node.ts';
+import { NodeMember } from './node-gossip/node-member.ts';
+import { RealEdges } from './node-gossip/real-edges.ts';
+import type { CheckedNodeOptions } from './node-options.ts';
+import { MemberMap } from './vine/member/member-map.ts';
+import { SharedVine } from './vine/shared-vine.ts';
+
+/** The hand-over of the last writes runs while the node stops, and gets at least this long. */
+const HAND_OVER_MS = 250;
+
+export interface NodeGossip {
+  readonly vine: SharedVine<false>;
+  /** Null: the connection is not wanted. */
+  accept(channel: Channel): ChannelHandler | null;
+  /** Never rejects. */
+  close(nodeStopped: Promise<unknown>): Promise<void>;
+}
+
+/** Null: gossip is off. `bound`: where the node listens. */
+export function startGossip(
+  node: Node,
+  { gossip: mode, tls }: CheckedNodeOptions,
+  bound: Address,
+  openClient: () => Client,
+): NodeGossip | null {
+  if (mode === 'off') return null;
+  const { context } = node;
+  const { clock, timers } = context.ports;
+  const map = new MemberMap(timers);
+  const edges = new RealEdges(context, bound);
+  const member = new NodeMember(context, edges, map);
+  // Only the secret encrypts datagrams.
+  const wouldBypassTls = tls?.isRequired === true && context.settings.secret === null;
+  edges.open(member, mode === 'on' && !wouldBypassTls);
+  node.gossip = member;
+  member.tick();
+  const elections = new ClusterElections({ name: node.address, clock, timers }, openClient);
+  return {
+    vine: new SharedVine<false>({ map, elections, timers, unixMs: () => clock.unixMs() }),
+    accept: (channel) => member.accept(channel),
+    async close(nodeStopped) {
+      map.close(new KeyvalError('KV_CLOSED', 'the node was closed'));
+      const late = Promise.withResolvers<void>();
+      const timer = timers.after(HAND_OVER_MS, late.resolve);
+      await Promise.race([member.end(), Promise.allSettled([nodeStopped, late.promise])]);
+      timer.cancel();
+      member.stop();
+      await edges.close();
+    },
+  };
+}

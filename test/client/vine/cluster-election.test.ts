@@ -1,0 +1,164 @@
+/** Elections in a simulated cluster, with voters and primaries that fail. */
+import type { KeyvalError } from '../../../src/errors.ts';
+import type { SimClient } from '../../../src/testing/sim-cluster.ts';
+import type { ElectionOptions } from '../../../src/vine/types.ts';
+import { type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
+
+const LEASE_MS = 3000;
+const TAKE_OVER_MS = 3 * LEASE_MS;
+
+/** Voters on one topic, and what they are told. */
+class Poll {
+  readonly events: string[] = [];
+  readonly told: { voter: SimClient; value: unknown; token: bigint; hasFinished: boolean }[] = [];
+  act: (voter: SimClient) => unknown = () => undefined;
+  readonly #cluster: StoredCluster;
+  readonly #options: ElectionOptions;
+
+  constructor(cluster: StoredCluster, options: Partial<ElectionOptions> = {}) {
+    this.#cluster = cluster;
+    this.#options = { topic: 'mail', total: 3, expire: 20_000, ...options };
+  }
+
+  vote(name: string, choice: string): SimClient {
+    const voter = this.#cluster.sim.addClient({ name, leaseMs: LEASE_MS });
+    voter.client.vine
+      .on('quorum', async (_, value, { token }) => {
+        const told = { voter, value, token: token as bigint, hasFinished: false };
+        this.told.push(told);
+        this.events.push(`${name}: ${value}`);
+        await this.act(voter);
+        told.hasFinished = true;
+      })
+      .on('expire', () => this.events.push(`${name} expired`))
+      .on('error', (error) => this.events.push(`${name} ${(error as KeyvalError).code}`))
+      .election(this.#options)
+      .vote(this.#options.topic, choice);
+    return voter;
+  }
+
+  /** Like `a=x b=y`. */
+  async inTurn(votes: string): Promise<void> {
+    for (const vote of votes.split(' ')) {
+      this.vote(...(vote.split('=') as [string, string]));
+      await this.#cluster.sleep(100);
+    }
+  }
+}
+
+function work({ process }: SimClient, ms: number): Promise<void> {
+  return new Promise((resolve) => void process.timers.after(ms, resolve));
+}
+
+scenario(
+  'V23: a name votes once, the first total count, and an expired topic is free again',
+  {},
+  async (t, cluster) => {
+    const poll = new Poll(cluster, { expire: 2000 });
+    await poll.inTurn('a=x a=x b=y c=z d=x');
+    await cluster.until(() => poll.events.length === 5);
+    t.deepEqual(
+      poll.events.splice(0).sort(),
+      [...'aabcd'].map((name) => `${name} expired`),
+    );
+    await poll.inTurn('a=y b=y');
+    t.deepEqual(poll.events, ['b: y']);
+  },
+);
+
+scenario(
+  'V24: the deciding voter alone is told, however long it works and whoever comes later',
+  {},
+  async (t, cluster) => {
+    const poll = new Poll(cluster);
+    poll.act = (voter) => work(voter, TAKE_OVER_MS);
+    await poll.inTurn('a=x b=y c=x d=y');
+    await cluster.until(() => poll.told[0]?.hasFinished === true);
+    await cluster.sleep(100);
+    await poll.inTurn('e=y f=y');
+    await cluster.sleep(15_000);
+    t.deepEqual(poll.events, ['c: x']);
+    await poll.inTurn('a=z b=z');
+    t.deepEqual(poll.events, ['c: x', 'b: z']);
+  },
+);
+
+const losses: Record<string, (voter: SimClient) => unknown> = {
+  killed: ({ process }) => process.crash(true),
+  frozen: ({ process }) => process.pause(),
+  closed: ({ client }) => client.close(),
+};
+for (const [how, lose] of Object.entries(losses)) {
+  scenario(
+    `V24: a voter that is ${how} in its listener is taken over, also after the election's time`,
+    {},
+    async (t, cluster) => {
+      const poll = new Poll(cluster, { expire: 1000 });
+      poll.act = (voter) => work(voter, 1000);
+      await poll.inTurn('a=x b=y c=x');
+      await lose(poll.told[0]?.voter as SimClient);
+      await cluster.sleep(TAKE_OVER_MS);
+      poll.told[0]?.voter.process.resume();
+      await cluster.sleep(TAKE_OVER_MS);
+      t.regex(poll.events.join(), /^c: x,[ab]: x$/);
+      t.true((poll.told[1]?.token as bigint) > (poll.told[0]?.token as bigint));
+    },
+  );
+}
+
+scenario('V24: a listener that closes its own client has finished', {}, async (t, cluster) => {
+  const poll = new Poll(cluster);
+  poll.act = ({ client }) => client.close();
+  await poll.inTurn('a=x b=x');
+  await cluster.sleep(TAKE_OVER_MS);
+  t.deepEqual(poll.events, ['b: x']);
+  t.true(poll.told[0]?.hasFinished);
+});
+
+scenario('the vote of a client that closes at once counts', {}, async (t, cluster) => {
+  const poll = new Poll(cluster);
+  await poll.inTurn('a=x');
+  await poll.vote('b', 'x').client.close();
+  await cluster.sleep(1000);
+  t.deepEqual(poll.events, ['a: x']);
+});
+
+scenario('other rules, a foreign key and a cluster that is away are errors', {}, async (t, cluster) => {
+  await cluster.client.put('vine/elections/taken', 'null');
+  const polls = [{ expire: 2000 }, { total: 5 }, { topic: 'taken' }].map((options) => new Poll(cluster, options));
+  for (const poll of polls) await poll.inTurn('a=x');
+  cluster.kill();
+  await cluster.sleep(10_000);
+  t.deepEqual(
+    polls.flatMap(({ events }) => events),
+    ['a KV_UNREACHABLE', 'a KV_USAGE', 'a KV_USAGE'],
+  );
+});
+
+scenario(
+  'V23, V24: one value wins and one survivor acts, whenever a primary and a voter die',
+  {},
+  async (t, cluster) => {
+    const random = cluster.sim.world.random('elections');
+    let takeOvers = 0;
+    for (let round = 0; round < 20; round += 1) {
+      const poll = new Poll(cluster, { topic: `topic ${round}`, total: 5 });
+      poll.act = (voter) => work(voter, 20);
+      const voters = [...'xxyxx'].map((choice, index) => poll.vote(`v${index}`, choice));
+      await cluster.sleep(random.float() * 40);
+      cluster.sim.crashNode(cluster.primary, round % 2 === 0);
+      await cluster.sleep(random.float() * 20);
+      const killed = round % 3 === 0 ? undefined : (poll.told[0]?.voter ?? voters[round % 5]);
+      killed?.process.crash(false);
+      await cluster.sleep(TAKE_OVER_MS);
+      const [first, second] = poll.told;
+      t.regex(poll.events.join(), /^v\d: x(,v\d: x)?$/);
+      t.true((second ?? first)?.hasFinished);
+      if (first && second) t.true(first.voter === killed && second.token > first.token);
+      takeOvers += poll.told.length - 1;
+      for (const { process } of voters) process.crash(false);
+      await cluster.start();
+    }
+    t.true(takeOvers > 0);
+  },
+);

@@ -1,0 +1,122 @@
+/** `kv.vine` in a simulated cluster whose nodes fail, freeze and lag. */
+import { DELETIONS_KEPT } from '../../../src/node-gossip/change-feed.ts';
+import { gossiping } from '../../node-gossip/support/gossiping-cluster.ts';
+
+gossiping('calls keep their order, and listings go over several pages', {}, async (t, { client: { vine } }) => {
+  const keys = Array.from({ length: 600 }, (_, index) => `k${index}`).sort();
+  for (const key of keys) vine.set(key, 0).set(key, key);
+  t.is(await vine.set('gone', 1).delete('gone').get('gone'), undefined);
+  t.is(await vine.get('k599'), 'k599');
+  t.deepEqual(await vine.keys(), keys);
+});
+
+gossiping('a node that is cut off serves gossip, but no quorum', {}, async (t, cluster, gossip) => {
+  const { vine } = cluster.client;
+  const [own, other] = await gossip.seatsOf(cluster.client);
+  gossip.muted.add(own.host);
+  const heal = cluster.cutOff(own);
+  await cluster.sleep(30_000);
+  t.is(await vine.set('k', 1).on('data', 'k'), 1);
+  await t.throwsAsync(vine.set('k', 2, { n: 3, w: 2 }), { code: 'KV_NO_QUORUM' });
+  t.is(gossip.get(other, 'k'), undefined);
+  gossip.muted.clear();
+  heal();
+  await cluster.until(() => gossip.get(other, 'k') === 1);
+});
+
+gossiping('V19: a node that lags behind the lost one tells nothing older', {}, async (t, cluster, gossip) => {
+  const { vine } = cluster.client;
+  const [own, other] = await gossip.seatsOf(cluster.client);
+  const heard: string[] = [];
+  vine
+    .on('data', (key, value) => heard.push(`${key}=${value}`))
+    .set('a', 1)
+    .set('b', 1);
+  await cluster.sleep(1000);
+  gossip.muted.add(own.host);
+  vine.set('a', 2).delete('b').set('c', 1);
+  await cluster.sleep(1000);
+  own.process?.pause();
+  await cluster.sleep(5000);
+  gossip.set(other, 'a', 3);
+  await cluster.sleep(500);
+  t.deepEqual(heard, ['a=1', 'b=1', 'a=2', 'b=undefined', 'c=1', 'a=3']);
+});
+
+gossiping('V19: a deletion is heard from a node that never had the value', {}, async (t, cluster, gossip) => {
+  const { client, process } = cluster.sim.addClient();
+  const [own, ...others] = await gossip.seatsOf(client);
+  const heard: unknown[] = [];
+  gossip.muted.add(own.host);
+  client.vine.set('k', 1).on('data', 'k', (value) => heard.push(value));
+  await cluster.sleep(500);
+  cluster.sim.network.cut(own.host, process.host);
+  gossip.set(own, 'k');
+  await cluster.sleep(5000);
+  t.true(others.includes((await gossip.seatsOf(client))[0]));
+  t.deepEqual(heard, [1]);
+  gossip.muted.clear();
+  await cluster.until(() => heard.length > 1);
+  t.deepEqual(heard, [1, undefined]);
+});
+
+gossiping(
+  'V19: a slow client gets the newest value, and deletions that its node has forgotten',
+  { nodes: 1 },
+  async (t, cluster, gossip) => {
+    const { client, process } = cluster.sim.addClient();
+    const { primary } = cluster;
+    const heard: string[] = [];
+    client.vine.set('old', 0).on('data', (key, value) => heard.push(`${key}=${value}`));
+    await cluster.sleep(500);
+    process.pause();
+    gossip.set(primary, 'old');
+    for (let count = 1; count <= DELETIONS_KEPT; count += 1) {
+      for (const key of ['count', `brief${count}`]) gossip.set(primary, key, count);
+      gossip.set(primary, `brief${count}`);
+    }
+    process.resume();
+    await cluster.sleep(2000);
+    t.deepEqual(heard, ['old=0', `count=${DELETIONS_KEPT}`, 'old=undefined']);
+  },
+);
+
+gossiping('a write that a frozen node reads late does not undo later ones', {}, async (t, cluster, gossip) => {
+  const { vine } = cluster.client;
+  const [own] = await gossip.seatsOf(cluster.client);
+  own.process?.pause();
+  const inDoubt = t.throwsAsync(vine.set('q', 1, { n: 3, w: 2 }), { code: 'KV_AMBIGUOUS' });
+  t.is(await vine.set('k', 1).get('k'), 1);
+  vine.set('k', 2);
+  await cluster.sleep(2000);
+  own.process?.resume();
+  await cluster.sleep(5000);
+  for (const seat of cluster.seats) t.is(gossip.get(seat, 'k'), 2);
+  await inDoubt;
+});
+
+gossiping('without a node calls fail, and listeners wait', {}, async (t, cluster, gossip) => {
+  const { vine } = cluster.client;
+  const value = vine.once('data', 'k');
+  await vine.ready();
+  cluster.kill();
+  await cluster.sleep(100);
+  const error = new Promise((resolve) => vine.on('error', resolve).set('k', 1));
+  await t.throwsAsync(vine.get('k'), { code: 'KV_UNREACHABLE' });
+  t.like(await error, { code: 'KV_UNREACHABLE' });
+  cluster.boot();
+  for (const seat of cluster.seats) gossip.set(seat, 'k', 2);
+  t.is(await value, 2);
+});
+
+gossiping('the death and return of the node that was asked are heard', {}, async (t, cluster, gossip) => {
+  const [own] = await gossip.seatsOf(cluster.client);
+  const heard: string[] = [];
+  cluster.client.vine.on('member', ({ name, state }) => heard.push(`${name} ${state}`));
+  await cluster.sleep(100);
+  cluster.kill([own]);
+  await cluster.sleep(15_000);
+  cluster.boot();
+  await cluster.sleep(5000);
+  t.deepEqual(heard, [`${own.address} dead`, `${own.address} alive`]);
+});
