@@ -24,8 +24,12 @@ export function statusOf({ code, outcome }: KeyvalError): number {
 }
 
 /** No cache keeps an answer, and no browser takes it for another type. */
-export function answerBytes(exchange: HttpExchange, status: number, type: string, body: Buffer): void {
+export function tellType(exchange: HttpExchange, type: string): void {
   exchange.answerHeaders.push('Content-Type', type, 'Cache-Control', 'no-store', 'X-Content-Type-Options', 'nosniff');
+}
+
+export function answerBytes(exchange: HttpExchange, status: number, type: string, body: Buffer): void {
+  tellType(exchange, type);
   exchange.answer(status, body);
 }
 

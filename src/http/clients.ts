@@ -4,6 +4,7 @@ import type { Codec } from '../client/input/codecs.ts';
 import type { ConnectOptions } from '../client/input/options.ts';
 import type { Dispatcher } from '../client/requests/dispatcher.ts';
 import { KeyvalError } from '../errors.ts';
+import { UPLOADED_BYTES_MAX } from '../node/connection/client-uploads.ts';
 import type { NodeContext } from '../node/context.ts';
 import { SESSIONS_PER_CONNECTION_MAX } from '../node/requests/session-requests.ts';
 import { OWNER_BYTES } from '../protocol/hello-codec.ts';
@@ -26,6 +27,11 @@ export const LOCK_OWNER: Uint8Array = Buffer.alloc(OWNER_BYTES, 'HTTP');
 
 /** Walks over all keys at a time. */
 const WALKS_MAX = 32;
+/** A value up to this size is not worth a connection of its own. */
+export const WHOLE_BYTES_MAX: number = 1024 * 1024;
+const STREAMS_MAX = 256;
+/** A primary sets aside what is announced; half of what it allows stays for other clients. */
+const ANNOUNCED_BYTES_MAX: number = UPLOADED_BYTES_MAX / 2;
 
 interface LockClient {
   readonly client: Client<Buffer>;
@@ -40,6 +46,8 @@ export class Clients {
   #keys: Client<Buffer> | null = null;
   #locks: LockClient | null = null;
   #walks = 0;
+  #streams = 0;
+  #announcedBytes = 0;
   #isClosed = false;
 
   constructor(context: NodeContext, openClient: OpenClient) {
@@ -58,10 +66,29 @@ export class Clients {
       throw new KeyvalError('KV_OVERLOADED', `${WALKS_MAX} prefixes are being listed or deleted here; try again`);
     this.#walks += 1;
     try {
-      await this.#routed(this.keys);
+      await this.routed(this.keys);
       return await walk();
     } finally {
       this.#walks -= 1;
+    }
+  }
+
+  /** A client for one large value, whose caller may be slow without holding up anybody. @throws KeyvalError KV_OVERLOADED */
+  async streaming<T>(uploadBytes: number, work: (client: Client<Buffer>) => Promise<T>): Promise<T> {
+    const { connectionsFit = Number.POSITIVE_INFINITY } = this.#context.settings;
+    const isCrowded = this.#streams >= Math.min(STREAMS_MAX, connectionsFit / 8);
+    if (isCrowded || this.#announcedBytes + uploadBytes > ANNOUNCED_BYTES_MAX)
+      throw new KeyvalError('KV_OVERLOADED', 'too many large values are under way at this node; try again');
+    const client = this.#make(null);
+    client.dispatcher.dialsAll = false;
+    this.#streams += 1;
+    this.#announcedBytes += uploadBytes;
+    try {
+      return await work(client);
+    } finally {
+      this.#streams -= 1;
+      this.#announcedBytes -= uploadBytes;
+      void client.close().then(() => this.#open.delete(client));
     }
   }
 
@@ -76,7 +103,7 @@ export class Clients {
     used.sessions += newSessions;
     if (used.sessions >= SESSIONS_PER_CONNECTION_MAX) this.#locks = null;
     try {
-      return await work(await this.#routed(used.client));
+      return await work(await this.routed(used.client));
     } finally {
       used.requests -= 1;
       if (used !== this.#locks && used.requests === 0 && this.#open.delete(used.client)) void used.client.close();
@@ -84,7 +111,7 @@ export class Clients {
   }
 
   /** When the client knows the partitions. @throws KeyvalError KV_UNREACHABLE */
-  async #routed({ dispatcher, timeoutMs }: Client<Buffer>): Promise<Dispatcher> {
+  async routed({ dispatcher, timeoutMs }: Client<Buffer>): Promise<Dispatcher> {
     for (let ms = 1; dispatcher.router.partitions !== this.#context.partitionCount; ms *= 2) {
       if (ms > timeoutMs / 2)
         throw dispatcher.links[0]?.lastError ?? new KeyvalError('KV_UNREACHABLE', 'this node does not serve yet');

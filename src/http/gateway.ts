@@ -8,6 +8,7 @@ import { answerPreflight, Browsers } from './browsers.ts';
 import { mustHave } from './call.ts';
 import { Clients, type OpenClient } from './clients.ts';
 import type { HttpSettings } from './http-options.ts';
+import { LentValues } from './lent-values.ts';
 import { Logins } from './logins.ts';
 import { Parameters, percentDecoded } from './parameters.ts';
 import { answerProbe } from './probes.ts';
@@ -19,12 +20,14 @@ const PATHS_TEXT = 'there are /kv/KEY, /kv/PREFIX/, /lock/KEY, /metrics, /openap
 export class Gateway {
   readonly #node: Node;
   readonly #clients: Clients;
+  readonly #lentValues: LentValues;
   readonly #browsers: Browsers;
   readonly #logins: Logins;
 
   constructor(node: Node, settings: HttpSettings, openClient: OpenClient) {
     this.#node = node;
     this.#clients = new Clients(node.context, openClient);
+    this.#lentValues = new LentValues(node.context.ports.timers);
     this.#browsers = new Browsers(settings, node.context.settings.address);
     this.#logins = new Logins(node.context.access);
   }
@@ -43,7 +46,8 @@ export class Gateway {
       if (method === 'OPTIONS' && headers.origin !== undefined) return answerPreflight(exchange);
       caller = this.#logins.known(exchange) ?? (await this.#logins.logIn(exchange));
       if (url.includes('#')) throw usage('a # in a key is written %23');
-      await this.#route(exchange, caller, path, url.slice(pathEnd + 1));
+      const working = this.#route(exchange, caller, path, url.slice(pathEnd + 1));
+      if (working !== undefined) await working;
     } catch (error) {
       if (caller === null) connection.isLast = true;
       answerError(exchange, error instanceof KeyvalError ? error : this.#unexpected(error));
@@ -58,7 +62,15 @@ export class Gateway {
     const key = percentDecoded(encoded);
     if (route.right !== null) mustHave(caller, route.right, key);
     const query = search === '' ? NO_QUERY : new Parameters(search, route.query ?? []);
-    return route.serve({ exchange, caller, key, query, node: this.#node, clients: this.#clients });
+    return route.serve({
+      exchange,
+      caller,
+      key,
+      query,
+      node: this.#node,
+      clients: this.#clients,
+      lentValues: this.#lentValues,
+    });
   }
 
   #unexpected(error: unknown): KeyvalError {

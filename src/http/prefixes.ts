@@ -1,12 +1,14 @@
 /** GET and DELETE of all keys that begin alike. */
 import { isUtf8 } from 'node:buffer';
 import { KeyvalError } from '../errors.ts';
+import { OmitFlag } from '../protocol/client-codec.ts';
 import { answerJson, usage } from './answers.ts';
 import { type Call, mustHave, yieldTurn } from './call.ts';
+import { type Found, readOutline, readWhole } from './entries.ts';
 import { FirstKeys } from './first-keys.ts';
 import { addLocalKeys } from './local-keys.ts';
 import { percentEncoded } from './parameters.ts';
-import { notFound, readEntry, tellAge } from './reads.ts';
+import { notFound, tellAge } from './reads.ts';
 
 export const USUAL_LIMIT = 1000;
 export const LIMIT_MAX = 10_000;
@@ -26,7 +28,7 @@ export function listPrefix(call: Call): Promise<void> {
     if (isLocal) tellAge(call, await addLocalKeys(call, found));
     else for await (const keys of batchesOf(call)) for (const key of keys) found.add(key);
     const { keys, hasMore } = found.page();
-    const rows = withValues ? await rowsOf(call, keys, isLocal) : keys.map(nameIn);
+    const rows = withValues ? await rowsOf(call, keys) : keys.map(nameIn);
     if (hasMore || rows.length < keys.length) {
       const after = percentEncoded(keys[rows.length - 1] as Buffer);
       const flags = `${withValues ? '&values' : ''}${isLocal ? '&local' : ''}`;
@@ -49,20 +51,18 @@ async function* batchesOf(call: Call): AsyncGenerator<Uint8Array[]> {
 }
 
 /** One for each of the first keys; null for a key that has gone meanwhile. */
-async function rowsOf(call: Call, keys: readonly Buffer[], isLocal: boolean): Promise<(object | null)[]> {
+async function rowsOf(call: Call, keys: readonly Buffer[]): Promise<(object | null)[]> {
   const rows: (object | null)[] = [];
   let bytes = 0;
-  // A value that is too large for a page crosses the network all the same.
-  let passedOver = 0;
-  while (rows.length < keys.length && passedOver < VALUES_BYTES_MAX) {
+  while (rows.length < keys.length) {
     const next = keys.slice(rows.length, rows.length + READS_AT_ONCE);
-    for (const { key, entry, size } of await Promise.all(next.map((one) => readUnlessLarge(call, one, isLocal)))) {
-      if (entry === null) {
-        passedOver += size;
-        rows.push(size === 0 ? null : { ...field('key', key), bytes: size });
+    for (const found of await Promise.all(next.map((one) => readUnlessLarge(call, one)))) {
+      const key = keys[rows.length] as Buffer;
+      if (!found?.value || found.size > VALUES_BYTES_MAX) {
+        rows.push(found && { ...field('key', key), bytes: found.size });
         continue;
       }
-      const { value, revision, ttlMs } = entry;
+      const { value, revision, ttlMs } = found;
       rows.push({ ...field('key', key), ...field('value', value), revision: `${revision}`, ttlMs: ttlMs ?? undefined });
       bytes += value.length;
       if (bytes >= VALUES_BYTES_MAX) return rows;
@@ -72,15 +72,10 @@ async function rowsOf(call: Call, keys: readonly Buffer[], isLocal: boolean): Pr
   return rows;
 }
 
-/** `size`: of a value that is too large for a page, else 0. */
-async function readUnlessLarge(call: Call, key: Buffer, isLocal: boolean) {
-  let size = 0;
-  const entry = await readEntry(call, key, isLocal, (bytes) => {
-    if (bytes <= VALUES_BYTES_MAX) return call.exchange.reserve(READS_AT_ONCE * bytes);
-    size = bytes;
-    throw new KeyvalError('KV_TOO_LARGE', 'the value does not fit a page');
-  }).catch((error: unknown) => (size > 0 ? null : Promise.reject(error)));
-  return { key, entry, size };
+async function readUnlessLarge(call: Call, key: Buffer): Promise<Found> {
+  const found = await readOutline(call, key, OmitFlag.large);
+  if (found === null || found.value !== null || found.size > VALUES_BYTES_MAX) return found;
+  return readWhole(call, key, (bytes) => call.exchange.reserve(READS_AT_ONCE * bytes));
 }
 
 function nameIn(key: Buffer): string | object {

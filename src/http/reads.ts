@@ -1,39 +1,95 @@
-/** GET and HEAD of a key. */
-import { hashSlot, partitionOfSlot } from '../base/hash-slot.ts';
-import { type Entry, Shape } from '../client/connection/answers.ts';
+/** GET and HEAD of a key. A large value is fetched only once it is known to be wanted, and not to be here. */
+import type { Outline } from '../client/connection/answers.ts';
 import { nameOf } from '../client/input/naming.ts';
-import { Operation, type Settle } from '../client/requests/operation.ts';
+import { StreamedRead } from '../client/requests/streamed-read.ts';
 import { KeyvalError } from '../errors.ts';
-import { AGE_UNKNOWN, ReadsFlag } from '../protocol/client-codec.ts';
-import { GETK } from '../protocol/opcode.ts';
-import { answerBytes, answerJson } from './answers.ts';
+import { AGE_UNKNOWN, OmitFlag } from '../protocol/client-codec.ts';
+import { answerJson, tellType } from './answers.ts';
 import type { Call } from './call.ts';
+import { WHOLE_BYTES_MAX } from './clients.ts';
+import { type Found, partitionOf, readAtOnce, readOutline, readWhole, storedValue } from './entries.ts';
 
-export async function getKey(call: Call): Promise<void> {
-  const { exchange, key, node } = call;
-  const { answerHeaders, headers } = exchange;
-  const isLocal = call.query.flag('local');
-  if (isLocal) {
-    const { staleReads } = node.dataPlane;
-    const partition = partitionOfSlot(hashSlot(key, 0, key.length), node.context.partitionCount);
-    if (staleReads.readable(partition) === null)
-      return notFound(call, `this node keeps no copy of the partition of ${nameOf(key)}; ask without ?local`);
-    tellAge(call, staleReads.ageMs(partition));
-  }
-  const entry = await readEntry(call, key, isLocal, (bytes) => exchange.reserve(bytes));
-  if (entry === null) return notFound(call);
-  const { revision, ttlMs, value } = entry;
-  const tag = `"${revision}"`;
-  if (headers['if-match'] !== undefined && !names(headers['if-match'], tag))
-    throw new KeyvalError('KV_CONFLICT', `the key ${nameOf(key)} has revision ${revision}`, { revision });
-  answerHeaders.push('ETag', tag);
-  if (ttlMs !== null) answerHeaders.push('X-TTL', `${Math.ceil(ttlMs / 1000)}`);
-  if (names(headers['if-none-match'] ?? '', tag)) return exchange.answer(304, null);
-  answerBytes(exchange, 200, 'application/octet-stream', value);
+/** Answers with a value that did not come along. */
+type SendLarge = (call: Call, outline: Outline<Buffer>) => Promise<void>;
+
+export function getKey(call: Call): Promise<void> | void {
+  if (call.query.flag('local')) return getLocal(call);
+  const found = readAtOnce(call.node, call.key);
+  return found === undefined ? ask(call) : answer(call, found);
 }
 
-function names(condition: string, tag: string): boolean {
-  return condition === '*' || condition.includes(tag);
+async function getLocal(call: Call): Promise<void> {
+  const { key, node, clients } = call;
+  const { staleReads } = node.dataPlane;
+  const partition = partitionOf(node, key);
+  if (staleReads.readable(partition) === null)
+    return notFound(call, `this node keeps no copy of the partition of ${nameOf(key)}; ask without ?local`);
+  await clients.routed(clients.keys);
+  tellAge(call, staleReads.ageMs(partition));
+  return ask(call);
+}
+
+async function ask(call: Call): Promise<void> {
+  const omit = call.exchange.method === 'HEAD' ? OmitFlag.any : OmitFlag.large;
+  return answer(call, await readOutline(call, call.key, omit));
+}
+
+function answer(call: Call, found: Found, sendLarge: SendLarge = sendStored): Promise<void> | void {
+  if (found === null) return notFound(call);
+  const { exchange, key } = call;
+  const { revision, value, size } = found;
+  const { 'if-match': match, 'if-none-match': noneMatch } = exchange.headers;
+  if (match !== undefined && !names(match, revision))
+    throw new KeyvalError('KV_CONFLICT', `the key ${nameOf(key)} has revision ${revision}`, { revision });
+  if (noneMatch !== undefined && names(noneMatch, revision)) {
+    tellRevision(call, found);
+    return exchange.answer(304, null);
+  }
+  if (value === null && exchange.method !== 'HEAD') return sendLarge(call, found);
+  describe(call, found);
+  if (value === null) exchange.answerHeaders.push('Content-Length', `${size}`);
+  exchange.answer(200, value);
+}
+
+function sendStored(call: Call, outline: Outline<Buffer>): Promise<void> {
+  const { exchange, node, key, lentValues } = call;
+  const value = storedValue(node, key, outline.revision);
+  if (value === null) return fetchLarge(call, outline.size);
+  describe(call, outline);
+  const isStored = (): boolean => storedValue(node, key, outline.revision) === value;
+  const sending = exchange.stream(200, value.length, () => value);
+  return lentValues.lend({ value, isStored, cutOff: () => exchange.connection.socket.destroy() }, sending);
+}
+
+/** A read of its own, which may find a later revision: conditions and headers go by what it finds. */
+async function fetchLarge(call: Call, size: number): Promise<void> {
+  const { exchange, key, query, clients, node } = call;
+  if (query.flag('local') || size <= WHOLE_BYTES_MAX)
+    return answer(call, await readWhole(call, key, (bytes) => exchange.reserve(bytes)));
+  return clients.streaming(0, async ({ dispatcher, timeoutMs }) => {
+    const read = new StreamedRead<Buffer>(dispatcher, key, timeoutMs, (endpoint, bytes) => {
+      // This node may be the primary by now, and a channel in memory has no back-pressure.
+      if (endpoint === node.context.settings.address) exchange.reserve(bytes);
+    });
+    return answer(call, await read.outline, (_, outline) => {
+      describe(call, outline);
+      return exchange.stream(200, outline.size, () => read.next());
+    });
+  });
+}
+
+function describe(call: Call, outline: Outline<Buffer>): void {
+  tellRevision(call, outline);
+  tellType(call.exchange, 'application/octet-stream');
+}
+
+function tellRevision({ exchange }: Call, { revision, ttlMs }: Outline<Buffer>): void {
+  exchange.answerHeaders.push('ETag', `"${revision}"`);
+  if (ttlMs !== null) exchange.answerHeaders.push('X-TTL', `${Math.ceil(ttlMs / 1000)}`);
+}
+
+function names(condition: string, revision: bigint): boolean {
+  return condition === '*' || condition.includes(`"${revision}"`);
 }
 
 /** Too usual an answer to pay for the stack of an error. */
@@ -43,26 +99,4 @@ export function notFound({ exchange, key }: Call, message: string = `there is no
 
 export function tellAge({ exchange }: Call, ageMs: number): void {
   exchange.answerHeaders.push('X-Age-Ms', ageMs === AGE_UNKNOWN ? 'unknown' : `${ageMs}`);
-}
-
-/** As `getEntry`, from this node's copy if asked; `reserve` may refuse a large value before it takes memory. */
-export function readEntry(
-  { clients, node }: Call,
-  key: Uint8Array,
-  isLocal: boolean,
-  reserve: (bytes: number) => void,
-): Promise<Entry<Buffer> | null> {
-  const { dispatcher, timeoutMs } = clients.keys;
-  const deadlineMs = dispatcher.ports.clock.monotonicMs() + timeoutMs;
-  return new Promise((resolve, reject) => {
-    const operation = new Operation(GETK, key, null, deadlineMs, resolve as Settle, reject);
-    operation.shape = Shape.entry;
-    operation.reserve = reserve;
-    if (isLocal) {
-      operation.flags = ReadsFlag.stale;
-      operation.link = dispatcher.links.find(({ endpoint }) => endpoint === node.context.settings.address) ?? null;
-      if (operation.link === null) throw new KeyvalError('KV_MOVED', 'this node is no member of the cluster');
-    }
-    dispatcher.submit(operation);
-  });
 }

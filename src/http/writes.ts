@@ -1,10 +1,12 @@
 /** PUT, POST and DELETE of a key, with their conditions, fences and times to live. */
 import { nameOf } from '../client/input/naming.ts';
 import type { DeleteOptions, SwapOptions, WriteOptions } from '../client/input/request-options.ts';
+import { putStreamed, type StreamedOptions } from '../client/requests/streamed-write.ts';
 import { KeyvalError } from '../errors.ts';
 import { VALUE_BYTES_MAX } from '../protocol/limits.ts';
 import { answerError, answerJson, usage } from './answers.ts';
 import { type Call, mustHave } from './call.ts';
+import { WHOLE_BYTES_MAX } from './clients.ts';
 import { Parameters, percentDecoded, percentEncoded, revisionIn } from './parameters.ts';
 import { notFound } from './reads.ts';
 
@@ -15,22 +17,47 @@ const FORM_BYTES_MAX: number = 256 * 1024;
 const FIRST_GUESS = 1n;
 const ATTEMPTS_MAX = 16;
 
+/** The revision that the key must have, 0n for absent; null: no condition. */
+type Condition = bigint | '*' | null;
+
 export async function putKey(call: Call): Promise<void> {
   const options = { ...ttlOf(call), ...fenceOf(call, call.key) };
-  const condition = conditionOf(call);
-  const value = await bodyOf(call, VALUE_BYTES_MAX);
-  mustHave(call.caller, 'write', call.key); // a body may take long
-  stored(call, 200, await under(condition, (only) => call.clients.keys.put(call.key, value, { ...options, ...only })));
+  stored(call, 200, await putBody(call, conditionOf(call), options));
 }
 
-export async function postKey(call: Call): Promise<void> {
-  return create(call, call.key, await bodyOf(call, VALUE_BYTES_MAX));
+export function postKey(call: Call): Promise<void> {
+  return create(call, call.key, (options) => putBody(call, 0n, options));
+}
+
+/** A primary has to be told the length first, and `If-Match: *` takes several attempts: else a large body is not kept. */
+async function putBody(call: Call, condition: Condition, options: SwapOptions): Promise<bigint> {
+  const length = Number(call.exchange.header('content-length'));
+  if (length > WHOLE_BYTES_MAX && length <= VALUE_BYTES_MAX && condition !== '*')
+    return under(condition, (only) => streamBody(call, length, { ...options, ...only }));
+  const value = await bodyOf(call, VALUE_BYTES_MAX);
+  mustHave(call.caller, 'write', call.key); // a body may take long
+  return under(condition, (only) => call.clients.keys.put(call.key, value, { ...options, ...only }));
+}
+
+async function streamBody(call: Call, length: number, options: StreamedOptions): Promise<bigint> {
+  mustBePlain(call);
+  const body = call.exchange.pieces(length);
+  // Announcing a value is not enough to have room set aside for it.
+  const ahead = [await body.next()];
+  const next = async (): Promise<Uint8Array> => {
+    const piece = ahead.pop() ?? (await body.next());
+    mustHave(call.caller, 'write', call.key);
+    return piece;
+  };
+  return call.clients.streaming(length, ({ dispatcher, timeoutMs }) =>
+    putStreamed(dispatcher, call.key, { length, next }, options, timeoutMs),
+  );
 }
 
 export async function postForm(call: Call): Promise<void> {
   const [key, value] = await fieldsOf(call.exchange.header('content-type') ?? '', await bodyOf(call, FORM_BYTES_MAX));
   if (key === undefined || value === undefined) throw usage('the form needs the fields key and value');
-  return create(call, key, value);
+  return create(call, key, (options) => call.clients.keys.put(key, value, { ...options, ifAbsent: true }));
 }
 
 async function fieldsOf(type: string, body: Buffer): Promise<(Buffer | undefined)[]> {
@@ -49,17 +76,19 @@ async function fieldsOf(type: string, body: Buffer): Promise<(Buffer | undefined
   return Promise.all(names.map(async (name) => Buffer.from(await new Blob(form.getAll(name)).arrayBuffer())));
 }
 
-async function create(call: Call, key: Buffer, value: Buffer): Promise<void> {
-  const { exchange, caller, clients } = call;
+async function create(call: Call, key: Buffer, putIfAbsent: (options: SwapOptions) => Promise<bigint>): Promise<void> {
+  const { exchange, caller } = call;
   mustHave(caller, 'write', key);
   if (conditionOf(call)) throw usage('POST creates a key, so If-Match cannot hold; use PUT');
-  const { ok, revision } = await clients.keys.cas(key, 0n, value, { ...ttlOf(call), ...fenceOf(call, key) });
-  if (!ok) {
-    const text = `the key ${nameOf(key)} exists; PUT replaces it`;
-    return answerError(exchange, new KeyvalError('KV_CONFLICT', text, { revision }), 409);
+  try {
+    const revision = await putIfAbsent({ ...ttlOf(call), ...fenceOf(call, key) });
+    exchange.answerHeaders.push('Location', `/kv/${percentEncoded(key)}`);
+    stored(call, 201, revision);
+  } catch (error) {
+    const { code, revision } = error as KeyvalError;
+    if (code !== 'KV_CONFLICT' || !revision) throw error;
+    answerError(exchange, new KeyvalError(code, `the key ${nameOf(key)} exists; PUT replaces it`, { revision }), 409);
   }
-  exchange.answerHeaders.push('Location', `/kv/${percentEncoded(key)}`);
-  stored(call, 201, revision);
 }
 
 export async function deleteKey(call: Call): Promise<void> {
@@ -75,12 +104,15 @@ function stored({ exchange }: Call, status: number, revision: bigint): void {
   answerJson(exchange, status, { revision: `${revision}` });
 }
 
-function bodyOf({ exchange }: Call, bytesMax: number): Promise<Buffer> {
-  const { headers } = exchange;
+function bodyOf(call: Call, bytesMax: number): Promise<Buffer> {
+  mustBePlain(call);
+  return call.exchange.body(bytesMax);
+}
+
+function mustBePlain({ exchange: { headers } }: Call): void {
   const isCoded = (headers['transfer-encoding']?.toLowerCase() ?? 'chunked') !== 'chunked';
   if (isCoded || headers['content-range'] !== undefined || (headers['content-encoding'] ?? 'identity') !== 'identity')
     throw usage('a value is stored whole and as it is sent: leave out Content-Range, and every encoding but chunked');
-  return exchange.body(bytesMax);
 }
 
 function ttlOf({ exchange, query }: Call): SwapOptions {
@@ -104,8 +136,7 @@ function fenceOf({ exchange, caller }: Call, key: Buffer): WriteOptions {
   return { fence };
 }
 
-/** The revision that the key must have, 0n for absent; null: no condition. */
-function conditionOf({ exchange: { headers } }: Call): bigint | '*' | null {
+function conditionOf({ exchange: { headers } }: Call): Condition {
   const { 'if-match': match, 'if-none-match': noneMatch } = headers;
   if (noneMatch === '*' && match === undefined) return 0n;
   if (noneMatch !== undefined) throw usage('a write takes If-None-Match only as *, and without If-Match');
@@ -115,7 +146,7 @@ function conditionOf({ exchange: { headers } }: Call): bigint | '*' | null {
   return revision;
 }
 
-function under<T>(condition: bigint | '*' | null, write: (only: DeleteOptions) => Promise<T>): Promise<T> {
+function under<T>(condition: Condition, write: (only: DeleteOptions) => Promise<T>): Promise<T> {
   return condition === '*' ? whileThere(write) : write(condition === null ? {} : { ifRevision: condition });
 }
 

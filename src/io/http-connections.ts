@@ -9,7 +9,7 @@ export interface HttpLimits {
   readonly strangersMax: number;
   /** Beyond so many, a new connection ends with its first answer. */
   readonly keptAliveMax: number;
-  /** Of all large bodies under way, in both directions. */
+  /** Of all large bodies that are kept whole, in both directions. */
   readonly bodyBytesMax: number;
   /** How long a connection may stay in each phase; what moves in a body or an answer earns time. */
   readonly phaseMs: Readonly<Record<Phase, number>>;

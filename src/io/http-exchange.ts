@@ -1,6 +1,7 @@
-/** One HTTP request and its answer. Bodies go in pieces, at a least rate, and within a budget that all requests share. */
+/** One HTTP request and its answer. Bodies go at a least rate; those that are kept whole share a budget. */
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http';
 import { KeyvalError } from '../errors.ts';
+import { BodyPieces, brokenOff } from './http-body.ts';
 import type { HttpConnection } from './http-connections.ts';
 
 /** A body up to this size needs no budget, so that large ones never keep small ones out. */
@@ -18,7 +19,9 @@ export class HttpExchange {
   readonly #request: IncomingMessage;
   readonly #response: ServerResponse;
   #reservedBytes = 0;
-  #isAnswered = false;
+  /** Nobody would give back what is reserved from now on. */
+  #isOver = false;
+  #pieces: BodyPieces | null = null;
 
   constructor(connection: HttpConnection, request: IncomingMessage, response: ServerResponse) {
     this.connection = connection;
@@ -35,7 +38,7 @@ export class HttpExchange {
 
   /** Takes so many bytes in all from the budget, until the answer has left. @throws KeyvalError KV_OVERLOADED */
   reserve(bytes: number): void {
-    if (bytes <= SMALL_BYTES || bytes <= this.#reservedBytes || this.#isAnswered) return;
+    if (bytes <= SMALL_BYTES || bytes <= this.#reservedBytes || this.#isOver) return;
     const { all } = this.connection;
     if (all.bodyBytes + bytes - this.#reservedBytes > all.limits.bodyBytesMax)
       throw new KeyvalError('KV_OVERLOADED', 'too many large bodies are under way at this node; try again');
@@ -50,9 +53,7 @@ export class HttpExchange {
     const announced = Number(this.headers['content-length'] ?? bytesMax);
     return new Promise((resolve, reject) => {
       if (announced > bytesMax) throw tooLarge(bytesMax);
-      if (connection.damage !== null) throw connection.damage;
-      if (request.destroyed) throw brokenOff();
-      if (this.headers.expect !== undefined && request.httpVersionMinor === 1) this.#response.writeContinue();
+      this.#beginBody();
       let body: Buffer = Buffer.alloc(0);
       let length = 0;
       const take = (chunk: Buffer): void => {
@@ -73,10 +74,23 @@ export class HttpExchange {
         connection.enter('work');
         resolve(body.subarray(0, length));
       };
-      connection.enter('body');
       request.on('data', take).on('end', end);
       request.on('error', () => reject(brokenOff()));
     });
+  }
+
+  /** The body, whose `length` was announced, without keeping it. @throws KeyvalError KV_ABORTED */
+  pieces(length: number): BodyPieces {
+    this.#beginBody();
+    this.#pieces = new BodyPieces(this.connection, this.#request, length);
+    return this.#pieces;
+  }
+
+  #beginBody(): void {
+    if (this.connection.damage !== null) throw this.connection.damage;
+    if (this.#request.destroyed) throw brokenOff();
+    if (this.headers.expect !== undefined && this.#request.httpVersionMinor === 1) this.#response.writeContinue();
+    this.connection.enter('body');
   }
 
   #grown(body: Buffer, bytes: number): Buffer {
@@ -88,36 +102,69 @@ export class HttpExchange {
 
   /** Every exchange is answered once, also when its caller has left: that gives its budget back. */
   answer(status: number, body: Buffer | null): void {
+    if (body !== null && body.length > SMALL_BYTES) return void this.stream(status, body.length, () => body);
+    if (!this.#writeHead(status, body?.length)) return;
+    if (body === null || this.method === 'HEAD') this.#response.end();
+    else if (body.length <= TEXT_BYTES) this.#response.end(body.toString('latin1'), 'latin1');
+    else this.#response.end(body);
+  }
+
+  /**
+   * Answers with `length` bytes; `next` is asked when those before have left. Where it fails the connection is closed, so that the
+   * caller gets less than was announced. Resolves when nothing of the body is needed any more.
+   */
+  async stream(status: number, length: number, next: () => Uint8Array | Promise<Uint8Array>): Promise<void> {
+    if (!this.#writeHead(status, length)) return;
+    try {
+      for (let left = this.method === 'HEAD' ? 0 : length; left > 0; ) {
+        const part = await next();
+        for (let at = 0; at < part.length; at += SMALL_BYTES) await this.#write(part.subarray(at, at + SMALL_BYTES));
+        left -= part.length;
+      }
+      this.#response.end();
+    } catch {
+      this.connection.socket.destroy();
+    }
+  }
+
+  /** False: the caller has left. */
+  #writeHead(status: number, length: number | undefined): boolean {
     const { connection, answerHeaders } = this;
     const response = this.#response;
-    this.#isAnswered = true;
-    if (connection.isOver) return this.#giveBack();
+    this.#pieces?.discard();
+    if (connection.isOver) {
+      this.#giveBack();
+      return false;
+    }
     if (!this.#request.complete && this.#hasBody) connection.isLast = true;
-    if (body !== null) answerHeaders.push('Content-Length', `${body.length}`);
+    if (length !== undefined) answerHeaders.push('Content-Length', `${length}`);
     if (connection.isLast) answerHeaders.push('Connection', 'close');
-    if (this.#reservedBytes > 0) response.once('close', () => this.#giveBack());
+    if (this.#reservedBytes > 0 || (length ?? 0) > SMALL_BYTES) response.once('close', () => this.#giveBack());
+    else this.#isOver = true;
     connection.enter('answer');
     response.sendDate = false;
     response.writeHead(status, answerHeaders);
-    if (body === null || this.method === 'HEAD') response.end();
-    else if (body.length <= TEXT_BYTES) response.end(body.toString('latin1'), 'latin1');
-    else this.#send(body);
+    return true;
   }
 
   get #hasBody(): boolean {
     return this.headers['transfer-encoding'] !== undefined || Number(this.headers['content-length']) > 0;
   }
 
-  #send(rest: Buffer): void {
-    if (rest.length <= SMALL_BYTES) return void this.#response.end(rest);
-    this.#response.write(rest.subarray(0, SMALL_BYTES), (error) => {
-      if (error) return;
-      this.connection.moved(SMALL_BYTES);
-      setImmediate(() => this.#send(rest.subarray(SMALL_BYTES)));
+  /** Resolves when the piece has left and others have had a turn. */
+  #write(piece: Uint8Array): Promise<void> {
+    return new Promise((resolve, reject) => {
+      if (this.connection.isOver) throw brokenOff();
+      this.#response.once('close', reject).write(piece, () => {
+        this.#response.off('close', reject);
+        this.connection.moved(piece.length);
+        setImmediate(resolve);
+      });
     });
   }
 
   #giveBack(): void {
+    this.#isOver = true;
     this.connection.all.bodyBytes -= this.#reservedBytes;
     this.#reservedBytes = 0;
   }
@@ -125,8 +172,4 @@ export class HttpExchange {
 
 function tooLarge(bytesMax: number): KeyvalError {
   return new KeyvalError('KV_TOO_LARGE', `the body of this request may have at most ${bytesMax} bytes`);
-}
-
-function brokenOff(): KeyvalError {
-  return new KeyvalError('KV_ABORTED', 'the connection ended before the body did');
 }

@@ -35,6 +35,9 @@ export function isCachedRead(flags: number): boolean {
   return (flags & (ReadsFlag.mask | CacheFlag.cached)) === CACHED_READ;
 }
 
+/** Bits 6 and 7 of the flags of GETK: of which values only the length is wanted. Nodes before version 4 send them all the same. */
+export const OmitFlag = { mask: 0xc0, large: 0x40, any: 0x80 } as const;
+
 export const READ_FLAGS = 4;
 export const READ_KEY_LENGTH = 5;
 export const READ_KEY = 7;
@@ -83,6 +86,7 @@ export const UPLOAD_BYTES = 12;
 /*
  * GOTK   flags u8 | revision u64 | ttlMs u48 (0 none) | value …
  *        with `fragmented`: total u32 instead of the value, which follows in FRAG frames of the same message id
+ *        with `apart`: total u32 instead of the value, and nothing follows
  *        with `stale`: age u32 before the value or the total: so many milliseconds ago, at most, this was the latest
  * FRAG   offset u32 | bytes …
  */
@@ -91,7 +95,7 @@ export const GOT_EPOCH = 1;
 export const GOT_OPERATION = 5;
 export const GOT_TTL = 9;
 export const GOT_VALUE = 15;
-/** `apart`: with a grant, there is a value, and it is to be asked for. */
+/** `apart`: with a grant or after an `OmitFlag`, there is a value, and it is to be asked for. */
 export const GotFlag = { value: 1, fragmented: 2, stale: 4, apart: 8 } as const;
 export const GOT_AGE: number = GOT_VALUE;
 export const GOT_STALE_VALUE = 19;

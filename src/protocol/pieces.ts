@@ -23,6 +23,17 @@ export function sendFragments(queue: WriterQueue, messageId: number, value: Uint
   return queue.row(() => sendPieces(queue, FRAG, messageId, value, [], () => false));
 }
 
+/** One STGE frame of a value that is not at hand whole. False: the connection has closed. */
+export function sendUploadPiece(
+  queue: WriterQueue,
+  upload: number,
+  total: number,
+  offset: number,
+  piece: Uint8Array,
+): Promise<boolean> {
+  return queue.sendPieces([headOf(STGE, upload, [upload, total, offset], piece), piece]);
+}
+
 /** Each body is the words given, the piece's offset, the piece. */
 async function sendPieces(
   queue: WriterQueue,
@@ -34,14 +45,18 @@ async function sendPieces(
 ): Promise<void> {
   for (let offset = 0; offset < value.length; offset += FRAGMENT_BYTES) {
     const piece = value.subarray(offset, offset + FRAGMENT_BYTES);
-    const body = [...words, offset];
-    const head = new Uint8Array(FRAME_HEADER_BYTES + body.length * 4);
-    writeU32(head, 0, head.length - 4 + piece.length);
-    writeU32(head, 4, opcode);
-    writeU32(head, 8, messageId);
-    body.forEach((word, index) => {
-      writeU32(head, FRAME_HEADER_BYTES + index * 4, word);
-    });
+    const head = headOf(opcode, messageId, [...words, offset], piece);
     if (givenUp() || !(await queue.sendPieces([head, piece]))) return;
   }
+}
+
+function headOf(opcode: number, messageId: number, words: readonly number[], piece: Uint8Array): Uint8Array {
+  const head = new Uint8Array(FRAME_HEADER_BYTES + words.length * 4);
+  writeU32(head, 0, head.length - 4 + piece.length);
+  writeU32(head, 4, opcode);
+  writeU32(head, 8, messageId);
+  words.forEach((word, index) => {
+    writeU32(head, FRAME_HEADER_BYTES + index * 4, word);
+  });
+  return head;
 }

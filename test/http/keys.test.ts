@@ -158,10 +158,10 @@ test('a listing shows what is no text in base64, and of a large value the size',
   ]);
 });
 
-test('values that are too large for a page end it, too', async (t) => {
+test('values that are too large for a page do not end it', async (t) => {
   const { ask } = await started;
   for (const name of 'abcde') await ask(`PUT /kv/blobs/${name}`, Buffer.alloc(1_100_000));
-  t.is((await ask('GET /kv/blobs/?values')).json.length, 4);
+  t.is((await ask('GET /kv/blobs/?values')).json.length, 5);
 });
 
 test('the first keys are those of a full sort', (t) => {
@@ -181,6 +181,10 @@ test('the root is deleted only with ?all', async (t) => {
   for (const query of ['', '?all=false', '?all=no']) t.like(await ask(`DELETE /kv/${query}`), { status: 400 });
   t.deepEqual((await ask('GET /kv/')).json, ['k']);
   t.like(await ask('DELETE /kv/?all'), { json: { deleted: 1 } });
+});
+
+test('?local is served as the first request of a node', async (t) => {
+  t.like(await httpOf((await readyNode(t)).address)('GET /kv/k?local'), { status: 404 });
 });
 
 test('pipelined requests take effect in their order', async (t) => {
@@ -212,7 +216,7 @@ test('the description that is served is the one that all answers are held agains
   t.regex((await ask('GET /metrics')).text, /^# TYPE keyval_/m);
 });
 
-test('S11: what the store lacks is not listed, not even locally', async (t) => {
+test('S11: what the store lacks is neither read nor listed, not even locally', async (t) => {
   const folder = folderFor(t);
   const node = await readyNode(t, { store: `sqlite:${folder}/keys.db`, storeMode: 'through', partitions: 1 });
   const ask = httpOf(node.address);
@@ -221,6 +225,6 @@ test('S11: what the store lacks is not listed, not even locally', async (t) => {
   database.exec('BEGIN IMMEDIATE');
   const writing = ask('PUT /kv/b');
   await until(() => node.status().keys === 2);
-  t.like(await ask('GET /kv/?local'), { status: 503 });
+  for (const { status } of await Promise.all([ask('GET /kv/?local'), ask('GET /kv/b')])) t.is(status, 503);
   t.like(await writing, { status: 504, json: { outcome: 'unknown' } });
 });

@@ -23,6 +23,8 @@ export const Shape = {
   raw: 8,
   /** XPRD: its head and the text, in one piece. */
   page: 20,
+  /** Of a GETK with an `OmitFlag`. */
+  outline: 21,
 } as const;
 
 export interface Entry<V> {
@@ -36,6 +38,11 @@ export interface Entry<V> {
    * cannot tell. Null: the read promised more.
    */
   readonly staleMs: number | null;
+}
+
+/** An entry with the length of its value. The value itself is null where it has not come along. */
+export interface Outline<V> extends Omit<Entry<V | null>, 'staleMs'> {
+  readonly size: number;
 }
 
 /** Whether a compare-and-set took place, with the key's revision afterwards (0n: absent). */
@@ -101,6 +108,18 @@ export function readCopy<V>(
   const value = decode.decode(bytes, copyValueStart(bytes, start), end);
   if (shape === Shape.value) return value;
   return { value, revision: readBigU64(bytes, start + codec.GOT_EPOCH), ttlMs: ttlMs === 0 ? null : ttlMs, staleMs };
+}
+
+/** GOTK, whether it brings the value, announces it or leaves it out. @throws KeyvalError KV_BAD_FRAME */
+export function readOutline<V>({ buffer, bodyStart, bodyEnd }: FrameDecoder, decode: Codec<V>): Outline<V> | null {
+  const flags = buffer[bodyStart] as number;
+  if ((flags & codec.GotFlag.value) === 0) return null;
+  const at = bodyStart + ((flags & codec.GotFlag.stale) === 0 ? codec.GOT_VALUE : codec.GOT_STALE_VALUE);
+  const { revision, ttlMs } = entryOf(buffer, bodyStart, null);
+  if ((flags & (codec.GotFlag.fragmented | codec.GotFlag.apart)) === 0)
+    return { value: decode.decode(buffer, at, bodyEnd), size: bodyEnd - at, revision, ttlMs };
+  if (bodyEnd < at + 4) throw new KeyvalError('KV_BAD_FRAME', 'a value was announced without its length');
+  return { value: null, size: readU32(buffer, at), revision, ttlMs };
 }
 
 function entryOf<V>(body: Uint8Array, start: number, value: V): Entry<V> {

@@ -291,6 +291,15 @@ export class NodeLink implements ChannelHandler {
     );
   }
 
+  /** Holds up every reply on the present connection. */
+  stopReading(): void {
+    this.#channel?.pause();
+  }
+
+  readOn(): void {
+    this.#channel?.resume();
+  }
+
   drained(): void {
     this.#queue?.drained();
   }

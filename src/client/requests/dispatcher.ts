@@ -48,6 +48,8 @@ export class Dispatcher implements LinkOwner {
   readonly session: Session;
   readonly ports: ClientPorts;
   closed = false;
+  /** False: a member is dialled only when a request has to go there. */
+  dialsAll = true;
   /** Of the cluster whose table counts; empty: not known yet. */
   #clusterId = '';
   readonly #links: LinkSet;
@@ -180,7 +182,7 @@ export class Dispatcher implements LinkOwner {
     const sameCluster = link.clusterId !== '' && link.clusterId === this.#clusterId;
     const changed = this.#learn(table, !sameCluster && !this.#links.anyUp(link)) ?? [];
     if (link.clusterId !== '') this.#clusterId = link.clusterId;
-    for (const member of this.router.links) member.open();
+    if (this.dialsAll) for (const member of this.router.links) member.open();
     this.#letGo();
     this.#events.linkChanged(link, 'connected', null);
     this.#waiting.wakeAll();
@@ -190,7 +192,7 @@ export class Dispatcher implements LinkOwner {
   tablePushed(_link: NodeLink, table: RoutingTable): void {
     const changed = this.#learn(table, false);
     if (changed === null) return;
-    for (const member of this.router.links) member.open();
+    if (this.dialsAll) for (const member of this.router.links) member.open();
     this.#letGo();
     this.#waiting.wakeAll();
     this.#events.primariesFound(changed);

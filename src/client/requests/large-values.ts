@@ -4,7 +4,7 @@ import type { KeyvalError } from '../../errors.ts';
 import { DROP, STGE } from '../../protocol/opcode.ts';
 import { sendUpload } from '../../protocol/pieces.ts';
 import type { NodeLink } from '../connection/node-link.ts';
-import { Operation } from './operation.ts';
+import { Operation, type ValueSource } from './operation.ts';
 
 export interface UploadListener {
   /** Nobody waits for the write any more: the rest of the pieces need not be sent. */
@@ -15,7 +15,12 @@ export interface UploadListener {
 }
 
 /** Sends the `value` of `write`. The number of the upload is that of its message. */
-export function uploadValue(link: NodeLink, write: Operation, value: Uint8Array, listener: UploadListener): void {
+export function uploadValue(
+  link: NodeLink,
+  write: Operation,
+  value: Uint8Array | ValueSource,
+  listener: UploadListener,
+): void {
   let settled = false;
   let isSent = false;
   let isHeld = false;
@@ -36,7 +41,11 @@ export function uploadValue(link: NodeLink, write: Operation, value: Uint8Array,
   request.partition = write.partition;
   link.pending.add(request);
   const stop = (): boolean => settled || listener.givenUp();
-  void sendUpload(link.queue, request.messageId, request.messageId, value, stop).then(() => {
+  const sending =
+    'send' in value
+      ? value.send(link, request, stop)
+      : sendUpload(link.queue, request.messageId, request.messageId, value, stop);
+  void sending.then(() => {
     isSent = true;
     if (!isHeld && (settled || listener.givenUp())) drop(link, request.messageId);
   });

@@ -5,8 +5,10 @@
 import type { TimerHandle } from '../../base/ports.ts';
 import type { KeyvalError } from '../../errors.ts';
 import { isCachedRead, ReadsFlag } from '../../protocol/client-codec.ts';
+import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import { GETK } from '../../protocol/opcode.ts';
 import type { CachedRead } from '../cache/cached-reads.ts';
+import type { Outline } from '../connection/answers.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Fence } from '../input/fence.ts';
 import type { Key } from '../input/key-buffer.ts';
@@ -15,6 +17,22 @@ import { NO_SEQUENCE } from './session.ts';
 /** What became of a request, as the caller's promise gets it. */
 export type Settle = (result: unknown) => void;
 export type Fail = (error: KeyvalError) => void;
+
+/** Takes the pieces of a value as they come. */
+export interface ValueSink {
+  /** With each attempt; what it throws ends the request. */
+  begin(link: NodeLink, outline: Outline<unknown>): void;
+  /** True: this FRAG was the last. */
+  take(link: NodeLink, frame: FrameDecoder): boolean;
+}
+
+/** A large value that is not kept, and so can be sent only once. */
+export interface ValueSource {
+  readonly length: number;
+  readonly isUsed: boolean;
+  /** Sends the STGE frames of `upload`. Never rejects. */
+  send(link: NodeLink, upload: Operation, givenUp: () => boolean): Promise<void>;
+}
 
 export class Operation {
   readonly opcode: number;
@@ -43,6 +61,9 @@ export class Operation {
   body: Uint8Array | null = null;
   /** Is told the size of an answer in pieces before memory is taken for it; what it throws ends the request. */
   reserve: ((bytes: number) => void) | null = null;
+  sink: ValueSink | null = null;
+  /** In the place of `payload`. */
+  source: ValueSource | null = null;
 
   // State over the attempts.
   /** Sequence number in its attachment, or NO_SEQUENCE. */

@@ -75,6 +75,7 @@ export class Replies {
 
   #got(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
     try {
+      if (operation.shape === answers.Shape.outline) return this.#outlined(link, operation, frame);
       if (!answers.isFragmented(frame))
         return this.#read(link, operation, answers.readGot(frame, operation.shape, this.#decode));
       this.#fragments.begin(link, operation, answers.bodyOf(frame));
@@ -103,7 +104,15 @@ export class Replies {
     }
   }
 
+  /** Without a sink, pieces that follow are passed over. */
+  #outlined(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
+    const outline = answers.readOutline(frame, this.#decode);
+    if (operation.sink !== null && outline?.value === null) operation.sink.begin(link, outline);
+    else this.#settled(link, operation, outline);
+  }
+
   #fragment(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
+    if (operation.sink?.take(link, frame)) return this.#settled(link, operation, null);
     const whole = this.#fragments.add(link, operation, frame);
     if (whole === null) return;
     try {

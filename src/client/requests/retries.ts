@@ -48,6 +48,14 @@ export class Retries {
     endings.reject(operation, error);
   }
 
+  /** Another attempt is due, but the value was streamed and is gone. */
+  cannotRepeat(write: Operation): void {
+    const { endings } = this.#parts;
+    const { code, message } = write.lastError ?? new KeyvalError('KV_NO_SESSION', 'the session was lost');
+    if (write.unknown) return endings.rejectUnknown(write, message);
+    endings.reject(write, new KeyvalError(code, `${message}; send the value again`, { outcome: 'not-done' }));
+  }
+
   /** The connection broke under a request. */
   interrupted(operation: Operation, error: KeyvalError): void {
     if (!this.#cutOff(operation, error)) return;

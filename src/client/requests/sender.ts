@@ -16,7 +16,7 @@ import { type Fence, fenceElsewhere } from '../input/fence.ts';
 import { Attacher } from './attacher.ts';
 import type { Endings } from './endings.ts';
 import { uploadValue } from './large-values.ts';
-import type { Operation } from './operation.ts';
+import type { Operation, ValueSource } from './operation.ts';
 import { RequestEncoder } from './request-encoder.ts';
 import type { Retries } from './retries.ts';
 import { NO_SEQUENCE, type Session } from './session.ts';
@@ -68,6 +68,7 @@ export class Sender {
   attempt(operation: Operation): void {
     if (operation.done) return;
     if (operation.retry !== null) operation.cancelRetry();
+    if (operation.source?.isUsed) return this.#retries.cannotRepeat(operation);
     if (!this.#router.known) return this.#waiting.add(operation);
     if (operation.body === null && !this.#place(operation)) return;
     const link = operation.link ?? this.#linkFor(operation);
@@ -172,6 +173,7 @@ export class Sender {
       operation.attachEpoch = attachment.epoch;
       operation.attachOperation = attachment.operation;
     }
+    if (operation.source !== null) return this.#sendLarge(operation, link, operation.source);
     if (payload !== null && payload.length > INLINE_VALUE_BYTES_MAX) return this.#sendLarge(operation, link, payload);
     this.#writeFrame(operation, link, attachment.lowestUnanswered, payload);
   }
@@ -205,7 +207,7 @@ export class Sender {
   }
 
   /** The value first goes in pieces; then a small write names it. */
-  #sendLarge(operation: Operation, link: NodeLink, value: Uint8Array): void {
+  #sendLarge(operation: Operation, link: NodeLink, value: Uint8Array | ValueSource): void {
     operation.link = link;
     this.#waiting.add(operation);
     this.#endings.active += 1;

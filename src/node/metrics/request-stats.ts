@@ -50,6 +50,13 @@ export class RequestStats {
     this.#open[at + 3] = from.heardAtMs;
   }
 
+  /** A read inside the node that took no frames, and no time to speak of. */
+  readAtOnce(): void {
+    const kind = kindOf(op.GETK);
+    count(this.requests, kind);
+    count(this.buckets[kind] as Float64Array, 0);
+  }
+
   #watch({ id, frames }: Connection): void {
     frames.onFlush = (bytes, length): void => this.#leave(id, bytes, length);
   }

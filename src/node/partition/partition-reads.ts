@@ -14,6 +14,8 @@ import { type PrimaryHost, Until } from './primary-host.ts';
 import { writeScanPage } from './scan-page.ts';
 import { replyValue } from './value-reply.ts';
 
+export const NOT_NOW = -2;
+
 export interface ReadingPartition {
   readonly id: number;
   readonly state: PartitionState;
@@ -96,7 +98,19 @@ export class PartitionReads {
     if (deadline !== 0 && ttlMs <= 0)
       return this.#awaitExpiry(slot, to, messageId, opcode, bytes.slice(bodyStart, keyEnd));
     const { gate } = this.#partition.kept;
-    replyValue(to, messageId, keys, slot, ttlMs, gate?.isKeyUnsettled(slot, bytes, keyStart, keyEnd) ? gate : null);
+    const holding = gate?.isKeyUnsettled(slot, bytes, keyStart, keyEnd) ? gate : null;
+    replyValue(to, messageId, bytes[bodyStart + codec.READ_FLAGS] as number, keys, slot, ttlMs, holding);
+  }
+
+  /** For a reader inside the node: the key's slot, −1 if it is absent; NOT_NOW wherever `get` would wait or refuse. */
+  slotNow(key: Uint8Array): number {
+    const { serving, state, kept } = this.#partition;
+    if (!serving || this.#context.settings.reads === 'strict') return NOT_NOW;
+    if (!this.#host.leasedAnswers.mayNow(this.#lease)) return NOT_NOW;
+    const slot = state.keys.find(key, 0, key.length);
+    const dueMs = slot < 0 ? 0 : state.keys.deadlineMs(slot);
+    if (dueMs !== 0 && dueMs <= this.#partition.logTimeMs()) return NOT_NOW;
+    return kept.gate?.isKeyUnsettled(slot, key, 0, key.length) ? NOT_NOW : slot;
   }
 
   /** R23: a read that finds a key due waits until its expiry is committed. */

@@ -23,7 +23,7 @@ export interface PrimaryHost {
   readonly followers: Pick<Followers, 'hasRoom' | 'hasRoomForSession' | 'obstacle' | 'isWaitedFor'>;
   readonly largeWrites: Pick<LargeWrites, 'gone'>;
   readonly clearance: Pick<Clearance, 'wait'>;
-  readonly leasedAnswers: Pick<LeasedAnswers, 'may'>;
+  readonly leasedAnswers: Pick<LeasedAnswers, 'may' | 'mayNow'>;
   readonly parked: Pick<ParkedRequests, 'park'>;
   readonly strictReads: Pick<StrictReads, 'add'>;
   readonly losses: Pick<LockLosses, 'add'>;

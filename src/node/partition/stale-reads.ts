@@ -36,7 +36,8 @@ export class StaleReads {
     const slot = keys.find(bytes, keyStart, keyEnd);
     const ttlMs = slot < 0 ? 0 : this.#ttlMs(partition, kept, keys.deadlineMs(slot));
     const gate = kept.gate?.isKeyUnsettled(slot, bytes, keyStart, keyEnd) ? kept.gate : null;
-    replyValue(to, messageId, keys, slot, ttlMs, gate, this.ageMs(partition));
+    const flags = bytes[start + codec.READ_FLAGS] as number;
+    replyValue(to, messageId, flags, keys, slot, ttlMs, gate, this.ageMs(partition));
     return true;
   }
 

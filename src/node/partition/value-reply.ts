@@ -1,13 +1,16 @@
 /** The answer to a read of one key: in one frame or in pieces, now or when the store has what it shows. */
+import { GotFlag, OmitFlag } from '../../protocol/client-codec.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import { GOTK } from '../../protocol/opcode.ts';
 import type { KeyTable } from '../../store/key-table.ts';
 import { type ReplyTarget, replyGot, replyStale } from '../connection/reply.ts';
 import type { DurablePartition } from '../durable/durable-partition.ts';
 
-/** `slot` −1: the key is absent. `gate`: the key is not settled (S11). `ageMs`: the read is a stale one (R13). */
+/** `flags`: of the GETK. `slot` −1: the key is absent. `gate`: the key is not settled (S11). `ageMs`: the read is a stale one (R13). */
 export function replyValue(
   to: ReplyTarget,
   messageId: number,
+  flags: number,
   keys: KeyTable,
   slot: number,
   ttlMs: number,
@@ -15,13 +18,39 @@ export function replyValue(
   ageMs?: number,
 ): void {
   if (gate?.refuses(to, messageId)) return;
-  const large = slot < 0 ? null : keys.largeValue(slot);
+  const isOmitted = (flags & OmitFlag.mask) !== 0 && slot >= 0 && omits(flags, keys.valueLength(slot));
+  const large = slot < 0 || isOmitted ? null : keys.largeValue(slot);
   if (large !== null && large.length > INLINE_VALUE_BYTES_MAX) {
     const send = to.sendLarge.bind(to, messageId, large, keys.epoch(slot), keys.operation(slot), ttlMs, ageMs);
     return gate === null ? send() : gate.deferRead(to, messageId, send);
   }
   const at = to.frames.length;
-  if (ageMs === undefined) replyGot(to, messageId, keys, slot, ttlMs);
+  if (isOmitted) replyLength(to, messageId, keys, slot, ttlMs, ageMs);
+  else if (ageMs === undefined) replyGot(to, messageId, keys, slot, ttlMs);
   else replyStale(to, messageId, keys, slot, ttlMs, ageMs);
   gate?.holdRead(to, at);
+}
+
+function omits(flags: number, length: number): boolean {
+  return (flags & OmitFlag.any) !== 0 || length > INLINE_VALUE_BYTES_MAX;
+}
+
+function replyLength(
+  to: ReplyTarget,
+  messageId: number,
+  keys: KeyTable,
+  slot: number,
+  ttlMs: number,
+  ageMs?: number,
+): void {
+  if (to.closed) return;
+  const { frames } = to;
+  frames.begin(GOTK, messageId);
+  frames.u8(GotFlag.value | GotFlag.apart | (ageMs === undefined ? 0 : GotFlag.stale));
+  frames.u32(keys.epoch(slot));
+  frames.u32(keys.operation(slot));
+  frames.u48(ttlMs);
+  if (ageMs !== undefined) frames.u32(ageMs);
+  frames.u32(keys.valueLength(slot));
+  frames.end();
 }

@@ -1,0 +1,80 @@
+/**
+ * A write whose value is sent on as it comes. Nothing is stored before the last piece has come, and nothing is kept for a second
+ * attempt. It holds a sequence and an upload for as long as it takes: so it needs a dispatcher of its own.
+ */
+import type { KeyvalError } from '../../errors.ts';
+import { PUTK } from '../../protocol/opcode.ts';
+import { sendUploadPiece } from '../../protocol/pieces.ts';
+import { Shape } from '../connection/answers.ts';
+import type { NodeLink } from '../connection/node-link.ts';
+import { requireRevision } from '../input/conditions.ts';
+import { guard } from '../input/fence.ts';
+import type { PutOptions } from '../input/request-options.ts';
+import { spanOf } from '../input/values.ts';
+import type { Dispatcher } from './dispatcher.ts';
+import { Operation, type Settle, type ValueSource } from './operation.ts';
+
+export interface Pieces {
+  /** Of all together. */
+  readonly length: number;
+  /** The piece before is no longer needed. A rejection ends the write. */
+  next(): Promise<Uint8Array>;
+}
+
+export type StreamedOptions = Pick<PutOptions, 'ttlMs' | 'fence' | 'ifRevision'>;
+
+/** As `put`. `timeoutMs`: for each piece, and behind the last for the write. */
+export function putStreamed(
+  dispatcher: Dispatcher,
+  key: Uint8Array,
+  pieces: Pieces,
+  options: StreamedOptions,
+  timeoutMs: number,
+): Promise<bigint> {
+  return new Promise((resolve, reject) => {
+    const deadlineMs = dispatcher.ports.clock.monotonicMs() + timeoutMs;
+    const write = new Operation(PUTK, key, null, deadlineMs, resolve as Settle, reject);
+    write.shape = Shape.revision;
+    write.timeoutMs = timeoutMs;
+    write.span = spanOf(options.ttlMs);
+    guard(write, options.fence);
+    if (options.ifRevision !== undefined) requireRevision(write, options.ifRevision);
+    write.source = new Source(dispatcher, write, pieces);
+    dispatcher.submit(write);
+  });
+}
+
+class Source implements ValueSource {
+  readonly length: number;
+  isUsed = false;
+  readonly #dispatcher: Dispatcher;
+  readonly #write: Operation;
+  readonly #pieces: Pieces;
+
+  constructor(dispatcher: Dispatcher, write: Operation, pieces: Pieces) {
+    this.length = pieces.length;
+    this.#dispatcher = dispatcher;
+    this.#write = write;
+    this.#pieces = pieces;
+  }
+
+  async send({ queue }: NodeLink, upload: Operation, givenUp: () => boolean): Promise<void> {
+    this.isUsed = true;
+    try {
+      for (let offset = 0; offset < this.length && !givenUp(); ) {
+        this.#allow(upload, Number.POSITIVE_INFINITY);
+        const piece = await this.#pieces.next();
+        this.#allow(upload, this.#write.timeoutMs);
+        if (givenUp() || !(await sendUploadPiece(queue, upload.messageId, this.length, offset, piece))) return;
+        offset += piece.length;
+      }
+    } catch (error) {
+      for (const operation of [this.#write, upload]) this.#dispatcher.giveUp(operation, error as KeyvalError);
+    }
+  }
+
+  #allow(upload: Operation, ms: number): void {
+    upload.deadlineMs = this.#dispatcher.ports.clock.monotonicMs() + ms;
+    this.#write.deadlineMs = upload.deadlineMs;
+  }
+}

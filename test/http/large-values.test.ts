@@ -1,0 +1,104 @@
+/** Large values over HTTP, at the node that keeps them and at one that does not. */
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { get, type IncomingMessage } from 'node:http';
+import { buffer } from 'node:stream/consumers';
+import test from 'ava';
+import { LentValues } from '../../src/http/lent-values.ts';
+import { startNode } from '../../src/index.ts';
+import { ManualTime } from '../../tools/fuzz/world/manual-time.ts';
+import { freePort } from '../../tools/start/addresses.ts';
+import { type Answer, type Ask, httpOf, RawHttp, until } from '../helpers/http.ts';
+
+const VALUE = randomBytes(2 ** 24 + 1);
+const port = await freePort();
+const peers = [`127.0.0.21:${port}`, `127.0.0.22:${port}`];
+const options = { peers, partitions: 1, replicas: 1, logLevel: 'silent', data: 'none', new: true } as const;
+const nodes = await Promise.all(peers.map((listen) => startNode({ ...options, listen })));
+await Promise.all(nodes.map((node) => node.ready()));
+test.after.always(async () => void (await Promise.all(nodes.map((node) => node.close()))));
+
+/** Asks again where it is told to. */
+function patient(address: string): Ask {
+  return async (...request) => {
+    const answers: Answer[] = [];
+    await until(async () => answers.unshift(await httpOf(address)(...request)) > 0 && answers[0]?.status !== 503);
+    return answers[0] as Answer;
+  };
+}
+
+for (const [index, node] of nodes.entries()) {
+  const { address } = node;
+  const ask = patient(address);
+  const at = `node ${index + 1}`;
+
+  test.serial(`${at}: conditions, fences and times to live hold for large values`, async (t) => {
+    const path = `/kv/if${index}`;
+    const value = VALUE.subarray(0, 1_100_000);
+    const { etag = '' } = (await ask(`POST ${path}?ttlMs=3600000`, value)).headers;
+    t.like(await ask(`POST ${path}`, value), { status: 409, headers: { etag } });
+    for (const name of ['if-match', 'fencing-token'])
+      t.is((await ask(`PUT ${path}`, value, { [name]: '7' })).status, 412);
+    t.is((await ask(`GET ${path}`, '', { 'if-none-match': etag })).status, 304);
+    t.truthy((await ask(`GET ${path}`)).headers['x-ttl']);
+    for (const size of [0, 10, 70_000, 1_200_000]) {
+      const { headers } = await ask(`PUT ${path}`, VALUE.subarray(0, size), { 'if-match': '*' });
+      t.like((await ask(`HEAD ${path}`)).headers, { etag: headers.etag, 'content-length': `${size}` });
+      t.true((await ask(`GET ${path}`)).bytes.equals(VALUE.subarray(0, size)));
+    }
+  });
+
+  test.serial(
+    `${at}: readers that stand still hold up nobody, and get the revision that they began with`,
+    async (t) => {
+      const { etag } = (await ask('PUT /kv/slow', VALUE)).headers;
+      // More than would fit the budget of bodies that are kept whole.
+      const begun = Array.from({ length: 17 }, () => once(get(`http://${address}/kv/slow`), 'response'));
+      const readers = (await Promise.all(begun)).flat() as IncomingMessage[];
+      for (const { statusCode, headers } of readers) t.deepEqual([statusCode, headers.etag], [200, etag]);
+      await ask('PUT /kv/slow', 'new');
+      t.is((await ask('GET /kv/slow')).text, 'new');
+      for (const reader of readers.splice(1)) reader.destroy();
+      t.true((await buffer(readers[0] as IncomingMessage)).equals(VALUE));
+    },
+  );
+
+  test.serial(`${at}: a body is at the primary before it ends; one that ends badly stores nothing`, async (t) => {
+    await using client = await node.client();
+    const size = 3_000_000;
+    const isUnderWay = async (): Promise<boolean> =>
+      (await client.connections()).some(({ connections }) =>
+        connections.some(({ memoryBytes }) => memoryBytes >= size),
+      );
+    for (const rest of ['', 'more than announced']) {
+      const raw = new RawHttp(
+        address,
+        `PUT /kv/cut HTTP/1.1\r\nContent-Length: ${size}\r\n\r\n${'x'.repeat(size - 1)}`,
+      );
+      await until(isUnderWay);
+      raw.socket.end(rest);
+      t.regex(await raw.closed, /^HTTP\/1.1 (400|503) /);
+      await until(async () => !(await isUnderWay()));
+      t.is((await ask('GET /kv/cut')).status, 404);
+    }
+  });
+}
+
+test('replaced values that readers keep are bounded; each counts once, stored ones not at all', (t) => {
+  const time = new ManualTime();
+  const lent = new LentValues(time, 10);
+  const [old, shared] = [new Uint8Array(8), new Uint8Array(8)];
+  const stored = new Set([old, shared]);
+  const cut = new Set<number>();
+  for (const [reader, value] of [old, shared, shared].entries())
+    void lent.lend(
+      { value, isStored: () => stored.has(value), cutOff: () => cut.add(reader) },
+      new Promise(() => undefined),
+    );
+  stored.delete(shared);
+  time.advance(1000);
+  t.is(cut.size, 0);
+  stored.clear();
+  time.advance(1000);
+  t.deepEqual([...cut], [0]);
+});

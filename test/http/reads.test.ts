@@ -1,0 +1,42 @@
+/** What a node that is not primary asks for, and takes from its own copy; the test plays the primary. */
+import test from 'ava';
+import type { Call } from '../../src/http/call.ts';
+import { storedValue } from '../../src/http/entries.ts';
+import { Parameters } from '../../src/http/parameters.ts';
+import { getKey } from '../../src/http/reads.ts';
+import { GotFlag, OmitFlag, READ_FLAGS } from '../../src/protocol/client-codec.ts';
+import { GOTK } from '../../src/protocol/opcode.ts';
+import { number } from '../../tools/fuzz/world/frames.ts';
+import { A, ClientWorld } from '../client/support/world.ts';
+import { ScriptedNode } from '../helpers/scripted-node.ts';
+
+const key = Buffer.from('key');
+
+for (const [method, headers, omit, status] of [
+  ['HEAD', {}, OmitFlag.any, 200],
+  ['GET', { 'if-none-match': '"7"' }, OmitFlag.large, 304],
+] as const) {
+  test(`${method} with ${status} fetches no large value, and does not wait for one that an older node sends`, async (t) => {
+    t.plan(4);
+    const world = await ClientWorld.connected({ version: 1, primaries: [0] });
+    const node = { context: { primaries: [], partitionCount: 1 } };
+    const exchange = { method, headers, answerHeaders: [], answer: (told: number) => t.is(told, status) };
+    const call = { key, node, exchange, query: new Parameters('', []), clients: { keys: world.client } };
+    for (const flag of [GotFlag.apart, GotFlag.fragmented]) {
+      const answering = getKey(call as unknown as Call);
+      await world.rest();
+      const { messageId, body } = world.end(A).only();
+      t.is(body[READ_FLAGS], omit);
+      await world.end(A).say(GOTK, messageId, GotFlag.value | flag, number(8, 7n), number(6, 0), number(4, 2 ** 26));
+      await answering;
+    }
+  });
+}
+
+test('a copy gives its large value only for the revision that it has', (t) => {
+  const { node } = new ScriptedNode({ partitions: 1 });
+  const value = new Uint8Array(2 ** 20);
+  node.context.replicas[0]?.state.keys.putLarge(key, 0, key.length, value, 1, 2, 0);
+  t.true(storedValue(node, key, 2n ** 32n + 2n) === value);
+  t.true(storedValue(node, key, 2n ** 32n + 3n) === null);
+});
