@@ -16,6 +16,10 @@ import { type Methods, routeOf } from './routes.ts';
 
 const NO_QUERY = new Parameters('', []);
 const PATHS_TEXT = 'there are /kv/KEY, /kv/PREFIX/, /lock/KEY, /metrics, /openapi.json, /livez and /readyz';
+const HINTS: Readonly<Record<string, string>> = {
+  '/kv': '; GET /kv/ lists the keys',
+  '/kv/': '; a value goes to /kv/KEY, a form to /kv',
+};
 
 export class Gateway {
   readonly #node: Node;
@@ -86,7 +90,7 @@ export class Gateway {
 
 function refuseMethod(exchange: HttpExchange, methods: Methods, path: string): void {
   const allowed = Object.keys(methods).join(', ').replace('GET', 'GET, HEAD');
-  const hint = path.endsWith('/') ? '; the last slash of a key is written %2F' : '';
+  const hint = HINTS[path] ?? (path.endsWith('/') ? '; the last slash of a key is written %2F' : '');
   exchange.answerHeaders.push('Allow', allowed);
   answerError(exchange, usage(`this path takes ${allowed}, not ${exchange.method}${hint}`), 405);
 }

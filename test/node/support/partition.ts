@@ -286,7 +286,7 @@ export class PartitionWorld {
           this.#clears = true;
         },
       },
-      leasedAnswers: { may: (lease) => lease.holds },
+      leasedAnswers: { may: (lease) => lease.holds, mayNow: (lease) => lease.holds },
       parked: {
         park: (_, until, to, messageId, opcode, body) => void this.parked.push({ until, to, messageId, opcode, body }),
       },
