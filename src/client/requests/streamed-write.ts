@@ -14,6 +14,9 @@ import { spanOf } from '../input/values.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import { Operation, type Settle, type ValueSource } from './operation.ts';
 
+/** Behind the last piece the primary sends the whole value to its backups: the write gets time for that at this rate. */
+const COPIED_BYTES_PER_MS = 4096;
+
 export interface Pieces {
   /** Of all together. */
   readonly length: number;
@@ -64,7 +67,8 @@ class Source implements ValueSource {
       for (let offset = 0; offset < this.length && !givenUp(); ) {
         this.#allow(upload, Number.POSITIVE_INFINITY);
         const piece = await this.#pieces.next();
-        this.#allow(upload, this.#write.timeoutMs);
+        const copyingMs = offset + piece.length < this.length ? 0 : this.length / COPIED_BYTES_PER_MS;
+        this.#allow(upload, this.#write.timeoutMs + copyingMs);
         if (givenUp() || !(await sendUploadPiece(queue, upload.messageId, this.length, offset, piece))) return;
         offset += piece.length;
       }
