@@ -48,7 +48,7 @@ export interface Channel {
   readonly tlsFault?: string | null;
   /**
    * Hands over `bytes`. True: all of them are gone, the caller may reuse the memory at once. False: they must stay as
-   * they are until `drained` is called.
+   * they are until `drained` or `ended` is called.
    */
   write(bytes: Uint8Array): boolean;
   /** Stops and restarts the calls of `received`. */

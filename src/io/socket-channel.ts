@@ -10,6 +10,10 @@ const KEEP_ALIVE_MS = 15_000;
  */
 const READ_BUFFER: Uint8Array = new Uint8Array(64 * 1024);
 
+/** After so many bytes in large writes the sender waits a round of the event loop: a reader that keeps up would have it to itself. */
+export const BURST_BYTES_MAX: number = 512 * 1024;
+const LARGE_WRITE_BYTES: number = 64 * 1024;
+
 /** What Node keeps in a socket. */
 export interface SocketParts {
   /** `writeQueueSize`: bytes that the kernel has not taken. */
@@ -31,6 +35,7 @@ export class SocketChannel implements Channel {
   /** One for all writes: nothing is made per write. */
   readonly #written: () => void = () => this.#afterWrite();
   #waiting = false;
+  #burstBytes = 0;
   #failure: Error | null = null;
   #isReleased = false;
 
@@ -86,16 +91,33 @@ export class SocketChannel implements Channel {
 
   write(bytes: Uint8Array): boolean {
     const socket = this.#socket;
-    if (socket.destroyed || socket.writableEnded || this.isInHandshake || this.#isReleased) return true;
+    // `ended` follows. A sender that was told to go on would work off all its backlog before it hears that.
+    if (socket.destroyed) return false;
+    if (socket.writableEnded || this.isInHandshake || this.#isReleased) return true;
     socket.write(bytes, this.#written);
+    if (bytes.length >= LARGE_WRITE_BYTES) this.#countBurst(bytes.length);
     // Node tries at once; what the kernel took is no longer counted. With TLS it is counted until the end of the turn.
-    if (socket.writableLength === 0) return true;
+    if (this.#takesMore) return true;
     this.#waiting = true;
     return false;
   }
 
+  get #takesMore(): boolean {
+    return this.#socket.writableLength === 0 && this.#burstBytes < BURST_BYTES_MAX;
+  }
+
+  #countBurst(bytes: number): void {
+    this.#burstBytes += bytes;
+    if (this.#burstBytes >= BURST_BYTES_MAX) setImmediate(SocketChannel.#endBurst, this);
+  }
+
+  static #endBurst(channel: SocketChannel): void {
+    channel.#burstBytes = 0;
+    channel.#afterWrite();
+  }
+
   #afterWrite(): void {
-    if (!this.#waiting || this.#socket.writableLength > 0 || this.#socket.destroyed) return;
+    if (!this.#waiting || !this.#takesMore || this.#socket.destroyed) return;
     this.#waiting = false;
     this.handler.drained();
   }
