@@ -16,7 +16,7 @@ import { NO_AGE, sendLargeValue } from './large-values.ts';
 import { replyFail } from './reply.ts';
 
 /** Above this much unsent the connection is not read. */
-export const QUEUE_PAUSE_BYTES: number = 4 * 1024 * 1024;
+export const QUEUE_PAUSE_BYTES: number = 1024 * 1024;
 /** Above this much unsent it is dropped: replies to requests that were read before the pause. */
 export const QUEUE_DROP_BYTES: number = 256 * 1024 * 1024;
 /** Large values on their way to it; while there are more it is not read. */
