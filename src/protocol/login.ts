@@ -176,7 +176,7 @@ export class Callee {
   proof(body: Uint8Array): string {
     const given = decodeProof(body);
     if (this.#secret === null || this.#said === null || given === null || !this.#isGood(given)) {
-      throw new KeyvalError('KV_UNAUTHORIZED', 'the secret is wrong; check --secret-file (or the option secret)');
+      throw wrongSecret();
     }
     return given.called;
   }
@@ -207,6 +207,10 @@ export class Callee {
     }
     writer.end();
   }
+}
+
+export function wrongSecret(): KeyvalError {
+  return new KeyvalError('KV_UNAUTHORIZED', 'the secret is wrong; check --secret-file (or the option secret)');
 }
 
 const utf8 = new TextDecoder();

@@ -10,7 +10,7 @@ export const GUESSES_PER_NAME = 10;
 export const GUESSES_PER_SOURCE = 50;
 /** After this time a budget has room for one more guess. */
 export const NAME_REFILL_MS = 2000;
-const SOURCE_REFILL_MS = 500;
+export const SOURCE_REFILL_MS = 500;
 /** Of each table; the entry that was used longest ago makes room. */
 const ENTRIES_MAX = 10_000;
 
@@ -50,10 +50,7 @@ export class Guesses {
     const pair = `${source} ${name}`;
     const isSpared = this.#familiar.has(pair);
     if (this.#names.isSpent(pair, nowMs) || (!isSpared && this.#sources.isSpent(source, nowMs))) {
-      throw new KeyvalError(
-        'KV_OVERLOADED',
-        'too many logins from this address have failed; try again in a few seconds',
-      );
+      throw tooManyGuesses();
     }
     this.#names.spend(pair, 1, nowMs);
     if (!isSpared) this.#sources.spend(source, 1, nowMs);
@@ -66,7 +63,7 @@ export class Guesses {
 }
 
 /** Token buckets, each kept as the time at which it is full again. */
-class Budgets {
+export class Budgets {
   readonly #fullAtMs: Map<string, number> = new Map();
   readonly #size: number;
   readonly #refillMs: number;
@@ -85,7 +82,11 @@ class Budgets {
   }
 }
 
-function remember<T>(table: Map<string, T>, key: string, value: T): void {
+export function tooManyGuesses(): KeyvalError {
+  return new KeyvalError('KV_OVERLOADED', 'too many logins from this address have failed; try again in a few seconds');
+}
+
+export function remember<T>(table: Map<string, T>, key: string, value: T): void {
   table.delete(key);
   table.set(key, value);
   if (table.size > ENTRIES_MAX) table.delete(table.keys().next().value as string);

@@ -18,6 +18,7 @@ import {
 } from '../../protocol/limits.ts';
 import { Callee } from '../../protocol/login.ts';
 import { FAIL, HELO, opcodeName, PROV } from '../../protocol/opcode.ts';
+import { SecretGuesses } from '../access/secret-guesses.ts';
 import type { User } from '../access/user.ts';
 import type { NodeContext } from '../context.ts';
 import type { Links } from '../peers/links.ts';
@@ -46,6 +47,7 @@ export class LoginHandler implements FrameHandler {
   readonly #requests: ClientHandlers;
   readonly #links: Pick<Links, 'accepted'>;
   readonly #pending: Map<number, Pending> = new Map();
+  readonly #guesses: SecretGuesses;
   /** Apart, so that strangers cannot hide what the log says of those who have proven the secret. */
   readonly #strangers: RefusalLog;
   readonly #proven: RefusalLog;
@@ -61,6 +63,7 @@ export class LoginHandler implements FrameHandler {
     this.#connections = connections;
     this.#requests = requests;
     this.#links = links;
+    this.#guesses = new SecretGuesses(context.ports.clock);
     this.#strangers = new RefusalLog(context.log, context.nowMs);
     this.#proven = new RefusalLog(context.log, context.nowMs);
   }
@@ -86,7 +89,7 @@ export class LoginHandler implements FrameHandler {
     const pending = this.#pending.get(connection.id);
     if (decoder.opcode === HELO && pending === undefined) return this.#hello(connection, body);
     if (decoder.opcode === PROV && pending !== undefined) {
-      const called = pending.callee.proof(body);
+      const called = this.#proof(connection, pending, body);
       pending.isProven = true;
       if (called !== '') checkCalled(called, this.#context.settings.address);
       return this.#welcome(connection, pending.callee, pending.hello);
@@ -95,6 +98,13 @@ export class LoginHandler implements FrameHandler {
       'KV_BAD_FRAME',
       `expected ${pending ? 'PROV' : 'HELO'} first, got ${opcodeName(decoder.opcode)}`,
     );
+  }
+
+  /** Gives the node that the proof names. Guesses at passwords are limited by `Access`. */
+  #proof({ channel }: Connection, { callee, hello }: Pending, body: Uint8Array): string {
+    if (callee instanceof UserCallee) return callee.proof(body);
+    const { clusterId } = this.#context.identity;
+    return this.#guesses.attempt(channel.remoteAddress, hello, clusterId, () => callee.proof(body));
   }
 
   #hello(connection: Connection, body: Uint8Array): void {

@@ -1,0 +1,70 @@
+/** Guesses at the secret over frames, at a node whose clock the test moves. */
+import { createHmac } from 'node:crypto';
+import test from 'ava';
+import { GUESSES_PER_SOURCE, SOURCE_REFILL_MS } from '../../../src/node/access/guesses.ts';
+import { decodeFail } from '../../../src/protocol/login.ts';
+import { frame, hello, i64, peerHello } from '../../helpers/bodies.ts';
+import { decodeOne } from '../../helpers/decode.ts';
+import { ScriptedNode } from '../../helpers/scripted-node.ts';
+
+const SECRET = 'right';
+const guarded = (): ScriptedNode => new ScriptedNode({ secret: Buffer.from(SECRET) });
+const client = (id: number): Buffer => hello({ owner: i64(BigInt(id)) });
+
+/** WLCM, or the code of the refusal. */
+function logIn(node: ScriptedNode, body: Buffer, secret: string, remoteAddress = 'here:1'): string {
+  const connection = node.connect();
+  Object.assign(connection.channel, { remoteAddress });
+  const { body: nonce } = decodeOne(connection.send(frame('HELO', 0, body)));
+  const proof = createHmac('sha256', secret).update('caller').update(body).update(nonce).digest();
+  const answer = connection.send(frame('PROV', 0, proof));
+  connection.close();
+  const opcode = answer.toString('latin1', 4, 8);
+  return opcode === 'FAIL' ? decodeFail(decodeOne(answer).body).code : opcode;
+}
+
+/** The different answers to as many logins as a budget has room for. */
+function answersTo(one: (index: number) => string): string[] {
+  return [...new Set(Array.from({ length: GUESSES_PER_SOURCE }, (_, index) => one(index)))];
+}
+
+test('wrong proofs use up the budget of their address, right ones do not; beyond it none is looked at', (t) => {
+  const node = guarded();
+  t.deepEqual(
+    answersTo(() => logIn(node, hello(), SECRET)),
+    ['WLCM'],
+  );
+  t.deepEqual(
+    answersTo((id) => logIn(node, client(id), 'guess', `here:${id}`)),
+    ['KV_UNAUTHORIZED'],
+  );
+  for (const secret of ['guess', SECRET]) t.is(logIn(node, hello(), secret), 'KV_OVERLOADED');
+  t.is(logIn(node, hello(), SECRET, 'elsewhere:1'), 'WLCM');
+  node.advance(SOURCE_REFILL_MS);
+  t.deepEqual(
+    [SECRET, 'guess', 'guess'].map((secret) => logIn(node, hello(), secret)),
+    ['WLCM', 'KV_UNAUTHORIZED', 'KV_OVERLOADED'],
+  );
+});
+
+test('a guesser holds up neither the clients at its address that were in before, nor members there', (t) => {
+  const node = guarded();
+  logIn(node, client(-1), SECRET);
+  answersTo((id) => logIn(node, client(id), 'guess'));
+  t.is(logIn(node, client(-1), SECRET), 'WLCM');
+  const nodeOf = (clusterId: string): Buffer =>
+    hello({ role: 1, cluster: 'other', peer: peerHello({ address: 'here:6234', members: [], clusterId }) });
+  t.is(logIn(node, nodeOf('0123456789abcdef'), SECRET), 'KV_OVERLOADED');
+  t.is(logIn(node, nodeOf(node.node.context.identity.clusterId), SECRET), 'KV_WRONG_CLUSTER', 'told after the proof');
+});
+
+test('a client that repeats an outdated secret is limited, keeps hearing why, and holds up no new one', (t) => {
+  const node = guarded();
+  for (const _ of [1, 2])
+    t.deepEqual(
+      answersTo(() => logIn(node, client(1), 'outdated')),
+      ['KV_UNAUTHORIZED'],
+    );
+  t.is(logIn(node, client(1), SECRET), 'KV_UNAUTHORIZED');
+  t.is(logIn(node, client(2), SECRET), 'WLCM');
+});
