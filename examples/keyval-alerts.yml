@@ -47,3 +47,8 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations: { summary: 'Some keys are in memory only. keyval status names them.' }
+      - alert: KeyvalCertificateExpires
+        expr: (keyval_tls_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: 'The certificate of {{ $labels.instance }} has less than 14 days left. Replace its files; the node reads them again.' }

@@ -163,6 +163,7 @@ function run(
     multicast: multicastOf(checked.listen.host),
     disk: directory,
     ...stored?.ports,
+    ...(tls && { certificate: tls }),
     openBulkWriter: () => bulkWriter(running),
     processFacts,
   });

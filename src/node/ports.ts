@@ -27,6 +27,8 @@ export interface NodePorts {
   readonly store?: Store;
   /** Without it the log cannot say how much a load from the store lacks. */
   readonly progressFile?: ProgressFile;
+  /** Of TLS, the one in force. Milliseconds since 1970. */
+  readonly certificate?: { readonly expiresAtMs: number };
   /** A way to write keys wherever they belong, as a client of the cluster would. Asked for at the first bulk load. */
   openBulkWriter(): Promise<BulkWriter>;
   /** For status. */

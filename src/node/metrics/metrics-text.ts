@@ -52,6 +52,11 @@ function ofProcess(out: Exposition, node: Node): void {
   out.gauge('keyval_memory_limit_bytes', '--max-memory; 0: no limit.', settings.memoryBytesMax);
   out.gauge('keyval_clients', 'Clients that are connected by frames.', node.connections.clients);
   out.gauge('keyval_connection_memory_bytes', 'Memory held for connections.', node.connections.memoryBytes);
+  out.gauge(
+    'keyval_tls_certificate_expiry_timestamp_seconds',
+    'When the certificate in force expires, since 1970; 0: no TLS.',
+    (ports.certificate?.expiresAtMs ?? 0) / 1000,
+  );
 }
 
 function ofRequests(out: Exposition, { requestStats: stats }: Node): void {

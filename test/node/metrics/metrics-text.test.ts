@@ -1,9 +1,11 @@
 /** `/metrics` of a real node, and the alert rules, judged by promtool. */
 import { spawnSync } from 'node:child_process';
+import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { setTimeout } from 'node:timers/promises';
 import test from 'ava';
 import { connect, type RunningNode } from '../../../src/index.ts';
+import { Certificates } from '../../../tools/certificates.ts';
 import { readyNode } from '../../helpers/node.ts';
 
 const ALERTS = 'examples/keyval-alerts.yml';
@@ -38,12 +40,20 @@ test('requests, errors, keys and locks are counted, in series that stay the same
     keyval_locks_held: 1,
     keyval_lock_waiters: 1,
     keyval_is_commander: 1,
+    keyval_tls_certificate_expiry_timestamp_seconds: 0,
   });
   t.true(series['keyval_request_duration_seconds_sum{kind="write"}'] > 0);
   t.deepEqual(Object.keys(series), Object.keys(before.series));
   t.false(text.includes('private'));
   await lock.release();
   await next;
+});
+
+test('the expiry of the certificate is told', async (t) => {
+  using certificates = new Certificates();
+  const { series } = await scrape(await readyNode(t, { ...certificates.options, tls: 'allow' }));
+  const { validToDate } = new X509Certificate(readFileSync(certificates.options.tlsCert));
+  t.is(series.keyval_tls_certificate_expiry_timestamp_seconds, validToDate.getTime() / 1000);
 });
 
 test('alert rules and the manual name only series that exist', async (t) => {
