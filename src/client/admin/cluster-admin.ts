@@ -17,6 +17,7 @@ import { CLUS } from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { mustFit } from '../input/request-options.ts';
+import { either } from '../requests/aborts.ts';
 import { type Bounds, NO_PARTITION, requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import {
@@ -36,6 +37,11 @@ const decoder = new TextDecoder();
 export type ClusterView =
   | { readonly endpoint: string; readonly answer: StatusAnswer }
   | { readonly endpoint: string; readonly error: KeyvalError };
+
+interface Answered<T> {
+  readonly answer: T;
+  readonly by: NodeLink;
+}
 
 export interface PartitionsOptions {
   /** Only those that the node at this address keeps, or is to keep. */
@@ -81,6 +87,8 @@ const storeLoadTable: OptionTable<StoreLoadOptions> = new OptionTable('loadFromS
 
 /** A proposal shows in every member's cluster map about so soon. */
 const SETTLE_MS = 50;
+/** A node that has not answered by then may be frozen. */
+const ASK_OTHERS_MS = 500;
 
 export class ClusterAdmin {
   readonly #dispatcher: Dispatcher;
@@ -116,16 +124,21 @@ export class ClusterAdmin {
     }
   }
 
-  members(): Promise<MembersAnswer> {
-    return this.#ask(this.#anyLink(), { command: 'members' });
+  async members(): Promise<MembersAnswer> {
+    return (await this.#askAny<MembersAnswer>(this.#anyLink(), { command: 'members' })).answer;
   }
 
   async partitions(options: PartitionsOptions = {}): Promise<PartitionFacts[]> {
     mustFit(partitionsTable, options);
-    const link = this.#anyLink();
+    let link = this.#anyLink();
     const found: PartitionFacts[] = [];
     for (let from: number | null = 0; from !== null; ) {
-      const answer: PartitionsAnswer = await this.#ask(link, { command: 'partitions', from, ...options });
+      const { answer, by }: Answered<PartitionsAnswer> = await this.#askAny(link, {
+        command: 'partitions',
+        from,
+        ...options,
+      });
+      link = by;
       found.push(...answer.partitions);
       from = answer.next;
     }
@@ -264,14 +277,33 @@ export class ClusterAdmin {
     return this.#chosen ?? links.find(({ up }) => up) ?? (links[0] as NodeLink);
   }
 
-  async #ask<T>(link: NodeLink, request: ClusterRequest): Promise<T> {
+  /** For requests that change nothing: where `first` is silent the others are asked too. Only the error of `first` counts. */
+  async #askAny<T>(first: NodeLink, request: ClusterRequest): Promise<Answered<T>> {
+    const over = new AbortController();
+    const { deadlineMs, signal } = this.#bounds();
+    const bounds = { deadlineMs, signal: either(signal, over.signal) };
+    const { promise, resolve, reject } = Promise.withResolvers<Answered<T>>();
+    const ask = async (by: NodeLink): Promise<void> => resolve({ by, answer: await this.#ask<T>(by, request, bounds) });
+    ask(first).catch(reject);
+    const timer = this.#dispatcher.ports.timers.after(ASK_OTHERS_MS, () => {
+      if (this.#chosen === undefined) void Promise.allSettled(this.#links.filter((link) => link !== first).map(ask));
+    });
+    try {
+      return await promise;
+    } finally {
+      timer.cancel();
+      over.abort();
+    }
+  }
+
+  async #ask<T>(link: NodeLink, request: ClusterRequest, bounds: Bounds = this.#bounds()): Promise<T> {
     const body = encoder.encode(JSON.stringify(request));
     const answer = await requestBody(this.#dispatcher, {
       opcode: CLUS,
       body,
       partition: NO_PARTITION,
       link,
-      ...this.#bounds(),
+      ...bounds,
       once: true,
       changes:
         request.command === 'transfer' ||
