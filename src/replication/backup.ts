@@ -4,8 +4,8 @@
  * predecessor; a log that differs is cut back, never below the known commit point.
  */
 import { readU32, readU48 } from '../base/bytes.ts';
+import { compareRevisions, NO_REVISION, type Revision } from '../base/revision.ts';
 import { EntryKind } from './entry-kind.ts';
-import { type EntryName, isAbove } from './epoch-starts.ts';
 import type { Replica } from './replica.ts';
 import { ENTRY_HEAD_BYTES } from './replication-log.ts';
 
@@ -24,7 +24,7 @@ export class Backup {
    * With `mismatch`: the last entry held that may be the sender's too. Of one epoch's entries whose predecessors are
    * missing the lowest answer counts until something is taken: in a batch those behind the first would say more.
    */
-  lacking: EntryName = { epoch: 0, operation: 0 };
+  lacking: Revision = NO_REVISION;
   #isLacking = false;
   /** Entries that were cut off so far (R15). */
   truncated = 0;
@@ -69,7 +69,7 @@ export class Backup {
     const after = epochs.after(previousEpoch, previousOperation, log.next);
     if (after < 0) {
       const common = epochs.lastNotAbove(previousEpoch, previousOperation, log.next);
-      if (!this.#isLacking || isAbove(this.lacking, common)) this.lacking = common;
+      if (!this.#isLacking || compareRevisions(this.lacking, common) > 0) this.lacking = common;
       this.#isLacking = true;
       return AcceptStatus.mismatch;
     }

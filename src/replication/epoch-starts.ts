@@ -3,6 +3,7 @@
  * logs that have the same entry under one name are the same up to there, for only one primary ever appends in an epoch.
  */
 import { assert } from '../base/assert.ts';
+import { NO_REVISION, type Revision } from '../base/revision.ts';
 
 export interface EpochStart {
   readonly epoch: number;
@@ -10,19 +11,7 @@ export interface EpochStart {
   readonly start: number;
 }
 
-/** The name of an entry; operation 0 of epoch 0 stands before all of them. */
-export interface EntryName {
-  readonly epoch: number;
-  readonly operation: number;
-}
-
 const NONE: EpochStart = { epoch: 0, start: 0 };
-
-export const BEFORE_ALL: EntryName = { epoch: 0, operation: 0 };
-
-export function isAbove(one: EntryName, other: EntryName): boolean {
-  return one.epoch > other.epoch || (one.epoch === other.epoch && one.operation > other.operation);
-}
 
 export class EpochStarts {
   /** Epochs and starts both grow. */
@@ -88,12 +77,12 @@ export class EpochStarts {
   }
 
   /** Name of the last entry of a log that ends before `next`. */
-  lastBefore(next: number): EntryName {
+  lastBefore(next: number): Revision {
     for (let index = this.#starts.length - 1; index >= 0; index -= 1) {
       const { epoch, start } = this.#starts[index] as EpochStart;
       if (start < next) return { epoch, operation: next - start };
     }
-    return BEFORE_ALL;
+    return NO_REVISION;
   }
 
   /** Position behind the entry (epoch, operation) in a log that ends before `next`; −1: it is not there. */
@@ -110,7 +99,7 @@ export class EpochStarts {
   }
 
   /** The last entry of a log that ends before `next` whose name is not above (epoch, operation): R15, walking back. */
-  lastNotAbove(epoch: number, operation: number, next: number): EntryName {
+  lastNotAbove(epoch: number, operation: number, next: number): Revision {
     for (let index = this.#starts.length - 1; index >= 0; index -= 1) {
       const one = this.#starts[index] as EpochStart;
       if (one.epoch > epoch) continue;
@@ -118,6 +107,6 @@ export class EpochStarts {
       const held = end - one.start;
       return { epoch: one.epoch, operation: one.epoch === epoch ? Math.min(held, operation) : held };
     }
-    return BEFORE_ALL;
+    return NO_REVISION;
   }
 }

@@ -3,7 +3,8 @@
  * epoch it has taken part in (R2). The roles come and go with the cluster map: primary.ts, backup.ts.
  */
 import { assert } from '../base/assert.ts';
-import { type EntryName, type EpochStart, EpochStarts } from './epoch-starts.ts';
+import type { Revision } from '../base/revision.ts';
+import { type EpochStart, EpochStarts } from './epoch-starts.ts';
 import { ReplicationLog } from './replication-log.ts';
 
 export class Replica {
@@ -18,7 +19,7 @@ export class Replica {
   lastTakenAtMs = 0;
 
   /** The last entry held. */
-  get last(): EntryName {
+  get last(): Revision {
     return this.epochs.lastBefore(this.log.next);
   }
 
@@ -32,6 +33,11 @@ export class Replica {
     if (timeMs <= this.lastTimeMs) return;
     this.lastTimeMs = timeMs;
     this.lastTakenAtMs = nowMs;
+  }
+
+  /** R23: log time as near as a backup can tell: that of the last entry, and what has passed until `nowMs`, monotonic. */
+  logTimeAt(nowMs: number): number {
+    return Math.floor(this.lastTimeMs + Math.max(0, nowMs - this.lastTakenAtMs));
   }
 
   promise(epoch: number): void {

@@ -1,15 +1,16 @@
 /** Where epochs begin, against a plain list of the names of all entries. */
 import test from 'ava';
 import fc from 'fast-check';
-import { BEFORE_ALL, type EntryName, EpochStarts } from '../../src/replication/epoch-starts.ts';
+import { NO_REVISION, type Revision } from '../../src/base/revision.ts';
+import { EpochStarts } from '../../src/replication/epoch-starts.ts';
 
 /** The names of the entries of a log, in order; some from the beginning on may be forgotten. */
 class PlainList {
-  readonly names: EntryName[] = [];
+  readonly names: Revision[] = [];
   forgotten = 0;
 
-  before(position: number): EntryName {
-    return this.names[position - 1] ?? BEFORE_ALL;
+  before(position: number): Revision {
+    return this.names[position - 1] ?? NO_REVISION;
   }
 
   after(epoch: number, operation: number): number {
@@ -23,10 +24,10 @@ class PlainList {
     return oldest === undefined || epoch >= oldest.epoch;
   }
 
-  lastNotAbove(epoch: number, operation: number): EntryName {
-    const isNotAbove = (name: EntryName): boolean =>
+  lastNotAbove(epoch: number, operation: number): Revision {
+    const isNotAbove = (name: Revision): boolean =>
       name.epoch < epoch || (name.epoch === epoch && name.operation <= operation);
-    return this.names.filter(isNotAbove).at(-1) ?? BEFORE_ALL;
+    return this.names.filter(isNotAbove).at(-1) ?? NO_REVISION;
   }
 }
 
@@ -136,7 +137,7 @@ test('what is forgotten is said to be, and the rest keeps its names', (t) => {
     list.forgotten = Math.min(at, next);
     starts.forgetBefore(list.forgotten);
     for (let position = list.forgotten; position < next; position += 1) {
-      const one = list.names[position] as EntryName;
+      const one = list.names[position] as Revision;
       t.is(starts.after(one.epoch, one.operation, next), position + 1);
       t.false(starts.isForgotten(one.epoch));
     }
@@ -162,7 +163,7 @@ test('a list is taken over whole', (t) => {
   t.deepEqual(starts.list, [...given, { epoch: 11, start: 20 }]);
   t.is(given.length, 2);
   t.true(starts.isForgotten(3));
-  t.deepEqual(starts.lastBefore(10), BEFORE_ALL);
+  t.deepEqual(starts.lastBefore(10), NO_REVISION);
 });
 
 test('epochs and their starts follow one another', (t) => {

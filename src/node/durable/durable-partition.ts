@@ -73,8 +73,7 @@ export class DurablePartition {
 
   /** At a backup: that of its last entry, and what has passed since. */
   logTimeMs(): number {
-    const { lastTimeMs, lastTakenAtMs } = this.kept.replica;
-    return this.primary?.logTimeMs() ?? Math.floor(lastTimeMs + Math.max(0, this.#context.nowMs - lastTakenAtMs));
+    return this.primary?.logTimeMs() ?? this.kept.replica.logTimeAt(this.#context.nowMs);
   }
 
   /**

@@ -145,10 +145,9 @@ export class PartitionPrimary {
    * no wall clock is trusted, except by a partition that has no entry yet.
    */
   #beginTime(unixMs: number): void {
-    const { lastTimeMs, lastTakenAtMs } = this.kept.replica;
+    const { replica } = this.kept;
     this.#epochStartMs = this.#context.nowMs;
-    const passedMs = Math.max(0, this.#context.nowMs - lastTakenAtMs);
-    this.#epochStartLogMs = lastTimeMs === 0 ? Math.floor(unixMs) : Math.floor(lastTimeMs + passedMs);
+    this.#epochStartLogMs = replica.lastTimeMs === 0 ? Math.floor(unixMs) : replica.logTimeAt(this.#epochStartMs);
   }
 
   /** Log time: the epoch's start plus the primary's monotonic time since; never before the last entry (R23). */

@@ -57,12 +57,10 @@ export class StaleReads {
     return entry.isr.includes(self) || entry.eligible.includes(self);
   }
 
-  /** As near as this node can tell: log time at a backup is that of its last entry and what has passed since. */
   #ttlMs(partition: number, kept: PartitionReplica, deadlineMs: number): number {
     if (deadlineMs === 0) return 0;
-    const { lastTimeMs, lastTakenAtMs } = kept.replica;
     const primary = this.#context.primaries[partition] ?? null;
-    const nowMs = primary?.logTimeMs() ?? lastTimeMs + Math.max(0, this.#context.touch() - lastTakenAtMs);
+    const nowMs = primary?.logTimeMs() ?? kept.replica.logTimeAt(this.#context.touch());
     return Math.max(DUE_TTL_MS, Math.floor(deadlineMs - nowMs));
   }
 
