@@ -21,6 +21,8 @@ export interface ChaosNodesOptions {
   readonly folder: string;
   /** For every node, besides those that say where it is. */
   readonly args: readonly string[];
+  /** For Node.js itself. */
+  readonly execArgv?: readonly string[];
   /** The cluster is new: its first processes need not wait for what a former one may have granted. */
   readonly isNew: boolean;
   /** The program that each runs until it is started with another: that of another version, say. */
@@ -37,6 +39,7 @@ export class ChaosNode {
   readonly hosts: NodeHosts;
   readonly #place: string;
   readonly #args: readonly string[];
+  readonly #execArgv: readonly string[];
   /** For its first process only. */
   readonly #firstArgs: readonly string[];
   /** How it finds the others. */
@@ -47,10 +50,11 @@ export class ChaosNode {
   /** One for each of its processes. */
   readonly #logs: string[] = [];
 
-  constructor(index: number, { hosts, folder, args, isNew, entry = presentEntry }: ChaosNodesOptions) {
+  constructor(index: number, { hosts, folder, args, execArgv = [], isNew, entry = presentEntry }: ChaosNodesOptions) {
     this.hosts = hosts[index] as NodeHosts;
     this.#place = join(folder, `node-${index + 1}`);
     this.#entry = entry;
+    this.#execArgv = execArgv;
     this.#firstArgs = isNew ? ['--new'] : [];
     const { listen, address } = this.hosts;
     this.#others = ['--peers', hosts.map((host) => host.address).join(',')];
@@ -81,7 +85,7 @@ export class ChaosNode {
     const args = [...this.#others, ...this.#args, ...(this.#logs.length === 0 ? this.#firstArgs : [])];
     const logFile = `${this.#place}-${this.#logs.length + 1}.log`;
     this.#logs.push(logFile);
-    const process = new NodeProcess({ entry, args, address: this.name, logFile });
+    const process = new NodeProcess({ entry, args, execArgv: this.#execArgv, address: this.name, logFile });
     this.#process = process;
     this.#isUp = true;
     void process.ended.then(() => {

@@ -24,7 +24,7 @@ const GROWTH_BYTES: number = 128 * 1024 * 1024;
 const WARM_UP_MS = 4000;
 /** Before each attack: the honest clients are under way again. */
 const LEAD_MS = 500;
-/** Memory is given back when the engine gets to it: looked at until then. */
+/** Memory that was collected reaches the system a little later: looked at until then. */
 const QUIET_MS_MAX = 15_000;
 const QUIET_STEP_MS = 500;
 
@@ -120,8 +120,8 @@ class Stand implements AsyncDisposable {
     const nodeCpuMs = after.nodesMs - before.nodesMs;
     const knownMs = nodeCpuMs + attackerCpuMs + after.ownMs - before.ownMs;
     const peakBytes = this.#growth('peakBytes');
-    const recorded = [await this.#load.rest()];
-    const growthBytes = await this.#quiet(recorded);
+    const recorded = await this.#load.rest();
+    const growthBytes = await this.#quiet(findings.notes);
     // One attack's growth is not held against those that follow.
     if (growthBytes > GROWTH_BYTES) this.#baseBytes = this.#ownBytes('residentBytes');
     const { cluster, lone } = this.#targets;
@@ -143,16 +143,17 @@ class Stand implements AsyncDisposable {
   }
 
   /**
-   * Gives the growth when it has settled, or will not. The honest clients are silent, unless it was much: an engine that has
-   * nothing to do does not clear up either.
+   * Gives the growth when it has settled, or will not. Where it is too much the nodes collect their garbage first: V8 keeps
+   * that of all earlier attacks, and a young generation of up to 128 MiB, for as long as it likes.
    */
-  async #quiet(recorded: Recorded[]): Promise<number> {
+  async #quiet(notes: string[]): Promise<number> {
     await pause(QUIET_STEP_MS);
-    if (this.#growth('residentBytes') <= GROWTH_BYTES) return this.#growth('residentBytes');
-    await this.#load.begin();
+    const uncollected = this.#growth('residentBytes');
+    if (uncollected <= GROWTH_BYTES) return uncollected;
+    notes.push(`${Math.round(uncollected / 2 ** 20)} MiB of growth before the nodes were told to collect garbage`);
+    for (const node of this.#targets.cluster.all) void node.signal('SIGUSR2');
     const untilMs = performance.now() + QUIET_MS_MAX;
     while (this.#growth('residentBytes') > GROWTH_BYTES && performance.now() < untilMs) await pause(QUIET_STEP_MS);
-    recorded.push(await this.#load.rest());
     return this.#growth('residentBytes');
   }
 
@@ -190,7 +191,6 @@ async function carryOut(order: AttackOrder): Promise<AttackOutcome> {
 }
 
 /** What the honest clients have found to be wrong. */
-async function lost(recorded: readonly Recorded[]): Promise<string[]> {
-  const judged = recorded.map(async (one) => loadFailures(one, await judgeHistories(one.histories)));
-  return (await Promise.all(judged)).flat();
+async function lost(recorded: Recorded): Promise<string[]> {
+  return loadFailures(recorded, await judgeHistories(recorded.histories));
 }

@@ -14,6 +14,7 @@ import { TENANT } from './attacks/users.ts';
 const SECRET = 'known to those who may come in';
 const PARTITIONS = 32;
 const START_MS_MAX = 60_000;
+const execArgv = ['--expose-gc', `--import=${new URL('collect-on-signal.ts', import.meta.url).href}`];
 const HONEST = { hosts: ['127.0.2.11', '127.0.2.12'], keys: 300, loops: 100 } as const;
 
 export interface TargetsOptions {
@@ -51,7 +52,7 @@ export async function startTargets({ folder, port, rate, seed, timeoutMs, tls }:
     args: readonly string[],
   ): Promise<ChaosNodes> =>
     started.use(
-      await ChaosNodes.start({ hosts: plainHosts(hosts, at), folder: join(folder, name), args, isNew: true }),
+      await ChaosNodes.start({ hosts: plainHosts(hosts, at), folder: join(folder, name), args, execArgv, isNew: true }),
     );
   const cluster = await start('nodes', ['127.0.0.1', '127.0.0.2', '127.0.0.3'], port, [
     '--partitions',
