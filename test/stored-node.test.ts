@@ -9,7 +9,9 @@ import type { Client, NodeOptions, RunningNode } from '../src/index.ts';
 import type { StoreFacts } from '../src/protocol/node-facts.ts';
 import { PostgresServer, queryPostgres } from '../tools/postgres.ts';
 import { startedNode } from './helpers/node.ts';
+import { folderFor } from './helpers/notes.ts';
 import { keyval } from './helpers/processes.ts';
+import { rawUser, usersText } from './helpers/users.ts';
 
 function machine(t: ExecutionContext, options: NodeOptions = {}) {
   t.timeout(180_000);
@@ -99,6 +101,33 @@ test("another cluster's store stops the node, which says how to adopt it", async
   const storeAdopt = /--store-adopt (\w+)/.exec(message)?.[1] ?? '';
   t.is(await run((kv) => kv.get('key'), { storeAdopt }), 'value');
   t.is(await run((kv) => kv.get('key')), 'value');
+});
+
+test('status names refused keys only to users that may read every key', async (t) => {
+  await using postgres = await PostgresServer.create({ syncs: false });
+  const [store, users] = [postgres.url(), join(folderFor(t), 'users.json')];
+  writeFileSync(
+    users,
+    usersText([
+      { name: 'all', read: [''] },
+      { name: 'some', read: ['app/'] },
+    ]),
+  );
+  await machine(t, { store, secret: 'swordfish', users }).run(async (kv, node) => {
+    await kv.put('app/1', 'good');
+    await until(() => storeOf(node).batches > 0);
+    await queryPostgres(store, "ALTER TABLE keyval_keys ADD CHECK (value <> 'bad')");
+    await kv.put('private-key', 'bad');
+    await until(() => storeOf(node).refusedRows > 0);
+    for (const name of ['all', 'some']) {
+      const user = await rawUser(node.address, name);
+      const status = `${(await user.request('STAT', 1)).body}`;
+      user.socket.destroy();
+      t.is(JSON.parse(status).store.refusedRows, 1);
+      t.is(status.includes('private-key'), name === 'all');
+    }
+    await kv.delete('private-key');
+  });
 });
 
 test('PostgreSQL refuses a row, goes away, and comes back without its rows', async (t) => {

@@ -6,7 +6,7 @@ import type { SocketChannel, SocketParts } from './socket-channel.ts';
 import { certificateFault, contextOptions, reasonOf } from './tls-context.ts';
 
 /** Each holds buffers of OpenSSL. One more pushes out the oldest, so that silent callers lock nobody out. */
-const UNDER_WAY_MAX = 512;
+export const UNDER_WAY_MAX = 512;
 
 interface Handshake {
   readonly channel: SocketChannel;
