@@ -66,7 +66,11 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     const context = new NodeContext(settings, ports, incarnation, control);
     this.context = context;
     this.uploads = new ClientUploads(context);
-    this.connections = new Connections(context, this.uploads, () => isCongested(context.primaries));
+    this.connections = new Connections(
+      context,
+      this.uploads,
+      () => this.forwarder.isCongested || isCongested(context.primaries),
+    );
     this.dataPlane = new DataPlane(context, this.connections, {
       handleAgain: (to, opcode, messageId, body) =>
         this.#requests.request(to as Connection, opcode, messageId, body, 0, body.length),
@@ -227,6 +231,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     this.#links.tick();
     dataPlane.tick();
     this.#duties.tick();
+    this.forwarder.tick();
     this.connections.tick();
     this.#pushes.tick();
     this.#login.tick();

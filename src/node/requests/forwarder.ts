@@ -19,6 +19,8 @@ import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 /** Requests forwarded and not yet answered, of all callers and of one; one more is refused with KV_OVERLOADED. */
 export const FORWARDS_MAX = 65_536;
 export const FORWARDS_PER_CALLER_MAX = 16_384;
+/** More than this would only stand in line on the links, before replication and heartbeats. */
+export const FORWARDS_CONGESTED = 1024;
 
 const utf8 = new TextDecoder();
 
@@ -33,6 +35,16 @@ export class Forwarder {
   readonly #members: number[] = [];
   readonly #opcodes: number[] = [];
   readonly #free: number[] = [];
+  /** Requests less replies since the last tick: waits for locks, and requests to a silent node, must not count for long. */
+  #ahead = 0;
+
+  get isCongested(): boolean {
+    return this.#ahead >= FORWARDS_CONGESTED;
+  }
+
+  tick(): void {
+    this.#ahead = 0;
+  }
 
   /** Sends the request on; false when too many are under way. */
   forward(
@@ -49,6 +61,7 @@ export class Forwarder {
     const number = this.#free.pop() ?? this.#callers.length;
     if (number >= FORWARDS_MAX) return false;
     caller.forwards += 1;
+    this.#ahead += 1;
     this.#callers[number] = caller;
     this.#messageIds[number] = messageId;
     this.#members[number] = member;
@@ -65,6 +78,7 @@ export class Forwarder {
     const number = frame.messageId;
     const caller = this.#callers[number] ?? null;
     if (caller === null || this.#members[number] !== member) return;
+    if (this.#ahead > 0) this.#ahead -= 1;
     if (frame.opcode === MOVD) replyMovedOn(caller, this.#messageIds[number] as number, frame);
     else if (frame.opcode === FAIL && caller.user) replyFailAnew(caller, this.#messageIds[number] as number, frame);
     else if (!caller.closed) {

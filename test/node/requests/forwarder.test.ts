@@ -1,5 +1,10 @@
 import test from 'ava';
-import { FORWARDS_MAX, FORWARDS_PER_CALLER_MAX, Forwarder } from '../../../src/node/requests/forwarder.ts';
+import {
+  FORWARDS_CONGESTED,
+  FORWARDS_MAX,
+  FORWARDS_PER_CALLER_MAX,
+  Forwarder,
+} from '../../../src/node/requests/forwarder.ts';
 import { DecodeStatus, FrameDecoder } from '../../../src/protocol/frame-decoder.ts';
 import type { FrameWriter } from '../../../src/protocol/frame-writer.ts';
 import * as op from '../../../src/protocol/opcode.ts';
@@ -69,6 +74,18 @@ test('a reply comes back under the number of its caller', (t) => {
   forwarding.reply(forwarding.numbers[0] as number, 'FAIL', Buffer.concat([u16(13), Buffer.from('why')]));
   t.deepEqual(forwarding.caller.read(), ['7 FAIL KV_NO_QUORUM']);
   t.is(forwarding.caller.failure, 'why');
+});
+
+test('many unanswered requests count as congestion, until a reply or the next tick', (t) => {
+  const forwarding = new Forwarding();
+  const { forwarder } = forwarding;
+  for (let id = 1; id < FORWARDS_CONGESTED; id += 1) forwarding.forward(id, op.PUTK, put);
+  for (const relieve of [() => forwarding.reply(forwarding.last(), 'LKDK', token), () => forwarder.tick()]) {
+    forwarding.forward(0, op.PUTK, put);
+    t.true(forwarder.isCongested);
+    relieve();
+    t.false(forwarder.isCongested);
+  }
 });
 
 test('a reply comes once', (t) => {
