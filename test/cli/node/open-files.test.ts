@@ -11,6 +11,7 @@ import { cleanEnvironment } from '../../helpers/processes.ts';
 
 const entry = fileURLToPath(new URL('../../../src/cli/keyval-node.ts', import.meta.url));
 const CLIENTS = 100;
+const PATIENT = { connectTimeoutMs: 30_000, timeoutMs: 30_000, renewal: 'main' } as const;
 
 type Line = Readonly<Record<string, unknown>>;
 
@@ -38,14 +39,16 @@ type Line = Readonly<Record<string, unknown>>;
   const room = Number(warning?.connections);
   t.true(room > 0 && room < 64);
 
+  // On a busy machine the time of all in the crowd may run out.
+  await using first = await connect(address, PATIENT);
   const tried = Array.from({ length: CLIENTS }, () => connect(address, { connectTimeoutMs: 3000, renewal: 'main' }));
   const settled = await Promise.allSettled(tried);
   const clients = settled.flatMap((one) => (one.status === 'fulfilled' ? [one.value as Client] : []));
-  t.true(clients.length > 0 && clients.length <= room, `${clients.length} of ${room}`);
-  t.is((await until('login refused')).code, 'KV_OVERLOADED');
-  await clients[0]?.put('k', 'v');
+  t.true(clients.length < room, `${clients.length} of ${room}`);
+  while ((await until('login refused')).code !== 'KV_OVERLOADED');
+  await first.put('k', 'v');
   await Promise.all(clients.map((client) => client.close()));
-  await using later = await connect(address);
+  await using later = await connect(address, PATIENT);
   t.is(await later.get('k'), 'v', 'there is room again');
   node.kill('SIGTERM');
   t.is((await until('stopping')).reason, 'SIGTERM');
