@@ -32,7 +32,7 @@ export function startGossip(
   const { context } = node;
   const { clock, timers } = context.ports;
   const map = new MemberMap(timers);
-  const edges = new RealEdges(context, bound);
+  const edges = new RealEdges(context, bound, tls !== null);
   const member = new NodeMember(context, edges, map);
   // Only the secret encrypts datagrams.
   const wouldBypassTls = tls?.isRequired === true && context.settings.secret === null;

@@ -1,4 +1,5 @@
 /** Gossip of real nodes: their sockets, TLS, users and bad requests. */
+import { execFileSync } from 'node:child_process';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
@@ -61,6 +62,16 @@ test.serial('where TLS is required and there is no secret, gossip goes without U
   one.vine.set('k', 1);
   t.is(await other.vine.on('data', 'k'), 1);
   t.false(factsOf(one).udp);
+});
+
+test.serial('a certificate need not name the IP address at which gossip calls', async (t) => {
+  const [tlsKey, tlsCert] = [join(certificates.folder, 'named.key'), join(certificates.folder, 'named.pem')];
+  const request = 'req -x509 -newkey ed25519 -nodes -subj /CN=node -addext subjectAltName=DNS:localhost';
+  execFileSync('openssl', [...request.split(' '), '-keyout', tlsKey, '-out', tlsCert], { stdio: 'ignore' });
+  const named = { tlsKey, tlsCert, tlsCa: tlsCert, secret: 's', advertise: 'localhost', port: await freePort() };
+  const [one, other] = await pair(t, named);
+  one.vine.set('k', 1);
+  t.is(await other.vine.on('data', 'k'), 1);
 });
 
 test.serial('where TLS is required, a connection without it does not reach gossip', async (t) => {

@@ -19,13 +19,15 @@ export class RealEdges implements GossipEdges {
   addresses: readonly string[] | null = null;
   readonly #context: NodeContext;
   readonly #bound: Address;
+  readonly #hasTls: boolean;
   readonly #nodes: MemberAddresses;
   #member: NodeMember | null = null;
   #socket: GossipSocket | null = null;
   #opening: Promise<void> | null = null;
 
   /** `bound`: where the node listens for TCP. */
-  constructor(context: NodeContext, bound: Address) {
+  constructor(context: NodeContext, bound: Address, hasTls: boolean) {
+    this.#hasTls = hasTls;
     this.#context = context;
     this.#bound = bound;
     this.#nodes = new MemberAddresses(context.ports.lookUps as LookUps);
@@ -49,6 +51,8 @@ export class RealEdges implements GossipEdges {
       const { joined } = this.#member as NodeMember;
       const node = this.#nodes.nodeAt(address, joined, this.#context.nowMs);
       if (node !== undefined && !joined.has(node)) throw new Error(`${node} is no member that gossips`);
+      // A certificate need not name a node's other interfaces, and each failed handshake is a warning there.
+      if (node === undefined && this.#hasTls) throw new Error('no member of the cluster is known at this address');
       const foundAs = parseAddress(node ?? '')?.host ?? address.host;
       return this.#context.ports.transport.connect({ ...address, foundAs }, handlerOf, timeoutMs);
     },

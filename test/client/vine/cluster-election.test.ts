@@ -123,6 +123,21 @@ scenario('the vote of a client that closes at once counts', {}, async (t, cluste
   t.deepEqual(poll.events, ['a: x']);
 });
 
+scenario('V23: a slow voter overwrites no vote that was cast meanwhile', {}, async (t, cluster) => {
+  const poll = new Poll(cluster, { total: 12, min: 12 });
+  await poll.inTurn('a=x');
+  const slow = poll.vote('slow', 'x');
+  cluster.sim.network.link(slow.process.host, cluster.primary.host).slowness = 1000;
+  const closed = slow.client.close();
+  for (let voter = 0; voter < 10; voter += 1) {
+    await cluster.sleep(200);
+    await poll.vote(`v${voter}`, 'x').client.close();
+  }
+  await closed;
+  await cluster.sleep(1000);
+  t.deepEqual(poll.events, ['a: x']);
+});
+
 scenario('other rules, a foreign key and a cluster that is away are errors', {}, async (t, cluster) => {
   await cluster.client.put('vine/elections/taken', 'null');
   const polls = [{ expire: 2000 }, { total: 5 }, { topic: 'taken' }].map((options) => new Poll(cluster, options));
