@@ -7,7 +7,7 @@
  * The stamp names an entry of the partition's log after which the key was as shown. Unlike a revision it also orders
  * deletions and new times to live. The key is left out in the answer to a GETK.
  */
-import { readU16 } from '../base/bytes.ts';
+import { readU16, readU32 } from '../base/bytes.ts';
 
 export const COPY_STAMP = 19;
 export const COPY_LENT = 27;
@@ -21,6 +21,12 @@ export function copyKeyStart(bytes: Uint8Array, start: number): number {
 
 export function copyValueStart(bytes: Uint8Array, start: number): number {
   return copyKeyStart(bytes, start) + readU16(bytes, start + COPY_KEY_LENGTH);
+}
+
+/** Whether the COPY at `bytes[start]` has a lower stamp than the one that `other` begins with. */
+export function isStampedBefore(bytes: Uint8Array, start: number, other: Uint8Array): boolean {
+  const epochs = readU32(bytes, start + COPY_STAMP) - readU32(other, COPY_STAMP);
+  return epochs === 0 ? readU32(bytes, start + COPY_STAMP + 4) < readU32(other, COPY_STAMP + 4) : epochs < 0;
 }
 
 /** Whether the body is as long as its fields say. */

@@ -2,10 +2,10 @@
  * A copy of one key at its holder, a node or a client. It ends by itself (P2): its time counts from when it was asked for, by
  * whichever of the two clocks has gone further, for the monotonic one stands still in a suspended machine.
  */
-import { readBigU64, readU32, readU48 } from '../base/bytes.ts';
+import { readU32, readU48 } from '../base/bytes.ts';
 import { CLOCK_DRIFT } from '../base/clock-drift.ts';
 import { GOT_TTL } from './client-codec.ts';
-import { COPY_LENT, COPY_STAMP } from './copy-codec.ts';
+import { COPY_LENT, isStampedBefore } from './copy-codec.ts';
 
 /** A holder uses this share of any time that it is told: its clock may be slow. */
 const USED_SHARE: number = 1 - CLOCK_DRIFT;
@@ -36,7 +36,7 @@ export class LentCopy {
 
   /** Takes what the primary has sent unasked. That may have been long on its way, so the copy gets no younger by it. */
   update(body: Uint8Array, nowMs: number): void {
-    if (readBigU64(body, COPY_STAMP) <= readBigU64(this.body, COPY_STAMP)) return;
+    if (!isStampedBefore(this.body, 0, body)) return;
     this.body = body;
     this.lifeMs = Math.min(this.lifeMs, lifeOf(body));
     this.#heardMs = nowMs;

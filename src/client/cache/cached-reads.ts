@@ -4,10 +4,10 @@
  * A client reads its own writes. When one ends, all that is known of its key is forgotten, and what reads under way would tell
  * of it; so the next read goes to the primary. Copies at nodes count only from the stamp of that answer on.
  */
-import { readBigU64, readU16 } from '../../base/bytes.ts';
+import { readU16 } from '../../base/bytes.ts';
 import { absorbText, finish } from '../../base/mix.ts';
 import { CacheFlag, GOT_FLAGS, GotFlag } from '../../protocol/client-codec.ts';
-import { COPY_COUNT, COPY_MEMBERS, COPY_STAMP, copyKeyStart, copyValueStart } from '../../protocol/copy-codec.ts';
+import { COPY_COUNT, COPY_MEMBERS, copyKeyStart, copyValueStart, isStampedBefore } from '../../protocol/copy-codec.ts';
 import type { Asked } from '../../protocol/lent-copy.ts';
 import { LOAD } from '../../protocol/opcode.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
@@ -26,7 +26,8 @@ const WRITE_MARKS = 4096;
 
 interface Named {
   members: readonly number[];
-  readonly stamp: bigint;
+  /** The fixed fields of the COPY that named them. */
+  readonly head: Uint8Array;
   readonly untilMs: number;
 }
 
@@ -78,7 +79,7 @@ export class CachedReads {
   accepts(read: CachedRead, bytes: Uint8Array, start: number, end: number): boolean {
     const { name, named, askedMs } = read;
     const isOfHolder = ((bytes[start + GOT_FLAGS] as number) & GotFlag.stale) !== 0;
-    if (isOfHolder) return named !== null && readBigU64(bytes, start + COPY_STAMP) >= named.stamp;
+    if (isOfHolder) return named !== null && !isStampedBefore(bytes, start, named.head);
     if (this.#namedAt(name, askedMs) !== null || (this.#written?.[markOf(name)] as number) > read.writes) return true;
     const body = bytes.subarray(start, end);
     if (this.#near !== null) this.#near.keep(name, body, read);
@@ -86,7 +87,7 @@ export class CachedReads {
       const members = Array.from({ length: body[COPY_COUNT] as number }, (_, at) =>
         readU16(body, COPY_MEMBERS + 2 * at),
       );
-      this.#named.set(name, { members, stamp: readBigU64(body, COPY_STAMP), untilMs: askedMs + NAMED_MS });
+      this.#named.set(name, { members, head: body.slice(0, COPY_MEMBERS), untilMs: askedMs + NAMED_MS });
     }
     return true;
   }

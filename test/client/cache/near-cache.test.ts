@@ -123,12 +123,12 @@ scenario('P1: a client reads its own writes of every kind', {}, async (t, c) => 
 
 scenario('P1: a copy that was asked for before an own write had ended is not kept', {}, async (t, c) => {
   const { client } = await nearClient(c);
+  popularAt(c.primary).lender.newValues.add = (): void => undefined;
   await client.put('a', '1');
   const aborted = new AbortController();
   const read = client.get('a');
   const write = client.put('a', '2', { signal: aborted.signal });
   aborted.abort();
-  popularAt(c.primary).lender.newValues.add = (): void => undefined;
   await t.throwsAsync(write, { code: 'KV_AMBIGUOUS' });
   t.is(await read, '1');
   await c.sleep(20);
