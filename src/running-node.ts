@@ -6,7 +6,7 @@ import { Client } from './client/client.ts';
 import type { ClientPorts } from './client/connection/node-link.ts';
 import { firstConnection } from './client/first-connection.ts';
 import { systemPorts } from './client/index.ts';
-import { type ClientSettings, type ConnectOptions, clientSettings } from './client/input/options.ts';
+import { type ClientSettings, type ConnectOptions, clientSettings, USUAL_LEASE_MS } from './client/input/options.ts';
 import { Flows } from './client/locks/flows.ts';
 import { KeyvalError } from './errors.ts';
 import type { Acceptor } from './io/acceptor.ts';
@@ -107,9 +107,11 @@ export class RunningNode implements AsyncDisposable {
 
   #settingsOf<V>(options: ConnectOptions<V>): ClientSettings<V> {
     const secret = this.#secret === null ? {} : { secret: this.#secret };
-    const cluster = this.#node.context.settings.cluster;
+    const { settings, clusterMap } = this.#node.context;
+    const { cluster } = settings;
+    const leaseMs = Math.min(USUAL_LEASE_MS, (clusterMap?.settings ?? settings).maxLeaseMs);
     const name = `${this.address} (in process)`;
-    return this.#withTls(clientSettings<V>([this.address], { cluster, ...secret, ...options }, name));
+    return this.#withTls(clientSettings<V>([this.address], { cluster, leaseMs, ...secret, ...options }, name));
   }
 
   #ports(): ClientPorts {

@@ -1,7 +1,7 @@
 /** The clients inside the node through which HTTP reaches the cluster. They are made when they are first needed. */
 import type { Client } from '../client/client.ts';
 import type { Codec } from '../client/input/codecs.ts';
-import type { ConnectOptions } from '../client/input/options.ts';
+import { type ConnectOptions, USUAL_LEASE_MS } from '../client/input/options.ts';
 import type { Dispatcher } from '../client/requests/dispatcher.ts';
 import { KeyvalError } from '../errors.ts';
 import { UPLOADED_BYTES_MAX } from '../node/connection/client-uploads.ts';
@@ -126,14 +126,14 @@ export class Clients {
     if (clusterMap === null)
       throw new KeyvalError('KV_NO_QUORUM', 'this node belongs to no cluster yet; `keyval status` says why');
     const name = `${settings.address} (HTTP)`;
-    const client = this.#openClient({ codec, name, leaseMs: this.usualLeaseMs, renewal: 'main' }, owner);
+    const client = this.#openClient({ codec, name, renewal: 'main' }, owner);
     this.#open.add(client);
     return client;
   }
 
   get usualLeaseMs(): number {
     const { settings, clusterMap } = this.#context;
-    return Math.min(10_000, (clusterMap?.settings ?? settings).maxLeaseMs);
+    return Math.min(USUAL_LEASE_MS, (clusterMap?.settings ?? settings).maxLeaseMs);
   }
 
   async close(): Promise<void> {

@@ -20,6 +20,8 @@ import { type UserLogin, userLoginOf } from './user-login.ts';
  */
 export type ReadMode = 'strict' | 'lease' | 'cached' | 'stale';
 
+export const USUAL_LEASE_MS = 10_000;
+
 export type RenewalMode = 'thread' | 'main';
 
 export interface ConnectOptions<V = string> {
@@ -132,7 +134,7 @@ export function clientSettings<V>(
   defaultName: string,
 ): ClientSettings<V> {
   mustFit(connectTable, options as ConnectOptions<never>);
-  const leaseMs = mustBeLease(options.leaseMs ?? 10_000);
+  const leaseMs = mustBeLease(options.leaseMs ?? USUAL_LEASE_MS);
   const { addresses, secret, ...named } = parseEndpoints(endpoints);
   const user = userLoginOf(options.user ?? named.user, options.password ?? named.password);
   const nearCache = nearCacheOf(options.nearCache);
