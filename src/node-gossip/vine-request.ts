@@ -11,9 +11,12 @@ export interface VineRequest extends codec.VineArguments {
   readonly key: string;
 }
 
+/** Places for quorum calls are few, and a call keeps its own also when its client has gone. */
+const QUORUM_MS_MAX = 60_000;
+
 const whole = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
 const quorum = v.pipe(
-  v.object({ n: whole, needed: whole, timeoutMs: v.pipe(v.number(), v.gtValue(0), v.maxValue(2 ** 31 - 1)) }),
+  v.object({ n: whole, needed: whole, timeoutMs: v.pipe(v.number(), v.gtValue(0), v.toMaxValue(QUORUM_MS_MAX)) }),
   v.check(({ n, needed }) => needed >= 1 && needed <= n, 'a quorum needs 1 to n members'),
 );
 const schema = v.object({

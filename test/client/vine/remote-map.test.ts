@@ -120,3 +120,8 @@ gossiping('the death and return of the node that was asked are heard', {}, async
   await cluster.sleep(5000);
   t.deepEqual(heard, [`${own.address} dead`, `${own.address} alive`]);
 });
+
+gossiping('a quorum call keeps its place at the node for a minute at most', { nodes: 1 }, async (t, cluster) => {
+  const call = cluster.client.vine.get('k', { n: 3, timeoutMs: 86_400_000 });
+  await t.throwsAsync(Promise.race([call, cluster.sleep(80_000)]), { code: 'KV_NO_QUORUM' });
+});
