@@ -27,8 +27,11 @@ export class Voter {
     if (this.#open.has(topic)) throw usage(`the election ${shown(topic)} is still open; give a new one another topic`);
     const listeners = this.#listeners;
     const election = this.#backend.elections.open(rules, {
-      quorum: ({ value, voters, token }) =>
-        this.#close(topic, () => listeners.emit('quorum', topic, decodeValue(value), { voters, token })),
+      // At once: if the vine ended in between, a quorum that nobody has heard would count as finished.
+      quorum: ({ value, voters, token }) => {
+        this.#forget(topic);
+        return listeners.emit('quorum', topic, decodeValue(value), { voters, token });
+      },
       closed: () => void this.#close(topic),
       expired: () => void this.#close(topic, () => listeners.emit('expire', topic)),
       failed: (error) => void this.#close(topic, () => listeners.report(error)),
@@ -50,10 +53,14 @@ export class Voter {
 
   async #close(topic: string, tell?: () => unknown): Promise<void> {
     await Promise.resolve(); // lets the backend finish its step
+    this.#forget(topic);
+    await tell?.();
+  }
+
+  #forget(topic: string): void {
     this.#open.delete(topic);
     this.#past.delete(topic);
     this.#past.add(topic);
     if (this.#past.size > PAST_TOPICS_MAX) this.#past.delete(this.#past.values().next().value as string);
-    await tell?.();
   }
 }

@@ -48,6 +48,8 @@ export class ClusterElection implements OpenElection {
   readonly #ending: AbortController = new AbortController();
   #wake: AbortController = new AbortController();
   #untilMs: number;
+  /** By this caller's own `expire`: until then it may vote, and so take over a quorum that nobody has finished. */
+  readonly #ownUntilMs: number;
   /** 0: it has entered none yet. */
   #round = 0;
   #choice: string | null = null;
@@ -64,6 +66,7 @@ export class ClusterElection implements OpenElection {
     this.#listener = listener;
     this.#key = `${ELECTION_PREFIX}${rules.topic}`;
     this.#untilMs = voter.clock.monotonicMs() + rules.leftMs;
+    this.#ownUntilMs = this.#untilMs;
   }
 
   vote(value: Uint8Array): void {
@@ -94,7 +97,7 @@ export class ClusterElection implements OpenElection {
   async #stumbled(error: KeyvalError): Promise<void> {
     const mayPass =
       error.retryable || error.outcome === 'unknown' || ['KV_FENCED', 'KV_NO_SESSION'].includes(error.code);
-    const hasTime = this.#leftMs + (this.#isDecided ? KEPT_MS : 0) > 0;
+    const hasTime = this.#leftMs + (this.#isDecided && this.#choice !== null ? KEPT_MS : 0) > 0;
     if (error.code === 'KV_LOCK_BUSY' || (mayPass && hasTime)) await this.#rest(LOOK_MS);
     else this.#finish(() => this.#listener.failed(error));
   }
@@ -147,6 +150,7 @@ export class ClusterElection implements OpenElection {
   async #whileDecided(found: Found): Promise<void> {
     this.#isDecided = true;
     if (this.#isTold) return this.#write(found, { ...found.box, state: 'done', choices: [] });
+    if (this.#choice === null && this.#voter.clock.monotonicMs() < this.#ownUntilMs) return this.#rest(LOOK_MS);
     if (this.#choice === null || this.#ending.signal.aborted) return this.#conclude(true);
     if (!this.#lock?.held) return this.#takeLock(LOCK_WAIT_MS);
     const { value, voters } = found.box.choices[0] as Choice;

@@ -177,3 +177,28 @@ scenario(
     t.true(takeOvers > 0);
   },
 );
+
+scenario('V24: a quorum that nobody has finished goes to a caller that votes later', {}, async (t, cluster) => {
+  const poll = new Poll(cluster);
+  const told: unknown[] = [];
+  const { vine } = cluster.client;
+  vine.on('quorum', (_, value) => told.push(value)).election({ topic: 'mail', total: 3 });
+  for (const name of 'ab') await poll.vote(name, 'x').client.close();
+  await cluster.sleep(1000);
+  vine.vote('mail', 'y');
+  await cluster.sleep(1000);
+  t.deepEqual([poll.events, told], [[], ['x']]);
+});
+
+scenario('V24: a listener that closes its client loses no quorum of another topic', {}, async (t, cluster) => {
+  const topics = ['{mail}1', '{mail}2']; // of one partition, so that their answers come together
+  const told: string[] = [];
+  const { client } = cluster.sim.addClient();
+  client.vine.on('quorum', (topic) => told.push(topic) && client.close());
+  cluster.client.vine.on('quorum', (topic) => told.push(topic));
+  for (const { vine } of [cluster.client, client]) {
+    for (const topic of topics) vine.election({ topic, total: 2 }).vote(topic, 'x');
+    await cluster.sleep(1100);
+  }
+  t.deepEqual(told.sort(), topics);
+});
