@@ -137,7 +137,7 @@ test('every rule that the code cites is in docs/design', (t) => {
     .map((page) => pages.get(page))
     .join('');
   t.deepEqual(
-    [...new Set(cited)].filter((rule) => defined.includes(`- **${rule[0]}1** `) && !defined.includes(`- **${rule}** `)),
+    [...new Set(cited)].filter((rule) => !defined.includes(`- **${rule}** `)),
     [],
   );
   t.true(cited.length > 100);

@@ -3,6 +3,7 @@
  *
  * A client reads its own writes. When one ends, all that is known of its key is forgotten, and what reads under way would tell
  * of it; so the next read goes to the primary. Copies at nodes count only from the stamp of that answer on.
+ * The grant of a lock does the same to all keys: its holder reads what former holders wrote.
  */
 import { readU16 } from '../../base/bytes.ts';
 import { absorbText, finish } from '../../base/mix.ts';
@@ -46,6 +47,8 @@ export class CachedReads {
   readonly #near: NearCache | null;
   readonly #named: RecentMap<Named> = new RecentMap(NAMED_KEYS_MAX, NAMED_BYTES_MAX);
   #writes = 0;
+  /** The number of the last one that counts for all keys. */
+  #cleared = 0;
   /** By the hash of a key: the number of its last write. Null until the first cached read: writes cost nothing before. */
   #written: Float64Array | null = null;
 
@@ -80,7 +83,8 @@ export class CachedReads {
     const { name, named, askedMs } = read;
     const isOfHolder = ((bytes[start + GOT_FLAGS] as number) & GotFlag.stale) !== 0;
     if (isOfHolder) return named !== null && !isStampedBefore(bytes, start, named.head);
-    if (this.#namedAt(name, askedMs) !== null || (this.#written?.[markOf(name)] as number) > read.writes) return true;
+    if (this.#namedAt(name, askedMs) !== null) return true;
+    if (Math.max(this.#cleared, this.#written?.[markOf(name)] as number) > read.writes) return true;
     const body = bytes.subarray(start, end);
     if (this.#near !== null) this.#near.keep(name, body, read);
     else {
@@ -108,11 +112,8 @@ export class CachedReads {
   }
 
   #wrote({ opcode, key }: Operation, written: Float64Array): void {
+    if (opcode === LOAD) return this.clear();
     this.#writes += 1;
-    if (opcode === LOAD) {
-      written.fill(this.#writes);
-      return this.clear();
-    }
     const name = nameOf(key);
     if (name === null) return;
     written[markOf(name)] = this.#writes;
@@ -120,7 +121,11 @@ export class CachedReads {
     this.#near?.delete(name);
   }
 
+  /** Later reads have everything that is committed now. */
   clear(): void {
+    if (this.#written === null) return;
+    this.#writes += 1;
+    this.#cleared = this.#writes;
     this.#named.clear();
     this.#near?.clear();
   }

@@ -57,6 +57,7 @@ export class Replies {
       case op.DONE:
         return this.#done(link, operation, frame);
       case op.LKDK:
+        this.#cache?.clear(); // P1: copies may lack what the former holder wrote
         return this.#settled(link, operation, answers.readGrant(frame));
       case op.COPY:
         return this.#copy(link, operation, frame);

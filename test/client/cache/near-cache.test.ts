@@ -2,6 +2,7 @@
 import test from 'ava';
 import type { Client } from '../../../src/client/client.ts';
 import { clientSettings } from '../../../src/client/input/options.ts';
+import type { Seat } from '../../../src/testing/sim-cluster.ts';
 import { nearClient, popularAt, readsAt } from '../../node/support/readers.ts';
 import { LOCAL_THROUGH, scenario } from '../../node/support/stored-cluster.ts';
 
@@ -133,6 +134,35 @@ scenario('P1: a copy that was asked for before an own write had ended is not kep
   t.is(await read, '1');
   await c.sleep(20);
   t.is(await client.get('a'), '2');
+});
+
+scenario('P1: cached reads under a lock lose no update', {}, async (t, c) => {
+  const clients = [(await nearClient(c)).client, (await nearClient(c)).client];
+  const count = async (client: Client, index: number): Promise<void> => {
+    for (let round = 0; round < 20; round += 1) {
+      await client.get('a');
+      await client.withLock('guard', { leaseMs: 10_000 - index }, async () => {
+        await client.put('a', `${Number(await client.get('a')) + 1}`);
+      });
+    }
+  };
+  await Promise.all(clients.map(count));
+  t.is(await c.client.get('a'), '40');
+});
+
+scenario('P1: a copy that was asked for before a grant is not kept', { partitions: 8, replicas: 1 }, async (t, c) => {
+  const { client, process } = await nearClient(c);
+  const lender = c.seats.find((seat) => popularAt(seat).lender.lent.client > 0) as Seat;
+  popularAt(lender).lender.newValues.add = (): void => undefined;
+  await client.put('a', 'old');
+  c.sim.network.cut(lender.host, process.host);
+  const late = client.get('a');
+  await c.sleep(10);
+  await c.client.put('a', 'new');
+  await client.lock('b', { timeoutMs: 100 }); // at another node
+  c.sim.network.heal(lender.host, process.host);
+  t.is(await late, 'old');
+  t.is(await client.get('a'), 'new');
 });
 
 scenario('a value that its caller changes stays as it was in the cache', {}, async (t, c) => {

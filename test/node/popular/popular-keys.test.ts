@@ -88,6 +88,14 @@ scenario('P1: a client takes no copy that lacks its own write', APART, async (t,
   for (let round = 0; round < 3; round += 1) t.deepEqual(await valuesOf(client), [null]);
 });
 
+scenario('P1: the holder of a lock takes no copy from before its grant', APART, async (t, c) => {
+  const client = await spread(c);
+  deafen(c);
+  await c.client.put('a', 'new');
+  await client.lock('guard');
+  for (let round = 0; round < 3; round += 1) t.deepEqual(await valuesOf(client), ['new']);
+});
+
 scenario('P5: a frozen holder is asked once', APART, async (t, c) => {
   const client = await spread(c);
   deafen(c).process?.pause();
