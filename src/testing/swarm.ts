@@ -212,8 +212,12 @@ const NO_WEIGHTS: Readonly<Record<Action, number>> = Object.fromEntries(actions.
 >;
 
 function popularLoad(random: Prng): LoadSettings {
+  const usual = loadSettings(random);
+  const { get, put, cas, incr, expiring, live, large, take } = USUAL_WEIGHTS;
   return {
-    ...loadSettings(random),
+    ...usual,
+    // Each grant empties its client's cache: copies get old only where locks are rare.
+    weights: { ...NO_WEIGHTS, get, put, cas, incr, expiring, live, large, take, lock: 1, update: 1 },
     keys: 2,
     largeBytes: 70_000,
     hot: { hotReads: pick(random, [5, 20]), hotCopyMs: pick(random, [200, 1000, 1000, 3000]) },
