@@ -14,7 +14,8 @@ import { EVERY_KEY, LongPolls } from './long-polls.ts';
 import { malformedVine, readVineRequest, type VineRequest } from './vine-request.ts';
 
 /** Of all clients together: each may hold a value. */
-const QUORUM_CALLS_MAX = 1024;
+const QUORUM_CALLS_MAX = 2048;
+const QUORUM_CALLS_OF_ONE_MAX = 1024;
 /** What a request costs beyond its bytes, in units of fair-share.ts. */
 const REQUEST_UNITS = 16;
 
@@ -32,6 +33,7 @@ export class VineServer implements GossipListener {
   readonly #polls: LongPolls;
   /** Incarnations that listeners have heard of as alive (V11). */
   readonly #announced: Set<string> = new Set();
+  readonly #quorumCallsOf: WeakMap<Connection, number> = new WeakMap();
   #gossip: Gossip | null = null;
   #feed: ChangeFeed = new ChangeFeed('');
   #quorumCalls = 0;
@@ -122,16 +124,24 @@ export class VineServer implements GossipListener {
   #replyLater(call: Call, run: () => Promise<object>): void {
     if (this.#quorumCalls >= QUORUM_CALLS_MAX)
       throw new KeyvalError('KV_OVERLOADED', `${QUORUM_CALLS_MAX} quorum calls are under way at this node`);
+    if ((this.#quorumCallsOf.get(call.from) ?? 0) >= QUORUM_CALLS_OF_ONE_MAX)
+      throw new KeyvalError(
+        'KV_OVERLOADED',
+        `this client has ${QUORUM_CALLS_OF_ONE_MAX} quorum calls under way; wait for some`,
+      );
     const running = run();
-    this.#quorumCalls += 1;
+    this.#countQuorumCalls(call.from, 1);
     void running
       .then(
         (answer) => this.#reply(call, answer),
         (error) => refuse(call.from, call.messageId, error),
       )
-      .finally(() => {
-        this.#quorumCalls -= 1;
-      });
+      .finally(() => this.#countQuorumCalls(call.from, -1));
+  }
+
+  #countQuorumCalls(from: Connection, more: number): void {
+    this.#quorumCalls += more;
+    this.#quorumCallsOf.set(from, (this.#quorumCallsOf.get(from) ?? 0) + more);
   }
 
   #reply({ from, messageId }: Pick<Call, 'from' | 'messageId'>, answer: object): void {

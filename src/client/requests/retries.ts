@@ -42,6 +42,8 @@ export class Retries {
     const certain = error.outcome === 'not-done' && error.code !== 'KV_NO_SESSION';
     if (error.outcome === 'unknown') operation.unknown = true;
     if (tooEarlyMs(error) !== null) return endings.reject(operation, error); // the caller that waits for the lock asks again
+    // Gossip takes a deadline that has passed for the loss of its node: a node that is merely full must say so.
+    if (operation.opcode === op.VINE && error.code === 'KV_OVERLOADED') return endings.reject(operation, error);
     if (retried(error.code) && !(operation.once && error.code === 'KV_NO_QUORUM')) return this.#later(operation);
     if (operation.unknown && certain && !speaksOfTheWrite(error.code))
       return endings.rejectUnknown(operation, error.message);

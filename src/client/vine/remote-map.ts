@@ -112,7 +112,8 @@ export class RemoteMap implements MapBackend<true> {
     let stop = new AbortController();
     const recover = async (node: VineNode | null, error: KeyvalError): Promise<void> => {
       if (!isNodeLost(error) && error.code !== 'KV_OVERLOADED') throw error;
-      if (node !== null) this.#choice.lost(node);
+      // A node without room for another wait still tells what has changed each time it is asked.
+      if (node !== null && error.code !== 'KV_OVERLOADED') this.#choice.lost(node);
       stop = new AbortController();
       await pause(this.#timers, RETRY_MS, stop.signal);
     };

@@ -125,3 +125,12 @@ gossiping('a quorum call keeps its place at the node for a minute at most', { no
   const call = cluster.client.vine.get('k', { n: 3, timeoutMs: 86_400_000 });
   await t.throwsAsync(Promise.race([call, cluster.sleep(80_000)]), { code: 'KV_NO_QUORUM' });
 });
+
+gossiping("one client's quorum calls leave room for those of others", { nodes: 1 }, async (t, cluster) => {
+  const stuck = Array.from({ length: 2100 }, () =>
+    cluster.client.vine.get('k', { n: 3, timeoutMs: 5000 }).catch(({ code }) => code),
+  );
+  await cluster.sleep(2000);
+  t.is(await cluster.sim.addClient({}).client.vine.get('k', { n: 1 }), undefined);
+  t.deepEqual([...new Set(await Promise.all(stuck))], ['KV_NO_QUORUM', 'KV_OVERLOADED']);
+});
