@@ -157,7 +157,9 @@ export class LargeWrites {
       if (at >= partition.applied && partition.kept.uploadAt(at) === upload)
         partition.holders.set(at, new Set(members));
     }
-    if (partition.applied === partition.log.next) partition.kept.letGo(upload);
+    if (partition.applied < partition.log.next) return;
+    partition.kept.letGo(upload);
+    this.gone(upload, new Set(members)); // they stopped following while the value was on its way
   }
 
   #fail(write: LargeWrite, reason: string): void {

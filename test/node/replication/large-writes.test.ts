@@ -56,3 +56,15 @@ test('what a copy had before it was restarted does not count: nothing is put', a
   t.regex(caller.read().join(), /FAIL KV_NO_QUORUM/);
   t.is(planes.primary.kept.state.keys.size, 0);
 });
+
+test('the last follower is told to forget a value that was on its way when it left', async (t) => {
+  const planes = new Planes(2, 1);
+  const caller = putLarge(planes, new TestSession(planes), 'k');
+  planes.change({ isr: [0], target: [0] }, [0]);
+  await settle(planes);
+  t.regex(caller.read().join(), /DONE applied/);
+  const { uploads } = planes.node(1).to(planes.addresses[0] as string);
+  t.true(uploads.bytes > 0);
+  planes.beat(3);
+  t.is(uploads.bytes, 0);
+});
