@@ -77,7 +77,7 @@ class FaultRun {
         const [name, fault] = this.#oneOf(faults);
         this.#note(name, member.name);
         fault(member);
-      } else if (member.gossip.isSynced) this.#call(member);
+      } else this.#call(member);
     }
     if (this.#random.below(4) === 0) await this.#suspend();
     for (const heal of this.#heals) heal();

@@ -8,7 +8,7 @@ const DELETION_KEPT_MS = 3_500_000;
 
 interface Write {
   readonly value: string | undefined;
-  readonly stamp: bigint;
+  stamp: bigint;
   readonly madeAtMs: number;
   readonly shownBy: Set<SimMember>;
 }
@@ -16,10 +16,16 @@ interface Write {
 export class MapModel implements Watcher {
   readonly #world: World;
   readonly #writes: Map<string, Write[]> = new Map();
+  /** By key, the last writes of members that have met nobody: their stamps shift at the first meeting (V13). */
+  readonly #provisional: Map<SimMember, Map<string, Write>> = new Map();
+  readonly #haveMet: Set<SimMember> = new Set();
   #isWriting = false;
 
   constructor(world: World) {
     this.#world = world;
+    world.afterStep = (process) => {
+      for (const [member, writes] of this.#provisional) if (member.process === process) this.#followShift(member, writes);
+    };
   }
 
   /** Only keys that are written through here are judged. To delete, the member must have a value. */
@@ -28,8 +34,29 @@ export class MapModel implements Watcher {
     this.#isWriting = true;
     member.set(key, value);
     this.#isWriting = false;
+    if (!this.#haveMet.has(member)) this.#keepProvisional(member, key);
     if ((member.get(key) ?? null) !== value)
       this.#world.fail('V12 own write', `${member.name} could not change ${key}`);
+  }
+
+  /** What the member has overwritten meanwhile can never leave it. */
+  #keepProvisional(member: SimMember, key: string): void {
+    const writes = this.#writes.get(key) as Write[];
+    const own = this.#provisional.get(member) ?? new Map<string, Write>();
+    this.#writes.set(key, writes.filter((write) => write !== own.get(key)));
+    this.#provisional.set(member, own.set(key, writes.at(-1) as Write));
+  }
+
+  #followShift(member: SimMember, writes: ReadonlyMap<string, Write>): void {
+    for (const [key, write] of writes) {
+      const last = member.gossip.last(key);
+      if (last?.origin === member.name && textOf(last) === write.value) write.stamp = stampOf(last);
+    }
+    if (this.#haveMet.has(member)) this.#provisional.delete(member);
+  }
+
+  memberChanged(at: SimMember): void {
+    this.#haveMet.add(at);
   }
 
   changed(at: SimMember, change: Change): void {

@@ -1,5 +1,6 @@
 import test from 'ava';
 import { bytesPerSecond, spread } from '../../../src/testing/gossip/measures.ts';
+import { SimGossip } from '../../../src/testing/gossip/sim-gossip.ts';
 import { carrying, MINUTE, scene, tapped } from './scene.ts';
 
 const LARGEST = new Uint8Array(64 * 1024);
@@ -89,6 +90,14 @@ test('V17: an exchange moves at most 10 MiB a second, and equal maps cost next t
   await sim.run(5000);
   t.is(b.gossip.size.keys, 64);
   t.true((await bytesPerSecond(sim, () => sim.run(MINUTE))) < 1000);
+});
+
+test('V18: a member refuses key 100,001, and still overwrites the others', (t) => {
+  const { gossip } = new SimGossip().start();
+  const value = new Uint8Array(1);
+  for (let key = 0; key < 100_000; key += 1) gossip.set(`k${key}`, value);
+  t.throws(() => gossip.set('more', value), { code: 'KV_OUT_OF_MEMORY' });
+  t.notThrows(() => gossip.set('k0', LARGEST));
 });
 
 test('V18: a full member refuses its own writes, and takes those of the other half', async (t) => {
