@@ -4,7 +4,11 @@ import { SimGossip } from '../../src/testing/gossip/sim-gossip.ts';
 import type { SimMember } from '../../src/testing/gossip/sim-member.ts';
 import { digits, spreadOf, spreadText } from '../figures.ts';
 
+export const FIGURE_KINDS = ['rest', 'changes', 'alarms', 'cuts'] as const;
+const FIGURES = { rest: restFigures, changes: changeFigures, alarms: alarmFigures, cuts: cutFigures };
+
 interface Options {
+  readonly figures: readonly (typeof FIGURE_KINDS)[number][];
   readonly seed: number;
   /** This and the next in per cent. */
   readonly loss: number;
@@ -23,15 +27,13 @@ export async function* gossipFigures(size: number, options: Options): AsyncGener
   const sim = new SimGossip({ seed: options.seed, loss: options.loss / 100, secret: 'a secret' });
   await sim.grow(size, 10 * MINUTE_MS);
   yield `started one after the other, all know each other after ${digits(sim.world.nowMs / 1000)} s`;
+  for (const kind of options.figures) yield* FIGURES[kind](sim, options);
+  yield `${digits(sim.world.nowMs / MINUTE_MS)} minutes simulated in all`;
+}
+
+async function* restFigures(sim: SimGossip): AsyncGenerator<string> {
   await sim.run(MINUTE_MS);
   yield `bytes a member and second, at rest: ${digits(await bytesPerSecond(sim, () => sim.run(MINUTE_MS)))}`;
-  yield* changeFigures(sim, options);
-  yield* alarmFigures(sim, options);
-  for (const count of new Set([Math.ceil(size / 10), size >> 1])) {
-    const { ms, deaths } = await healing(sim, count, 2 * MINUTE_MS);
-    yield `${count} cut off for 2 minutes: maps and member lists are equal ${digits(ms / 1000)} s later, ${deaths} taken for dead on their own side`;
-  }
-  yield `${digits(sim.world.nowMs / MINUTE_MS)} minutes simulated in all`;
 }
 
 async function* changeFigures(sim: SimGossip, { changes }: Options): AsyncGenerator<string> {
@@ -64,4 +66,12 @@ async function* alarmFigures(sim: SimGossip, options: Options): AsyncGenerator<s
   for (const cure of cures) cure();
   await sim.run(STALL_MS_MAX);
   await sim.converge(5 * MINUTE_MS);
+}
+
+async function* cutFigures(sim: SimGossip): AsyncGenerator<string> {
+  const size = sim.members.length;
+  for (const count of new Set([size >> 1, Math.ceil(size / 10)])) {
+    const { ms, deaths } = await healing(sim, count, MINUTE_MS);
+    yield `${count} cut off for a minute: maps and member lists are equal ${digits(ms / 1000)} s later, ${deaths} taken for dead on their own side`;
+  }
 }

@@ -2,8 +2,8 @@
 import { MEMBERS_MAX } from '../../src/gossip/limits.ts';
 import { runFaults } from '../../src/testing/gossip/fault-run.ts';
 import { digits } from '../figures.ts';
-import { decimal, runTool, usage, whole, wholes } from '../options.ts';
-import { gossipFigures } from './gossip-figures.ts';
+import { decimal, runTool, someOf, usage, whole, wholes } from '../options.ts';
+import { FIGURE_KINDS, gossipFigures } from './gossip-figures.ts';
 
 Error.stackTraceLimit = 4; // failed connections are many, and each makes errors
 
@@ -34,6 +34,7 @@ await runTool(
     notes: 'For example: npm run simulate:gossip -- --members 100 --minutes 60\nExit code 1: a rule was broken.',
     options: {
       members: wholes('sizes to measure, with commas', [100, 1000], MEMBERS_MAX),
+      figures: someOf('what is measured', FIGURE_KINDS),
       loss: decimal('per cent of packets that are lost', 10, 50, 0),
       slow: decimal('per cent of members that are slow while false alarms are counted', 5, 100, 0),
       minutes: decimal('simulated minutes in which false alarms are counted', 10),
