@@ -31,7 +31,8 @@ await runTool(
   {
     name: 'simulate:gossip',
     about: 'Measures the gossip in the simulator; with --seeds, checks it under random faults.',
-    notes: 'For example: npm run simulate:gossip -- --members 100 --minutes 60\nExit code 1: a rule was broken.',
+    notes:
+      'For example: npm run simulate:gossip -- --members 100 --minutes 60\n1,000 members take 5 GB, and 3 minutes for each of --minutes.\nExit code 1: a rule was broken.',
     options: {
       members: wholes('sizes to measure, with commas', [100, 1000], MEMBERS_MAX),
       figures: someOf('what is measured', FIGURE_KINDS),

@@ -24,7 +24,8 @@ export class MapModel implements Watcher {
   constructor(world: World) {
     this.#world = world;
     world.afterStep = (process) => {
-      for (const [member, writes] of this.#provisional) if (member.process === process) this.#followShift(member, writes);
+      for (const [member, writes] of this.#provisional)
+        if (member.process === process) this.#followShift(member, writes);
     };
   }
 
@@ -43,7 +44,10 @@ export class MapModel implements Watcher {
   #keepProvisional(member: SimMember, key: string): void {
     const writes = this.#writes.get(key) as Write[];
     const own = this.#provisional.get(member) ?? new Map<string, Write>();
-    this.#writes.set(key, writes.filter((write) => write !== own.get(key)));
+    this.#writes.set(
+      key,
+      writes.filter((write) => write !== own.get(key)),
+    );
     this.#provisional.set(member, own.set(key, writes.at(-1) as Write));
   }
 
