@@ -57,7 +57,7 @@ interface Watched {
 }
 
 const BOUNDS_EVERY_MS = 1000;
-/** Of a partition's history so much is known at the end of an upload: no replica is further behind then. */
+/** Of a partition's history so much is known at the end of a stage: no replica is further behind then. */
 const APPLIED_KEPT = 50_000;
 /** Room above a bound: what was let in while it was not yet passed. */
 const SLACK_BYTES: number = 2 * 1024 * 1024;
@@ -335,7 +335,7 @@ export class Observer {
   }
 
   /** Everything has healed and was judged: what is long past is forgotten, so that runs of any length fit into memory. */
-  uploadEnded(): void {
+  stageEnded(): void {
     this.#seen.clear();
     for (const { applied } of this.#histories) {
       let excess = applied.size - APPLIED_KEPT;

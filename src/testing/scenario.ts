@@ -74,9 +74,9 @@ export interface RunResult {
 }
 
 const SECONDS = 60;
-/** Longer runs are made of uploads: each has faults of its own kinds, and is healed and judged before the next. */
-const UPLOAD_MS = 600_000;
-/** An upload has at most one fault per this time. */
+/** Longer runs are made of stages: each has faults of its own kinds, and is healed and judged before the next. */
+const STAGE_MS = 600_000;
+/** A stage has at most one fault per this time. */
 const FAULT_EVERY_MS = 2000;
 /** What happens to those who hold locks, on top of the rest, where locks are the load. */
 const HOLDER_FAULTS: readonly FaultKind[] = ['pauseClient', 'crashClient'];
@@ -96,7 +96,7 @@ const HEALED_MS = 40_000;
 const LAST_ANSWERS_MS = 40_000;
 /** Nodes that were all stopped are started again after this. */
 const STOPPED_MS = 3000;
-/** What is not swept away until then goes with the next upload. */
+/** What is not swept away until then goes with the next stage. */
 const SWEEP_MS = 30_000;
 /** Load after everything has healed. */
 const AFTER_MS = 5000;
@@ -190,8 +190,8 @@ class Scenario {
     const endMs = this.#seconds * 1000;
     const firstToCrash = this.#world.random('who may crash').below(nodes);
     const faults: Fault[] = [];
-    for (let beginMs = 0; beginMs < endMs; beginMs += UPLOAD_MS) {
-      const untilMs = Math.min(endMs, beginMs + UPLOAD_MS);
+    for (let beginMs = 0; beginMs < endMs; beginMs += STAGE_MS) {
+      const untilMs = Math.min(endMs, beginMs + STAGE_MS);
       const random = this.#world.random(`faults from ${beginMs}`);
       const plan: FaultPlan = {
         nodes,
@@ -244,7 +244,7 @@ class Scenario {
   async #runFaults(): Promise<void> {
     const world = this.#world;
     for (;;) {
-      await world.run(Math.min(UPLOAD_MS, this.#untilMs - world.nowMs));
+      await world.run(Math.min(STAGE_MS, this.#untilMs - world.nowMs));
       await this.#heal();
       if (world.nowMs >= this.#untilMs || world.breach !== null) break;
       this.#load.forget('all');
@@ -286,9 +286,9 @@ class Scenario {
     this.#load.start();
   }
 
-  /** Runs of many uploads keep nothing of former ones: neither here nor in the cluster. */
+  /** Runs of many stages keep nothing of former ones: neither here nor in the cluster. */
   async #forgetFormer(): Promise<void> {
-    this.#observer.uploadEnded();
+    this.#observer.stageEnded();
     const sweeper = this.#cluster.clients.find(({ process }) => process.state === 'running');
     if (sweeper === undefined) return;
     let swept = false;
