@@ -23,6 +23,7 @@ test('defaults', (t) => {
     secret: null,
     user: null,
     name: 'here:1',
+    isNamed: false,
     traceCalls: false,
     releaseOnExit: 'exit',
   });
@@ -44,6 +45,7 @@ test('what is given is taken', (t) => {
   const { endpoints: _, ...taken } = settings(given);
   t.deepEqual(taken, {
     ...given,
+    isNamed: true,
     readFlags: 0,
     nearCache: null,
     tls: null,
