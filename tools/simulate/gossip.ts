@@ -34,7 +34,7 @@ await runTool(
     notes:
       'For example: npm run simulate:gossip -- --members 100 --minutes 60\n1,000 members take 5 GB, and 3 minutes for each of --minutes.\nExit code 1: a rule was broken.',
     options: {
-      members: wholes('sizes to measure, with commas', [100, 1000], MEMBERS_MAX),
+      members: wholes('sizes to measure, with commas', [100], MEMBERS_MAX),
       figures: someOf('what is measured', FIGURE_KINDS),
       loss: decimal('per cent of packets that are lost', 10, 50, 0),
       slow: decimal('per cent of members that are slow while false alarms are counted', 5, 100, 0),
