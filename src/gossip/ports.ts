@@ -61,6 +61,8 @@ export interface Change {
 export interface GossipListener {
   /** Own writes too, and writes of an equal value. Not the deletion of what was absent. */
   changed(change: Change): void;
+  /** An own write from before the first meeting has got its final stamp (V13). */
+  restamped?(change: Change): void;
   /** Another member has come (`alive`) or gone (`dead`, `left`). */
   memberChanged(member: MemberInfo): void;
   /** This member's own probe of another has failed. */

@@ -129,6 +129,10 @@ function both(one: GossipListener, other: GossipListener): GossipListener {
       one.changed(change);
       other.changed(change);
     },
+    restamped: (change) => {
+      one.restamped?.(change);
+      other.restamped?.(change);
+    },
     memberChanged: (member) => {
       one.memberChanged(member);
       other.memberChanged(member);

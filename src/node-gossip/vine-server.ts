@@ -57,6 +57,11 @@ export class VineServer implements GossipListener {
     this.#polls.changed(change.key);
   }
 
+  /** Clients compare stamps when they move to another node. */
+  restamped(change: Change): void {
+    this.changed(change);
+  }
+
   memberChanged({ incarnation, state }: MemberInfo): void {
     if (state === 'alive') this.#announced.add(incarnation);
     else this.#announced.delete(incarnation);

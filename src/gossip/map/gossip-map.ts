@@ -142,7 +142,8 @@ export class GossipMap {
     this.vector.shiftTimes(byMs);
     for (const slot of [...this.#slots.values()]) {
       this.#remove(slot);
-      this.#insert({ ...this.entryOf(slot), timeMs: Math.max(0, slot.entry.timeMs + byMs) });
+      const { entry } = this.#insert({ ...this.entryOf(slot), timeMs: Math.max(0, slot.entry.timeMs + byMs) });
+      this.#context.listener.restamped?.(entry);
     }
   }
 

@@ -134,3 +134,28 @@ gossiping("one client's quorum calls leave room for those of others", { nodes: 1
   t.is(await cluster.sim.addClient({}).client.vine.get('k', { n: 1 }), undefined);
   t.deepEqual([...new Set(await Promise.all(stuck))], ['KV_NO_QUORUM', 'KV_OVERLOADED']);
 });
+
+gossiping(
+  'V13: a listener follows a key on from a node whose first stamps were a day ahead',
+  {},
+  async (t, cluster, gossip) => {
+    const { vine } = cluster.client;
+    const [own, other] = await gossip.seatsOf(cluster.client);
+    gossip.muted.add(own.host);
+    own.process?.crash(false);
+    own.machine.jump(86_400_000);
+    cluster.sim.startNode(own);
+    await cluster.sleep(5000);
+    gossip.set(own, 'k', 1);
+    gossip.muted.clear();
+    await cluster.sleep(20_000);
+    t.is((await gossip.seatsOf(cluster.client))[0], own);
+    const heard: unknown[] = [];
+    vine.on('data', 'k', (value) => heard.push(value));
+    await cluster.sleep(1000);
+    own.process?.pause();
+    gossip.set(other, 'k', 2);
+    await cluster.sleep(10_000);
+    t.deepEqual(heard, [1, 2]);
+  },
+);
