@@ -1,4 +1,5 @@
 /** One loop of a simulated client: what it does next is chance, what came of it goes into the history. */
+
 import type { Prng } from '../base/prng.ts';
 import type { Client } from '../client/client.ts';
 import type { ReadMode } from '../client/input/options.ts';
@@ -11,7 +12,7 @@ import { isDynamic } from './dynamic.ts';
 import { ModeActions } from './mode-actions.ts';
 import { beliefIn } from './mode-guard.ts';
 import { RareActions } from './rare-actions.ts';
-import { inHistory, type Recorded } from './recorder.ts';
+import { DRIFT_PPM, inHistory, type Recorded } from './recorder.ts';
 import type { SimClient } from './sim-cluster.ts';
 import { type Action, chance, chooseAction, pick } from './swarm.ts';
 import type { Workload } from './workload.ts';
@@ -415,5 +416,6 @@ export class Flow {
 
 /** A key lives from when that was appended (R23), which may be long before it takes effect: so much is left for certain. */
 function leastTimeToLive({ asked, outcome, sentNs, answeredNs }: Recorded): void {
-  asked.ttl = outcome === 'ok' ? Math.max(0, Number(asked.ttl) - (answeredNs - sentNs)) : 0;
+  const usedNs = Math.ceil((answeredNs - sentNs) / (1 - DRIFT_PPM / 1e6)); // by a clock that runs fast
+  asked.ttl = outcome === 'ok' ? Math.max(0, Number(asked.ttl) - usedNs) : 0;
 }

@@ -29,7 +29,7 @@ export interface Recorded {
 /**
  * How much less than the world's a clock may count, and how much more, as the judge wants it: a twelfth, with something to spare.
  */
-const DRIFT_PPM = 85_000;
+export const DRIFT_PPM = 85_000;
 /** Longer values stand in the history as their beginning and a hash. */
 const VALUE_CHARACTERS_MAX = 100;
 /** Of them every so many-th character counts. */
