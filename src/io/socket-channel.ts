@@ -1,6 +1,7 @@
 /** A socket, with TLS or without, as a channel: small packets leave at once, dead peers are noticed, chunks are plain arrays. */
 import type { OnReadOpts, Socket } from 'node:net';
 import type { Channel, ChannelHandler } from '../base/ports.ts';
+import { paceHangUp, paceResets } from './hang-ups.ts';
 
 /** Idle this long before the kernel probes. */
 const KEEP_ALIVE_MS = 15_000;
@@ -71,11 +72,8 @@ export class SocketChannel implements Channel {
   }
 
   #listenTo(socket: Socket): void {
-    socket.on('end', () => {
-      if (!this.#owns(socket)) return;
-      if (this.handler.finished === undefined) this.end();
-      else this.handler.finished();
-    });
+    paceResets(socket);
+    socket.on('end', () => paceHangUp(() => this.#finished(socket)));
     socket.on('error', (error) => {
       this.#failure = error;
       socket.destroy(); // an error of TLS leaves it open
@@ -83,6 +81,12 @@ export class SocketChannel implements Channel {
     socket.on('close', () => {
       if (this.#owns(socket)) this.release();
     });
+  }
+
+  #finished(socket: Socket): void {
+    if (!this.#owns(socket)) return;
+    if (this.handler.finished === undefined) this.end();
+    else this.handler.finished();
   }
 
   #owns(socket: Socket): boolean {

@@ -20,6 +20,7 @@ export const cores = ['store', 'lock', 'replication', 'cluster', 'raft'] as cons
 /** The edges a client runs on: real sockets, clocks and randomness. They are all of io/ that its entry point loads. */
 export const clientEdges: readonly string[] = [
   'io/tcp-transport.ts',
+  'io/hang-ups.ts',
   'io/socket-channel.ts',
   'io/tls-client.ts',
   'io/tls-context.ts',
