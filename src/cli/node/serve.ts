@@ -5,6 +5,7 @@ import { type NodeOptions, type RunningNode, startNode, version } from '../../in
 import { machineMemoryBytes } from '../../io/machine-memory.ts';
 import { withOwnPeer } from '../../io/own-peer.ts';
 import { optionsOfProcess } from '../../node-options.ts';
+import { tuneCollector } from './collector-flags.ts';
 import type { Launcher } from './launcher.ts';
 import { StopRequest } from './stop-request.ts';
 
@@ -15,7 +16,10 @@ export async function serve(options: NodeOptions, launcher: Launcher): Promise<n
   launcher.onGone(() => stop.ask('the launcher is gone'));
   const node = await startNode(optionsOfProcess(await withOwnPeer(options)));
   logStart(node, options);
-  void node.ready().then(() => announce(node, launcher));
+  void node
+    .ready()
+    .then(tuneCollector)
+    .then(() => announce(node, launcher));
   const reason = await Promise.race([stop.asked, node.failed]);
   const failure = reason instanceof KeyvalError ? reason : null;
   node.log.write('info', 'stopping', { reason: failure?.message ?? reason, address: node.address });

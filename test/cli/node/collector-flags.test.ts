@@ -1,0 +1,25 @@
+import { spawnSync } from 'node:child_process';
+import test from 'ava';
+import { collectorFlags } from '../../../src/cli/node/collector-flags.ts';
+
+const source = new URL('../../../src/cli/node/collector-flags.ts', import.meta.url);
+
+test('other versions of V8, and flags that Node.js was given, are left alone', (t) => {
+  for (const version of ['12.4.254.21', '13.60.1', '14.1.146.11']) t.deepEqual(collectorFlags(version, []), []);
+  t.deepEqual(collectorFlags('13.6.233.17', ['--heap_growing_percent=0']), ['--scavenger-max-new-space-capacity-mb=4']);
+});
+
+const whereSet = collectorFlags(process.versions.v8, []).length > 0 ? test : test.skip;
+
+whereSet('V8 knows the flags, and with them scavenges free short-lived buffers', (t) => {
+  const scavengesAfter = (setUp: string): number => {
+    const program = `${setUp}; for (let i = 0; i < 512; i += 1) globalThis.last = new Uint8Array(2 ** 20);`;
+    const args = ['--trace-gc', '--input-type=module', '--eval', program];
+    const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
+    t.is(stderr, '');
+    return stdout.match(/Scavenge.*external memory pressure/g)?.length ?? 0;
+  };
+  const [usual, tuned] = [scavengesAfter(''), scavengesAfter(`(await import('${source}')).tuneCollector()`)];
+  t.log({ usual, tuned });
+  t.true(usual <= 4 && tuned >= 8);
+});
