@@ -1,6 +1,7 @@
 /** The node's side of TLS handshakes, on sockets that the acceptor hands over. */
+import { constants } from 'node:crypto';
 import type { Socket } from 'node:net';
-import { createServer, type Server, type TLSSocket } from 'node:tls';
+import { createServer, type SecureContextOptions, type Server, type TLSSocket } from 'node:tls';
 import type { TlsTexts } from '../base/ports.ts';
 import type { SocketChannel, SocketParts } from './socket-channel.ts';
 import { certificateFault, contextOptions, reasonOf } from './tls-context.ts';
@@ -26,7 +27,7 @@ export class TlsServer {
   constructor(texts: TlsTexts, isRequired: boolean) {
     this.isRequired = isRequired;
     this.#server = createServer({
-      ...contextOptions(texts),
+      ...serverOptions(texts),
       // The public authorities, which count where none is named, must not vouch for users.
       requestCert: texts.ca !== undefined,
       // A client needs no certificate, and one with a bad certificate is told why.
@@ -42,7 +43,7 @@ export class TlsServer {
 
   /** For the handshakes from now on. */
   use(texts: TlsTexts): void {
-    this.#server.setSecureContext(contextOptions(texts));
+    this.#server.setSecureContext(serverOptions(texts));
   }
 
   /** Moves the channel to a TLS socket and calls `done`; or the channel ends, with a `tlsFault`. */
@@ -101,6 +102,11 @@ export class TlsServer {
     identify(secured, channel);
     done(secured);
   }
+}
+
+/** A resumed session is not verified again and brings a new ticket, so a client's certificate would never expire. */
+function serverOptions(texts: TlsTexts): SecureContextOptions {
+  return { ...contextOptions(texts), ...(texts.ca !== undefined && { secureOptions: constants.SSL_OP_NO_TICKET }) };
 }
 
 function identify(secured: TLSSocket, channel: SocketChannel): void {

@@ -1,4 +1,5 @@
 /** The bounds on handshakes. Sockets are streams in memory, so that turns can be counted. */
+import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
@@ -22,6 +23,19 @@ function silentCaller(t: ExecutionContext, server: TlsServer, remoteAddress: str
   return socket;
 }
 
+/** Gives the options with which to connect. */
+async function echoing(t: ExecutionContext, server: TlsServer) {
+  const acceptor = await listen(
+    { host: '127.0.0.1', port: 0 },
+    (channel) => ({ received: (chunk) => void channel.write(chunk), drained: () => undefined, ended: () => undefined }),
+    null,
+    null,
+    server,
+  );
+  t.teardown(() => acceptor.close());
+  return { ...acceptor.address, ca: read(own.options.tlsCa) };
+}
+
 test('one handshake begins in a turn, and hosts take turns', async (t) => {
   const server = new TlsServer(texts, true);
   const sockets = ['crowd', 'crowd', 'crowd', 'other'].map((host) => silentCaller(t, server, host));
@@ -36,15 +50,7 @@ test('one handshake begins in a turn, and hosts take turns', async (t) => {
 
 test('handshakes beyond the bound push out the oldest under way, and no finished one', async (t) => {
   const server = new TlsServer(texts, true);
-  const acceptor = await listen(
-    { host: '127.0.0.1', port: 0 },
-    (channel) => ({ received: (chunk) => void channel.write(chunk), drained: () => undefined, ended: () => undefined }),
-    null,
-    null,
-    server,
-  );
-  t.teardown(() => acceptor.close());
-  const finished = connect({ ...acceptor.address, ca: read(own.options.tlsCa) });
+  const finished = connect(await echoing(t, server));
   t.teardown(() => finished.destroy());
   const echoes = finished[Symbol.asyncIterator]();
   finished.write('1');
@@ -59,3 +65,24 @@ test('handshakes beyond the bound push out the oldest under way, and no finished
   finished.write('2');
   t.is(`${(await echoes.next()).value}`, '2');
 });
+
+for (const maxVersion of ['TLSv1.2', 'TLSv1.3'] as const) {
+  test(`${maxVersion}: sessions are resumed only where no client certificate counts, also after a renewal`, async (t) => {
+    const resumes = async (server: TlsServer): Promise<boolean> => {
+      const options = { ...(await echoing(t, server)), maxVersion };
+      const first = connect(options).resume();
+      const [session] = await once(first, 'session');
+      await once(first.end(), 'close');
+      const second = connect({ ...options, session });
+      t.teardown(() => second.destroy());
+      await once(second, 'secureConnect');
+      return second.isSessionReused();
+    };
+    t.true(await resumes(new TlsServer(texts, true)));
+    const mutual = { ...texts, ca: read(own.options.tlsCa) };
+    const server = new TlsServer(mutual, true);
+    t.false(await resumes(server));
+    server.use(mutual);
+    t.false(await resumes(server));
+  });
+}
