@@ -3,6 +3,11 @@ import { compareWireStamps, type WireChange, type WireStamp } from '../../protoc
 
 const DELETIONS_KEPT = 100_000;
 
+export interface Doubt {
+  readonly key: string;
+  readonly since: WireStamp;
+}
+
 export class HeardKeys {
   readonly #values: Map<string, WireStamp> = new Map();
   /** The oldest first. */
@@ -21,13 +26,18 @@ export class HeardKeys {
   }
 
   /** Values that may have been deleted unheard; others each time. */
-  nextDoubts(count: number): { key: string; since: WireStamp }[] {
+  nextDoubts(count: number): Doubt[] {
     const keys = firstOf(this.#doubtedValues, count);
     for (const key of keys) {
       this.#doubtedValues.delete(key);
       this.#doubtedValues.add(key);
     }
     return keys.map((key) => ({ key, since: this.#values.get(key) as WireStamp }));
+  }
+
+  forget(key: string): void {
+    this.#doubtedValues.delete(key);
+    this.#values.delete(key);
   }
 
   /** Whether the listener is to hear of it. */

@@ -1,5 +1,7 @@
 /** What listeners of `kv.vine` hear: changes by long polls, members by comparing lists. Both go on at any other node. */
+
 import type { Timers } from '../../base/ports.ts';
+import type { KeyvalError } from '../../errors.ts';
 import type { MemberInfo } from '../../gossip/ports.ts';
 import {
   type ChangePage,
@@ -8,7 +10,7 @@ import {
   VineCommand,
   type WireChange,
 } from '../../protocol/vine-codec.ts';
-import { HeardKeys } from './heard-keys.ts';
+import { type Doubt, HeardKeys } from './heard-keys.ts';
 import { pause } from './pause.ts';
 import type { VineNode } from './vine-node.ts';
 
@@ -39,13 +41,22 @@ export function changeWatch(key: string, changed: (change: WireChange) => void):
     last = page;
     changes.forEach(take);
     const doubts = heard.nextDoubts(hasMore ? 0 : DOUBTS_AT_A_TIME);
-    const answers = await Promise.all(
-      doubts.map((doubt) => node.ask<{ change?: WireChange }>(VineCommand.get, doubt.key, { since: doubt.since })),
-    );
-    for (const { change } of answers) take(change);
+    const answers = await Promise.all(doubts.map((doubt) => changeSince(node, heard, doubt)));
+    answers.forEach(take);
     if (!heard.hasDoubts) waitMs = VINE_WAIT_MS_MAX;
-    else waitMs = answers.some(({ change }) => change !== undefined) ? 0 : LOOK_MS;
+    else waitMs = answers.some((change) => change !== undefined) ? 0 : LOOK_MS;
   };
+}
+
+/** A key that the user may no longer read is forgotten: the listener goes on with the others. */
+async function changeSince(node: VineNode, heard: HeardKeys, { key, since }: Doubt): Promise<WireChange | undefined> {
+  try {
+    return (await node.ask<{ change?: WireChange }>(VineCommand.get, key, { since })).change;
+  } catch (error) {
+    if ((error as KeyvalError).code !== 'KV_FORBIDDEN') throw error;
+    heard.forget(key);
+    return undefined;
+  }
 }
 
 export function memberWatch(timers: Timers, changed: (member: MemberInfo) => void): WatchStep {

@@ -1,0 +1,23 @@
+import test from 'ava';
+import type { VineNode } from '../../../src/client/vine/vine-node.ts';
+import { changeWatch } from '../../../src/client/vine/watches.ts';
+import { KeyvalError } from '../../../src/errors.ts';
+import { VineCommand } from '../../../src/protocol/vine-codec.ts';
+
+test('a listener to all keys goes on at another node after its user has lost the right to one of them', async (t) => {
+  const heard: string[] = [];
+  const refused: string[] = [];
+  const step = changeWatch('', ({ key }) => heard.push(key));
+  const nodeWith = (feed: string, key: string) =>
+    ({
+      async ask(command: number, asked: string) {
+        if (command === VineCommand.changes) return { feed, cursor: 1, floor: 0, changes: [{ key, value: 'v' }] };
+        refused.push(asked);
+        throw new KeyvalError('KV_FORBIDDEN', 'no right');
+      },
+    }) as unknown as VineNode;
+  for (const node of [nodeWith('first', 'lost'), nodeWith('second', 'a'), nodeWith('second', 'b')])
+    await step(node, new AbortController());
+  t.deepEqual(heard, ['lost', 'a', 'b']);
+  t.deepEqual(refused, ['lost']);
+});
