@@ -16,7 +16,7 @@ import { startTargets } from '../../tools/hostile/targets.ts';
 const SEED = Math.floor(Math.random() * 2 ** 32);
 /** These take their time, or are tried by other tests. */
 const long =
-  'calm http-slow lengths cut-silence strangers byte-a-second stuck-peers never-read-large never-read-scans read-byte-a-second many-strangers endless-bodies tampered-links tls-hellos tls-refused';
+  'calm http-slow gossip-connections lengths cut-silence strangers byte-a-second stuck-peers never-read-large never-read-scans read-byte-a-second many-strangers endless-bodies tampered-links tls-hellos tls-refused';
 const SIZES = { seconds: 0.2, connections: 100, requests: 2000, share: 0.1 };
 
 patience.hangMs = 30_000;

@@ -10,7 +10,17 @@ test('links that are tampered with', async (t) => {
   t.timeout(120_000);
   const tally = new Tally();
   const sizes = { seconds: 0.6, connections: 0, requests: 0, share: 1 };
-  const context = { ...sizes, nodes: [], guarded: '', secret: '', port: 27_010, random: new Prng(SEED), tally };
+  const context = {
+    ...sizes,
+    nodes: [],
+    guarded: '',
+    guardedLog: '',
+    usersFile: '',
+    secret: '',
+    port: 27_010,
+    random: new Prng(SEED),
+    tally,
+  };
   await tamperWith(context, ['duplicate', 'swap', 'replay', 'cross']);
   t.log(`seed ${SEED}`, ...tally.notes);
   t.true(tally.attempts > 0);

@@ -126,6 +126,10 @@ export class ChaosNode {
     if (this.#isUp) await this.#running.stop(STOP_GRACE_MS);
   }
 
+  get logFile(): string {
+    return this.#logs.at(-1) as string;
+  }
+
   logTail(): string {
     return this.#running.logTail();
   }

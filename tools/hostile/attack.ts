@@ -8,6 +8,9 @@ export interface AttackContext {
   /** A node alone, with a secret. */
   readonly guarded: string;
   readonly secret: string;
+  /** Of that node. */
+  readonly usersFile: string;
+  readonly guardedLog: string;
   /** Where the cluster requires TLS: the folder of its authority. */
   readonly authority?: string | undefined;
   /** About how long the attack goes on. */
@@ -29,6 +32,8 @@ export interface Attack {
   readonly does: string;
   /** False: the node of the honest clients is not the one attacked, and its times say nothing. */
   readonly timed?: boolean;
+  /** The honest clients are users of the guarded node. */
+  readonly isAtGuarded?: boolean;
   /** It gets a cluster that requires TLS. */
   readonly needsTls?: boolean;
   run(context: AttackContext): Promise<void>;

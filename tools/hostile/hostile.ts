@@ -44,7 +44,7 @@ await runTool(
     const chosen = options.only === null ? attacks : options.only.split(',').flatMap(attacksNamed);
     const say = options.json ? console.error : console.log;
     say(`seed ${options.seed}; ${chosen.length} attacks of about ${options.seconds} s; figures of the nodes are those
-of the three together (CPU) or of the one that grew most (memory); CPU in per cent of one core\n`);
+of all together (CPU) or of the one that grew most (memory); CPU in per cent of one core\n`);
     say(heading);
     const rows = await runHostile({ ...options, attacks: chosen }, (row) => say(rowText(row)));
     say(`\n${remarks(rows)}\n\n${lastLine(rows)}`);

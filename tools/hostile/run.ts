@@ -1,11 +1,12 @@
 /** One run: nodes, honest clients and the watch beside them, then one attack after the other, each judged by itself. */
+
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Certificates } from '../certificates.ts';
 import { judgeHistories } from '../chaos/judging.ts';
-import type { Load } from '../chaos/load.ts';
 import type { Recorded } from '../chaos/load-thread.ts';
+import type { ChaosNode } from '../chaos/nodes.ts';
 import { loadFailures } from '../chaos/report.ts';
 import type { Figures } from '../chaos/watch.ts';
 import { Child } from '../child.ts';
@@ -24,6 +25,8 @@ const GROWTH_BYTES: number = 128 * 1024 * 1024;
 const WARM_UP_MS = 4000;
 /** Before each attack: the honest clients are under way again. */
 const LEAD_MS = 500;
+/** Behind each attack: what its last step and the end of its connections cost the honest clients counts too. */
+const TAIL_MS = 500;
 /** Memory that was collected reaches the system a little later: looked at until then. */
 const QUIET_MS_MAX = 15_000;
 const QUIET_STEP_MS = 500;
@@ -86,46 +89,47 @@ async function onOneCluster(
 class Stand implements AsyncDisposable {
   readonly #options: HostileOptions;
   readonly #targets: Targets;
-  readonly #load: Load;
   readonly #watches: readonly Watch[];
   #baseBytes: readonly number[] = [];
 
   constructor(options: HostileOptions, targets: Targets) {
     this.#options = options;
     this.#targets = targets;
-    this.#load = targets.load;
     this.#watches = targets.order.nodes.map((address) => new Watch(address, targets.caFile));
   }
 
   async warmUp(): Promise<void> {
-    await this.#load.begin();
+    const loads = [this.#targets.load, this.#targets.usersLoad];
+    for (const load of loads) await load.begin();
     await pause(WARM_UP_MS);
-    await this.#load.rest();
+    for (const load of loads) await load.rest();
     this.#baseBytes = this.#ownBytes('residentBytes');
   }
 
   async oneAttack(attack: Attack): Promise<Row> {
-    await this.#load.begin();
+    const load = attack.isAtGuarded ? this.#targets.usersLoad : this.#targets.load;
+    await load.begin();
     await pause(LEAD_MS);
-    await this.#load.figures();
+    await load.figures();
     for (const pid of this.#pids) forgetPeak(pid);
     const before = this.#cpu();
     const startMs = performance.now();
     const { seconds, connections, requests, seed } = this.#options;
     const order = { ...this.#targets.order, seconds, connections, requests, seed, attack: attack.name, share: 1 };
     const { findings, cpuMs: attackerCpuMs } = await carryOut(order);
-    const honest = await this.#load.figures();
+    await pause(TAIL_MS);
+    const honest = await load.figures();
     const wallMs = performance.now() - startMs;
     const after = this.#cpu();
     const nodeCpuMs = after.nodesMs - before.nodesMs;
     const knownMs = nodeCpuMs + attackerCpuMs + after.ownMs - before.ownMs;
     const peakBytes = this.#growth('peakBytes');
-    const recorded = await this.#load.rest();
+    const recorded = await load.rest();
     const growthBytes = await this.#quiet(findings.notes);
     // One attack's growth is not held against those that follow.
     if (growthBytes > GROWTH_BYTES) this.#baseBytes = this.#ownBytes('residentBytes');
     const { cluster, lone } = this.#targets;
-    const crashes = [...cluster.all, ...lone.all].filter(({ isUp }) => !isUp).length;
+    const crashes = this.#nodes.filter(({ isUp }) => !isUp).length;
     const othersCpuMs = Math.max(0, after.machineMs - before.machineMs - knownMs);
     const row = { attack: attack.name, findings, crashes, peakBytes, growthBytes, nodeCpuMs, attackerCpuMs };
     const failures = [
@@ -151,14 +155,18 @@ class Stand implements AsyncDisposable {
     const uncollected = this.#growth('residentBytes');
     if (uncollected <= GROWTH_BYTES) return uncollected;
     notes.push(`${Math.round(uncollected / 2 ** 20)} MiB of growth before the nodes were told to collect garbage`);
-    for (const node of this.#targets.cluster.all) void node.signal('SIGUSR2');
+    for (const node of this.#nodes) void node.signal('SIGUSR2');
     const untilMs = performance.now() + QUIET_MS_MAX;
     while (this.#growth('residentBytes') > GROWTH_BYTES && performance.now() < untilMs) await pause(QUIET_STEP_MS);
     return this.#growth('residentBytes');
   }
 
+  get #nodes(): readonly ChaosNode[] {
+    return [...this.#targets.cluster.all, ...this.#targets.lone.all];
+  }
+
   get #pids(): readonly number[] {
-    return this.#targets.cluster.all.map(({ pid }) => pid);
+    return this.#nodes.map(({ pid }) => pid);
   }
 
   /** Of the node that grew most. */
@@ -168,7 +176,7 @@ class Stand implements AsyncDisposable {
 
   /** Memory of each node beyond what it stores: what attacks have stored, as any client may, is no growth of its own. */
   #ownBytes(what: Memory): number[] {
-    return this.#pids.map((pid, index) => factsOf(pid)[what] - (this.#watches[index] as Watch).storedBytes);
+    return this.#pids.map((pid, index) => factsOf(pid)[what] - (this.#watches[index]?.storedBytes ?? 0));
   }
 
   #cpu(): { readonly nodesMs: number; readonly ownMs: number; readonly machineMs: number } {

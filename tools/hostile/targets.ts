@@ -3,11 +3,11 @@ import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { connect } from '../../src/index.ts';
 import { spreadPrimaries } from '../../test/cluster/support/counting.ts';
-import { usersText } from '../../test/helpers/users.ts';
+import { PASSWORD, usersText } from '../../test/helpers/users.ts';
 import type { Certificates } from '../certificates.ts';
 import { plainHosts } from '../chaos/hosts.ts';
 import { Load } from '../chaos/load.ts';
-import { ChaosNodes } from '../chaos/nodes.ts';
+import { type ChaosNode, ChaosNodes } from '../chaos/nodes.ts';
 import type { AttackContext } from './attack.ts';
 import { TENANT } from './attacks/users.ts';
 
@@ -34,16 +34,21 @@ export interface Targets extends AsyncDisposable {
   readonly cluster: ChaosNodes;
   readonly lone: ChaosNodes;
   readonly load: Load;
+  /** At the lone node. */
+  readonly usersLoad: Load;
   readonly caFile: string | undefined;
   /** What an attack is told. */
-  readonly order: Pick<AttackContext, 'nodes' | 'guarded' | 'secret' | 'port' | 'authority'>;
+  readonly order: Pick<
+    AttackContext,
+    'nodes' | 'guarded' | 'secret' | 'usersFile' | 'guardedLog' | 'port' | 'authority'
+  >;
 }
 
 export async function startTargets({ folder, port, rate, seed, timeoutMs, tls }: TargetsOptions): Promise<Targets> {
   const secretFile = join(folder, 'secret');
   await writeFile(secretFile, SECRET);
   const usersFile = join(folder, 'users.json');
-  await writeFile(usersFile, usersText([TENANT]));
+  await writeFile(usersFile, usersText([TENANT, { name: 'honest', read: [''], write: [''], lock: [''] }]));
   await using started = new AsyncDisposableStack();
   const start = async (
     name: string,
@@ -67,7 +72,11 @@ export async function startTargets({ folder, port, rate, seed, timeoutMs, tls }:
   await spreadPrimaries(operator, nodes);
   const task = { ...HONEST, endpoints: nodes, rate, seed, history: join(folder, 'history'), timeoutMs, caFile };
   const load = started.use(await Load.start(task, PARTITIONS));
-  const order = { nodes, guarded: lone.all[0]?.name ?? '', secret: SECRET, port: port + 2, authority: tls?.folder };
+  const { name: guarded, logFile: guardedLog } = lone.all[0] as ChaosNode;
+  const endpoints = [`keyval://honest:${encodeURIComponent(PASSWORD)}@${guarded}`];
+  const usersTask = { ...task, endpoints, history: join(folder, 'users-history'), caFile: undefined };
+  const usersLoad = started.use(await Load.start(usersTask, PARTITIONS));
+  const order = { nodes, guarded, guardedLog, usersFile, secret: SECRET, port: port + 2, authority: tls?.folder };
   const all = started.move();
-  return { cluster, lone, load, caFile, order, [Symbol.asyncDispose]: () => all.disposeAsync() };
+  return { cluster, lone, load, usersLoad, caFile, order, [Symbol.asyncDispose]: () => all.disposeAsync() };
 }

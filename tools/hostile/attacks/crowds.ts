@@ -17,9 +17,9 @@ function numbers(count: number): number[] {
 
 const CONNECTS_PER_MS = 1.5;
 
-const heldConnections: Attack = {
-  name: 'held-connections',
-  does: 'thousands of clients logged in and held open, some of them active',
+const heldConnections = (name: string, end: 'FIN' | 'RST'): Attack => ({
+  name,
+  does: `thousands of clients logged in and held open, some of them active; all leave at once by ${end}`,
   async run({ connections, nodes, seconds, tally }) {
     const wires: Wire[] = [];
     const startMs = performance.now();
@@ -44,9 +44,12 @@ const heldConnections: Attack = {
     });
     const lost = wires.filter(({ closed }) => closed).length;
     tally.expect(lost === 0, `${lost} of ${wires.length} clients were dropped`);
-    for (const wire of wires) wire.reset();
+    for (const wire of wires) {
+      if (end === 'RST') wire.reset();
+      else wire.destroy();
+    }
   },
-};
+});
 
 const churn: Attack = {
   name: 'connect-churn',
@@ -200,7 +203,8 @@ const tinyPackets: Attack = {
 };
 
 export const crowds: readonly Attack[] = [
-  heldConnections,
+  heldConnections('held-connections', 'RST'),
+  heldConnections('held-and-closed', 'FIN'),
   churn,
   manyStrangers,
   uploadedUnnamed,

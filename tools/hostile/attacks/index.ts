@@ -1,8 +1,10 @@
 /** Every attack there is, in the order in which they run. */
+
 import { type Attack, pause } from '../attack.ts';
 import { bursts } from './bursts.ts';
 import { crowds } from './crowds.ts';
 import { garbage } from './garbage.ts';
+import { gossipAttacks } from './gossip.ts';
 import { handshakes } from './handshakes.ts';
 import { httpAttacks } from './http.ts';
 import { impostors } from './impostors.ts';
@@ -20,6 +22,7 @@ export const attacks: readonly Attack[] = [
   ...bursts,
   ...crowds,
   ...httpAttacks,
+  ...gossipAttacks,
   ...impostors,
   ...users,
   tamperedLinks,

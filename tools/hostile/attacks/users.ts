@@ -1,15 +1,18 @@
-/** Against the node with users: guessed passwords, and a user that asks for more than it may. */
+/** Against the node with users: guessed passwords, a user that asks for more than it may, a spoiled users file. */
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import type { UserEntry } from '../../../src/node/access/users-document.ts';
 import * as opcodes from '../../../src/protocol/opcode.ts';
 import * as bodies from '../../../test/helpers/bodies.ts';
-import { userHello, userProof } from '../../../test/helpers/users.ts';
-import { type Attack, onEach, untilOver } from '../attack.ts';
+import { RawHttp } from '../../../test/helpers/http.ts';
+import { PASSWORD, userHello, userProof } from '../../../test/helpers/users.ts';
+import { type Attack, onEach, patience, pause, untilOver } from '../attack.ts';
 import { randomBytes } from '../place.ts';
 import { codeIn, Wire } from '../wire.ts';
 
 export const TENANT: UserEntry = { name: 'tenant', read: ['own/'], write: ['own/'], lock: ['own/'] };
 const GUESSER = '127.0.1.201';
 const HONEST = '127.0.1.202';
+const HTTP_GUESSER = '127.0.1.203';
 
 /** Without `proof` the right one is given. */
 async function login(
@@ -28,7 +31,7 @@ async function login(
 const guesses: Attack = {
   name: 'password-guesses',
   does: 'wrong proofs for a user and for names that do not exist, while that user logs in from elsewhere',
-  timed: false,
+  isAtGuarded: true,
   async run({ guarded, seconds, random, tally }) {
     let limited = 0;
     const guess = async (number: number): Promise<void> => {
@@ -56,7 +59,7 @@ const HARMLESS = ['PING', 'TABL', 'DROP', 'STGE', 'LOAD'];
 const trespass: Attack = {
   name: 'trespass',
   does: "every opcode with somebody else's key, whole and cut at every byte, by a user",
-  timed: false,
+  isAtGuarded: true,
   async run({ guarded, tally }) {
     const { wire } = await login(guarded, TENANT.name, HONEST);
     const key = 'other/key';
@@ -79,4 +82,60 @@ const trespass: Attack = {
   },
 };
 
-export const users: readonly Attack[] = [guesses, trespass];
+const httpGuesses: Attack = {
+  name: 'http-guesses',
+  does: 'wrong passwords over HTTP, where each costs the node a hash, while that user logs in from elsewhere',
+  isAtGuarded: true,
+  async run({ guarded, seconds, tally }) {
+    const statusFor = async (password: string, from: string): Promise<string> => {
+      const basic = Buffer.from(`${TENANT.name}:${password}`).toString('base64');
+      const raw = new RawHttp(guarded, `GET /kv/own/ HTTP/1.0\r\nAuthorization: Basic ${basic}\r\n\r\n`, from);
+      raw.socket.setTimeout(patience.hangMs, () => raw.socket.destroy());
+      return (await raw.closed).split(' ')[1] ?? 'nothing';
+    };
+    let limited = 0;
+    const guess = async (): Promise<void> => {
+      tally.attempts += 1;
+      const status = await statusFor(`guess ${tally.attempts}`, HTTP_GUESSER);
+      if (status === '429') limited += 1;
+      if (status === '429' || status === '401') tally.refused += 1;
+      else tally.failed(`a guess was answered by ${status}`);
+    };
+    await onEach(Array(32).keys(), 32, guess);
+    await untilOver(seconds, { atATime: 8, perSecond: 200 }, guess);
+    tally.expect((await statusFor(PASSWORD, HONEST)) === '200', 'the user is locked out');
+    tally.expect(limited > 0, 'guesses are not limited');
+    tally.notes.push(`${tally.attempts - limited} guesses were looked at`);
+  },
+};
+
+const spoiledFile: Attack = {
+  name: 'users-file',
+  does: 'the users file half written, with a mistake, as noise and gone: the log says so, and the former users stay',
+  isAtGuarded: true,
+  async run({ guarded, usersFile, guardedLog, random, tally }) {
+    const good = readFileSync(usersFile, 'utf8');
+    const refusals = (): number => readFileSync(guardedLog, 'utf8').split('users file refused').length;
+    const spoilers = {
+      'half written': () => writeFileSync(usersFile, good.slice(0, good.length / 2)),
+      'with a mistake': () => writeFileSync(usersFile, good.replace('"read"', '"raed"')),
+      'of noise': () => writeFileSync(usersFile, randomBytes(random, 1_000_000)),
+      'that is gone': () => rmSync(usersFile),
+    };
+    for (const [what, spoil] of Object.entries(spoilers)) {
+      const before = refusals();
+      const untilMs = performance.now() + patience.hangMs;
+      tally.attempts += 1;
+      spoil();
+      while (refusals() === before && performance.now() < untilMs) await pause(50);
+      if (refusals() > before) tally.refused += 1;
+      else tally.failed(`the log says nothing of a file ${what}`);
+      const { wire, answer } = await login(guarded, TENANT.name, HONEST);
+      wire.destroy();
+      tally.expect(answer === 'WLCM', `after a file ${what} the user is answered by ${answer}`);
+    }
+    writeFileSync(usersFile, good);
+  },
+};
+
+export const users: readonly Attack[] = [guesses, httpGuesses, trespass, spoiledFile];

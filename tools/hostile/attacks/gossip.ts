@@ -1,0 +1,70 @@
+/** Strangers at the gossip of a node, by datagram and by connection. None gets an answer, and writes still spread. */
+import { createSocket } from 'node:dgram';
+import { parseAddress } from '../../../src/base/address.ts';
+import type { Address } from '../../../src/base/ports.ts';
+import type { Prng } from '../../../src/base/prng.ts';
+import { DATAGRAM_BYTES_MAX, GOSSIP_FIRST_BYTE } from '../../../src/gossip/limits.ts';
+import { GREETING_BYTES, Kind } from '../../../src/gossip/wire/handshake.ts';
+import { connect } from '../../../src/index.ts';
+import { type Attack, type AttackContext, onEach, patience, pause, untilOver } from '../attack.ts';
+import { randomBytes } from '../place.ts';
+import { Wire } from '../wire.ts';
+
+const LENGTHS = [1, 2, 29, GREETING_BYTES - 1, GREETING_BYTES, GREETING_BYTES, DATAGRAM_BYTES_MAX, 60_000];
+const KINDS = Object.values(Kind);
+const HEADER_BYTES = 29;
+/** The longest that a member waits for a greeting. */
+const SILENCE_MS = 10_000;
+
+/** Half of them have a header whose numbers are in range, so that the node has to compute a hash to refuse them. */
+function forged(random: Prng): Buffer {
+  const length = LENGTHS[random.below(LENGTHS.length)] as number;
+  const start = randomBytes(random, GREETING_BYTES);
+  if (random.below(2) === 0) start.fill(1, 0, HEADER_BYTES);
+  start.set([GOSSIP_FIRST_BYTE, KINDS[random.below(KINDS.length)] as number]);
+  return Buffer.alloc(length, start);
+}
+
+async function mustAllTakeWrite({ nodes, tally }: AttackContext): Promise<void> {
+  await using kv = await connect(nodes, { connectTimeoutMs: patience.hangMs, timeoutMs: patience.hangMs });
+  const all = { n: nodes.length, w: nodes.length, timeoutMs: patience.hangMs };
+  await kv.vine.set('hostile', tally.attempts, all);
+}
+
+const datagrams: Attack = {
+  name: 'gossip-datagrams',
+  does: '10,000 forged greetings and messages a second by UDP',
+  async run(context) {
+    const { nodes, seconds, random, tally } = context;
+    const { host, port } = parseAddress(nodes[0] as string) as Address;
+    await using socket = createSocket('udp4').bind(0, host);
+    socket.on('message', () => tally.failed('a forged datagram was answered'));
+    await untilOver(seconds, { atATime: 1, perSecond: 200 }, async () => {
+      for (let count = 0; count < 50; count += 1) socket.send(forged(random), port, host);
+      tally.attempts += 50;
+      tally.dropped += 50;
+    });
+    await mustAllTakeWrite(context);
+  },
+};
+
+const connections: Attack = {
+  name: 'gossip-connections',
+  does: '2,000 connections with a forged greeting, or a part of one and then silence',
+  async run(context) {
+    const { nodes, random, tally } = context;
+    await onEach(Array(2000).keys(), 2000, async (number) => {
+      await pause(number);
+      const wire = await Wire.connect(nodes[0] as string);
+      tally.attempts += 1;
+      wire.send(forged(random));
+      if (await wire.untilClosed(SILENCE_MS + patience.lateMs)) tally.dropped += 1;
+      else tally.hung('a connection without a greeting stays open');
+      tally.expect(wire.socket.bytesRead === 0, 'a forged greeting was answered');
+      wire.destroy();
+    });
+    await mustAllTakeWrite(context);
+  },
+};
+
+export const gossipAttacks: readonly Attack[] = [datagrams, connections];
