@@ -3,6 +3,8 @@
 /** The first byte of every datagram and connection: no frame, TLS record or HTTP method begins so. */
 export const GOSSIP_FIRST_BYTE = 0xd6;
 export const DATAGRAM_BYTES_MAX = 1200;
+/** Beyond so many connections that have not named their purpose, the oldest is closed. */
+export const STRANGERS_MAX = 256;
 
 export const MEMBERS_MAX = 5000;
 export const NAME_BYTES_MAX = 128;

@@ -9,6 +9,8 @@ export interface GossipSettings {
   readonly secret: Uint8Array | null;
   /** Where this member takes datagrams and connections, the likeliest first. */
   readonly addresses: readonly string[];
+  /** Where open files are scarce: fewer connections that have not named their purpose. */
+  readonly strangersMax?: number;
 }
 
 /** AES-256-GCM with `counter` as its nonce and a tag of 16 bytes at the end. */

@@ -4,7 +4,6 @@ import type { HttpExchange } from '../io/http-exchange.ts';
 import { forbiddenText, type Right, type User } from '../node/access/user.ts';
 import type { Node } from '../node/node.ts';
 import type { Clients } from './clients.ts';
-import type { LentValues } from './lent-values.ts';
 import type { Parameters } from './parameters.ts';
 
 export interface Call {
@@ -15,7 +14,6 @@ export interface Call {
   readonly query: Parameters;
   readonly node: Node;
   readonly clients: Clients;
-  readonly lentValues: LentValues;
 }
 
 /** The node's own clients may do everything, so this is the only check. @throws KeyvalError KV_FORBIDDEN */

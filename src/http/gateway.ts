@@ -3,12 +3,11 @@ import { KeyvalError } from '../errors.ts';
 import type { HttpExchange } from '../io/http-exchange.ts';
 import type { User } from '../node/access/user.ts';
 import type { Node } from '../node/node.ts';
-import { answerError, usage } from './answers.ts';
+import { answerError, statusOf, usage } from './answers.ts';
 import { answerPreflight, Browsers } from './browsers.ts';
 import { mustHave } from './call.ts';
 import { Clients, type OpenClient } from './clients.ts';
 import type { HttpSettings } from './http-options.ts';
-import { LentValues } from './lent-values.ts';
 import { Logins } from './logins.ts';
 import { Parameters, percentDecoded } from './parameters.ts';
 import { answerProbe } from './probes.ts';
@@ -24,14 +23,12 @@ const HINTS: Readonly<Record<string, string>> = {
 export class Gateway {
   readonly #node: Node;
   readonly #clients: Clients;
-  readonly #lentValues: LentValues;
   readonly #browsers: Browsers;
   readonly #logins: Logins;
 
   constructor(node: Node, settings: HttpSettings, openClient: OpenClient) {
     this.#node = node;
     this.#clients = new Clients(node.context, openClient);
-    this.#lentValues = new LentValues(node.context.ports.timers);
     this.#browsers = new Browsers(settings, node.context.settings.address);
     this.#logins = new Logins(node.context.access);
   }
@@ -53,9 +50,20 @@ export class Gateway {
       const working = this.#route(exchange, caller, path, url.slice(pathEnd + 1));
       if (working !== undefined) await working;
     } catch (error) {
-      if (caller === null) connection.isLast = true;
-      answerError(exchange, error instanceof KeyvalError ? error : this.#unexpected(error));
+      this.#fail(exchange, error instanceof KeyvalError ? error : this.#unexpected(error), caller !== null);
     }
+  }
+
+  #fail(exchange: HttpExchange, error: KeyvalError, isLoggedIn: boolean): void {
+    const { connection } = exchange;
+    // A caller that has left gets no status.
+    if (!connection.isOver) this.#node.requestStats.httpFailed(statusOf(error));
+    if (!isLoggedIn) {
+      connection.isLast = true;
+      // A bad certificate was noted when the connection was handed over.
+      if (!connection.facts.tlsFault) this.#node.loginRefused(connection.remoteAddress, error.code, error.message);
+    }
+    answerError(exchange, error);
   }
 
   #route(exchange: HttpExchange, caller: User, path: string, search: string): Promise<void> | void {
@@ -66,15 +74,7 @@ export class Gateway {
     const key = percentDecoded(encoded);
     if (route.right !== null) mustHave(caller, route.right, key);
     const query = search === '' ? NO_QUERY : new Parameters(search, route.query ?? []);
-    return route.serve({
-      exchange,
-      caller,
-      key,
-      query,
-      node: this.#node,
-      clients: this.#clients,
-      lentValues: this.#lentValues,
-    });
+    return route.serve({ exchange, caller, key, query, node: this.#node, clients: this.#clients });
   }
 
   #unexpected(error: unknown): KeyvalError {

@@ -1,5 +1,5 @@
 /** Who sends a request. Every request carries its credentials, for a proxy mixes callers; the same ones are checked once per connection. */
-import { formatAddress, isLoopback } from '../base/address.ts';
+import { isLoopback } from '../base/address.ts';
 import { KeyvalError } from '../errors.ts';
 import type { HttpConnection } from '../io/http-connections.ts';
 import type { HttpExchange } from '../io/http-exchange.ts';
@@ -34,14 +34,13 @@ export class Logins {
     return caller;
   }
 
-  async #authenticate({ remoteHost, socket, facts }: HttpConnection, header: string | undefined): Promise<User> {
+  async #authenticate({ remoteHost, remoteAddress, facts }: HttpConnection, header: string | undefined): Promise<User> {
     if (facts.tlsFault) throw unauthorized(facts.tlsFault);
     if (this.#access.isOpen) {
       if (isLoopback(remoteHost)) return SUPERUSER;
       throw unauthorized('HTTP from another machine needs a login; start the node with --users or --secret-file');
     }
-    const from = formatAddress({ host: remoteHost, port: socket.remotePort ?? 0 });
-    return this.#access.authenticate(credentialsOf(header, facts.certificateName), from);
+    return this.#access.authenticate(credentialsOf(header, facts.certificateName), remoteAddress);
   }
 }
 

@@ -29,6 +29,7 @@ export function listPrefix(call: Call): Promise<void> {
     else for await (const keys of batchesOf(call)) for (const key of keys) found.add(key);
     const { keys, hasMore } = found.page();
     const rows = withValues ? await rowsOf(call, keys) : keys.map(nameIn);
+    mustHave(call.caller, 'read', call.key); // a walk may take long
     if (hasMore || rows.length < keys.length) {
       const after = percentEncoded(keys[rows.length - 1] as Buffer);
       const flags = `${withValues ? '&values' : ''}${isLocal ? '&local' : ''}`;

@@ -1,8 +1,10 @@
 /** GET and HEAD of a key. A large value is fetched only once it is known to be wanted, and not to be here. */
+
 import type { Outline } from '../client/connection/answers.ts';
 import { nameOf } from '../client/input/naming.ts';
 import { StreamedRead } from '../client/requests/streamed-read.ts';
 import { KeyvalError } from '../errors.ts';
+import type { NextPart } from '../io/http-exchange.ts';
 import { AGE_UNKNOWN, OmitFlag } from '../protocol/client-codec.ts';
 import { answerJson, tellType } from './answers.ts';
 import type { Call } from './call.ts';
@@ -52,13 +54,16 @@ function answer(call: Call, found: Found, sendLarge: SendLarge = sendStored): Pr
 }
 
 function sendStored(call: Call, outline: Outline<Buffer>): Promise<void> {
-  const { exchange, node, key, lentValues } = call;
+  const { exchange, node, key } = call;
   const value = storedValue(node, key, outline.revision);
   if (value === null) return fetchLarge(call, outline.size);
   describe(call, outline);
   const isStored = (): boolean => storedValue(node, key, outline.revision) === value;
-  const sending = exchange.stream(200, value.length, () => value);
-  return lentValues.lend({ value, isStored, cutOff: () => exchange.connection.socket.destroy() }, sending);
+  const sending = stream(call, value.length, () => value);
+  return node.connections.lentValues.lend(
+    { value, isStored, cutOff: () => exchange.connection.socket.destroy() },
+    sending,
+  );
 }
 
 /** A read of its own, which may find a later revision: conditions and headers go by what it finds. */
@@ -73,9 +78,14 @@ async function fetchLarge(call: Call, size: number): Promise<void> {
     });
     return answer(call, await read.outline, (_, outline) => {
       describe(call, outline);
-      return exchange.stream(200, outline.size, () => read.next());
+      return stream(call, outline.size, () => read.next());
     });
   });
+}
+
+/** It may take long: a caller that loses its right meanwhile gets no more. */
+function stream({ exchange, caller, key }: Call, length: number, next: NextPart): Promise<void> {
+  return exchange.stream(200, length, next, () => caller.may('read', key));
 }
 
 function describe(call: Call, outline: Outline<Buffer>): void {

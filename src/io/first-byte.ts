@@ -59,8 +59,8 @@ function sort(first: Buffer, socket: Socket, channel: SocketChannel, protocols: 
     channel.release();
     onHttp(unread(socket, first), { isTls, certificateName, isPlainRefused, ...(tlsFault && { tlsFault }) });
   } else if (onGossip !== null && first[0] === GOSSIP_FIRST_BYTE) {
-    const mayGossip = !isPlainRefused && tlsFault === null;
-    toGossip(first, socket, channel, mayGossip ? onGossip(channel) : null);
+    if (isPlainRefused) channel.tlsFault = TLS_ONLY;
+    toGossip(first, socket, channel, channel.tlsFault === null ? onGossip(channel) : null);
   } else {
     if (beginsTls) channel.tlsFault = NO_TLS;
     if (isPlainRefused) channel.tlsFault = TLS_ONLY;

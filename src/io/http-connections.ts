@@ -1,5 +1,7 @@
 /** The HTTP connections of a node: how many there may be, and how long each may take for what. */
+
 import type { Socket } from 'node:net';
+import { formatAddress } from '../base/address.ts';
 import { type Code, KeyvalError } from '../errors.ts';
 import type { HttpFacts } from './acceptor.ts';
 
@@ -52,6 +54,10 @@ export class HttpConnection {
     this.socket = socket;
     this.facts = facts;
     this.remoteHost = socket.remoteAddress ?? '?';
+  }
+
+  get remoteAddress(): string {
+    return formatAddress({ host: this.remoteHost, port: this.socket.remotePort ?? 0 });
   }
 
   get isOver(): boolean {

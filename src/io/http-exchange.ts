@@ -9,6 +9,8 @@ const SMALL_BYTES: number = 64 * 1024;
 /** As text a body leaves in one write with the head; up to here that is faster than two buffers. */
 const TEXT_BYTES = 1024;
 
+export type NextPart = () => Uint8Array | Promise<Uint8Array>;
+
 export class HttpExchange {
   readonly connection: HttpConnection;
   readonly method: string;
@@ -110,15 +112,18 @@ export class HttpExchange {
   }
 
   /**
-   * Answers with `length` bytes; `next` is asked when those before have left. Where it fails the connection is closed, so that the
-   * caller gets less than was announced. Resolves when nothing of the body is needed any more.
+   * Answers with `length` bytes; `next` is asked when those before have left. Where it fails, or `mayGoOn` says no, the connection is
+   * closed, so that the caller gets less than was announced. Resolves when nothing of the body is needed any more.
    */
-  async stream(status: number, length: number, next: () => Uint8Array | Promise<Uint8Array>): Promise<void> {
+  async stream(status: number, length: number, next: NextPart, mayGoOn?: () => boolean): Promise<void> {
     if (!this.#writeHead(status, length)) return;
     try {
       for (let left = this.method === 'HEAD' ? 0 : length; left > 0; ) {
         const part = await next();
-        for (let at = 0; at < part.length; at += SMALL_BYTES) await this.#write(part.subarray(at, at + SMALL_BYTES));
+        for (let at = 0; at < part.length; at += SMALL_BYTES) {
+          if (mayGoOn?.() === false) throw brokenOff();
+          await this.#write(part.subarray(at, at + SMALL_BYTES));
+        }
         left -= part.length;
       }
       this.#response.end();

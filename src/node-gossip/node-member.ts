@@ -1,13 +1,15 @@
 /** A node as a member of the gossip. It follows the cluster map, and the node follows nothing of it (V1). */
+
 import type { Channel, ChannelHandler } from '../base/ports.ts';
 import { bareSecret } from '../base/secret.ts';
 import { GOSSIP_VERSION } from '../base/versions.ts';
 import { Gossip } from '../gossip/gossip.ts';
-import { NAME_BYTES_MAX } from '../gossip/limits.ts';
+import { NAME_BYTES_MAX, STRANGERS_MAX } from '../gossip/limits.ts';
 import type { GossipListener, GossipPorts } from '../gossip/ports.ts';
 import type { Connection } from '../node/connection/connection.ts';
 import type { NodeContext } from '../node/context.ts';
 import type { GossipService } from '../node/requests/gossip-service.ts';
+import { strangersFit } from '../protocol/limits.ts';
 import type { GossipFacts } from '../protocol/node-facts.ts';
 import type { MemberMap } from '../vine/member/member-map.ts';
 import { VineServer } from './vine-server.ts';
@@ -46,10 +48,16 @@ export class NodeMember implements GossipService {
 
   /** V10: after a forced recovery the node is a member of another gossip, to which it brings its values. */
   #begin(cluster: string, addresses: readonly string[]): void {
-    const { address: name, secret } = this.#context.settings;
+    const { address: name, secret, connectionsFit } = this.#context.settings;
     const values = [...(this.#gossip?.values() ?? [])];
     this.#gossip?.stop();
-    const settings = { name: name.slice(0, NAME_BYTES_MAX), cluster, secret: secret && bareSecret(secret), addresses };
+    const settings = {
+      name: name.slice(0, NAME_BYTES_MAX),
+      cluster,
+      secret: secret && bareSecret(secret),
+      addresses,
+      strangersMax: strangersFit(STRANGERS_MAX, connectionsFit),
+    };
     const gossip = new Gossip(settings, this.#ports(), both(this.#map, this.#server));
     this.#gossip = gossip;
     this.#clusterId = cluster;

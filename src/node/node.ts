@@ -6,7 +6,7 @@
 import type { Channel, ChannelHandler, TimerHandle } from '../base/ports.ts';
 import type { ClusterMap } from '../cluster/cluster-map.ts';
 import type { Command } from '../cluster/commands.ts';
-import type { KeyvalError } from '../errors.ts';
+import type { Code, KeyvalError } from '../errors.ts';
 import type { FrameWriter } from '../protocol/frame-writer.ts';
 import { INCARNATION_BYTES } from '../protocol/hello-codec.ts';
 import { LOGIN_TIMEOUT_MS } from '../protocol/limits.ts';
@@ -82,7 +82,10 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     this.#requests = new RequestHandler(this);
     const peerHandler = new PeerHandler(context, this.dataPlane, this.forwarder, this);
     this.#links = new Links(context, this.connections, this.dataPlane, this.forwarder, peerHandler);
-    const handlers = { unlimited: this.#requests, ofUsers: new UserGate(this.#requests, this.uploads) };
+    const handlers = {
+      unlimited: this.#requests,
+      ofUsers: new UserGate(this.#requests, this.uploads, this.requestStats),
+    };
     this.#login = new LoginHandler(context, this.connections, handlers, this.#links);
     context.access.onCurtailed = (users): void => this.connections.dropUsers(users);
     this.#pushes = new TablePushes(context, this.connections);
@@ -171,9 +174,13 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     return connection;
   }
 
-  /** It was not even accepted, because there are too many. */
-  turnedAway(from: string): void {
-    this.#login.turnedAway(from);
+  /** Logs and counts a caller that was refused by the acceptor or over HTTP. */
+  loginRefused(from: string, code: Code, message: string): void {
+    this.#login.refusedElsewhere(from, code, message);
+  }
+
+  get refusedLogins(): number {
+    return this.#login.refusals;
   }
 
   request(connection: Connection): void {

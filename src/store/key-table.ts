@@ -220,6 +220,11 @@ export class KeyTable {
     }
   }
 
+  /** Whether `slot`, which may be free by now, still has this large value. */
+  holdsLarge(slot: number, value: Uint8Array): boolean {
+    return this.#largeValues.get(slot) === value;
+  }
+
   /** The array of a large value, which stays as it is for ever; null when the value lies in a block. */
   largeValue(slot: number): Uint8Array | null {
     return this.#isLarge(slot) ? (this.#largeValues.get(slot) as Uint8Array) : null;

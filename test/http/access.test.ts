@@ -1,12 +1,14 @@
 /** Who gets in over HTTP and HTTPS, and what each may do. */
 import { execFile } from 'node:child_process';
+import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
-import { Agent } from 'node:http';
+import { Agent, get } from 'node:http';
 import { join } from 'node:path';
+import { buffer } from 'node:stream/consumers';
 import { promisify } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
 import { Logins } from '../../src/http/logins.ts';
-import type { NodeOptions } from '../../src/index.ts';
+import { connect, type NodeOptions } from '../../src/index.ts';
 import type { HttpExchange } from '../../src/io/http-exchange.ts';
 import { type Access, SUPERUSER } from '../../src/node/access/access.ts';
 import { Certificates } from '../../tools/certificates.ts';
@@ -91,6 +93,34 @@ test.serial('rights hold on every route, and a session is of no use to another u
   writeFileSync(users, usersText([{ name: 'anna' }]));
   await until(async () => (await anna('GET /kv/app/')).status === 403);
   t.like(await anna(`DELETE ${path}`), { status: 200 });
+});
+
+test.serial('a download ends when its user is removed', async (t) => {
+  const { address, anna, users } = await guarded(t);
+  await until(async () => (await anna('PUT /kv/app/large', Buffer.alloc(2 ** 25))).status === 200);
+  const [response] = await once(get(`http://${address}/kv/app/large`, { auth: `anna:${PASSWORD}` }), 'response');
+  t.is(response.statusCode, 200);
+  writeFileSync(users, usersText([]));
+  await until(async () => (await anna('GET /metrics')).status === 401);
+  await t.throwsAsync(buffer(response), { code: 'ECONNRESET' });
+});
+
+test.serial('refused logins and rights are counted, over HTTP and frames', async (t) => {
+  const { address, anna, nobody } = await guarded(t);
+  await nobody('GET /kv/app/');
+  await anna('GET /kv/other');
+  const login = { user: 'anna', password: PASSWORD, connectTimeoutMs: 30_000, timeoutMs: 30_000 };
+  await using kv = await connect(address, login);
+  await t.throwsAsync(kv.get('other'), { code: 'KV_FORBIDDEN' });
+  const lines = (await anna('GET /metrics')).text.split('\n');
+  for (const series of [
+    'keyval_logins_refused_total',
+    'keyval_http_errors_total{status="401"}',
+    'keyval_http_errors_total{status="403"}',
+    'keyval_requests_total{kind="read"}',
+    'keyval_request_errors_total{code="KV_FORBIDDEN"}',
+  ])
+    t.true(lines.includes(`${series} 1`), series);
 });
 
 test('an open node serves loopback alone, whatever others send; a login is remembered for its connection', async (t) => {

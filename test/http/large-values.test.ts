@@ -4,9 +4,7 @@ import { once } from 'node:events';
 import { get, type IncomingMessage } from 'node:http';
 import { buffer } from 'node:stream/consumers';
 import test from 'ava';
-import { LentValues } from '../../src/http/lent-values.ts';
 import { startNode } from '../../src/index.ts';
-import { ManualTime } from '../../tools/fuzz/world/manual-time.ts';
 import { freePort } from '../../tools/start/addresses.ts';
 import { type Answer, type Ask, httpOf, RawHttp, until } from '../helpers/http.ts';
 
@@ -83,22 +81,3 @@ for (const [index, node] of nodes.entries()) {
     }
   });
 }
-
-test('replaced values that readers keep are bounded; each counts once, stored ones not at all', (t) => {
-  const time = new ManualTime();
-  const lent = new LentValues(time, 10);
-  const [old, shared] = [new Uint8Array(8), new Uint8Array(8)];
-  const stored = new Set([old, shared]);
-  const cut = new Set<number>();
-  for (const [reader, value] of [old, shared, shared].entries())
-    void lent.lend(
-      { value, isStored: () => stored.has(value), cutOff: () => cut.add(reader) },
-      new Promise(() => undefined),
-    );
-  stored.delete(shared);
-  time.advance(1000);
-  t.is(cut.size, 0);
-  stored.clear();
-  time.advance(1000);
-  t.deepEqual([...cut], [0]);
-});

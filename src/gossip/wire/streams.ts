@@ -2,7 +2,7 @@
 import { parseAddress } from '../../base/address.ts';
 import type { Channel, ChannelHandler } from '../../base/ports.ts';
 import type { GossipContext } from '../context.ts';
-import { VALUE_BYTES_MAX } from '../limits.ts';
+import { STRANGERS_MAX, VALUE_BYTES_MAX } from '../limits.ts';
 import type { Member } from '../members/member.ts';
 import type { Handshake } from './handshake.ts';
 import { PURPOSE, type Purpose } from './messages.ts';
@@ -10,8 +10,6 @@ import { Stream, StreamError, streamFailed } from './stream.ts';
 
 /** Time for one SYN to be lost. */
 const CONNECT_MS = 2500;
-/** Beyond so many that have not named their purpose, the oldest is closed. */
-const STRANGERS_MAX = 256;
 const STREAMS_MAX = 2048;
 const BYTES_MAX: Record<Purpose, number> = { requests: 2 * VALUE_BYTES_MAX, exchange: 8 * 1024 * 1024 };
 
@@ -57,7 +55,8 @@ export class Streams {
   accept(channel: Channel, serve: (stream: Stream, purpose: Purpose) => Promise<unknown>): ChannelHandler {
     const stream = this.#streamOn(channel);
     this.#strangers.add(stream);
-    if (this.#strangers.size > STRANGERS_MAX) this.#strangers.values().next().value?.close();
+    const { strangersMax = STRANGERS_MAX } = this.#context.settings;
+    if (this.#strangers.size > strangersMax) this.#strangers.values().next().value?.close();
     const run = async (): Promise<void> => {
       if (this.#context.isStopped || this.#all.size > STREAMS_MAX || !this.#handshake.hears(channel.remoteAddress))
         return;

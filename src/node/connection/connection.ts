@@ -3,6 +3,7 @@
  * done for it in one turn is bounded (fair-share.ts). A connection whose replies pile up is not read any further until
  * they have left; one that never reads them is dropped.
  */
+
 import type { NumberSet } from '../../base/number-set.ts';
 import type { Channel, ChannelHandler, TimerHandle } from '../../base/ports.ts';
 import type { Turn } from '../../base/turn.ts';
@@ -13,6 +14,7 @@ import { WriterQueue } from '../../protocol/writer-queue.ts';
 import type { User } from '../access/user.ts';
 import { type FairShare, type Sharer, unitsOf } from './fair-share.ts';
 import { NO_AGE, sendLargeValue } from './large-values.ts';
+import type { LentValues, StoredValue } from './lent-values.ts';
 import { replyFail } from './reply.ts';
 
 /** Above this much unsent the connection is not read. */
@@ -64,6 +66,8 @@ export class Connection implements ChannelHandler, Sharer {
   sessions: Map<string, NumberSet> | null = null;
   /** Its requests that were handed on to other nodes and are not answered yet. */
   forwards = 0;
+  /** Bounds the replaced values that it keeps alive; null: it is no client. */
+  lentValues: LentValues | null = null;
   /** Closes it unless the login is done by then. */
   loginTimer: TimerHandle | null = null;
   /** Told when the channel has taken everything. */
@@ -278,7 +282,7 @@ export class Connection implements ChannelHandler, Sharer {
 
   sendLarge(
     messageId: number,
-    value: Uint8Array,
+    { value, isStored }: StoredValue,
     epoch: number,
     operation: number,
     ttlMs: number,
@@ -286,7 +290,9 @@ export class Connection implements ChannelHandler, Sharer {
   ): void {
     if (this.peer >= 0)
       return replyFail(this, messageId, 'KV_MOVED', `a value of ${value.length} bytes is served only by its primary`);
-    sendLargeValue(this, messageId, value, epoch, operation, ttlMs, ageMs).catch(() => this.destroy());
+    const cutOff = (): void => this.destroy();
+    const sending = sendLargeValue(this, messageId, value, epoch, operation, ttlMs, ageMs).catch(cutOff);
+    void this.lentValues?.lend({ value, isStored, cutOff }, sending);
   }
 
   /** Handles no further frame, sends what is queued, closes. */

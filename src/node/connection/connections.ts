@@ -2,7 +2,9 @@
  * All connections of a node: those that have not logged in, clients, and links to other nodes. Bounds what they may hold
  * together, and drops those that keep others waiting.
  */
+
 import type { Channel } from '../../base/ports.ts';
+import { strangersFit } from '../../protocol/limits.ts';
 import type { ConnectionFacts } from '../../protocol/node-facts.ts';
 import type { User } from '../access/user.ts';
 import type { NodeContext } from '../context.ts';
@@ -11,6 +13,7 @@ import { ClientCount } from './client-count.ts';
 import type { ClientUploads } from './client-uploads.ts';
 import { Connection, type FrameHandler, QUEUE_PAUSE_BYTES } from './connection.ts';
 import { FairShare } from './fair-share.ts';
+import { LentValues } from './lent-values.ts';
 
 /** Connections that have not logged in; one more pushes out the oldest, so that idle ones never lock others out. */
 export const STRANGERS_MAX = 2000;
@@ -28,12 +31,15 @@ const LISTED_MAX = 100;
 export type Room = Pick<NodeSettings, 'connectionsMax' | 'connectionsFit'>;
 
 export class Connections {
+  /** Of these connections and those of HTTP. */
+  readonly lentValues: LentValues;
   readonly #context: NodeContext;
   readonly #uploads: Pick<ClientUploads, 'bytesOf'>;
   readonly #all: Map<number, Connection> = new Map();
   /** In the order in which they came. */
   readonly #strangers: Map<number, Connection> = new Map();
   readonly #share: FairShare;
+  readonly #strangersMax: number;
   readonly #touch: () => number;
   readonly #clients: ClientCount = new ClientCount();
   #clientConnections = 0;
@@ -45,6 +51,8 @@ export class Connections {
   constructor(context: NodeContext, uploads: Pick<ClientUploads, 'bytesOf'>, isCongested: () => boolean) {
     this.#context = context;
     this.#uploads = uploads;
+    this.lentValues = new LentValues(context.ports.timers);
+    this.#strangersMax = strangersFit(STRANGERS_MAX, context.settings.connectionsFit);
     this.#touch = (): number => context.touch();
     this.#share = new FairShare((run) => context.ports.timers.atTurnEnd(run), isCongested);
   }
@@ -104,7 +112,7 @@ export class Connections {
     if (this.#crowded) connection.pauseBytes = PAUSE_BYTES_CROWDED;
     this.#all.set(connection.id, connection);
     this.#strangers.set(connection.id, connection);
-    if (this.#strangers.size > STRANGERS_MAX) this.#pushOutOldest();
+    if (this.#strangers.size > this.#strangersMax) this.#pushOutOldest();
     return connection;
   }
 
@@ -119,6 +127,7 @@ export class Connections {
   welcomeClient(connection: Connection): void {
     this.#strangers.delete(connection.id);
     this.#clients.add(connection.client);
+    connection.lentValues = this.lentValues;
     this.#clientConnections += 1;
   }
 

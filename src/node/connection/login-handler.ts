@@ -194,13 +194,12 @@ export class LoginHandler implements FrameHandler {
     (isProven ? this.#proven : this.#strangers).refused(connection.channel.remoteAddress, code, message);
   }
 
-  /** Nobody has heard it: there were too many connections. */
-  turnedAway(from: string): void {
-    this.#strangers.refused(
-      from,
-      'KV_OVERLOADED',
-      'this node has as many connections as it may open files for (ulimit -n)',
-    );
+  refusedElsewhere(from: string, code: Code, message: string): void {
+    this.#strangers.refused(from, code, message);
+  }
+
+  get refusals(): number {
+    return this.#strangers.total + this.#proven.total;
   }
 
   /** The login has taken too long. */

@@ -10,6 +10,8 @@ export const PERIOD_MS = 600_000;
 const CAUSES_MAX = 1000;
 
 export class RefusalLog {
+  /** All refusals, logged or not. */
+  total = 0;
   readonly #log: Log;
   readonly #logged: Set<string> = new Set();
   readonly #omitted: Map<Code, number> = new Map();
@@ -23,6 +25,7 @@ export class RefusalLog {
 
   /** `from`: host:port. */
   refused(from: string, code: Code, message: string): void {
+    this.total += 1;
     const cause = `${code} ${from.replace(/:\d+$/, '')} ${message}`;
     if (this.#logged.has(cause) || this.#lines >= LINES_MAX) {
       this.#omitted.set(code, (this.#omitted.get(code) ?? 0) + 1);

@@ -1,4 +1,5 @@
 /** Replies that several parts of a node write. A reply to a connection that has gone is dropped. */
+
 import { writeU32, writeU48 } from '../../base/bytes.ts';
 import { type Code, codes } from '../../errors.ts';
 import * as codec from '../../protocol/client-codec.ts';
@@ -7,6 +8,7 @@ import { DONE, FAIL, GOTK, LKDK, MOVD, WAIT } from '../../protocol/opcode.ts';
 import type { KeyTable } from '../../store/key-table.ts';
 import { deadlockTextFor } from '../access/deadlock-text.ts';
 import type { User } from '../access/user.ts';
+import type { StoredValue } from './lent-values.ts';
 
 /** The caller: a connection. */
 export interface ReplyTarget {
@@ -29,7 +31,7 @@ export interface ReplyTarget {
   /** Answers GETK with a value that does not fit one frame. `ageMs`: where the read was a stale one. */
   sendLarge(
     messageId: number,
-    value: Uint8Array,
+    stored: StoredValue,
     epoch: number,
     operation: number,
     ttlMs: number,

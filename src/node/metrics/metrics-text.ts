@@ -16,6 +16,7 @@ const CODES: readonly Code[] = [
   'KV_LOCK_BUSY',
   'KV_FENCED',
   'KV_NO_SESSION',
+  'KV_FORBIDDEN',
 ];
 
 export function metricsText(node: Node): string {
@@ -59,7 +60,7 @@ function ofProcess(out: Exposition, node: Node): void {
   );
 }
 
-function ofRequests(out: Exposition, { requestStats: stats }: Node): void {
+function ofRequests(out: Exposition, { requestStats: stats, refusedLogins }: Node): void {
   const requests = KINDS.map((kind, index) => [kind, stats.requests[index]]);
   out.counter('keyval_requests_total', 'Requests that clients sent to this node, retries included.', [
     'kind',
@@ -86,6 +87,11 @@ function ofRequests(out: Exposition, { requestStats: stats }: Node): void {
     'code',
     { ...named, other },
   ]);
+  out.counter('keyval_http_errors_total', 'Well-formed HTTP requests that were refused or failed, without probes.', [
+    'status',
+    Object.fromEntries(stats.httpErrors),
+  ]);
+  out.counter('keyval_logins_refused_total', 'Callers that were not let in, by frames, TLS or HTTP.', refusedLogins);
 }
 
 function ofKeysAndLocks(out: Exposition, node: Node): void {

@@ -15,6 +15,9 @@ export const TIMED_KINDS = 3;
 /** Upper bounds; one more bucket takes the rest. */
 export const BUCKETS_MS: readonly number[] = [0.25, 1, 2.5, 5, 10, 25, 100, 250, 1000, 5000];
 
+/** Statuses of HTTP that tell of trouble. */
+const HTTP_ERRORS = [400, 401, 403, 413, 429, 503, 504];
+
 const PLACES = 8192;
 /** Odd, so that the requests of different connections lie apart. */
 const SPREAD = 5063;
@@ -30,6 +33,8 @@ export class RequestStats {
   );
   /** By the number of the error on the wire. */
   readonly errors: Float64Array = new Float64Array(WIRE_CODES);
+  /** By status. */
+  readonly httpErrors: Map<number, number> = new Map(HTTP_ERRORS.map((status) => [status, 0]));
   readonly #clock: Clock;
   /** Four numbers a place: connection (0: free), message id, kind, when it came. */
   readonly #open: Float64Array = new Float64Array(4 * PLACES);
@@ -55,6 +60,11 @@ export class RequestStats {
     const kind = kindOf(op.GETK);
     count(this.requests, kind);
     count(this.buckets[kind] as Float64Array, 0);
+  }
+
+  httpFailed(status: number): void {
+    const before = this.httpErrors.get(status);
+    if (before !== undefined) this.httpErrors.set(status, before + 1);
   }
 
   #watch({ id, frames }: Connection): void {

@@ -21,7 +21,8 @@ export function replyValue(
   const isOmitted = (flags & OmitFlag.mask) !== 0 && slot >= 0 && omits(flags, keys.valueLength(slot));
   const large = slot < 0 || isOmitted ? null : keys.largeValue(slot);
   if (large !== null && large.length > INLINE_VALUE_BYTES_MAX) {
-    const send = to.sendLarge.bind(to, messageId, large, keys.epoch(slot), keys.operation(slot), ttlMs, ageMs);
+    const stored = { value: large, isStored: keys.holdsLarge.bind(keys, slot, large) };
+    const send = to.sendLarge.bind(to, messageId, stored, keys.epoch(slot), keys.operation(slot), ttlMs, ageMs);
     return gate === null ? send() : gate.deferRead(to, messageId, send);
   }
   const at = to.frames.length;

@@ -3,6 +3,7 @@
  * through here, also those inside a batch, before it is served, parked or forwarded; an opcode that is not listed does not
  * pass. Connections of those who know the secret have no gate.
  */
+
 import { hexOf } from '../../base/bytes.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import { EXPORT_PREFIX, HASH_KEY } from '../../protocol/export-codec.ts';
@@ -24,18 +25,22 @@ import type { ClientUploads } from '../connection/client-uploads.ts';
 import type { Connection, FrameHandler } from '../connection/connection.ts';
 import { malformed } from '../connection/refusals.ts';
 import { replyFail } from '../connection/reply.ts';
+import type { RequestStats } from '../metrics/request-stats.ts';
 
 export class UserGate implements FrameHandler {
   readonly #requests: FrameHandler;
   readonly #uploads: ClientUploads;
+  readonly #stats: RequestStats;
 
-  constructor(requests: FrameHandler, uploads: ClientUploads) {
+  constructor(requests: FrameHandler, uploads: ClientUploads, stats: RequestStats) {
     this.#requests = requests;
     this.#uploads = uploads;
+    this.#stats = stats;
   }
 
   frame(connection: Connection): void {
     if (this.#admits(connection)) this.#requests.frame(connection);
+    else this.#stats.began(connection, connection.decoder.opcode, connection.decoder.messageId);
   }
 
   badLength(connection: Connection, length: number): void {

@@ -1,12 +1,15 @@
 /** A node that may open few files: it says so, and more clients than that end nothing. */
+
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
-import test from 'ava';
+import test, { type ExecutionContext } from 'ava';
 import { type Client, connect } from '../../../src/index.ts';
+import { RawHttp } from '../../helpers/http.ts';
 import { cleanEnvironment } from '../../helpers/processes.ts';
 
 const entry = fileURLToPath(new URL('../../../src/cli/keyval-node.ts', import.meta.url));
@@ -15,9 +18,11 @@ const PATIENT = { connectTimeoutMs: 30_000, timeoutMs: 30_000, renewal: 'main' }
 
 type Line = Readonly<Record<string, unknown>>;
 
-(process.platform === 'linux' ? test : test.skip)('ulimit -n 64, and 100 clients', async (t) => {
+const onLinux = process.platform === 'linux' ? test : test.skip;
+
+async function nodeWithFiles(t: ExecutionContext, files: number) {
   const directory = mkdtempSync(join(tmpdir(), 'keyval-files-'));
-  const script = `ulimit -n 64; exec "${process.execPath}" "${entry}" --port 0 --data "${directory}" --new`;
+  const script = `ulimit -n ${files}; exec "${process.execPath}" "${entry}" --port 0 --data "${directory}" --new`;
   const node = spawn('sh', ['-c', script], { stdio: ['ignore', 'pipe', 'inherit'], env: cleanEnvironment });
   t.teardown(() => {
     node.kill('SIGKILL');
@@ -34,6 +39,23 @@ type Line = Readonly<Record<string, unknown>>;
     }
   };
   const address = (await until('serving')).address as string;
+  return { node, address, seen, until };
+}
+
+onLinux('ulimit -n 256: silent strangers of every protocol leave room for the next caller', async (t) => {
+  const { address } = await nodeWithFiles(t, 256);
+  for (const firstByte of ['', 'G', '\xd6']) {
+    for (let count = 0; count < 256; count += 1) {
+      const { socket } = new RawHttp(address, firstByte);
+      t.teardown(() => socket.destroy());
+      await once(socket, 'connect');
+    }
+    t.regex(await new RawHttp(address, 'GET /livez HTTP/1.0\r\n\r\n').closed, /^HTTP\/1.1 200 /);
+  }
+});
+
+onLinux('ulimit -n 64, and 100 clients', async (t) => {
+  const { node, address, seen, until } = await nodeWithFiles(t, 64);
   const warning = seen.find(({ level }) => level === 'warn');
   t.like(warning, { openFiles: 64, maxConnections: 10_000 });
   const room = Number(warning?.connections);
@@ -45,6 +67,8 @@ type Line = Readonly<Record<string, unknown>>;
   const settled = await Promise.allSettled(tried);
   const clients = settled.flatMap((one) => (one.status === 'fulfilled' ? [one.value as Client] : []));
   t.true(clients.length < room, `${clients.length} of ${room}`);
+  while (clients.length + 1 < room) clients.push(await connect(address, PATIENT));
+  t.is(await new RawHttp(address, '').closed, '');
   while ((await until('login refused')).code !== 'KV_OVERLOADED');
   await first.put('k', 'v');
   await Promise.all(clients.map((client) => client.close()));

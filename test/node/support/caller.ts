@@ -44,7 +44,7 @@ export class Caller implements ReplyTarget {
 
   sendLarge(
     messageId: number,
-    value: Uint8Array,
+    { value }: { value: Uint8Array },
     _epoch: number,
     _operation: number,
     _ttlMs: number,

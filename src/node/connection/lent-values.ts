@@ -2,21 +2,27 @@
  * Large values that are sent straight from this node's copies. That takes no memory until the key changes: from then on only the
  * readers keep the value, and those for which there is no room are cut off.
  */
-import type { Timers } from '../base/ports.ts';
+import type { Timers } from '../../base/ports.ts';
 
 const REPLACED_BYTES_MAX: number = 256 * 1024 * 1024;
 const LOOK_MS = 250;
+/** A reader that is done within this time is never cut off, however fast the key changes. */
+const GRACE_MS = 2000;
 
-export interface Loan {
+export interface StoredValue {
   readonly value: Uint8Array;
-  isStored(): boolean;
+  readonly isStored: () => boolean;
+}
+
+export interface Loan extends StoredValue {
   cutOff(): void;
 }
 
 export class LentValues {
   readonly #timers: Timers;
   readonly #bytesMax: number;
-  readonly #loans: Set<Loan> = new Set();
+  /** With their ages, counted in looks: a node that stood still does not blame its readers. */
+  readonly #loans: Map<Loan, number> = new Map();
   #isWatching = false;
 
   constructor(timers: Timers, bytesMax: number = REPLACED_BYTES_MAX) {
@@ -25,7 +31,7 @@ export class LentValues {
   }
 
   lend(loan: Loan, sending: Promise<void>): Promise<void> {
-    this.#loans.add(loan);
+    this.#loans.set(loan, 0);
     if (!this.#isWatching) this.#watch();
     return sending.finally(() => this.#loans.delete(loan));
   }
@@ -39,8 +45,9 @@ export class LentValues {
   #look(): void {
     const kept = new Set<Uint8Array>();
     let bytes = 0;
-    for (const loan of [...this.#loans].reverse()) {
-      if (kept.has(loan.value) || loan.isStored()) continue;
+    for (const [loan, ageMs] of [...this.#loans].reverse()) {
+      this.#loans.set(loan, ageMs + LOOK_MS);
+      if (ageMs < GRACE_MS || kept.has(loan.value) || loan.isStored()) continue;
       bytes += loan.value.length;
       if (bytes > this.#bytesMax) loan.cutOff();
       else kept.add(loan.value);
