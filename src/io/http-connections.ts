@@ -30,6 +30,11 @@ export const usualHttpLimits: HttpLimits = {
 
 /** The least rate of a body. */
 const BYTES_PER_MS = 16;
+/**
+ * An answer may save up so many times its pause. Linux takes up to 4 MiB at once and asks for more only when a good third of it has
+ * left: until then a reader at the least rate looks like one that stands still.
+ */
+const SAVED_PAUSES_MAX = 4;
 /** Time is counted in sweeps: a node that stood still does not blame its callers. */
 const SWEEP_MS = 250;
 
@@ -83,7 +88,9 @@ export class HttpConnection {
   }
 
   moved(bytes: number): void {
-    if (this.phase !== 'closing') this.#spentMs = Math.max(0, this.#spentMs - bytes / BYTES_PER_MS);
+    if (this.phase === 'closing') return;
+    const savedMsMax = this.phase === 'answer' ? SAVED_PAUSES_MAX * this.all.limits.phaseMs.answer : 0;
+    this.#spentMs = Math.max(-savedMsMax, this.#spentMs - bytes / BYTES_PER_MS);
   }
 
   sweep(): void {
