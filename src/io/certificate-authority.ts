@@ -1,7 +1,18 @@
 /** A small certificate authority in a folder. Keys are P-256; the program openssl signs. */
 import { spawnSync } from 'node:child_process';
-import { generateKeyPairSync, randomBytes } from 'node:crypto';
-import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { generateKeyPairSync, randomBytes, X509Certificate } from 'node:crypto';
+import {
+  chmodSync,
+  chownSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { isIP } from 'node:net';
 import { join, resolve } from 'node:path';
 import { KeyvalError } from '../errors.ts';
@@ -59,12 +70,21 @@ export class CertificateAuthority implements Issued {
     return authority;
   }
 
+  get expiry(): Date | undefined {
+    return certificateAt(this.cert)?.validToDate;
+  }
+
+  /** All that the present certificate of this node is for. */
+  hostsOf(node: string): string[] {
+    const names = certificateAt(join(this.#folder, `${nodeFile(node)}.pem`))?.subjectAltName?.split(', ') ?? [];
+    return names.map((name) => name.slice(name.indexOf(':') + 1));
+  }
+
   /** Good for a node at any of `hosts`, and for no client. The files are named after the first. */
   node(hosts: readonly string[], days: number): Issued {
     const names = [...new Set(hosts)].map((host) => `${isIP(host) === 0 ? 'DNS' : 'IP'}:${host}`);
     const extensions = [...LEAF, 'extendedKeyUsage=serverAuth', `subjectAltName=${names.join(',')}`];
-    const file = `node-${hosts[0]?.replaceAll(/[:*]/g, '_')}`;
-    return this.#issue({ file, commonName: 'keyval node', extensions, days });
+    return this.#issue({ file: nodeFile(hosts[0] as string), commonName: 'keyval node', extensions, days });
   }
 
   /** Good for a client, and for no node. */
@@ -81,14 +101,37 @@ export class CertificateAuthority implements Issued {
       mkdirSync(this.#folder, { recursive: true });
       work = mkdtempSync(join(this.#folder, '.new-'));
       makePair(work, order, signer);
-      renameSync(join(work, 'key'), issued.key);
-      renameSync(join(work, 'cert'), issued.cert);
+      replace(join(work, 'key'), issued.key);
+      replace(join(work, 'cert'), issued.cert);
       return issued;
     } catch (error) {
       throw error instanceof KeyvalError ? error : usage(fileTrouble(this.#folder, error));
     } finally {
       if (work !== null) rmSync(work, { recursive: true, force: true });
     }
+  }
+}
+
+/** Owner and permissions stay: the node's user has to read a renewed key too. */
+function replace(draft: string, path: string): void {
+  const before = statSync(path, { throwIfNoEntry: false });
+  if (before !== undefined) {
+    chmodSync(draft, before.mode);
+    chownSync(draft, before.uid, before.gid);
+  }
+  renameSync(draft, path);
+}
+
+function nodeFile(host: string): string {
+  return `node-${host.replaceAll(/[:*]/g, '_')}`;
+}
+
+/** Null: there is none that can be read. */
+function certificateAt(path: string): X509Certificate | null {
+  try {
+    return new X509Certificate(readFileSync(path));
+  } catch {
+    return null;
   }
 }
 

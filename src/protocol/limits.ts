@@ -57,8 +57,3 @@ export const NAME_BYTES_MAX = 255;
 export const LOCK_DELAY_MS_MAX = 3_600_000;
 /** Writes of one session that one partition answers out of order: for no more are outcomes kept, and one that is further ahead is refused. */
 export const UNANSWERED_WRITES_MAX = 4096;
-
-/** `usual`, or fewer under a low `ulimit -n`: strangers who had all open files would not be pushed out, since nobody is accepted. */
-export function strangersFit(usual: number, connectionsFit: number = Number.POSITIVE_INFINITY): number {
-  return Math.min(usual, Math.ceil(connectionsFit / 4));
-}

@@ -1,15 +1,18 @@
 /** `keyval tls init|issue FOLDER`: an authority and certificates for a first cluster. It asks no node. */
+
 import { parseAddress } from '../../base/address.ts';
 import { ExitCode } from '../../errors.ts';
-import { AUTHORITY_DAYS, CertificateAuthority } from '../../io/certificate-authority.ts';
+import { AUTHORITY_DAYS, CertificateAuthority, type Issued } from '../../io/certificate-authority.ts';
 import type { Command } from '../shared/command.ts';
 import { valued } from '../shared/command-line.ts';
 import { formatOf, printResults } from '../shared/output.ts';
+import { note } from '../shared/streams.ts';
 import { table } from '../shared/table.ts';
 import { usage, type Values } from '../shared/values.ts';
 
 const actions = ['init', 'issue'];
 const DAYS = 730;
+const DAY_MS = 86_400_000;
 /** So that `keyval` and curl work on the node's own machine. */
 const LOOPBACK = ['localhost', '127.0.0.1', '::1'];
 const CLIENT_FORM = /^[\w.@-]{1,64}$/;
@@ -44,14 +47,32 @@ Both need the program openssl. Everybody gets ca.pem; ca.key belongs on no node.
     const authority = action === 'init' ? CertificateAuthority.create(folder) : CertificateAuthority.open(folder);
     const lines = [
       { for: 'authority', cert: authority.cert, key: authority.key },
-      ...nodes.map((host) => ({ for: `node ${host}`, ...authority.node([host, ...also, ...LOOPBACK], days) })),
+      ...nodes.map((host) => ({ for: `node ${host}`, ...issueNode(authority, host, also, days) })),
       ...clients.map((name) => ({ for: `client ${name}`, ...authority.client(name, days) })),
     ];
+    if (action === 'issue') warnOfExpiry(authority, days);
     const text = table([['FOR', 'CERTIFICATE', 'KEY'], ...lines.map((line) => [line.for, line.cert, line.key])]);
     await printResults(format, { document: { certificates: lines }, lines, text });
     return ExitCode.ok;
   },
 };
+
+function issueNode(authority: CertificateAuthority, host: string, also: readonly string[], days: number): Issued {
+  const before = authority.hostsOf(host);
+  const issued = authority.node([host, ...also, ...LOOPBACK], days);
+  const now = authority.hostsOf(host);
+  const dropped = before.filter((name) => !now.includes(name));
+  if (dropped.length > 0)
+    note(`${issued.cert} is no longer for ${dropped.join(',')}; to keep that, issue it again with --also`);
+  return issued;
+}
+
+function warnOfExpiry({ expiry }: CertificateAuthority, days: number): void {
+  if (expiry === undefined || expiry.getTime() >= Date.now() + days * DAY_MS) return;
+  note(
+    `the authority is valid until ${expiry.toISOString().slice(0, 10)}, and its certificates no longer; keyval tls init makes a new one`,
+  );
+}
 
 /** Without their ports, each once. */
 function hostsOf(values: Values, option: string): string[] {

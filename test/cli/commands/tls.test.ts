@@ -1,6 +1,6 @@
 /** `keyval tls`, and the command lines with what it makes. */
 import { X509Certificate } from 'node:crypto';
-import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { chmodSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
@@ -37,6 +37,18 @@ test('init and issue make what a node and a client need', async (t) => {
   t.regex(careless.stderr, /keyval: KV_TLS: .* not signed by an authority in --tls-ca/);
   const raw = { _: [], 'tls-cert': file('node-db1.pem'), 'tls-key': file('ca.key') };
   t.regex((await nodeConfiguration(raw, {}, { tryAddress: false })).problems.join(), /is not the key of/);
+});
+
+test('a renewal keeps the permissions of the key, and tells of dropped hosts and of an authority that ends sooner', async (t) => {
+  const folder = emptyFolder(t);
+  const key = join(folder, 'node-a.key');
+  const make = (action: string, ...args: string[]) => keyval(t, '', ['tls', action, folder, '--nodes', 'a', ...args]);
+  await make('init', '--also', 'lb,10.0.0.9');
+  chmodSync(key, 0o640);
+  const { stderr } = await make('issue', '--days', '3650');
+  t.regex(stderr, /no longer for lb,10\.0\.0\.9;.*\n.*the authority is valid until \d{4}-/);
+  t.is(statSync(key).mode & 0o777, 0o640);
+  t.like(await make('issue'), { code: 0, stderr: '' });
 });
 
 test('mistakes are named, and leave no file', async (t) => {
