@@ -33,7 +33,11 @@ const add: UserAction = {
     const { file, name, values } = job;
     const grants = grantsOf(values);
     const certificate = values.text('certificate');
-    const login = certificate === undefined ? { passwordHash: await newPasswordHash(values) } : { certificate };
+    const hasPassword = certificate === undefined || values.isGiven('password-file');
+    const login = {
+      ...(hasPassword && { passwordHash: await newPasswordHash(values) }),
+      ...(certificate !== undefined && { certificate }),
+    };
     await change(job, 'added', (users) => {
       if (!users.some((user) => user.name === name)) return [...users, { name, ...login, ...grants }];
       const text = `${file.path} has the user '${name}' already; edit its rights there, or use keyval user passwd`;

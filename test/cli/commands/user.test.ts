@@ -55,3 +55,22 @@ test.serial('a mistake changes nothing, and shows no password', async (t) => {
   await refused('rm anna', /another command is changing the file/);
   t.is(readFileSync(users, 'utf8'), text);
 });
+
+test('a user that is given a certificate and a password file gets both', async (t) => {
+  const users = join(folderFor(t), 'users.json');
+  writeFileSync(`${users}.password`, 'swordfish');
+  await keyval(t, '', [
+    'user',
+    'add',
+    'bert',
+    '--certificate',
+    'b',
+    '--password-file',
+    `${users}.password`,
+    '--users',
+    users,
+  ]);
+  const [{ certificate, passwordHash }] = JSON.parse(readFileSync(users, 'utf8')).users;
+  t.is(certificate, 'b');
+  t.regex(passwordHash, /^scrypt:/);
+});
