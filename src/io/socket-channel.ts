@@ -73,7 +73,9 @@ export class SocketChannel implements Channel {
 
   #listenTo(socket: Socket): void {
     paceResets(socket);
-    socket.on('end', () => paceHangUp(() => this.#finished(socket)));
+    socket.on('end', () => {
+      if (this.#owns(socket)) paceHangUp(() => this.#finished(socket));
+    });
     socket.on('error', (error) => {
       this.#failure = error;
       socket.destroy(); // an error of TLS leaves it open

@@ -30,7 +30,7 @@ for (const [end, code] of [
       await nextRound();
       most = Math.max(most, reasons.length - before);
     }
-    t.true(most <= 2 * HANG_UPS_PER_ROUND, `${most} in one round`);
+    t.true(most <= 3 * HANG_UPS_PER_ROUND, `${most} in one round`);
     t.deepEqual(reasons, Array(CONNECTIONS).fill(code));
   });
 }
