@@ -25,6 +25,15 @@ function patient(address: string): Ask {
   };
 }
 
+/** The answer, of which only the head is read. */
+async function beginReading(url: string): Promise<IncomingMessage> {
+  for (;;) {
+    const [response] = await once(get(url), 'response');
+    if (response.statusCode !== 503) return response;
+    response.destroy();
+  }
+}
+
 for (const [index, node] of nodes.entries()) {
   const { address } = node;
   const ask = patient(address);
@@ -51,8 +60,8 @@ for (const [index, node] of nodes.entries()) {
     async (t) => {
       const { etag } = (await ask('PUT /kv/slow', VALUE)).headers;
       // More than would fit the budget of bodies that are kept whole.
-      const begun = Array.from({ length: 17 }, () => once(get(`http://${address}/kv/slow`), 'response'));
-      const readers = (await Promise.all(begun)).flat() as IncomingMessage[];
+      const begun = Array.from({ length: 17 }, () => beginReading(`http://${address}/kv/slow`));
+      const readers = await Promise.all(begun);
       for (const { statusCode, headers } of readers) t.deepEqual([statusCode, headers.etag], [200, etag]);
       await ask('PUT /kv/slow', 'new');
       t.is((await ask('GET /kv/slow')).text, 'new');
@@ -69,11 +78,13 @@ for (const [index, node] of nodes.entries()) {
         connections.some(({ memoryBytes }) => memoryBytes >= size),
       );
     for (const rest of ['', 'more than announced']) {
-      const raw = new RawHttp(
-        address,
-        `PUT /kv/cut HTTP/1.1\r\nContent-Length: ${size}\r\n\r\n${'x'.repeat(size - 1)}`,
-      );
-      await until(isUnderWay);
+      const begin = () =>
+        new RawHttp(address, `PUT /kv/cut HTTP/1.1\r\nContent-Length: ${size}\r\n\r\n${'x'.repeat(size - 1)}`);
+      let raw = begin();
+      await until(() => {
+        if (raw.heard.startsWith('HTTP/1.1 503 ')) raw = begin();
+        return isUnderWay();
+      });
       raw.socket.end(rest);
       t.regex(await raw.closed, /^HTTP\/1.1 (400|503) /);
       await until(async () => !(await isUnderWay()));

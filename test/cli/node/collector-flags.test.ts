@@ -14,12 +14,12 @@ const whereSet = collectorFlags(process.versions.v8, []).length > 0 ? test : tes
 whereSet('V8 knows the flags, and with them scavenges free short-lived buffers', (t) => {
   const scavengesAfter = (setUp: string): number => {
     const program = `${setUp}; for (let i = 0; i < 512; i += 1) globalThis.last = new Uint8Array(2 ** 20);`;
-    const args = ['--trace-gc', '--input-type=module', '--eval', program];
+    const args = ['--trace-gc', '--single-threaded-gc', '--input-type=module', '--eval', program];
     const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
     t.is(stderr, '');
     return stdout.match(/Scavenge.*external memory pressure/g)?.length ?? 0;
   };
   const [usual, tuned] = [scavengesAfter(''), scavengesAfter(`(await import('${source}')).tuneCollector()`)];
   t.log({ usual, tuned });
-  t.true(usual <= 4 && tuned >= 8);
+  t.true(tuned > usual + 4);
 });

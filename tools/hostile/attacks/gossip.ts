@@ -27,6 +27,10 @@ function forged(random: Prng): Buffer {
 
 async function mustAllTakeWrite({ nodes, tally }: AttackContext): Promise<void> {
   await using kv = await connect(nodes, { connectTimeoutMs: patience.hangMs, timeoutMs: patience.hangMs });
+  // A quorum call is refused at once while a node that stood still counts as dead.
+  const living = async (): Promise<number> => (await kv.vine.members()).filter(({ state }) => state === 'alive').length;
+  const untilMs = performance.now() + patience.hangMs;
+  while ((await living()) < nodes.length && performance.now() < untilMs) await pause(100);
   const all = { n: nodes.length, w: nodes.length, timeoutMs: patience.hangMs };
   await kv.vine.set('hostile', tally.attempts, all);
 }
