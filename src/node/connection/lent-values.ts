@@ -47,9 +47,9 @@ export class LentValues {
     let bytes = 0;
     for (const [loan, ageMs] of [...this.#loans].reverse()) {
       this.#loans.set(loan, ageMs + LOOK_MS);
-      if (ageMs < GRACE_MS || kept.has(loan.value) || loan.isStored()) continue;
+      if (kept.has(loan.value) || loan.isStored()) continue;
       bytes += loan.value.length;
-      if (bytes > this.#bytesMax) loan.cutOff();
+      if (bytes > this.#bytesMax && ageMs >= GRACE_MS) loan.cutOff();
       else kept.add(loan.value);
     }
     this.#watch();
