@@ -80,17 +80,15 @@ async function start(asked: CheckedNodeOptions, log: Log, tls: NodeTls | null): 
   const early: { node: Node | null; http: NodeHttp | null; gossip?: NodeGossip | null } = { node: null, http: null };
   const files = openFiles();
   const checked = { ...asked, settings: { ...asked.settings, connectionsFit: fitting(files, asked.settings) } };
-  const turnedAway = (from: string): void =>
-    early.node?.loginRefused(
-      from,
-      'KV_OVERLOADED',
-      'this node has as many connections as it may open files for (ulimit -n)',
-    );
   const acceptor = await listen(
     checked.listen,
     (channel) => (early.node as Node).accept(channel),
     (socket, facts) => (early.http as NodeHttp).accept(socket, facts),
-    { connectionsMax: files.connectionsMax, turnedAway },
+    {
+      connectionsMax: files.connectionsMax,
+      turnedAway: (from) => early.node?.turnedAway(from),
+      makeRoom: () => early.node?.connections.pushOutStranger() ?? null,
+    },
     tls?.server,
     (channel) => early.gossip?.accept(channel) ?? null,
   );

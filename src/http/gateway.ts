@@ -58,11 +58,8 @@ export class Gateway {
     const { connection } = exchange;
     // A caller that has left gets no status.
     if (!connection.isOver) this.#node.requestStats.httpFailed(statusOf(error));
-    if (!isLoggedIn) {
-      connection.isLast = true;
-      // A bad certificate was noted when the connection was handed over.
-      if (!connection.facts.tlsFault) this.#node.loginRefused(connection.remoteAddress, error.code, error.message);
-    }
+    if (!isLoggedIn) connection.isLast = true;
+    if (!isLoggedIn && isWorthLogging(exchange, error)) this.#node.refusedOverHttp(connection.remoteAddress, error);
     answerError(exchange, error);
   }
 
@@ -86,6 +83,12 @@ export class Gateway {
   close(): Promise<void> {
     return this.#clients.close();
   }
+}
+
+/** Browsers and wget ask without credentials first. A bad certificate was logged when the connection was handed over. */
+function isWorthLogging({ headers, connection: { facts } }: HttpExchange, { code }: KeyvalError): boolean {
+  const hasCredentials = headers.authorization !== undefined || facts.certificateName !== null;
+  return !facts.tlsFault && (hasCredentials || code !== 'KV_UNAUTHORIZED');
 }
 
 function refuseMethod(exchange: HttpExchange, methods: Methods, path: string): void {

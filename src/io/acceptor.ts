@@ -21,6 +21,8 @@ export interface Acceptor {
 export interface Crowd {
   readonly connectionsMax: number;
   readonly turnedAway: (from: string) => void;
+  /** The last place was taken: closes a connection that can be spared, and gives its address. Else silent callers would lock all out. */
+  readonly makeRoom: () => string | null;
 }
 
 /**
@@ -41,14 +43,21 @@ export function listen(
     );
     // It may come again later, for one connection that could not be accepted: that must end nobody.
     server.on('error', (error: NodeJS.ErrnoException) => reject(explain(error, address)));
-    if (crowd !== null && Number.isFinite(crowd.connectionsMax)) {
-      server.maxConnections = crowd.connectionsMax;
-      server.on('drop', (dropped) => crowd.turnedAway(`${dropped?.remoteAddress ?? '?'}:${dropped?.remotePort ?? 0}`));
-    }
+    if (crowd !== null && Number.isFinite(crowd.connectionsMax)) bound(server, crowd);
     server.listen({ host: address.host, port: address.port, backlog: BACKLOG }, () =>
       resolve(running(server, address)),
     );
   });
+}
+
+function bound(server: Server, crowd: Crowd): void {
+  server.maxConnections = crowd.connectionsMax;
+  server.on('drop', (dropped) => crowd.turnedAway(`${dropped?.remoteAddress ?? '?'}:${dropped?.remotePort ?? 0}`));
+  const counted = (_: unknown, count: number): void => {
+    const from = count >= crowd.connectionsMax ? crowd.makeRoom() : null;
+    if (from !== null) crowd.turnedAway(from);
+  };
+  server.on('connection', () => server.getConnections(counted));
 }
 
 /** Whether this machine could listen there, on some port. Nobody who connects meanwhile is answered. */

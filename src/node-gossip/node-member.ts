@@ -9,7 +9,6 @@ import type { GossipListener, GossipPorts } from '../gossip/ports.ts';
 import type { Connection } from '../node/connection/connection.ts';
 import type { NodeContext } from '../node/context.ts';
 import type { GossipService } from '../node/requests/gossip-service.ts';
-import { strangersFit } from '../protocol/limits.ts';
 import type { GossipFacts } from '../protocol/node-facts.ts';
 import type { MemberMap } from '../vine/member/member-map.ts';
 import { VineServer } from './vine-server.ts';
@@ -48,7 +47,7 @@ export class NodeMember implements GossipService {
 
   /** V10: after a forced recovery the node is a member of another gossip, to which it brings its values. */
   #begin(cluster: string, addresses: readonly string[]): void {
-    const { address: name, secret, connectionsFit } = this.#context.settings;
+    const { address: name, secret, connectionsFit = Number.POSITIVE_INFINITY } = this.#context.settings;
     const values = [...(this.#gossip?.values() ?? [])];
     this.#gossip?.stop();
     const settings = {
@@ -56,7 +55,7 @@ export class NodeMember implements GossipService {
       cluster,
       secret: secret && bareSecret(secret),
       addresses,
-      strangersMax: strangersFit(STRANGERS_MAX, connectionsFit),
+      strangersMax: Math.min(STRANGERS_MAX, Math.ceil(connectionsFit / 8)),
     };
     const gossip = new Gossip(settings, this.#ports(), both(this.#map, this.#server));
     this.#gossip = gossip;

@@ -6,7 +6,7 @@
 import type { Channel, ChannelHandler, TimerHandle } from '../base/ports.ts';
 import type { ClusterMap } from '../cluster/cluster-map.ts';
 import type { Command } from '../cluster/commands.ts';
-import type { Code, KeyvalError } from '../errors.ts';
+import type { KeyvalError } from '../errors.ts';
 import type { FrameWriter } from '../protocol/frame-writer.ts';
 import { INCARNATION_BYTES } from '../protocol/hello-codec.ts';
 import { LOGIN_TIMEOUT_MS } from '../protocol/limits.ts';
@@ -174,9 +174,13 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     return connection;
   }
 
-  /** Logs and counts a caller that was refused by the acceptor or over HTTP. */
-  loginRefused(from: string, code: Code, message: string): void {
-    this.#login.refusedElsewhere(from, code, message);
+  /** It was not accepted, or had to make room, because there are too many. */
+  turnedAway(from: string): void {
+    this.#login.turnedAway(from);
+  }
+
+  refusedOverHttp(from: string, { code, message }: KeyvalError): void {
+    this.#login.overHttp.refused(from, code, message);
   }
 
   get refusedLogins(): number {

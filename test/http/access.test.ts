@@ -106,7 +106,7 @@ test.serial('a download ends when its user is removed', async (t) => {
 });
 
 test.serial('refused logins and rights are counted, over HTTP and frames', async (t) => {
-  const { address, anna, nobody } = await guarded(t);
+  const { address, anna, ask, nobody } = await guarded(t);
   await nobody('GET /kv/app/');
   await anna('GET /kv/other');
   const login = { user: 'anna', password: PASSWORD, connectTimeoutMs: 30_000, timeoutMs: 30_000 };
@@ -121,6 +121,8 @@ test.serial('refused logins and rights are counted, over HTTP and frames', async
     'keyval_request_errors_total{code="KV_FORBIDDEN"}',
   ])
     t.true(lines.includes(`${series} 1`), series);
+  await ask('GET /kv/app/');
+  t.regex((await anna('GET /metrics')).text, /^keyval_logins_refused_total 1$/m, 'no credentials, no login');
 });
 
 test('an open node serves loopback alone, whatever others send; a login is remembered for its connection', async (t) => {

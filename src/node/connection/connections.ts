@@ -4,7 +4,6 @@
  */
 
 import type { Channel } from '../../base/ports.ts';
-import { strangersFit } from '../../protocol/limits.ts';
 import type { ConnectionFacts } from '../../protocol/node-facts.ts';
 import type { User } from '../access/user.ts';
 import type { NodeContext } from '../context.ts';
@@ -39,7 +38,6 @@ export class Connections {
   /** In the order in which they came. */
   readonly #strangers: Map<number, Connection> = new Map();
   readonly #share: FairShare;
-  readonly #strangersMax: number;
   readonly #touch: () => number;
   readonly #clients: ClientCount = new ClientCount();
   #clientConnections = 0;
@@ -52,7 +50,6 @@ export class Connections {
     this.#context = context;
     this.#uploads = uploads;
     this.lentValues = new LentValues(context.ports.timers);
-    this.#strangersMax = strangersFit(STRANGERS_MAX, context.settings.connectionsFit);
     this.#touch = (): number => context.touch();
     this.#share = new FairShare((run) => context.ports.timers.atTurnEnd(run), isCongested);
   }
@@ -112,15 +109,17 @@ export class Connections {
     if (this.#crowded) connection.pauseBytes = PAUSE_BYTES_CROWDED;
     this.#all.set(connection.id, connection);
     this.#strangers.set(connection.id, connection);
-    if (this.#strangers.size > this.#strangersMax) this.#pushOutOldest();
+    if (this.#strangers.size > STRANGERS_MAX) this.pushOutStranger();
     return connection;
   }
 
-  #pushOutOldest(): void {
-    for (const [id, oldest] of this.#strangers) {
-      this.#strangers.delete(id);
-      return oldest.destroy();
-    }
+  /** Closes the oldest connection without a login, unless it is the only one. Gives its address, or null. */
+  pushOutStranger(): string | null {
+    const [oldest, next] = this.#strangers.values();
+    if (oldest === undefined || next === undefined) return null;
+    this.#strangers.delete(oldest.id);
+    oldest.destroy();
+    return oldest.channel.remoteAddress;
   }
 
   /** It is a client from now on. */

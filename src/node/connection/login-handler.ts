@@ -51,6 +51,7 @@ export class LoginHandler implements FrameHandler {
   /** Apart, so that strangers cannot hide what the log says of those who have proven the secret. */
   readonly #strangers: RefusalLog;
   readonly #proven: RefusalLog;
+  readonly overHttp: RefusalLog;
 
   /** Clients go on to `requests`, other nodes to `links`. */
   constructor(
@@ -66,12 +67,14 @@ export class LoginHandler implements FrameHandler {
     this.#guesses = new SecretGuesses(context.ports.clock);
     this.#strangers = new RefusalLog(context.log, context.nowMs);
     this.#proven = new RefusalLog(context.log, context.nowMs);
+    this.overHttp = new RefusalLog(context.log, context.nowMs);
   }
 
   /** To be called now and then. */
   tick(): void {
     this.#strangers.tick(this.#context.nowMs);
     this.#proven.tick(this.#context.nowMs);
+    this.overHttp.tick(this.#context.nowMs);
   }
 
   frame(connection: Connection): void {
@@ -194,12 +197,17 @@ export class LoginHandler implements FrameHandler {
     (isProven ? this.#proven : this.#strangers).refused(connection.channel.remoteAddress, code, message);
   }
 
-  refusedElsewhere(from: string, code: Code, message: string): void {
-    this.#strangers.refused(from, code, message);
+  /** Nobody has heard it: there were too many connections. */
+  turnedAway(from: string): void {
+    this.#strangers.refused(
+      from,
+      'KV_OVERLOADED',
+      'this node has as many connections as it may open files for (ulimit -n)',
+    );
   }
 
   get refusals(): number {
-    return this.#strangers.total + this.#proven.total;
+    return this.#strangers.total + this.#proven.total + this.overHttp.total;
   }
 
   /** The login has taken too long. */
