@@ -1,5 +1,4 @@
 /** GET and HEAD of a key. A large value is fetched only once it is known to be wanted, and not to be here. */
-
 import type { Outline } from '../client/connection/answers.ts';
 import { nameOf } from '../client/input/naming.ts';
 import { StreamedRead } from '../client/requests/streamed-read.ts';

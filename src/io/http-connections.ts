@@ -1,5 +1,4 @@
 /** The HTTP connections of a node: how many there may be, and how long each may take for what. */
-
 import type { Socket } from 'node:net';
 import { formatAddress } from '../base/address.ts';
 import { type Code, KeyvalError } from '../errors.ts';

@@ -1,5 +1,4 @@
 /** A node as a member of the gossip. It follows the cluster map, and the node follows nothing of it (V1). */
-
 import type { Channel, ChannelHandler } from '../base/ports.ts';
 import { bareSecret } from '../base/secret.ts';
 import { GOSSIP_VERSION } from '../base/versions.ts';

@@ -1,5 +1,4 @@
 /** One run: nodes, honest clients and the watch beside them, then one attack after the other, each judged by itself. */
-
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,5 +1,4 @@
 /** `keyval tls init|issue FOLDER`: an authority and certificates for a first cluster. It asks no node. */
-
 import { parseAddress } from '../../base/address.ts';
 import { ExitCode } from '../../errors.ts';
 import { AUTHORITY_DAYS, CertificateAuthority, type Issued } from '../../io/certificate-authority.ts';

@@ -1,5 +1,4 @@
 /** What listeners of `kv.vine` hear: changes by long polls, members by comparing lists. Both go on at any other node. */
-
 import type { Timers } from '../../base/ports.ts';
 import type { KeyvalError } from '../../errors.ts';
 import type { MemberInfo } from '../../gossip/ports.ts';

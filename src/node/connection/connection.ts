@@ -3,7 +3,6 @@
  * done for it in one turn is bounded (fair-share.ts). A connection whose replies pile up is not read any further until
  * they have left; one that never reads them is dropped.
  */
-
 import type { NumberSet } from '../../base/number-set.ts';
 import type { Channel, ChannelHandler, TimerHandle } from '../../base/ports.ts';
 import type { Turn } from '../../base/turn.ts';

@@ -2,7 +2,6 @@
  * All connections of a node: those that have not logged in, clients, and links to other nodes. Bounds what they may hold
  * together, and drops those that keep others waiting.
  */
-
 import type { Channel } from '../../base/ports.ts';
 import type { ConnectionFacts } from '../../protocol/node-facts.ts';
 import type { User } from '../access/user.ts';

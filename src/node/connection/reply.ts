@@ -1,5 +1,4 @@
 /** Replies that several parts of a node write. A reply to a connection that has gone is dropped. */
-
 import { writeU32, writeU48 } from '../../base/bytes.ts';
 import { type Code, codes } from '../../errors.ts';
 import * as codec from '../../protocol/client-codec.ts';

@@ -3,7 +3,6 @@
  * through here, also those inside a batch, before it is served, parked or forwarded; an opcode that is not listed does not
  * pass. Connections of those who know the secret have no gate.
  */
-
 import { hexOf } from '../../base/bytes.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import { EXPORT_PREFIX, HASH_KEY } from '../../protocol/export-codec.ts';

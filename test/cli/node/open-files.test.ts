@@ -1,5 +1,4 @@
 /** A node that may open few files: it says so, and more clients than that end nothing. */
-
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
