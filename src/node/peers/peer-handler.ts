@@ -9,6 +9,7 @@ import { OWNER_BYTES } from '../../protocol/hello-codec.ts';
 import * as op from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
+import { FollowerState } from '../../replication/follower.ts';
 import { type Connection, type FrameHandler, NOBODY } from '../connection/connection.ts';
 import type { NodeContext } from '../context.ts';
 import type { DataPlane } from '../data-plane.ts';
@@ -191,6 +192,8 @@ export class PeerHandler implements FrameHandler {
     const epoch = readU32(buffer, at + codec.ACK_EPOCH);
     const operation = readI32(buffer, at + codec.ACK_OPERATION);
     if (!partition.primary.hasAppended(epoch, operation)) return false;
+    // R13: it was left out when the commit point was told, and no further entry may come to tell it.
+    if (follower.state !== FollowerState.following) partition.commitTold = 0;
     if (buffer[at + codec.ACK_STATUS] === codec.AckStatus.held) partition.acknowledged(follower, epoch, operation);
     else if (buffer[at + codec.ACK_STATUS] === codec.AckStatus.mismatch) {
       // What it has of this epoch came from here: so has everything before.
