@@ -3,6 +3,8 @@ import { setTimeout } from 'node:timers/promises';
 import type { Client } from '../../src/index.ts';
 
 const LOOPS = 1024;
+/** A store that lags for so long after the last write is stuck. */
+const STORED_MS_MAX = 180_000;
 
 export function keyOf(index: number): string {
   return `key:${String(index).padStart(12, '0')}`;
@@ -28,11 +30,12 @@ export async function fill(kv: Client, keys: number): Promise<void> {
 
 /** Resolves when no store lags. A lag shows with the next tick of a node. */
 export async function untilStored(kv: Client): Promise<void> {
-  for (;;) {
+  for (const untilMs = performance.now() + STORED_MS_MAX; performance.now() < untilMs; ) {
     await setTimeout(250);
     const { nodes } = await kv.status();
     const down = nodes.find(({ state }) => state === 'down');
     if (down !== undefined) throw new Error(`node ${down.endpoint} is down`);
     if (nodes.every((node) => node.state === 'up' && !node.store?.lagMs && !node.store?.backupLagMs)) return;
   }
+  throw new Error(`a store still lags ${STORED_MS_MAX / 1000} s after the last write`);
 }
