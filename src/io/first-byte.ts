@@ -59,7 +59,7 @@ function sort(first: Buffer, socket: Socket, channel: SocketChannel, protocols: 
     channel.release();
     onHttp(unread(socket, first), { isTls, certificateName, isPlainRefused, ...(tlsFault && { tlsFault }) });
   } else if (onGossip !== null && first[0] === GOSSIP_FIRST_BYTE) {
-    if (isPlainRefused) channel.tlsFault = TLS_ONLY;
+    channel.tlsFault = isPlainRefused ? TLS_ONLY : tlsFault;
     toGossip(first, socket, channel, channel.tlsFault === null ? onGossip(channel) : null);
   } else {
     if (beginsTls) channel.tlsFault = NO_TLS;
