@@ -12,3 +12,5 @@ export const STORE_VERSION = 4;
 export const COPIES_VERSION = 4;
 /** Nodes gossip, and answer VINE. */
 export const GOSSIP_VERSION = 4;
+/** The cluster keeps its guarantees across restarts: restored disks, orderly stops, downtime and nodes without a store. */
+export const RECOVERY_VERSION = 5;

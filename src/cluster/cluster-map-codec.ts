@@ -4,7 +4,7 @@
  * which on it is written, and adds fields at the end of settings, members, partitions and the whole.
  */
 
-import { HEALING_VERSION, STORE_VERSION } from '../base/versions.ts';
+import { HEALING_VERSION, RECOVERY_VERSION, STORE_VERSION } from '../base/versions.ts';
 import {
   type ClusterMap,
   type LostPartition,
@@ -40,7 +40,7 @@ import { itemsOfStore, readStore } from './store-codec.ts';
 export { decodeCommand, encodeCommand } from './command-codec.ts';
 
 const FORMAT_OLDEST = 1;
-const FORMAT: number = STORE_VERSION;
+const FORMAT: number = RECOVERY_VERSION;
 const LIST_MAX: number = SLOT_MAX;
 
 export function encodeMap(clusterMap: ClusterMap): Uint8Array {

@@ -4,7 +4,7 @@
  * Version of the protocol this code speaks, and the oldest it still understands. It counts what nodes must share as well:
  * frames, entries of partitions, commands and layout of the cluster map (settings.clusterVersion).
  */
-export const PROTOCOL_VERSION = 4;
+export const PROTOCOL_VERSION = 5;
 export const PROTOCOL_VERSION_OLDEST = 1;
 
 /** Bytes before the body: length u32, opcode u32, message id u32. */
