@@ -15,6 +15,7 @@ import { checkNodeOptions } from '../src/node-options.ts';
 import { Certificates } from '../tools/certificates.ts';
 import { codeIn } from '../tools/hostile/wire.ts';
 import { freePort } from '../tools/start/addresses.ts';
+import { needs } from './helpers/needs.ts';
 import { readyNode } from './helpers/node.ts';
 import { PASSWORD, rawUser, usersText } from './helpers/users.ts';
 
@@ -64,7 +65,7 @@ test.serial('where TLS is required and there is no secret, gossip goes without U
   t.false(factsOf(one).udp);
 });
 
-test.serial('a certificate need not name the IP address at which gossip calls', async (t) => {
+needs('openssl').serial('a certificate need not name the IP address at which gossip calls', async (t) => {
   const [tlsKey, tlsCert] = [join(certificates.folder, 'named.key'), join(certificates.folder, 'named.pem')];
   const request = 'req -x509 -newkey ed25519 -nodes -subj /CN=node -addext subjectAltName=DNS:localhost';
   execFileSync('openssl', [...request.split(' '), '-keyout', tlsKey, '-out', tlsCert], { stdio: 'ignore' });

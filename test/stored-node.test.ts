@@ -8,6 +8,7 @@ import test, { type ExecutionContext } from 'ava';
 import type { Client, NodeOptions, RunningNode } from '../src/index.ts';
 import type { StoreFacts } from '../src/protocol/node-facts.ts';
 import { PostgresServer, queryPostgres } from '../tools/postgres.ts';
+import { needs } from './helpers/needs.ts';
 import { startedNode } from './helpers/node.ts';
 import { folderFor } from './helpers/notes.ts';
 import { keyval } from './helpers/processes.ts';
@@ -103,7 +104,7 @@ test("another cluster's store stops the node, which says how to adopt it", async
   t.is(await run((kv) => kv.get('key')), 'value');
 });
 
-test('status names refused keys only to users that may read every key', async (t) => {
+needs('postgres')('status names refused keys only to users that may read every key', async (t) => {
   await using postgres = await PostgresServer.create({ syncs: false });
   const [store, users] = [postgres.url(), join(folderFor(t), 'users.json')];
   writeFileSync(
@@ -130,7 +131,7 @@ test('status names refused keys only to users that may read every key', async (t
   });
 });
 
-test('PostgreSQL refuses a row, goes away, and comes back without its rows', async (t) => {
+needs('postgres')('PostgreSQL refuses a row, goes away, and comes back without its rows', async (t) => {
   await using postgres = await PostgresServer.create({ syncs: false });
   const store = postgres.url();
   const stored = async () =>

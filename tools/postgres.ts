@@ -1,14 +1,14 @@
 /** A PostgreSQL server of the machine's installation, for tests and benchmarks: in a temporary folder, on a free loopback port. */
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { chownSync, existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { chownSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import pg from 'pg';
+import { postgresProgram } from './postgres-program.ts';
 
-const DEBIAN_FOLDER = '/usr/lib/postgresql';
 /** The server refuses to run as root; then it runs as nobody. */
 const account = process.getuid?.() === 0 ? { uid: 65534, gid: 65534 } : null;
 
@@ -46,13 +46,13 @@ export class PostgresServer implements AsyncDisposable {
     writeFileSync(join(cwd, 'password'), this.password);
     if (account !== null) for (const path of [cwd, join(cwd, 'password')]) chownSync(path, account.uid, account.gid);
     const args = '-D data -U keyval --pwfile password -A scram-sha-256 -E UTF8 --no-locale --no-sync'.split(' ');
-    await promisify(execFile)(programOf('initdb'), args, { cwd, ...account });
+    await promisify(execFile)(postgresProgram('initdb'), args, { cwd, ...account });
   }
 
   /** Again after `stop`, with the same port and data. */
   async start(): Promise<void> {
     const args = ['-D', 'data', '-h', '127.0.0.1', '-p', String(this.port), '-k', '', '-c', `fsync=${this.#syncs}`];
-    const child = spawn(programOf('postgres'), args, {
+    const child = spawn(postgresProgram('postgres'), args, {
       cwd: this.#folder,
       stdio: ['ignore', 'ignore', 'pipe'],
       ...account,
@@ -112,15 +112,6 @@ export async function queryPostgres(url: string, text: string): Promise<Record<s
   } finally {
     await client.end();
   }
-}
-
-/** Debian's newest, or else the one on the path. */
-function programOf(name: string): string {
-  const versions = existsSync(DEBIAN_FOLDER) ? readdirSync(DEBIAN_FOLDER) : [];
-  const paths = versions
-    .sort((one, other) => Number(other) - Number(one))
-    .map((one) => join(DEBIAN_FOLDER, one, 'bin', name));
-  return paths.find((path) => existsSync(path)) ?? name;
 }
 
 async function freePort(): Promise<number> {

@@ -1,5 +1,5 @@
 /** `keyval completion`: bash runs its script; those of the other shells hold every command and option. */
-import { execFile, execFileSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -13,17 +13,9 @@ import { sharedOptions } from '../../src/cli/shared/client-configuration.ts';
 import type { Command } from '../../src/cli/shared/command.ts';
 import { flag, valued } from '../../src/cli/shared/command-line.ts';
 import { KeyvalError } from '../../src/index.ts';
+import { needs } from '../helpers/needs.ts';
 
 const run = promisify(execFile);
-
-function isInstalled(shell: string): boolean {
-  try {
-    execFileSync('sh', ['-c', `command -v ${shell}`], { stdio: 'ignore' });
-    return true;
-  } catch {
-    return false;
-  }
-}
 
 /** Beside the real ones, a command that has all that a command can have. */
 const everything: Command = {
@@ -107,14 +99,14 @@ const bashCases: readonly (readonly [string, readonly string[]])[] = [
   ['keyval-node ', []],
 ];
 
-(isInstalled('bash') ? test : test.skip)('bash offers what can stand there', async (t) => {
+needs('bash')('bash offers what can stand there', async (t) => {
   const found = await offered(bashCases.map(([line]) => line.split(' ')));
   for (const [index, [line, expected]] of bashCases.entries()) {
     t.deepEqual(found[index]?.sort(), [...expected].sort(), line);
   }
 });
 
-(isInstalled('bash') ? test : test.skip)('bash: behind -- of lock stand commands', async (t) => {
+needs('bash')('bash: behind -- of lock stand commands', async (t) => {
   const [found = []] = await offered([['keyval', 'lock', 'k', '--', 'ech']]);
   t.true(found.includes('echo'));
 });
@@ -132,7 +124,7 @@ for (const [shell, check] of [
       t.regex(all, new RegExp(`${shell === 'fish' ? '-l ' : '--'}${name}\\b`), name);
   });
 
-  (isInstalled(shell) ? test : test.skip)(`${shell} takes the script`, async (t) => {
+  needs(shell)(`${shell} takes the script`, async (t) => {
     const folder = mkdtempSync(join(tmpdir(), 'keyval-'));
     t.teardown(() => rmSync(folder, { recursive: true }));
     writeFileSync(join(folder, 'script'), all);

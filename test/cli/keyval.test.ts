@@ -6,6 +6,7 @@ import test, { type ExecutionContext } from 'ava';
 import { commandNames } from '../../src/cli/command-list.ts';
 import { program } from '../../src/cli/program.ts';
 import { KeyvalError, version } from '../../src/index.ts';
+import { needs } from '../helpers/needs.ts';
 import { readyNode, startedNode } from '../helpers/node.ts';
 import { type Ended, keyval } from '../helpers/processes.ts';
 import { secretFile } from '../helpers/secret-file.ts';
@@ -60,7 +61,7 @@ async function onTerminal(address: string, ...args: string[]): Promise<string> {
   return stdout.replaceAll('\r\n', '\n');
 }
 
-test.serial('on a terminal put says that it is done, and tables fit it', async (t) => {
+needs('linux', 'script').serial('on a terminal put says that it is done, and tables fit it', async (t) => {
   const node = await readyNode(t);
   t.regex(await onTerminal(node.address, 'put', 'k', 'v'), /^OK, revision \d+\n$/);
   const status = await onTerminal(node.address, 'status');

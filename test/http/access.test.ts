@@ -13,6 +13,7 @@ import type { HttpExchange } from '../../src/io/http-exchange.ts';
 import { type Access, SUPERUSER } from '../../src/node/access/access.ts';
 import { Certificates } from '../../tools/certificates.ts';
 import { httpOf, until } from '../helpers/http.ts';
+import { needs } from '../helpers/needs.ts';
 import { readyNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';
 import { PASSWORD, usersText } from '../helpers/users.ts';
@@ -34,7 +35,7 @@ async function guarded(t: ExecutionContext, options: NodeOptions = {}) {
   return { address, users, anna: as('anna'), ben: as('ben'), nobody: as('nobody'), ask: httpOf(address, { agent }) };
 }
 
-test.serial('curl puts, gets, lists and locks over HTTPS with a user, as docs/http.md shows it', async (t) => {
+needs('curl').serial('curl puts, gets, lists and locks over HTTPS with a user, as docs/http.md shows it', async (t) => {
   using certificates = new Certificates();
   const { address, anna, ask } = await guarded(t, certificates.options);
   const page = readFileSync(new URL('../../docs/http.md', import.meta.url), 'utf8');

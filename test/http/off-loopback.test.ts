@@ -1,9 +1,10 @@
 /** Real callers whose address is not of loopback, in a network namespace of their own. */
-import { execFile, spawnSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import test from 'ava';
+import { PATH_WITH_SBIN } from '../../tools/test/requirements.ts';
+import { needs } from '../helpers/needs.ts';
 import { folderFor } from '../helpers/notes.ts';
 import { usersText } from '../helpers/users.ts';
 
@@ -21,13 +22,13 @@ const OTHERS = [
   'GET /openapi.json',
 ];
 
-const withNamespaces = spawnSync('unshare', [...INSIDE, 'true']).status === 0 ? test : test.skip;
-
-withNamespaces('without a user nothing but the probes answers off loopback', async (t) => {
+needs('ip', 'user-namespaces')('without a user nothing but the probes answers off loopback', async (t) => {
   const users = join(folderFor(t), 'users.json');
   writeFileSync(users, usersText([{ name: 'anna', read: [''], write: [''], lock: [''] }]));
   const program = [process.execPath, join(import.meta.dirname, 'support/off-loopback.ts')];
-  const { stdout } = await promisify(execFile)('unshare', [...INSIDE, ...program, HOST, users, ...PROBES, ...OTHERS]);
+  const { stdout } = await promisify(execFile)('unshare', [...INSIDE, ...program, HOST, users, ...PROBES, ...OTHERS], {
+    env: { ...process.env, PATH: PATH_WITH_SBIN },
+  });
   const [served, refused] = [200, 401].map((status) => [...PROBES.map(() => 200), ...OTHERS.map(() => status)]);
   t.deepEqual(JSON.parse(stdout), {
     open: { stranger: refused, user: refused, loopback: served },

@@ -10,6 +10,7 @@ import type { Issued } from '../../src/io/certificate-authority.ts';
 import { tcpTransportOf } from '../../src/io/tcp-transport.ts';
 import { TlsServer } from '../../src/io/tls-server.ts';
 import { Certificates } from '../../tools/certificates.ts';
+import { needs } from '../helpers/needs.ts';
 
 const own = new Certificates();
 const { authority } = own;
@@ -48,14 +49,17 @@ test('an expired certificate and one of another authority are refused', async (t
   await t.throwsAsync(call(expired), refusal(/has expired/));
 });
 
-test("a client's certificate passes for no node, even with a host's name and no stated purpose", async (t) => {
-  const host = 'localhost';
-  const issued = authority.client(host, 1);
-  await t.throwsAsync(call(issued, { host }), refusal(/another purpose/));
-  const cert = join(own.folder, 'bare.pem');
-  execFileSync('openssl', ['req', '-new', '-x509', '-key', issued.key, '-subj', `/CN=${host}`, '-out', cert]);
-  await t.throwsAsync(call({ ...issued, cert }, { host }, cert), refusal(/is not for localhost/));
-});
+needs('openssl')(
+  "a client's certificate passes for no node, even with a host's name and no stated purpose",
+  async (t) => {
+    const host = 'localhost';
+    const issued = authority.client(host, 1);
+    await t.throwsAsync(call(issued, { host }), refusal(/another purpose/));
+    const cert = join(own.folder, 'bare.pem');
+    execFileSync('openssl', ['req', '-new', '-x509', '-key', issued.key, '-subj', `/CN=${host}`, '-out', cert]);
+    await t.throwsAsync(call({ ...issued, cert }, { host }, cert), refusal(/is not for localhost/));
+  },
+);
 
 test('a handshake that is not answered ends with its time', async (t) => {
   const acceptor = await listen({ host: '127.0.0.1', port: 0 }, () => deaf);

@@ -1,18 +1,22 @@
 /** Real nodes with real stores, all killed under load. */
 import test from 'ava';
 import { crashes, faultOf } from '../../tools/durability/crashes.ts';
+import { needs } from '../helpers/needs.ts';
 
 for (const [store, mode] of [
   ['sqlite', 'behind'],
   ['sqlite', 'through'],
   ['postgres', 'through'],
 ] as const) {
-  test.serial(`${store}, ${mode}: what was promised is there after all nodes were killed`, async (t) => {
-    t.timeout(240_000);
-    const { rounds, faults } = await crashes({ store, mode, keys: 2000, rounds: 1, seconds: 0.8, port: 25_950 });
-    t.deepEqual(faults, []);
-    t.true(rounds.every(({ answered, lost }) => answered > 0 && (mode === 'behind' || lost === 0)));
-  });
+  (store === 'postgres' ? needs('postgres') : test).serial(
+    `${store}, ${mode}: what was promised is there after all nodes were killed`,
+    async (t) => {
+      t.timeout(240_000);
+      const { rounds, faults } = await crashes({ store, mode, keys: 2000, rounds: 1, seconds: 0.8, port: 25_950 });
+      t.deepEqual(faults, []);
+      t.true(rounds.every(({ answered, lost }) => answered > 0 && (mode === 'behind' || lost === 0)));
+    },
+  );
 }
 
 test('a lost write and a deleted key that is back are faults, unless they came after the promised moment', (t) => {

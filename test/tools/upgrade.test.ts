@@ -8,6 +8,7 @@ import { openDirectories } from '../../tools/upgrade/directories.ts';
 import { runPrograms } from '../../tools/upgrade/programs.ts';
 import { rollingUpgrade } from '../../tools/upgrade/rolling.ts';
 import { RELEASED_VERSION_2, type ReleasedVersion, released } from '../../tools/upgrade/versions.ts';
+import { needs } from '../helpers/needs.ts';
 
 const PORT = 28_900;
 let version: ReleasedVersion;
@@ -34,7 +35,7 @@ const holds = test.macro<[play: (place: Place) => Promise<Check[]>]>(async (t: E
   );
 });
 
-test.serial('a cluster is upgraded node by node under load, and one goes back', holds, (place) =>
+needs('git-history').serial('a cluster is upgraded node by node under load, and one goes back', holds, (place) =>
   rollingUpgrade(version, {
     ...place,
     port: PORT,
@@ -45,14 +46,14 @@ test.serial('a cluster is upgraded node by node under load, and one goes back', 
     seed: 1,
   }),
 );
-test.serial('state directories of the released version open', holds, (place) =>
+needs('git-history').serial('state directories of the released version open', holds, (place) =>
   openDirectories(version, {
     ...place,
     port: PORT + 10,
     only: ['kill -9 of all', 'a restart of one after the other, with a secret'],
   }),
 );
-test.serial(
+needs('git-history').serial(
   'H20: state directories of protocol version 2 open, also beside nodes of that version',
   holds,
   async (place) => {
@@ -64,11 +65,13 @@ test.serial(
     });
   },
 );
-test.serial('programs of the released version run, and clients and nodes of both go together', holds, (place) =>
-  runPrograms(version, { ...place, port: PORT + 20, all: false }),
+needs('git-history').serial(
+  'programs of the released version run, and clients and nodes of both go together',
+  holds,
+  (place) => runPrograms(version, { ...place, port: PORT + 20, all: false }),
 );
 
-test('a commit that is not there is told', async (t) => {
+needs('git-history')('a commit that is not there is told', async (t) => {
   await t.throwsAsync(released('0123456789abcdef'), {
     message: /commit 0123456789abcdef, is not in this repository: fetch/,
   });

@@ -1,11 +1,10 @@
 /** Three nodes with state directories and a store, that can be killed and started again. */
-import { execFile } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
+import { DatabaseSync } from 'node:sqlite';
 import { usage } from '../options.ts';
-import { PostgresServer } from '../postgres.ts';
+import { PostgresServer, queryPostgres } from '../postgres.ts';
 import { format, nextFreePort, planAddresses } from '../start/addresses.ts';
 import { NodeProcess } from '../start/node-process.ts';
 import { root } from '../start/serving-cluster.ts';
@@ -83,17 +82,17 @@ export class StoredCluster implements AsyncDisposable {
     return lines.filter((line) => line.includes(`"${event}"`)).map((line) => JSON.parse(line) as T);
   }
 
-  /** `key|value` of all rows, as psql reads them, or sqlite3 from the file of each node. */
-  rows(): Promise<string[][]> {
-    const lines = async (program: string, ...args: string[]): Promise<string[]> => {
-      const { stdout } = await promisify(execFile)(program, args, { maxBuffer: 2 ** 29 });
-      return stdout.split('\n').slice(0, -1);
-    };
-    const asText = "SELECT convert_from(key, 'UTF8'), convert_from(value, 'UTF8') FROM keyval_keys";
-    if (this.#postgres !== null) return Promise.all([lines('psql', '-XAtc', asText, this.#postgres.url())]);
-    return Promise.all(
-      this.endpoints.map((_, node) => lines('sqlite3', this.#fileOf(node), 'SELECT key, value FROM keyval_keys')),
-    );
+  /** Returns `key|value` of all rows, read with plain SQL: one list for PostgreSQL, or one per node's SQLite file. */
+  async rows(): Promise<string[][]> {
+    if (this.#postgres !== null) {
+      const query = "SELECT convert_from(key, 'UTF8') || '|' || convert_from(value, 'UTF8') AS line FROM keyval_keys";
+      return [(await queryPostgres(this.#postgres.url(), query)).map(({ line }) => `${line}`)];
+    }
+    return this.endpoints.map((_, node) => {
+      using database = new DatabaseSync(this.#fileOf(node), { readOnly: true, timeout: STOP_MS });
+      const rows = database.prepare("SELECT key || '|' || value AS line FROM keyval_keys").all();
+      return rows.map(({ line }) => `${line}`);
+    });
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

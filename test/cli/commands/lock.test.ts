@@ -5,6 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
 import { type Client, connect, type RunningNode, startNode } from '../../../src/index.ts';
+import { needs } from '../../helpers/needs.ts';
 import { startedNode } from '../../helpers/node.ts';
 import { type Ended, keyval, type Run, servingNode, startKeyval } from '../../helpers/processes.ts';
 
@@ -262,7 +263,7 @@ async function untilStopped(job: Run): Promise<void> {
   while (!(await execute('ps', ['-o', 'stat=', '-p', pid])).stdout.startsWith('T')) await delay(10);
 }
 
-test.serial(
+needs('ps').serial(
   'Ctrl-Z stops the command as well: it does not go on without the lock, which passes on meanwhile',
   async (t) => {
     const job = start(t, ['suspended', '--lease', '300'], ticking);
@@ -280,7 +281,7 @@ test.serial(
   },
 );
 
-test.serial('Ctrl-Z within the lease: the command goes on where it was', async (t) => {
+needs('ps').serial('Ctrl-Z within the lease: the command goes on where it was', async (t) => {
   const job = start(t, ['suspended for a moment', '--lease', '60s'], ticking);
   await job.printed(/tick/);
   job.child.kill('SIGTSTP');

@@ -7,6 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import ava, { type ExecutionContext } from 'ava';
 import pg from 'pg';
 import { PostgresServer, queryPostgres } from '../../../tools/postgres.ts';
+import { needs } from '../../helpers/needs.ts';
 import { A, B, C, compliance } from './support/compliance.ts';
 import {
   batchOf,
@@ -23,7 +24,7 @@ import {
   USER,
 } from './support/stores.ts';
 
-const test = ava.serial;
+const test = needs('postgres').serial;
 let server: PostgresServer;
 let schemas = 0;
 
@@ -55,7 +56,7 @@ async function untilWaiting(site: Site, count: number): Promise<void> {
   while ((await site.sql('SELECT pid FROM pg_locks WHERE NOT granted')).length < count) await sleep(20);
 }
 
-compliance(siteOf);
+compliance(siteOf, test);
 
 test('S9: nodes make the tables at the same time, and one cluster gets them', async (t) => {
   const site = await siteOf(t);

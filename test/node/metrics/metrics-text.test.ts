@@ -6,6 +6,7 @@ import { setTimeout } from 'node:timers/promises';
 import test from 'ava';
 import { connect, type RunningNode } from '../../../src/index.ts';
 import { Certificates } from '../../../tools/certificates.ts';
+import { needs } from '../../helpers/needs.ts';
 import { readyNode } from '../../helpers/node.ts';
 
 const ALERTS = 'examples/keyval-alerts.yml';
@@ -62,9 +63,7 @@ test('alert rules and the manual name only series that exist', async (t) => {
   for (const name of names) t.regex(text, new RegExp(`\\b${name}\\b`));
 });
 
-const withPromtool = spawnSync('promtool', ['--version']).error === undefined ? test : test.skip;
-
-withPromtool('promtool (Debian: prometheus) accepts the metrics and the alert rules', async (t) => {
+needs('promtool')('promtool accepts the metrics and the alert rules', async (t) => {
   const { text: input } = await scrape(await readyNode(t));
   for (const args of [['metrics'], ['rules', ALERTS]]) {
     const { status, stderr, error } = spawnSync('promtool', ['check', ...args], { encoding: 'utf8', input });

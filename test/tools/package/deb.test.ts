@@ -2,22 +2,20 @@
  * The life of the Debian package, from `npm run package` to its purge; each test goes on from the one before. It is installed
  * in a sandbox, which needs Debian and root.
  */
-import { execFile, spawnSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import test from 'ava';
 import { root } from '../../helpers/installed-package.ts';
+import { needs } from '../../helpers/needs.ts';
 import { openSandbox, type Sandbox } from './sandbox.ts';
 
 const UNIT = '/lib/systemd/system/keyval.service';
 const PATIENCE_MS = 300_000;
 const run = promisify(execFile);
-const succeeds = (script: string): boolean => spawnSync('sh', ['-c', script]).status === 0;
-const isDebian = succeeds('test -e /etc/debian_version');
-const canInstall = isDebian && succeeds('unshare --mount --net --pid --fork ip link set lo up');
-const testIf = (isPossible: boolean): typeof test.serial.skip => (isPossible ? test.serial : test.serial.skip);
+const SANDBOX = ['dpkg', 'root-namespaces', 'ip', 'pgrep'] as const;
 
 let packages = '';
 let firstPackage = '';
@@ -47,7 +45,7 @@ async function commandOfUnit(name: string): Promise<string> {
   return `setpriv ${user} --no-new-privs --bounding-set -all env ${setting('Environment')} ${setting(name)}`;
 }
 
-testIf(isDebian)('npm run package prints the path of the package', async (t) => {
+needs('dpkg').serial('npm run package prints the path of the package', async (t) => {
   t.timeout(PATIENCE_MS);
   packages = mkdtempSync(join(tmpdir(), 'keyval-packages-'));
   firstPackage = await build(1);
@@ -59,14 +57,14 @@ test.after.always('close the sandbox', async () => {
   if (packages !== '') rmSync(packages, { recursive: true });
 });
 
-testIf(isDebian && succeeds('command -v lintian'))('lintian finds no error and no warning', async (t) => {
+needs('dpkg', 'lintian').serial('lintian finds no error and no warning', async (t) => {
   t.timeout(PATIENCE_MS);
   // The packages of these tests are not compressed, to save time.
   const suppressed = '--suppress-tags=uses-no-compression-for-control-tarball,uses-no-compression-for-data-tarball';
   await t.notThrowsAsync(run('lintian', ['--allow-root', suppressed, '--fail-on', 'error,warning', firstPackage]));
 });
 
-testIf(canInstall)('dpkg installs it: private directories, the service enabled, pg at hand', async (t) => {
+needs(...SANDBOX).serial('dpkg installs it: private directories, the service enabled, pg at hand', async (t) => {
   sandbox = await openSandbox(packages);
   await allowServices(false);
   // The machine may have keyval itself, and indexing its manual pages takes long.
@@ -76,16 +74,15 @@ testIf(canInstall)('dpkg installs it: private directories, the service enabled, 
   t.is(await sh(`cd /usr/lib/keyval; ./node -e "import('pg').then((pg) => console.log(pg.Client.name))"`), 'Client');
 });
 
-testIf(canInstall && succeeds('command -v systemd-analyze'))(
-  'systemd-analyze accepts the unit and its hardening',
-  async (t) => {
-    t.is(await sh(`systemd-analyze verify ${UNIT} 2>&1`), '');
-    t.regex(await sh(`systemd-analyze security --offline=true --threshold=20 ${UNIT}`), /exposure level .* OK/);
-  },
-);
+needs(...SANDBOX, 'systemd-analyze').serial('systemd-analyze accepts the unit and its hardening', async (t) => {
+  t.is(await sh(`systemd-analyze verify ${UNIT} 2>&1`), '');
+  t.regex(await sh(`systemd-analyze security --offline=true --threshold=20 ${UNIT}`), /exposure level .* OK/);
+});
 
-testIf(canInstall)("the unit's commands start a node on loopback, which stores keys and ends with 0", async (t) => {
-  const listening = await sh(`
+needs(...SANDBOX).serial(
+  "the unit's commands start a node on loopback, which stores keys and ends with 0",
+  async (t) => {
+    const listening = await sh(`
     KEYVAL_WORKER_THREADS=1 ${await commandOfUnit('ExecStart')} >/tmp/log 2>&1 &
     MAINPID=$!
     trap 'cat /tmp/log >&2' EXIT
@@ -95,11 +92,12 @@ testIf(canInstall)("the unit's commands start a node on loopback, which stores k
     echo '{"key":"row","value":"imported"}' | keyval import - >&2
     kill $MAINPID
     wait $MAINPID`);
-  t.regex(listening, /^LISTEN .* 127\.0\.0\.1:6234 .*$/);
-  t.notRegex(await sh('cat /tmp/log'), /"level":"error"/);
-});
+    t.regex(listening, /^LISTEN .* 127\.0\.0\.1:6234 .*$/);
+    t.notRegex(await sh('cat /tmp/log'), /"level":"error"/);
+  },
+);
 
-testIf(canInstall)('the init script starts one node, however often it is asked to', async (t) => {
+needs(...SANDBOX).serial('the init script starts one node, however often it is asked to', async (t) => {
   const start = '/etc/init.d/keyval start >&2; cat /run/keyval.pid';
   const pid = await sh(start);
   t.is(await sh(start), pid);
@@ -107,7 +105,7 @@ testIf(canInstall)('the init script starts one node, however often it is asked t
   t.is(await sh('/etc/init.d/keyval status'), 'keyval is running');
 });
 
-testIf(canInstall)('an upgrade restarts the node, and keeps the key and the changed configuration', async (t) => {
+needs(...SANDBOX).serial('an upgrade restarts the node, and keeps the key and the changed configuration', async (t) => {
   t.timeout(PATIENCE_MS);
   await build(2);
   await allowServices(true);
@@ -118,12 +116,12 @@ testIf(canInstall)('an upgrade restarts the node, and keeps the key and the chan
   t.regex(await sh('cat /etc/keyval/node.json'), /200M/);
 });
 
-testIf(canInstall)('a start with a wrong option fails and names it', async (t) => {
+needs(...SANDBOX).serial('a start with a wrong option fails and names it', async (t) => {
   await t.throwsAsync(sh('KEYVAL_REPLICAS=many /etc/init.d/keyval restart'), { message: /KV_USAGE.*KEYVAL_REPLICAS/ });
   await t.throwsAsync(sh('/etc/init.d/keyval status'), { code: 3 });
 });
 
-testIf(canInstall)('the start of a founder whose peers are missing returns, and leaves it running', async (t) => {
+needs(...SANDBOX).serial('the start of a founder whose peers are missing returns, and leaves it running', async (t) => {
   const output = await sh(`
     export KEYVAL_PEERS=127.0.0.1,127.0.0.2,127.0.0.3 KEYVAL_LISTEN=127.0.0.2 KEYVAL_READY_SECONDS=2
     KEYVAL_DATA=/tmp/founder KEYVAL_STORE=sqlite:/tmp/founder.sqlite /etc/init.d/keyval start
@@ -131,11 +129,14 @@ testIf(canInstall)('the start of a founder whose peers are missing returns, and 
   t.regex(output, /not ready after 2 s.*keyval is running/s);
 });
 
-testIf(canInstall)('removal stops the node and keeps keys and configuration; a purge leaves no file', async (t) => {
-  await sh('dpkg --remove keyval');
-  await t.throwsAsync(sh('pgrep --uid keyval'), { code: 1 });
-  await t.notThrowsAsync(sh('ls /etc/keyval/node.json /var/lib/keyval/keys.sqlite; test ! -e /usr/lib/keyval'));
-  await sh('dpkg --purge keyval');
-  // An overlay notes a deleted file as a character device.
-  t.is(await sh('find /changes /run -name "*keyval*" ! -type c'), '');
-});
+needs(...SANDBOX).serial(
+  'removal stops the node and keeps keys and configuration; a purge leaves no file',
+  async (t) => {
+    await sh('dpkg --remove keyval');
+    await t.throwsAsync(sh('pgrep --uid keyval'), { code: 1 });
+    await t.notThrowsAsync(sh('ls /etc/keyval/node.json /var/lib/keyval/keys.sqlite; test ! -e /usr/lib/keyval'));
+    await sh('dpkg --purge keyval');
+    // An overlay notes a deleted file as a character device.
+    t.is(await sh('find /changes /run -name "*keyval*" ! -type c'), '');
+  },
+);

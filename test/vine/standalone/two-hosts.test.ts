@@ -4,10 +4,11 @@ import { hostname } from 'node:os';
 import { join } from 'node:path';
 import ava from 'ava';
 import { installed, publishedFiles, root } from '../../helpers/installed-package.ts';
-import { hasNamespaces, twoHosts } from '../support/two-hosts.ts';
+import { needs } from '../../helpers/needs.ts';
+import { twoHosts } from '../support/two-hosts.ts';
 import { until } from '../support/vines.ts';
 
-const test = hasNamespaces ? ava.serial : ava.serial.skip;
+const test = needs('ip', 'veth').serial;
 const IMPORT = "import { Vine } from 'keyval/vine';";
 const SECRET = "{ secret: 'q7Zp1xW9vK3mB8nR5tY2' }";
 const PRIVATE = ['192.168.0.2/24', '192.168.0.3/24'] as const;

@@ -1,16 +1,14 @@
 /** Two network namespaces with one cable between them and no other way out: any address may be used there. */
-import { type ChildProcess, execFile, spawn, spawnSync } from 'node:child_process';
+import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { promisify } from 'node:util';
 import type { ExecutionContext } from 'ava';
+import { PATH_WITH_SBIN } from '../../../tools/test/requirements.ts';
 
-const env = { PATH: `${process.env.PATH}:/usr/sbin:/sbin` };
+const env = { PATH: PATH_WITH_SBIN };
 const UNSHARE = ['--user', '--map-root-user', '--net'];
 /** Lives as long as its standard input, and so no longer than the test. */
 const HOLD = ['sh', '-c', 'echo; exec cat'];
-
-export const hasNamespaces: boolean =
-  spawnSync('unshare', [...UNSHARE, 'ip', 'link', 'add', 'type', 'veth'], { env }).status === 0;
 
 export interface Program {
   stdout: string;

@@ -8,6 +8,7 @@ import { crc32 } from 'node:zlib';
 import ava, { type ExecutionContext } from 'ava';
 import { BackupWriter } from '../../../../src/durable/backup-writer.ts';
 import { openStoreReader } from '../../../../src/io/store/store-reader.ts';
+import type { Declare } from '../../../helpers/needs.ts';
 import {
   batchOf,
   copyIn,
@@ -32,9 +33,9 @@ export const C: Row = ['c', 'three', 2];
 
 const noise = (bytes: number): string => randomBytes(bytes).toString('latin1');
 
-export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>): void {
+export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, declare: Declare = ava.serial): void {
   const test = (title: string, run: (t: ExecutionContext, site: Site) => Promise<void>): void =>
-    ava.serial(title, async (t) => run(t, await siteOf(t)));
+    declare(title, async (t) => run(t, await siteOf(t)));
 
   test('S1: differences move rows and marks, which outlive the node', async (t, site) => {
     const store = await opened(t, site);

@@ -1,0 +1,106 @@
+/** The programs and system features that some tests need besides Node.js and npm, and how to detect each of them. */
+import { spawnSync } from 'node:child_process';
+import { accessSync, constants, existsSync } from 'node:fs';
+import { delimiter, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { postgresProgram } from '../postgres-program.ts';
+
+export interface Requirement {
+  isMet(): boolean;
+  /** The Debian package that provides it. */
+  readonly debianPackage?: string;
+  /** How to meet a requirement that no package provides. */
+  readonly advice?: string;
+  /** True if it depends on the kernel or on privileges. CI cannot install it and therefore tolerates the skip. */
+  readonly isSystemFeature?: boolean;
+}
+
+const ROOT = fileURLToPath(new URL('../..', import.meta.url));
+/** The first release. A clone that has it also has every later one. */
+const OLDEST_RELEASE = '204fead';
+/** Debian leaves the sbin directories off the PATH of ordinary users. */
+export const PATH_WITH_SBIN: string = [process.env.PATH, '/usr/sbin', '/sbin'].join(delimiter);
+
+export type RequirementName =
+  | 'bash'
+  | 'curl'
+  | 'dpkg'
+  | 'fish'
+  | 'git-history'
+  | 'ip'
+  | 'lintian'
+  | 'linux'
+  | 'openssl'
+  | 'pgrep'
+  | 'postgres'
+  | 'promtool'
+  | 'ps'
+  | 'redis'
+  | 'root-namespaces'
+  | 'script'
+  | 'systemd-analyze'
+  | 'user-namespaces'
+  | 'veth'
+  | 'zsh';
+
+export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
+  bash: program('bash', 'bash'),
+  curl: program('curl', 'curl'),
+  dpkg: {
+    isMet: () => existsSync('/etc/debian_version') && isOnPath('dpkg-deb'),
+    advice: 'run the tests on Debian or Ubuntu',
+    isSystemFeature: true,
+  },
+  fish: program('fish', 'fish'),
+  'git-history': {
+    isMet: () => succeeds('git', 'cat-file', '-e', `${OLDEST_RELEASE}^{commit}`),
+    advice: 'use a git clone with the full history (git fetch --unshallow)',
+  },
+  ip: { isMet: () => isOnPath('ip', PATH_WITH_SBIN), debianPackage: 'iproute2' },
+  lintian: program('lintian', 'lintian'),
+  linux: { isMet: () => process.platform === 'linux', advice: 'run the tests on Linux', isSystemFeature: true },
+  openssl: program('openssl', 'openssl'),
+  pgrep: program('pgrep', 'procps'),
+  postgres: { isMet: () => postgresProgram('initdb') !== 'initdb' || isOnPath('initdb'), debianPackage: 'postgresql' },
+  promtool: program('promtool', 'prometheus'),
+  ps: program('ps', 'procps'),
+  redis: program('redis-server', 'redis-server'),
+  'root-namespaces': {
+    isMet: () => succeeds('unshare', '--mount', '--net', '--pid', '--fork', 'true'),
+    advice: 'run the tests as root on Linux, with permission to create namespaces',
+    isSystemFeature: true,
+  },
+  script: program('script', 'bsdutils'),
+  'systemd-analyze': program('systemd-analyze', 'systemd'),
+  'user-namespaces': {
+    isMet: () => succeeds('unshare', '--user', '--map-root-user', '--net', 'true'),
+    advice: 'run the tests on Linux, with unprivileged user namespaces enabled',
+    isSystemFeature: true,
+  },
+  veth: {
+    isMet: () => succeeds('unshare', '--user', '--map-root-user', '--net', 'ip', 'link', 'add', 'type', 'veth'),
+    advice: 'run the tests on Linux, with ip, unprivileged user namespaces and the veth kernel module',
+    isSystemFeature: true,
+  },
+  zsh: program('zsh', 'zsh'),
+};
+
+function program(name: string, debianPackage: string): Requirement {
+  return { isMet: () => isOnPath(name), debianPackage };
+}
+
+function isOnPath(name: string, path: string = process.env.PATH ?? ''): boolean {
+  return path.split(delimiter).some((directory) => {
+    try {
+      accessSync(join(directory, name), constants.X_OK);
+      return true;
+    } catch {
+      return false;
+    }
+  });
+}
+
+function succeeds(command: string, ...args: string[]): boolean {
+  const env = { ...process.env, PATH: PATH_WITH_SBIN };
+  return spawnSync(command, args, { cwd: ROOT, env, stdio: 'ignore' }).status === 0;
+}

@@ -1,0 +1,42 @@
+/** Finds the tests that were skipped for a missing requirement in ava's output, and explains how to run them. */
+import { stripVTControlCharacters } from 'node:util';
+import { REQUIREMENTS, type RequirementName } from './requirements.ts';
+
+export interface Skip {
+  readonly title: string;
+  readonly missing: readonly RequirementName[];
+}
+
+const SKIP_LINE = /^ *- \[skip\] (.*) \(needs ([a-z, -]+)\)$/gm;
+
+/** Returns the title of a skipped test, in the form that `findSkips` recognizes. */
+export function skippedTitle(title: string, missing: readonly RequirementName[]): string {
+  return `${title} (needs ${missing.join(', ')})`;
+}
+
+export function findSkips(output: string): Skip[] {
+  return [...stripVTControlCharacters(output).matchAll(SKIP_LINE)].map(([, title = '', names = '']) => ({
+    title,
+    missing: names.split(', ') as RequirementName[],
+  }));
+}
+
+/** Returns true if the test lacks something that can be installed. CI counts such a skip as a failure. */
+export function isAvoidable({ missing }: Skip): boolean {
+  return missing.some((name) => REQUIREMENTS[name].isSystemFeature !== true);
+}
+
+/** Lists the skipped tests by what they lack, followed by the install command. Returns '' if there are none. */
+export function describeSkips(skips: readonly Skip[]): string {
+  if (skips.length === 0) return '';
+  const lines = [`${skips.length} ${skips.length === 1 ? 'test was' : 'tests were'} skipped on this machine.`];
+  for (const [names, group] of Map.groupBy(skips, ({ missing }) => missing.join(', '))) {
+    lines.push('', `  Missing ${names}:`, ...group.map(({ title }) => `    ${title}`));
+  }
+  const requirements = [...new Set(skips.flatMap(({ missing }) => missing))].map((name) => REQUIREMENTS[name]);
+  const packages = [...new Set(requirements.flatMap(({ debianPackage }) => debianPackage ?? []))].sort();
+  lines.push('', 'To run them:');
+  if (packages.length > 0) lines.push(`  sudo apt-get install --no-install-recommends ${packages.join(' ')}`);
+  lines.push(...requirements.flatMap(({ advice }) => (advice === undefined ? [] : `  ${advice}`)));
+  return lines.join('\n');
+}
