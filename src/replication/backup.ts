@@ -77,7 +77,8 @@ export class Backup {
     if (after < log.next) this.#cut(after);
     const position = log.appendRaw(epoch, operation, source, start, end);
     if (isBarrier) epochs.add(epoch, position);
-    replica.sawTime(readU48(source, start + 1), nowMs);
+    // R23: the entry starts an epoch or replaces truncated entries, so earlier readings came from another primary's clock.
+    replica.resetTime(readU48(source, start + 1), nowMs);
     return AcceptStatus.held;
   }
 

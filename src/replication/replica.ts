@@ -14,7 +14,10 @@ export class Replica {
   commit = 0;
   /** Newest epoch of the partition's configuration that it has taken part in: it acknowledges none below (R2). */
   promised = 0;
-  /** Time of the last entry, log milliseconds; and when it was taken in, monotonic milliseconds (R23). */
+  /**
+   * R23: the latest known reading of the log clock (0: none), and the monotonic time at which it was received. The reading must come
+   * from a primary that held every entry of this log. The clock of any other primary may be far ahead of those entries.
+   */
   lastTimeMs = 0;
   lastTakenAtMs = 0;
 
@@ -28,9 +31,13 @@ export class Replica {
     return this.log.next === 0;
   }
 
-  /** R23: the primary's log time was at least `timeMs` at `nowMs`, monotonic; what is told late may be old by then. */
+  /** R23: records another reading of the same primary's clock. Ignores a reading that is not newer than the last one. */
   sawTime(timeMs: number, nowMs: number): void {
-    if (timeMs <= this.lastTimeMs) return;
+    if (timeMs > this.lastTimeMs) this.resetTime(timeMs, nowMs);
+  }
+
+  /** R23: switches to the clock of another primary, even if that clock is behind the previous one. */
+  resetTime(timeMs: number, nowMs: number): void {
     this.lastTimeMs = timeMs;
     this.lastTakenAtMs = nowMs;
   }
@@ -63,8 +70,7 @@ export class Replica {
     this.log.startAt(position);
     this.epochs.reset(epochs);
     this.commit = position;
-    this.lastTimeMs = timeMs;
-    this.lastTakenAtMs = nowMs;
+    this.resetTime(timeMs, nowMs);
   }
 
   /** R9: the partition begins anew, empty. */
@@ -72,5 +78,6 @@ export class Replica {
     this.log.startAt(0);
     this.epochs.reset([]);
     this.commit = 0;
+    this.resetTime(0, 0);
   }
 }

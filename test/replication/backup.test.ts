@@ -266,3 +266,39 @@ test('R23: it knows when the last entry came, and what time that one had', (t) =
   accept(backup, { ...barrier(5, 0, 0), nowMs: 400 });
   t.deepEqual([backup.replica.lastTimeMs, backup.replica.lastTakenAtMs], [1000, 400]);
 });
+
+/** Holds epoch 5 up to operation 3, and has read a clock that is far ahead of the time of its entries (1000). */
+function backupWithFastReading(): Backup {
+  const backup = backupAt(3);
+  backup.replica.sawTime(60_000, 100);
+  return backup;
+}
+
+test('R23: a barrier replaces a clock reading that the new primary never received', (t) => {
+  const backup = backupWithFastReading();
+  accept(backup, { ...barrier(6, 5, 3), nowMs: 400 });
+  t.is(backup.replica.logTimeAt(450), 1050);
+});
+
+test('R23: an entry that replaces truncated entries replaces their time too', (t) => {
+  const backup = backupAt(3);
+  accept(backup, barrier(6, 5, 3));
+  backup.replica.sawTime(60_000, 100);
+  accept(backup, { ...plain(5, 4), configuration: 7, nowMs: 400 });
+  t.is(backup.truncated, 1);
+  t.is(backup.replica.logTimeAt(450), 1050);
+});
+
+test('R23: a late entry of the same primary does not set the clock back', (t) => {
+  const backup = backupWithFastReading();
+  accept(backup, { ...plain(5, 4), nowMs: 400 });
+  t.is(backup.replica.logTimeAt(450), 60_350);
+});
+
+test('R23: a snapshot replaces the clock reading, and a replica that is emptied has none', (t) => {
+  const { replica } = backupWithFastReading();
+  replica.restart(20, [{ epoch: 6, start: 0 }], 3000, 400);
+  t.is(replica.logTimeAt(450), 3050);
+  replica.forget();
+  t.is(replica.lastTimeMs, 0);
+});

@@ -74,8 +74,9 @@ export class PartitionBackup {
     this.heard = true;
     const epoch = readU32(bytes, at + codec.RECORD_EPOCH);
     const isEntry = bytes[at + codec.RECORD_KIND] !== EntryKind.commitOnly;
+    const { replica } = this.kept;
     if (isEntry) this.#accept(epoch, bytes, at, end, nowMs);
-    else this.kept.replica.sawTime(readU48(bytes, at + codec.RECORD_KIND + 1), nowMs);
+    else if (epoch === replica.epochs.lastEpoch) replica.sawTime(readU48(bytes, at + codec.RECORD_KIND + 1), nowMs);
     if (backup.committed(epoch, readI32(bytes, at + codec.RECORD_COMMIT))) this.#applyCommitted();
     return isEntry;
   }
