@@ -50,6 +50,8 @@ export const WriteFlag = {
   namesGrant: 32,
   /** ULKK: the lease had run out at its holder: a loss, not a release. */
   givenBack: 64,
+  /** No other attempt of this request can still arrive, so the primary may reject it without a log entry (R24). */
+  onlyAttempt: 128,
 } as const;
 
 /** Span of a TTLK that leaves the time to live as it is: it only looks whether the key is there. */
@@ -133,16 +135,22 @@ const FENCE_TAIL_BYTES = 10;
 
 /** Flags that mean something to a write; any other is refused, so that a later version may give it a meaning. */
 export function allowedFlags(opcode: number): number {
-  const { ifRevision, uploaded, fenced, wantsValue, store, namesGrant, givenBack } = WriteFlag;
-  if (opcode === PUTK || opcode === CASK) return ifRevision | uploaded | fenced;
-  if (opcode === DELK || opcode === TTLK) return ifRevision | fenced;
-  if (opcode === LCKK) return wantsValue;
+  const { ifRevision, uploaded, fenced, wantsValue, store, namesGrant, givenBack, onlyAttempt } = WriteFlag;
+  if (opcode === PUTK || opcode === CASK) return ifRevision | uploaded | fenced | onlyAttempt;
+  if (opcode === DELK || opcode === TTLK) return ifRevision | fenced | onlyAttempt;
+  if (opcode === LCKK) return wantsValue | onlyAttempt;
   if (opcode === ULKK) return store | uploaded | namesGrant | givenBack;
   return opcode === INCR ? fenced : 0;
 }
 
 export function hasFlag(bytes: Uint8Array, start: number, flag: number): boolean {
   return ((bytes[start + WRITE_FLAGS] as number) & flag) !== 0;
+}
+
+/** Clears `onlyAttempt` in a request that is forwarded to a node older than version 5. Other requests stay unchanged. */
+export function clearOnlyAttempt(opcode: number, bytes: Uint8Array, start: number): void {
+  if ((allowedFlags(opcode) & WriteFlag.onlyAttempt) === 0) return;
+  bytes[start + WRITE_FLAGS] = (bytes[start + WRITE_FLAGS] as number) & ~WriteFlag.onlyAttempt;
 }
 
 /** Where the key ends that a write names. */

@@ -5,7 +5,7 @@ import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import { naming } from '../input/naming.ts';
 import type { Operation } from './operation.ts';
 import { NO_SEQUENCE, type Session } from './session.ts';
-import { ambiguous, isHarmless } from './verdict.ts';
+import { ambiguous, isHarmless, leavesWriteInDoubt } from './verdict.ts';
 import type { Waiting } from './waiting.ts';
 
 export class Endings {
@@ -30,10 +30,12 @@ export class Endings {
     operation.resolve(result);
   }
 
-  reject(operation: Operation, error: KeyvalError): void {
+  /** Fails the request with `reason`, or with KV_AMBIGUOUS if an earlier attempt may still take effect (R24). */
+  reject(operation: Operation, reason: KeyvalError): void {
     this.forget(operation);
     if (operation.done) return;
     operation.done = true;
+    const error = leavesWriteInDoubt(operation, reason) ? ambiguous(operation, reason.message) : reason;
     operation.reject(operation.body === null ? naming(error, operation.key) : error);
   }
 

@@ -4,7 +4,7 @@
  */
 
 import type { Clock, Random } from '../../base/ports.ts';
-import { COPIES_VERSION } from '../../base/versions.ts';
+import { COPIES_VERSION, RECOVERY_VERSION } from '../../base/versions.ts';
 import { KeyvalError } from '../../errors.ts';
 import { ReadsFlag } from '../../protocol/client-codec.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
@@ -203,6 +203,8 @@ export class Sender {
 
   #writeFrame(operation: Operation, link: NodeLink, lowestUnanswered: number, payload: Uint8Array | null): void {
     this.#sent(operation, link);
+    if (allowsFastRejection(operation, link)) operation.flags |= WriteFlag.onlyAttempt;
+    else operation.flags &= ~WriteFlag.onlyAttempt;
     this.#encoder.write(link.frames, operation, lowestUnanswered, payload);
   }
 
@@ -262,6 +264,15 @@ export class Sender {
     this.#endings.active += 1;
     this.#sendBody(request, link);
   }
+}
+
+/**
+ * R24: returns true for a conditional write or a lock attempt that the primary may reject without a log entry. After an attempt
+ * that got no reply, only a logged rejection is final, because that attempt may still arrive.
+ */
+function allowsFastRejection({ opcode, flags, span, unknown }: Operation, link: NodeLink): boolean {
+  const isConditional = opcode === op.LCKK ? span === 0 : (flags & WriteFlag.ifRevision) !== 0;
+  return isConditional && !unknown && link.version >= RECOVERY_VERSION;
 }
 
 function tooOld({ endpoint }: NodeLink): KeyvalError {

@@ -35,6 +35,14 @@ export function speaksOfTheWrite(code: Code): boolean {
   }
 }
 
+/**
+ * Returns true if `error` claims that a write did nothing although it only describes the latest attempt, and an earlier one got
+ * no reply. Lock requests are exempt, because the client cancels a failed one until the primary has logged the cancellation (L5).
+ */
+export function leavesWriteInDoubt({ opcode, unknown }: Operation, { code, outcome }: KeyvalError): boolean {
+  return unknown && outcome === 'not-done' && !speaksOfTheWrite(code) && !isHarmless(opcode) && opcode !== op.LCKK;
+}
+
 /** Everything but the writes of callers: asking again, or not at all, changes nothing for them. */
 export function isHarmless(opcode: number): boolean {
   switch (opcode) {

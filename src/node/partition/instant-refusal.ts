@@ -1,6 +1,9 @@
 /**
- * With nothing uncommitted, what would surely be refused needs no entry: a read, in truth, which a primary may answer only
- * under its lease (R12).
+ * Fast path for conditional writes and lock attempts that are certain to fail. If the log has no uncommitted entries, the
+ * primary rejects the request without appending it. This is effectively a read, so it requires a valid lease (R12).
+ *
+ * Such a rejection leaves no record that would stop a delayed duplicate. The fast path is therefore limited to requests whose
+ * client states that no other attempt is in flight (R24).
  */
 
 import { readI32, readU32, readU48 } from '../../base/bytes.ts';
@@ -43,6 +46,7 @@ export function refusedAtOnce(
   const keyStart = start + WRITE_KEY;
   const keyEnd = keyEndOf(bytes, start);
   const flags = bytes[start + WRITE_FLAGS] as number;
+  if ((flags & WriteFlag.onlyAttempt) === 0) return false;
   if (kind === EntryKind.acquire) {
     if (readU48(bytes, start + WRITE_SPAN) > 0 || converts(bytes, start)) return false;
     const lock = state.locks.find(bytes, keyStart, keyEnd);

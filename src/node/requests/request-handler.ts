@@ -5,6 +5,7 @@
 
 import { readU16, readU32 } from '../../base/bytes.ts';
 import { hashSlot, partitionShift } from '../../base/hash-slot.ts';
+import { RECOVERY_VERSION } from '../../base/versions.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { codes, KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/client-codec.ts';
@@ -20,6 +21,7 @@ import {
 import * as op from '../../protocol/opcode.ts';
 import {
   allowedFlags,
+  clearOnlyAttempt,
   fenceLength,
   hasFlag,
   hasValue,
@@ -412,6 +414,7 @@ export class RequestHandler implements FrameHandler {
       const text = `partition ${partition}: its primary ${peer.name}: ${peer.reason}`;
       return replyFail(from, messageId, 'KV_NO_QUORUM', text);
     }
+    if (peer.protocolVersion < RECOVERY_VERSION) clearOnlyAttempt(opcode, bytes, start);
     if (!this.#host.forwarder.forward(from, messageId, peer.index, peer.control.frames, opcode, bytes, start, end)) {
       replyFail(from, messageId, 'KV_OVERLOADED', 'too many forwarded requests are under way');
     }

@@ -79,10 +79,11 @@ export class NodeEnd {
   }
 
   /** Lets the client in; takes its HELO. */
-  async welcome(table: TableParts, clusterId = 'c1'): Promise<void> {
+  async welcome(table: TableParts, clusterId = 'c1', version = 1): Promise<void> {
     this.asked();
     const node = bytes(number(6, 7), text8(clusterId), text8(this.#endpoint));
-    await this.say(op.WLCM, 0, number(2, 1), new Uint8Array(8).fill(1), new Uint8Array(32), tableBody(table), node);
+    const head = bytes(number(2, version), new Uint8Array(8).fill(1), new Uint8Array(32));
+    await this.say(op.WLCM, 0, head, tableBody(table), node);
   }
 
   push(table: TableParts): Promise<void> {

@@ -83,15 +83,15 @@ for (const opcode of ['PUTK', 'CASK', 'DELK', 'INCR', 'TTLK', 'LCKK', 'ULKK', 'C
 
 for (const opcode of ['PUTK', 'CASK', 'DELK', 'INCR', 'TTLK', 'LCKK', 'ULKK', 'CNCL']) {
   test(`${opcode} with flags that mean nothing to it is KV_BAD_REQUEST`, (t) => {
-    const { IF_REVISION, UPLOADED, FENCED, FETCH, STORE, GIVEN_BACK } = bodies;
-    const put = IF_REVISION | UPLOADED | FENCED;
+    const { IF_REVISION, UPLOADED, FENCED, FETCH, STORE, GIVEN_BACK, ONLY_ATTEMPT } = bodies;
+    const put = IF_REVISION | UPLOADED | FENCED | ONLY_ATTEMPT;
     const meant: Record<string, number> = {
       PUTK: put,
       CASK: put,
-      DELK: IF_REVISION | FENCED,
+      DELK: IF_REVISION | FENCED | ONLY_ATTEMPT,
       INCR: FENCED,
-      TTLK: IF_REVISION | FENCED,
-      LCKK: FETCH,
+      TTLK: IF_REVISION | FENCED | ONLY_ATTEMPT,
+      LCKK: FETCH | ONLY_ATTEMPT,
       ULKK: STORE | GIVEN_BACK,
     };
     const known = meant[opcode] ?? 0;

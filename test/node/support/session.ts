@@ -17,6 +17,8 @@ const MARGIN = 5;
 export interface WriteOptions {
   /** A retry names the sequence of the first attempt. */
   readonly sequence?: number;
+  /** Whether a conditional request is marked as the only attempt. By default, those without `sequence` are. */
+  readonly onlyAttempt?: boolean;
   readonly lowestUnanswered?: number;
   readonly flags?: number;
   readonly span?: number;
@@ -106,8 +108,12 @@ export class TestSession {
       revision = '0.0',
       ...rest
     } = options;
+    const { flags = 0, span = 0 } = rest;
+    const isConditional = kind === EntryKind.acquire ? span === 0 : (flags & bodies.IF_REVISION) !== 0;
+    const isOnlyAttempt = isConditional && (options.onlyAttempt ?? options.sequence === undefined);
     const written = {
       ...rest,
+      flags: isOnlyAttempt ? flags | bodies.ONLY_ATTEMPT : flags,
       attachment: this.attachment,
       sequence: sequence >>> 0,
       lowestUnanswered: lowestUnanswered >>> 0,
