@@ -21,6 +21,8 @@ export interface ChaosNodesOptions {
   readonly folder: string;
   /** For every node, besides those that say where it is. */
   readonly args: readonly string[];
+  /** Returns more options for the node with this state directory, such as a SQLite file inside it. */
+  readonly ownArgs?: ((directory: string) => readonly string[]) | undefined;
   /** For Node.js itself. */
   readonly execArgv?: readonly string[];
   /** The cluster is new: its first processes need not wait for what a former one may have granted. */
@@ -50,7 +52,8 @@ export class ChaosNode {
   /** One for each of its processes. */
   readonly #logs: string[] = [];
 
-  constructor(index: number, { hosts, folder, args, execArgv = [], isNew, entry = presentEntry }: ChaosNodesOptions) {
+  constructor(index: number, options: ChaosNodesOptions) {
+    const { hosts, folder, args, ownArgs, execArgv = [], isNew, entry = presentEntry } = options;
     this.hosts = hosts[index] as NodeHosts;
     this.#place = join(folder, `node-${index + 1}`);
     this.#entry = entry;
@@ -58,7 +61,16 @@ export class ChaosNode {
     this.#firstArgs = isNew ? ['--new'] : [];
     const { listen, address } = this.hosts;
     this.#others = ['--peers', hosts.map((host) => host.address).join(',')];
-    this.#args = ['--listen', listen, '--advertise', address, '--data', this.#place, ...args];
+    this.#args = [
+      '--listen',
+      listen,
+      '--advertise',
+      address,
+      '--data',
+      this.#place,
+      ...args,
+      ...(ownArgs?.(this.#place) ?? []),
+    ];
   }
 
   get name(): string {

@@ -6,7 +6,7 @@ import { startThread, type Thread } from '../thread.ts';
 import { connectFrom } from './client.ts';
 import { type Hosts, hostsOf } from './hosts.ts';
 import { Load } from './load.ts';
-import { ChaosNodes } from './nodes.ts';
+import { ChaosNodes, type ChaosNodesOptions } from './nodes.ts';
 import type { ChaosOptions } from './options.ts';
 import type { RelayNetwork } from './relay.ts';
 import { percent, whole } from './table.ts';
@@ -50,6 +50,7 @@ export interface SceneOptions extends Pick<ChaosOptions, 'nodes' | 'port' | 'rat
   readonly history?: string | null;
   /** See ChaosNodesOptions and LoadTask. */
   readonly entry?: string;
+  readonly ownArgs?: ChaosNodesOptions['ownArgs'];
   readonly firstKey?: number;
 }
 
@@ -85,7 +86,7 @@ export class Scene implements AsyncDisposable {
     const relaying = { addresses, tampers };
     const relays = started.use(await startThread<RelayNetwork>(new URL('relay-thread.ts', import.meta.url), relaying));
     const args = ['--partitions', `${PARTITIONS}`, '--log-level', 'info', ...nodeArgs];
-    const place = { hosts: hosts.nodes, folder: join(folder, 'nodes'), args, isNew, entry };
+    const place = { hosts: hosts.nodes, folder: join(folder, 'nodes'), args, ownArgs: options.ownArgs, isNew, entry };
     const nodes = started.use(await ChaosNodes.start(place));
     const client = started.use(await connectFrom(hosts.tool, endpoints, 'chaos'));
     const task = { ...options, endpoints, hosts: hosts.clients.slice(0, CLIENTS) };
