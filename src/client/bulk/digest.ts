@@ -2,6 +2,7 @@
 import { hexOf, readBigU64, readU32, readU48, writeU16, writeU32 } from '../../base/bytes.ts';
 import * as codec from '../../protocol/export-codec.ts';
 import { HASH } from '../../protocol/opcode.ts';
+import { NO_LIMIT_MS, toTimeLeft } from '../../protocol/time-left.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { type Key, KeyBuffer } from '../input/key-buffer.ts';
 import { type Bounds, requestBody } from '../requests/body-request.ts';
@@ -24,8 +25,6 @@ export interface ReplicaDigest {
   /** Hexadecimal; empty unless `state` is `digest`. */
   readonly digest: string;
 }
-
-const NO_LIMIT_MS = 0xffff_ffff;
 
 /** Null when the key is not there. */
 export async function digestOfValue(dispatcher: Dispatcher, key: Key, bounds: Bounds): Promise<ValueDigest | null> {
@@ -60,7 +59,7 @@ export async function digestOfReplica(
   bounds: Bounds,
 ): Promise<ReplicaDigest> {
   const body = new Uint8Array(codec.HASH_KEY);
-  writeU32(body, 0, Math.max(1, Math.ceil(waitMs)));
+  writeU32(body, 0, toTimeLeft(waitMs));
   body[codec.HASH_KIND] = codec.HashKind.partition;
   writeU16(body, codec.HASH_PARTITION, partition);
   writeU32(body, codec.HASH_EPOCH, Number(revision >> 32n));

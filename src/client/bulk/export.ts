@@ -8,6 +8,7 @@ import { bytes, type Kinds, number, OptionTable } from '../../base/option-table.
 import { KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/export-codec.ts';
 import { XPRT } from '../../protocol/opcode.ts';
+import { NO_LIMIT_MS } from '../../protocol/time-left.ts';
 import { type PageAnswer, Shape } from '../connection/answers.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { mustFit, type RequestOptions, requestKinds } from '../input/request-options.ts';
@@ -40,8 +41,6 @@ export interface ExportedPage {
 }
 
 type DeadlineOf = (options: RequestOptions) => number;
-
-const NO_LIMIT_MS = 0xffff_ffff;
 
 /** @throws KeyvalError KV_NOT_FOUND when the node has forgotten the export: begin again */
 export async function* exportPartition(

@@ -5,13 +5,11 @@ import type { Clock } from '../../base/ports.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { LCKK, LOAD } from '../../protocol/opcode.ts';
+import { NO_LIMIT_MS, toTimeLeft } from '../../protocol/time-left.ts';
 import { beginWrite, fenceTail, WRITE_SPAN, WriteFlag } from '../../protocol/write.ts';
 import type { Fence } from '../input/fence.ts';
 import { type Key, KeyBuffer } from '../input/key-buffer.ts';
 import type { Operation } from './operation.ts';
-
-/** How a deadline looks that is none. */
-const NO_LIMIT_MS = 0xffff_ffff;
 
 export class RequestEncoder {
   /** The key of the request being sent; set before `get` and `write`. */
@@ -27,8 +25,7 @@ export class RequestEncoder {
   /** At least 1: what is late already is for the deadline sweep to end. */
   #timeLeft(operation: Operation): number {
     if (operation.deadlineMs === Number.POSITIVE_INFINITY) return NO_LIMIT_MS;
-    const left = Math.ceil(operation.deadlineMs - this.#clock.monotonicMs());
-    return Math.max(1, Math.min(NO_LIMIT_MS - 1, left));
+    return toTimeLeft(operation.deadlineMs - this.#clock.monotonicMs());
   }
 
   get(frames: FrameWriter, operation: Operation): void {

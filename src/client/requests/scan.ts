@@ -5,6 +5,7 @@ import { KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import { SCAN_PAGE_ENTRIES_MAX } from '../../protocol/limits.ts';
 import { SCAN } from '../../protocol/opcode.ts';
+import { NO_LIMIT_MS } from '../../protocol/time-left.ts';
 import type { Client } from '../client.ts';
 import { type Entry, Shape } from '../connection/answers.ts';
 import { type Codec, TextReader, undecodable } from '../input/codecs.ts';
@@ -128,7 +129,7 @@ function request(dispatcher: Dispatcher, partition: number, body: Uint8Array, de
 
 function scanBody(partition: number, cursor: number, pageSize: number, flags: number, prefix: Uint8Array): Uint8Array {
   const body = new Uint8Array(codec.SCAN_PREFIX + prefix.length);
-  writeU32(body, 0, 0xffff_ffff);
+  writeU32(body, 0, NO_LIMIT_MS);
   body[codec.SCAN_FLAGS] = flags;
   writeU16(body, codec.SCAN_PARTITION, partition);
   writeU32(body, codec.SCAN_CURSOR, cursor);

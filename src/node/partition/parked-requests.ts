@@ -4,6 +4,7 @@
  */
 
 import { readU32, writeU32 } from '../../base/bytes.ts';
+import { toTimeLeft } from '../../protocol/time-left.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from './partition-primary.ts';
@@ -104,7 +105,7 @@ export class ParkedRequests {
 
   /** In the name of the session that sent it; what has come since, or is about to come, speaks of others' sessions, perhaps. */
   #again({ to, owner, opcode, messageId, body, untilMs }: ParkedRequest, nowMs: number): void {
-    writeU32(body, 0, Math.max(1, Math.ceil(untilMs - nowMs)));
+    writeU32(body, 0, toTimeLeft(untilMs - nowMs));
     const { owner: present } = to;
     to.owner = owner;
     this.#handleAgain(to, opcode, messageId, body);

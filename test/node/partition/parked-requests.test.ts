@@ -2,9 +2,9 @@
 import test from 'ava';
 import { NOBODY } from '../../../src/node/connection/connection.ts';
 import type { NodeContext } from '../../../src/node/context.ts';
-import { ParkedRequests } from '../../../src/node/partition/parked-requests.ts';
+import { ParkedRequests, timeLeftOf } from '../../../src/node/partition/parked-requests.ts';
 import { Until } from '../../../src/node/partition/primary-host.ts';
-import { LCKK, ULKK } from '../../../src/protocol/opcode.ts';
+import { LCKK, SCAN, ULKK } from '../../../src/protocol/opcode.ts';
 import { write } from '../../helpers/bodies.ts';
 import { Caller } from '../support/caller.ts';
 import { contextOf } from '../support/context.ts';
@@ -42,4 +42,16 @@ test('L6: what was handed on and set aside is done in the name of its own sender
   node.parked.retry();
   t.deepEqual(node.handled, ['1 of aa', '2 of bb', `3 of ${NOBODY}`]);
   t.is(link.owner, 'cc');
+});
+
+test('a request without a deadline still has none when it is resumed in the same turn, at any clock reading', (t) => {
+  // For about a quarter of these readings, (nowMs + 0xffffffff) - nowMs is slightly more than 0xffffffff.
+  for (let step = 1; step <= 100; step += 1) {
+    const context = contextOf({ primaries: [null], nowMs: 1000 + step / 7 });
+    const resumed: number[] = [];
+    const parked = new ParkedRequests(context, (_to, _opcode, _messageId, body) => void resumed.push(timeLeftOf(body)));
+    parked.park(0, Until.serving, new Caller(), 1, SCAN, Uint8Array.of(0xff, 0xff, 0xff, 0xff));
+    parked.retry();
+    t.deepEqual(resumed, [0xffff_ffff], `at ${context.nowMs} ms`);
+  }
 });
