@@ -1,6 +1,5 @@
-/** A small certificate authority in a folder. Keys are P-256; the program openssl signs. */
-import { spawnSync } from 'node:child_process';
-import { generateKeyPairSync, randomBytes, X509Certificate } from 'node:crypto';
+/** A small certificate authority in a folder. Keys are P-256. */
+import { createPrivateKey, generateKeyPairSync, type KeyObject, randomBytes, X509Certificate } from 'node:crypto';
 import {
   chmodSync,
   chownSync,
@@ -13,18 +12,12 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs';
-import { isIP } from 'node:net';
 import { join, resolve } from 'node:path';
 import { KeyvalError } from '../errors.ts';
 import { fileTrouble } from './file-trouble.ts';
+import { type CertificateRequest, createCertificate, type Issuer } from './x509.ts';
 
 export const AUTHORITY_DAYS = 3650;
-const OPENSSL_MS_MAX = 60_000;
-const LEAF = [
-  'basicConstraints=critical,CA:FALSE',
-  'keyUsage=critical,digitalSignature',
-  'authorityKeyIdentifier=keyid',
-];
 
 /** Paths. */
 export interface Issued {
@@ -32,15 +25,7 @@ export interface Issued {
   readonly key: string;
 }
 
-interface Order {
-  /** Of the two files, without the ending. */
-  readonly file: string;
-  readonly commonName: string;
-  readonly extensions: readonly string[];
-  readonly days: number;
-}
-
-/** Names go into openssl's configuration and into file names as they are: callers check them. All throws KV_USAGE. */
+/** Callers must validate names, which become file names unchanged. All methods throw KV_USAGE on failure. */
 export class CertificateAuthority implements Issued {
   readonly cert: string;
   readonly key: string;
@@ -57,9 +42,8 @@ export class CertificateAuthority implements Issued {
     const authority = new CertificateAuthority(folder);
     const there = [authority.cert, authority.key].find((path) => existsSync(path));
     if (there !== undefined) throw usage(`${there} exists already; keyval tls issue adds and renews certificates`);
-    const extensions = ['basicConstraints=critical,CA:TRUE,pathlen:0', 'keyUsage=critical,keyCertSign'];
     const commonName = `keyval authority ${randomBytes(4).toString('hex')}`;
-    authority.#issue({ file: 'ca', commonName, extensions, days: AUTHORITY_DAYS }, ['-signkey', 'key']);
+    authority.#issue('ca', { commonName, role: 'authority', hosts: [], days: AUTHORITY_DAYS });
     return authority;
   }
 
@@ -82,25 +66,26 @@ export class CertificateAuthority implements Issued {
 
   /** Good for a node at any of `hosts`, and for no client. The files are named after the first. */
   node(hosts: readonly string[], days: number): Issued {
-    const names = [...new Set(hosts)].map((host) => `${isIP(host) === 0 ? 'DNS' : 'IP'}:${host}`);
-    const extensions = [...LEAF, 'extendedKeyUsage=serverAuth', `subjectAltName=${names.join(',')}`];
-    return this.#issue({ file: nodeFile(hosts[0] as string), commonName: 'keyval node', extensions, days });
+    const file = nodeFile(hosts[0] as string);
+    return this.#issue(file, { commonName: 'keyval node', role: 'server', hosts: [...new Set(hosts)], days });
   }
 
   /** Good for a client, and for no node. */
   client(name: string, days: number): Issued {
-    const extensions = [...LEAF, 'extendedKeyUsage=clientAuth'];
-    return this.#issue({ file: `client-${name}`, commonName: name, extensions, days });
+    return this.#issue(`client-${name}`, { commonName: name, role: 'client', hosts: [], days });
   }
 
   /** Each file appears whole, for nodes may be watching it. */
-  #issue(order: Order, signer: readonly string[] = ['-CA', this.cert, '-CAkey', this.key]): Issued {
-    const issued = { cert: join(this.#folder, `${order.file}.pem`), key: join(this.#folder, `${order.file}.key`) };
+  #issue(file: string, request: CertificateRequest): Issued {
+    const issued = { cert: join(this.#folder, `${file}.pem`), key: join(this.#folder, `${file}.key`) };
     let work: string | null = null;
     try {
       mkdirSync(this.#folder, { recursive: true });
       work = mkdtempSync(join(this.#folder, '.new-'));
-      makePair(work, order, signer);
+      const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+      const issuer = request.role === 'authority' ? null : readIssuer(this);
+      writeFileSync(join(work, 'key'), privateKey.export({ type: 'pkcs8', format: 'pem' }), { mode: 0o600 });
+      writeFileSync(join(work, 'cert'), createCertificate(request, privateKey, issuer));
       replace(join(work, 'key'), issued.key);
       replace(join(work, 'cert'), issued.cert);
       return issued;
@@ -135,22 +120,22 @@ function certificateAt(path: string): X509Certificate | null {
   }
 }
 
-/** The files `key` and `cert` in `work`. */
-function makePair(work: string, { commonName, extensions, days }: Order, signer: readonly string[]): void {
-  const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
-  writeFileSync(join(work, 'key'), privateKey.export({ type: 'pkcs8', format: 'pem' }), { mode: 0o600 });
-  writeFileSync(join(work, 'subject'), `[req]\nprompt=no\ndistinguished_name=name\n[name]\nCN=${commonName}\n`);
-  writeFileSync(join(work, 'extensions'), `subjectKeyIdentifier=hash\n${extensions.join('\n')}\n`);
-  openssl(work, ['req', '-new', '-config', 'subject', '-key', 'key', '-out', 'request']);
-  const terms = ['-days', `${days}`, '-set_serial', `0x${randomBytes(16).toString('hex')}`, '-extfile', 'extensions'];
-  openssl(work, ['x509', '-req', '-sha256', '-in', 'request', ...signer, ...terms, '-out', 'cert']);
+function readIssuer({ cert, key }: Issued): Issuer {
+  const certificate = certificateAt(cert);
+  if (certificate === null) throw usage(`${cert} is not a readable PEM certificate; restore the authority's file`);
+  const privateKey = readPrivateKey(key);
+  if (!certificate.checkPrivateKey(privateKey))
+    throw usage(`${key} is not the key of ${cert}; restore the matching key`);
+  return { certificate, privateKey };
 }
 
-function openssl(cwd: string, args: readonly string[]): void {
-  const { error, status, stderr } = spawnSync('openssl', args, { cwd, encoding: 'utf8', timeout: OPENSSL_MS_MAX });
-  if ((error as NodeJS.ErrnoException | undefined)?.code === 'ENOENT')
-    throw usage('making certificates needs the program openssl, which is not on the PATH; install it');
-  if (status !== 0) throw usage(`openssl ${args[0]} failed: ${error?.message ?? stderr.trim()}`);
+function readPrivateKey(path: string): KeyObject {
+  const pem = readFileSync(path);
+  try {
+    return createPrivateKey(pem);
+  } catch {
+    throw usage(`${path} is not an unencrypted PEM private key; if it has a passphrase, decrypt it first`);
+  }
 }
 
 function usage(message: string): KeyvalError {

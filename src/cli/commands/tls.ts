@@ -25,7 +25,7 @@ export const tls: Command = {
 
 tls issue FOLDER: more certificates from that authority; those of the same names are renewed.
 
-Both need the program openssl. Everybody gets ca.pem; ca.key belongs on no node.`,
+Copy ca.pem to every node and client. Keep ca.key off the nodes.`,
   options: {
     nodes: valued('a certificate for each of these hosts, as in --peers, with commas'),
     also: valued("further hosts in each node's certificate: a load balancer, the name of --join dns:"),

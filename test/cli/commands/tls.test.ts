@@ -23,7 +23,10 @@ test('init and issue make what a node and a client need', async (t) => {
   const folder = join(emptyFolder(t), 'certs');
   const file = (name: string): string => join(folder, name);
   const fine = { code: 0, stderr: '' };
-  t.like(await keyval(t, '', ['tls', 'init', folder, '--nodes', 'db1:7000', '--also', '*.kv.test']), fine);
+  t.like(
+    await keyval(t, '', ['tls', 'init', folder, '--nodes', 'db1:7000', '--also', '*.kv.test'], { env: { PATH: '' } }),
+    fine,
+  );
   await t.throwsAsync(run('init', folder, { nodes: 'db1' }), { message: /ca\.pem exists already/ });
   t.like(await keyval(t, '', ['tls', 'issue', folder, '--clients', 'alice']), fine);
   t.is(readdirSync(folder).length, 6);
@@ -63,7 +66,5 @@ test('mistakes are named, and leave no file', async (t) => {
   ] as const;
   for (const [action, options, message] of mistakes)
     await t.throwsAsync(run(action, folder, options), { code: 'KV_USAGE', message });
-  const { stderr } = await keyval(t, '', ['tls', 'init', folder, '--nodes', 'a'], { env: { PATH: folder } });
-  t.regex(stderr, /needs the program openssl/);
   t.deepEqual(readdirSync(folder), []);
 });
