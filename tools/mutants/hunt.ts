@@ -3,6 +3,7 @@
  * anyway would seem to notice whatever is broken.
  */
 import { KeyvalError } from '../../src/errors.ts';
+import { DEFAULT_MIX } from '../simulate/seed-mix.ts';
 import { type Attempt, trySeeds, tryTest } from './attempt.ts';
 import type { Mutant } from './mutant.ts';
 import type { Scratch } from './scratch.ts';
@@ -15,7 +16,7 @@ export interface HuntOptions {
 }
 
 /** Virtual seconds of a seed. */
-const USUAL_SECONDS: Readonly<Record<string, number>> = { simulate: 30, raft: 20 };
+const USUAL_SECONDS: Readonly<Record<string, number>> = { simulate: 30, campaign: DEFAULT_MIX.seconds, raft: 20 };
 /** Seeds that must pass before anything is broken; of the others only those that notice something are run again. */
 const SEEDS_FIRST = 5;
 

@@ -7,9 +7,9 @@
  *     - if (held < commit) commit = held;
  *     + if (backup === 0 && held < commit) commit = held;
  *
- * The second line says what must notice: whole clusters (`simulate`) or the Raft core alone (`raft`) within so many seeds, or
- * a test file. The lines with `-` stand in the file exactly once, however they are laid out there; those with `+` take their
- * place. More changes may follow, each with its file.
+ * The second line names what must detect the mutant: a test file, or at most this many seeds of plain clusters (`simulate`), of
+ * the default mix of `npm run simulate` (`campaign`) or of the Raft core alone (`raft`). The lines with `-` must appear in the file
+ * exactly once, in any layout; the lines with `+` replace them. More changes may follow, each with its file.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -29,7 +29,7 @@ interface Edit {
 export interface Mutant {
   readonly rule: string;
   readonly breaks: string;
-  /** `simulate`, `raft`, or the path of a test file. */
+  /** `simulate`, `campaign`, `raft`, or the path of a test file. */
   readonly how: string;
   /** Must be noticed within so many seeds. */
   readonly seedsMax: number;
@@ -97,7 +97,7 @@ export function unfit(mutants: readonly Mutant[]): string[] {
     } catch (error) {
       return [(error as Error).message];
     }
-    const isThere = ['simulate', 'raft'].includes(mutant.how) || existsSync(join(ROOT, mutant.how));
+    const isThere = ['simulate', 'campaign', 'raft'].includes(mutant.how) || existsSync(join(ROOT, mutant.how));
     return isThere ? [] : [`the mutant '${mutant.breaks}': there is no ${mutant.how}`];
   });
 }

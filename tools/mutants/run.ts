@@ -25,7 +25,11 @@ function print(line: string): void {
 function choose(mutants: readonly Mutant[], only: string | null): readonly Mutant[] {
   const chosen = mutants.filter(
     ({ breaks, rule, how }) =>
-      only === null || breaks.includes(only) || rule === only || (only.includes('/') && how.startsWith(only)),
+      only === null ||
+      breaks.includes(only) ||
+      rule === only ||
+      how === only ||
+      (only.includes('/') && how.startsWith(only)),
   );
   if (chosen.length === 0) throw usage(`--only: no mutant, and no rule, is called '${only}'`);
   return chosen;
@@ -71,9 +75,12 @@ await runTool(
     about: 'Breaks the rules one by one, each in a copy of the source; every one must be noticed.',
     notes: 'For example: npm run mutants -- --only R5',
     options: {
-      only: text('the mutants of this rule, or whose name contains this, or of the tests at this path', null),
+      only: text(
+        'the mutants of this rule, whose name contains this text, or that these seeds (simulate, campaign, raft) or the tests at this path must detect',
+        null,
+      ),
       seeds: whole('seeds at most, where it is not as the mutant says', null),
-      seconds: decimal('virtual seconds of a seed, where they are not 30, or 20 of Raft alone', null),
+      seconds: decimal('virtual seconds of a seed, instead of 30 (simulate), 60 (campaign) or 20 (raft)', null),
       jobs: whole('mutants tried at a time', 1),
       fit: flag('only tell which no longer fit the source'),
     },

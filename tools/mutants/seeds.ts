@@ -1,6 +1,6 @@
 /**
  * Runs seeds one after the other until one notices something, in the copy of the source that this file lies in:
- * `seeds.ts simulate|raft FIRST COUNT SECONDS`. Prints a line of JSON before each seed and after one that noticed.
+ * `seeds.ts simulate|campaign|raft FIRST COUNT SECONDS`. Prints a line of JSON before each seed and after one that noticed.
  */
 import type { SeedEvent } from './attempt.ts';
 
@@ -10,6 +10,12 @@ const ways: Readonly<Record<string, () => Promise<Run>>> = {
   simulate: async () => {
     const { runScenario } = await import('../../src/testing/scenario.ts');
     return async (seed, seconds) => (await runScenario({ seed, seconds })).breach?.rule ?? null;
+  },
+  campaign: async () => {
+    const { runScenario } = await import('../../src/testing/scenario.ts');
+    const { DEFAULT_MIX, runOptions } = await import('../simulate/seed-mix.ts');
+    return async (seed, seconds) =>
+      (await runScenario(runOptions(seed, { ...DEFAULT_MIX, seconds }))).breach?.rule ?? null;
   },
   raft: async () => {
     const { runSeed } = await import('../../test/raft/support/world.ts');

@@ -2,45 +2,25 @@
 
 import { writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
-import type { StoreChoice } from '../../src/cluster/map-store.ts';
 import { runSeed } from '../../src/testing/campaign.ts';
-import { DRILLS, type DrillKind, drillKinds } from '../../src/testing/drills.ts';
+import { drillKinds } from '../../src/testing/drills.ts';
 import { faultsAsText, faultsOfText } from '../../src/testing/replay.ts';
-import { plannedFaults, type RunOptions, type RunResult, runScenario } from '../../src/testing/scenario.ts';
+import { plannedFaults, type RunResult, runScenario } from '../../src/testing/scenario.ts';
 import { shrink } from '../../src/testing/shrink.ts';
-import type { LoadKind } from '../../src/testing/swarm.ts';
-import { decimal, flag, oneOf, runTool, text, usage, whole } from '../options.ts';
+import { decimal, flag, oneOf, runTool, text, whole } from '../options.ts';
 import { runShared } from './jobs.ts';
 import { formatCounters, formatFailure, SEEDS_FOR_ALL } from './report.ts';
+import { DEFAULT_MIX, type Mix, replayCommand, runOptions, STORE_NAMES } from './seed-mix.ts';
 
 const ExitCode = { passed: 0, failed: 1, untried: 3 } as const;
 /** A failing run is made smaller by so many runs, fewer where they are long. */
 const SHRINK_RUNS_MAX = 60;
 const SHRINK_RUNS_MIN = 4;
 const SHRINK_SECONDS_MAX = 3600;
-/** Where nobody says otherwise, each fifth seed is a drill: these by turns. */
-const SEEDS_PER_DRILL = 5;
-const USUAL_DRILLS: readonly DrillKind[] = ['upgrade', 'replace', 'zones', 'replace', 'zones'];
-/** And this one of so many has popular keys. */
-const POPULAR = { seed: 8, of: 10 } as const;
 
-const STORES = {
-  'local-behind': { kind: 'local', mode: 'behind' },
-  'local-through': { kind: 'local', mode: 'through' },
-  'shared-behind': { kind: 'shared', mode: 'behind' },
-  'shared-through': { kind: 'shared', mode: 'through' },
-} as const satisfies Record<string, StoreChoice>;
-type StoreName = keyof typeof STORES;
-const STORE_NAMES = Object.keys(STORES) as StoreName[];
-
-interface Options {
+interface Options extends Mix {
   readonly seeds: number;
   readonly seed: number;
-  readonly seconds: number;
-  readonly nodes: number | null;
-  readonly load: LoadKind;
-  readonly drill: DrillKind | 'some' | 'none';
-  readonly store: StoreName | 'some' | 'all' | 'none';
   readonly once: boolean;
   readonly keepGoing: boolean;
   readonly jobs: number;
@@ -69,53 +49,16 @@ async function campaign(options: Options): Promise<number> {
 
 /** A failing seed, made smaller, with the command that shows it again. */
 async function explain(seed: number, options: Options): Promise<string> {
-  const { seconds, nodes, load, once, noShrink } = options;
+  const { seconds, once, noShrink } = options;
   const run = runOptions(seed, options);
   const failing = await runSeed({ ...run, trace: true }, !once);
   if (failing.breach === null) return `seed ${seed} passes when it is run alone`;
-  const again = `npm run simulate -- --replay ${seed} --seconds ${seconds} --drill ${run.drill ?? 'none'} --store ${storeOf(seed, options) ?? 'none'}${nodes === null ? '' : ` --nodes ${nodes}`}${load === 'all' ? '' : ` --load ${load}`}`;
+  const again = replayCommand(seed, options);
   if (noShrink || failing.breach.rule === 'not deterministic') return formatFailure(failing, again);
   const runsMax = Math.max(SHRINK_RUNS_MIN, Math.floor(SHRINK_SECONDS_MAX / seconds));
   const { result, untilSeconds } = await shrink(failing, run, Math.min(runsMax, SHRINK_RUNS_MAX));
   const only = faultsAsText(result.faults, failing.faults);
   return formatFailure(result, `${again} --until ${untilSeconds} --only '${only}'`);
-}
-
-function runOptions(seed: number, options: Options): RunOptions {
-  const { seconds, nodes, load } = options;
-  const drill = drillOf(seed, options);
-  const store = storeOf(seed, options);
-  return {
-    seed,
-    seconds,
-    load: load === 'all' && drill === null && seed % POPULAR.of === POPULAR.seed ? 'popular' : load,
-    ...(nodes === null ? {} : { nodes }),
-    ...(drill === null ? {} : { drill }),
-    ...(store === null ? {} : { store: STORES[store] }),
-  };
-}
-
-/** Where nobody says otherwise, the seed before each drill has a store. Nodes of the oldest version know of none. */
-function storeOf(seed: number, options: Options): StoreName | null {
-  const { store, load } = options;
-  const drill = drillOf(seed, options);
-  if (store === 'none' || drill === 'upgrade') return null;
-  if (store !== 'some' && store !== 'all') return store;
-  const isUsual = drill === null ? load === 'all' && (seed + 1) % SEEDS_PER_DRILL === 0 : drill === 'outage';
-  return store === 'all' || isUsual ? (STORE_NAMES[seed % STORE_NAMES.length] as StoreName) : null;
-}
-
-/** @throws KeyvalError KV_USAGE when the drill that was asked for needs more nodes */
-function drillOf(seed: number, { drill, nodes, load }: Options): DrillKind | null {
-  const fits = (kind: DrillKind): boolean => nodes === null || nodes >= DRILLS[kind].nodesMin;
-  if (drill === 'none') return null;
-  if (drill !== 'some') {
-    if (fits(drill)) return drill;
-    throw usage(`--drill ${drill} needs --nodes ${DRILLS[drill].nodesMin} or more, not ${nodes}`);
-  }
-  if (load !== 'all' || seed % SEEDS_PER_DRILL !== 0) return null;
-  const usual = USUAL_DRILLS[(seed / SEEDS_PER_DRILL) % USUAL_DRILLS.length] as DrillKind;
-  return fits(usual) ? usual : null;
 }
 
 async function replay(options: Options, seed: number): Promise<number> {
@@ -148,7 +91,7 @@ await runTool<Options>(
     options: {
       seeds: whole('how many seeds', 20),
       seed: whole('the first seed', 1, 0),
-      seconds: whole('virtual seconds under faults', 60),
+      seconds: whole('virtual seconds under faults', DEFAULT_MIX.seconds),
       nodes: whole('nodes of each cluster; without it the seed decides', null),
       load: oneOf(
         'what clients do: everything (in each tenth seed with popular keys), hardly anything but locks, large values, or popular keys',

@@ -1,0 +1,75 @@
+/** Decides what kind of run each seed of a campaign is. `npm run simulate` and `npm run mutants` share this mix. */
+import type { StoreChoice } from '../../src/cluster/map-store.ts';
+import { DRILLS, type DrillKind } from '../../src/testing/drills.ts';
+import type { RunOptions } from '../../src/testing/scenario.ts';
+import type { LoadKind } from '../../src/testing/swarm.ts';
+import { usage } from '../options.ts';
+
+/** By default every fifth seed is a drill, and these drills alternate. */
+const SEEDS_PER_DRILL = 5;
+const DEFAULT_DRILLS: readonly DrillKind[] = ['upgrade', 'replace', 'zones', 'replace', 'zones'];
+/** One seed in ten has popular keys. */
+const POPULAR = { seed: 8, of: 10 } as const;
+
+const STORES = {
+  'local-behind': { kind: 'local', mode: 'behind' },
+  'local-through': { kind: 'local', mode: 'through' },
+  'shared-behind': { kind: 'shared', mode: 'behind' },
+  'shared-through': { kind: 'shared', mode: 'through' },
+} as const satisfies Record<StoreName, StoreChoice>;
+type StoreName = `${StoreChoice['kind']}-${StoreChoice['mode']}`;
+export const STORE_NAMES: readonly StoreName[] = Object.keys(STORES) as StoreName[];
+
+/** The options of `npm run simulate` that select the kinds of runs. */
+export interface Mix {
+  readonly seconds: number;
+  readonly nodes: number | null;
+  readonly load: LoadKind;
+  readonly drill: DrillKind | 'some' | 'none';
+  readonly store: StoreName | 'some' | 'all' | 'none';
+}
+
+export const DEFAULT_MIX: Mix = { seconds: 60, nodes: null, load: 'all', drill: 'some', store: 'some' };
+
+/** Returns the run that `seed` stands for. @throws KeyvalError KV_USAGE when the options contradict each other */
+export function runOptions(seed: number, mix: Mix): RunOptions {
+  const { seconds, nodes, load } = mix;
+  const drill = drillOf(seed, mix);
+  const store = storeOf(seed, mix);
+  return {
+    seed,
+    seconds,
+    load: load === 'all' && drill === null && seed % POPULAR.of === POPULAR.seed ? 'popular' : load,
+    ...(nodes === null ? {} : { nodes }),
+    ...(drill === null ? {} : { drill }),
+    ...(store === null ? {} : { store: STORES[store] }),
+  };
+}
+
+/** Returns the command that runs `seed` again. It lists only the options that differ from the defaults. */
+export function replayCommand(seed: number, mix: Mix): string {
+  const changed = (Object.keys(DEFAULT_MIX) as (keyof Mix)[]).filter((name) => mix[name] !== DEFAULT_MIX[name]);
+  return [`npm run simulate -- --replay ${seed}`, ...changed.map((name) => `--${name} ${mix[name]}`)].join(' ');
+}
+
+/** By default the seed before each drill has a store. Nodes of the oldest version do not support stores. */
+function storeOf(seed: number, mix: Mix): StoreName | null {
+  const { store, load } = mix;
+  const drill = drillOf(seed, mix);
+  if (store === 'none' || drill === 'upgrade') return null;
+  if (store !== 'some' && store !== 'all') return store;
+  const isDefault = drill === null ? load === 'all' && (seed + 1) % SEEDS_PER_DRILL === 0 : drill === 'outage';
+  return store === 'all' || isDefault ? (STORE_NAMES[seed % STORE_NAMES.length] as StoreName) : null;
+}
+
+function drillOf(seed: number, { drill, nodes, load }: Mix): DrillKind | null {
+  const fits = (kind: DrillKind): boolean => nodes === null || nodes >= DRILLS[kind].nodesMin;
+  if (drill === 'none') return null;
+  if (drill !== 'some') {
+    if (fits(drill)) return drill;
+    throw usage(`--drill ${drill} needs --nodes ${DRILLS[drill].nodesMin} or more, not ${nodes}`);
+  }
+  if (load !== 'all' || seed % SEEDS_PER_DRILL !== 0) return null;
+  const kind = DEFAULT_DRILLS[(seed / SEEDS_PER_DRILL) % DEFAULT_DRILLS.length] as DrillKind;
+  return fits(kind) ? kind : null;
+}
