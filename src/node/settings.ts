@@ -37,6 +37,8 @@ export interface NodeSettings extends Required<HotOptions> {
   readonly reads: Reads;
   /** With a store: whether writes are answered before they are stored, as usual, or after. */
   readonly storeMode?: 'behind' | 'through';
+  /** The number of keys that closes a batch of comparisons (S4). The simulator lowers it, because its partitions are small. */
+  readonly comparedKeysMax?: number;
   /** Where it stands, for listings; placement does not look at it yet. '' for none. */
   readonly zone: string;
   /** It votes and keeps no keys. */

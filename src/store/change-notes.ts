@@ -3,19 +3,19 @@
  * values. A key that is written a thousand times has one note. Positions count applied entries: a state at position p has every
  * change noted with p or less.
  */
-import { bytesEqual, copyBytes, readU16, readU48, writeU16, writeU48 } from '../base/bytes.ts';
+import { copyBytes, readU16, readU48, writeU16, writeU48 } from '../base/bytes.ts';
+import { RemovedKeys } from './removed-keys.ts';
 
 /** A removal: position u48 | key length u16 | key. */
 export const REMOVAL_KEY = 8;
 const REMOVAL_KEY_LENGTH = 6;
-/** More names than these are not searched for one. */
-const SEARCHED_BYTES_MAX = 4096;
+const SPARE_BYTES = 4096;
 const NOTES_AT_FIRST = 64;
 
 export class ChangeNotes {
   /** Of the changes to come. */
   position: number;
-  /** Every change after this position is noted. */
+  /** Every change after this position is noted in full, so a difference can start here. */
   since: number;
   /** No key has changed after this position. */
   lastChange: number;
@@ -28,15 +28,27 @@ export class ChangeNotes {
   #removals: Uint8Array = new Uint8Array(0);
   #removalsStart = 0;
   #removalsEnd = 0;
+  /** Whether a given key has changed is known after this position. It is below `since` after `forgetNames`. */
+  #knownSince: number;
+  readonly #removedKeys: RemovedKeys | null;
 
-  constructor(position: number) {
+  /** Without `indexesRemovals`, `isRemovedAfter` is true for every key. */
+  constructor(position: number, indexesRemovals: boolean) {
+    this.#knownSince = position;
+    this.#removedKeys = indexesRemovals ? new RemovedKeys() : null;
     this.position = position;
     this.since = position;
     this.lastChange = position;
   }
 
+  /** Returns empty notes of the same kind, for a table that replaces this one at `position`. */
+  restartedAt(position: number): ChangeNotes {
+    return new ChangeNotes(position, this.#removedKeys !== null);
+  }
+
   get bytes(): number {
-    return this.#places.byteLength + this.#slots.byteLength + this.#positions.byteLength + this.#removals.length;
+    const written = this.#places.byteLength + this.#slots.byteLength + this.#positions.byteLength;
+    return written + this.#removals.length + (this.#removedKeys?.bytes ?? 0);
   }
 
   /** The part of it that `forget` can end. */
@@ -66,12 +78,13 @@ export class ChangeNotes {
   removed(key: Uint8Array, start: number, end: number): void {
     this.lastChange = this.position;
     const needed = REMOVAL_KEY + end - start;
-    if (this.#removalsEnd + needed > this.#removals.length) this.#moveRemovals(needed + SEARCHED_BYTES_MAX);
+    if (this.#removalsEnd + needed > this.#removals.length) this.#moveRemovals(needed + SPARE_BYTES);
     const at = this.#removalsEnd;
     writeU48(this.#removals, at, this.position);
     writeU16(this.#removals, at + REMOVAL_KEY_LENGTH, end - start);
     copyBytes(key, start, end, this.#removals, at + REMOVAL_KEY);
     this.#removalsEnd = at + needed;
+    this.#removedKeys?.add(key, start, end, this.position);
   }
 
   #moveRemovals(spareBytes: number): void {
@@ -84,18 +97,13 @@ export class ChangeNotes {
   /** Whether the key in `slot` may have changed after `position`. */
   isWrittenAfter(position: number, slot: number): boolean {
     const place = slot < this.#places.length ? (this.#places[slot] as number) : 0;
-    return position < (place === 0 ? this.since : (this.#positions[place - 1] as number));
+    return position < (place === 0 ? this.#knownSince : (this.#positions[place - 1] as number));
   }
 
   /** Whether a key that is not there may have been removed after `position`. */
   isRemovedAfter(position: number, key: Uint8Array, start: number, end: number): boolean {
-    if (position < this.since || this.#removalsEnd - this.#removalsStart > SEARCHED_BYTES_MAX) return true;
-    const removals = this.#removals;
-    for (let at = this.#firstRemovalAfter(position); at < this.#removalsEnd; at = removalEnd(removals, at)) {
-      const isAsLong = readU16(removals, at + REMOVAL_KEY_LENGTH) === end - start;
-      if (isAsLong && bytesEqual(removals, at + REMOVAL_KEY, key, start, end - start)) return true;
-    }
-    return false;
+    if (position < this.#knownSince || this.#removedKeys === null) return true;
+    return position < this.#removedKeys.positionOf(key, start, end);
   }
 
   /** Slots written after `position`, ascending; some may be free by now. */
@@ -122,8 +130,10 @@ export class ChangeNotes {
   /** Drops the notes up to `position`. */
   forget(position: number): void {
     const since = Math.min(position, this.lastChange);
-    if (since <= this.since) return;
-    this.since = since;
+    if (since <= this.#knownSince) return;
+    this.#knownSince = since;
+    this.#removedKeys?.forget(since);
+    this.forgetNames(since);
     const before = this.#count;
     this.#count = 0;
     for (let place = 0; place < before; place += 1) {
@@ -135,9 +145,16 @@ export class ChangeNotes {
       this.#positions[this.#count] = changed;
       this.#count += 1;
     }
-    this.#removalsStart = this.#firstRemovalAfter(since);
     if (this.#slots.length > 4 * (this.#count + NOTES_AT_FIRST)) this.#resize();
-    if (this.#removalsStart * 2 > this.#removalsEnd + SEARCHED_BYTES_MAX) this.#moveRemovals(0);
+  }
+
+  /** Drops only the names of the keys removed up to `position`. `isWrittenAfter` and `isRemovedAfter` return the same as before. */
+  forgetNames(position: number): void {
+    const since = Math.min(position, this.lastChange);
+    if (since <= this.since) return;
+    this.since = since;
+    this.#removalsStart = this.#firstRemovalAfter(since);
+    if (this.#removalsStart * 2 > this.#removalsEnd + SPARE_BYTES) this.#moveRemovals(0);
   }
 }
 

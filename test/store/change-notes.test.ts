@@ -21,7 +21,7 @@ const nameOf = (key: number) => Buffer.from(`k\0${key}`.padEnd(key % 7 === 0 ? 3
 
 class Subject {
   readonly table = new KeyTable(new Arena());
-  readonly notes = new ChangeNotes(0);
+  readonly notes = new ChangeNotes(0, true);
   /** By key: length, operation and deadline. */
   readonly model = new Map<string, number[]>();
 
@@ -112,4 +112,28 @@ test('S4: a key has one note however often it is written; without notes every ke
     [1, 2, 3].map((key) => subject.isChangedAfter(1, key)),
     [true, true, true],
   );
+});
+
+test('S11: which keys have changed is known after thousands of removals, also without their names', (t) => {
+  const subject = new Subject();
+  const keys = Array.from({ length: 3000 }, (_, key) => key);
+  const apply = (kind: Change['kind'], some: readonly number[]): void =>
+    subject.apply(some.map((key) => ({ kind, key, bytes: 1 })));
+  const changedAfter = (position: number): number[] => keys.filter((key) => subject.isChangedAfter(position, key));
+  apply('put', keys.slice(0, 2900));
+  apply('remove', keys.slice(0, 500));
+  const settled = subject.notes.position;
+  subject.notes.forget(settled);
+  apply('remove', keys.slice(500, 2000));
+  apply('put', [2000]);
+  t.deepEqual(changedAfter(settled), keys.slice(500, 2001));
+  subject.notes.forgetNames(subject.notes.lastChange);
+  t.like(subject.notes, { since: subject.notes.lastChange, notedBytes: 12 });
+  t.deepEqual(changedAfter(settled), keys.slice(500, 2001));
+  subject.notes.forget(settled + 1000);
+  t.deepEqual(changedAfter(settled + 1000), keys.slice(1500, 2001));
+  const { bytes } = subject.notes;
+  subject.notes.forget(subject.notes.lastChange);
+  t.deepEqual(changedAfter(subject.notes.lastChange), []);
+  t.true(subject.notes.bytes < bytes / 2);
 });

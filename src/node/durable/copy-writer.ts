@@ -6,7 +6,9 @@ import type { StoredPartition } from '../../cluster/map-store.ts';
 import { type BatchPart, type Mark, type RefusedRow, StoreError } from '../../durable/store-port.ts';
 import { areOfOneCluster } from '../../protocol/cluster-id.ts';
 import type { NodeContext } from '../context.ts';
+import { BatchPlanner } from './batch-planner.ts';
 import { type DurablePartition, keyText } from './durable-partition.ts';
+import { notedBytesOf, notesBudgetBytes } from './notes-budget.ts';
 import type { StoreSession } from './store-session.ts';
 import { TableBatch } from './table-batch.ts';
 
@@ -19,8 +21,8 @@ const TURN_MS = 200;
 /** Entries that change no key move the mark after this time, so that all copies come to the same one. */
 const MARK_DELAY_MS = { behind: 5000, through: 1000 } as const;
 const REFUSED_AGAIN_MS = 3_600_000;
-/** Comparisons of more keys wait for the next batch: differences are not to wait long for them. */
-const COMPARED_KEYS_MAX = 20_000;
+/** A store that has failed for this long is in an outage, which may last for any time (S4). */
+const OUTAGE_MS = 3000;
 /** Of the rows that are refused in one batch. */
 const LOGGED_ROWS_MAX = 10;
 /** What a batch sets aside may exceed the limit of memory by this share: a node that is full must store, too. */
@@ -32,10 +34,21 @@ export class CopyWriter {
   readonly #session: StoreSession;
   /** By partition: its last entry here when this node survived a forced recovery. */
   readonly #recoveredAt: Map<number, Revision> = new Map();
+  readonly #notesBudget: number;
+  readonly #planner: BatchPlanner;
+  #isWriting = false;
 
   constructor(context: NodeContext, session: StoreSession) {
     this.#context = context;
     this.#session = session;
+    this.#notesBudget = notesBudgetBytes(context.settings.memoryBytesMax);
+    this.#planner = new BatchPlanner(this.#notesBudget, context.settings.comparedKeysMax);
+  }
+
+  /** False during an outage of the store, unless a batch is in flight that may end it. */
+  get isProgressing(): boolean {
+    const { failure, failingSinceMs } = this.#session;
+    return this.#isWriting || failure === null || this.#context.nowMs - failingSinceMs < OUTAGE_MS;
   }
 
   get #clusterMap(): ClusterMap {
@@ -46,7 +59,7 @@ export class CopyWriter {
   isWriterOf(partition: DurablePartition): boolean {
     if (partition.kept.applied === 0) return false;
     if (this.#session.store.kind === 'shared') return partition.primary !== null;
-    return electorateOf(partition.entry).includes(this.#context.members.self) || !this.#needsComparison(partition);
+    return electorateOf(partition.entry).includes(this.#context.members.self) || !this.needsComparison(partition);
   }
 
   /** The mark of the copy, if that is a state of the partition's present history and can be believed. */
@@ -62,7 +75,8 @@ export class CopyWriter {
     return cluster === this.#clusterMap.settings.clusterId && epoch >= entry.firstEpoch && epoch <= entry.epoch;
   }
 
-  #needsComparison(partition: DurablePartition): boolean {
+  /** S3: a difference cannot bring the copy forward. */
+  needsComparison(partition: DurablePartition): boolean {
     const mark = this.markOf(partition);
     if (mark === null || mark.position < partition.notes.since) return true;
     return mark.refused > 0 && this.#context.nowMs - partition.comparedAtMs >= REFUSED_AGAIN_MS;
@@ -79,19 +93,19 @@ export class CopyWriter {
     return partition.times.ageMs(this.markOf(partition)?.position ?? 0, this.#context.nowMs);
   }
 
-  /** Those that belong into a batch that begins now. */
+  /** Returns the partitions of the next batch, which the caller must start now; none if nothing is due. */
   due(partitions: readonly DurablePartition[]): DurablePartition[] {
-    const due: DurablePartition[] = [];
-    let comparedKeys = 0;
-    for (const partition of partitions) {
-      if (!this.#mayWrite(partition)) continue;
-      if (this.#needsComparison(partition)) {
-        if (comparedKeys >= COMPARED_KEYS_MAX) continue;
-        comparedKeys += partition.kept.state.keys.size;
-      } else if (!this.#isDue(partition, this.markOf(partition) as Mark)) continue;
-      due.push(partition);
-    }
-    return due;
+    const comparisons: DurablePartition[] = [];
+    const current: DurablePartition[] = [];
+    for (const partition of partitions)
+      if (this.#mayWrite(partition)) (this.needsComparison(partition) ? comparisons : current).push(partition);
+    // S4: changes do not wait for their delay if that could make the notes overflow.
+    const isUrgent = comparisons.length > 0 || notedBytesOf(current) > this.#notesBudget / 2;
+    const differences = current.filter((partition) => {
+      const mark = this.markOf(partition) as Mark;
+      return (isUrgent && mark.position < partition.notes.lastChange) || this.#isDue(partition, mark);
+    });
+    return this.#planner.next(differences, comparisons);
   }
 
   /** S3: a copy never goes back; the replica applies as far as its mark first. */
@@ -134,9 +148,17 @@ export class CopyWriter {
     const { memory, log } = this.#context;
     const batch = new TableBatch((bytes) => memory.reserveBeyond(bytes, SPARE_SHARE));
     const stillRefused = partitions.map((partition) => this.#add(batch, partition));
-    const result = await this.#session.write(batch).finally(() => batch.close());
-    if (batch.lacksRoom)
+    this.#isWriting = true;
+    const result = await this.#session.write(batch).finally(() => {
+      batch.close();
+      this.#isWriting = false;
+      for (const partition of partitions) partition.comparingAt = null;
+    });
+    if (batch.lacksRoom) {
+      this.#planner.onOutOfMemory(partitions.length);
       throw new StoreError('passing', 'no memory for the keys that changed during a batch; raise --max-memory');
+    }
+    this.#planner.onCommitted();
     this.#session.succeeded();
     this.batches += 1;
     for (const [index, partition] of partitions.entries()) {
@@ -162,7 +184,7 @@ export class CopyWriter {
     const { keys, appliedEpoch: epoch, appliedOperation: operation } = kept.state;
     const from = this.#session.markOf(id);
     const position = from?.position ?? 0;
-    const isWhole = this.#needsComparison(partition);
+    const isWhole = this.needsComparison(partition);
     const refused = partition.refused.filter(({ key }) => {
       const slot = keys.find(key, 0, key.length);
       return !isWhole && slot >= 0 && !notes.isWrittenAfter(position, slot);
@@ -187,7 +209,10 @@ export class CopyWriter {
     };
     batch.add(part, keys, position);
     partition.writtenAtMs = this.#context.nowMs;
-    if (isWhole) partition.comparedAtMs = this.#context.nowMs;
+    if (isWhole) {
+      partition.comparedAtMs = this.#context.nowMs;
+      partition.comparingAt = to.position;
+    }
     return refused;
   }
 

@@ -20,6 +20,7 @@ import type { Replicator } from '../replication/replicator.ts';
 import { awaitedSource } from './copy-loader.ts';
 import { DurablePartition, keyText } from './durable-partition.ts';
 import { decodeMessage, type MarkRow, type Send, type StoreMessage, sendMessage } from './messages.ts';
+import { trimNotes } from './notes-budget.ts';
 import { OwnStore, type OwnStoreHost } from './own-store.ts';
 import { Settling, STALL_MS } from './settling.ts';
 import { SAID_MS, StoreDuties } from './store-duties.ts';
@@ -27,9 +28,6 @@ import { StoreLog } from './store-log.ts';
 
 /** Messages are repeated after so many ticks. */
 const TICKS_PER_ROUND = 3;
-/** S4. */
-const NOTES_SHARE = 1 / 32;
-const NOTES_BYTES_UNLIMITED: number = 256 * 1024 * 1024;
 /** S10. */
 const STOP_MS = 30_000;
 const KEYS_SHOWN_MAX = 10;
@@ -291,16 +289,14 @@ export class Durability implements OwnStoreHost {
   /** S4, S5. */
   #forgetNotes(): void {
     const own = this.#used;
-    let bytes = 0;
     for (const partition of this.kept) {
       const { notes, settled, times } = partition;
       const stored = own?.session.store.kind === 'local' ? (own.writer.markOf(partition)?.position ?? 0) : settled;
       notes.forget(this.isThrough ? Math.min(stored, settled) : stored);
       times.forget(Math.min(stored, settled));
-      bytes += notes.notedBytes;
     }
-    if (bytes <= (this.#context.settings.memoryBytesMax * NOTES_SHARE || NOTES_BYTES_UNLIMITED)) return;
-    for (const { notes } of this.kept) notes.forget(notes.lastChange);
+    const { memory, settings } = this.#context;
+    trimNotes(this.kept, own?.writer ?? null, memory, settings.memoryBytesMax);
   }
 
   /** Replies wait for the store. */

@@ -35,6 +35,8 @@ export class DurablePartition {
   /** When this node began its last batch for it, and its last comparison. */
   writtenAtMs: number;
   comparedAtMs: number;
+  /** The position of the state that a running comparison writes; null if none is running. */
+  comparingAt: number | null = null;
   #refused: readonly RefusedRow[] = [];
   readonly #refusals: Map<number, string> = new Map();
   readonly #context: NodeContext;
@@ -51,7 +53,7 @@ export class DurablePartition {
     this.times = new ChangeTimes(context.nowMs);
     this.writtenAtMs = context.nowMs;
     this.comparedAtMs = context.nowMs;
-    kept.state.keys.notes = new ChangeNotes(kept.applied);
+    kept.state.keys.notes = new ChangeNotes(kept.applied, context.clusterMap?.store?.mode === 'through');
   }
 
   get notes(): ChangeNotes {
@@ -100,6 +102,15 @@ export class DurablePartition {
       const text = `'${keyText(key)}' is in memory only, the store refuses its row: ${reason}`;
       this.#refusals.set(keyHashOf(key, 0, key.length), text);
     }
+  }
+
+  /**
+   * S4: frees the notes up to `position`. In `through` mode the replica still has to know which keys are not settled, or it could
+   * serve no read at all. That takes a few bytes per key, and it is bounded because writes are rejected while nothing settles (S12).
+   */
+  dropNotes(position: number): void {
+    this.notes.forget(this.kept.gate === null ? position : Math.min(position, this.settled));
+    this.notes.forgetNames(position);
   }
 
   settle(position: number): void {

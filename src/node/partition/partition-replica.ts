@@ -6,7 +6,6 @@
 import { assert } from '../../base/assert.ts';
 import { Replica } from '../../replication/replica.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
-import { ChangeNotes } from '../../store/change-notes.ts';
 import type { DurablePartition } from '../durable/durable-partition.ts';
 import { uploadNamedBy } from './entry-check.ts';
 import type { PartitionState } from './partition-state.ts';
@@ -121,7 +120,7 @@ export class PartitionReplica {
 
   /** R21: another state takes the place of the present one, which is emptied. */
   switchTo(state: PartitionState, position: number): void {
-    if (this.#state.keys.notes !== null) state.keys.notes = new ChangeNotes(position);
+    state.keys.notes = this.#state.keys.notes?.restartedAt(position) ?? null;
     this.#state.discard();
     this.#state = state;
     this.applied = position;

@@ -1,0 +1,61 @@
+/**
+ * Chooses the partitions of the next batch so that none starves (S4).
+ *
+ * Comparisons and differences take turns, so a difference waits for at most one batch of comparisons. Among the comparisons, the
+ * partition whose last attempt is oldest goes first, so each waiting partition is compared before any other is compared twice.
+ */
+
+const COMPARED_KEYS_MAX = 20_000;
+
+export interface PlannedPartition {
+  readonly id: number;
+  /** When this node started the last batch for the partition, and the last comparison. */
+  readonly writtenAtMs: number;
+  readonly comparedAtMs: number;
+  readonly kept: { readonly state: { readonly keys: { readonly size: number; readonly bytes: number } } };
+}
+
+export class BatchPlanner {
+  readonly #comparedBytesMax: number;
+  readonly #comparedKeysMax: number;
+  #comparedLast = false;
+  #partsMax: number = Number.POSITIVE_INFINITY;
+
+  /** A batch of comparisons is closed once its partitions have this many bytes or keys. */
+  constructor(comparedBytesMax: number, comparedKeysMax: number = COMPARED_KEYS_MAX) {
+    this.#comparedBytesMax = comparedBytesMax;
+    this.#comparedKeysMax = comparedKeysMax;
+  }
+
+  /** Returns the partitions of the next batch in ascending order. The caller must start that batch, unless it is empty. */
+  next<P extends PlannedPartition>(differences: readonly P[], comparisons: readonly P[]): P[] {
+    if (differences.length + comparisons.length === 0) return [];
+    this.#comparedLast = comparisons.length > 0 && !(this.#comparedLast && differences.length > 0);
+    const chosen = this.#comparedLast
+      ? this.#longestWaiting(comparisons)
+      : differences.toSorted((one, other) => one.writtenAtMs - other.writtenAtMs);
+    return chosen.slice(0, this.#partsMax).sort((one, other) => one.id - other.id);
+  }
+
+  #longestWaiting<P extends PlannedPartition>(comparisons: readonly P[]): P[] {
+    const chosen: P[] = [];
+    let keys = 0;
+    let bytes = 0;
+    for (const partition of comparisons.toSorted((one, other) => one.comparedAtMs - other.comparedAtMs)) {
+      chosen.push(partition);
+      keys += partition.kept.state.keys.size;
+      bytes += partition.kept.state.keys.bytes;
+      if (keys >= this.#comparedKeysMax || bytes >= this.#comparedBytesMax) break;
+    }
+    return chosen;
+  }
+
+  /** A batch of `parts` partitions ran out of memory for the keys that changed meanwhile. The next batches are smaller. */
+  onOutOfMemory(parts: number): void {
+    this.#partsMax = Math.ceil(parts / 2);
+  }
+
+  onCommitted(): void {
+    this.#partsMax += 1;
+  }
+}
