@@ -64,12 +64,18 @@ export function memberWatch(timers: Timers, changed: (member: MemberInfo) => voi
     const { members, announced } = await node.ask<MembersReply>(VineCommand.members, '', {}, stop);
     const living = members.filter(({ isSelf, incarnation }) => isSelf || announced.includes(incarnation));
     const now = new Map(living.map((member) => [member.incarnation, member]));
+    const goneNames = new Set<string>();
     for (const [incarnation, member] of before ?? []) {
       if (now.has(incarnation)) continue;
+      goneNames.add(member.name);
       const hasLeft = members.some((one) => one.incarnation === incarnation && one.state === 'left');
       changed({ ...member, isSelf: false, state: hasLeft ? 'left' : 'dead' });
     }
-    for (const member of living) if (before?.has(member.incarnation) === false) changed({ ...member, state: 'alive' });
+    for (const member of living) {
+      // A restarted member is announced again after its previous incarnation, so that the last event for its name is `alive`.
+      if (before?.has(member.incarnation) === false || goneNames.has(member.name))
+        changed({ ...member, state: 'alive' });
+    }
     before = now;
     await pause(timers, LOOK_MS, stop.signal);
   };

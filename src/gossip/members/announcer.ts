@@ -22,10 +22,19 @@ export class Announcer {
     this.#context.warn('gossip member flaps: it is announced after 30 s without a gap', { member: member.name });
   }
 
-  went(member: Member): void {
+  /**
+   * Announces that a member is dead or has left. A restarted member is often known before its previous incarnation is found dead.
+   * It is then announced again, so that the last event for a name is `alive` while a member with that name lives.
+   *
+   * @param live the other members that are still alive or suspected
+   */
+  went(member: Member, live: readonly Member[]): void {
     const { name, state } = member;
     if (state !== 'left') this.#deathsMs.set(name, [...this.#recentDeaths(name), this.#context.nowMs].slice(-FLAPS));
-    if (!this.#heldSinceMs.delete(member)) this.#announce(member, state === 'left' ? state : 'dead');
+    if (this.#heldSinceMs.delete(member)) return;
+    this.#announce(member, state === 'left' ? state : 'dead');
+    const successor = live.findLast((other) => other.name === name && !this.#heldSinceMs.has(other));
+    if (successor !== undefined) this.#announce(successor, 'alive');
   }
 
   tick(): void {

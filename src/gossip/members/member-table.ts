@@ -214,7 +214,7 @@ export class MemberTable {
     this.#neighbour = undefined;
     if (wasLive) {
       this.live.splice(this.live.indexOf(member), 1);
-      this.#announcer.went(member);
+      this.#announcer.went(member, this.live);
     } else {
       this.live.push(member);
       this.#events.came(member);

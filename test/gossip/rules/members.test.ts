@@ -10,6 +10,15 @@ test('V6: a successor does not answer for its predecessor, which is dead without
   t.deepEqual(told(/suspected|its name/), []);
 });
 
+for (const count of [2, 4]) {
+  test(`V11: the last event for the name of a restarted member is alive, with ${count} members`, async (t) => {
+    const { sim, b, told } = await scene(count);
+    sim.restart(b);
+    await sim.run(MINUTE);
+    t.deepEqual(told(/^m1: m2 (dead|alive)/), ['m1: m2 alive', 'm1: m2 dead', 'm1: m2 alive']);
+  });
+}
+
 test('V6: of the addresses of a member, others use the one at which it answers', async (t) => {
   const { sim, a, b, told } = await scene(3);
   const added = sim.start({ host: '10.1.0.1', addresses: ['172.17.0.1:8000', b.address, '10.1.0.1:8000'] });
