@@ -29,7 +29,8 @@ export class RunningNode implements AsyncDisposable {
   readonly address: string;
   readonly log: Log;
   /**
-   * Resolves when the node cannot go on by itself, with the reason: its directory is full or damaged. It is to be closed then.
+   * Resolves with the reason when the node cannot continue: its state directory is full or damaged, or its store belongs to another
+   * cluster. The program should then close the node.
    */
   readonly failed: Promise<KeyvalError>;
   /** @internal The watch on its users file. */
@@ -46,6 +47,7 @@ export class RunningNode implements AsyncDisposable {
   readonly #store: NodeStore | null;
   readonly #tls: NodeTls | null;
   #closing: Promise<void> | null = null;
+  #failure: KeyvalError | null = null;
 
   /** @internal */
   constructor(
@@ -66,13 +68,24 @@ export class RunningNode implements AsyncDisposable {
     this.address = node.context.settings.address;
     this.log = node.context.ports.log;
     this.failed = new Promise((resolve) => {
-      node.onFailure = resolve;
+      node.onFailure = (error): void => {
+        this.#failure ??= error;
+        resolve(error);
+      };
     });
   }
 
-  /** Resolves when every partition of this node takes writes: all its peers are there. */
-  ready(): Promise<void> {
-    return this.#node.serving();
+  /**
+   * Resolves when every partition of this node accepts writes.
+   *
+   * @throws KeyvalError the error of `failed`, such as KV_STORE or KV_STATE, if the node has failed or fails before it is ready
+   * @example
+   * await using node = await startNode({ port: 7101, store: 'sqlite:keys.db' });
+   * await node.ready();
+   */
+  async ready(): Promise<void> {
+    await Promise.race([this.#node.serving(), this.failed]);
+    if (this.#failure !== null) throw this.#failure;
   }
 
   /** What `status` says of this node. */

@@ -96,7 +96,10 @@ test("another cluster's store stops the node, which says how to adopt it", async
   await run((kv) => kv.put('key', 'value'));
   rmSync(data, { recursive: true });
   const stranger = await start();
+  await t.throwsAsync(stranger.ready(), { code: 'KV_STORE' });
   const { code, message } = await stranger.failed;
+  await t.throwsAsync(stranger.ready(), { code: 'KV_STORE' });
+  for (const probe of ['livez', 'readyz']) t.is((await fetch(`http://${stranger.address}/${probe}`)).status, 503);
   await stranger.close();
   t.is(code, 'KV_STORE');
   const storeAdopt = /--store-adopt (\w+)/.exec(message)?.[1] ?? '';

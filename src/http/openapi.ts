@@ -102,7 +102,7 @@ export function openApi(routes: ReadonlyMap<string, Readonly<Record<string, Desc
     security: [{ basic: [] }, { bearer: [] }, { certificate: [] }],
     paths: {
       ...Object.fromEntries([...routes].map(([path, methods]) => [path, pathItemOf(path, methods)])),
-      '/livez': probe('Whether the process answers'),
+      '/livez': probe('Whether the process replies and the node has not failed'),
       '/readyz': probe('Whether the node serves'),
     },
     components: {

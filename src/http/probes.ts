@@ -4,6 +4,8 @@ import type { Node } from '../node/node.ts';
 import { answerJson } from './answers.ts';
 
 const REASONS_MAX = 10;
+/** Only an embedded node outlives its failure: `keyval-node` exits. */
+const FAILED = 'the node has failed and must be restarted; its log has the reason';
 
 export function answerProbe(exchange: HttpExchange, path: '/livez' | '/readyz', node: Node): void {
   exchange.connection.isLast = true;
@@ -11,7 +13,8 @@ export function answerProbe(exchange: HttpExchange, path: '/livez' | '/readyz', 
     exchange.answerHeaders.push('Allow', 'GET, HEAD');
     return answerJson(exchange, 405, { error: 'only GET and HEAD' });
   }
-  const reasons = path === '/livez' ? [] : obstaclesOf(node);
+  const hasFailed = node.controlStatus().state === 'failed';
+  const reasons = hasFailed ? [FAILED] : path === '/livez' ? [] : obstaclesOf(node);
   if (reasons.length === 0) answerJson(exchange, 200, { status: 'ok' });
   else answerJson(exchange, 503, { status: 'no', reasons });
 }

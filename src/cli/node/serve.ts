@@ -16,10 +16,13 @@ export async function serve(options: NodeOptions, launcher: Launcher): Promise<n
   launcher.onGone(() => stop.ask('the launcher is gone'));
   const node = await startNode(optionsOfProcess(await withOwnPeer(options)));
   logStart(node, options);
-  void node
-    .ready()
-    .then(tuneCollector)
-    .then(() => announce(node, launcher));
+  void node.ready().then(
+    async () => {
+      tuneCollector();
+      await announce(node, launcher);
+    },
+    () => undefined, // `node.failed` reports the same error below
+  );
   const reason = await Promise.race([stop.asked, node.failed]);
   const failure = reason instanceof KeyvalError ? reason : null;
   node.log.write('info', 'stopping', { reason: failure?.message ?? reason, address: node.address });
