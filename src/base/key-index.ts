@@ -78,6 +78,11 @@ export class KeyIndex {
     return this.#blockBytes + this.#buckets.byteLength + this.#refs.byteLength;
   }
 
+  /** The part of `bytes` that is freed when the keys are removed. */
+  get blockBytes(): number {
+    return this.#blockBytes;
+  }
+
   /** The slot of the key `key[start, end)`, or −1. */
   find(key: Uint8Array, start: number, end: number): number {
     return this.#findHashed(key, start, end, keyedHash(key, start, end, this.#hashKey));

@@ -12,6 +12,8 @@ import { SessionChains } from './session-chains.ts';
 
 const NONE = -1;
 const SLOTS_MIN = 8;
+/** A holder or waiter takes about this much besides its key and its label. */
+export const LOCK_BYTES = 192;
 
 export class LockView {
   readonly requests: Requests = new Requests();
@@ -44,6 +46,11 @@ export class LockView {
   get bytes(): number {
     const sessions = this.held.bytes + this.waits.bytes;
     return this.index.bytes + this.#modeCounts.length * 4 + this.requests.bytes + sessions;
+  }
+
+  /** Estimates the memory of the current holders and waiters. Unlike `bytes`, it returns to 0 when all locks are released. */
+  get liveBytes(): number {
+    return this.index.blockBytes + this.requests.size * LOCK_BYTES;
   }
 
   /** Slot of a held lock, or −1 when the key is free. */

@@ -39,6 +39,11 @@ export class Requests {
     return this.#states.length * FIELDS_BYTES + (this.#delays.size + this.#labels.size) * 64;
   }
 
+  /** The number of requests in use: holders and waiters. */
+  get size(): number {
+    return this.#end - this.#freed.length;
+  }
+
   /** A new request, for `LockTable.acquire`. */
   take(attachment: number, sequence: number, mode: number, flow: number): number {
     const request = this.#freed.pop() ?? this.#grown();

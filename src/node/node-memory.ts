@@ -1,97 +1,155 @@
 /**
- * What a node has in memory, against its limit (--max-memory). Blocks in the arena are counted as they are used; what lies
- * outside it (large values, columns, logs, pieces, sessions) is measured now and then.
+ * Counts the memory that a node uses and decides what may still be allocated (thresholds: memory-limits.ts).
+ *
+ * Arena blocks are counted as they are used. Everything else (large values, columns, logs, uploads, sessions) is measured
+ * periodically. Between two measurements, admitted writes are added up as an upper estimate. When that estimate reaches a
+ * threshold the node measures again, so that a burst neither overshoots the limit nor is rejected below it.
  */
 import type { Arena } from '../base/arena.ts';
+import { type MemoryLimits, memoryLimitsOf } from './memory-limits.ts';
 
-/** From this share of the limit on the node tells the others that it is full. */
-const FULL_SHARE = 0.99;
-/** Snapshots leave this share of the limit to writes. */
-const LEFT_TO_WRITES_SHARE = 0.1;
-/** Sessions may take this share of the limit although the rest is used up: clients that are new must be able to delete. */
-const SESSIONS_SHARE = 0.1;
-
-/**
- * Ticks between two measurements: each looks at every partition. Every tick counts near the limit, and at first, when partitions
- * come.
- */
+/** A measurement visits every partition. It runs on every tick near the limit and after the start, otherwise on every fourth. */
 const TICKS_BETWEEN = 4;
 const TICKS_AT_FIRST = 50;
-const NEAR_SHARE = 0.9;
+const NEAR_SHARE = 0.5;
 
 interface Measured {
   readonly log: { readonly bytes: number };
-  readonly state: { readonly bytes: number; readonly attachments: { readonly bytes: number } };
+  readonly state: {
+    readonly bytes: number;
+    readonly keys: { readonly watchedBytes: number };
+    readonly locks: { readonly liveBytes: number };
+    readonly attachments: { readonly bytes: number };
+  };
 }
 
 export class NodeMemory {
-  /** The node has reached its limit. */
+  /** The node has reached its limit, as of the last measurement. */
   full = false;
+  readonly limits: MemoryLimits;
+  /** Calls `measure` with the current state of the node. */
+  remeasure: () => void = () => undefined;
   readonly #arena: Arena;
-  /** 0: no limit. */
-  readonly #bytesMax: number;
   #otherBytes = 0;
-  #ticks = 0;
+  /** Upper estimate of what was admitted since the last measurement. */
+  #admittedBytes = 0;
+  // Parts of `usedBytes` that have a reserve.
   #sessionBytes = 0;
+  #lockBytes = 0;
+  #copyBytes = 0;
+  #ticks = 0;
 
+  /** `bytesMax` is --max-memory; 0 means no limit. */
   constructor(arena: Arena, bytesMax: number) {
     this.#arena = arena;
-    this.#bytesMax = bytesMax;
+    this.limits = memoryLimitsOf(bytesMax);
   }
 
   get usedBytes(): number {
     return this.#arena.usedBytes + this.#otherBytes;
   }
 
+  /** Memory of arena chunks that holds no block. It is reused for later keys and does not count against the limit. */
+  get fragmentedBytes(): number {
+    return this.#arena.reservedBytes - this.#arena.usedBytes;
+  }
+
+  /** What is compared with the thresholds: copies within their reserve must not cause anything else to be rejected. */
+  get chargedBytes(): number {
+    return this.usedBytes - Math.min(this.#copyBytes, this.limits.storeReserve);
+  }
+
+  /** Returns whether `bytes` more fit below --max-memory, as of the last measurement. It counts nothing. */
   hasRoom(bytes: number): boolean {
-    return this.#bytesMax === 0 || this.usedBytes + bytes <= this.#bytesMax;
-  }
-
-  /** Whether a session may attach although there is no room for anything else. */
-  get hasRoomForSession(): boolean {
-    return this.#sessionBytes < this.#bytesMax * SESSIONS_SHARE;
-  }
-
-  /** Sets memory aside until the next measurement finds it; false: there is none. */
-  reserve(bytes: number): boolean {
-    if (!this.hasRoom(bytes)) return false;
-    this.#otherBytes += bytes;
-    return true;
+    return this.chargedBytes + bytes <= this.limits.writes;
   }
 
   /**
-   * The same for what a snapshot sets aside, and for copies of popular keys. They may not take the last of it: when memory runs
-   * short, they are given up before a write is refused.
+   * Returns whether `bytes` more fit below `limit`, and counts them until the next measurement if so.
+   *
+   * @example
+   * if (!memory.admit(slice.length, memory.limits.recovery)) return rejected;
    */
-  reserveForSnapshot(bytes: number): boolean {
-    return this.hasRoom(bytes + this.#bytesMax * LEFT_TO_WRITES_SHARE) && this.reserve(bytes);
+  admit(bytes: number, limit: number = this.limits.writes): boolean {
+    if (this.chargedBytes + this.#admittedBytes + bytes > limit) {
+      if (this.#admittedBytes === 0) return false;
+      this.#admittedBytes = 0;
+      this.remeasure();
+      if (this.chargedBytes + bytes > limit) return false;
+    }
+    this.#admittedBytes += bytes;
+    return true;
   }
 
-  /** The same for the durable store, which may exceed the limit by that share of it: a full node is stored and loaded, too. */
-  reserveBeyond(bytes: number, share: number): boolean {
-    if (!this.hasRoom(bytes - this.#bytesMax * share)) return false;
+  /** Admits a lock request from the reserve for locks. Returns false if the reserve is exhausted. */
+  admitLock(bytes: number): boolean {
+    if (this.#lockBytes + bytes > this.limits.lockReserve) {
+      if (this.#admittedBytes === 0) return false;
+      this.#admittedBytes = 0;
+      this.remeasure();
+      if (this.#lockBytes + bytes > this.limits.lockReserve) return false;
+    }
+    this.#lockBytes += bytes;
+    this.#admittedBytes += bytes;
+    return true;
+  }
+
+  /** Whether the reserve for sessions is not exhausted. New clients need a session in order to lock or delete. */
+  get hasRoomForSession(): boolean {
+    return this.#sessionBytes < this.limits.sessionReserve;
+  }
+
+  /** Reserves memory for a copy of a popular key. Returns false near the limit. */
+  reserveSpare(bytes: number): boolean {
+    if (this.usedBytes + bytes > this.limits.spare) return false;
     this.#otherBytes += bytes;
     return true;
   }
 
-  /** To be asked every tick. */
+  /** Whether a snapshot, export or digest may use `bytes` more: from spare memory, or else from `reserve`. */
+  hasRoomForCopy(bytes: number, reserve: number = this.limits.copyReserve): boolean {
+    return this.usedBytes + bytes <= this.limits.spare || this.#copyBytes + bytes <= reserve;
+  }
+
+  /** Counts `bytes` for a snapshot, export or digest if `hasRoomForCopy` allows them. Returns whether it did. */
+  reserveForCopy(bytes: number, reserve: number = this.limits.copyReserve): boolean {
+    if (!this.hasRoomForCopy(bytes, reserve)) {
+      // Copies free memory as they proceed, and only a measurement notices that.
+      this.remeasure();
+      if (!this.hasRoomForCopy(bytes, reserve)) return false;
+    }
+    this.#otherBytes += bytes;
+    this.#copyBytes += bytes;
+    return true;
+  }
+
+  /** Returns whether a periodic measurement is due. Call it once per tick. */
   isDue(): boolean {
     this.#ticks += 1;
-    const isNear = this.#bytesMax > 0 && this.usedBytes >= this.#bytesMax * NEAR_SHARE;
+    const isNear = this.usedBytes + this.#admittedBytes >= this.limits.writes * NEAR_SHARE;
     return isNear || this.#ticks <= TICKS_AT_FIRST || this.#ticks % TICKS_BETWEEN === 0;
   }
 
-  /** `onTheWay`: bytes of values and texts that no partition has yet. */
-  measure(partitions: Iterable<Measured | null>, onTheWay: number): void {
-    let bytes = onTheWay;
+  /** `inFlightBytes` is memory that belongs to no partition. `exportBytes` is the part of it that export pages use. */
+  measure(partitions: readonly (Measured | null)[], inFlightBytes: number, exportBytes = 0): void {
+    let bytes = inFlightBytes;
     let sessions = 0;
-    for (const partition of partitions) {
+    let locks = 0;
+    let copies = exportBytes;
+    for (let id = 0; id < partitions.length; id += 1) {
+      const partition = partitions[id] as Measured | null;
       if (partition === null) continue;
-      bytes += partition.log.bytes + partition.state.bytes;
-      sessions += partition.state.attachments.bytes;
+      const { log, state } = partition;
+      bytes += log.bytes + state.bytes;
+      sessions += state.attachments.bytes;
+      locks += state.locks.liveBytes;
+      copies += state.keys.watchedBytes;
     }
     this.#otherBytes = bytes - this.#arena.usedBytes;
+    this.#admittedBytes = 0;
     this.#sessionBytes = sessions;
-    this.full = this.#bytesMax > 0 && this.usedBytes >= this.#bytesMax * FULL_SHARE;
+    this.#lockBytes = locks;
+    this.#copyBytes = copies;
+    this.full = this.chargedBytes >= this.limits.full;
   }
 }

@@ -6,11 +6,12 @@
 import type { Channel, ChannelHandler, TimerHandle } from '../base/ports.ts';
 import type { ClusterMap } from '../cluster/cluster-map.ts';
 import type { Command } from '../cluster/commands.ts';
-import type { KeyvalError } from '../errors.ts';
+import { codes, type KeyvalError } from '../errors.ts';
 import type { FrameWriter } from '../protocol/frame-writer.ts';
 import { INCARNATION_BYTES } from '../protocol/hello-codec.ts';
 import { LOGIN_TIMEOUT_MS } from '../protocol/limits.ts';
 import type { User } from './access/user.ts';
+import { MemoryReport } from './admin/memory-report.ts';
 import { readiness } from './admin/readiness.ts';
 import { nodeStatus } from './admin/status.ts';
 import { ClientUploads } from './connection/client-uploads.ts';
@@ -45,6 +46,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
   readonly forwarder: Forwarder = new Forwarder();
   readonly dataPlane: DataPlane;
   readonly requestStats: RequestStats;
+  readonly memoryReport: MemoryReport;
   /** Told when this node cannot go on by itself; the program that runs it ends it. */
   onFailure: ((error: KeyvalError) => void) | null = null;
   /** Null: it is off. */
@@ -80,6 +82,12 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     this.#duties = new CommanderDuties(context, this.dataPlane.handOvers);
     this.requestStats = new RequestStats(ports.clock);
     this.#requests = new RequestHandler(this);
+    context.memory.remeasure = (): void => {
+      const { uploadedBytes, exportBytes } = this.#requests;
+      context.memory.measure(context.replicas, uploadedBytes + this.dataPlane.bytesOnTheWay, exportBytes);
+    };
+    const countRejected = (): number => this.requestStats.errors[codes.KV_OUT_OF_MEMORY.wire] as number;
+    this.memoryReport = new MemoryReport(context, this.dataPlane.catchUp, countRejected);
     const peerHandler = new PeerHandler(context, this.dataPlane, this.forwarder, this);
     this.#links = new Links(context, this.connections, this.dataPlane, this.forwarder, peerHandler);
     const handlers = {
@@ -120,7 +128,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
   /** Why it is not ready, in words. */
   obstacles(): string[] {
     const loading = this.dataPlane.durability.startObstacle();
-    return [...(loading === null ? [] : [loading]), ...readiness(this.context)];
+    return [...(loading === null ? [] : [loading]), ...this.memoryReport.copyObstacles(), ...readiness(this.context)];
   }
 
   #checkServing(): void {
@@ -233,11 +241,12 @@ export class Node implements ControlHost, PeerHost, RequestHost {
 
   #tick(): void {
     const { context, dataPlane } = this;
-    const { memory, ports, replicas } = context;
+    const { memory, ports } = context;
     dataPlane.leases.checkClocks();
     context.ticked();
     this.#tickTimer = ports.timers.after(HEARTBEAT_MS, () => this.#tick());
-    if (memory.isDue()) memory.measure(replicas, this.#requests.uploadedBytes + dataPlane.bytesOnTheWay);
+    if (memory.isDue()) memory.remeasure();
+    this.memoryReport.tick();
     dataPlane.staleReads.vouch();
     this.#links.tick();
     dataPlane.tick();

@@ -25,6 +25,22 @@ export interface WorkerFacts {
   readonly runMs: SpreadMs;
 }
 
+/** `high`: at least 85 % of --max-memory is in use. `full`: at least 99 %, and writes to the node's partitions are rejected. */
+export type MemoryState = 'ok' | 'high' | 'full';
+
+/** The memory of a node. Nodes of older releases send only the first three fields. */
+export interface MemoryFacts {
+  readonly usedBytes: number;
+  /** --max-memory; 0 means no limit. */
+  readonly maxBytes: number;
+  readonly residentBytes: number;
+  readonly state?: MemoryState;
+  /** Requests that the node has answered with KV_OUT_OF_MEMORY since it started. */
+  readonly rejectedRequests?: number;
+  /** Partitions that the node is assigned and that do not fit. */
+  readonly partitionsWithoutMemory?: number;
+}
+
 /** A node's part in the gossip. */
 export interface GossipFacts {
   /** False: it gossips over TCP alone. */

@@ -74,7 +74,8 @@ export const SNAP_PARTITION = 0;
 export const SNAP_CONFIGURATION = 2;
 export const SNAP_NUMBER = 6;
 export const SNAP_SLICE = 10;
-export const SnapStatus = { more: 0, installed: 1, again: 2 } as const;
+/** `noMemory` is sent from cluster version 5 on; before that, `again` is sent in its place. */
+export const SnapStatus = { more: 0, installed: 1, again: 2, noMemory: 3 } as const;
 export const SNAPPED_STATUS = 10;
 export const SNAPPED_BYTES = 11;
 

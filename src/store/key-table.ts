@@ -74,12 +74,11 @@ export class KeyTable {
 
   /** Bytes held: blocks with the size of their class, large values, columns, the heap of deadlines, notes, and what watchers hold. */
   get bytes(): number {
-    return (
-      this.#index.bytes + this.#largeBytes + this.#expiration.bytes + this.#watchedBytes + (this.notes?.bytes ?? 0)
-    );
+    return this.#index.bytes + this.#largeBytes + this.#expiration.bytes + this.watchedBytes + (this.notes?.bytes ?? 0);
   }
 
-  get #watchedBytes(): number {
+  /** The part of `bytes` that snapshots of the table retain. */
+  get watchedBytes(): number {
     return this.#watchers === null ? 0 : this.#watchers.reduce((sum, watcher) => sum + watcher.bytes, 0);
   }
 

@@ -12,6 +12,6 @@ test('every tick at first, then every fourth, and every one again near the limit
   const memory = new NodeMemory(new Arena(), 1000);
   t.is(measured(memory, 50), 50);
   t.is(measured(memory, 40), 10);
-  t.true(memory.reserve(950));
+  t.true(memory.admit(950));
   t.is(measured(memory, 40), 40);
 });

@@ -1,7 +1,14 @@
 /** Asking nodes about themselves: `ping` and `status`. */
 import { KeyvalError } from '../../errors.ts';
 import { StatusOf } from '../../protocol/client-codec.ts';
-import type { ConnectionFacts, GossipFacts, HotKeyFacts, StoreFacts, WorkerFacts } from '../../protocol/node-facts.ts';
+import type {
+  ConnectionFacts,
+  GossipFacts,
+  HotKeyFacts,
+  MemoryFacts,
+  StoreFacts,
+  WorkerFacts,
+} from '../../protocol/node-facts.ts';
 import { PING, STAT } from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { type Bounds, NO_PARTITION, requestBody } from '../requests/body-request.ts';
@@ -24,7 +31,7 @@ export interface NodeFacts {
   readonly uptimeMs: number;
   /** Processor time used since the start, user and system. */
   readonly cpuMicros: number;
-  readonly memory: { readonly usedBytes: number; readonly maxBytes: number; readonly residentBytes: number };
+  readonly memory: MemoryFacts;
   readonly keptIn: 'memory';
   /** The durable store behind the memory, where there is one. */
   readonly store?: StoreFacts;

@@ -7,7 +7,7 @@ import { partitionWithoutPrimary } from './readiness.ts';
 
 /** A `user` is told names of keys only where it may read them. */
 export function nodeStatus(node: Node, user: User | null = null): Record<string, unknown> {
-  const { context, connections } = node;
+  const { context, connections, memoryReport } = node;
   const { settings, ports, control, memory } = context;
   const primaries = context.primaries.filter((partition) => partition !== null);
   const backups = context.backups.filter((partition) => partition !== null);
@@ -17,6 +17,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
   const gossip = node.gossip?.facts();
   const stalled = primaries.flatMap(({ kept }) => kept.gate?.stall ?? []);
   const stuck = primaries.find((partition) => !partition.writable);
+  const withoutMemory = primaries.flatMap((partition) => memoryReport.writeObstacle(partition) ?? []);
   const hot = hotFacts(node.dataPlane.popularKeys, user);
   return {
     cluster: settings.cluster,
@@ -28,7 +29,14 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
     uptimeMs: Math.round(context.touch() - context.startedAtMs),
     pid: facts.pid,
     cpuMicros: facts.cpuMicros,
-    memory: { usedBytes: memory.usedBytes, maxBytes: settings.memoryBytesMax, residentBytes: facts.residentBytes },
+    memory: {
+      usedBytes: memory.usedBytes,
+      maxBytes: settings.memoryBytesMax,
+      residentBytes: facts.residentBytes,
+      state: memoryReport.state,
+      rejectedRequests: memoryReport.rejectedRequests,
+      partitionsWithoutMemory: node.dataPlane.catchUp.partitionsWithoutMemory,
+    },
     keptIn: 'memory',
     ...(store === null
       ? {}
@@ -48,10 +56,17 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
       total: context.partitionCount,
       primary: primaries.length,
       backup: backups.length,
-      serving: primaries.filter(({ writable, kept }) => writable && !kept.gate?.stall).length,
+      serving: primaries.filter(
+        (one) => one.writable && !one.kept.gate?.stall && memoryReport.writeObstacle(one) === null,
+      ).length,
     },
     obstacle:
-      stuck?.obstacle() ?? stalled[0] ?? node.obstacles()[0] ?? partitionWithoutPrimary(context.clusterMap, durability),
+      stuck?.obstacle() ??
+      stalled[0] ??
+      node.obstacles()[0] ??
+      partitionWithoutPrimary(context.clusterMap, durability) ??
+      withoutMemory[0] ??
+      null,
     members: context.table.members.filter((address) => address !== ''),
     peers: context.peers.map((peer) => ({
       address: peer.name,

@@ -94,7 +94,7 @@ export class BulkRequests {
     for (const load of this.#loads) if (load.to === from) own += 1;
     if (own >= LOADS_PER_CONNECTION_MAX) return ['KV_OVERLOADED', `this connection has ${own} loads under way already`];
     // Its text and then its rows, which are no longer.
-    if (!this.#context.memory.reserve(length)) return ['KV_OUT_OF_MEMORY', 'this node has no memory for the chunk'];
+    if (!this.#context.memory.admit(length)) return ['KV_OUT_OF_MEMORY', 'this node has no memory for the chunk'];
     return null;
   }
 

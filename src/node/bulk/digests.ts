@@ -134,7 +134,7 @@ export class Digests {
 
   #begin(state: PartitionState, to: Connection, messageId: number): void {
     const { appliedEpoch, appliedOperation } = state;
-    const reserve = (bytes: number): boolean => this.#context.memory.reserveForSnapshot(bytes);
+    const reserve = (bytes: number): boolean => this.#context.memory.reserveForCopy(bytes);
     const snapshot = new TableSnapshot(state.keys, appliedEpoch, appliedOperation, reserve);
     this.#running.push({ digest: new SlicedDigest(snapshot), to, messageId });
     if (this.#running.length === 1) this.#slice();

@@ -38,6 +38,8 @@ interface Export {
   /** Memory of the page being made. */
   busyBytes: number;
   busy: boolean;
+  /** The request for a page that waits for memory. */
+  waiting: { readonly messageId: number; readonly rowsMax: number } | null;
 }
 
 const NO_TEXT = new Uint8Array(0);
@@ -76,7 +78,7 @@ export class Exports {
     const gate = partition.kept.gate?.isUnsettled ? partition.kept.gate : null;
     if (gate?.refuses(to, messageId)) return;
     const { state } = partition;
-    const reserve = (bytes: number): boolean => this.#context.memory.reserveForSnapshot(bytes);
+    const reserve = (bytes: number): boolean => this.#context.memory.reserveForCopy(bytes);
     this.#lastNumber = (this.#lastNumber + 1) >>> 0 || 1;
     const one: Export = {
       number: this.#lastNumber,
@@ -88,6 +90,7 @@ export class Exports {
       usedAtMs: this.#context.nowMs,
       busyBytes: 0,
       busy: false,
+      waiting: null,
     };
     this.#open.set(one.number, one);
     this.#timer ??= this.#context.ports.timers.after(EXPORT_IDLE_MS / 4, () => this.#dropIdle());
@@ -101,7 +104,8 @@ export class Exports {
     if (one === undefined || one.connection !== to || one.partition.id !== partition) {
       return replyFail(to, messageId, 'KV_NOT_FOUND', `export ${number} is not there any more; begin again`);
     }
-    if (one.busy) return replyFail(to, messageId, 'KV_BAD_REQUEST', 'a page of this export is still on its way');
+    if (one.busy || one.waiting !== null)
+      return replyFail(to, messageId, 'KV_BAD_REQUEST', 'a page of this export is still on its way');
     if (flags === codec.ExportFlag.close) {
       this.#drop(one);
       return writePage(one, messageId, NO_TEXT, 0, NO_CHECK, true);
@@ -118,6 +122,8 @@ export class Exports {
   #drop(one: Export): void {
     one.snapshot.close();
     this.#open.delete(one.number);
+    one.waiting = null;
+    this.#resume();
     if (this.#open.size > 0) return;
     this.#timer?.cancel();
     this.#timer = null;
@@ -126,12 +132,38 @@ export class Exports {
   #dropIdle(): void {
     const { nowMs, ports } = this.#context;
     for (const one of [...this.#open.values()]) {
-      if (!one.busy && nowMs - one.usedAtMs > EXPORT_IDLE_MS) this.#drop(one);
+      if (one.busy || nowMs - one.usedAtMs <= EXPORT_IDLE_MS) continue;
+      if (one.waiting === null) this.#drop(one);
+      else this.#lost(one, one.waiting.messageId, SnapshotState.noRoom);
     }
     this.#timer = this.#open.size === 0 ? null : ports.timers.after(EXPORT_IDLE_MS / 4, () => this.#dropIdle());
   }
 
+  /**
+   * H9: a page holds at least one row of any size, so it is never rejected. Instead, while the memory for copies is exhausted,
+   * no page is started as long as a large one is in flight.
+   */
+  #mustWait(): boolean {
+    if (this.#context.memory.hasRoomForCopy(0)) return false;
+    for (const { busyBytes } of this.#open.values()) if (busyBytes > EXPORT_FRAME_TEXT_BYTES_MAX) return true;
+    return false;
+  }
+
+  /** Starts the pages that had to wait, the longest-waiting first. */
+  #resume(): void {
+    const all = [...this.#open.values()].filter(({ waiting }) => waiting !== null);
+    for (const one of all.sort((a, b) => a.usedAtMs - b.usedAtMs)) {
+      const { waiting } = one;
+      one.waiting = null;
+      if (waiting !== null) this.#page(one, waiting.messageId, waiting.rowsMax);
+    }
+  }
+
   #page(one: Export, messageId: number, rowsMax: number): void {
+    if (this.#mustWait()) {
+      one.waiting = { messageId, rowsMax };
+      return;
+    }
     const { sink, snapshot, connection } = one;
     sink.rowsMax = rowsMax;
     const state = snapshot.page(sink);
@@ -141,9 +173,7 @@ export class Exports {
     const rows = sink.rows.take();
     one.busyBytes = rows.length;
     const last = state === SnapshotState.done;
-    if (rows.length > EXPORT_FRAME_TEXT_BYTES_MAX && !this.#context.memory.reserveForSnapshot(rows.length * 2)) {
-      return this.#lost(one, messageId, SnapshotState.noRoom);
-    }
+    if (rows.length > EXPORT_FRAME_TEXT_BYTES_MAX) this.#context.memory.remeasure();
     connection.units += unitsOfBulk(rows.length);
     const text = this.#work.encodeRows(rows);
     if (text instanceof Uint8Array) return this.#send(one, messageId, text, count, last);
@@ -179,13 +209,14 @@ export class Exports {
     writePage(one, messageId, text, count, check, last);
     if (text.length <= EXPORT_FRAME_TEXT_BYTES_MAX) {
       one.busyBytes = 0;
-      return;
+      return this.#resume();
     }
     one.busy = true;
     const sent = (): void => {
       one.busy = false;
       one.busyBytes = 0;
       one.usedAtMs = this.#context.nowMs;
+      this.#resume();
     };
     sendFragments(connection.queue, messageId, text).then(sent, () => connection.destroy());
   }

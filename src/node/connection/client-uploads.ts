@@ -46,7 +46,7 @@ export class ClientUploads {
   }
 
   #reserve(bytes: number): boolean {
-    return this.bytes + bytes <= UPLOADED_BYTES_MAX && this.#context.memory.reserve(bytes);
+    return this.bytes + bytes <= UPLOADED_BYTES_MAX && this.#context.memory.admit(bytes);
   }
 
   drop(connection: Connection, upload: number): void {

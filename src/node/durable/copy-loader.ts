@@ -11,8 +11,6 @@ import type { StoreSession } from './store-session.ts';
 
 /** A store that fails for so long leaves the load to another member. */
 const GIVE_UP_MS = 10_000;
-/** What filled a node to its limit is loaded, though it may lie less tightly. */
-const SPARE_SHARE = 1 / 4;
 /** The loaded state counts as this entry of the first epoch. */
 const LOADED = 1;
 
@@ -94,7 +92,7 @@ export class CopyLoader {
     const { memory, log } = this.#context;
     let fits = true;
     const { mark, damage } = await session.store.read(partition, (bytes) => {
-      fits &&= memory.reserveBeyond(0, SPARE_SHARE);
+      fits &&= memory.admit(bytes.length, memory.limits.emergency);
       for (const row = new RowReader(bytes); fits && row.next(); ) {
         keys.put(bytes, row.keyStart, row.keyEnd, bytes, row.keyEnd, row.end, row.epoch, row.operation, row.deadlineMs);
       }

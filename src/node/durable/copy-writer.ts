@@ -25,8 +25,6 @@ const REFUSED_AGAIN_MS = 3_600_000;
 const OUTAGE_MS = 3000;
 /** Of the rows that are refused in one batch. */
 const LOGGED_ROWS_MAX = 10;
-/** What a batch sets aside may exceed the limit of memory by this share: a node that is full must store, too. */
-const SPARE_SHARE = 1 / 16;
 
 export class CopyWriter {
   batches = 0;
@@ -146,7 +144,7 @@ export class CopyWriter {
   /** @throws StoreError */
   async write(partitions: readonly DurablePartition[]): Promise<void> {
     const { memory, log } = this.#context;
-    const batch = new TableBatch((bytes) => memory.reserveBeyond(bytes, SPARE_SHARE));
+    const batch = new TableBatch((bytes) => memory.reserveForCopy(bytes, memory.limits.storeReserve));
     const stillRefused = partitions.map((partition) => this.#add(batch, partition));
     this.#isWriting = true;
     const result = await this.#session.write(batch).finally(() => {

@@ -1,8 +1,11 @@
 /** Bounds of one partition: what a primary refuses before it appends anything (R7, L12). */
+import { readU48 } from '../../base/bytes.ts';
 import type { LockTable } from '../../lock/lock-table.ts';
+import { LOCK_BYTES } from '../../lock/lock-view.ts';
+import { keyEndOf, SPAN_AS_IT_IS, WRITE_KEY, WRITE_SPAN } from '../../protocol/write.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
-import { bytesNeeded } from '../../store/key-table.ts';
+import { bytesNeeded, type KeyTable } from '../../store/key-table.ts';
 
 /** Entries appended and not yet committed; one more is refused with KV_OVERLOADED. */
 export const PENDING_ENTRIES_MAX = 65_536;
@@ -14,8 +17,6 @@ export const CONGESTED_BYTES: number = 4 * 1024 * 1024;
 /** Waits for locks of one session, and of all. */
 export const WAITS_PER_SESSION_MAX = 16_384;
 export const WAITS_MAX = 131_072;
-/** A lock, or a wait, takes about this much besides its key and its label. */
-const LOCK_BYTES = 192;
 
 /** Too much is appended and not yet held by all. */
 export function isBackedUp(log: ReplicationLog, applied: number): boolean {
@@ -54,4 +55,12 @@ export function waitsTooMuch(locks: LockTable, attachment: number): boolean {
 export function bytesKept(kind: number, stores: boolean, keyLength: number, bodyBytes: number): number {
   if (kind === EntryKind.remove || kind === EntryKind.timeToLive || (kind === EntryKind.release && !stores)) return 0;
   return kind === EntryKind.acquire ? LOCK_BYTES + bodyBytes : bytesNeeded(keyLength, bodyBytes);
+}
+
+/** Returns whether the TTLK request at `start` gives a TTL to a key that has none, which takes memory. */
+export function addsDeadline(keys: KeyTable, bytes: Uint8Array, start: number): boolean {
+  const span = readU48(bytes, start + WRITE_SPAN);
+  if (span === 0 || span === SPAN_AS_IT_IS) return false;
+  const slot = keys.find(bytes, start + WRITE_KEY, keyEndOf(bytes, start));
+  return slot >= 0 && keys.deadlineMs(slot) === 0;
 }

@@ -51,6 +51,21 @@ function ofProcess(out: Exposition, node: Node): void {
   out.gauge('process_resident_memory_bytes', 'Resident memory.', residentBytes);
   out.gauge('keyval_memory_used_bytes', 'Memory that counts against --max-memory.', memory.usedBytes);
   out.gauge('keyval_memory_limit_bytes', '--max-memory; 0: no limit.', settings.memoryBytesMax);
+  out.gauge(
+    'keyval_memory_full',
+    'Whether the node has reached --max-memory, so that writes are rejected.',
+    memory.full,
+  );
+  out.gauge(
+    'keyval_memory_fragmented_bytes',
+    'Free space between keys; it does not count against --max-memory.',
+    memory.fragmentedBytes,
+  );
+  out.gauge(
+    'keyval_partitions_without_memory',
+    'Partitions that this node is assigned and that do not fit.',
+    node.dataPlane.catchUp.partitionsWithoutMemory,
+  );
   out.gauge('keyval_clients', 'Clients that are connected by frames.', node.connections.clients);
   out.gauge('keyval_connection_memory_bytes', 'Memory held for connections.', node.connections.memoryBytes);
   out.gauge(

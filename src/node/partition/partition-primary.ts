@@ -32,7 +32,7 @@ import { attachmentIn, refusedAsForeign } from '../connection/session-ownership.
 import { NO_COMMANDER_TEXT, NO_SESSION_TEXT, refusalText, sessionsText } from '../connection/texts.ts';
 import type { NodeContext } from '../context.ts';
 import { type DurablePartition, writesKey } from '../durable/durable-partition.ts';
-import { bytesKept, isBackedUp, waitsTooMuch } from '../locks/admission.ts';
+import { addsDeadline, bytesKept, isBackedUp, waitsTooMuch } from '../locks/admission.ts';
 import { fetchesAt } from '../locks/grant-replies.ts';
 import { PrimaryLocks } from '../locks/primary-locks.ts';
 import { EpochLease } from './epoch-lease.ts';
@@ -294,7 +294,16 @@ export class PartitionPrimary {
     if (kind === EntryKind.acquire && waitsTooMuch(this.state.locks, attachment)) return 'KV_OVERLOADED';
     const stores = hasFlag(bytes, start, WriteFlag.store);
     const needed = bytesKept(kind, stores, readU16(bytes, start + WRITE_KEY_LENGTH), end - start);
-    return needed === 0 || this.#host.followers.hasRoom(needed, this) ? null : 'KV_OUT_OF_MEMORY';
+    return this.#hasRoom(kind, needed, bytes, start) ? null : 'KV_OUT_OF_MEMORY';
+  }
+
+  /** H9: locks and new TTLs have a reserve above the limit for writes. */
+  #hasRoom(kind: number, needed: number, bytes: Uint8Array, start: number): boolean {
+    const { followers } = this.#host;
+    if (kind === EntryKind.acquire) return followers.hasRoomForLock(needed, this);
+    if (kind !== EntryKind.timeToLive) return needed === 0 || followers.hasRoom(needed, this);
+    const { memory } = this.#context;
+    return memory.chargedBytes <= memory.limits.deadlines || !addsDeadline(this.state.keys, bytes, start);
   }
 
   /** R22: whether there is memory for the records of an attachment when there is one of `sequence`. */

@@ -20,7 +20,7 @@ export const Until = {
 /** The parts of its node that a primary hands something to, or asks. */
 export interface PrimaryHost {
   readonly replicator: Pick<Replicator, 'replicate'>;
-  readonly followers: Pick<Followers, 'hasRoom' | 'hasRoomForSession' | 'obstacle' | 'isWaitedFor'>;
+  readonly followers: Pick<Followers, 'hasRoom' | 'hasRoomForLock' | 'hasRoomForSession' | 'obstacle' | 'isWaitedFor'>;
   readonly largeWrites: Pick<LargeWrites, 'gone'>;
   readonly clearance: Pick<Clearance, 'wait'>;
   readonly leasedAnswers: Pick<LeasedAnswers, 'may' | 'mayNow'>;

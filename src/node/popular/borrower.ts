@@ -122,7 +122,7 @@ export class Borrower {
 
   /** False: there is no room. */
   #grow(bytes: number): boolean {
-    if (bytes > 0 && (this.bytes + bytes > BYTES_MAX || !this.#context.memory.reserveForSnapshot(bytes))) return false;
+    if (bytes > 0 && (this.bytes + bytes > BYTES_MAX || !this.#context.memory.reserveSpare(bytes))) return false;
     this.bytes += bytes;
     return true;
   }

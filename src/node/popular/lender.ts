@@ -108,7 +108,7 @@ export class Lender {
     if (!loan.holders.has(holder)) {
       const isNew = loan.holders.size === 0;
       const needed = HOLDER_BYTES + (isNew ? bytesInMap(loan.key.length) : 0);
-      if (this.bytes + needed > bytesMax || !memory.reserveForSnapshot(needed)) return;
+      if (this.bytes + needed > bytesMax || !memory.reserveSpare(needed)) return;
       this.bytes += needed;
       if (isNew) this.loans.add(loan);
       loan.primary.onApplied = this.#applied;

@@ -70,6 +70,16 @@ export class CatchUp {
     return this.#receiver.installed;
   }
 
+  /** When this node last received a slice of a snapshot, in monotonic milliseconds. */
+  get lastSliceMs(): number {
+    return this.#receiver.lastSliceMs;
+  }
+
+  /** The number of partitions that this node is assigned and has rejected for lack of memory. */
+  get partitionsWithoutMemory(): number {
+    return this.#receiver.partitionsWithoutMemory;
+  }
+
   get bytes(): number {
     let { bytes } = this.#receiver;
     for (const { snapshot } of this.#sending) bytes += snapshot.bytes;
@@ -123,7 +133,7 @@ export class CatchUp {
       timeMs: partition.logTimeMs(),
       epochs: epochs.list.filter(({ start }) => start < kept.applied),
     };
-    const snapshot = new StateSnapshot(state, head, (bytes) => this.#context.memory.reserveForSnapshot(bytes));
+    const snapshot = new StateSnapshot(state, head, (bytes) => this.#context.memory.reserveForCopy(bytes));
     this.#lastNumber = (this.#lastNumber + 1) >>> 0;
     const one: Sending = {
       number: this.#lastNumber,
@@ -176,7 +186,8 @@ export class CatchUp {
     while (one.open.length < (one.taken === 0 ? 1 : slices) && !one.sentAll) {
       if (peer.bulk === null) return this.#end(one);
       const slice = snapshot.next(SLICE_BYTES);
-      if (snapshot.failed) return this.#giveUp(one, 'this node lacks the memory for it; see --max-memory');
+      if (snapshot.failed)
+        return this.#giveUp(one, 'this node lacks the memory for the keys that changed meanwhile; see --max-memory');
       if (slice === null) {
         one.sentAll = true;
         return;
@@ -227,6 +238,7 @@ export class CatchUp {
 
   #goOn(one: Sending, status: number): void {
     if (status === codec.SnapStatus.more) return this.#taken(one);
+    if (status === codec.SnapStatus.noMemory) return this.#giveUp(one, 'the receiver lacks the memory for it');
     // A refusal of the first slice has cost little: the follower is busy, say, and is asked again with the next tick.
     if (status !== codec.SnapStatus.installed && one.taken > 0)
       return this.#giveUp(one, 'the receiver has refused it; see its log');

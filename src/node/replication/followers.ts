@@ -3,6 +3,7 @@ import { type Follower, FollowerState } from '../../replication/follower.ts';
 import type { NodeContext } from '../context.ts';
 import { PENDING_BYTES_MAX } from '../locks/admission.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
+import type { Peer } from '../peers/peer.ts';
 
 /** A follower whose link broke is waited for so long, and no longer than this much of the log. */
 const EXPECTED_BACK_MS = 30_000;
@@ -29,16 +30,15 @@ export class Followers {
     this.#context = context;
   }
 
-  /** Whether `bytes` more may be kept of the partition, here and at those in sync. */
-  hasRoom(bytes: number, { primary }: PartitionPrimary): boolean {
+  /** Returns whether the partition may grow by `bytes`, here and at its in-sync replicas. If so, the bytes are counted. */
+  hasRoom(bytes: number, partition: PartitionPrimary): boolean {
     const { memory, members } = this.#context;
-    if (!memory.hasRoom(bytes)) return false;
-    const { followers } = primary;
-    for (let index = 0; index < followers.length; index += 1) {
-      const follower = followers[index] as Follower;
-      if (follower.mustHold && members.peerOf(follower.member)?.memoryFull === true) return false;
-    }
-    return true;
+    return fullFollowerOf(partition, members) === null && memory.admit(bytes);
+  }
+
+  /** The same for a lock request, which may use the reserve for locks when the memory is full. */
+  hasRoomForLock(bytes: number, partition: PartitionPrimary): boolean {
+    return this.hasRoom(bytes, partition) || this.#context.memory.admitLock(bytes);
   }
 
   /**
@@ -85,4 +85,15 @@ export class Followers {
     this.#holds.set(follower, { snapshotAt, lastsMs, untilMs: nowMs + lastsMs });
     return true;
   }
+}
+
+/** Returns a follower that must hold every write of the partition and has reached its memory limit, or null. */
+export function fullFollowerOf({ primary }: PartitionPrimary, members: NodeContext['members']): Peer | null {
+  const { followers } = primary;
+  for (let index = 0; index < followers.length; index += 1) {
+    const follower = followers[index] as Follower;
+    const peer = follower.mustHold ? members.peerOf(follower.member) : null;
+    if (peer?.memoryFull === true) return peer;
+  }
+  return null;
 }

@@ -3,6 +3,7 @@
  * the last word on whether there is room (H6), and on how many come at a time (H8).
  */
 import { readU16, readU32 } from '../../base/bytes.ts';
+import { RECOVERY_VERSION } from '../../base/versions.ts';
 import { KeyvalError } from '../../errors.ts';
 import { SNPD } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
@@ -12,6 +13,7 @@ import type { PartitionReplica } from '../partition/partition-replica.ts';
 import type { Peer } from '../peers/peer.ts';
 import { isLaterSlice, StateLoader } from '../snapshot/state-loader.ts';
 import type { SnapshotHead } from '../snapshot/state-snapshot.ts';
+import { CopyAllowance } from './copy-allowance.ts';
 import type { Replicator } from './replicator.ts';
 
 /** H7: a snapshot that has made no progress for so long is given up, at both ends. */
@@ -19,8 +21,6 @@ export const STALLED_FILL_MS = 30_000;
 /** Snapshots that come at a time. One of which nothing came lately does not count. */
 const LOADING_MAX = 4;
 const LATELY_MS = 1000;
-/** Snapshots leave this share of the memory to writes: a node that is full stops those of all its partitions. */
-const LEFT_TO_WRITES_SHARE = 0.05;
 const WARN_AGAIN_MS = 10_000;
 
 interface Loading {
@@ -28,20 +28,31 @@ interface Loading {
   readonly peer: Peer;
   readonly backup: PartitionBackup;
   readonly loader: StateLoader;
+  /** The memory usage of the node up to which it may be loaded. */
+  readonly limitBytes: number;
   heardAtMs: number;
 }
 
 export class SnapshotReceiver {
   installed = 0;
+  lastSliceMs: number = Number.NEGATIVE_INFINITY;
   readonly #context: NodeContext;
   readonly #replicator: Replicator;
   /** By partition. */
   readonly #loading: Map<number, Loading> = new Map();
+  readonly #allowance: CopyAllowance;
+  /** Partitions whose last snapshot did not fit. */
+  readonly #withoutMemory: Set<number> = new Set();
   #warnedAtMs: number = Number.NEGATIVE_INFINITY;
 
   constructor(context: NodeContext, replicator: Replicator) {
     this.#context = context;
     this.#replicator = replicator;
+    this.#allowance = new CopyAllowance(context);
+  }
+
+  get partitionsWithoutMemory(): number {
+    return this.#withoutMemory.size;
   }
 
   get bytes(): number {
@@ -51,6 +62,7 @@ export class SnapshotReceiver {
   }
 
   tick(): void {
+    this.#allowance.observe();
     for (const one of this.#loading.values())
       if (this.#context.nowMs - one.heardAtMs > STALLED_FILL_MS) this.#giveUp(one);
   }
@@ -64,6 +76,7 @@ export class SnapshotReceiver {
     const backup = this.#context.backups[partition] ?? null;
     const isFollowed = backup !== null && backup.epoch === configuration && backup.primaryMember === peer.slot;
     if (!isFollowed || !peer.isNamed) return this.#tell(peer, partition, configuration, number, codec.SnapStatus.again);
+    this.lastSliceMs = this.#context.nowMs;
     const status = this.#take(peer, backup, number, bytes.slice(start + codec.SNAP_SLICE, end));
     return this.#tell(peer, partition, configuration, number, status);
   }
@@ -86,10 +99,11 @@ export class SnapshotReceiver {
     if (!goesOn && isLaterSlice(slice)) return codec.SnapStatus.again; // of one that was given up
     const loading = goesOn ? known : this.#begin(peer, backup, number);
     loading.heardAtMs = this.#context.nowMs;
-    if ((!goesOn && this.#isCrowded()) || !this.#hasRoom(backup, slice.length)) {
+    if (!goesOn && this.#isCrowded()) {
       this.#giveUp(loading);
       return codec.SnapStatus.again;
     }
+    if (!this.#hasRoom(loading, slice.length)) return this.#reject(loading);
     try {
       loading.loader.take(slice);
     } catch (error) {
@@ -104,27 +118,43 @@ export class SnapshotReceiver {
     }
     if (!loading.loader.done) return codec.SnapStatus.more;
     this.#loading.delete(backup.id);
-    return this.#install(loading) ? codec.SnapStatus.installed : codec.SnapStatus.again;
+    this.#withoutMemory.delete(backup.id);
+    const isInstalled = this.#install(loading);
+    this.#context.memory.remeasure();
+    return isInstalled ? codec.SnapStatus.installed : codec.SnapStatus.again;
   }
 
+  /** A node that is nearly full receives one snapshot at a time, because each lies beside the state that it replaces. */
   #isCrowded(): boolean {
-    const { nowMs } = this.#context;
-    return [...this.#loading.values()].filter(({ heardAtMs }) => nowMs - heardAtMs < LATELY_MS).length > LOADING_MAX;
+    const { nowMs, memory } = this.#context;
+    const most = memory.chargedBytes > memory.limits.spare ? 1 : LOADING_MAX;
+    return [...this.#loading.values()].filter(({ heardAtMs }) => nowMs - heardAtMs < LATELY_MS).length > most;
   }
 
-  /** What the follower has of the partition counts as free: the snapshot takes its place. Warns when there is no room. */
-  #hasRoom({ id, kept }: PartitionBackup, bytes: number): boolean {
-    const { memory, settings, log, nowMs } = this.#context;
-    if (memory.hasRoom(bytes + settings.memoryBytesMax * LEFT_TO_WRITES_SHARE - kept.state.bytes)) return true;
-    if (nowMs - this.#warnedAtMs < WARN_AGAIN_MS) return false;
-    this.#warnedAtMs = nowMs;
-    log.write('warn', 'no room for a copy of the partition: raise --max-memory, add a node or delete keys', {
-      code: 'KV_OUT_OF_MEMORY',
-      partition: id,
-      usedBytes: memory.usedBytes,
-      bytesMax: settings.memoryBytesMax,
-    });
-    return false;
+  /** The states that the current snapshots will replace count as free. */
+  #hasRoom({ limitBytes }: Loading, bytes: number): boolean {
+    let replacedBytes = 0;
+    for (const { backup } of this.#loading.values()) replacedBytes += backup.kept.state.bytes;
+    return this.#context.memory.admit(bytes, limitBytes + replacedBytes);
+  }
+
+  /** Gives a snapshot up for lack of memory, logs that, and returns the status for its sender. */
+  #reject(loading: Loading): number {
+    const { memory, settings, log, nowMs, clusterMap } = this.#context;
+    if (nowMs - this.#warnedAtMs >= WARN_AGAIN_MS) {
+      this.#warnedAtMs = nowMs;
+      log.write('warn', 'no room for a copy of the partition: raise --max-memory, add a node or delete keys', {
+        code: 'KV_OUT_OF_MEMORY',
+        partition: loading.backup.id,
+        usedBytes: memory.usedBytes,
+        bytesMax: settings.memoryBytesMax,
+      });
+    }
+    this.#withoutMemory.add(loading.backup.id);
+    this.#giveUp(loading);
+    memory.remeasure();
+    const isUnderstood = (clusterMap?.settings.clusterVersion ?? 0) >= RECOVERY_VERSION;
+    return isUnderstood ? codec.SnapStatus.noMemory : codec.SnapStatus.again;
   }
 
   #giveUp({ loader, backup }: Loading): void {
@@ -135,7 +165,8 @@ export class SnapshotReceiver {
   #begin(peer: Peer, backup: PartitionBackup, number: number): Loading {
     this.#loading.get(backup.id)?.loader.abandon();
     const loader = new StateLoader(this.#context.arena, () => backup.kept.newState());
-    const loading: Loading = { number, peer, backup, loader, heardAtMs: this.#context.nowMs };
+    const limitBytes = this.#allowance.limitFor(backup.id, peer.memoryFull);
+    const loading: Loading = { number, peer, backup, loader, limitBytes, heardAtMs: this.#context.nowMs };
     this.#loading.set(backup.id, loading);
     return loading;
   }
@@ -161,6 +192,9 @@ export class SnapshotReceiver {
 
   /** The role for which a snapshot is being loaded is over. */
   configured(partition: number): void {
+    const { backups, clusterMap, members } = this.#context;
+    if (!backups[partition] || clusterMap?.partitions[partition]?.isr.includes(members.self))
+      this.#withoutMemory.delete(partition);
     const loading = this.#loading.get(partition);
     if (loading?.backup.ended === true) this.#giveUp(loading);
   }

@@ -321,6 +321,11 @@ export class RequestHandler implements FrameHandler {
     return this.#uploads.bytes + this.#wholePartitions.bytes + this.#bulk.bytes;
   }
 
+  /** The part of `uploadedBytes` that export pages use. */
+  get exportBytes(): number {
+    return this.#wholePartitions.bytes;
+  }
+
   /** The node is stopping: ends what would go on by itself. */
   stop(): Promise<void> {
     return this.#bulk.stop();

@@ -47,12 +47,11 @@ export class StateSnapshot implements EntrySink {
   #sliceEnd = 0;
   #sequence = 0;
   #checksum = 0;
-  #refused = false;
   #ended = false;
 
   /**
-   * The state as it is now; `head` names the entry it applied last. `reserve` says whether there is memory for so many
-   * bytes, for what is copied now and for what is set aside later.
+   * The state as it is now; `head` names the entry it applied last. `reserve` returns whether there is memory to retain
+   * the old values of keys that change later. Starting a snapshot never fails, so that a full node can be copied.
    */
   constructor(state: PartitionState, head: SnapshotHead, reserve: (bytes: number) => boolean = () => true) {
     const { appliedEpoch, appliedOperation } = state;
@@ -61,10 +60,6 @@ export class StateSnapshot implements EntrySink {
     this.#prepared = joined(headPart(state, head), control);
     this.#end = endPart(state);
     this.#table = new TableSnapshot(state.keys, appliedEpoch, appliedOperation, reserve);
-    if (!reserve(this.#prepared.length)) {
-      this.#refused = true;
-      this.close();
-    }
   }
 
   /** Memory held, besides what is set aside of the keys, which counts with their table. */
@@ -75,7 +70,7 @@ export class StateSnapshot implements EntrySink {
   /** It could not keep the state, for want of memory or because the state was emptied: begin anew. */
   get failed(): boolean {
     const { state } = this.#table;
-    return this.#refused || state === SnapshotState.noRoom || state === SnapshotState.cleared;
+    return state === SnapshotState.noRoom || state === SnapshotState.cleared;
   }
 
   /**

@@ -276,6 +276,7 @@ export class PartitionWorld {
       replicator: { replicate: () => undefined },
       followers: {
         hasRoom: () => this.room,
+        hasRoomForLock: () => this.room,
         hasRoomForSession: () => this.roomForSessions,
         obstacle: (follower) => this.#obstacle(follower),
         isWaitedFor: ({ member }) => !this.given.has(member),

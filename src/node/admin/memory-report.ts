@@ -1,0 +1,134 @@
+/** Reports the memory of a node to operators: the fields of `keyval status`, reasons for `/readyz`, and warnings in the log. */
+import { RECOVERY_VERSION } from '../../base/versions.ts';
+import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import type { MemoryState } from '../../protocol/node-facts.ts';
+import type { NodeContext } from '../context.ts';
+import type { PartitionPrimary } from '../partition/partition-primary.ts';
+import type { CatchUp } from '../replication/catch-up.ts';
+import { fullFollowerOf } from '../replication/followers.ts';
+
+/** A condition that lasts is logged again after this time. */
+const REPEAT_MS = 60_000;
+/** The warning is cleared below this fraction of its threshold, so that usage near the threshold does not flood the log. */
+const CLEARED_SHARE = 0.95;
+/** A primary that can send a snapshot starts to do so well within this time. */
+const NO_SNAPSHOT_MS = 10_000;
+
+export class MemoryReport {
+  readonly #context: NodeContext;
+  readonly #catchUp: Pick<CatchUp, 'lastSliceMs' | 'partitionsWithoutMemory'>;
+  readonly #countRejected: () => number;
+  #hasWarned = false;
+  #loggedRejected = 0;
+  #rejectedLoggedAtMs: number = Number.NEGATIVE_INFINITY;
+  #olderLoggedAtMs: number = Number.NEGATIVE_INFINITY;
+  /** Since when a primary of an older release has owed this node a copy; null if none does. */
+  #owedSinceMs: number | null = null;
+  #olderPrimary = '';
+
+  /** `countRejected` returns how many requests this node has answered with KV_OUT_OF_MEMORY. */
+  constructor(
+    context: NodeContext,
+    catchUp: Pick<CatchUp, 'lastSliceMs' | 'partitionsWithoutMemory'>,
+    countRejected: () => number,
+  ) {
+    this.#context = context;
+    this.#catchUp = catchUp;
+    this.#countRejected = countRejected;
+  }
+
+  get state(): MemoryState {
+    const { full, chargedBytes, limits } = this.#context.memory;
+    if (full) return 'full';
+    return chargedBytes >= limits.warning ? 'high' : 'ok';
+  }
+
+  get rejectedRequests(): number {
+    return this.#countRejected();
+  }
+
+  /** Returns why a partition rejects writes for lack of memory, or null if it accepts them. */
+  writeObstacle(partition: PartitionPrimary): string | null {
+    const { memory, members } = this.#context;
+    const isFull = memory.full && memory.chargedBytes + INLINE_VALUE_BYTES_MAX > memory.limits.writes;
+    const follower = fullFollowerOf(partition, members);
+    if (!isFull && follower === null) return null;
+    const who = isFull ? 'this node' : `replica ${follower?.name}`;
+    return `partition ${partition.id}: ${who} has reached --max-memory; delete keys or raise the limit`;
+  }
+
+  /** Returns why this node does not receive partitions that it is assigned, as far as memory is the cause. */
+  copyObstacles(): string[] {
+    const reasons: string[] = [];
+    const count = this.#catchUp.partitionsWithoutMemory;
+    if (count > 0)
+      reasons.push(
+        `${count} partitions do not fit into this node's memory; raise --max-memory, add a node or delete keys`,
+      );
+    if (this.#isStarved) {
+      reasons.push(
+        `primary ${this.#olderPrimary} sends no copy: it runs an older release, which sends none while it uses more than 90 % of its --max-memory; delete keys, or see "Upgrading a full cluster" in docs/operations.md`,
+      );
+    }
+    return reasons;
+  }
+
+  /** Logs what has changed. Call it on every tick. */
+  tick(): void {
+    this.#logLevel();
+    this.#logRejections();
+    this.#watchOlderPrimaries();
+  }
+
+  #logLevel(): void {
+    const { memory, log, settings } = this.#context;
+    const { chargedBytes: usedBytes, limits } = memory;
+    const isHigh = usedBytes >= limits.warning * (this.#hasWarned ? CLEARED_SHARE : 1);
+    if (isHigh === this.#hasWarned) return;
+    this.#hasWarned = isHigh;
+    const fields = { usedBytes, maxBytes: settings.memoryBytesMax };
+    if (isHigh) log.write('warn', 'memory is nearly full: writes are rejected at --max-memory', fields);
+    else log.write('info', 'memory is no longer nearly full', fields);
+  }
+
+  #logRejections(): void {
+    const { memory, log, settings, nowMs, peers } = this.#context;
+    const count = this.#countRejected() - this.#loggedRejected;
+    if (count === 0 || nowMs - this.#rejectedLoggedAtMs < REPEAT_MS) return;
+    this.#loggedRejected += count;
+    this.#rejectedLoggedAtMs = nowMs;
+    log.write('warn', 'requests were rejected for lack of memory: delete keys or raise --max-memory', {
+      code: 'KV_OUT_OF_MEMORY',
+      count,
+      usedBytes: memory.usedBytes,
+      maxBytes: settings.memoryBytesMax,
+      fullPeers: peers.filter(({ memoryFull, healthy }) => memoryFull && healthy).map(({ name }) => name),
+    });
+  }
+
+  get #isStarved(): boolean {
+    if (this.#owedSinceMs === null) return false;
+    return this.#context.nowMs - Math.max(this.#owedSinceMs, this.#catchUp.lastSliceMs) > NO_SNAPSHOT_MS;
+  }
+
+  #watchOlderPrimaries(): void {
+    const { log, nowMs } = this.#context;
+    this.#olderPrimary = this.#findOlderPrimary();
+    this.#owedSinceMs = this.#olderPrimary === '' ? null : (this.#owedSinceMs ?? nowMs);
+    if (!this.#isStarved || nowMs - this.#olderLoggedAtMs < REPEAT_MS) return;
+    this.#olderLoggedAtMs = nowMs;
+    log.write('warn', 'a primary of an older release sends no copy', { message: this.copyObstacles().at(-1) });
+  }
+
+  /** Returns the name of a primary of an older release whose partition this node lacks entirely, or ''. */
+  #findOlderPrimary(): string {
+    const { clusterMap, members, backups } = this.#context;
+    if (clusterMap === null || clusterMap.settings.clusterVersion >= RECOVERY_VERSION) return '';
+    for (const backup of backups) {
+      if (backup === null || !backup.kept.replica.isEmpty) continue;
+      const peer = members.peerOf(backup.primaryMember);
+      if (peer?.healthy && peer.protocolVersion < RECOVERY_VERSION) return peer.name;
+    }
+    return '';
+  }
+}
