@@ -1,6 +1,7 @@
 /**
- * `npm start`: three nodes as three processes on this machine, until Ctrl-C. Exit codes: 0 stopped on request (Ctrl-C,
- * SIGTERM, SIGHUP, the end of npm), 1 a node could not start or died, 2 wrong options.
+ * `npm start`: three nodes as three processes on this machine, until Ctrl-C. A node that ends is restarted.
+ * Exit codes: 0 stopped on request (Ctrl-C, SIGTERM, SIGHUP, the end of npm), 1 the cluster could not start or
+ * no node is left, 2 wrong options.
  */
 import { fileURLToPath } from 'node:url';
 import { runTool } from './options.ts';

@@ -7,6 +7,7 @@ import test, { type ExecutionContext } from 'ava';
 import { connect } from '../../src/index.ts';
 import { NpmStart } from '../../tools/smoke/npm-start.ts';
 import { type Address, format, planAddresses } from '../../tools/start/addresses.ts';
+import { needs } from '../helpers/needs.ts';
 import { areFree, freePortFor } from './start/ports.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
@@ -30,10 +31,13 @@ function npmStart(t: ExecutionContext, args: readonly string[]): NpmStart {
   return run;
 }
 
-async function serve(t: ExecutionContext): Promise<{ run: NpmStart; addresses: readonly Address[]; port: number }> {
-  const port = await freePortFor(nodes);
-  const { addresses } = await planAddresses(nodes, port);
-  const run = npmStart(t, ['--nodes', `${nodes}`, '--port', `${port}`, '--empty']);
+async function serve(
+  t: ExecutionContext,
+  count = nodes,
+): Promise<{ run: NpmStart; addresses: readonly Address[]; port: number }> {
+  const port = await freePortFor(count);
+  const { addresses } = await planAddresses(count, port);
+  const run = npmStart(t, ['--nodes', `${count}`, '--port', `${port}`, '--empty']);
   await run.served();
   return { run, addresses, port };
 }
@@ -84,13 +88,27 @@ test.serial('a second one says that the port is in use, and what would do', asyn
   t.notRegex(second.output, /\n\s+at /, 'no stack trace');
 });
 
-test.serial('when a node dies it says which and how, and stops the others', async (t) => {
-  const { run, addresses } = await serve(t);
-  const victim = addresses.map(format)[1] ?? '';
+test.serial('when a node is killed, the others keep serving and the node is restarted', async (t) => {
+  const { run, addresses } = await serve(t, 3);
+  const endpoints = addresses.map(format);
+  const victim = endpoints[2] ?? '';
+  t.true(run.output.includes(`kill -9 ${run.nodePid(victim)}.`));
+  const keys = Array.from({ length: 30 }, (_, index) => `key-${index}`);
+  const client = await connect(endpoints, { timeoutMs: 30_000 });
+  await Promise.all(keys.map((key) => client.put(key, 'before')));
+
   process.kill(run.nodePid(victim), 'SIGKILL');
-  t.is(await run.exit, 1);
-  t.true(run.output.includes(`Node ${victim} ended with signal SIGKILL.`));
-  t.true(await areFree(addresses, 0));
+  await run.printed(`Node ${victim} ended with signal SIGKILL. Restarting it in 5 s.`);
+  for (const key of keys) t.is(await client.get(key), 'before');
+  await client.close();
+
+  await run.printed(`Node ${victim} serves again as process `);
+  const throughVictim = await connect([victim], { timeoutMs: 30_000 });
+  t.is(await throughVictim.get('key-0'), 'before');
+  await throughVictim.close();
+  run.kill('SIGINT');
+  t.is(await run.exit, 0);
+  t.true(await areFree(addresses, 0), 'the restarted node is stopped too');
 });
 
 test.serial('kill -9 of npm leaves no node behind', async (t) => {
@@ -99,7 +117,7 @@ test.serial('kill -9 of npm leaves no node behind', async (t) => {
   t.true(await areFree(addresses, freeWithinMs));
 });
 
-test.serial('kill -9 of the launcher leaves no node behind', async (t) => {
+needs('pgrep').serial('kill -9 of the launcher leaves no node behind', async (t) => {
   const { run, addresses } = await serve(t);
   process.kill(run.launcher, 'SIGKILL');
   t.true(await areFree(addresses, freeWithinMs));

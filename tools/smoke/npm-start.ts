@@ -38,9 +38,14 @@ export class NpmStart {
   }
 
   /** Resolves when the nodes serve; rejects when npm ends before. */
-  async served(): Promise<void> {
+  served(): Promise<void> {
+    return this.printed('Ctrl-C');
+  }
+
+  /** Resolves when the output contains `text`; rejects when npm ends before. */
+  async printed(text: string): Promise<void> {
     const ended = this.exit.then((code) => Promise.reject(new Error(`ended with ${code}:\n${this.output}`)));
-    while (!this.output.includes('Ctrl-C')) await Promise.race([once(this.#child, 'output'), ended]);
+    while (!this.output.includes(text)) await Promise.race([once(this.#child, 'output'), ended]);
     ended.catch(() => {});
   }
 }

@@ -24,7 +24,7 @@ export interface Casualty {
 }
 
 export class LocalCluster {
-  readonly nodes: readonly NodeProcess[];
+  readonly #nodes: NodeProcess[];
   /** Resolves when every node serves; stays pending when one ends before that. */
   readonly ready: Promise<void>;
   /** Resolves with the first node that ends, whether it was asked to or not. */
@@ -35,7 +35,7 @@ export class LocalCluster {
     const names = addresses.map(format);
     // Each by itself would take the machine's memory for its own.
     const env = { KEYVAL_MAX_MEMORY: `${usualMemoryLimit(machineMemoryBytes(), names.length)}` };
-    this.nodes = names.map((address) => {
+    this.#nodes = names.map((address) => {
       const all = ['--peers', names.join(','), '--listen', address, ...args];
       const name = address.replace(':', '-');
       const keepsState = dataFolder !== undefined;
@@ -45,6 +45,18 @@ export class LocalCluster {
     });
     this.ready = Promise.all(this.nodes.map((node) => node.ready)).then(() => undefined);
     this.firstEnd = Promise.race(this.nodes.map(async (node) => ({ node, end: await node.ended })));
+  }
+
+  /** The latest process of each node. */
+  get nodes(): readonly NodeProcess[] {
+    return this.#nodes;
+  }
+
+  /** Replaces a node's process, which must have ended, and returns the new one. */
+  restart(ended: NodeProcess): NodeProcess {
+    const node = ended.respawn();
+    this.#nodes[this.#nodes.indexOf(ended)] = node;
+    return node;
   }
 
   /** Ends all nodes that still run: asks them to, makes them after `graceMs`. */

@@ -31,6 +31,8 @@ export interface NodeProcessOptions {
   readonly env?: Readonly<Record<string, string>>;
   /** Whether `args` name a state directory; otherwise the node keeps nothing. */
   readonly keepsState?: boolean;
+  /** Whether the log file is continued instead of replaced. */
+  readonly appendsLog?: boolean;
 }
 
 /** Nothing is kept beyond the life of the nodes. As variables: versions that do not know them pass them over. */
@@ -45,6 +47,7 @@ export class NodeProcess {
   readonly ready: Promise<void>;
   /** Resolves when the process has ended. */
   readonly ended: Promise<NodeEnd>;
+  readonly #options: NodeProcessOptions;
   readonly #child: ChildProcess;
   #isReady = false;
   #failure: NodeEnd['failure'] = null;
@@ -52,6 +55,7 @@ export class NodeProcess {
   constructor(options: NodeProcessOptions) {
     this.address = options.address;
     this.logFile = options.logFile;
+    this.#options = options;
     this.#child = start(options);
     this.ended = this.#untilEnded();
     this.ready = this.#untilReady();
@@ -76,6 +80,11 @@ export class NodeProcess {
     const timer = setTimeout(() => this.#child.kill('SIGKILL'), graceMs);
     await this.ended;
     clearTimeout(timer);
+  }
+
+  /** Starts a new process with the same options and log file. Call it only after this one has ended. */
+  respawn(): NodeProcess {
+    return new NodeProcess({ ...this.#options, appendsLog: true });
   }
 
   /** The last lines of its log. */
@@ -103,8 +112,8 @@ export class NodeProcess {
 }
 
 /** In a process group of its own: a Ctrl-C in the terminal reaches the launcher only, which then stops the nodes once. */
-function start({ entry, args, execArgv = [], logFile, env, keepsState }: NodeProcessOptions): ChildProcess {
-  const log = openSync(logFile, 'w');
+function start({ entry, args, execArgv = [], logFile, env, keepsState, appendsLog }: NodeProcessOptions): ChildProcess {
+  const log = openSync(logFile, appendsLog ? 'a' : 'w');
   try {
     return spawn(process.execPath, [...execArgv, entry, ...args], {
       stdio: ['ignore', log, log, 'ipc'],

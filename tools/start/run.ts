@@ -7,6 +7,7 @@ import { startLoad } from './load.ts';
 import { LocalCluster } from './local-cluster.ts';
 import { defaultPort, type StartOptions } from './options.ts';
 import type { StopReason } from './stop-signal.ts';
+import { supervise } from './supervisor.ts';
 import {
   casualtyText,
   failedRestartText,
@@ -19,6 +20,9 @@ import {
 
 /** Nodes on one machine serve within a second or two; a slow machine gets much more. */
 const readyTimeoutMs = 60_000;
+
+/** A killed node stays down long enough for the user to see the other nodes take over. */
+const restartDelayMs = 5_000;
 
 /** How long the nodes may take to stop: they finish what is in flight and store the last writes; without npm we hurry. */
 const graceMs: Record<StopReason, number> = { signal: 40_000, orphaned: 1_000 };
@@ -67,22 +71,28 @@ async function serve(
   options: StartOptions,
   stop: AbortSignal,
 ): Promise<Ending> {
-  const end = Promise.race([untilAborted(stop), untilCasualty(cluster, options)]);
-  const early = await Promise.race([cluster.ready.then(() => null), end, untilTooSlow(cluster)]);
+  const early = await Promise.race([
+    cluster.ready.then(() => null),
+    untilAborted(stop),
+    untilCasualty(cluster, options),
+    untilTooSlow(cluster),
+  ]);
   if (early?.text && directory.isRestart) return failure(`${early.text}\n${failedRestartText(directory)}`);
   if (early !== null) return early;
 
   console.log(servingText(cluster.nodes, options.port === defaultPort, directory));
-  if (!options.load) return end;
-  const load = startLoad(
-    root,
-    cluster.nodes.map((node) => node.address),
-  );
-  const loadEnd = load.ended.then((code) => failure(loadEndedText(code)));
+  const addresses = cluster.nodes.map((node) => node.address);
+  const load = options.load ? startLoad(root, addresses) : null;
+  const leaving = new AbortController();
+  const signal = AbortSignal.any([stop, leaving.signal]);
+  const supervised = supervise(cluster, { delayMs: restartDelayMs, signal, report: console.log });
+  const endings = [supervised.then(() => (stop.aborted ? stopped : failure('No node is left running.')))];
+  if (load !== null) endings.push(load.ended.then((code) => failure(loadEndedText(code))));
   try {
-    return await Promise.race([end, loadEnd]);
+    return await Promise.race(endings);
   } finally {
-    await load.stop();
+    leaving.abort();
+    await load?.stop();
   }
 }
 

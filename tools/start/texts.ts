@@ -33,7 +33,13 @@ Try, in another terminal:
   npx keyval lock job${endpoints} -- sleep 5
 
 ${keptText(directory)}
-Ctrl-C stops the nodes.`;
+${failoverText(nodes)}Ctrl-C stops the nodes.`;
+}
+
+/** A failover needs a majority of the nodes, so two are not enough. */
+function failoverText(nodes: readonly NodeProcess[]): string {
+  if (nodes.length < 3) return '';
+  return `To try a failover, kill a node: kill -9 ${nodes.at(-1)?.pid}. The others take over, and it is restarted.\n`;
 }
 
 function keptText({ path, isRestart, maxLeaseSeconds }: ClusterDirectory): string {
@@ -61,6 +67,22 @@ export function casualtyText({ node, end }: Casualty, freePort: number | null): 
   const { code, message } = end.failure;
   const hint = freePort === null ? '' : `\n${portHint(freePort)}`;
   return `Node ${node.address} could not start (${how(end)}). ${code}: ${message}${hint}`;
+}
+
+export function restartingText(casualty: Casualty, delayMs: number): string {
+  const { node, end } = casualty;
+  const restart = `Restarting it in ${delayMs / 1000} s.`;
+  if (end.failure !== null) return `${casualtyText(casualty, null)}\n${restart}`;
+  return `Node ${node.address} ended with ${how(end)}. ${restart}`;
+}
+
+export function restartedText({ address, pid }: NodeProcess): string {
+  return `Node ${address} serves again as process ${pid}.`;
+}
+
+export function abandonedText(casualty: Casualty, failures: number): string {
+  return `${casualtyText(casualty, null)}
+Node ${casualty.node.address} failed ${failures} times in a row and stays down. Fix the cause, then run npm start again.`;
 }
 
 export function tooSlowText(nodes: readonly NodeProcess[], waitedMs: number): string {

@@ -1,0 +1,76 @@
+/** The restart policy of `npm start`, with stand-ins for the nodes. */
+import { setTimeout as delay } from 'node:timers/promises';
+import { fileURLToPath } from 'node:url';
+import test, { type ExecutionContext } from 'ava';
+import { planAddresses } from '../../../tools/start/addresses.ts';
+import { LocalCluster } from '../../../tools/start/local-cluster.ts';
+import type { NodeProcess } from '../../../tools/start/node-process.ts';
+import { supervise } from '../../../tools/start/supervisor.ts';
+import { folderFor } from '../../helpers/notes.ts';
+import { freePortFor } from './ports.ts';
+
+const entry = fileURLToPath(new URL('./fake-node.ts', import.meta.url));
+
+async function startSupervised(t: ExecutionContext, nodes: number, delayMs = 1) {
+  delete process.env.FAKE_NODE;
+  const { addresses } = await planAddresses(nodes, await freePortFor(nodes));
+  const cluster = new LocalCluster({ entry, addresses, logFolder: folderFor(t) });
+  const controller = new AbortController();
+  t.teardown(() => {
+    controller.abort();
+    return cluster.stop(0);
+  });
+  await cluster.ready;
+  const reports: string[] = [];
+  const done = supervise(cluster, { delayMs, signal: controller.signal, report: (text) => reports.push(text) });
+  const first = (): NodeProcess => cluster.nodes[0] as NodeProcess;
+  /** Signals the first node and returns the next `count` reports. */
+  const kill = async (signal: NodeJS.Signals, count: number): Promise<string[]> => {
+    process.kill(first().pid as number, signal);
+    while (reports.length < count) await delay(10);
+    return reports.splice(0);
+  };
+  return { cluster, controller, done, first, kill };
+}
+
+test.serial('a node that the user kills is restarted every time, and its log continues', async (t) => {
+  const { cluster, first, kill } = await startSupervised(t, 2);
+  const other = cluster.nodes[1];
+  for (const signal of ['SIGKILL', 'SIGTERM', 'SIGKILL', 'SIGKILL'] as const) {
+    const how = signal === 'SIGKILL' ? 'signal SIGKILL' : 'exit code 0';
+    t.deepEqual(await kill(signal, 2), [
+      `Node ${first().address} ended with ${how}. Restarting it in 0.001 s.`,
+      `Node ${first().address} serves again as process ${first().pid}.`,
+    ]);
+  }
+  t.is(first().logTail().split('\n').length, 5);
+  t.is(cluster.nodes[1], other);
+});
+
+test.serial('a node that cannot start stays down after three attempts, and the others keep running', async (t) => {
+  const { done, first, kill } = await startSupervised(t, 2);
+  process.env.FAKE_NODE = `${first().address}=refuses`;
+  const [, second = '', third = '', last = ''] = await kill('SIGKILL', 4);
+  t.regex(second, /could not start .*no such peer.*Restarting it in 0.002 s/s);
+  t.regex(third, /Restarting it in 0.004 s/);
+  t.regex(last, /no such peer.*failed 3 times in a row and stays down/s);
+  t.is(await Promise.race([done, delay(50, 'still supervising')]), 'still supervising');
+});
+
+test.serial('repeated crashes count as failures, and supervision ends when no node is left', async (t) => {
+  const { done, kill } = await startSupervised(t, 1);
+  await kill('SIGUSR2', 2);
+  await kill('SIGUSR2', 2);
+  t.regex((await kill('SIGUSR2', 1)).join(), /signal SIGUSR2.*stays down/s);
+  await done;
+});
+
+test.serial('a stop cancels a pending restart', async (t) => {
+  const { controller, done, first, kill } = await startSupervised(t, 1, 600_000);
+  const killed = first();
+  await kill('SIGKILL', 1);
+  controller.abort();
+  await done;
+  await delay(10);
+  t.is(first(), killed);
+});

@@ -1,0 +1,51 @@
+/** Restarts the nodes of `npm start` when they end, so that users can kill one and watch the failover. */
+import { setTimeout as delay } from 'node:timers/promises';
+import type { LocalCluster } from './local-cluster.ts';
+import type { NodeEnd, NodeProcess } from './node-process.ts';
+import { abandonedText, restartedText, restartingText } from './texts.ts';
+
+export interface Supervision {
+  /** How long a node stays down before its restart. The delay doubles with each consecutive failure. */
+  readonly delayMs: number;
+  /** Ends the supervision. No node is started afterwards. */
+  readonly signal: AbortSignal;
+  report(text: string): void;
+}
+
+/** A node that fails this many times in a row stays down. */
+const FAILURES_MAX = 3;
+/** A crash counts towards `FAILURES_MAX` only if the process ran for less than this. */
+const STABLE_MS = 30_000;
+const USER_SIGNALS: readonly NodeEnd['signal'][] = ['SIGKILL', 'SIGTERM', 'SIGINT', 'SIGHUP'];
+
+/** Supervises a cluster that is ready. Resolves when `signal` aborts, or when every node has failed too often. */
+export async function supervise(cluster: LocalCluster, supervision: Supervision): Promise<void> {
+  const { promise: aborted, resolve } = Promise.withResolvers<void>();
+  supervision.signal.addEventListener('abort', () => resolve(), { once: true });
+  if (supervision.signal.aborted) return;
+  await Promise.race([aborted, Promise.all(cluster.nodes.map((node) => superviseNode(cluster, node, supervision)))]);
+}
+
+async function superviseNode(cluster: LocalCluster, first: NodeProcess, supervision: Supervision): Promise<void> {
+  const { signal, report } = supervision;
+  let node = first;
+  for (let failures = 0; ; ) {
+    const startedMs = performance.now();
+    const end = await node.ended;
+    if (signal.aborted) return;
+    const crashedEarly = isCrash(end) && performance.now() - startedMs < STABLE_MS;
+    failures = !node.isReady || crashedEarly ? failures + 1 : 0;
+    if (failures === FAILURES_MAX) return report(abandonedText({ node, end }, failures));
+    const delayMs = supervision.delayMs * 2 ** failures;
+    report(restartingText({ node, end }, delayMs));
+    await delay(delayMs, undefined, { signal }).catch(() => undefined);
+    if (signal.aborted) return;
+    const restarted = cluster.restart(node);
+    void restarted.ready.then(() => report(restartedText(restarted)));
+    node = restarted;
+  }
+}
+
+function isCrash({ code, signal }: NodeEnd): boolean {
+  return code !== 0 && !USER_SIGNALS.includes(signal);
+}
