@@ -1,15 +1,23 @@
 /**
- * `node tools/ci.ts TESTS CODE SMOKE CODE`: prints ava's closing lines and last `N passed, N failed`. TESTS and SMOKE are
- * files with the output of the two runs, CODE are their exit codes. Ends with 1 if anything failed.
+ * `node tools/ci.ts FAST CODE SLOW CODE SMOKE CODE` sums up a CI run. FAST, SLOW and SMOKE are files with the output of
+ * `npm test`, `npm run test:slow` and the smoke run, each followed by its exit code. The last line of the output is
+ * `N passed, N failed`. The exit code is 1 if anything failed.
  */
 import { readFileSync } from 'node:fs';
 import { tallySmoke, tallyTests } from './ci/tally.ts';
 
-const [testFile = '', testCode, smokeFile = '', smokeCode] = process.argv.slice(2);
-const tests = tallyTests(readFileSync(testFile, 'utf8'), Number(testCode));
-const smoke = tallySmoke(readFileSync(smokeFile, 'utf8'), Number(smokeCode));
-const failed = tests.failed + smoke.failed;
+const [fastFile = '', fastCode, slowFile = '', slowCode, smokeFile = '', smokeCode] = process.argv.slice(2);
+const tallies = {
+  'npm test': tallyTests(readFileSync(fastFile, 'utf8'), Number(fastCode)),
+  'npm run test:slow': tallyTests(readFileSync(slowFile, 'utf8'), Number(slowCode)),
+  'smoke run': tallySmoke(readFileSync(smokeFile, 'utf8'), Number(smokeCode)),
+};
 
-console.log(tests.closing.join('\n'));
-console.log(`${tests.passed + smoke.passed} passed, ${failed} failed`);
-process.exitCode = failed === 0 ? 0 : 1;
+const total = { passed: 0, failed: 0 };
+for (const [name, { passed, failed, closing }] of Object.entries(tallies)) {
+  console.log([`${name}: ${failed === 0 ? 'ok' : 'FAILED'}`, ...closing].join('\n'));
+  total.passed += passed;
+  total.failed += failed;
+}
+console.log(`${total.passed} passed, ${total.failed} failed`);
+process.exitCode = total.failed === 0 ? 0 : 1;

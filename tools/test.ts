@@ -1,45 +1,67 @@
 /**
- * `npm test`: the stages in order, quickest first; stops at the first that fails, with its exit code. The many processes that
- * tests start share what Node.js has compiled: starting one takes a third of the processor time then.
+ * `npm test`, or with `--slow` `npm run test:slow`. Runs the stages in order and stops at the first failure, with its exit
+ * code. At the end it lists the tests that were skipped because a program is missing.
  */
 import { spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
-import { constants, tmpdir } from 'node:os';
+import { availableParallelism, constants, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { describeSkips, findSkips } from './test/skips.ts';
 
-/** Title, program below node_modules, its arguments. The last stage is the one whose closing lines count. */
-const stages: readonly (readonly [title: string, program: string, ...args: string[]])[] = [
-  ['Format and lint (biome)', '@biomejs/biome/bin/biome', 'check', '--error-on-warnings'],
-  ['Types (tsc)', 'typescript/bin/tsc', '-p', 'tsconfig.json'],
-  ['Architecture', 'ava/entrypoints/cli.js', 'test/architecture.test.ts'],
-  ['Tests (ava)', 'ava/entrypoints/cli.js'],
+type Stage = readonly [title: string, script: string, ...args: string[]];
+
+const SLOW_FILES = 'test/**/*.slow.test.ts';
+/** Many tests mostly wait for timers or other processes, so two files per core keep the cores busy. */
+const CONCURRENCY = Math.min(2 * availableParallelism(), 8);
+const COLOR = process.stdout.isTTY && process.stdout.hasColors() ? ['--color'] : [];
+const AVA = ['node_modules/ava/entrypoints/cli.js', `--concurrency=${CONCURRENCY}`, ...COLOR] as const;
+/** Several test files need the build. Building first keeps them from replacing it while another one reads it. */
+const BUILD: Stage = ['Build', 'tools/build.ts'];
+
+const FAST_STAGES: readonly Stage[] = [
+  ['Format and lint (biome)', 'node_modules/@biomejs/biome/bin/biome', 'check', '--error-on-warnings'],
+  ['Types (tsc)', 'node_modules/typescript/bin/tsc', '-p', 'tsconfig.json'],
+  BUILD,
+  ['Tests (ava)', ...AVA, 'test/**/*.test.ts', `!${SLOW_FILES}`],
 ];
+const SLOW_STAGES: readonly Stage[] = [BUILD, ['Slow tests (ava)', ...AVA, SLOW_FILES]];
 
 const root = fileURLToPath(new URL('..', import.meta.url));
-const compiled = mkdtempSync(join(tmpdir(), 'keyval-compiled-'));
-process.env.NODE_COMPILE_CACHE = compiled;
+const stages = process.argv.includes('--slow') ? SLOW_STAGES : FAST_STAGES;
+// With a shared compile cache, each process that a test starts needs a third of the CPU time.
+const compileCache = mkdtempSync(join(tmpdir(), 'keyval-compiled-'));
+process.env.NODE_COMPILE_CACHE = compileCache;
 
-for (const [index, [title, program, ...args]] of stages.entries()) {
+for (const [index, [title, ...command]] of stages.entries()) {
   console.log(`\n── ${index + 1}/${stages.length}: ${title} ──\n`);
-  process.exitCode = await run(program, args);
-  if (process.exitCode !== 0) {
-    console.error(`\nFailed: ${title} (exit code ${process.exitCode}).`);
+  const { exitCode, output } = await run(command);
+  const skips = findSkips(output);
+  if (skips.length > 0) console.log(`\n${describeSkips(skips)}`);
+  if (exitCode !== 0) {
+    console.error(`\nFailed: ${title} (exit code ${exitCode}).`);
+    process.exitCode = exitCode;
     break;
   }
 }
-rmSync(compiled, { recursive: true, force: true });
+rmSync(compileCache, { recursive: true, force: true });
 
-/** With our input and output. Resolves with its exit code: 128 + n when signal n ended it. */
-function run(program: string, args: readonly string[]): Promise<number> {
-  const child = spawn(process.execPath, [join(root, 'node_modules', program), ...args], {
-    cwd: root,
-    stdio: 'inherit',
+/** Runs a Node.js script, and both prints and returns its standard output. The exit code is 128 + n after signal n. */
+function run(command: readonly string[]): Promise<{ exitCode: number; output: string }> {
+  const child = spawn(process.execPath, command, { cwd: root, stdio: ['inherit', 'pipe', 'inherit'] });
+  let output = '';
+  child.stdout.setEncoding('utf8').on('data', (text: string) => {
+    output += text;
+    process.stdout.write(text);
   });
   const forward = (signal: NodeJS.Signals): boolean => child.kill(signal);
   process.on('SIGINT', forward).on('SIGTERM', forward);
-  return new Promise<number>((resolve, reject) => {
+  return new Promise<{ exitCode: number; output: string }>((resolve, reject) => {
     child.once('error', reject);
-    child.once('exit', (code, signal) => resolve(code ?? (signal === null ? 1 : 128 + constants.signals[signal])));
+    child.once('close', (code, signal) => {
+      resolve({ exitCode: code ?? (signal === null ? 1 : 128 + constants.signals[signal]), output });
+    });
+    // A process that a test left behind may hold the pipe open.
+    child.once('exit', () => setTimeout(() => child.stdout.destroy(), 5000).unref());
   }).finally(() => process.off('SIGINT', forward).off('SIGTERM', forward));
 }

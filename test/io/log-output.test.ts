@@ -6,6 +6,7 @@ import type { Readable, Writable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
+import { needs } from '../helpers/needs.ts';
 
 const source = fileURLToPath(new URL('../../src/io/log.ts', import.meta.url));
 
@@ -68,7 +69,7 @@ test('a reader that is merely slow gets the last words of a process', async (t) 
   t.deepEqual([lines.length, lines.at(-1)?.msg], [3001, 'last']);
 });
 
-(process.platform === 'linux' ? test : test.skip)('a full disk ends nobody', async (t) => {
+needs('linux')('a full disk ends nobody', async (t) => {
   const child = spawn(process.execPath, argsFor(LINES), { stdio: ['ignore', openSync('/dev/full', 'w'), 'pipe'] });
   const [code] = await once(child, 'exit');
   t.is(code, 0);

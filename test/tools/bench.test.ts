@@ -1,5 +1,5 @@
 /** Tiny benches over real processes: they run, check their answers and report. Nothing is said about how fast anything is. */
-import { execFile, spawnSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -7,13 +7,14 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import test from 'ava';
 import type { Report } from '../../tools/bench/report.ts';
+import { needs } from '../helpers/needs.ts';
 
 const run = promisify(execFile);
 
 /** What a tool says at its end, and meanwhile. */
-function tool(file: string, args: string): Promise<{ stdout: string; stderr: string }> {
+function tool(file: string, args: string, env = process.env): Promise<{ stdout: string; stderr: string }> {
   const program = fileURLToPath(new URL(`../../tools/${file}`, import.meta.url));
-  return run(process.execPath, [program, ...args.split(' ')]);
+  return run(process.execPath, [program, ...args.split(' ')], { env });
 }
 
 test('bench: keyval and the echo in turn, with profiles', async (t) => {
@@ -48,18 +49,24 @@ test('fairness: says how often each loop had the lock, and how long it waited', 
   );
 });
 
-test('bench --peers: Redis and redlock beside keyval, or a line that says why not', async (t) => {
-  t.timeout(300_000, 'nine servers of Redis and four clients share the processors with other tests');
-  const args = '--peers --seconds 0.05 --warm-up 0.05 --pairs 1 --keys 100 --port 23160 --cases put-64,lock-one-key-64';
-  const { stdout } = await tool('bench/bench.ts', args);
+/** Returns the cells of the result table, and the case and contender of each row. */
+async function benchWithPeers(port: number, env = process.env): Promise<{ cells: string[][]; names: string[] }> {
+  const args = `--peers --seconds 0.05 --warm-up 0.05 --pairs 1 --keys 100 --port ${port} --cases put-64,lock-one-key-64`;
+  const { stdout } = await tool('bench/bench.ts', args, env);
   const rows = stdout.split('\n').filter((line) => line.startsWith('| '));
   const cells = rows.slice(2).map((row) => row.split('|').map((cell) => cell.trim()));
-  const names = cells.map(([, measured, who]) => `${measured} ${who}`.trim());
-  if (spawnSync('redis-server', ['--version']).status !== 0) {
-    t.deepEqual(names, ['put-64 keyval', 'raw echo', 'lock-one-key-64 keyval', 'raw echo', 'all Redis, redlock']);
-    t.is(cells.at(-1)?.[3], 'not measured: redis-server is not installed');
-    return;
-  }
+  return { cells, names: cells.map(([, measured, who]) => `${measured} ${who}`.trim()) };
+}
+
+test('bench --peers without Redis measures keyval and reports what is missing', async (t) => {
+  const { cells, names } = await benchWithPeers(23_140, { ...process.env, PATH: '' });
+  t.deepEqual(names, ['put-64 keyval', 'raw echo', 'lock-one-key-64 keyval', 'raw echo', 'all Redis, redlock']);
+  t.is(cells.at(-1)?.[3], 'not measured: redis-server is not installed');
+});
+
+needs('redis')('bench --peers measures Redis and redlock too', async (t) => {
+  t.timeout(300_000, 'nine servers of Redis and four clients share the processors with other tests');
+  const { cells, names } = await benchWithPeers(23_160);
   const locks = ['lock-one-key-64 keyval', 'raw echo', 'redlock', 'redlock, retries after 20 ms'];
   t.deepEqual(names, ['put-64 keyval', 'raw echo', 'Redis', 'Redis, WAIT 1 after SET', ...locks]);
   for (const [, , , perSecond = ''] of cells) t.regex(perSecond, /^[\d,.]*[1-9]/);

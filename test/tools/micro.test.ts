@@ -1,17 +1,19 @@
 /** A tiny micro bench over real processes: its parts run, check their own results and report. Nothing is said of times. */
-import { execFile, spawnSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import test from 'ava';
 import { type MicroReport, toMarkdown } from '../../tools/micro/report.ts';
+import { needs } from '../helpers/needs.ts';
 
 const program = fileURLToPath(new URL('../../tools/micro/micro.ts', import.meta.url));
-const hasRedis = spawnSync('redis-server', ['--version']).status === 0;
 const keys = 2000;
 const args = `--only hash-slot,tables,node,redis --sizes ${keys} --seconds 0.001 --rounds 2 --json`;
 
-test('paths over two rounds, the memory of tables, of a whole node, and of Redis where there is one', async (t) => {
-  const { stdout } = await promisify(execFile)(process.execPath, [program, ...args.split(' ')]);
+test('paths over two rounds, the memory of tables and of a whole node, and a note that Redis is missing', async (t) => {
+  const { stdout } = await promisify(execFile)(process.execPath, [program, ...args.split(' ')], {
+    env: { ...process.env, PATH: '' },
+  });
   const report = JSON.parse(stdout) as MicroReport;
   const text = toMarkdown(report);
 
@@ -27,6 +29,15 @@ test('paths over two rounds, the memory of tables, of a whole node, and of Redis
   t.true((tables.parts?.index ?? 0) > 0);
   t.true(tables.mixPauses !== null && node.mixPauses !== null);
   t.true(node.mixPerSecond > 0);
-  if (typeof redis === 'object') t.true(hasRedis && redis.usedBytes > keys * 80);
-  else t.true(!hasRedis && text.includes('redis-server, through ioredis: redis-server is not installed'));
+  t.is(redis, 'redis-server is not installed');
+  t.true(text.includes('redis-server, through ioredis: redis-server is not installed'));
+});
+
+needs('redis')('the memory of Redis is measured', async (t) => {
+  const { stdout } = await promisify(execFile)(process.execPath, [
+    program,
+    ...`--only redis --sizes ${keys} --json`.split(' '),
+  ]);
+  const figures = (JSON.parse(stdout) as MicroReport).memory[0]?.figures;
+  t.true(typeof figures === 'object' && figures.usedBytes > keys * 80);
 });

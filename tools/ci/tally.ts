@@ -1,13 +1,15 @@
 /**
  * Counts what passed and failed in the output of `npm test` and of the smoke run. ava ends with how many passed, or with
- * how many failed and then the passed ones are to be counted. Output that cannot be read is a failure.
+ * how many failed and then the passed ones are to be counted. Output that cannot be read is a failure, and so is
+ * a test that was skipped for something that CI can install.
  */
 import { stripVTControlCharacters } from 'node:util';
+import { findSkips, isAvoidable } from '../test/skips.ts';
 
 export interface Tally {
   readonly passed: number;
   readonly failed: number;
-  /** The lines with which ava ended. */
+  /** The closing lines of ava, followed by a line for each skip that counts as a failure. */
   readonly closing: readonly string[];
 }
 
@@ -25,7 +27,11 @@ export function tallyTests(output: string, exitCode: number): Tally {
   const passed = stated > 0 ? stated : count(lines, '✔');
   const failed = sum(closing, badLine);
   const isUnclear = closing.length === 0 || (exitCode === 0) !== (failed === 0) || (exitCode === 0 && stated === 0);
-  return { passed, failed: isUnclear ? Math.max(failed, 1) : failed, closing };
+  const avoidable = findSkips(output).filter(isAvoidable);
+  closing.push(
+    ...avoidable.map(({ title, missing }) => `  CI must not skip this test: ${title} (${missing.join(', ')} missing)`),
+  );
+  return { passed, failed: (isUnclear ? Math.max(failed, 1) : failed) + avoidable.length, closing };
 }
 
 /** `output`: what tools/smoke.ts printed, `✔` or `✘` for each check. */

@@ -26,9 +26,8 @@ export function isAvoidable({ missing }: Skip): boolean {
   return missing.some((name) => REQUIREMENTS[name].isSystemFeature !== true);
 }
 
-/** Lists the skipped tests by what they lack, followed by the install command. Returns '' if there are none. */
+/** Lists the skipped tests by what they lack, followed by the install command. */
 export function describeSkips(skips: readonly Skip[]): string {
-  if (skips.length === 0) return '';
   const lines = [`${skips.length} ${skips.length === 1 ? 'test was' : 'tests were'} skipped on this machine.`];
   for (const [names, group] of Map.groupBy(skips, ({ missing }) => missing.join(', '))) {
     lines.push('', `  Missing ${names}:`, ...group.map(({ title }) => `    ${title}`));

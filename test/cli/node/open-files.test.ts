@@ -6,9 +6,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import { type Client, connect } from '../../../src/index.ts';
 import { RawHttp } from '../../helpers/http.ts';
+import { needs } from '../../helpers/needs.ts';
 import { cleanEnvironment } from '../../helpers/processes.ts';
 
 const entry = fileURLToPath(new URL('../../../src/cli/keyval-node.ts', import.meta.url));
@@ -17,7 +18,7 @@ const PATIENT = { connectTimeoutMs: 30_000, timeoutMs: 30_000, renewal: 'main' }
 
 type Line = Readonly<Record<string, unknown>>;
 
-const onLinux = process.platform === 'linux' ? test : test.skip;
+const onLinux = needs('linux');
 
 async function nodeWithFiles(t: ExecutionContext, files: number) {
   const directory = mkdtempSync(join(tmpdir(), 'keyval-files-'));

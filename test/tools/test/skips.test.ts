@@ -1,0 +1,31 @@
+/** A test whose program is missing is skipped, listed with the install command, and counted as a failure by CI. */
+import { execFile } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+import test from 'ava';
+import { tallyTests } from '../../../tools/ci/tally.ts';
+import { describeSkips, findSkips } from '../../../tools/test/skips.ts';
+
+const root = fileURLToPath(new URL('../../..', import.meta.url));
+
+test('without the shells on the PATH, ava passes, the skips are listed, and CI fails', async (t) => {
+  const args = ['node_modules/ava/entrypoints/cli.js', 'test/cli/completion.test.ts'];
+  const { stdout } = await promisify(execFile)(process.execPath, args, {
+    cwd: root,
+    env: { ...process.env, PATH: '' },
+  });
+  const text = describeSkips(findSkips(stdout));
+  t.regex(text, /^5 tests were skipped/);
+  t.true(text.includes('  Missing zsh:\n    zsh takes the script\n'));
+  t.true(text.endsWith('sudo apt-get install --no-install-recommends bash fish zsh'));
+  t.is(tallyTests(stdout, 0).failed, 5);
+});
+
+test('CI tolerates a missing kernel feature, but not a missing git history', (t) => {
+  const output = (names: string): string =>
+    `  ✔ a\n  - [skip] b (needs ${names})\n\n  1 test passed\n  1 test skipped\n`;
+  t.is(tallyTests(output('user-namespaces'), 0).failed, 0);
+  t.is(tallyTests(output('ip, user-namespaces'), 0).failed, 1);
+  t.is(tallyTests(output('git-history'), 0).failed, 1);
+  t.regex(describeSkips(findSkips(output('git-history'))), /To run them:\n {2}use a git clone .*--unshallow\)$/);
+});
