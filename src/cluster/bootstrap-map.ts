@@ -5,7 +5,7 @@
  */
 
 import { assert } from '../base/assert.ts';
-import { HEALING_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
+import { HEALING_VERSION, RECOVERY_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
 import { KeyvalError } from '../errors.ts';
 import { NEVER_ABSENT } from './absence.ts';
 import {
@@ -23,7 +23,7 @@ import { placeTargets } from './targets.ts';
 
 export type Founder = Pick<MapMember, 'id' | 'incarnation' | 'address' | 'zone' | 'role' | 'protocolVersion'>;
 
-export interface Bootstrap extends Omit<MapSettings, 'primaries' | 'replaceAfterMs'> {
+export interface Bootstrap extends Omit<MapSettings, 'primaries' | 'replaceAfterMs' | 'countsDowntime'> {
   readonly primaries?: PrimaryChoice;
   /** There was no cluster here before, so nobody believes in a lock of it: `--new`, or state directories that are all empty. */
   readonly isNew: boolean;
@@ -61,7 +61,8 @@ function settingsFrom(bootstrap: Bootstrap): MapSettings {
   const { clusterVersion } = bootstrap;
   const primaries = clusterVersion < HEALING_VERSION ? 'spread' : (bootstrap.primaries ?? USUAL_PRIMARIES);
   const numbers = { partitions, replicas, min, maxLeaseMs, replaceAfterMs: 0 };
-  return { clusterId, clusterName, foundedAtSeconds, ...numbers, onLoss, clusterVersion, primaries };
+  const settings = { clusterId, clusterName, foundedAtSeconds, ...numbers, onLoss, clusterVersion, primaries };
+  return clusterVersion < RECOVERY_VERSION ? settings : { ...settings, countsDowntime: true };
 }
 
 function memberFrom({ id, incarnation, address, zone, role, protocolVersion }: Founder, slot: number): MapMember {

@@ -83,7 +83,8 @@ function itemsOfSettings(settings: MapSettings, format: number): readonly unknow
   const items = [clusterId, clusterName, foundedAtSeconds, partitions, replicas, min, maxLeaseMs, onLoss];
   if (format === 1) return items;
   if (format < HEALING_VERSION) return [...items, settings.clusterVersion];
-  return [...items, settings.clusterVersion, settings.primaries, settings.replaceAfterMs];
+  const withHealing = [...items, settings.clusterVersion, settings.primaries, settings.replaceAfterMs];
+  return format < RECOVERY_VERSION ? withHealing : [...withHealing, settings.countsDowntime ? 1 : 0];
 }
 
 function readSettings(value: unknown, format: number): MapSettings | null {
@@ -100,6 +101,7 @@ function readSettings(value: unknown, format: number): MapSettings | null {
     clusterVersion: format === 1 ? 1 : fields.whole(VERSION_MAX, format),
     primaries: format < HEALING_VERSION ? 'spread' : fields.choice(PRIMARY_CHOICES),
     replaceAfterMs: format < HEALING_VERSION ? 0 : fields.whole(WAIT_MS_MAX),
+    ...(format >= RECOVERY_VERSION && fields.flag() ? { countsDowntime: true } : {}),
   };
   return fields.isComplete ? settings : null;
 }

@@ -102,6 +102,11 @@ export interface MapSettings {
   readonly primaries: PrimaryChoice;
   /** Milliseconds after which the places of an absent member go to others; 0: nobody has said (healing.ts). */
   readonly replaceAfterMs: number;
+  /**
+   * S18: TTLs keep running while a partition waits to be loaded from the store (`ttl-downtime=count`). If absent, they are paused,
+   * as in every cluster that was bootstrapped before version 5 until an operator changes the setting.
+   */
+  readonly countsDowntime?: true;
 }
 
 /** What became of a command. */

@@ -84,7 +84,8 @@ function itemsOf(command: Command): readonly unknown[] {
     case 'settings': {
       const fields = [command.kind, command.min ?? '', command.onLoss ?? ''];
       if (versionNeededBy(command) < HEALING_VERSION) return fields;
-      return [...fields, command.primaries ?? '', command.replaceAfterMs ?? '', command.replicas ?? ''];
+      const withHealing = [...fields, command.primaries ?? '', command.replaceAfterMs ?? '', command.replicas ?? ''];
+      return command.countsDowntime === undefined ? withHealing : [...withHealing, Number(command.countsDowntime)];
     }
   }
 }
@@ -161,7 +162,8 @@ function readCommand(fields: JsonFields): Command | null {
       const primaries = fields.optional(() => fields.choice(PRIMARY_CHOICES));
       const replaceAfterMs = fields.optional(() => fields.whole(WAIT_MS_MAX));
       const replicas = fields.optional(() => fields.whole(SLOT_MAX, 1));
-      return { kind, min, onLoss, primaries, replaceAfterMs, replicas };
+      const command = { kind, min, onLoss, primaries, replaceAfterMs, replicas };
+      return fields.isAtEnd ? command : { ...command, countsDowntime: fields.flag() };
     }
     default:
       return readStoreCommand(kind, fields);

@@ -3,7 +3,7 @@
  * the commands (R23); a partition is named with the version that the proposer has seen (R1).
  */
 
-import { HEALING_VERSION, SETTINGS_VERSION, STORE_VERSION } from '../base/versions.ts';
+import { HEALING_VERSION, RECOVERY_VERSION, SETTINGS_VERSION, STORE_VERSION } from '../base/versions.ts';
 import type { MapSettings, NodeId } from './cluster-map.ts';
 import { isStoreCommand, type StoreCommand } from './map-store.ts';
 
@@ -142,6 +142,8 @@ export interface SettingsCommand {
   readonly primaries: MapSettings['primaries'] | null;
   readonly replaceAfterMs?: number | null;
   readonly replicas?: number | null;
+  /** Since version 5. If absent, the setting is unchanged. */
+  readonly countsDowntime?: boolean;
 }
 
 export type Command =
@@ -169,6 +171,7 @@ export function versionNeededBy(command: Command): number {
     case 'drop':
       return HEALING_VERSION;
     case 'settings':
+      if (command.countsDowntime !== undefined) return RECOVERY_VERSION;
       return (command.primaries ?? command.replaceAfterMs ?? command.replicas ?? null) === null
         ? SETTINGS_VERSION
         : HEALING_VERSION;

@@ -43,11 +43,13 @@ export function upgrade(clusterMap: ClusterMap, command: UpgradeCommand): Applie
 
 export function changeSettings(
   clusterMap: ClusterMap,
-  { min, onLoss, primaries, replaceAfterMs = null, replicas = null }: SettingsCommand,
+  { min, onLoss, primaries, replaceAfterMs = null, replicas = null, countsDowntime }: SettingsCommand,
 ): Applied {
   const { settings } = clusterMap;
+  const { countsDowntime: countedDowntime, ...others } = settings;
   const next: MapSettings = {
-    ...settings,
+    ...others,
+    ...((countsDowntime ?? countedDowntime) ? { countsDowntime: true } : {}),
     replicas: replicas ?? settings.replicas,
     min: min ?? settings.min,
     onLoss: onLoss ?? settings.onLoss,
@@ -65,7 +67,8 @@ export function changeSettings(
   }
   const isMoving = next.primaries !== settings.primaries || next.replicas !== settings.replicas;
   const isSame = next.min === settings.min && next.onLoss === settings.onLoss && !isMoving;
-  if (isSame && next.replaceAfterMs === settings.replaceAfterMs) return { clusterMap, refused: null };
+  if (isSame && next.replaceAfterMs === settings.replaceAfterMs && next.countsDowntime === countedDowntime)
+    return { clusterMap, refused: null };
   const draft = new MapDraft(clusterMap);
   if (isMoving) draft.unplacedSince = draft.version;
   draft.settings = next;

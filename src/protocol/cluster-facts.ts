@@ -28,6 +28,8 @@ export interface SettingsChange {
   readonly primaries?: 'together' | 'spread';
   /** Milliseconds that a member may be away before others take over what it kept. */
   readonly replaceAfterMs?: number | 'auto';
+  /** Whether TTLs keep running (`count`) or are paused while the cluster is down and its keys exist only in the store. */
+  readonly ttlDowntime?: 'count' | 'pause';
 }
 
 /** A member that is to go: what it keeps goes to others first. */
@@ -105,6 +107,8 @@ export interface ClusterSummary {
     readonly primaries?: string;
     /** Older nodes do not say it. */
     readonly replaceAfterMs?: number;
+    /** `count` or `pause`. Nodes older than version 5 omit it, and pause TTLs. */
+    readonly ttlDowntime?: string;
     /** What somebody has asked for, rather than what follows from the membership: `min`, `on-loss`. */
     readonly asked?: readonly string[];
   };
@@ -182,6 +186,8 @@ export interface TransferAnswer {
 export interface SettingsAnswer {
   /** The cluster map says so; otherwise it is proposed, and shows when it is asked for again. */
   readonly isDone: boolean;
+  /** Repeats the `ttlDowntime` of the request. A node older than version 5 ignores that field and omits this one. */
+  readonly ttlDowntime?: string;
 }
 
 /** The former name of `RecoveryAnswer`. */

@@ -57,6 +57,15 @@ const commands: fc.Arbitrary<Command> = fc.oneof(
     replicas: fc.option(fc.integer({ min: 1, max: 7 })),
   }),
   fc.record({
+    kind: fc.constant('settings' as const),
+    min: fc.option(fc.nat(7)),
+    onLoss: fc.constant(null),
+    primaries: fc.constant(null),
+    replaceAfterMs: fc.constant(null),
+    replicas: fc.constant(null),
+    countsDowntime: fc.boolean(),
+  }),
+  fc.record({
     kind: fc.constant('place' as const),
     since: whole,
     targets: fc.array(fc.record({ ...at, target: fc.array(slot, { maxLength: 7 }) })),

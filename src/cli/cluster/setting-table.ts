@@ -81,6 +81,14 @@ export const clusterSettings: readonly ClusterSetting[] = [
     shown: ({ replicas }) => `${replicas}`,
     origin: () => '',
   },
+  {
+    name: 'ttl-downtime',
+    rule: 'count or pause',
+    summary: 'whether TTLs keep running while the cluster is down and its keys exist only in the store',
+    change: oneOf(['count', 'pause'], (ttlDowntime) => ({ ttlDowntime })),
+    shown: ({ ttlDowntime = 'pause' }) => ttlDowntime,
+    origin: () => '',
+  },
 ];
 
 /** @throws KeyvalError KV_USAGE naming what there is */

@@ -88,6 +88,7 @@ function headline(best: StatusAnswer | null): string {
     `${counted(partitions.total, 'partition')}: ${partitions.ok} ok${amiss === '' ? '' : `, ${amiss}`} (${settings.replicas} copies, min ${settings.min})`,
   ];
   if (partitions.copying) lines.push(`${counted(partitions.copying, 'copy', 'copies')} being made`);
+  if (settings.ttlDowntime === 'pause') lines.push('TTLs are paused while the cluster is down (ttl-downtime=pause)');
   if (node.commander !== '') lines.push(canLoseText(cluster));
   for (const zone of cluster.criticalZones ?? [])
     lines.push(`zone ${zone} must not be lost: the other voters are no majority; a witness in a third zone mends that`);

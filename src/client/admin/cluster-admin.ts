@@ -58,6 +58,7 @@ const settingsTable: OptionTable<SettingsChange> = new OptionTable('changeSettin
   primaries: text,
   replaceAfterMs: anything,
   replicas: anything,
+  ttlDowntime: text,
 });
 
 export interface RemovalOptions {
@@ -162,7 +163,10 @@ export class ClusterAdmin {
    */
   async changeSettings(change: SettingsChange): Promise<void> {
     mustFit(settingsTable, change);
-    await this.#agree({ command: 'settings', ...change }, 'the settings were');
+    const { ttlDowntime } = await this.#agree({ command: 'settings', ...change }, 'the settings were');
+    if (ttlDowntime !== change.ttlDowntime) {
+      throw new KeyvalError('KV_VERSION', 'ttl-downtime requires cluster version 5; upgrade all nodes first');
+    }
   }
 
   /**
@@ -187,10 +191,12 @@ export class ClusterAdmin {
     await this.#agree({ command: 'load', acceptsLoss: options.acceptsLoss ?? false }, 'the load was');
   }
 
-  async #agree(request: ClusterRequest, what: string): Promise<void> {
+  async #agree(request: ClusterRequest, what: string): Promise<SettingsAnswer> {
     const { ports } = this.#dispatcher;
     const { deadlineMs } = this.#bounds();
-    while (!(await this.#ask<SettingsAnswer>(this.#anyLink(), request)).isDone) {
+    for (;;) {
+      const answer = await this.#ask<SettingsAnswer>(this.#anyLink(), request);
+      if (answer.isDone) return answer;
       if (ports.clock.monotonicMs() > deadlineMs) {
         throw new KeyvalError('KV_AMBIGUOUS', `${what} proposed; the cluster does not show it yet`);
       }

@@ -79,6 +79,7 @@ export function clusterSummary(clusterMap: ClusterMap, { voters }: ControlStatus
       onLoss: lossPolicyOf(clusterMap),
       primaries: settings.primaries,
       replaceAfterMs: replaceAfterOf(clusterMap),
+      ttlDowntime: settings.countsDowntime ? 'count' : 'pause',
       asked: [
         ...(settings.min === 0 ? [] : ['min']),
         ...(settings.onLoss === 'auto' ? [] : ['on-loss']),

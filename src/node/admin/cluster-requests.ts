@@ -106,11 +106,12 @@ export function requestOf(body: Uint8Array): ClusterRequest {
       return { command: 'transfer', partition, ...(to === undefined ? {} : { to }) };
     }
     case 'settings': {
-      const { min, onLoss, primaries, replaceAfterMs, replicas } = request;
+      const { min, onLoss, primaries, replaceAfterMs, replicas, ttlDowntime } = request;
       const isMin = min === undefined || min === 'auto' || (isIndex(min) && min > 0);
       const isTime = replaceAfterMs === undefined || replaceAfterMs === 'auto' || isIndex(replaceAfterMs);
       if (!isMin || !isLossSetting(onLoss) || !isPrimaryChoice(primaries) || !isTime) throw malformed();
       if (replicas !== undefined && !isIndex(replicas)) throw malformed();
+      if (ttlDowntime !== undefined && ttlDowntime !== 'count' && ttlDowntime !== 'pause') throw malformed();
       return {
         command: 'settings',
         ...(min === undefined ? {} : { min }),
@@ -118,6 +119,7 @@ export function requestOf(body: Uint8Array): ClusterRequest {
         ...(primaries === undefined ? {} : { primaries }),
         ...(replaceAfterMs === undefined ? {} : { replaceAfterMs }),
         ...(replicas === undefined ? {} : { replicas }),
+        ...(ttlDowntime === undefined ? {} : { ttlDowntime }),
       };
     }
     case 'remove': {
@@ -257,7 +259,7 @@ function successorOf(clusterMap: ClusterMap, { primary, isr, target }: MapPartit
 
 function settings(
   host: ClusterHost,
-  { min, onLoss, primaries, replaceAfterMs, replicas }: SettingsChange,
+  { min, onLoss, primaries, replaceAfterMs, replicas, ttlDowntime }: SettingsChange,
 ): SettingsAnswer {
   if (replicas !== undefined && (replicas < 1 || replicas > REPLICAS_MAX)) {
     throw new KeyvalError('KV_USAGE', `replicas is 1 to ${REPLICAS_MAX}, not ${replicas}`);
@@ -268,14 +270,16 @@ function settings(
   if (onLoss === 'load' && mapOf(host).store === undefined) {
     throw new KeyvalError('KV_USAGE', 'on-loss=load needs a store; start every node with --store');
   }
-  return agree(host, {
+  const answer = agree(host, {
     kind: 'settings',
     replicas: replicas ?? null,
     min: min === 'auto' ? 0 : (min ?? null),
     onLoss: onLoss === 'load' ? 'auto' : (onLoss ?? null),
     primaries: primaries ?? null,
     replaceAfterMs: replaceAfterMs === 'auto' ? 0 : (replaceAfterMs ?? null),
+    ...(ttlDowntime === undefined ? {} : { countsDowntime: ttlDowntime === 'count' }),
   });
+  return ttlDowntime === undefined ? answer : { ...answer, ttlDowntime };
 }
 
 /** Proposes what the cluster map does not show yet; null: it is so already. */

@@ -241,9 +241,13 @@ test('settings: shown, changed in whatever case they are typed, and what a lower
   await admin.changeSettings(changeIn('MIN = 1'));
   const after = await summary();
   t.like(after.settings, { min: 1, asked: ['min', 'on-loss'] });
-  t.regex(settingsText(after), /\nprimaries +together *\nreplicas +3 .*\npartitions +4 /);
+  t.regex(settingsText(after), /\nprimaries +together *\nreplicas +3 .*\nttl-downtime +count *\npartitions +4 /);
   await admin.changeSettings(changeIn('Primaries=SPREAD'));
   t.is((await summary()).settings.primaries, 'spread');
+  t.notRegex(statusText(await admin.views()), /ttl-downtime/);
+  await admin.changeSettings(changeIn('ttl-downtime=pause'));
+  t.is((await summary()).settings.ttlDowntime, 'pause');
+  t.regex(statusText(await admin.views()), /TTLs are paused while the cluster is down/);
   t.regex(warningText(before, after), /^min is lower than before \(2\): a write .* gone when one node is lost\.$/);
   t.is(warningText(after, before), '');
   await t.throwsAsync(admin.changeSettings({ min: 4 }), {
@@ -281,7 +285,7 @@ const mistakes: readonly (readonly [readonly string[], string])[] = [
   ],
   [
     ['settings', 'max=2'],
-    "'max=2' changes no setting; write NAME=VALUE: min (a number from 1, or auto), on-loss (stop, empty, load or auto), replace-after (a time from 1s, or auto), primaries (together or spread), replicas (a number from 1)",
+    "'max=2' changes no setting; write NAME=VALUE: min (a number from 1, or auto), on-loss (stop, empty, load or auto), replace-after (a time from 1s, or auto), primaries (together or spread), replicas (a number from 1), ttl-downtime (count or pause)",
   ],
   [['settings', 'primaries=alone'], "primaries is together or spread, not 'alone'"],
   [['remove'], 'name the node; write: keyval cluster remove ADDRESS'],
