@@ -74,7 +74,7 @@ export class Scene implements AsyncDisposable {
   readonly #started: AsyncDisposableStack;
 
   /** Resolves when all nodes serve and the clients are connected. @throws Error saying what does not start */
-  static async start(options: SceneOptions): Promise<Scene> {
+  static async start({ ownArgs, ...options }: SceneOptions): Promise<Scene> {
     const { folder, nodeArgs = [], isNew = true, programs = 0, tampers = false, entry, history } = options;
     const hosts = hostsOf(options.nodes, CLIENTS + programs, options.port, 2 * (options.losses ?? 0));
     const endpoints = hosts.nodes.map(({ address }) => address);
@@ -86,7 +86,7 @@ export class Scene implements AsyncDisposable {
     const relaying = { addresses, tampers };
     const relays = started.use(await startThread<RelayNetwork>(new URL('relay-thread.ts', import.meta.url), relaying));
     const args = ['--partitions', `${PARTITIONS}`, '--log-level', 'info', ...nodeArgs];
-    const place = { hosts: hosts.nodes, folder: join(folder, 'nodes'), args, ownArgs: options.ownArgs, isNew, entry };
+    const place = { hosts: hosts.nodes, folder: join(folder, 'nodes'), args, ownArgs, isNew, entry };
     const nodes = started.use(await ChaosNodes.start(place));
     const client = started.use(await connectFrom(hosts.tool, endpoints, 'chaos'));
     const task = { ...options, endpoints, hosts: hosts.clients.slice(0, CLIENTS) };

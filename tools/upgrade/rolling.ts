@@ -4,8 +4,7 @@
  */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { ClusterView } from '../../src/index.ts';
-import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
+import { EXPIRE_VERSION } from '../../src/base/versions.ts';
 import { type Check, nothing } from '../chaos/check.ts';
 import { judgeHistories } from '../chaos/judging.ts';
 import type { Load, LoadEnd } from '../chaos/load.ts';
@@ -15,8 +14,10 @@ import type { ChaosNode } from '../chaos/nodes.ts';
 import { loadFailures, requestsOf } from '../chaos/report.ts';
 import { PARTITIONS, type Say, Scene } from '../chaos/scene.ts';
 import { whole } from '../chaos/table.ts';
+import { untilUpgraded, versionIn } from './cluster-version.ts';
 import { Keepsakes } from './keepsakes.ts';
 import { answeredOtherwise } from './new-calls.ts';
+import { prepareStore, type StoreSetup } from './store-setups.ts';
 import { entryOf, present, type Version } from './versions.ts';
 
 const NODES = 3;
@@ -27,7 +28,6 @@ const KEYS = 128;
 /** The load of the other version has keys below this. */
 const FIRST_KEY = 100_000;
 const WHOLE_MS_MAX = 60_000;
-const LOOK_MS = 200;
 const STAYS_OUT_MS = 8000;
 const END_MS_MAX = 60_000;
 
@@ -43,6 +43,8 @@ export interface RollingOptions {
   readonly rate: number;
   /** Whether a node goes back at the end, too, when that is not possible any more. */
   readonly triesTooLate: boolean;
+  /** By default the nodes have no store. */
+  readonly store?: StoreSetup | undefined;
   readonly seed: number;
   readonly say: Say;
 }
@@ -57,9 +59,10 @@ interface Seen {
 /** @throws Error when a node does not start */
 export async function rollingUpgrade(released: Version, options: RollingOptions): Promise<Check[]> {
   const { folder, port, rate, seed, say } = options;
-  say('starting 3 released nodes');
+  say(`starting 3 released nodes${options.store ? ` (${options.store.kind}, ${options.store.mode})` : ''}`);
   const load = { keys: KEYS, loops: LOAD_LOOPS, rate, seed, firstKey: FIRST_KEY, history: join(folder, 'present') };
-  const place = { nodes: NODES, programs: 3, port, folder, entry: entryOf(released) };
+  await using store = options.store === undefined ? null : await prepareStore(options.store);
+  const place = { nodes: NODES, programs: 3, port, folder, entry: entryOf(released), ownArgs: store?.argsOf };
   await using scene = await Scene.start({ ...place, ...load });
   return judged(await upgradeAll(scene, released, options), options);
 }
@@ -92,7 +95,9 @@ async function upgradeAll(scene: Scene, released: Version, options: RollingOptio
   const loads = [old, scene.load];
   await Promise.all(loads.map((load) => load.begin()));
   const changes: string[] = [];
-  const tooEarly = await answeredOtherwise(scene.client, 'KV_VERSION');
+  const versions = (await scene.client.admin().views()).map(versionIn);
+  const beforeUpgrade = Math.max(...versions) < EXPIRE_VERSION ? 'KV_VERSION' : 'done';
+  const tooEarly = await answeredOtherwise(scene.client, beforeUpgrade);
   const isPresent = new Set<number>();
   for (const index of order) {
     await delay(dwellMs);
@@ -103,9 +108,9 @@ async function upgradeAll(scene: Scene, released: Version, options: RollingOptio
     say(`${node.name} is of the ${version.name} version${obstacle === null ? '' : `: ${obstacle}`}`);
     if (obstacle !== null) changes.push(`${node.name}, ${version.name}: ${obstacle}`);
     if (obstacle !== null) break;
-    if (isPresent.size === 1) tooEarly.push(...(await answeredOtherwise(scene.client, 'KV_VERSION')));
+    if (isPresent.size === 1) tooEarly.push(...(await answeredOtherwise(scene.client, beforeUpgrade)));
   }
-  const older = await untilNewer(scene);
+  const older = await untilUpgraded(scene.client);
   const refused = await answeredOtherwise(scene.client, 'done');
   await delay(dwellMs);
   const late = triesTooLate ? await goBackTooLate(scene, released, say) : [];
@@ -136,9 +141,11 @@ async function releasedLoad({ root }: Version, task: Parameters<typeof Load.star
     begin: () => load.begin(),
     end: async () => {
       const { losses, ...end } = await load.end();
-      return { ...end, unread: losses.reduce((sum: number, { unread }: { unread: number }) => sum + unread, 0) };
+      // The first release counts unread keys per loss, and has `cut` in place of a dispose method.
+      const unread = end.unread ?? losses.reduce((sum: number, loss: { unread: number }) => sum + loss.unread, 0);
+      return { ...end, unread };
     },
-    [Symbol.asyncDispose]: () => load.cut(),
+    [Symbol.asyncDispose]: () => (load.cut ?? load[Symbol.asyncDispose]).call(load),
   };
 }
 
@@ -167,22 +174,6 @@ async function goBackTooLate(scene: Scene, released: Version, say: Say): Promise
     ...(obstacle === null ? [`${node.name} serves in the released version`] : []),
     ...(after === null ? [] : [after]),
   ];
-}
-
-/** Every member has told that it is newer, and every node knows: gives those that do not. */
-async function untilNewer({ client }: Scene): Promise<string[]> {
-  const untilMs = performance.now() + WHOLE_MS_MAX;
-  for (;;) {
-    const views = await client.admin().views();
-    const older = views.filter((view) => versionIn(view) !== PROTOCOL_VERSION);
-    if (older.length === 0) return [];
-    if (performance.now() > untilMs) return older.map((view) => `${view.endpoint}: ${versionIn(view)}`);
-    await delay(LOOK_MS);
-  }
-}
-
-function versionIn(view: ClusterView): number {
-  return 'answer' in view ? (view.answer.cluster?.clusterVersion ?? 1) : 0;
 }
 
 async function judged({ ends, locks, checks }: Seen, { say }: RollingOptions): Promise<Check[]> {

@@ -1,6 +1,6 @@
 /**
- * `npm run upgrade`: what was released keeps working. A cluster of released nodes is upgraded under load, its state directories
- * are opened, and programs written for it run with the present library.
+ * `npm run upgrade`: what was released keeps working. A cluster of released nodes is upgraded under load, its state directories,
+ * stores and backups are opened, and programs written for it run with the present library.
  *
  * Exit codes: 0 all of it holds; 1 something does not, or could not be tried; 2 a wrong option.
  */
@@ -12,13 +12,15 @@ import { decimal, runTool, seed, someOf, text, whole } from '../options.ts';
 import { openDirectories } from './directories.ts';
 import { runPrograms } from './programs.ts';
 import { rollingUpgrade } from './rolling.ts';
-import { RELEASED, type ReleasedVersion, released } from './versions.ts';
+import { STORE_KINDS, type StoreSetup } from './store-setups.ts';
+import { openStores } from './stores.ts';
+import { RELEASED, RELEASED_VERSION_4, type ReleasedVersion, released } from './versions.ts';
 
 /** Two nodes go back while a released one is left, one of them twice. */
 const ORDER: readonly number[] = [0, 0, 0, 1, 1, 1, 0, 0, 2];
 const MS_PER_SECOND = 1000;
 
-const parts = ['rolling', 'directories', 'programs'] as const;
+const parts = ['rolling', 'directories', 'stores', 'programs'] as const;
 type Part = (typeof parts)[number];
 
 interface Options {
@@ -28,9 +30,24 @@ interface Options {
   readonly seconds: number;
 }
 
-function run(part: Part, version: ReleasedVersion, folder: string, options: Options): Promise<Check[]> {
+/** Returns the store configurations that a part runs with, where undefined means no store. The first release had none. */
+function setupsOf(part: Part, from: string): (StoreSetup | undefined)[] {
+  const modes = from === RELEASED ? [] : (['behind', 'through'] as const);
+  const setups = STORE_KINDS.flatMap((kind) => modes.map((mode) => ({ kind, mode })));
+  if (part === 'stores') return setups;
+  return part === 'rolling' ? [undefined, ...setups] : [undefined];
+}
+
+function run(
+  part: Part,
+  store: StoreSetup | undefined,
+  version: ReleasedVersion,
+  folder: string,
+  options: Options,
+): Promise<Check[]> {
   const { port, rate, seed, seconds } = options;
-  const common = { folder: join(folder, part), say: console.log };
+  const common = { folder: join(folder, store ? `${part}-${store.kind}-${store.mode}` : part), say: console.log };
+  if (part === 'stores' && store) return openStores(version, { ...common, store, port: port + 30 });
   if (part === 'directories') return openDirectories(version, { ...common, port: port + 10 });
   if (part === 'programs') return runPrograms(version, { ...common, port: port + 20, all: true });
   return rollingUpgrade(version, {
@@ -38,6 +55,7 @@ function run(part: Part, version: ReleasedVersion, folder: string, options: Opti
     port,
     rate,
     seed,
+    store,
     order: ORDER,
     dwellMs: seconds * MS_PER_SECOND,
     triesTooLate: true,
@@ -47,10 +65,10 @@ function run(part: Part, version: ReleasedVersion, folder: string, options: Opti
 await runTool(
   {
     name: 'upgrade',
-    about: 'Whether nodes, state directories and programs of the released version go on with the present one.',
+    about: 'Checks that nodes, data and programs of a released version keep working with the present one.',
     options: {
       only: someOf('parts to run', parts),
-      from: text('the commit that is released', RELEASED),
+      from: text(`the released commit: ${RELEASED_VERSION_4} or ${RELEASED}`, RELEASED_VERSION_4),
       seconds: decimal('rolling: between two changes of a node', 5),
       rate: whole('rolling: operations a second of clients of either version', 1000),
       port: whole('the first of some, on addresses of their own', 28_960, 1, 65_500),
@@ -61,7 +79,8 @@ await runTool(
     await using version = await released(from);
     const folder = await mkdtemp(join(tmpdir(), 'keyval-upgrade-'));
     const checks: Check[] = [];
-    for (const part of only) checks.push(...(await run(part, version, folder, options)));
+    for (const part of only)
+      for (const store of setupsOf(part, from)) checks.push(...(await run(part, store, version, folder, options)));
     console.log(`\n${checkTable('from the released version to the present one', checks)}`);
     const passed = checks.every(({ held }) => held);
     if (passed) await rm(folder, { recursive: true, force: true });

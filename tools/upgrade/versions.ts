@@ -10,6 +10,8 @@ import { promisify } from 'node:util';
 export const RELEASED = '204fead';
 /** And those of this one, which speaks protocol version 2. */
 export const RELEASED_VERSION_2 = '519c54e';
+/** The second release, which speaks protocol version 4 and has stores and backups. */
+export const RELEASED_VERSION_4 = '7b741ec';
 
 const PARTS = ['package.json', 'README.md', 'src', 'tools'] as const;
 const run = promisify(execFile);

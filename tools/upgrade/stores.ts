@@ -1,0 +1,126 @@
+/** Stores, state directories and backups that released nodes have written open intact in the present version. */
+import { execFile } from 'node:child_process';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { promisify } from 'node:util';
+import { type Client, connect } from '../../src/index.ts';
+import { type Check, nothing } from '../chaos/check.ts';
+import { plainHosts } from '../chaos/hosts.ts';
+import { ChaosNodes } from '../chaos/nodes.ts';
+import type { Say } from '../chaos/scene.ts';
+import { untilUpgraded } from './cluster-version.ts';
+import { changedSamples, type Samples, writeSamples } from './sample-keys.ts';
+import { prepareStore, type StoreSetup } from './store-setups.ts';
+import { entryOf, present, type Version } from './versions.ts';
+
+const HOSTS: readonly string[] = ['127.0.0.27', '127.0.0.28', '127.0.0.29'];
+const LEASE_MS = 1000;
+const TIMEOUT_MS = 60_000;
+const POLL_MS = 100;
+
+export interface StoresOptions {
+  readonly folder: string;
+  /** This port and the next are used. */
+  readonly port: number;
+  /** With `through` the nodes are killed, and with `behind` they are stopped in order. Neither may lose a write. */
+  readonly store: StoreSetup;
+  readonly say: Say;
+}
+
+/** @throws Error if a node does not start or a command fails */
+export async function openStores(released: Version, options: StoresOptions): Promise<Check[]> {
+  const { folder, port, store, say } = options;
+  const name = `${store.kind}, ${store.mode}`;
+  const signal = store.mode === 'through' ? 'SIGKILL' : 'SIGTERM';
+  say(`a released store (${name}) after ${signal}`);
+  await using prepared = await prepareStore(store);
+  await using nodes = await ChaosNodes.start({
+    hosts: plainHosts(HOSTS, port),
+    folder,
+    args: ['--partitions', '8', '--max-lease', `${LEASE_MS}ms`],
+    ownArgs: prepared.argsOf,
+    isNew: true,
+    entry: entryOf(released),
+  });
+  const samples = await withClient(nodes, async (client) => {
+    await untilStored(client);
+    const written = await writeSamples(client);
+    await untilStored(client);
+    return written;
+  });
+  const tokens = [await withClient(nodes, nextToken)];
+  const backups = { cluster: join(folder, 'cluster.kvb'), store: join(folder, 'store.kvb') };
+  await keyval(released, ['backup', backups.cluster], nodes);
+
+  const checks: Check[] = [];
+  for (const when of ['the upgrade', 'another restart']) {
+    await Promise.all(nodes.all.map((node) => node.signal(signal)));
+    if (tokens.length === 1)
+      await keyval(released, ['backup', '--store', prepared.urlOf(join(folder, 'node-1')), backups.store]);
+    await startAll(nodes);
+    const found = await withClient(nodes, async (client) => {
+      tokens.push(await nextToken(client));
+      return [...(await changedSamples(client, samples, 'same')), ...(await untilUpgraded(client))];
+    });
+    checks.push(nothing(`${name}: ${samples.length} keys keep value, revision and TTL over ${when}`, found));
+  }
+  const repeated = tokens.filter((token, index) => token <= (tokens[index - 1] ?? 0n));
+  return [
+    ...checks,
+    nothing(`${name}: tokens grow`, repeated.map(String)),
+    nothing(`${name}: no node reports a bug`, nodes.complaints),
+    nothing(`${name}: a released backup of the cluster restores`, await restore(backups.cluster, samples, options)),
+    nothing(`${name}: a released backup of the store restores`, await restore(backups.store, samples, options)),
+  ];
+}
+
+/** Restores `file` into a new node with another number of partitions, and returns what differs from the samples. */
+async function restore(file: string, samples: Samples, { port }: StoresOptions): Promise<string[]> {
+  const hosts = plainHosts(HOSTS.slice(0, 1), port + 1);
+  await using node = await ChaosNodes.start({
+    hosts,
+    folder: `${file}.node`,
+    args: ['--partitions', '4'],
+    isNew: true,
+  });
+  await keyval(present, ['restore', file], node);
+  return await withClient(node, (client) => changedSamples(client, samples, 'higher'));
+}
+
+async function startAll(nodes: ChaosNodes): Promise<void> {
+  await Promise.all(nodes.all.map((node) => node.start({ entry: entryOf(present) })));
+  for (const node of nodes.all) {
+    const problem = await node.untilReady();
+    if (problem !== null) throw new Error(`${problem}\n${node.logTail()}`);
+  }
+}
+
+async function withClient<T>(nodes: ChaosNodes, use: (client: Client<Uint8Array>) => Promise<T>): Promise<T> {
+  const options = { codec: 'buffer', leaseMs: LEASE_MS, timeoutMs: TIMEOUT_MS, connectTimeoutMs: TIMEOUT_MS } as const;
+  await using client = await connect(endpointsOf(nodes), options);
+  return await use(client);
+}
+
+function endpointsOf(nodes: ChaosNodes): string[] {
+  return nodes.all.map(({ name }) => name);
+}
+
+/** Waits until every node uses its store and has no lag, so that the first node's copy is complete. */
+async function untilStored(client: Client<Uint8Array>): Promise<void> {
+  for (const untilMs = performance.now() + TIMEOUT_MS; performance.now() < untilMs; await delay(POLL_MS)) {
+    const stores = (await client.status()).nodes.map((node) => ('store' in node ? node.store : null));
+    if (stores.every((store) => store && store.mode !== 'off' && store.lagMs + store.backupLagMs === 0)) return;
+  }
+  throw new Error(`the stores still lag after ${TIMEOUT_MS} ms`);
+}
+
+async function nextToken(client: Client<Uint8Array>): Promise<bigint> {
+  const lock = await client.lock('job');
+  await lock.release({ confirm: true });
+  return lock.token;
+}
+
+async function keyval({ root }: Version, args: readonly string[], nodes?: ChaosNodes): Promise<void> {
+  const env = { ...process.env, ...(nodes && { KEYVAL_ENDPOINTS: endpointsOf(nodes).join(',') }) };
+  await promisify(execFile)(process.execPath, [join(root, 'src', 'cli', 'keyval.ts'), ...args], { env });
+}
