@@ -165,6 +165,8 @@ export interface Grant {
   readonly token: bigint;
   /** Null: it did not come along and has to be asked for. */
   readonly content: Content | null;
+  /** The content was left out because the key has a change that is not stored yet (S11). */
+  readonly awaitsStore: boolean;
 }
 
 /** A key's value as bytes; null: it is absent, and the revision 0n. */
@@ -176,8 +178,8 @@ export interface Content {
 export function readGrant({ buffer, bodyStart, bodyEnd }: FrameDecoder): Grant {
   const token = readBigU64(buffer, bodyStart + codec.LOCKED_EPOCH);
   const at = bodyStart + codec.LOCKED_GOT;
-  if (bodyEnd - at < codec.GOT_VALUE) return { token, content: null };
-  return { token, content: contentIn(buffer, at, bodyEnd) };
+  if (bodyEnd - at >= codec.GOT_VALUE) return { token, content: contentIn(buffer, at, bodyEnd), awaitsStore: false };
+  return { token, content: null, awaitsStore: bodyEnd > at + 1 && buffer[at + 1] === 1 };
 }
 
 /** The fields of GOTK, from `at` on. */

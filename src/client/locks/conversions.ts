@@ -9,6 +9,7 @@
  */
 import { isDownward, LockMode } from '../../base/lock-mode.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
+import { isStoreStall } from '../../protocol/store-stall.ts';
 import type { Content } from '../connection/answers.ts';
 import type { Key } from '../input/key-buffer.ts';
 import {
@@ -29,6 +30,12 @@ import type { Granted, LockRequests } from './lock-requests.ts';
 
 /** In place of what the key holds: it was asked for and could not be had. */
 export const UNREAD: Content = { bytes: null, revision: 0n };
+
+/** Whether a read of a lock's key failed because the key is not stored (S11). `awaitsStore`: the grant said so. */
+export function isUnstored(error: unknown, awaitsStore: boolean): error is KeyvalError {
+  if (!(error instanceof KeyvalError)) return false;
+  return isStoreStall(error) || (awaitsStore && (error.code === 'KV_DEADLINE' || error.code === 'KV_OVERLOADED'));
+}
 
 interface Keys {
   readonly timeoutMs: number;
@@ -51,8 +58,8 @@ export class Conversions {
     this.#settled = settled;
   }
 
-  /** Gives what the key holds, or UNREAD; null: it was not asked for, or the mode is weaker than before. */
-  async convert(held: HeldLock, name: LockModeName, options: ConvertOptions): Promise<Content | null> {
+  /** Gives what the key holds, UNREAD, or the error of a store that lacks it; null: it was not asked for, or the mode is weaker than before. */
+  async convert(held: HeldLock, name: LockModeName, options: ConvertOptions): Promise<Content | KeyvalError | null> {
     const mode = modeOf(name);
     const { timeoutMs } = this.#keys;
     const settings = waitSettings(options, { timeoutMs, leaseMs: this.#dispatcher.session.leaseMs });
@@ -77,7 +84,7 @@ export class Conversions {
     mustBeHeld(held);
   }
 
-  async #convert(held: HeldLock, mode: number, settings: WaitSettings): Promise<Content | null> {
+  async #convert(held: HeldLock, mode: number, settings: WaitSettings): Promise<Content | KeyvalError | null> {
     if (mode === held.mode) return null;
     if (isDownward(mode, held.mode)) return this.#upward(held, mode, settings);
     if (held.handles > 1)
@@ -131,15 +138,21 @@ export class Conversions {
     held.unsettled = answered.then(settled, settled);
   }
 
-  async #upward(held: HeldLock, mode: number, settings: WaitSettings): Promise<Content | null> {
+  async #upward(held: HeldLock, mode: number, settings: WaitSettings): Promise<Content | KeyvalError | null> {
     const { grant } = await this.#granted(held, mode, settings);
-    return settings.fetch && grant.content === null ? this.#read(held, settings) : grant.content;
+    return settings.fetch && grant.content === null ? this.#read(held, settings, grant.awaitsStore) : grant.content;
   }
 
   /** A value that did not come along. Whether it can be had or not, the lock has its new mode. */
-  async #read(held: HeldLock, { timeoutMs, signal }: WaitSettings): Promise<Content> {
+  async #read(
+    held: HeldLock,
+    { timeoutMs, signal }: WaitSettings,
+    awaitsStore: boolean,
+  ): Promise<Content | KeyvalError> {
     const options = signal === undefined ? { timeoutMs } : { timeoutMs, signal };
-    const content = await this.#keys.contentOf(held.key, options).catch(() => UNREAD);
+    const content = await this.#keys
+      .contentOf(held.key, options)
+      .catch((error) => (isUnstored(error, awaitsStore) ? error : UNREAD));
     const isHeld = held.state === 'held' && held.owner.leaseHolds(held);
     held.signal.throwIfAborted();
     if (!isHeld) throw letGo(held);

@@ -168,7 +168,10 @@ export class LockRequests {
     });
   }
 
-  /** Repeated until a node has answered it. `payload` and `span`: a value to be stored, with the flag for it. */
+  /**
+   * Repeated until a node has answered it. `payload` and `span`: a value to be stored, with the flag for it. Such a release waits for
+   * a stalled store for at most `storeWaitMs`, so that the lock does not stay taken for the whole outage.
+   */
   release(
     held: HeldLock,
     payload: Uint8Array | null,
@@ -176,9 +179,11 @@ export class LockRequests {
     flags: number,
     released: () => void,
     failed: Fail,
+    storeWaitMs?: number,
   ): void {
     const operation = new Operation(op.ULKK, held.key, payload, Number.POSITIVE_INFINITY, released, failed);
     operation.shape = Shape.nothing;
+    if (storeWaitMs !== undefined) operation.storeWaitUntilMs = this.#nowMs + storeWaitMs;
     operation.flags = flags;
     operation.span = span;
     nameToken(operation, held.token);

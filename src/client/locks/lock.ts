@@ -23,8 +23,12 @@ export interface LockHost<V> {
   /** Without a promise: it stands in its queue. */
   release(held: HeldLock, options: { readonly confirm?: boolean }): Promise<void> | undefined;
   store(held: HeldLock, value: V, ttlMs: number | undefined): Promise<void>;
-  /** What the key holds; null: it was not asked for; undefined: it could not be had. */
-  convert(held: HeldLock, mode: LockModeName, options: ConvertOptions): Promise<LockContent<V> | null | undefined>;
+  /** What the key holds; null: it was not asked for; an error: it is not stored; undefined: it could not be had. */
+  convert(
+    held: HeldLock,
+    mode: LockModeName,
+    options: ConvertOptions,
+  ): Promise<LockContent<V> | KeyvalError | null | undefined>;
   extend(held: HeldLock, ms: number | undefined): void;
   /** Somebody listens to `wanted` from now on. */
   watch(held: HeldLock): void;
@@ -65,10 +69,11 @@ export class Lock<V = string> implements AsyncDisposable {
   #isLast = false;
   /** The release that stores a value, while it is under way. */
   #storing: Promise<void> | null = null;
-  #content: LockContent<V> | null;
+  /** An error: the store was unavailable and lacked the key's last change (S11). */
+  #content: LockContent<V> | KeyvalError | null;
 
   /** @internal */
-  constructor(host: LockHost<V>, held: HeldLock, content: LockContent<V> | null) {
+  constructor(host: LockHost<V>, held: HeldLock, content: LockContent<V> | KeyvalError | null) {
     this.#host = host;
     this.#held = held;
     this.#content = content;
@@ -116,18 +121,20 @@ export class Lock<V = string> implements AsyncDisposable {
 
   /**
    * What the key held when the lock was granted, or a moment later; null: nothing. Decoded each time it is asked for.
-   * @throws KeyvalError KV_USAGE for a lock taken with `fetch: false`, or when it could not be read; whatever the codec throws
+   * @throws KeyvalError KV_USAGE for a lock taken with `fetch: false`, or when it could not be read; the error of the read, usually
+   * KV_NO_QUORUM, if the key has a change that an unavailable `through` store lacks; whatever the codec throws
    */
   get value(): V | null {
     return this.#fetched.decode();
   }
 
-  /** Its revision; 0n: the key was absent. @throws KeyvalError KV_USAGE for a lock taken with `fetch: false` */
+  /** Its revision; 0n: the key was absent. @throws KeyvalError as `value` */
   get revision(): bigint {
     return this.#fetched.revision;
   }
 
   get #fetched(): LockContent<V> {
+    if (this.#content instanceof KeyvalError) throw this.#content;
     if (this.#content !== null) return this.#content;
     const text = `the lock on ${this.#held.name} has no value here (fetch: false, or it could not be read); use lock.get()`;
     throw new KeyvalError('KV_USAGE', text);
@@ -243,7 +250,7 @@ export class Lock<V = string> implements AsyncDisposable {
    * `confirm`, and with a `value`: once it is committed. When a value cannot be stored, the lock is still held. A flow that took
    * the lock several times holds it until the last is let go of.
    * @throws KeyvalError KV_NOT_HELD when it was released or lost before; KV_AMBIGUOUS; with a value also KV_TOO_LARGE,
-   * KV_OUT_OF_MEMORY, KV_USAGE in a mode that only reads
+   * KV_OUT_OF_MEMORY, KV_NO_QUORUM while a `through` store is unavailable, KV_USAGE in a mode that only reads
    */
   release(options: ReleaseOptions<V> = {}): Promise<void> {
     try {

@@ -19,7 +19,7 @@ import type { Dispatcher } from '../requests/dispatcher.ts';
 import type { Operation } from '../requests/operation.ts';
 import { NO_SEQUENCE } from '../requests/session.ts';
 import { within } from '../requests/within.ts';
-import { Conversions, UNREAD } from './conversions.ts';
+import { Conversions, isUnstored, UNREAD } from './conversions.ts';
 import type { Flow, Flows } from './flows.ts';
 import { HeldLock } from './held-lock.ts';
 import { HeldLocks } from './held-locks.ts';
@@ -104,7 +104,7 @@ export class Locks<V> implements LockHost<V> {
     if (!settings.renew) held.untilMs = this.#nowMs + settings.leaseMs; // not from when it began to wait in line
     this.#register(held);
     if (doubts !== this.#doubts) this.#ask(held);
-    if (settings.fetch && grant.content === null) return this.#fetched(held, settings);
+    if (settings.fetch && grant.content === null) return this.#fetched(held, settings, grant.awaitsStore);
     return new Lock(this, held, grant.content === null ? null : this.#decoded(grant.content));
   }
 
@@ -112,11 +112,14 @@ export class Locks<V> implements LockHost<V> {
   async #again(held: HeldLock, settings: LockSettings): Promise<Lock<V>> {
     if (settings.renew && held.untilMs !== Number.POSITIVE_INFINITY) throw notRenewed(held);
     held.handles += 1;
-    return settings.fetch ? this.#fetched(held, settings) : new Lock(this, held, null);
+    return settings.fetch ? this.#fetched(held, settings, false) : new Lock(this, held, null);
   }
 
-  /** A value that did not come along: large, or about to expire, or the lock was held already. */
-  async #fetched(held: HeldLock, { timeoutMs, signal }: LockSettings): Promise<Lock<V>> {
+  /**
+   * Reads a value that did not come with the grant: it is large, about to expire or not stored yet, or the lock was held already.
+   * If the store is unavailable, the lock is returned without the value (S11).
+   */
+  async #fetched(held: HeldLock, { timeoutMs, signal }: LockSettings, awaitsStore: boolean): Promise<Lock<V>> {
     const lock = new Lock(this, held, null);
     try {
       const content = await this.#keys.contentOf(
@@ -127,6 +130,7 @@ export class Locks<V> implements LockHost<V> {
       return new Lock(this, held, this.#decoded(content));
     } catch (error) {
       if ((error as KeyvalError).code === 'KV_FORBIDDEN' && lock.held) return lock; // the user may lock and not read
+      if (isUnstored(error, awaitsStore) && lock.held) return new Lock(this, held, error);
       await lock[Symbol.asyncDispose]();
       throw error;
     }
@@ -323,13 +327,13 @@ export class Locks<V> implements LockHost<V> {
     held: HeldLock,
     mode: LockModeName,
     options: ConvertOptions,
-  ): Promise<LockContent<V> | null | undefined> {
+  ): Promise<LockContent<V> | KeyvalError | null | undefined> {
     const doubts = this.#doubts;
     try {
       const content = await this.#conversions.convert(held, mode, options);
       if (held.state === 'held') this.#wanted.again(held);
       if (content === UNREAD) return undefined;
-      return content === null ? null : this.#decoded(content);
+      return content === null || content instanceof KeyvalError ? content : this.#decoded(content);
     } catch (error) {
       if (!(error instanceof KeyvalError && error.code === 'KV_USAGE')) this.#doubts += 1;
       throw error;
@@ -369,7 +373,7 @@ export class Locks<V> implements LockHost<V> {
     const span = spanOf(ttlMs);
     if (held.endConversion !== null) await held.endConversion();
     const stored = new Promise<void>((resolve, reject) =>
-      this.#requests.release(held, bytes, span, WriteFlag.store, resolve, reject),
+      this.#requests.release(held, bytes, span, WriteFlag.store, resolve, reject, this.#keys.timeoutMs),
     );
     try {
       await this.#within(Math.max(this.#dispatcher.session.leaseMs, this.#keys.timeoutMs), stored);

@@ -112,9 +112,13 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
     return this.get(key, { ...this.#fresh, ...options });
   }
 
-  /** @internal The same, not decoded. */
+  /** @internal The same, not decoded. It is not retried while the store is stalled, because a lock waits for it. */
   contentOf(key: Key, options: ReadOptions): Promise<Content> {
-    return this.#read(key, Shape.content, { ...this.#fresh, ...options }, tables.get);
+    const fresh = { ...this.#fresh, ...options };
+    return this.#request(op.GETK, key, null, Shape.content, fresh, (operation) => {
+      operation.flags = this.readFlags(fresh);
+      operation.storeWaitUntilMs = Number.NEGATIVE_INFINITY;
+    });
   }
 
   get #fresh(): ReadOptions {

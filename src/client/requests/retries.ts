@@ -9,6 +9,7 @@
 import type { Clock } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import * as op from '../../protocol/opcode.ts';
+import { isStoreStall } from '../../protocol/store-stall.ts';
 import { tooEarlyMs } from '../../protocol/too-early.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import type { NodeLink } from '../connection/node-link.ts';
@@ -44,6 +45,8 @@ export class Retries {
     if (tooEarlyMs(error) !== null) return endings.reject(operation, error); // the caller that waits for the lock asks again
     // Gossip takes a deadline that has passed for the loss of its node: a node that is merely full must say so.
     if (operation.opcode === op.VINE && error.code === 'KV_OVERLOADED') return endings.reject(operation, error);
+    if (isStoreStall(error) && this.#parts.clock.monotonicMs() >= operation.storeWaitUntilMs)
+      return endings.reject(operation, error);
     if (retried(error.code) && !(operation.once && error.code === 'KV_NO_QUORUM')) return this.#later(operation);
     if (operation.unknown && certain && !speaksOfTheWrite(error.code))
       return endings.rejectUnknown(operation, error.message);

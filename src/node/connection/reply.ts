@@ -102,14 +102,21 @@ export function replyLockedWith(
   frames.end();
 }
 
-/** LKDK, when the value of the lock's key has to be asked for. */
-export function replyLockedApart(to: ReplyTarget, messageId: number, epoch: number, operation: number): void {
+/** LKDK, when the client has to read the value of the lock's key itself. `awaitsStore`: that read waits for the store (S11). */
+export function replyLockedApart(
+  to: ReplyTarget,
+  messageId: number,
+  epoch: number,
+  operation: number,
+  awaitsStore: boolean,
+): void {
   if (to.closed) return;
   const { frames } = to;
   frames.begin(LKDK, messageId);
   frames.u32(epoch);
   frames.u32(operation);
   frames.u8(codec.GotFlag.apart);
+  if (awaitsStore) frames.u8(1);
   frames.end();
 }
 

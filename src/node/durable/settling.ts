@@ -1,6 +1,7 @@
 /** The primaries of a node and their copies: marks come in, settled points go out (S5), durable sets and floors are proposed. */
 import type { ClusterMap, MapMember } from '../../cluster/cluster-map.ts';
 import { CHANGES_MAX } from '../../cluster/map-store.ts';
+import { storeStallText } from '../../protocol/store-stall.ts';
 import type { NodeContext } from '../context.ts';
 import type { DurablePartition } from './durable-partition.ts';
 import { EpochMarks } from './epoch-marks.ts';
@@ -69,9 +70,7 @@ export class Settling {
     partition.stall = null;
     if (ageMs < STALL_MS) return;
     const lacking = clusterMap.store?.kind === 'local' ? (this.#marksOf(partition)?.lacking(clusterMap) ?? []) : [];
-    const whose = lacking.length === 0 ? '' : ` of ${lacking.join(', ')}`;
-    const why = failure ?? 'keyval status says more';
-    partition.stall = `partition ${partition.id}: the store${whose} is ${Math.round(ageMs / 1000)} s behind (--store-mode through): ${why}`;
+    partition.stall = storeStallText(partition.id, lacking, ageMs, failure ?? 'keyval status says more');
     if (failure !== null || ageMs > HELD_MS_MAX) partition.held.fail(partition.stall);
   }
 

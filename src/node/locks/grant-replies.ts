@@ -76,9 +76,11 @@ export class GrantReplies {
     const ttlMs = deadlineMs === 0 ? 0 : deadlineMs - this.#partition.logTimeMs();
     const isFull = to.frames.queuedBytes > UNSENT_BYTES_MAX;
     const isLarge = slot >= 0 && keys.valueLength(slot) > (isFull ? 0 : INLINE_VALUE_BYTES_MAX);
-    const isUnsettled = this.#partition.kept.gate?.isKeyUnsettled(slot, bytes, start, end) === true; // S11
-    if (isUnsettled || isLarge || ttlMs < 0 || (deadlineMs > 0 && ttlMs === 0))
-      replyLockedApart(to, messageId, epoch, operation);
+    const { gate } = this.#partition.kept;
+    const isUnsettled = gate?.isKeyUnsettled(slot, bytes, start, end) === true; // S11
+    const isDue = deadlineMs > 0 && ttlMs <= 0;
+    if (isUnsettled || isLarge || isDue)
+      replyLockedApart(to, messageId, epoch, operation, isUnsettled || (isDue && gate !== null));
     else replyLockedWith(to, messageId, epoch, operation, keys, slot, ttlMs);
   }
 }
