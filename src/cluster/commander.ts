@@ -63,8 +63,9 @@ export class Commander {
     const wanted: Command[] = [
       ...this.#healthCommands(clusterMap, observation),
       ...this.#cutOffs.commands(clusterMap, observation, this.#silence),
-      ...this.#revivals.commands(clusterMap, nowMs, unixMs, lossPolicy(clusterMap, observation)),
+      // The upgrade comes first, because only version 5 gives a revived partition its epoch from the wall clock (L2).
       ...upgradeOf(clusterMap, observation, this.#absences.look(clusterMap, nowMs, unixMs)),
+      ...this.#revivals.commands(clusterMap, nowMs, unixMs, lossPolicy(clusterMap, observation)),
       ...this.#placing(clusterMap),
       ...ownSettings(clusterMap, observation),
       ...this.#healing.commands(clusterMap, nowMs, unixMs),

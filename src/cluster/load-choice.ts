@@ -1,6 +1,7 @@
 /** Which copy a partition without a primary is loaded from, or what stands in the way (S14 to S18). The commander's policy. */
 import { compareRanks } from '../base/ranks.ts';
 import { compareRevisions, type Revision } from '../base/revision.ts';
+import { epochAtClock } from './clock-epochs.ts';
 import type { ClusterMap, MapMember, MapPartition } from './cluster-map.ts';
 import { dataMembers, electorateOf, lossPolicyOf, memberOf } from './electorate.ts';
 import { replaceAfterOf } from './healing.ts';
@@ -79,7 +80,9 @@ export function chooseLoad(question: LoadQuestion): Load | Obstacle {
   if (doubt !== null) return { why: `${doubt}; ${wayOut(best, question.unixMs)}`, needsOperator: true };
   // A member that has not read a shared copy yet does not know that it is damaged.
   const isSalvaged = best.isDamaged || (acceptsLoss && clusterMap.store?.kind === 'shared');
-  const aboveEpoch = Math.max(...candidates.map(({ mark, writerEpoch }) => Math.max(writerEpoch, mark?.epoch ?? 0)));
+  const storedEpochs = candidates.map(({ mark, writerEpoch }) => Math.max(writerEpoch, mark?.epoch ?? 0));
+  // L2: the cluster map and the stores may all have been restored. A load takes two epochs and serves in the second one.
+  const aboveEpoch = Math.max(...storedEpochs, epochAtClock(clusterMap, question.unixMs) - 1);
   return {
     partition,
     epoch: entry.epoch,

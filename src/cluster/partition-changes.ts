@@ -2,6 +2,8 @@
  * Commands on a partition, each on the version that its proposer has seen (R1). A function here returns the partition as
  * it becomes, or why it refuses.
  */
+import { RECOVERY_VERSION } from '../base/versions.ts';
+import { epochAtClock } from './clock-epochs.ts';
 import { type ClusterMap, type MapMember, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import type { MapDraft } from './cluster-map-draft.ts';
 import type {
@@ -137,7 +139,9 @@ function revive(clusterMap: ClusterMap, partition: MapPartition, command: Revive
     return 'it is to be loaded from the store';
   const primary = partition.target.find((slot) => isUpKeeper(clusterMap, slot)) ?? anyKeeper(clusterMap);
   if (primary === NO_MEMBER) return 'no member that keeps keys is up';
-  return begunAnew(clusterMap, partition, primary, command.nowMs);
+  // L2: the cluster map may have been restored, in which case higher epochs than it knows were used.
+  const usedEpoch = clusterMap.settings.clusterVersion < RECOVERY_VERSION ? 0 : epochAtClock(clusterMap, command.nowMs);
+  return begunAnew(clusterMap, { ...partition, epoch: Math.max(partition.epoch, usedEpoch) }, primary, command.nowMs);
 }
 
 export function begunAnew(

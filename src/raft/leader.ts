@@ -131,6 +131,10 @@ export class Leader implements Role {
     }
   }
 
+  resetProgress(id: NodeId): void {
+    if (id !== this.#core.id) this.#progress.get(id)?.reset(this.#core.log.lastIndex);
+  }
+
   // ── answers ──
 
   step(message: Message): void {

@@ -97,6 +97,12 @@ export class Progress {
     return true;
   }
 
+  /** Discards what the follower has acknowledged and probes its log again, starting at the leader's last entry. */
+  reset(lastIndex: number): void {
+    this.match = 0;
+    this.probeFrom(lastIndex + 1);
+  }
+
   /** Looks for the place where the logs agree, from `next` down. */
   probeFrom(next: number): void {
     this.#enter('probe');

@@ -147,6 +147,14 @@ export class Raft {
     return this.#role instanceof Leader ? this.#role.transfer(target) : 'not-leader';
   }
 
+  /**
+   * Tells a leader that node `id` has reconnected. The node may have restarted from a restored or truncated log, so the leader
+   * no longer relies on what it acknowledged before. Otherwise the leader would never resend the entries that it lost.
+   */
+  reconnected(id: NodeId): void {
+    if (this.#role instanceof Leader) this.#role.resetProgress(id);
+  }
+
   /** The longest-lived first, as the cluster map knows them; before that the order of the configuration counts. */
   setSeniority(ids: readonly NodeId[]): void {
     this.#core.seniority = [...ids];

@@ -171,7 +171,7 @@ test('R9: a lost partition begins anew in a new epoch, empty, and grants no lock
   const lost = after(mapWith(3, { isr: [0] }), restart(1));
   t.not(partitionOf(lost).lost, null);
   const entry = partitionOf(after(lost, revive));
-  const epoch = FOUNDED_AT_SECONDS + 1;
+  const epoch = Math.floor(NOW_MS / 1000) + 1; // L2
   t.like(entry, { epoch, firstEpoch: epoch, primary: 0, isr: [0], eligible: [], lost: null });
   t.is(entry.locksFromMs, NOW_MS + 60_000);
 });

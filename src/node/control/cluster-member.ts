@@ -194,8 +194,9 @@ export class ClusterMember implements DriverHost {
     if (clusterMap.version > (this.clusterMap?.version ?? 0)) this.#changed(clusterMap, this.clusterMap);
   }
 
-  /** A link is up: what was asked before may not have arrived. */
-  linked(): void {
+  /** The link to node `id` is up. Earlier requests may not have arrived, and the node may have an older log than before. */
+  linked(id: NodeId): void {
+    this.#driver.raft.reconnected(id);
     this.#joining.hurry();
     this.#askToBeTakenIn();
   }

@@ -4,6 +4,7 @@
  * no more.
  */
 import { hexOf } from '../../base/bytes.ts';
+import { clockProblem } from '../../cluster/clock-epochs.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { Commander, type HeardMember } from '../../cluster/commander.ts';
 import { isDrained } from '../../cluster/removals.ts';
@@ -52,6 +53,7 @@ export class CommanderDuties {
       this.#policy = null;
       return;
     }
+    if (this.#policy === null) this.#checkClock(clusterMap);
     this.#policy ??= new Commander();
     const members = clusterMap.members.map((member) => this.#heard(member?.slot ?? -1, member?.health === 'down'));
     const { commands, transferRequests } = this.#policy.decide(clusterMap, {
@@ -64,6 +66,15 @@ export class CommanderDuties {
     for (const command of commands) this.#context.control.propose(command);
     for (const { partition, to } of transferRequests) this.requestTransfer(clusterMap, partition, to);
     this.#leave(clusterMap);
+  }
+
+  #checkClock(clusterMap: ClusterMap): void {
+    const { log, ports } = this.#context;
+    const unixMs = Math.floor(ports.clock.unixMs());
+    const why = clockProblem(clusterMap, unixMs);
+    if (why === null) return;
+    const advice = 'check the clocks of all nodes; fencing tokens could repeat if the state directories are restored';
+    log.write('warn', 'wall clock does not match the epochs', { why, unixMs, advice });
   }
 
   /** H10: a commander that is removed and keeps nothing any more leaves the last step to the next one. */

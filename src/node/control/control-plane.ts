@@ -127,7 +127,7 @@ export class ControlPlane implements BootstrapHost {
     this.#introducedMs = Number.NEGATIVE_INFINITY;
     this.#consider();
     this.#introduce();
-    this.#member?.linked();
+    this.#member?.linked(peer.nodeId);
   }
 
   /** A state directory was copied: two nodes under one id could vote twice. */

@@ -6,6 +6,7 @@
  */
 import { hexOf } from '../../base/bytes.ts';
 import type { Random } from '../../base/ports.ts';
+import { epochAtClock } from '../../cluster/clock-epochs.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { ALL_STOPPED_MS } from '../../cluster/membership-changes.ts';
 import { RECOVERY_MARK } from '../../protocol/cluster-id.ts';
@@ -94,7 +95,7 @@ function withoutOthers(clusterMap: ClusterMap, { self, unixMs }: RecoveredCluste
  */
 function newHistory(clusterMap: ClusterMap, { clusterId, unixMs }: RecoveredCluster): ClusterMap {
   const version = clusterMap.version + 1;
-  const epochNow = Math.floor(unixMs / 1000);
+  const epochNow = epochAtClock(clusterMap, unixMs);
   const locksFromMs = Math.floor(unixMs) + clusterMap.settings.maxLeaseMs;
   const partitions = clusterMap.partitions.map((partition) => {
     const epoch = Math.max(partition.epoch + 1, epochNow);

@@ -5,6 +5,7 @@
  */
 import { assert } from '../../base/assert.ts';
 import { outlasting } from '../../base/clock-drift.ts';
+import { epochWaitMs } from '../../cluster/clock-epochs.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { electorateOf, minOf, wantedMin } from '../../cluster/electorate.ts';
 import type { NodeContext } from '../context.ts';
@@ -153,18 +154,22 @@ export class Partitions {
     this.beginEpochs();
   }
 
-  /** Begins the epochs whose wait is over. */
+  /** Starts the epochs that no longer wait for the store, for a predecessor's leases (R12) or for the wall clock (L2). */
   beginEpochs(): void {
     if (this.#context.elected.size === 0) return;
     const now = this.#context.touch();
+    const unixMs = this.#context.ports.clock.unixMs();
     let earliest = Number.POSITIVE_INFINITY;
+    let waitsForLeases = false;
     for (const partition of [...this.#context.elected]) {
       if (this.#host.durability.awaitsStore(partition)) continue;
-      const until = this.#formerLeases.untilMs(partition);
+      const leasesUntil = this.#formerLeases.untilMs(partition);
+      const until = Math.max(leasesUntil, now + epochWaitMs(this.entry(partition).epoch, unixMs));
+      waitsForLeases ||= now < leasesUntil;
       if (now >= until) this.#begin(partition);
       else earliest = Math.min(earliest, until);
     }
-    if (earliest < Number.POSITIVE_INFINITY) this.waitsForFormerLeases += 1;
+    if (waitsForLeases) this.waitsForFormerLeases += 1;
     if (earliest < Number.POSITIVE_INFINITY) {
       this.#context.ports.timers.after(earliest - now, () => this.beginEpochs());
     }

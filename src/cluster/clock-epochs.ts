@@ -1,0 +1,50 @@
+/**
+ * Ties epochs to the wall clock, so that revisions and fencing tokens do not repeat when the cluster's durable state goes back
+ * in time (L2). A restored or truncated state directory does not know which epochs were used after it was saved. Two rules
+ * replace that knowledge:
+ *
+ * 1. A primary does not start an epoch that is more than one above the current Unix second (`epochWaitMs`).
+ * 2. A partition that is loaded or starts empty serves in an epoch above the current Unix second (`epochAtClock`). This
+ *    happens at least one second after its last replica was lost, so the epoch is above all that rule 1 allowed before.
+ */
+import type { ClusterMap } from './cluster-map.ts';
+import { EPOCH_MAX } from './record-fields.ts';
+
+const MS_PER_SECOND = 1000;
+
+/** A clock that is further ahead of the cluster's epochs than this (ten years) is taken to be wrong. */
+const JUMP_SECONDS_MAX = 10 * 365 * 86_400;
+/** 2026-01-01. A cluster with lower epochs was bootstrapped with an unset clock, so jumps are measured from here. */
+const EARLIEST_SECONDS = 1_767_225_600;
+/** No clock raises an epoch above this (the year 2097), which leaves 268 million epochs for failovers. */
+const CLOCK_EPOCH_MAX = EPOCH_MAX - 2 ** 28;
+
+/** If an epoch is further ahead than this, two clocks disagree, and waiting would only block the partition. */
+const EPOCH_WAIT_MS_MAX = 3000;
+/** Epochs that are further ahead of a node's clock than this are reported. */
+const REPORTED_LEAD_SECONDS = 60;
+
+/**
+ * Returns the Unix second of `unixMs` as an epoch, or 0 if the clock is implausibly far ahead. The reducer calls this function,
+ * so its results must never change.
+ */
+export function epochAtClock({ partitions }: Pick<ClusterMap, 'partitions'>, unixMs: number): number {
+  const seconds = Math.floor(unixMs / MS_PER_SECOND);
+  if (seconds > CLOCK_EPOCH_MAX) return 0;
+  const isNear = (epoch: number): boolean => seconds - epoch <= JUMP_SECONDS_MAX;
+  return isNear(EARLIEST_SECONDS) || partitions.some(({ epoch }) => isNear(epoch)) ? seconds : 0;
+}
+
+/** Returns how long a primary whose wall clock shows `unixMs` must wait before it starts `epoch`. */
+export function epochWaitMs(epoch: number, unixMs: number): number {
+  const waitMs = (epoch - 1) * MS_PER_SECOND - unixMs;
+  return waitMs > 0 && waitMs <= EPOCH_WAIT_MS_MAX ? waitMs : 0;
+}
+
+/** Returns why a commander with this wall clock cannot protect tokens against a restored state directory, or null if it can. */
+export function clockProblem(clusterMap: Pick<ClusterMap, 'partitions'>, unixMs: number): string | null {
+  const seconds = Math.floor(unixMs / MS_PER_SECOND);
+  const highest = clusterMap.partitions.reduce((max, { epoch }) => Math.max(max, epoch), 0);
+  if (highest - seconds > REPORTED_LEAD_SECONDS) return `the epochs are ${highest - seconds} s ahead of this clock`;
+  return epochAtClock(clusterMap, unixMs) === seconds ? null : 'this clock is implausibly far ahead of the epochs';
+}
