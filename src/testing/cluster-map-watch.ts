@@ -31,6 +31,11 @@ export class MapWatch {
     if (before !== null) this.#compare(clusterMap, before);
   }
 
+  /** All state directories were restored, so the versions of the cluster map start again from an earlier one. */
+  restored(): void {
+    this.#clusterMap = null;
+  }
+
   #elected(node: Node): void {
     if (!node.context.control.isCommander) return void this.#commanders.delete(node);
     this.#commanders.add(node);

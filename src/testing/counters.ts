@@ -81,6 +81,15 @@ export const dynamicHappenings = {
   partitionsLoaded: 'partitions loaded from a store',
   loadsBehindMemory: 'loads that lacked changes',
   lossesAccepted: 'losses accepted by an operator',
+  fullRejections: 'writes of ballast rejected by a full cluster',
+  fullStops: 'orderly stops of all nodes',
+  incompleteStops: 'stops that reported unstored writes',
+  lastStopsChecked: 'stops of the last replica checked',
+  storelessAdded: 'machines added without a store',
+  disksRestored: 'restores of all disks',
+  delayedWrites: 'writes delivered after their connection broke',
+  rejectionsWatched: 'rejected requests watched for effects',
+  expiredOverLoads: 'keys that had to be expired after a load',
 } as const;
 
 export type Happening = keyof typeof happenings | keyof typeof dynamicHappenings;

@@ -2,7 +2,14 @@
 
 import type { Prng } from '../base/prng.ts';
 import type { Counters } from './counters.ts';
-import { BY_NEXT_CRASH, type Fault, type FaultKind, faultText } from './faults.ts';
+import {
+  BY_NEXT_CRASH,
+  type CombinedFaultKind,
+  type Fault,
+  faultText,
+  isOrdinary,
+  type OrdinaryFaultKind,
+} from './faults.ts';
 import type { Seat, SimCluster } from './sim-cluster.ts';
 import type { SimProcess } from './sim-process.ts';
 import { storeFaults } from './store/store-faults.ts';
@@ -14,6 +21,9 @@ const RESET_AGAIN_MS = 150;
 const RUNS_MS_MAX = 2500;
 /** All nodes that died together are back within this of each other. */
 const STAGGER_MS = 400;
+
+/** Starts a fault and returns a function that ends it, or null if the fault had no suitable target. */
+export type FaultAction = (fault: Fault) => (() => void) | null;
 
 export interface FaultEvents {
   clientCrashed(index: number): void;
@@ -28,6 +38,8 @@ export class FaultRunner {
   readonly #undo: Set<() => void> = new Set();
   /** A node has crashed: what it was part of takes no writes until all have been restarted. */
   crashed = false;
+  /** Null outside combined runs, where these faults do nothing. */
+  combined: Readonly<Record<CombinedFaultKind, FaultAction>> | null = null;
   #over = false;
   readonly #random: Prng;
   readonly #events: FaultEvents;
@@ -49,7 +61,8 @@ export class FaultRunner {
   #begin(fault: Fault): void {
     if (this.#over) return;
     const { world, seats } = this.#cluster;
-    const undo = this.#do[fault.kind](fault);
+    const { kind } = fault;
+    const undo = isOrdinary(kind) ? this.#do[kind](fault) : (this.combined?.[kind](fault) ?? null);
     if (undo === null) return;
     this.#counters.fault(fault.kind);
     const hosts = seats.map(({ host }) => host);
@@ -74,8 +87,7 @@ export class FaultRunner {
     this.#over = false;
   }
 
-  /** Each does it and gives how to undo it; null: there was nothing to do it to. */
-  readonly #do: Readonly<Record<FaultKind, (fault: Fault) => (() => void) | null>> = {
+  readonly #do: Readonly<Record<OrdinaryFaultKind, FaultAction>> = {
     pauseNode: ({ target }) => pause(this.#seat(target).process),
     stutterNode: (fault) => this.#stutter(fault),
     pauseClient: ({ target }) => pause(this.#cluster.clients[target]?.process ?? null),

@@ -36,8 +36,28 @@ export const storeFaultKinds = [
   'restoreStore',
 ] as const;
 
+/** What only a combined run goes through. combined/plan.ts plans these. */
+const combinedFaultKinds = [
+  'fillMemory',
+  'churn',
+  'stopAll',
+  'restoreDisks',
+  'failOverTwice',
+  'addNode',
+  'removeNode',
+  'replaceNode',
+  'delayBytes',
+  'idle',
+] as const;
+
+export type CombinedFaultKind = (typeof combinedFaultKinds)[number];
 export type StoreFaultKind = (typeof storeFaultKinds)[number];
-export type FaultKind = (typeof plainKinds)[number] | (typeof dynamicKinds)[number] | StoreFaultKind;
+export type OrdinaryFaultKind = (typeof plainKinds)[number] | (typeof dynamicKinds)[number] | StoreFaultKind;
+export type FaultKind = OrdinaryFaultKind | CombinedFaultKind;
+
+export function isOrdinary(kind: FaultKind): kind is OrdinaryFaultKind {
+  return !(combinedFaultKinds as readonly FaultKind[]).includes(kind);
+}
 
 export const faultKinds: readonly FaultKind[] = [...plainKinds, ...dynamicKinds];
 
@@ -45,7 +65,7 @@ export const faultKinds: readonly FaultKind[] = [...plainKinds, ...dynamicKinds]
 export const triedKinds: readonly FaultKind[] = isDynamic ? faultKinds : plainKinds;
 
 /** Each must come up in a long campaign. */
-export const countedKinds: readonly FaultKind[] = [...triedKinds, ...storeFaultKinds];
+export const countedKinds: readonly FaultKind[] = [...triedKinds, ...storeFaultKinds, ...combinedFaultKinds];
 
 export interface Fault {
   readonly kind: FaultKind;
@@ -61,7 +81,9 @@ export interface Fault {
   readonly peer: number;
   /**
    * clog: how many times slower; stutterNode: milliseconds of each pause; clockJump, slowDisk: milliseconds; crashNode,
-   * crashClient, killAll: 1 silently; damageDisk: 1 a sector in a wrong place, 0 a flipped bit.
+   * crashClient, killAll: 1 silently; damageDisk: 1 a sector in a wrong place, 0 a flipped bit; fillMemory: bytes of the
+   * largest value; stopAll: 1 a primary is killed first; restoreDisks: 1 the shared database, too; addNode: 1 without a store;
+   * delayBytes: the longest delay in milliseconds.
    */
   readonly amount: number;
 }
@@ -88,7 +110,7 @@ export interface FaultPlan {
 }
 
 /** How long each may last, milliseconds. */
-const DURATIONS: Readonly<Record<FaultKind, readonly [low: number, high: number]>> = {
+const DURATIONS: Readonly<Record<OrdinaryFaultKind, readonly [low: number, high: number]>> = {
   pauseNode: [20, 12_000],
   stutterNode: [2000, 40_000],
   pauseClient: [20, 15_000],
@@ -127,7 +149,7 @@ const BURSTS = 0.4;
 const BURST_MS = 1500;
 
 /** How often each is chosen. */
-const WEIGHTS: Readonly<Record<FaultKind, number>> = {
+const WEIGHTS: Readonly<Record<OrdinaryFaultKind, number>> = {
   pauseNode: 4,
   stutterNode: 4,
   pauseClient: 3,
@@ -157,9 +179,11 @@ const WEIGHTS: Readonly<Record<FaultKind, number>> = {
 
 /** Some kinds are left out by chance. */
 export function planFaults(random: Prng, plan: FaultPlan): Fault[] {
-  const kinds = plan.kinds.filter((kind) => isPossible(kind, plan));
+  const kinds = plan.kinds.filter(isOrdinary).filter((kind) => isPossible(kind, plan));
   const chosen = kinds.filter(() => chance(random, 0.6));
-  const weighted = (chosen.length === 0 ? kinds : chosen).flatMap((kind) => Array<FaultKind>(WEIGHTS[kind]).fill(kind));
+  const weighted = (chosen.length === 0 ? kinds : chosen).flatMap((kind) =>
+    Array<OrdinaryFaultKind>(WEIGHTS[kind]).fill(kind),
+  );
   if (weighted.length === 0) return [];
   const count = plan.least + random.below(plan.most - plan.least + 1);
   const chosenToCrash = random.below(plan.nodes);
@@ -204,7 +228,7 @@ function isOfClient(kind: FaultKind): boolean {
   return kind === 'pauseClient' || kind === 'crashClient' || kind === 'cutClient';
 }
 
-function oneFault(random: Prng, plan: FaultPlan, kind: FaultKind, firstToCrash: number): Fault {
+function oneFault(random: Prng, plan: FaultPlan, kind: OrdinaryFaultKind, firstToCrash: number): Fault {
   const [low, high] = DURATIONS[kind];
   const atMs = Math.round(plan.fromMs + random.float() * (plan.untilMs - plan.fromMs));
   const forMs = high === 0 ? 0 : Math.round(spread(random, low, high));
@@ -266,6 +290,16 @@ export function faultText(
     refuseRows: `the database refuses some rows ${span}`,
     damageStore: `store of ${node} damaged`,
     restoreStore: `store of ${node} backed up, and restored after ${forMs} ms`,
+    fillMemory: `a client fills the cluster with values of up to ${amount} bytes`,
+    churn: 'a client starts to write short-lived keys with long names',
+    stopAll: `${amount === 1 ? 'a primary is killed, and ' : ''}all nodes are stopped, back ${forMs} ms after the last has exited`,
+    restoreDisks: `all disks ${amount === 1 ? 'and the database ' : ''}are copied, and restored after ${forMs} ms`,
+    failOverTwice: `the primary of a partition loses power, and its successor is stopped within ${forMs} ms`,
+    addNode: `a node ${amount === 1 ? 'without a store ' : ''}joins`,
+    removeNode: 'a node is removed',
+    replaceNode: 'a node is replaced',
+    delayBytes: `connections break, and their last bytes arrive up to ${amount} ms late, ${span}`,
+    idle: `clients send no requests ${span}`,
   };
   return `${(atMs / 1000).toFixed(3)} s: ${texts[kind]}`;
 }

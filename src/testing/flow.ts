@@ -55,6 +55,7 @@ export class Flow {
     const { settings } = this.#load;
     while (this.#load.running) {
       await this.#sleep(this.#random.float() * 2 * settings.thinkMs);
+      if (this.#load.resumed !== null) await this.#load.resumed;
       if (!this.#load.running) return;
       await this.#do[chooseAction(this.#random, settings.weights)]();
     }

@@ -30,6 +30,7 @@ export class LastingScans {
   async run(): Promise<void> {
     while (this.#load.running) {
       await this.#sleep(this.#random.float() * 2 * this.#load.settings.thinkMs);
+      if (this.#load.resumed !== null) await this.#load.resumed;
       if (this.#load.running) await this.#scan();
     }
   }

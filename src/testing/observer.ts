@@ -116,6 +116,11 @@ export class Observer {
     };
   }
 
+  /** The state directories of all nodes were restored from an earlier copy. */
+  restored(): void {
+    this.#clusterMap.restored();
+  }
+
   // ---- primaries
 
   #watchEpoch(seat: Seat, node: Node, id: number): void {

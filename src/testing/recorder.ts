@@ -4,6 +4,7 @@ import { KeyvalError } from '../errors.ts';
 import type { Counters, Outcome } from './counters.ts';
 import type { KeyNames } from './key-names.ts';
 import { NEVER_ANSWERED } from './never-answered.ts';
+import { RevisionWatch } from './revision-watch.ts';
 import type { World } from './world.ts';
 
 export type Fields = Record<string, unknown>;
@@ -37,6 +38,9 @@ const SAMPLE_STEP = 13;
 export class Recorder {
   /** Told of each revision that a client is shown. */
   onRevision: ((key: string, revision: bigint) => void) | null = null;
+  /** Called for each write that was reported as certainly not done. */
+  onRejected: ((key: string, value: string) => void) | null = null;
+  readonly #revisions: RevisionWatch;
   readonly #world: World;
   readonly #counters: Counters;
   #operations: Recorded[] = [];
@@ -48,6 +52,7 @@ export class Recorder {
   constructor(world: World, counters: Counters, names: KeyNames, isUpgraded = false) {
     this.#names = names;
     this.#isUpgraded = isUpgraded;
+    this.#revisions = new RevisionWatch(world, names);
     this.#world = world;
     this.#counters = counters;
   }
@@ -94,6 +99,7 @@ export class Recorder {
 
   answered(recorded: Recorded, answer: Fields): void {
     this.#end(recorded, 'ok', answer);
+    this.#revisions.answered(recorded, answer, this.nowNs);
     if (typeof answer.ver === 'string' && !recorded.isForgotten) this.onRevision?.(recorded.key, BigInt(answer.ver));
   }
 
@@ -124,6 +130,9 @@ export class Recorder {
       recorded.answer = answer;
       recorded.answeredNs = this.nowNs;
     }
+    const value = recorded.asked.v ?? recorded.asked.to;
+    if (typeof value === 'string' && (outcome === 'fail' || answer.ok === false))
+      this.onRejected?.(recorded.key, value);
     this.#counters.operation(recorded.kind, outcome);
     this.#world.note(recorded.id * 4 + outcome.length);
     if (this.#world.trace.wanted) {

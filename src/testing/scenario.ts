@@ -10,10 +10,20 @@ import type { LockOptions } from '../client/input/lock-options.ts';
 import type { StoreChoice } from '../cluster/map-store.ts';
 import { KeyvalError } from '../errors.ts';
 import { removalText } from '../node/control/removal-notices.ts';
+import type { Node } from '../node/node.ts';
 import type { PartitionPrimary } from '../node/partition/partition-primary.ts';
 import type { Follower } from '../replication/follower.ts';
 import { judgeHistory } from './checkers/index.ts';
 import { formatVerdict } from './checkers/report.ts';
+import { CombinedRun } from './combined/combined-run.ts';
+import {
+  chooseIngredients,
+  chooseStore,
+  combinedLoad,
+  combinedSettings,
+  type Ingredient,
+} from './combined/ingredients.ts';
+import { type CombinedPlan, planCombined } from './combined/plan.ts';
 import { Counters } from './counters.ts';
 import { DrillSteps } from './drill-steps.ts';
 import { DRILLS, type Drill, type DrillKind, drillSettings } from './drills.ts';
@@ -31,7 +41,15 @@ import {
 import { Observer } from './observer.ts';
 import { type Seat, SimCluster } from './sim-cluster.ts';
 import { StoreRun, withStore } from './store/store-run.ts';
-import { type ClusterSettings, clusterSettings, LOADS, type LoadKind, type LoadSettings, pick } from './swarm.ts';
+import {
+  type ClusterSettings,
+  chance,
+  clusterSettings,
+  LOADS,
+  type LoadKind,
+  type LoadSettings,
+  pick,
+} from './swarm.ts';
 import { Workload } from './workload.ts';
 import { type Breach, World } from './world.ts';
 
@@ -51,8 +69,10 @@ export interface RunOptions {
   readonly load?: LoadKind;
   /** Machines come and go (drills.ts), and the run lasts as long as that takes; default: they stay. */
   readonly drill?: DrillKind;
-  /** Every node has this store, which has faults of its own; default: none. */
-  readonly store?: StoreChoice;
+  /** Every node has this store, which has faults of its own; default: none, or in a combined run the seed decides. */
+  readonly store?: StoreChoice | null;
+  /** Makes it a combined run, in which the seed chooses from these ingredients (combined/ingredients.ts). Not with `drill`. */
+  readonly ingredients?: readonly Ingredient[];
   /** Keep the whole trace. */
   readonly trace?: boolean;
 }
@@ -63,6 +83,10 @@ export interface RunResult {
   readonly hash: number;
   readonly breach: Breach | null;
   readonly faults: readonly Fault[];
+  /** When everything healed, or would have. */
+  readonly untilSeconds: number;
+  /** Empty unless it was a combined run. */
+  readonly ingredients: readonly Ingredient[];
   readonly cluster: ClusterSettings;
   readonly load: LoadSettings;
   readonly counters: Counters;
@@ -84,6 +108,8 @@ const HOLDER_FAULTS_COUNT = { least: 40, most: 80 } as const;
 /** On top of the rest, where there is a store. */
 const STORE_FAULTS = { kinds: storeFaultKinds, least: 0, most: 10 } as const;
 const OUTAGES = { kinds: ['killAll'], least: 1, most: 3 } as const;
+/** A combined run has this share of the ordinary faults. */
+const ORDINARY_SHARE = 0.3;
 /** S14, S15: a load may wait for former holders, and then for copies. */
 const LOADED_MS = 70_000;
 /** Kept for questions. */
@@ -135,24 +161,42 @@ class Scenario {
   readonly #loadSettings: LoadSettings;
   readonly #drill: Drill | null;
   readonly #store: StoreRun | null;
+  readonly #ingredients: ReadonlySet<Ingredient> | null;
+  #combined: CombinedRun | null = null;
+  /** Nodes that have logged that they stopped before everything was stored. */
+  readonly #incomplete: WeakSet<Node> = new WeakSet();
   #figures: readonly string[] = [];
 
   constructor(options: RunOptions) {
     this.#world = new World(options.seed, options.trace === undefined ? {} : { trace: options.trace });
     this.#seconds = options.seconds ?? SECONDS;
-    this.#untilMs = (options.untilSeconds ?? this.#seconds) * 1000;
     this.#drill = options.drill === undefined ? null : DRILLS[options.drill];
-    this.#loadSettings = LOADS[options.load ?? 'all'](this.#world.random('load'));
+    const { ingredients: allowed } = options;
+    this.#ingredients = allowed === undefined ? null : chooseIngredients(this.#world.random('ingredients'), allowed);
+    const load = LOADS[options.load ?? 'all'](this.#world.random('load'));
+    this.#loadSettings = this.#ingredients === null ? load : combinedLoad(load);
     const chosen = { ...this.#settings(options.nodes), hot: this.#loadSettings.hot };
-    const settings = options.store === undefined ? chosen : withStore(chosen, options.store);
-    const isOfLocks = options.load === 'locks';
-    this.faults = options.faults ?? this.#plan(settings, options.kinds ?? this.#drill?.kinds ?? triedKinds, isOfLocks);
+    const store = this.#storeChoice(options);
+    const settings = store === null ? chosen : withStore(chosen, store);
+    const kinds = options.kinds ?? this.#drill?.kinds ?? triedKinds;
+    const { faults, untilMs } =
+      this.#ingredients === null
+        ? { faults: this.#plan(settings, kinds, options.load === 'locks'), untilMs: this.#seconds * 1000 }
+        : this.#planCombined(settings, kinds, this.#ingredients);
+    this.faults = options.faults ?? faults;
+    this.#untilMs = options.untilSeconds === undefined ? untilMs : options.untilSeconds * 1000;
     this.#cluster = new SimCluster(this.#world, settings, {
       started: (seat, node) => {
         this.#observer.started(seat, node);
         this.#store?.copies.started(seat, node);
+        this.#combined?.started(node);
       },
-      ended: (node) => this.#observer.ended(node),
+      stopping: (node) => this.#store?.stops.stopping(node),
+      stopped: (seat, node) => this.#store?.stops.stopped(seat, node, !this.#incomplete.has(node)),
+      ended: (node) => {
+        this.#observer.ended(node);
+        this.#store?.stops.ended(node);
+      },
       nodeError: (seat, event, fields) => this.#nodeError(seat, event, fields),
     });
     this.#observer = new Observer(this.#cluster, this.#counters, (partition) => this.#lost(partition));
@@ -160,9 +204,7 @@ class Scenario {
     this.#store = settings.store === undefined ? null : new StoreRun(this.#cluster, this.#counters, this.#load);
     this.#runner = new FaultRunner(this.#cluster, this.#counters, {
       clientCrashed: (index) => this.#load.replace(index),
-      allKilled: () => {
-        if (this.#store === null) this.#load.forget('all');
-      },
+      allKilled: () => this.#onAllDown(),
     });
     this.#world.afterStep = (process): void => {
       const seat = this.#cluster.seats.find((one) => one.process === process);
@@ -172,8 +214,19 @@ class Scenario {
 
   #settings(nodes: number | undefined): ClusterSettings {
     const chosen = clusterSettings(this.#world.random('cluster'));
+    if (this.#ingredients !== null)
+      return combinedSettings(this.#world.random('combined'), this.#ingredients, chosen, nodes);
     if (this.#drill === null) return { ...chosen, nodes: nodes ?? chosen.nodes };
     return drillSettings(this.#drill, chosen, nodes ?? pick(this.#world.random('drill size'), this.#drill.nodes));
+  }
+
+  #storeChoice({ store }: RunOptions): StoreChoice | null {
+    if (store !== undefined || this.#ingredients === null) return store ?? null;
+    return chooseStore(this.#world.random('store'), this.#ingredients);
+  }
+
+  #onAllDown(): void {
+    if (this.#store === null) this.#load.forget('all');
   }
 
   #lost(partition: number): void {
@@ -215,7 +268,17 @@ class Scenario {
     return faults;
   }
 
-  #nodeError({ host, disk }: Seat, event: string, fields: Readonly<Record<string, unknown>>): void {
+  #planCombined(settings: ClusterSettings, kinds: readonly FaultKind[], chosen: ReadonlySet<Ingredient>): CombinedPlan {
+    const random = this.#world.random('combined faults');
+    // A majority must keep its disks, and who makes up a majority changes with the members.
+    const allowed = chosen.has('members') ? kinds.filter((kind) => !BY_NEXT_CRASH.has(kind)) : kinds;
+    const ordinary = this.#plan(settings, allowed, false).filter(() => chance(random, ORDINARY_SHARE));
+    const untilMs = this.#seconds * 1000;
+    return planCombined(random, chosen, settings, { fromMs: Math.min(CALM_MS, untilMs / 2), untilMs }, ordinary);
+  }
+
+  #nodeError({ host, disk, node }: Seat, event: string, fields: Readonly<Record<string, unknown>>): void {
+    if (node !== null && event.startsWith('stopped before everything was stored')) this.#incomplete.add(node);
     if (disk.hasFailed || disk.isDamaged) return; // it has every right to complain
     if (this.#store?.mayLog(event)) return;
     if (event === 'partitions lost') return; // judged by the rules (R9)
@@ -228,8 +291,10 @@ class Scenario {
     const world = this.#world;
     this.#cluster.startAll();
     this.#load.start();
+    if (this.#ingredients !== null) this.#startCombined(this.#ingredients);
     this.#runner.plan(this.faults);
     await (this.#drill === null ? this.#runFaults() : this.#runDrill(this.#drill));
+    await this.#combined?.mustRecover(this.#store);
     await world.run(AFTER_MS);
     await this.#settle();
     await this.#mustTakeWrites();
@@ -241,10 +306,20 @@ class Scenario {
     return this.#result();
   }
 
+  #startCombined(chosen: ReadonlySet<Ingredient>): void {
+    this.#combined = new CombinedRun(this.#load, this.#counters, chosen, {
+      allDown: () => this.#onAllDown(),
+      restored: () => this.#observer.restored(),
+    });
+    this.#runner.combined = this.#combined.actions;
+    this.#combined.start();
+  }
+
   async #runFaults(): Promise<void> {
     const world = this.#world;
+    const stageMs = this.#combined === null ? STAGE_MS : Number.POSITIVE_INFINITY;
     for (;;) {
-      await world.run(Math.min(STAGE_MS, this.#untilMs - world.nowMs));
+      await world.run(Math.min(stageMs, this.#untilMs - world.nowMs));
       await this.#heal();
       if (world.nowMs >= this.#untilMs || world.breach !== null) break;
       this.#load.forget('all');
@@ -267,6 +342,7 @@ class Scenario {
   /** No fault is left, and all that was stopped by one goes on. */
   async #heal(): Promise<void> {
     this.#runner.end();
+    await this.#combined?.finishFaults();
     if (this.#runner.crashed && !isDynamic) await this.#startOver();
     await this.#mustServe();
     this.#observer.deadlocks.healed();
@@ -406,7 +482,8 @@ class Scenario {
   #result(): RunResult {
     const { world, cluster } = { world: this.#world, cluster: this.#cluster };
     const counters = this.#counters;
-    const { connections, refused, resets, timeouts } = cluster.network.counters;
+    const { connections, refused, resets, timeouts, delayed } = cluster.network.counters;
+    counters.count('delayedWrites', delayed);
     counters.count('connections', connections);
     counters.count('refusedConnections', refused);
     counters.count('brokenConnections', resets);
@@ -429,6 +506,8 @@ class Scenario {
       hash: world.hash,
       breach: world.breach,
       faults: this.faults,
+      untilSeconds: this.#untilMs / 1000,
+      ingredients: [...(this.#ingredients ?? [])],
       cluster: cluster.settings,
       load: this.#loadSettings,
       counters,

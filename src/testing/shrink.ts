@@ -40,7 +40,7 @@ class Shrinker {
     this.#breachAtMs = failing.breach?.atMs ?? 0;
     this.#runsMax = runsMax;
     this.#faults = failing.faults;
-    this.#untilSeconds = options.untilSeconds ?? options.seconds ?? 60;
+    this.#untilSeconds = failing.untilSeconds;
   }
 
   async #breaks(faults: readonly Fault[], untilSeconds: number): Promise<boolean> {

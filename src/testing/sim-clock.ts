@@ -19,6 +19,8 @@ const TURN_MS_MAX = 0.2;
 export class MachineClock {
   /** Of the monotonic clock; 1: exact. */
   readonly rate: number;
+  /** The smallest and the largest error that the wall clock has ever had. */
+  readonly errorsMs: [least: number, most: number];
   readonly #world: World;
   #offsetMs: number;
 
@@ -26,6 +28,7 @@ export class MachineClock {
     this.#world = world;
     this.rate = rate;
     this.#offsetMs = offsetMs;
+    this.errorsMs = [offsetMs, offsetMs];
   }
 
   get monotonicMs(): number {
@@ -40,6 +43,8 @@ export class MachineClock {
   /** Somebody sets the wall clock. */
   jump(byMs: number): void {
     this.#offsetMs += byMs;
+    this.errorsMs[0] = Math.min(this.errorsMs[0], this.#offsetMs);
+    this.errorsMs[1] = Math.max(this.errorsMs[1], this.#offsetMs);
   }
 }
 

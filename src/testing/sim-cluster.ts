@@ -62,6 +62,7 @@ export class Seat {
     this.machine = machine;
     this.disk = new SimDisk(world, this.host, settings.diskStepMs);
     this.store = new MachineStore(world, this.host, settings.store ?? null, database);
+    this.store.comparedRowMs = settings.comparedRowMs ?? 0;
     this.disk.onLost = (): void => this.store.loseDisk();
   }
 
@@ -83,6 +84,10 @@ export interface SimClient {
 export interface ClusterEvents {
   /** An incarnation has begun. */
   started(seat: Seat, node: Node): void;
+  /** It was told to stop. */
+  stopping?(node: Node): void;
+  /** Its orderly stop is complete, and the process is about to exit. */
+  stopped?(seat: Seat, node: Node): void;
   /** It is over. */
   ended(node: Node): void;
   /** A node logged an error. */
@@ -110,7 +115,10 @@ export class SimCluster {
   stopped = 0;
   #operator: SimOperator | null = null;
   readonly #founders: readonly string[];
-  #seatsMade = 0;
+  /** The clocks of all machines that ever had a node. */
+  readonly #nodeClocks: MachineClock[] = [];
+  readonly #toldToStop: WeakSet<NodeIncarnation> = new WeakSet();
+  #startsHeldUntilMs = 0;
   #processes = 0;
   #clientsMade = 0;
 
@@ -126,8 +134,15 @@ export class SimCluster {
   }
 
   #seat(zone: string): Seat {
-    this.#seatsMade += 1;
-    return new Seat(this, this.#seatsMade - 1, zone, this.#machine());
+    const machine = this.#machine();
+    this.#nodeClocks.push(machine);
+    return new Seat(this, this.#nodeClocks.length - 1, zone, machine);
+  }
+
+  /** The largest error with which the wall clocks of any two nodes can have measured a duration. */
+  get wallClockSpreadMs(): number {
+    const errorsMs = this.#nodeClocks.flatMap((machine) => machine.errorsMs);
+    return Math.max(...errorsMs) - Math.min(...errorsMs);
   }
 
   #machine(): MachineClock {
@@ -150,8 +165,9 @@ export class SimCluster {
   // ---- nodes
 
   /** A new machine under a new address; its node joins. */
-  addSeat(zone: string): Seat {
+  addSeat(zone: string, hasStore = true): Seat {
     const seat = this.#seat(zone);
+    if (!hasStore) seat.store.choice = null;
     this.seats = [...this.seats, seat];
     this.startNode(seat);
     return seat;
@@ -164,7 +180,19 @@ export class SimCluster {
     this.seats = this.seats.filter((other) => other !== seat);
   }
 
+  /** Postpones every start of a node until `forMs` have passed. */
+  holdStarts(forMs: number): void {
+    this.#startsHeldUntilMs = this.world.nowMs + forMs;
+  }
+
   startNode(seat: Seat): void {
+    const heldMs = this.#startsHeldUntilMs - this.world.nowMs;
+    if (heldMs > 0) {
+      this.world.schedule(null, heldMs + 1, () => {
+        if (seat.incarnation === null) this.startNode(seat);
+      });
+      return;
+    }
     try {
       this.#begin(seat);
     } catch (error) {
@@ -190,7 +218,7 @@ export class SimCluster {
     this.network.machineUp(seat.host);
     const process = this.#process(`${seat.host}.${seat.incarnations}`, seat.host, seat.machine);
     const clusterMap = isDynamic ? this.settings.clusterMap : usualSettings;
-    const { isUpgraded, isCareful } = this.settings;
+    const { isUpgraded, isCareful, comparedKeysMax } = this.settings;
     const { store, isWitness } = seat;
     const isFounder = this.#founders.includes(seat.address);
     const isNamed = isFounder && expect === 0;
@@ -202,6 +230,7 @@ export class SimCluster {
       ...usualSettings,
       ...clusterMap,
       ...this.settings.hot,
+      ...(comparedKeysMax !== undefined && { comparedKeysMax }),
       own: { ...clusterMap.own, protocolVersion, onLoss },
       cluster,
       address: seat.address,
@@ -264,10 +293,14 @@ export class SimCluster {
     const { incarnation } = seat;
     if (incarnation === null) return;
     this.world.trace.line(incarnation.process.name, 'is told to stop');
+    if (this.#toldToStop.has(incarnation)) return;
+    this.#toldToStop.add(incarnation);
     this.world.schedule(incarnation.process, 0, () => {
+      this.#events.stopping?.(incarnation.node);
       void incarnation.node.stop(STOP_GRACE_MS).then(() => {
         if (seat.incarnation !== incarnation) return;
         this.stopped += 1;
+        this.#events.stopped?.(seat, incarnation.node);
         this.crashNode(seat, false);
       });
     });

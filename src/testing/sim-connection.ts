@@ -16,6 +16,8 @@ export interface ConnectionNet {
   link(from: string, to: string): SimLink;
   isUp(host: string): boolean;
   ended(end: SimEnd): void;
+  /** Decides whether the next write of `end` breaks its connection, and returns by how long its bytes are delayed; 0: it does not. */
+  delayOf(end: SimEnd): number;
   readonly counters: { resets: number; timeouts: number };
 }
 
@@ -55,6 +57,8 @@ export class SimEnd implements Channel, PipeHost {
   #open = true;
   #reading = true;
   #endReceived = false;
+  /** Until then a relay between the two ends hides from the other one that this one is closed. */
+  #relayedUntilMs = 0;
 
   constructor(
     net: ConnectionNet,
@@ -84,7 +88,19 @@ export class SimEnd implements Channel, PipeHost {
   write(bytes: Uint8Array): boolean {
     if (!this.#open) return true;
     this.#net.world.noteBytes(bytes);
-    return this.#out.write(bytes);
+    const delayMs = this.#net.delayOf(this);
+    if (delayMs === 0) return this.#out.write(bytes);
+    this.#breakBehindRelay(bytes, delayMs);
+    return true;
+  }
+
+  /** The sender sees a reset immediately, but a proxy still has these bytes and delivers them late, before it closes its side. */
+  #breakBehindRelay(bytes: Uint8Array, delayMs: number): void {
+    this.#relayedUntilMs = this.nowMs + delayMs;
+    this.#out.holdBack(delayMs);
+    this.#out.write(bytes);
+    this.#out.senderClosed();
+    this.#close(systemError('ECONNRESET', 'read'));
   }
 
   pause(): void {
@@ -195,6 +211,7 @@ export class SimEnd implements Channel, PipeHost {
   deliver(chunk: Uint8Array, start: number, end: number): boolean {
     const receiver = this.#receiver;
     if (!receiver.#open) {
+      if (this.nowMs < receiver.#relayedUntilMs) return true;
       this.#out.close();
       receiver.#reset();
       return false;

@@ -126,6 +126,17 @@ export class SimDisk {
     else this.#losesInCrash = what;
   }
 
+  /** Takes a snapshot of the files. The returned function restores it; no node may use the disk at that time. */
+  backUp(): () => void {
+    const files = [...this.files];
+    const { isDamaged } = this;
+    return () => {
+      this.wipe();
+      for (const [name, bytes] of files) this.files.set(name, bytes);
+      this.isDamaged = isDamaged;
+    };
+  }
+
   /** The next crash costs nothing after all. */
   spare(): void {
     this.#losesInCrash = null;

@@ -23,6 +23,9 @@ const FIRST_PORT = 32_768;
 /** Idle connections are probed by the kernel so often (io/tcp-transport.ts asks for it). */
 const KEEP_ALIVE_MS = 15_000;
 
+/** The share of writes that break their connection during `delayBytes`. Nodes write far more often than clients. */
+const DELAYED_WRITES = { ofClients: 0.2, ofNodes: 0.002 } as const;
+
 interface Listener {
   readonly process: SimProcess;
   readonly accept: Accept;
@@ -40,7 +43,7 @@ interface Attempt {
 
 export class SimNetwork implements ConnectionNet {
   readonly world: World;
-  readonly counters = { connections: 0, refused: 0, resets: 0, timeouts: 0 };
+  readonly counters = { connections: 0, refused: 0, resets: 0, timeouts: 0, delayed: 0 };
   readonly #options: NetworkOptions;
   readonly #random: Prng;
   readonly #links: Map<string, SimLink> = new Map();
@@ -49,6 +52,8 @@ export class SimNetwork implements ConnectionNet {
   /** Connection requests to these machines are refused. */
   readonly #refusing: Set<string> = new Set();
   readonly #ends: Set<SimEnd> = new Set();
+  /** The longest delay of each `delayBytes` fault that is active. */
+  readonly #delaysMs: number[] = [];
   #lastPort = FIRST_PORT;
 
   constructor(world: World, options: NetworkOptions) {
@@ -210,6 +215,21 @@ export class SimNetwork implements ConnectionNet {
     }
     this.counters.resets += ends.length;
     return ends.length;
+  }
+
+  /** Breaks connections at random writes, whose bytes arrive up to `delayMs` later, until the returned function is called. */
+  delayBytes(delayMs: number): () => void {
+    this.#delaysMs.push(delayMs);
+    return () => void this.#delaysMs.splice(this.#delaysMs.indexOf(delayMs), 1);
+  }
+
+  delayOf({ process }: SimEnd): number {
+    const delayMs = this.#delaysMs.at(-1);
+    if (delayMs === undefined) return 0;
+    const isNode = [...this.#listeners.values()].some((listener) => listener.process === process);
+    if (this.#random.float() >= DELAYED_WRITES[isNode ? 'ofNodes' : 'ofClients']) return 0;
+    this.counters.delayed += 1;
+    return 1 + this.#random.float() * delayMs;
   }
 
   refuse(host: string, refuses: boolean): void {

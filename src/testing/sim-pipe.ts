@@ -102,6 +102,11 @@ export class SimPipe {
     return this.#ending && this.#pending.length === 0;
   }
 
+  /** What is written from now on arrives after `byMs` at the earliest. */
+  holdBack(byMs: number): void {
+    this.#lastArrivalMs = Math.max(this.#lastArrivalMs, this.#host.nowMs + byMs);
+  }
+
   /** Nothing more is delivered. */
   close(): void {
     this.#closed = true;

@@ -35,6 +35,10 @@ export interface ClusterSettings {
   readonly zones?: readonly string[];
   /** What every node is started with; absent: no store. */
   readonly store?: StoreChoice;
+  /** How many keys a node compares with its store in one batch; absent: the default. */
+  readonly comparedKeysMax?: number;
+  /** How long the store takes to compare one row; absent: no time. */
+  readonly comparedRowMs?: number;
   /** Absent: as usual. */
   readonly hot?: HotOptions | undefined;
   /** What concerns the cluster map; it counts where there is one (dynamic.ts). */

@@ -29,6 +29,8 @@ export class Workload {
   readonly names: KeyNames;
   /** Keys that are stored for certain and that nobody deletes (lasting-scans.ts); those of former eras count no more. */
   readonly lasting: Set<string> = new Set();
+  /** Resolves when the current idle period ends; null outside idle periods. */
+  resumed: Promise<void> | null = null;
   /** How often the loops have begun. */
   #starts = 0;
   #running = false;
@@ -89,12 +91,13 @@ export class Workload {
   #begin(client: SimClient): void {
     const { flowsPerClient, weights, hot } = this.settings;
     for (let flow = 1; flow <= flowsPerClient; flow += 1)
-      this.#run(client, `${flow}`, (name, luck) => new Flow(this, client, name, luck));
-    if (hot !== undefined) this.#run(client, 'cached', (name, luck) => new CachedReader(this, client, name, luck));
-    if (weights.scan > 0) this.#run(client, 'scans', (name, luck) => new LastingScans(this, client, name, luck));
+      this.addLoop(client, `${flow}`, (name, luck) => new Flow(this, client, name, luck));
+    if (hot !== undefined) this.addLoop(client, 'cached', (name, luck) => new CachedReader(this, client, name, luck));
+    if (weights.scan > 0) this.addLoop(client, 'scans', (name, luck) => new LastingScans(this, client, name, luck));
   }
 
-  #run(client: SimClient, what: string, make: (name: string, luck: Prng) => { run(): Promise<void> }): void {
+  /** Runs one loop of `client`. The workload is not idle until it has ended. */
+  addLoop(client: SimClient, what: string, make: (name: string, luck: Prng) => { run(): Promise<void> }): void {
     this.#active.set(client, (this.#active.get(client) ?? 0) + 1);
     const name = `${client.process.name}/${what}`;
     void make(name, this.#random.fork(`${name} ${this.#starts}`))
@@ -102,6 +105,18 @@ export class Workload {
       .then(() => {
         this.#active.set(client, (this.#active.get(client) ?? 1) - 1);
       });
+  }
+
+  /** Starts an idle period, in which the loops send no new requests. The returned function ends it. */
+  pause(): () => void {
+    let resume: (() => void) | undefined;
+    this.resumed = new Promise((resolve) => {
+      resume = resolve;
+    });
+    return () => {
+      this.resumed = null;
+      resume?.();
+    };
   }
 
   /** The loops end after what they are doing. */

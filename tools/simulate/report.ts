@@ -36,10 +36,11 @@ export function formatCounters(counters: Counters, cpuSeconds: number, times: nu
 
 /** A failing run: what broke, its faults, the end of its trace, and how to see it again. */
 export function formatFailure(result: RunResult, replay: string): string {
-  const { breach, cluster, load, faults, trace } = result;
+  const { breach, cluster, load, faults, trace, ingredients } = result;
+  const store = cluster.store === undefined ? [] : [`${cluster.store.kind}-${cluster.store.mode} store`];
   const about = `${cluster.nodes} nodes, ${cluster.partitions} partitions, ${cluster.replicas} replicas, ${load.clients} clients, lease ${load.leaseMs} ms`;
   return [
-    `seed ${result.seed} broke '${breach?.rule}' at ${((breach?.atMs ?? 0) / 1000).toFixed(4)} s (${about})`,
+    `seed ${result.seed} broke '${breach?.rule}' at ${((breach?.atMs ?? 0) / 1000).toFixed(4)} s (${[about, ...store, ...ingredients].join(', ')})`,
     '',
     breach?.text ?? '',
     '',

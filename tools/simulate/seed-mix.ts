@@ -1,5 +1,6 @@
 /** Decides what kind of run each seed of a campaign is. `npm run simulate` and `npm run mutants` share this mix. */
 import type { StoreChoice } from '../../src/cluster/map-store.ts';
+import { type Ingredient, ingredients } from '../../src/testing/combined/ingredients.ts';
 import { DRILLS, type DrillKind } from '../../src/testing/drills.ts';
 import type { RunOptions } from '../../src/testing/scenario.ts';
 import type { LoadKind } from '../../src/testing/swarm.ts';
@@ -10,6 +11,10 @@ const SEEDS_PER_DRILL = 5;
 const DEFAULT_DRILLS: readonly DrillKind[] = ['upgrade', 'replace', 'zones', 'replace', 'zones'];
 /** One seed in ten has popular keys. */
 const POPULAR = { seed: 8, of: 10 } as const;
+/** By default the seeds that end in these digits are combined runs. */
+const COMBINED_DIGITS: readonly number[] = [];
+/** Longer runs are healed and judged in stages, which a combined run does not have. */
+const COMBINED_SECONDS_MAX = 600;
 
 const STORES = {
   'local-behind': { kind: 'local', mode: 'behind' },
@@ -27,13 +32,28 @@ export interface Mix {
   readonly load: LoadKind;
   readonly drill: DrillKind | 'some' | 'none';
   readonly store: StoreName | 'some' | 'all' | 'none';
+  /** `some`, `all`, `none`, or a comma-separated list of ingredients. */
+  readonly combine: string;
 }
 
-export const DEFAULT_MIX: Mix = { seconds: 60, nodes: null, load: 'all', drill: 'some', store: 'some' };
+export const DEFAULT_MIX: Mix = {
+  seconds: 60,
+  nodes: null,
+  load: 'all',
+  drill: 'some',
+  store: 'some',
+  combine: 'some',
+};
 
 /** Returns the run that `seed` stands for. @throws KeyvalError KV_USAGE when the options contradict each other */
 export function runOptions(seed: number, mix: Mix): RunOptions {
   const { seconds, nodes, load } = mix;
+  const allowed = ingredientsOf(seed, mix);
+  if (allowed !== null) {
+    const store = mix.store === 'none' ? null : storeOf(seed, { ...mix, drill: 'none' });
+    const fixed = { ...(nodes !== null && { nodes }), ...(mix.store !== 'some' && { store: store && STORES[store] }) };
+    return { seed, seconds, load, ingredients: allowed, ...fixed };
+  }
   const drill = drillOf(seed, mix);
   const store = storeOf(seed, mix);
   return {
@@ -50,6 +70,23 @@ export function runOptions(seed: number, mix: Mix): RunOptions {
 export function replayCommand(seed: number, mix: Mix): string {
   const changed = (Object.keys(DEFAULT_MIX) as (keyof Mix)[]).filter((name) => mix[name] !== DEFAULT_MIX[name]);
   return [`npm run simulate -- --replay ${seed}`, ...changed.map((name) => `--${name} ${mix[name]}`)].join(' ');
+}
+
+/** Returns the ingredients that the seed may choose from, or null if it is not a combined run. */
+function ingredientsOf(seed: number, { combine, drill, load, seconds }: Mix): readonly Ingredient[] | null {
+  if (combine === 'none') return null;
+  const isDrill = drill !== 'some' && drill !== 'none';
+  if (combine === 'some') {
+    const fits = !isDrill && load === 'all' && seconds <= COMBINED_SECONDS_MAX;
+    return fits && COMBINED_DIGITS.includes(seed % 10) ? ingredients : null;
+  }
+  if (isDrill) throw usage(`--combine ${combine} cannot be used with --drill ${drill}; leave one of them out`);
+  if (combine === 'all') return ingredients;
+  return combine.split(',').map((name) => {
+    const ingredient = ingredients.find((one) => one === name);
+    if (ingredient !== undefined) return ingredient;
+    throw usage(`--combine must be some, all, none or a list of ${ingredients.join(', ')}; got '${name}'`);
+  });
 }
 
 /** By default the seed before each drill has a store. Nodes of the oldest version do not support stores. */

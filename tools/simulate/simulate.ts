@@ -3,6 +3,7 @@
 import { writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { runSeed } from '../../src/testing/campaign.ts';
+import { ingredients } from '../../src/testing/combined/ingredients.ts';
 import { drillKinds } from '../../src/testing/drills.ts';
 import { faultsAsText, faultsOfText } from '../../src/testing/replay.ts';
 import { plannedFaults, type RunResult, runScenario } from '../../src/testing/scenario.ts';
@@ -41,7 +42,12 @@ async function campaign(options: Options): Promise<number> {
     process.stdout.write(`\n${failed.length} seeds failed: ${failed.join(', ')}\n\n${await explain(first, options)}\n`);
     return ExitCode.failed;
   }
-  const isComplete = load === 'all' && drill === 'some' && options.store === 'some' && seeds >= SEEDS_FOR_ALL;
+  const isComplete =
+    load === 'all' &&
+    drill === 'some' &&
+    options.store === 'some' &&
+    options.combine === 'some' &&
+    seeds >= SEEDS_FOR_ALL;
   if (!isComplete || counters.missing.length === 0) return ExitCode.passed;
   process.stdout.write(`\nnever happened: ${counters.missing.join(', ')}\n`);
   return ExitCode.untried;
@@ -108,6 +114,10 @@ await runTool<Options>(
         ['some', 'all', 'none', ...STORE_NAMES],
         'some',
       ),
+      combine: text(
+        `combined runs: some (four seeds in ten), all, none, or all seeds with a list of ${ingredients.join(',')}`,
+        DEFAULT_MIX.combine,
+      ),
       once: flag('run each seed once instead of twice'),
       keepGoing: flag('go on after a seed that fails'),
       jobs: whole('processes', availableParallelism()),
@@ -122,6 +132,7 @@ await runTool<Options>(
   --seeds 1 --seconds 86400 --nodes 7 --once     a day of seven nodes
   --seeds 400 --load locks                       about a million grants
   --seeds 200 --store all                        stores of both kinds and modes fail, and all nodes are killed
+  --seeds 50 --combine memory,stops              full clusters and orderly stops, alone and together
   --seeds 1 --drill size --once                  a hundred members start, grow, lose some and heal
   --replay 17 --only 3,7                         seed 17 with two of its faults, told line by line
 

@@ -82,6 +82,12 @@ export class LoadWatch {
     history.isGivenUp = false;
   }
 
+  /** Returns the last committed change of a key in the partition's current history, up to and including `upTo`. */
+  lastChange(partition: number, upTo?: Revision): Revision {
+    const { changes } = this.#histories[partition] as History;
+    return changes.findLast((change) => upTo === undefined || compareRevisions(change, upTo) <= 0) ?? NO_REVISION;
+  }
+
   lossAccepted(partition: number): void {
     (this.#histories[partition] as History).isGivenUp = true;
   }

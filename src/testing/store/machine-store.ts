@@ -25,6 +25,8 @@ export class MachineStore {
   adopts: string | null = null;
   local: SimDatabase = new SimDatabase();
   shared: SimDatabase;
+  /** How long the store takes to compare one row. */
+  comparedRowMs = 0;
   events: StoreEvents | null = null;
   /** What its node has read last. */
   lastRead: SimCopy | null = null;
@@ -79,6 +81,17 @@ export class MachineStore {
     const last = this.#progress;
     if (last !== null)
       this.#progress = pick(this.random, [last, this.#syncedProgress, last.slice(0, this.random.below(last.length))]);
+  }
+
+  /** Takes a snapshot of the machine's files. The returned function restores it. */
+  backUp(): () => void {
+    const restoreLocal = this.local.backUp();
+    const progress = this.#progress;
+    return () => {
+      restoreLocal();
+      this.#progress = progress;
+      this.#syncedProgress = progress;
+    };
   }
 
   loseDisk(): void {

@@ -29,6 +29,8 @@ const LATE_COMMIT_MS_MAX = 2000;
 /** S7: time limits of a transaction in which nothing happens, and of a statement. */
 const IDLE_MS = 5000;
 const STATEMENT_MS = 30_000;
+/** For one partition. */
+const COMPARISON_MS_MAX = 400;
 const LOOK_AGAIN_MS = 50;
 
 export function simStore(kind: StoreKind, machine: MachineStore, process: SimProcess): Store {
@@ -101,6 +103,11 @@ class SimStore<Kind extends StoreKind> {
       for (let page = batch.next(); page !== null; page = batch.next()) {
         rows.push(...rowsOf(page.rows));
         await this.#step();
+        for (const { isWhole, to } of page.isLast && this.#machine.comparedRowMs > 0 ? parts : []) {
+          if (!lock.holds()) break;
+          activeMs = world.nowMs;
+          if (isWhole) await this.#sleep(Math.min(to.keys * this.#machine.comparedRowMs, COMPARISON_MS_MAX));
+        }
         if (!lock.holds()) throw new StoreError('passing', 'the transaction was ended');
         if (this.#machine.is('full')) throw new StoreError('passing', 'the disk is full');
         if (page.isLast) return rows;

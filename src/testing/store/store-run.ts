@@ -1,4 +1,5 @@
 /** What a seed with a store has beyond others: its settings, its checks, and an operator who accepts losses that faults have caused. */
+import { compareRevisions } from '../../base/revision.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import type { StoreChoice } from '../../cluster/map-store.ts';
 import type { Counters } from '../counters.ts';
@@ -8,10 +9,14 @@ import { commanderOf } from '../wholeness.ts';
 import type { Workload } from '../workload.ts';
 import { CopyWatch } from './copy-watch.ts';
 import { LoadWatch } from './load-watch.ts';
+import { StopWatch } from './stop-watch.ts';
 
 const LOOK_EVERY_MS = 3000;
 /** A pause after a failure, a backup's delay, and the time until marks are read again. */
 const STORED_MS = 30_000;
+/** A store has caught up when it stores every change within `CAUGHT_UP_LAG_MS`. It may take `CATCH_UP_MS` to get there. */
+const CAUGHT_UP_LAG_MS = 3000;
+const CATCH_UP_MS = 45_000;
 /** Errors that a node may log whenever a store or other nodes are away, and those that it may only where a store was harmed. */
 const OF_TROUBLE =
   /^(store fails|store refuses a row|stopped before everything was stored|partitions are not loaded|store is not in use)/;
@@ -30,6 +35,7 @@ export function withStore(chosen: ClusterSettings, store: StoreChoice): ClusterS
 
 export class StoreRun {
   readonly copies: CopyWatch;
+  readonly stops: StopWatch;
   readonly #loads: LoadWatch;
   readonly #cluster: SimCluster;
   readonly #counters: Counters;
@@ -39,6 +45,7 @@ export class StoreRun {
     this.#counters = counters;
     this.#loads = new LoadWatch(cluster, counters, (partition) => load.forget(partition));
     this.copies = new CopyWatch(cluster, counters, this.#loads);
+    this.stops = new StopWatch(cluster, counters, this.#loads);
     load.recorder.onRevision = (key, revision): void =>
       this.copies.answered(load.names.partitionOf(key), {
         epoch: Number(revision >> 32n),
@@ -71,13 +78,43 @@ export class StoreRun {
     if (changes.length > 0) node.propose({ kind: 'ask-load', changes, acceptsLoss: true });
   }
 
-  /** Everything has healed, and no client writes. */
+  /** Everything has healed, and the clients are still writing. */
+  async mustCatchUp(): Promise<void> {
+    const { world, settings } = this.#cluster;
+    const untilMs = world.nowMs + CATCH_UP_MS;
+    while (world.breach === null) {
+      const changes = Array.from({ length: settings.partitions }, (_, partition) => this.#loads.lastChange(partition));
+      await world.run(CAUGHT_UP_LAG_MS);
+      const behind = changes.findIndex((change, partition) =>
+        this.#cluster.seats.every(({ store }) => compareRevisions(store.database.highestOf(partition), change) < 0),
+      );
+      if (behind < 0) return;
+      if (world.nowMs > untilMs)
+        world.fail(
+          'store does not catch up',
+          `partition ${behind} still lags ${CATCH_UP_MS} ms after everything healed`,
+        );
+    }
+  }
+
+  /** Describes a node whose status reports a store lag or a store failure; null if there is none. */
+  get #reportedLag(): string | null {
+    for (const { host, node, store } of this.#cluster.seats) {
+      const status = store.choice === null ? null : node?.dataPlane.durability.facts();
+      if (status && (status.lagMs > 0 || status.backupLagMs > 0 || status.failure !== null))
+        return `${host} reports ${JSON.stringify(status)}`;
+    }
+    return null;
+  }
+
+  /** Everything has healed, and no client writes: every store must have everything, and every node must report a lag of zero. */
   async mustStoreEverything(): Promise<void> {
     const { world } = this.#cluster;
     const untilMs = world.nowMs + STORED_MS;
-    while (world.breach === null && this.copies.unstored !== null) {
-      if (world.nowMs > untilMs)
-        world.fail('not stored', `${STORED_MS} ms after the last write ${this.copies.unstored}`);
+    while (world.breach === null) {
+      const problem = this.copies.unstored ?? this.#reportedLag;
+      if (problem === null) return;
+      if (world.nowMs > untilMs) world.fail('not stored', `${STORED_MS} ms after the last write ${problem}`);
       await world.run(500);
     }
   }

@@ -1,0 +1,27 @@
+/** Short-lived keys with long names. Their removals overflow the change notes (S4) within seconds when the store is unavailable. */
+import type { SideClient } from './side-client.ts';
+
+const ROUND_MS = 200;
+const TTL_MS = 100;
+/** The removed names of one second, as a share of the memory limit. The notes may take 1/32 of it. */
+const SHARE_PER_SECOND: number = 1 / 48;
+
+/** Starts the churn and returns a function that stops it. */
+export function startChurn(side: SideClient): () => void {
+  const { partitions, memoryBytesMax } = side.load.cluster.settings;
+  const nameBytes = Math.floor((memoryBytesMax * SHARE_PER_SECOND * ROUND_MS) / 1000 / partitions);
+  let count = 0;
+  let isOn = true;
+  side.repeat('churn', async () => {
+    for (let partition = 0; partition < partitions; partition += 1) {
+      count += 1;
+      const key = side.keyIn(partition, `churn${count}`.padEnd(nameBytes, '_'));
+      void side.attempt('churn', side.client.put(key, '1', { ttlMs: TTL_MS, timeoutMs: 5 * ROUND_MS }));
+    }
+    await side.sleep(ROUND_MS);
+    return isOn;
+  });
+  return () => {
+    isOn = false;
+  };
+}

@@ -1,0 +1,149 @@
+/** Faults that take several nodes down in sequence: an orderly stop of all, a restore of all disks, and two failovers in a row. */
+import type { Prng } from '../../base/prng.ts';
+import type { Counters } from '../counters.ts';
+import type { Fault } from '../faults.ts';
+import { newestMapOf } from '../newest-state.ts';
+import type { Seat, SimCluster } from '../sim-cluster.ts';
+import { pick } from '../swarm.ts';
+
+export interface RestartEvents {
+  /** No node is running. */
+  allDown(): void;
+  /** The disks of all nodes have gone back to an earlier state. */
+  restored(): void;
+}
+
+/** The longest gap between two stop signals, and between two starts. */
+const GAPS_MS: readonly number[] = [0, 30, 100, 500, 3000];
+const POLL_MS = 20;
+/** Restoring takes this long, plus the largest difference between the wall clocks. */
+const RESTORE_MS = 3000;
+
+export class Restarts {
+  /** The number of stops and restores in progress. */
+  pending = 0;
+  readonly #cluster: SimCluster;
+  readonly #counters: Counters;
+  readonly #events: RestartEvents;
+  readonly #random: Prng;
+
+  constructor(cluster: SimCluster, counters: Counters, events: RestartEvents) {
+    this.#cluster = cluster;
+    this.#counters = counters;
+    this.#events = events;
+    this.#random = cluster.world.random('restarts');
+  }
+
+  /** Sends SIGTERM to all nodes in random order, waits for them to exit, and starts them after the fault's downtime. */
+  stopAll({ forMs, amount }: Fault): boolean {
+    const cluster = this.#cluster;
+    if (this.pending > 0 || cluster.seats.every(({ node }) => node === null)) return false;
+    const victim = amount === 1 && cluster.seats.length > 1 ? this.#replicasOf(0)[0] : undefined;
+    if (victim !== undefined) cluster.crashNode(victim, false);
+    const running = cluster.seats.map((seat) => ({ seat, node: seat.node })).filter(({ node }) => node !== null);
+    const gapMs = pick(this.#random, GAPS_MS);
+    for (const { seat, node } of running) {
+      cluster.world.schedule(null, this.#random.float() * gapMs, () => {
+        if (seat.node === node) cluster.stopNode(seat);
+      });
+    }
+    this.pending += 1;
+    this.#when(
+      () => running.every(({ seat, node }) => seat.node !== node),
+      () => {
+        if (cluster.seats.every(({ node }) => node === null)) {
+          this.#counters.count('fullStops');
+          this.#events.allDown();
+        }
+        this.#startAllAfter(forMs);
+      },
+    );
+    return true;
+  }
+
+  /**
+   * Takes a snapshot of every disk, and optionally of the shared database. The returned function kills all nodes, restores the
+   * snapshots and starts the nodes. It does nothing if the machines of the cluster have changed in the meantime.
+   */
+  copyDisks({ amount }: Fault): (() => void) | null {
+    const cluster = this.#cluster;
+    const { seats, database, settings } = cluster;
+    const members = newestMapOf(cluster)?.members.filter((member) => member !== null) ?? [];
+    if (members.length !== seats.length || members.some(({ drainTo }) => drainTo !== null)) return null;
+    const restores = seats.flatMap(({ disk, store }) => [disk.backUp(), store.backUp()]);
+    if (amount === 1 && settings.store?.kind === 'shared') restores.push(database.backUp());
+    const restore = (): void => {
+      if (cluster.seats !== seats || seats.some(({ isRetired }) => isRetired)) return;
+      cluster.world.trace.line('fault', 'all nodes are killed, and their disks are restored');
+      this.pending += 1;
+      for (const seat of seats) cluster.crashNode(seat, true);
+      for (const putBack of restores) putBack();
+      this.#counters.count('disksRestored');
+      this.#events.allDown();
+      this.#events.restored();
+      cluster.holdStarts(RESTORE_MS + cluster.wallClockSpreadMs);
+      this.#startAllAfter(0);
+    };
+    return () => this.#when(() => this.pending === 0, restore);
+  }
+
+  /**
+   * A primary's last entries miss its successor, then the primary dies. Soon afterwards the successor is stopped, so that a replica
+   * that had to discard those entries takes over. The returned function starts both again.
+   */
+  failOverTwice({ target, forMs }: Fault): (() => void) | null {
+    const cluster = this.#cluster;
+    const { network, world } = cluster;
+    const [primary, successor] = this.#replicasOf(target);
+    if (primary === undefined || successor === undefined || this.pending > 0) return null;
+    const start = (seat: Seat): void => {
+      if (seat.node === null) cluster.startNode(seat);
+    };
+    network.cut(primary.host, successor.host);
+    world.schedule(null, 100 + this.#random.below(300), () => {
+      cluster.crashNode(primary, true);
+      network.reset(successor.host, primary.host);
+      network.heal(primary.host, successor.host);
+    });
+    world.schedule(null, forMs * (0.3 + 0.3 * this.#random.float()), () => start(primary));
+    world.schedule(null, forMs * (0.4 + 0.3 * this.#random.float()), () => {
+      const { node } = successor;
+      cluster.stopNode(successor);
+      this.#when(
+        () => node === null || successor.node !== node,
+        () => world.schedule(null, forMs / 2, () => start(successor)),
+      );
+    });
+    return () => undefined;
+  }
+
+  /** Returns the primary of a partition, followed by its other replicas in order of preference. */
+  #replicasOf(partition: number): Seat[] {
+    const clusterMap = newestMapOf(this.#cluster);
+    const entry = clusterMap?.partitions[partition % clusterMap.partitions.length];
+    if (entry === undefined) return [];
+    return [...new Set([entry.primary, ...entry.target])].flatMap((slot) =>
+      this.#cluster.seats.filter(
+        ({ address, node }) => node !== null && address === clusterMap?.members[slot]?.address,
+      ),
+    );
+  }
+
+  #startAllAfter(downMs: number): void {
+    const cluster = this.#cluster;
+    const gapMs = pick(this.#random, GAPS_MS);
+    for (const seat of cluster.seats) {
+      cluster.world.schedule(null, downMs + this.#random.float() * gapMs, () => {
+        if (seat.node === null) cluster.startNode(seat);
+      });
+    }
+    cluster.world.schedule(null, downMs + gapMs, () => {
+      this.pending -= 1;
+    });
+  }
+
+  #when(isReady: () => boolean, run: () => void): void {
+    if (isReady()) run();
+    else this.#cluster.world.schedule(null, POLL_MS, () => this.#when(isReady, run));
+  }
+}
