@@ -31,7 +31,8 @@ export interface Bootstrap extends Omit<MapSettings, 'primaries' | 'replaceAfter
   readonly members: readonly Founder[];
 }
 
-const FIRST_VERSION = 1;
+/** The version of the first cluster map, and so the `joinedAt` of the processes that bootstrapped the cluster. */
+export const FIRST_VERSION = 1;
 
 /** @throws KeyvalError KV_USAGE if nobody would keep keys. */
 export function bootstrapMap(bootstrap: Bootstrap): ClusterMap {

@@ -23,8 +23,8 @@ export interface MapMember {
   readonly address: string;
   /** '' none. */
   readonly zone: string;
-  /** A witness votes and keeps no keys. */
-  readonly role: 'data' | 'witness';
+  /** A witness votes and hosts no keys. A standby member hosts none until it has the cluster's store (standby.ts). */
+  readonly role: 'data' | 'witness' | 'standby';
   /** Version of the cluster map in which this incarnation came: the smaller, the longer it has lived. */
   readonly joinedAt: number;
   readonly health: MemberHealth;

@@ -51,6 +51,10 @@ function itemsOf(command: Command): readonly unknown[] {
     case 'leaving':
     case 'remove':
       return [command.kind, command.slot, command.incarnation, command.nowMs];
+    case 'raise-epochs':
+      return [command.kind, command.epoch];
+    case 'admit':
+      return [command.kind, command.slot, command.incarnation];
     case 'drain':
       return [command.kind, command.slot, command.incarnation, command.to ?? ''];
     case 'drop':
@@ -111,6 +115,10 @@ function readCommand(fields: JsonFields): Command | null {
       const incarnation = fields.text(INCARNATION);
       return { kind, slot, incarnation, nowMs: fields.whole(UNIX_MS_MAX) };
     }
+    case 'raise-epochs':
+      return { kind, epoch: fields.whole(EPOCH_MAX) };
+    case 'admit':
+      return { kind, slot: fields.whole(SLOT_MAX), incarnation: fields.text(INCARNATION) };
     case 'drain': {
       const slot = fields.whole(SLOT_MAX);
       const incarnation = fields.text(INCARNATION);

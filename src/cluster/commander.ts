@@ -57,7 +57,7 @@ export class Commander {
   }
 
   decide(clusterMap: ClusterMap, observation: Observation): Decision {
-    const { nowMs, unixMs } = observation;
+    const { nowMs, unixMs, withoutStore = [] } = observation;
     this.#silence.observe(clusterMap, observation);
     for (const [key, { atMs }] of [...this.#proposed]) if (nowMs - atMs >= AGAIN_MS) this.#proposed.delete(key);
     const wanted: Command[] = [
@@ -66,9 +66,9 @@ export class Commander {
       // The upgrade comes first, because only version 5 gives a revived partition its epoch from the wall clock (L2).
       ...upgradeOf(clusterMap, observation, this.#absences.look(clusterMap, nowMs, unixMs)),
       ...this.#revivals.commands(clusterMap, nowMs, unixMs, lossPolicy(clusterMap, observation)),
-      ...this.#placing(clusterMap),
+      ...this.#placing(clusterMap, withoutStore),
       ...ownSettings(clusterMap, observation),
-      ...this.#healing.commands(clusterMap, nowMs, unixMs),
+      ...this.#healing.commands(clusterMap, nowMs, unixMs, withoutStore),
       ...drainedMembers(clusterMap, observation),
     ];
     return {
@@ -78,8 +78,9 @@ export class Commander {
   }
 
   /** Worked out once for each cluster map: that takes a while where there are many partitions. */
-  #placing(clusterMap: ClusterMap): Command[] {
-    if (this.#placed.clusterMap !== clusterMap) this.#placed = { clusterMap, commands: placingOf(clusterMap) };
+  #placing(clusterMap: ClusterMap, withoutStore: readonly number[]): Command[] {
+    if (this.#placed.clusterMap !== clusterMap)
+      this.#placed = { clusterMap, commands: placingOf(clusterMap, withoutStore) };
     return this.#placed.commands;
   }
 

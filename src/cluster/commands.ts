@@ -36,6 +36,13 @@ export interface LeaveCommand {
   readonly nowMs: number;
 }
 
+/** S27: a standby member has reported that it has the cluster's store, and becomes a data member. */
+export interface AdmitCommand {
+  readonly kind: 'admit';
+  readonly slot: number;
+  readonly incarnation: string;
+}
+
 /** An operator removes a member: what it keeps goes to others first. Null: it is to stay after all. */
 export interface DrainCommand {
   readonly kind: 'drain';
@@ -146,10 +153,17 @@ export interface SettingsCommand {
   readonly countsDowntime?: boolean;
 }
 
+/** S26: every partition whose epoch is lower continues in this epoch, under the same primary. */
+export interface RaiseEpochsCommand {
+  readonly kind: 'raise-epochs';
+  readonly epoch: number;
+}
+
 export type Command =
   | JoinCommand
   | HealthCommand
   | LeaveCommand
+  | AdmitCommand
   | DrainCommand
   | DropCommand
   | InSyncCommand
@@ -158,6 +172,7 @@ export type Command =
   | PlaceCommand
   | ReviveCommand
   | TouchCommand
+  | RaiseEpochsCommand
   | UpgradeCommand
   | SettingsCommand
   | StoreCommand;
@@ -166,6 +181,9 @@ export type Command =
 export function versionNeededBy(command: Command): number {
   if (isStoreCommand(command)) return STORE_VERSION;
   switch (command.kind) {
+    case 'admit':
+    case 'raise-epochs':
+      return RECOVERY_VERSION;
     case 'place':
     case 'drain':
     case 'drop':

@@ -42,13 +42,18 @@ interface Vacancy {
 export class Healing {
   readonly #absences = new Absences();
 
-  commands(clusterMap: ClusterMap, nowMs: number, unixMs: number): RetargetCommand[] {
+  commands(
+    clusterMap: ClusterMap,
+    nowMs: number,
+    unixMs: number,
+    withoutStore: readonly number[] = [],
+  ): RetargetCommand[] {
     if (clusterMap.settings.clusterVersion < HEALING_VERSION) return [];
     const absentees = this.#absences.look(clusterMap, nowMs, unixMs);
     const leavers = clusterMap.members.filter((member): member is MapMember => member?.drainTo != null);
     if (absentees.length === 0 && leavers.length === 0) return [];
     const vacancies = vacanciesOf(clusterMap, absentees);
-    return vacancies.length === 0 ? [] : new Assignment(clusterMap, unixMs).give(vacancies);
+    return vacancies.length === 0 ? [] : new Assignment(clusterMap, unixMs, withoutStore).give(vacancies);
   }
 }
 
@@ -105,6 +110,7 @@ function fellTogether(clusterMap: ClusterMap, absentees: readonly Absentee[]): (
 class Assignment {
   readonly #clusterMap: ClusterMap;
   readonly #candidates: readonly MapMember[];
+  readonly #withoutStore: readonly number[];
   /** Places, by slot. */
   readonly #places = new Map<number, number>();
   readonly #fillsOut = new Map<number, number>();
@@ -114,8 +120,9 @@ class Assignment {
   /** By set and the member that leaves it: who takes its places, so that the set stays one (H24). */
   readonly #successors = new Map<string, number>();
 
-  constructor(clusterMap: ClusterMap, unixMs: number) {
+  constructor(clusterMap: ClusterMap, unixMs: number, withoutStore: readonly number[]) {
     this.#clusterMap = clusterMap;
+    this.#withoutStore = withoutStore;
     const isCandidate = (member: MapMember): boolean =>
       isUpKeeper(clusterMap, member.slot) && member.drainTo === null && !isFlapping(member, unixMs);
     this.#candidates = dataMembers(clusterMap).filter(isCandidate);
@@ -150,7 +157,10 @@ class Assignment {
     return commands;
   }
 
-  /** H6, in this order: it has the partition already, its zone is no other's, its set is there already, it has fewest places. */
+  /**
+   * H6, in this order: it has the cluster's store (S27), it has the partition already, its zone is no other's, its set is there
+   * already, it has fewest places.
+   */
   #successor(partition: MapPartition, from: MapMember): number {
     const { target } = partition;
     const rest = target.filter((slot) => slot !== from.slot);
@@ -161,6 +171,7 @@ class Assignment {
     const holders = electorateOf(partition);
     const rank = ({ slot, zone }: MapMember): readonly number[] => [
       slot === from.drainTo ? 0 : 1,
+      this.#withoutStore.includes(slot) ? 1 : 0,
       holders.includes(slot) ? 0 : 1,
       zone !== '' && zones.has(zone) ? 1 : 0,
       this.#sets.has(nameOf([...rest, slot])) ? 0 : 1,

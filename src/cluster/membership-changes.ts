@@ -8,10 +8,11 @@ import { HEALING_VERSION } from '../base/versions.ts';
 import { NEVER_ABSENT, withHealthAt } from './absence.ts';
 import { type MapMember, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import type { MapDraft } from './cluster-map-draft.ts';
-import type { HealthCommand, JoinCommand, LeaveCommand } from './commands.ts';
+import type { AdmitCommand, HealthCommand, JoinCommand, LeaveCommand } from './commands.ts';
 import { elect } from './election.ts';
 import { electorateOf, FLAPPING_MS, memberAt, memberIn, memberOf } from './electorate.ts';
 import { REMOVED_MAX } from './record-fields.ts';
+import { roleAtJoin } from './standby.ts';
 import { zonesIn } from './zones.ts';
 
 const FAILURES_KEPT = 10;
@@ -58,7 +59,8 @@ export function join(draft: MapDraft, command: JoinCommand): string | null {
 }
 
 function newcomer(draft: MapDraft, command: JoinCommand, slot: number): MapMember {
-  const { id, incarnation, address, zone, role, protocolVersion } = command;
+  const { id, incarnation, address, zone, protocolVersion } = command;
+  const role = roleAtJoin(draft.before, command);
   const { version: joinedAt } = draft;
   const identity = { slot, id, incarnation, former: '', address, zone, role };
   return { ...identity, joinedAt, health: 'up', failuresMs: [], protocolVersion, ...NEVER_ABSENT };
@@ -106,6 +108,14 @@ function fenced(
     return { ...rest, primary: NO_MEMBER, lost: { sinceMs: nowMs, keepers: [member.address], waitMs } };
   }
   return partition.primary === slot ? elect(rest, draft, nowMs) : rest;
+}
+
+/** S27: makes a standby member a data member. The draft then marks the partitions to be placed again. */
+export function admit(draft: MapDraft, command: AdmitCommand): string | null {
+  const member = named(draft, command);
+  if (typeof member === 'string') return member;
+  if (member.role === 'standby') draft.members[member.slot] = { ...member, role: 'data' };
+  return null;
 }
 
 export function changeHealth(draft: MapDraft, command: HealthCommand): string | null {

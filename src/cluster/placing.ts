@@ -7,7 +7,8 @@ import type { ClusterMap, MapMember } from './cluster-map.ts';
 import type { PlaceCommand } from './commands.ts';
 import { placeInGroups } from './group-placement.ts';
 
-export function placingOf(clusterMap: ClusterMap): PlaceCommand[] {
+/** S27: a partition that has all its replicas is not moved to a member in `withoutStore`. */
+export function placingOf(clusterMap: ClusterMap, withoutStore: readonly number[] = []): PlaceCommand[] {
   const { unplacedSince: since, partitions } = clusterMap;
   if (since === 0) return [];
   const members = clusterMap.members.map((member) => (takesPart(clusterMap, member) ? member : null));
@@ -17,6 +18,8 @@ export function placingOf(clusterMap: ClusterMap): PlaceCommand[] {
   );
   const targets = partitions.flatMap(({ version, target: present }, partition) => {
     const target = wanted[partition] as readonly number[];
+    const addsStoreless = target.some((slot) => withoutStore.includes(slot) && !present.includes(slot));
+    if (addsStoreless && present.length === target.length) return [];
     return target.join() === present.join() ? [] : [{ partition, version, target }];
   });
   return [{ kind: 'place', since, targets }];

@@ -21,6 +21,8 @@ export const ZONE: RegExp = /^.{0,255}$/su;
 export const CLUSTER_TEXT: RegExp = /^.{0,255}$/su;
 
 export const ROLES = ['data', 'witness'] as const;
+/** From cluster version 5 on. A node never requests the role `standby`; the reducer assigns it. */
+export const MEMBER_ROLES = ['data', 'witness', 'standby'] as const;
 export const HEALTHS = ['up', 'down', 'leaving'] as const;
 export const LOSS_CHOICES = ['stop', 'empty'] as const;
 export const LOSS_SETTINGS = ['stop', 'empty', 'auto'] as const;

@@ -11,6 +11,7 @@ import { STORE_VERSION } from '../base/versions.ts';
 import type { Applied, ClusterMap, MapPartition } from './cluster-map.ts';
 import { MapDraft } from './cluster-map-draft.ts';
 import type {
+  AdmitCommand,
   Command,
   DrainCommand,
   DropCommand,
@@ -21,8 +22,9 @@ import type {
 } from './commands.ts';
 import { versionNeededBy } from './commands.ts';
 import { isStoreCommand } from './map-store.ts';
-import { changeHealth, join, leave } from './membership-changes.ts';
+import { admit, changeHealth, join, leave } from './membership-changes.ts';
 import { changePartition, type PartitionCommand, place } from './partition-changes.ts';
+import { raiseEpochs } from './raise-epochs.ts';
 import { drain, drop } from './removals.ts';
 import { changeSettings, upgrade } from './settings-changes.ts';
 import { settle } from './settle.ts';
@@ -38,6 +40,7 @@ export function applyCommand(clusterMap: ClusterMap, command: Command): Applied 
     case 'up':
     case 'leaving':
     case 'remove':
+    case 'admit':
     case 'drain':
     case 'drop':
       return applyToMember(clusterMap, command);
@@ -45,6 +48,8 @@ export function applyCommand(clusterMap: ClusterMap, command: Command): Applied 
       return upgrade(clusterMap, command);
     case 'settings':
       return changeSettings(clusterMap, command);
+    case 'raise-epochs':
+      return raiseEpochs(clusterMap, command);
     case 'place':
       return applyPlaces(clusterMap, command);
     default:
@@ -52,7 +57,7 @@ export function applyCommand(clusterMap: ClusterMap, command: Command): Applied 
   }
 }
 
-type MemberCommand = JoinCommand | HealthCommand | LeaveCommand | DrainCommand | DropCommand;
+type MemberCommand = JoinCommand | HealthCommand | LeaveCommand | AdmitCommand | DrainCommand | DropCommand;
 
 function applyToMember(clusterMap: ClusterMap, command: MemberCommand): Applied {
   const draft = new MapDraft(clusterMap);
@@ -67,6 +72,8 @@ function changeMember(draft: MapDraft, command: MemberCommand): string | null {
     case 'down':
     case 'up':
       return changeHealth(draft, command);
+    case 'admit':
+      return admit(draft, command);
     case 'drain':
       return drain(draft, command);
     case 'drop':

@@ -35,6 +35,8 @@ export interface Observation {
   readonly self: number;
   /** By slot. Null or missing: nothing known, so silent since its watch began. */
   readonly members: readonly (HeardMember | null | undefined)[];
+  /** S27: slots of the members that have reported that they run without the cluster's store. */
+  readonly withoutStore?: readonly number[];
 }
 
 /** Silence is death at this age, and when a stall was told, at this one. */

@@ -250,7 +250,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     dataPlane.staleReads.vouch();
     this.#links.tick();
     dataPlane.tick();
-    this.#duties.tick();
+    this.#duties.tick(dataPlane.durability.withoutStore);
     this.forwarder.tick();
     this.connections.tick();
     this.#pushes.tick();

@@ -133,7 +133,8 @@ export interface MemberFacts {
   readonly address: string;
   /** '' none. */
   readonly zone: string;
-  readonly role: 'data' | 'witness';
+  /** A standby member hosts no partitions, because it does not have the cluster's store. */
+  readonly role: 'data' | 'witness' | 'standby';
   readonly health: 'up' | 'down' | 'leaving';
   readonly incarnation: string;
   readonly isCommander: boolean;

@@ -47,7 +47,8 @@ export class CommanderDuties {
     this.#policy?.report({ partition, epoch, by, unreachable: slots }, this.#context.nowMs);
   }
 
-  tick(): void {
+  /** `withoutStore`: slots of the members that run without the cluster's store. */
+  tick(withoutStore: readonly number[]): void {
     const { clusterMap, control, ports, nowMs, members: known } = this.#context;
     if (!control.isCommander || clusterMap === null) {
       this.#policy = null;
@@ -62,6 +63,7 @@ export class CommanderDuties {
       own: this.#context.settings.own,
       self: known.self,
       members,
+      withoutStore,
     });
     for (const command of commands) this.#context.control.propose(command);
     for (const { partition, to } of transferRequests) this.requestTransfer(clusterMap, partition, to);

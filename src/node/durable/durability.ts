@@ -7,10 +7,12 @@
  */
 
 import { STORE_VERSION } from '../../base/versions.ts';
+import { FIRST_VERSION } from '../../cluster/bootstrap-map.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { isUpKeeper, memberAt } from '../../cluster/electorate.ts';
 import type { Obstacle } from '../../cluster/load-choice.ts';
 import { choiceText, isSameChoice, type StoreChoice } from '../../cluster/map-store.ts';
+import { canStore } from '../../cluster/standby.ts';
 import type { StoreFacts } from '../../protocol/node-facts.ts';
 import type { NodeContext } from '../context.ts';
 import type { Partitions } from '../partition/partitions.ts';
@@ -82,6 +84,23 @@ export class Durability implements OwnStoreHost {
 
   get bytes(): number {
     return this.kept.reduce((sum, { held }) => sum + held.bytes, this.#own?.loader.bytes ?? 0);
+  }
+
+  /** S27: at the commander, the slots of the members that run without the cluster's store. */
+  get withoutStore(): readonly number[] {
+    return this.#duties?.withoutStore ?? [];
+  }
+
+  /** S25: this process bootstrapped the cluster with a store, and the cluster map does not name one yet. */
+  get #awaitsFirstStore(): boolean {
+    const { clusterMap, members } = this.#context;
+    if (this.#own === null || clusterMap === null || clusterMap.store !== undefined) return false;
+    return clusterMap.members[members.self]?.joinedAt === FIRST_VERSION;
+  }
+
+  get #isStandby(): boolean {
+    const { clusterMap, members } = this.#context;
+    return clusterMap?.members[members.self]?.role === 'standby';
   }
 
   get #used(): OwnStore | null {
@@ -240,13 +259,14 @@ export class Durability implements OwnStoreHost {
     if (isRound) this.#round(clusterMap);
     if (clusterMap.store === undefined) return;
     this.#settling.tick(this.kept, clusterMap, this.#failure, isRound);
+    if (this.#used === null && !this.isThrough) this.#settling.outdateCopies(this.kept, clusterMap);
     this.#forgetNotes();
   }
 
   #round(clusterMap: ClusterMap): void {
     const { control, nowMs } = this.#context;
     const facts = this.facts();
-    if (facts !== null) this.#log.look(facts, this.#trouble);
+    if (facts !== null) this.#log.look(facts, this.#trouble, this.#awaitsFirstStore);
     if (clusterMap.settings.clusterVersion < STORE_VERSION) return;
     this.#duties = control.isCommander ? (this.#duties ?? new StoreDuties(this.#context, this.#send)) : null;
     if (nowMs - this.#obstaclesAtMs > SAID_MS && this.#obstacles.size > 0) this.#obstacles = new Map();
@@ -263,7 +283,8 @@ export class Durability implements OwnStoreHost {
     const own = this.#own;
     const commander = memberAt(clusterMap, control.commanderAddress ?? '')?.slot;
     if (commander === undefined || settings.isWitness) return;
-    if (!isSameChoice(this.#choice, clusterMap.store) && (own === null || own.isInUse || own.session.knowsCopies)) {
+    const hasOffer = this.#isStandby || !isSameChoice(this.#choice, clusterMap.store);
+    if (hasOffer && (own === null || own.isInUse || own.session.knowsCopies)) {
       const isUnused = replicas.every((kept) => kept?.replica.isEmpty !== false);
       this.#send(commander, { kind: 'offer', choice: this.#choice, adopts: own?.adopts ?? false, isUnused });
     }
@@ -328,6 +349,8 @@ export class Durability implements OwnStoreHost {
     const { clusterMap, settings } = this.#context;
     if (settings.isWitness || isSameChoice(this.#choice, clusterMap?.store)) return this.#own?.rivalry ?? null;
     const both = `this node has ${choiceText(this.#choice)}, the cluster ${choiceText(clusterMap?.store)}`;
+    if (this.#isStandby && clusterMap !== null && !canStore(clusterMap, this.#choice))
+      return `${both}; this node is assigned no partitions until it is restarted with the cluster's kind of store`;
     return `${both}; that changes once every node that keeps keys runs with the same, and has opened its store`;
   }
 
@@ -344,7 +367,11 @@ export class Durability implements OwnStoreHost {
   /** Why the node is not ready yet after its start: keys are about to come back from the store. Null: that is over. */
   startObstacle(): string | null {
     const { clusterMap, elected, members } = this.#context;
-    if (clusterMap === null || members.self === NO_MEMBER || this.#own === null) return null;
+    if (clusterMap === null || members.self === NO_MEMBER) return null;
+    if (this.#isStandby && canStore(clusterMap, this.#choice))
+      return 'this node waits for the commander to admit it as a data member';
+    if (this.#own === null) return null;
+    if (this.#awaitsFirstStore) return `the cluster's store is not active yet: ${this.#failure}`;
     const own = [...elected].find((id) => this.awaitsStore(id));
     if (own !== undefined) return `partition ${own} waits for the store: ${this.#failure ?? 'it is being loaded'}`;
     if (this.#hasLoadedAll) return null;

@@ -15,6 +15,8 @@ import type { DurablePartition } from './durable-partition.ts';
 
 const LATE_MS = { through: 1000, behind: 10_000 } as const;
 const PROPOSE_AGAIN_MS = 400;
+/** S28: how long a primary without the store waits for a backup that has it, and how often it raises the floor. */
+const UNSTORED_MS = 1000;
 
 type SetChange = DurableSetsCommand['changes'][number];
 
@@ -30,6 +32,8 @@ export class EpochMarks {
   /** It ends when the cluster map has passed its version, and not before (R1). */
   #proposal: SetChange | null = null;
   #proposedAtMs = 0;
+  /** S28: the earliest time at which `unstoredFloor` raises the floor; null before its first call. */
+  #unstoredDueMs: number | null = null;
 
   constructor(partition: DurablePartition, primary: PartitionPrimary) {
     this.partition = partition;
@@ -88,6 +92,26 @@ export class EpochMarks {
     const isSame = members.length === stored.durable.length && members.every((one) => stored.durable.includes(one));
     if (isSame || members.length < minOf(clusterMap, entry)) return null;
     return { partition: id, epoch, version: stored.durableVersion, members };
+  }
+
+  /**
+   * S28: returns a floor at the applied revision if this primary, which lacks the store, has changes that no replica can store.
+   * The copies of previous holders are then below the floor, and only an operator can have them loaded. Returns null otherwise.
+   */
+  unstoredFloor(clusterMap: ClusterMap, nowMs: number): FloorsCommand['changes'][number] | null {
+    const { id, entry, stored, kept, notes, settled } = this.partition;
+    this.#unstoredDueMs ??= nowMs + (entry.isr.length > 1 ? UNSTORED_MS : 0);
+    if (nowMs < this.#unstoredDueMs || notes.lastChange <= settled) return null;
+    // A backup with a local store reports its marks even while that store fails.
+    if (entry.isr.some((slot) => this.#hasReported(clusterMap.members[slot] as MapMember))) return null;
+    const { appliedEpoch: epoch, appliedOperation: operation } = kept.state;
+    if (compareRevisions({ epoch, operation }, stored.floor) <= 0) return null;
+    this.#unstoredDueMs = nowMs + UNSTORED_MS;
+    return { partition: id, epoch: this.primary.epoch, floor: { epoch, operation, logMs: this.primary.logTimeMs() } };
+  }
+
+  #hasReported({ id, incarnation }: MapMember): boolean {
+    return this.#marks.get(id)?.incarnation === incarnation;
   }
 
   /** To be asked once in each period of floors; null: the cluster map has it. A shared copy has no others to wait for. */

@@ -65,6 +65,13 @@ export class Settling {
     for (const changes of inCommands(floors)) control.propose({ kind: 'floors', changes });
   }
 
+  /** S28: called every tick on a node that acknowledges writes in `behind` mode without having the cluster's store. */
+  outdateCopies(partitions: readonly DurablePartition[], clusterMap: ClusterMap): void {
+    const { control, nowMs } = this.#context;
+    const floors = partitions.flatMap((partition) => this.#marksOf(partition)?.unstoredFloor(clusterMap, nowMs) ?? []);
+    for (const changes of inCommands(floors)) control.propose({ kind: 'floors', changes });
+  }
+
   #watch(partition: DurablePartition, clusterMap: ClusterMap, failure: string | null): void {
     const ageMs = partition.times.ageMs(partition.settled, this.#context.nowMs);
     partition.stall = null;

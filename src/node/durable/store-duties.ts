@@ -1,10 +1,11 @@
 /** What the commander does for the store: it takes one into use that all members offer (S25), and has partitions loaded (S15). */
-import { type ClusterMap, type MapMember, NO_MEMBER } from '../../cluster/cluster-map.ts';
+import { type ClusterMap, type MapMember, type MapSettings, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { dataMembers } from '../../cluster/electorate.ts';
 import { type CopyReport, chooseLoad, type Obstacle } from '../../cluster/load-choice.ts';
 import { CHANGES_MAX, isSameChoice, type Load, type UseStoreCommand } from '../../cluster/map-store.ts';
 import { applyCommand } from '../../cluster/reducer.ts';
 import { isDrained } from '../../cluster/removals.ts';
+import { canStore } from '../../cluster/standby.ts';
 import type { NodeContext } from '../context.ts';
 import type { Offer, Send } from './messages.ts';
 
@@ -19,6 +20,8 @@ interface Said<T> {
 
 /** One for each time that a node is commander. */
 export class StoreDuties {
+  /** S27: slots of the members that have reported that they run without the cluster's store. */
+  withoutStore: readonly number[] = [];
   readonly #context: NodeContext;
   readonly #send: Send;
   /** By incarnation. */
@@ -51,8 +54,21 @@ export class StoreDuties {
       for (const [incarnation, { atMs }] of said) if (nowMs - atMs > SAID_MS) said.delete(incarnation);
     }
     const unixMs = Math.floor(ports.clock.unixMs());
+    this.#admit(clusterMap);
     if (this.#offers.size > 0) this.#agree(clusterMap, unixMs);
     if (clusterMap.store !== undefined) this.#load(clusterMap, unixMs);
+  }
+
+  /** S27: admits the standby members that have the cluster's store, and notes which members lack it. */
+  #admit(clusterMap: ClusterMap): void {
+    const withoutStore: number[] = [];
+    for (const { slot, incarnation, role } of clusterMap.members.filter((member) => member !== null)) {
+      const offer = this.#offers.get(incarnation)?.what;
+      if (offer === undefined) continue;
+      if (!canStore(clusterMap, offer.choice)) withoutStore.push(slot);
+      else if (role === 'standby') this.#context.control.propose({ kind: 'admit', slot, incarnation });
+    }
+    this.withoutStore = withoutStore;
   }
 
   /** A member that is down counts until others have taken over what it kept. */
@@ -83,7 +99,7 @@ export class StoreDuties {
       kind: 'use-store',
       choice,
       adopts,
-      onLoss: settings.own.onLoss ?? 'auto',
+      onLoss: settings.own.onLoss ?? retainedOnLoss(clusterMap),
       nowMs,
     };
     const { clusterMap: after, refused } = applyCommand(clusterMap, command);
@@ -132,4 +148,9 @@ export class StoreDuties {
     this.#loggedAtMs = nowMs;
     log.write('error', event, fields);
   }
+}
+
+/** Returns the `on-loss` setting after a change of the store. Only `empty` ends with the first store, whose keys it would discard. */
+function retainedOnLoss({ settings, store }: ClusterMap): MapSettings['onLoss'] {
+  return store === undefined && settings.onLoss === 'empty' ? 'auto' : settings.onLoss;
 }

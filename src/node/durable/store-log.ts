@@ -4,6 +4,8 @@ import type { NodeContext } from '../context.ts';
 
 const FIRST_MS = 5000;
 const AGAIN_MS = 60_000;
+/** A new cluster needs an election and an open store on every node before it can activate the store. */
+const FIRST_START_MS = 30_000;
 
 export class StoreLog {
   readonly #context: NodeContext;
@@ -15,7 +17,7 @@ export class StoreLog {
   }
 
   /** `trouble`: one that no failed call of the store has told. Backups begin their batches after five seconds. */
-  look({ name: store, lagMs, backupLagMs, failure }: StoreFacts, trouble: string | null): void {
+  look({ name: store, lagMs, backupLagMs, failure }: StoreFacts, trouble: string | null, isFirstStart: boolean): void {
     const { log, nowMs } = this.#context;
     const lags = lagMs > FIRST_MS || backupLagMs > 2 * FIRST_MS;
     if (lags && nowMs - this.#lagToldMs >= AGAIN_MS) {
@@ -26,7 +28,8 @@ export class StoreLog {
       log.write('info', 'store lags no more', { store });
     }
     if (trouble === null) this.#troubleDueMs = Number.POSITIVE_INFINITY;
-    else if (this.#troubleDueMs === Number.POSITIVE_INFINITY) this.#troubleDueMs = nowMs + FIRST_MS;
+    else if (this.#troubleDueMs === Number.POSITIVE_INFINITY)
+      this.#troubleDueMs = nowMs + (isFirstStart ? FIRST_START_MS : FIRST_MS);
     else if (nowMs >= this.#troubleDueMs) {
       this.#troubleDueMs = nowMs + AGAIN_MS;
       log.write('error', 'store is not in use', { store, why: trouble });

@@ -79,7 +79,7 @@ export function partitionOf(clusterMap: ClusterMap, index = 0): MapPartition {
 }
 
 export function join(id: number, change: Partial<JoinCommand> = {}): JoinCommand {
-  return { kind: 'join', ...founderOf(id), nowMs: NOW_MS, ...change };
+  return { kind: 'join', ...founderOf(id), role: 'data', nowMs: NOW_MS, ...change };
 }
 
 export function restart(id: number, incarnation = 1): JoinCommand {

@@ -33,7 +33,7 @@ test('a dead member is not up again because the commander stood still', (t) => {
   const tick = (nowMs: number): void => {
     context.nowMs = nowMs;
     (peers[1] as Peer).heardAtMs = nowMs;
-    duties.tick();
+    duties.tick([]);
   };
   tick(0);
   tick(SILENT_MS);

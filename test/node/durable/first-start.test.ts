@@ -1,0 +1,51 @@
+// The first start of a cluster in `through` mode.
+import type { Seat } from '../../../src/testing/sim-cluster.ts';
+import { SimDatabase } from '../../../src/testing/store/sim-database.ts';
+import { LOCAL_THROUGH, type StoredCluster, scenario, THROUGH } from '../support/stored-cluster.ts';
+
+/** Returns a cluster with empty stores whose nodes have not been started. */
+function unstarted(c: StoredCluster): StoredCluster {
+  c.kill();
+  const fresh = c.another();
+  const shared = new SimDatabase();
+  for (const { store } of fresh.seats) Object.assign(store, { shared, local: new SimDatabase() });
+  return fresh;
+}
+
+function readyNodes({ seats }: StoredCluster): number {
+  return seats.filter(({ node }) => node?.isServing).length;
+}
+
+for (const nodes of [1, 3]) {
+  scenario(
+    `S25: a new cluster of ${nodes} is not ready, acknowledges nothing and logs no error while a store opens slowly`,
+    { stores: THROUGH, nodes },
+    async (t, c) => {
+      const fresh = unstarted(c);
+      const resume = fresh.suffer('stalled', fresh.seats.slice(0, 1));
+      fresh.boot();
+      await fresh.sleep(3000);
+      const acknowledged: string[] = [];
+      const requests = [
+        fresh.client.put('a', '1').then(() => acknowledged.push('put')),
+        fresh.client.get('b').then(() => acknowledged.push('get')),
+      ];
+      await fresh.sleep(10_000);
+      t.deepEqual([fresh.map.store, acknowledged, readyNodes(fresh)], [undefined, [], 0]);
+      resume();
+      await Promise.all(requests);
+      t.deepEqual(fresh.storedKeys(), ['a']);
+      await fresh.served();
+      t.deepEqual([...fresh.logged('store is not in use'), ...fresh.logged('store fails')], []);
+    },
+  );
+}
+
+scenario('S25: initial members report that another one lacks the store', { store: LOCAL_THROUGH }, async (t, c) => {
+  const fresh = unstarted(c);
+  const [first, second] = fresh.seats as [Seat, Seat];
+  first.store.choice = null;
+  fresh.boot();
+  t.regex(String((await fresh.untilLogged('store is not in use')).why), /the cluster no --store/);
+  t.regex(String(second.node?.obstacles()[0]), /store is not active yet/);
+});
