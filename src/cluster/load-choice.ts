@@ -3,6 +3,7 @@ import { compareRanks } from '../base/ranks.ts';
 import { compareRevisions, type Revision } from '../base/revision.ts';
 import { epochAtClock } from './clock-epochs.ts';
 import type { ClusterMap, MapMember, MapPartition } from './cluster-map.ts';
+import { describeWrongClock } from './downtime.ts';
 import { dataMembers, electorateOf, lossPolicyOf, memberOf } from './electorate.ts';
 import { replaceAfterOf } from './healing.ts';
 import { choiceText, type InEpoch, type Load, type Source, type StoredPartition, wasStored } from './map-store.ts';
@@ -18,6 +19,13 @@ export interface Reached extends Revision {
   readonly unixMs: number;
 }
 
+/** S18: by the member's wall clock, which shows `unixMs`, the copy is from the future or implausibly old. */
+export interface ClockDoubt {
+  readonly unixMs: number;
+  /** The member has read the copy, found keys with a TTL, and rejected the load. */
+  readonly isBlocking: boolean;
+}
+
 /** What one member knows of a partition. */
 export interface CopyReport extends InEpoch {
   readonly writerEpoch: number;
@@ -28,6 +36,7 @@ export interface CopyReport extends InEpoch {
   readonly isAdopted: boolean;
   /** S21: how far the member had got in memory; `position` is that of the last change of a key. */
   readonly progress: Reached | null;
+  readonly clockDoubt?: ClockDoubt;
 }
 
 export interface Obstacle {
@@ -78,6 +87,11 @@ export function chooseLoad(question: LoadQuestion): Load | Obstacle {
 
   const doubt = acceptsLoss ? null : doubtOf(best, candidates, awaited, stored, clusterMap);
   if (doubt !== null) return { why: `${doubt}; ${wayOut(best, question.unixMs)}`, needsOperator: true };
+  if (best.mark !== null && best.clockDoubt?.isBlocking)
+    return {
+      why: describeWrongClock(best.member.address, best.mark.unixMs, best.clockDoubt.unixMs),
+      needsOperator: true,
+    };
   // A member that has not read a shared copy yet does not know that it is damaged.
   const isSalvaged = best.isDamaged || (acceptsLoss && clusterMap.store?.kind === 'shared');
   const storedEpochs = candidates.map(({ mark, writerEpoch }) => Math.max(writerEpoch, mark?.epoch ?? 0));
@@ -122,7 +136,7 @@ function awaitedOf(
 
 /** The lower, the better: a sound copy of this cluster with the highest mark, at the preferred primary. */
 function rankOf(
-  { mark, isDamaged, isAdopted, member }: Candidate,
+  { mark, isDamaged, isAdopted, clockDoubt, member }: Candidate,
   { target }: MapPartition,
   stored: StoredPartition,
 ): number[] {
@@ -133,6 +147,7 @@ function rankOf(
     Number(isDamaged),
     -(mark?.epoch ?? 0),
     -(mark?.operation ?? 0),
+    Number(clockDoubt !== undefined),
     place < 0 ? target.length : place,
   ];
 }
@@ -194,7 +209,8 @@ function sourceOf(
   return {
     epoch: mark.epoch,
     operation: mark.operation,
-    logMs: Math.max(mark.logMs, floor.logMs, furthest.logMs),
+    // R23: a floor of an earlier epoch may hold the time of a primary whose clock was ahead of the copy's.
+    logMs: Math.max(mark.logMs, floor.epoch < mark.epoch ? 0 : floor.logMs, furthest.logMs),
     untilUnixMs: missing > 0 || isFormer ? mark.unixMs : Math.max(mark.unixMs, furthest.unixMs),
     missing,
     isSalvaged,

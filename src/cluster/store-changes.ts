@@ -1,5 +1,6 @@
 /** The reducer's part for the durable store. Of the changes in one command each counts, or does not, by itself. */
 import { compareRevisions, NO_REVISION, type Revision } from '../base/revision.ts';
+import { RECOVERY_VERSION } from '../base/versions.ts';
 import { type Applied, type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import { isUpKeeper, memberIn, minOf } from './electorate.ts';
 import {
@@ -34,7 +35,10 @@ export function changeStore(clusterMap: ClusterMap, command: StoreCommand): Appl
     case 'floors':
       return changeEach(clusterMap, command.changes, ({ floor }, _, stored) => {
         const higher = compareRevisions(floor, stored.floor) > 0 ? floor : stored.floor;
-        return { stored: { ...stored, floor: { ...higher, logMs: Math.max(floor.logMs, stored.floor.logMs) } } };
+        // R23: the clock of a previous primary may be ahead of the keys that the current one has written.
+        const isReplaced = clusterMap.settings.clusterVersion >= RECOVERY_VERSION;
+        const logMs = isReplaced ? floor.logMs : Math.max(floor.logMs, stored.floor.logMs);
+        return { stored: { ...stored, floor: { ...higher, logMs } } };
       });
     case 'load':
       return changeEach(clusterMap, command.changes, (load, entry, stored) =>

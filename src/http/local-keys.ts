@@ -29,6 +29,7 @@ async function walk(call: Call, kept: PartitionReplica, found: FirstKeys): Promi
     const end = Math.min(keys.capacity, first + SLOTS_PER_TURN);
     for (let slot = keys.next(first, end); slot >= 0; slot = keys.next(slot + 1, end)) {
       if (!keys.keyStartsWith(slot, call.key, 0, call.key.length)) continue;
+      if (call.node.dataPlane.staleReads.isLoadedAndExpired(kept, slot)) continue;
       const at = keys.keyOffset(slot);
       found.add(keys.keyChunk(slot).subarray(at, at + keys.keyLength(slot)));
     }

@@ -7,6 +7,7 @@ import { RowReader } from '../../durable/stored-rows.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import type { Partitions } from '../partition/partitions.ts';
+import { LoadClock } from './load-clock.ts';
 import type { StoreSession } from './store-session.ts';
 
 /** A store that fails for so long leaves the load to another member. */
@@ -18,6 +19,8 @@ interface Loaded {
   readonly source: Source;
   readonly mark: Mark;
   readonly keys: number;
+  /** S18: the downtime that was counted against TTLs. */
+  readonly downtimeMs: number;
 }
 
 /** The copy that a partition has to be filled from before this node, its primary, serves it; null: none. */
@@ -27,6 +30,7 @@ export function awaitedSource({ clusterMap, elected, replicas }: NodeContext, pa
 }
 
 export class CopyLoader {
+  readonly clock: LoadClock;
   readonly #context: NodeContext;
   readonly #session: StoreSession;
   readonly #partitions: Partitions;
@@ -41,6 +45,7 @@ export class CopyLoader {
     this.#context = context;
     this.#session = session;
     this.#partitions = partitions;
+    this.clock = new LoadClock(context);
   }
 
   get bytes(): number {
@@ -71,14 +76,25 @@ export class CopyLoader {
     this.#loading = state;
     try {
       const mark = await this.#read(partition, source, state);
-      if (mark === null) return void this.#givenUp.set(partition, entry.epoch);
-      const logMs = Math.max(source.logMs, mark.logMs);
-      if (this.#isWanted(partition, entry.epoch)) await this.#markAsLoaded(partition, entry, mark, logMs);
+      const hasTtls = state.keys.earliestDeadlineMs() < Number.POSITIVE_INFINITY;
+      const isRejected = (read: Mark): boolean => hasTtls && !this.clock.accepts(partition, entry.epoch, read);
+      if (mark === null || isRejected(mark)) return void this.#givenUp.set(partition, entry.epoch);
+      if (this.#isWanted(partition, entry.epoch))
+        await this.#markAsLoaded(partition, entry, mark, this.clock.markedLogMs(source, mark));
       if (!this.#isWanted(partition, entry.epoch)) return;
+      // The clock or the setting may have changed during the write.
+      if (isRejected(mark)) return void this.#givenUp.set(partition, entry.epoch);
+      const logMs = this.clock.resumedLogMs(source, mark);
+      this.clock.onLoaded(partition);
       state.restoredAt(entry.firstEpoch, LOADED, logMs);
       kept.replica.restart(LOADED, [{ epoch: entry.firstEpoch, start: 0 }], logMs, this.#context.touch());
       kept.switchTo(state, LOADED);
-      this.#loaded.push({ source, mark, keys: state.keys.size });
+      this.#loaded.push({
+        source,
+        mark,
+        keys: state.keys.size,
+        downtimeMs: Math.max(0, logMs - Math.max(source.logMs, mark.logMs)),
+      });
       this.#partitions.beginEpochs();
     } finally {
       this.#loading = null;
@@ -165,6 +181,7 @@ export class CopyLoader {
       completeUntil: Math.min(...loaded.map(({ source, mark }) => Math.max(source.untilUnixMs, mark.unixMs))),
       operationsLostAtLeast,
       rowsLost,
+      downtimeCountedMs: Math.max(...loaded.map(({ downtimeMs }) => downtimeMs)),
       tookMs: Math.round(nowMs - this.#beganMs),
     });
   }

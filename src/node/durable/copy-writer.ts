@@ -20,6 +20,8 @@ const BUSY_NOTES_BYTES = 500;
 const TURN_MS = 200;
 /** Entries that change no key move the mark after this time, so that all copies come to the same one. */
 const MARK_DELAY_MS = { behind: 5000, through: 1000 } as const;
+/** S18: the mark of a partition with TTLs is rewritten this often even without new entries, so that its times stay recent. */
+const CLOCK_MARK_MS = { running: 10_000, stopping: 1000 } as const;
 const REFUSED_AGAIN_MS = 3_600_000;
 /** A store that has failed for this long is in an outage, which may last for any time (S4). */
 const OUTAGE_MS = 3000;
@@ -120,7 +122,7 @@ export class CopyWriter {
   #isDue(partition: DurablePartition, mark: Mark): boolean {
     const { kept, notes, primary } = partition;
     const { nowMs, stopping } = this.#context;
-    if (mark.position === kept.applied) return false;
+    if (mark.position === kept.applied) return this.#hasOldClock(partition);
     if (mark.epoch < kept.state.appliedEpoch || stopping) return true;
     const mode = this.#clusterMap.store?.mode ?? 'behind';
     if (notes.lastChange <= mark.position) return nowMs - partition.writtenAtMs >= MARK_DELAY_MS[mode];
@@ -133,6 +135,14 @@ export class CopyWriter {
     return (
       notes.notedBytes >= BUSY_NOTES_BYTES && sinceTurnMs < Math.min(ageMs, nowMs - partition.writtenAtMs, TURN_MS)
     );
+  }
+
+  #hasOldClock({ kept, writtenAtMs }: DurablePartition): boolean {
+    if (kept.state.keys.earliestDeadlineMs() === Number.POSITIVE_INFINITY) return false;
+    const { nowMs, stopping } = this.#context;
+    if (stopping) return nowMs - writtenAtMs >= CLOCK_MARK_MS.stopping;
+    // All idle partitions become due at the same moment and share one transaction.
+    return writtenAtMs < nowMs - (nowMs % CLOCK_MARK_MS.running);
   }
 
   /** A backup takes its time only while the primary's copy is up to date. */
@@ -192,8 +202,7 @@ export class CopyWriter {
       epoch,
       operation,
       position: kept.applied,
-      logMs: partition.logTimeMs(),
-      unixMs: partition.completeUntilUnixMs(),
+      ...partition.markTimes(),
       keys: keys.size,
       refused: refused.length,
     };

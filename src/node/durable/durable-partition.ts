@@ -2,7 +2,7 @@
 
 import type { MapPartition } from '../../cluster/cluster-map.ts';
 import type { StoredPartition } from '../../cluster/map-store.ts';
-import type { RefusedRow } from '../../durable/store-port.ts';
+import type { Mark, RefusedRow } from '../../durable/store-port.ts';
 import { AGE_UNKNOWN } from '../../protocol/client-codec.ts';
 import { shown } from '../../protocol/deadlock-cycle.ts';
 import { hasFlag, keyEndOf, WRITE_KEY, WriteFlag } from '../../protocol/write.ts';
@@ -83,11 +83,19 @@ export class DurablePartition {
    * time of its last entry, which may have been long on its way.
    */
   completeUntilUnixMs(): number {
+    return this.markTimes().unixMs;
+  }
+
+  /** S18: returns the moment of `completeUntilUnixMs` on both clocks, so that a load can convert between them. */
+  markTimes(): Pick<Mark, 'logMs' | 'unixMs'> {
     const ageMs = this.#ages.ageMs(this.id);
     const { nowMs } = this.#context;
     if (ageMs !== AGE_UNKNOWN) this.#latestMs = nowMs - ageMs;
     const agoMs = this.#latestMs === null ? this.logTimeMs() - this.kept.state.appliedTimeMs : nowMs - this.#latestMs;
-    return Math.max(0, Math.floor(this.#context.ports.clock.unixMs() - agoMs));
+    return {
+      logMs: Math.max(1, Math.floor(this.logTimeMs() - agoMs)),
+      unixMs: Math.max(0, Math.floor(this.#context.ports.clock.unixMs() - agoMs)),
+    };
   }
 
   /** S13: keys that the copy lacks. */

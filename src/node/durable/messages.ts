@@ -57,6 +57,7 @@ const report = v.object({
   isDamaged: flag,
   isAdopted: flag,
   progress: reached,
+  clockDoubt: v.exactOptional(v.object({ unixMs: u48, isBlocking: flag })),
 });
 
 const schema = v.variant('kind', [

@@ -142,6 +142,7 @@ export class OwnStore {
       if (primary !== NO_MEMBER) return [];
       const { mark = null, writerEpoch = 0 } = session.copies.get(partition) ?? {};
       const isDamaged = isUnreadable || session.damaged.has(partition);
+      const clockDoubt = this.loader.clock.doubtAbout(partition, mark);
       return [
         {
           partition,
@@ -151,6 +152,7 @@ export class OwnStore {
           isDamaged,
           isAdopted: this.#isAdopted(mark),
           progress: this.#progress.of(partition),
+          ...(clockDoubt && { clockDoubt }),
         },
       ];
     });

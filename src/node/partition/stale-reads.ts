@@ -33,7 +33,8 @@ export class StaleReads {
     const keyStart = start + codec.READ_KEY;
     const { keys } = kept.state;
     const keyEnd = keyStart + readU16(bytes, start + codec.READ_KEY_LENGTH);
-    const slot = keys.find(bytes, keyStart, keyEnd);
+    const found = keys.find(bytes, keyStart, keyEnd);
+    const slot = found >= 0 && this.isLoadedAndExpired(kept, found) ? -1 : found;
     const ttlMs = slot < 0 ? 0 : this.#ttlMs(partition, kept, keys.deadlineMs(slot));
     const gate = kept.gate?.isKeyUnsettled(slot, bytes, keyStart, keyEnd) ? kept.gate : null;
     const flags = bytes[start + codec.READ_FLAGS] as number;
@@ -55,6 +56,16 @@ export class StaleReads {
     const entry = clusterMap?.partitions[partition];
     if (entry === undefined || self === NO_MEMBER) return false;
     return entry.isr.includes(self) || entry.eligible.includes(self);
+  }
+
+  /**
+   * S18: a load brings back the keys that expired during the downtime, and it takes a while to commit their removal. The primary's
+   * reads wait for that. Stale reads cannot wait, so they report these keys as absent.
+   */
+  isLoadedAndExpired({ id, state }: PartitionReplica, slot: number): boolean {
+    const deadlineMs = state.keys.deadlineMs(slot);
+    if (deadlineMs === 0 || deadlineMs > state.appliedTimeMs) return false;
+    return state.keys.epoch(slot) < (this.#context.clusterMap?.partitions[id]?.firstEpoch ?? 0);
   }
 
   #ttlMs(partition: number, kept: PartitionReplica, deadlineMs: number): number {

@@ -205,24 +205,6 @@ scenario(
 );
 
 scenario(
-  'S18: a time to live runs while a quiet partition is served, and stands still while not',
-  { stores: BEHIND, nodes: 1 },
-  async (t, c) => {
-    await c.client.put('a', '1', { ttlMs: 100_000 });
-    await c.sleep(45_000);
-    const before = await c.client.getEntry('a');
-    c.kill();
-    await c.sleep(200_000);
-    for (const { machine } of c.seats) machine.jump(86_400_000);
-    await c.start();
-    const after = await c.client.getEntry('a');
-    t.true(Math.abs(Number(after?.ttlMs) - Number(before?.ttlMs)) < 1000);
-    await c.sleep(70_000);
-    t.is(await c.client.get('a'), null);
-  },
-);
-
-scenario(
   'S21: the log says how much a load lacks, and until when it is complete',
   { stores: BEHIND, nodes: 1 },
   async (t, c) => {

@@ -1,0 +1,281 @@
+// S18: TTLs of keys that are loaded from the store.
+import { RECOVERY_VERSION } from '../../../src/base/versions.ts';
+import type { Seat } from '../../../src/testing/sim-cluster.ts';
+import {
+  BEHIND,
+  LOCAL_BEHIND,
+  type Setup,
+  SHARED_BEHIND,
+  SHARED_THROUGH,
+  type StoredCluster,
+  scenario,
+} from '../support/stored-cluster.ts';
+
+const DAY_MS = 86_400_000;
+const TTL_MS = 1_000_000;
+
+const exactClocks: Setup['prepare'] = ({ seats }) => {
+  for (const { machine } of seats) Object.assign(machine, { rate: 1 });
+};
+const ONE_NODE: Setup = { nodes: 1, prepare: exactClocks };
+
+/** Writes the key `long`. The result returns by how much its TTL exceeds the time that is really left. */
+async function putLongKey(c: StoredCluster): Promise<(reader?: StoredCluster) => Promise<number>> {
+  await c.client.put('long', '1', { ttlMs: TTL_MS });
+  const deadlineMs = c.sim.world.nowMs + TTL_MS;
+  await c.stored();
+  return async (reader = c) => Number((await reader.client.getEntry('long'))?.ttlMs) - (deadlineMs - c.sim.world.nowMs);
+}
+
+function jumpClocks({ seats }: StoredCluster, byMs: number): void {
+  for (const { machine } of seats) machine.jump(byMs);
+}
+
+/** Restarts a cluster that has a key with a TTL under a wrong clock, and returns the explanation in the log. */
+async function restartWithWrongClock(c: StoredCluster, errorMs: number): Promise<string> {
+  c.kill();
+  await c.sleep(60_000);
+  jumpClocks(c, errorMs);
+  c.boot();
+  return String((await c.untilLogged('partitions are not loaded')).why);
+}
+
+scenario(
+  'S18: downtime counts once, however often the cluster restarts',
+  { ...ONE_NODE, stores: BEHIND },
+  async (t, c) => {
+    const excessMs = await putLongKey(c);
+    for (const end of [() => c.kill(), () => c.stop(), () => c.kill()]) {
+      await end();
+      await c.sleep(100_000);
+      await c.start();
+      t.true(Math.abs(await excessMs()) < 100);
+    }
+    t.true(Number((await c.untilLogged('partitions loaded from the store')).downtimeCountedMs) >= 100_000);
+  },
+);
+
+scenario(
+  'S18: downtime counts once if the node dies right after the load',
+  { ...ONE_NODE, store: LOCAL_BEHIND },
+  async (t, c) => {
+    const excessMs = await putLongKey(c);
+    const { store } = c.primary;
+    const { epoch } = store.local.copyOf(0).mark ?? {};
+    c.kill();
+    await c.sleep(100_000);
+    c.suffer('slow');
+    c.boot();
+    await c.until(() => store.local.copyOf(0).mark?.epoch !== epoch);
+    t.is(store.local.copyOf(0).mark?.epoch, c.map.partitions[0]?.firstEpoch, 'only the load has written the mark');
+    await c.killAndStart();
+    t.true(Math.abs(await excessMs()) < 100);
+  },
+);
+
+scenario(
+  'S18: no read shows a key that expired during the downtime, even before its removal commits',
+  { stores: [LOCAL_BEHIND, SHARED_THROUGH] },
+  async (t, c) => {
+    await c.client.put('code', '1', { ttlMs: 10_000 });
+    await c.client.put('kept', '1');
+    await c.stored();
+    c.kill();
+    await c.sleep(15_000);
+    c.boot();
+    const stale = c.sim.addClient({ reads: 'stale', timeoutMs: 20_000 }).client;
+    await c.until(
+      () => c.map?.partitions[0]?.lost === null && c.seats.some(({ node }) => node?.context.elected.has(0)),
+    );
+    // The backups receive nothing from the primary, so it holds the loaded keys and cannot commit.
+    const { primary } = c;
+    for (const { host } of c.seats) if (host !== primary.host) c.sim.network.link(primary.host, host).slowness = 1000;
+    const { node } = primary;
+    await c.until(() => Boolean(node?.context.primaries[0]));
+    const reads = await Promise.all(Array.from({ length: 6 }, () => stale.get('code').catch(() => 'no reply')));
+    t.false(reads.includes('1'));
+    t.is(node?.context.replicas[0]?.state.keys.size, 2, 'the expired key is still in memory');
+
+    for (const { host } of c.seats) if (host !== primary.host) c.sim.network.link(primary.host, host).slowness = 1;
+    t.deepEqual(await c.content(), { kept: '1' });
+    t.is(await c.client.get('code'), null);
+    await c.stored();
+    t.deepEqual(c.storedKeys(), ['kept']);
+  },
+);
+
+scenario(
+  'S18: with ttl-downtime=pause, a TTL runs only while the partition is served',
+  { ...ONE_NODE, stores: BEHIND },
+  async (t, c) => {
+    await c.client.admin().changeSettings({ ttlDowntime: 'pause' });
+    await c.client.put('a', '1', { ttlMs: 100_000 });
+    await c.sleep(45_000);
+    const before = await c.client.getEntry('a');
+    c.kill();
+    await c.sleep(200_000);
+    jumpClocks(c, 1000 * DAY_MS);
+    await c.start();
+    const after = await c.client.getEntry('a');
+    t.true(Math.abs(Number(after?.ttlMs) - Number(before?.ttlMs)) < 1000);
+    await c.sleep(70_000);
+    t.is(await c.client.get('a'), null);
+  },
+);
+
+scenario(
+  'S18: an upgraded cluster pauses TTLs until the setting is changed',
+  { isUpgraded: true, prepare: exactClocks },
+  async (t, c) => {
+    await c.roll(null, c.seats.slice(0, 2));
+    await t.throwsAsync(c.client.admin().changeSettings({ ttlDowntime: 'count' }), { code: 'KV_VERSION' });
+    await c.roll(LOCAL_BEHIND);
+    await c.until(() => c.map.settings.clusterVersion >= RECOVERY_VERSION && c.map.store !== undefined);
+    const excessMs = await putLongKey(c);
+    c.kill();
+    await c.sleep(100_000);
+    await c.start();
+    const pausedMs = await excessMs();
+    t.true(pausedMs >= 100_000);
+
+    await c.client.admin().changeSettings({ ttlDowntime: 'count' });
+    await c.stored();
+    c.kill();
+    await c.sleep(100_000);
+    await c.start();
+    t.true(Math.abs((await excessMs()) - pausedMs) < 1000, 'only the second downtime counts');
+  },
+);
+
+scenario(
+  'S18: an adopted store does not rewind the TTLs of an idle partition',
+  { ...ONE_NODE, stores: BEHIND },
+  async (t, c) => {
+    const excessMs = await putLongKey(c);
+    await c.client.put('code', '1', { ttlMs: 100_000 });
+    await c.sleep(60_000);
+    await c.stop();
+    await c.sleep(50_000);
+    const heir = c.another();
+    for (const { store } of heir.seats)
+      store.adopts = (c.seats[0] as Seat).store.database.copyOf(0).mark?.cluster ?? null;
+    await heir.start();
+    t.deepEqual(await heir.content(), { long: '1' });
+    t.true(Math.abs(await excessMs(heir)) < 1000, 'the wall clocks of the two machines differ by up to 800 ms');
+  },
+);
+
+scenario(
+  'S18: the mark of an idle partition follows the clock while it has TTLs',
+  { ...ONE_NODE, stores: BEHIND },
+  async (t, c) => {
+    const { store, machine } = c.primary;
+    const markAgeMs = (): number => machine.unixMs - Number(store.database.copyOf(0).mark?.unixMs);
+    await c.client.put('a', '1');
+    await c.sleep(30_000);
+    t.true(markAgeMs() > 20_000, 'without TTLs an idle partition writes nothing');
+    await putLongKey(c);
+    await c.sleep(35_000);
+    t.true(markAgeMs() < 10_500);
+    await c.until(() => markAgeMs() > 5000);
+    await c.stop();
+    t.true(markAgeMs() < 1500, 'an orderly stop writes the mark');
+  },
+);
+
+scenario(
+  'S18: a wall clock that was set while the node ran is not taken for downtime',
+  { ...ONE_NODE, store: LOCAL_BEHIND },
+  async (t, c) => {
+    const excessMs = await putLongKey(c);
+    await c.sleep(10_000);
+    jumpClocks(c, DAY_MS);
+    await c.sleep(11_000);
+    await c.killAndStart();
+    t.true(Math.abs(await excessMs()) < 100);
+  },
+);
+
+// ---- wrong clocks
+
+for (const [name, errorMs] of [
+  ['decades behind', -55 * 365 * DAY_MS],
+  ['a year ahead', 365 * DAY_MS],
+] as const) {
+  scenario(
+    `S18: a clock that is ${name} delays the load until it is corrected`,
+    { ...ONE_NODE, stores: BEHIND },
+    async (t, c) => {
+      const excessMs = await putLongKey(c);
+      await c.client.put('code', '1', { ttlMs: 30_000 });
+      await c.stored();
+      const why = await restartWithWrongClock(c, errorMs);
+      t.regex(
+        why,
+        /written at 2026-01-01T.*, but the clock of n1:7001 shows (1971|2027)-.*Correct the clock.*keyval cluster load/,
+      );
+      t.true(c.obstacle.includes('Correct the clock'));
+      const { epoch } = c.map.partitions[0] ?? {};
+      await c.sleep(20_000);
+      t.like(c.map.partitions[0], { epoch, isr: [] }, 'the load is not retried');
+      jumpClocks(c, -errorMs);
+      await c.served();
+      t.deepEqual(await c.content(), { long: '1' });
+      t.true(Math.abs(await excessMs()) < 100);
+    },
+  );
+}
+
+for (const acceptsLoss of [false, true]) {
+  scenario(
+    `S18: keyval cluster load${acceptsLoss ? ' --accept-loss' : ''} confirms a very long downtime`,
+    { store: SHARED_BEHIND },
+    async (t, c) => {
+      await c.client.put('kept', '1');
+      await putLongKey(c);
+      await restartWithWrongClock(c, 365 * DAY_MS);
+      await c.client.admin().loadFromStore({ acceptsLoss });
+      await c.served();
+      t.deepEqual(await c.content(), { kept: '1' });
+    },
+  );
+}
+
+scenario(
+  'S18: ttl-downtime=pause keeps the keys of a load that waits for the clock',
+  { ...ONE_NODE, store: LOCAL_BEHIND },
+  async (t, c) => {
+    await putLongKey(c);
+    t.regex(await restartWithWrongClock(c, 365 * DAY_MS), /ttl-downtime=pause to keep them/);
+    await c.client.admin().changeSettings({ ttlDowntime: 'pause' });
+    await c.served();
+    t.deepEqual(await c.content(), { long: '1' });
+  },
+);
+
+scenario(
+  'S18: a wrong clock does not delay a partition without TTLs',
+  { ...ONE_NODE, store: LOCAL_BEHIND },
+  async (t, c) => {
+    await c.client.put('a', '1');
+    await c.stored();
+    c.kill();
+    jumpClocks(c, 365 * DAY_MS);
+    await c.start();
+    t.deepEqual(await c.content(), { a: '1' });
+    t.deepEqual(c.logged('wall clock looks wrong'), []);
+  },
+);
+
+scenario(
+  'S18: a member with a plausible clock loads instead of one with a wrong clock',
+  { store: SHARED_BEHIND, prepare: exactClocks },
+  async (t, c) => {
+    const excessMs = await putLongKey(c);
+    const { machine } = c.primary;
+    c.kill();
+    machine.jump(365 * DAY_MS);
+    await c.start();
+    t.true(Math.abs(await excessMs()) < 1000);
+  },
+);
