@@ -26,7 +26,21 @@ groups:
         expr: keyval_memory_used_bytes / (keyval_memory_limit_bytes > 0) > 0.85
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: '{{ $labels.instance }} will soon refuse writes, and from 90 % on fills no other node.' }
+        annotations: { summary: '{{ $labels.instance }} uses more than 85 % of --max-memory. Writes are rejected at the limit.' }
+      - alert: KeyvalMemoryFull
+        expr: keyval_memory_full == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations: { summary: '{{ $labels.instance }} has reached --max-memory. Delete keys or raise the limit.' }
+      - alert: KeyvalRequestsRejectedForMemory
+        expr: increase(keyval_request_errors_total{code="KV_OUT_OF_MEMORY"}[5m]) > 0
+        labels: { severity: critical }
+        annotations: { summary: '{{ $labels.instance }} rejects requests for lack of memory. keyval status names the full node.' }
+      - alert: KeyvalPartitionsDoNotFit
+        expr: keyval_partitions_without_memory > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: '{{ $labels.instance }} has no memory for partitions that it is assigned. Add a node or memory.' }
       - alert: KeyvalSlowWrites
         expr: histogram_quantile(0.99, rate(keyval_request_duration_seconds_bucket{kind="write"}[5m])) > 0.1
         for: 10m

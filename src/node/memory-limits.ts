@@ -5,6 +5,9 @@
 
 const MIB = 1024 * 1024;
 
+/** A process needs at least this multiple of its limit in order to use the reserves. */
+export const PROCESS_BYTES_PER_LIMIT = 1.5;
+
 export interface MemoryLimits {
   /** Status and log warn from here on. */
   readonly warning: number;

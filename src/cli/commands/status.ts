@@ -1,4 +1,5 @@
 /** `keyval status`: every node of the cluster and what it says of itself. */
+import { RECOVERY_VERSION } from '../../base/versions.ts';
 import type { ClusterStatus, NodeFacts, NodeStatus } from '../../client/admin/cluster-status.ts';
 import { ExitCode } from '../../errors.ts';
 import type { StatusAnswer } from '../../protocol/cluster-facts.ts';
@@ -12,6 +13,8 @@ import { type Document, formatOf, printResults } from '../shared/output.ts';
 import { bytesText, fittedTable, spanText } from '../shared/table.ts';
 
 const VOLATILE = 'Keys live in memory: stopping all nodes loses them.';
+/** Nodes before RECOVERY_VERSION send no snapshot above this share of their limit. */
+const OLDER_RELEASE_COPIES_SHARE = 0.9;
 
 export const status: Command = {
   name: 'status',
@@ -87,6 +90,7 @@ export function statusText(found: ClusterStatus, best: StatusAnswer | null = nul
     workers.join('\n'),
     upNodes(found).flatMap(gossipOf).join('\n'),
     problems.join('\n'),
+    upNodes(found).flatMap(memoryWarningsOf).join('\n'),
     upNodes(found).flatMap(storeOf).join('\n') || VOLATILE,
   ];
   return paragraphs.filter((paragraph) => paragraph !== '').join('\n\n');
@@ -126,6 +130,23 @@ function rowOf(node: NodeStatus): string[] {
 function memoryText({ memory }: NodeFacts): string {
   const used = bytesText(memory.usedBytes);
   return memory.maxBytes === 0 ? used : `${used} of ${bytesText(memory.maxBytes)}`;
+}
+
+/** Returns warnings about the memory of a node. */
+function memoryWarningsOf({ endpoint, memory, protocol }: UpNode): string[] {
+  const { usedBytes, maxBytes, state, rejectedRequests = 0, partitionsWithoutMemory = 0 } = memory;
+  const share = maxBytes === 0 ? 0 : usedBytes / maxBytes;
+  const uses = `${endpoint} uses ${Math.floor(100 * share)} % of --max-memory`;
+  const lines: string[] = [];
+  if (state === 'high') lines.push(`${uses}; writes are rejected at the limit`);
+  if (state === 'full') lines.push(`${uses} and is full; delete keys or raise the limit`);
+  if (protocol < RECOVERY_VERSION && share > OLDER_RELEASE_COPIES_SHARE)
+    lines.push(`${uses}; its release cannot fill a restarted node above 90 %, so delete keys before a rolling upgrade`);
+  if (partitionsWithoutMemory > 0)
+    lines.push(`${endpoint} has no memory for ${partitionsWithoutMemory} of its partitions`);
+  if (rejectedRequests > 0)
+    lines.push(`${endpoint}: requests rejected for lack of memory since its start: ${rejectedRequests}`);
+  return lines;
 }
 
 /** What its worker threads have done; tasks on the main thread are not timed. */

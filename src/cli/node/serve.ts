@@ -4,6 +4,7 @@ import { ExitCode, KeyvalError } from '../../errors.ts';
 import { type NodeOptions, type RunningNode, startNode, version } from '../../index.ts';
 import { machineMemoryBytes } from '../../io/machine-memory.ts';
 import { withOwnPeer } from '../../io/own-peer.ts';
+import { PROCESS_BYTES_PER_LIMIT } from '../../node/memory-limits.ts';
 import { optionsOfProcess } from '../../node-options.ts';
 import { tuneCollector } from './collector-flags.ts';
 import type { Launcher } from './launcher.ts';
@@ -59,6 +60,9 @@ function logStart(node: RunningNode, options: NodeOptions): void {
   const { maxMemoryBytes = 0 } = options;
   if (maxMemoryBytes > machineMemoryBytes()) {
     const text = '--max-memory is more than this machine has: the system may end the node before the limit is reached';
+    log.write('warn', text, { maxMemoryBytes, machineBytes: machineMemoryBytes() });
+  } else if (maxMemoryBytes * PROCESS_BYTES_PER_LIMIT > machineMemoryBytes()) {
+    const text = '--max-memory leaves too little for the reserves above it: use at most two thirds of the memory';
     log.write('warn', text, { maxMemoryBytes, machineBytes: machineMemoryBytes() });
   }
   const absent = peers.filter(({ state }) => state !== 'up').map((peer) => peer.address);

@@ -1,5 +1,6 @@
 /** `keyval status` and `ping`: a whole cluster, and one of which a node is missing. */
 import test from 'ava';
+import { connect } from '../../../src/index.ts';
 import { readyNode, startedNode } from '../../helpers/node.ts';
 import { type Ended, keyval } from '../../helpers/processes.ts';
 
@@ -23,6 +24,20 @@ test('all is well: 0', async (t) => {
     ),
   );
   t.regex(stdout, /\nKeys live in memory: stopping all nodes loses them\.\n$/);
+});
+
+test('a full node is named with its rejections, and the exit code is 5', async (t) => {
+  const node = await readyNode(t, { maxMemoryBytes: 2 * 1024 * 1024, partitions: 1 });
+  await using kv = await connect(node.address, { timeoutMs: 60_000 });
+  const fill = async (): Promise<never> => {
+    for (let key = 0; ; key += 1) await kv.put(`${key}`, 'x'.repeat(4000));
+  };
+  await t.throwsAsync(fill, { code: 'KV_OUT_OF_MEMORY' });
+  const { code, stdout } = await keyval(t, node.address, ['status']);
+  t.is(code, 5);
+  t.regex(stdout, /0 of 1 partitions take writes/);
+  t.regex(stdout, /uses \d+ % of --max-memory and is full/);
+  t.regex(stdout, /requests rejected for lack of memory since its start: 1\n/);
 });
 
 test('what the worker threads have done: a line a node', async (t) => {

@@ -1,0 +1,24 @@
+/** Real nodes at their memory limit. `npm run full-cluster` runs the same steps with 256 MiB. */
+import test, { type ExecutionContext } from 'ava';
+import { type RecoveryOptions, recoverFullCluster } from '../../tools/full-cluster/recovery.ts';
+import { RELEASED_VERSION_4, released } from '../../tools/upgrade/versions.ts';
+import { needs } from '../helpers/needs.ts';
+
+async function recover(t: ExecutionContext, options: Pick<RecoveryOptions, 'store' | 'filledBy'>): Promise<void> {
+  t.timeout(600_000);
+  const steps = await recoverFullCluster({ ...options, maxMemory: 32 * 1024 * 1024, port: 25_320 });
+  t.is(steps.length, 7);
+  // Only above 95 % do the steps need the reserve.
+  for (const { name, fullest } of steps.slice(0, -1)) t.true(fullest > 0.95, `${name}: ${fullest}`);
+}
+
+test.serial('a full cluster with SQLite survives restarts and a replacement, and can be backed up', (t) =>
+  recover(t, { store: 'sqlite' }),
+);
+
+needs('postgres').serial('a full cluster with PostgreSQL does too', (t) => recover(t, { store: 'postgres' }));
+
+needs('git-history').serial('a store that the previous release filled loads with the same options', async (t) => {
+  await using filledBy = await released(RELEASED_VERSION_4);
+  await recover(t, { store: 'sqlite', filledBy });
+});

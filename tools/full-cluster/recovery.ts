@@ -1,0 +1,124 @@
+/** Fills three real nodes to their memory limit, puts them through every kind of recovery, and reads all keys after each. */
+import { execFile } from 'node:child_process';
+import { join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
+import { promisify } from 'node:util';
+import { type Client, connect } from '../../src/index.ts';
+import { untilStored } from '../durability/filling.ts';
+import { present, type Version } from '../upgrade/versions.ts';
+import { fillToLimit, tryPut, verifyBackup, verifyKeys, type Written } from './keys.ts';
+import { FOUNDERS, Nodes, type NodesOptions, SPARE } from './nodes.ts';
+
+const TIMEOUT_MS = 60_000;
+const REPLACED_MS = 240_000;
+
+export interface RecoveryOptions extends NodesOptions {
+  /** The release that fills the cluster. If it is not the present one, all nodes are then stopped and started in the present one. */
+  readonly filledBy?: Version;
+  readonly onStep?: (step: Step) => void;
+}
+
+export interface Step {
+  readonly name: string;
+  /** Without the time to read the keys afterwards. */
+  readonly seconds: number;
+  /** The keys that were read and compared afterwards. */
+  readonly keys: number;
+  /** The usage of the fullest node afterwards, as a fraction of the limit. */
+  readonly fullest: number;
+  readonly residentBytes: number;
+}
+
+/** Returns the steps that were run. @throws Error if a step fails or a key is wrong after it */
+export async function recoverFullCluster(options: RecoveryOptions): Promise<Step[]> {
+  const { maxMemory, filledBy = present, onStep } = options;
+  await using nodes = await Nodes.prepare(options);
+  const steps: Step[] = [];
+  let written: Written = new Map();
+
+  const withClient = async <T>(use: (kv: Client) => Promise<T>): Promise<T> => {
+    await using kv = await connect(nodes.endpoints, { timeoutMs: TIMEOUT_MS });
+    return await use(kv);
+  };
+  const step = async (name: string, run: () => Promise<unknown>): Promise<void> => {
+    const startMs = performance.now();
+    await run();
+    const seconds = (performance.now() - startMs) / 1000;
+    const memories = await withClient(async (kv) => {
+      await verifyKeys(kv, written);
+      return (await kv.status()).nodes.flatMap((node) => (node.state === 'up' ? node.memory : []));
+    });
+    const fullest = Math.max(...memories.map(({ usedBytes }) => usedBytes)) / maxMemory;
+    const residentBytes = Math.max(...memories.map((memory) => memory.residentBytes));
+    const result = { name, seconds, keys: written.size, fullest, residentBytes };
+    steps.push(result);
+    onStep?.(result);
+  };
+
+  await nodes.start(FOUNDERS, filledBy);
+  await step('fill', async () => {
+    written = await withClient((kv) => fillToLimit(kv, maxMemory));
+  });
+  if (filledBy === present) await step('locks', () => withClient((kv) => takeLocks(kv, nodes.endpoints[0] as string)));
+  else {
+    await step('upgrade', async () => {
+      await nodes.stop(FOUNDERS);
+      await nodes.start(FOUNDERS, present);
+    });
+  }
+  await step('rolling restart', async () => {
+    for (const index of FOUNDERS) {
+      await nodes.stop([index]);
+      await nodes.start([index], present);
+    }
+  });
+  await withClient(untilStored);
+  await step('kill -9 of all', async () => {
+    await nodes.kill(FOUNDERS);
+    await nodes.start(FOUNDERS, present);
+  });
+  await step('replacement of one', async () => {
+    await nodes.kill([0]);
+    await nodes.start([SPARE], present);
+    await withClient((kv) => untilInSync(kv, nodes.endpoints));
+  });
+  const file = join(nodes.folder, 'full.kvb');
+  await step('backup', () => backUp(nodes.endpoints, file));
+  await verifyBackup(file, written);
+  await step('delete and write', () => withClient((kv) => makeRoom(kv, written)));
+  return steps;
+}
+
+/** Takes and releases a lock with a new client, and one over HTTP. */
+async function takeLocks(kv: Client, address: string): Promise<void> {
+  await kv.withLock('by-client', () => undefined);
+  const response = await fetch(`http://${address}/lock/by-http?lease=1s`, { method: 'POST' });
+  if (!response.ok) throw new Error(`the HTTP lock was rejected with ${response.status}: ${await response.text()}`);
+}
+
+/** Resolves when every partition is in sync on all `endpoints`. */
+async function untilInSync(kv: Client, endpoints: readonly string[]): Promise<void> {
+  for (const endMs = performance.now() + REPLACED_MS; performance.now() < endMs; await setTimeout(250)) {
+    const partitions = await kv.admin().partitions();
+    if (partitions.every(({ inSync }) => endpoints.every((address) => inSync.includes(address)))) return;
+  }
+  throw new Error(`the new node does not hold all partitions after ${REPLACED_MS / 1000} s`);
+}
+
+function backUp(endpoints: readonly string[], file: string): Promise<unknown> {
+  const program = join(present.root, 'src', 'cli', 'keyval.ts');
+  const env = { ...process.env, KEYVAL_ENDPOINTS: endpoints.join() };
+  return promisify(execFile)(process.execPath, [program, 'backup', file], { env });
+}
+
+/** Deletes the large values, after which writes must be accepted again. */
+async function makeRoom(kv: Client, written: Written): Promise<void> {
+  for (const [key, bytes] of written) {
+    if (bytes < 50_000) continue;
+    await kv.delete(key);
+    written.delete(key);
+  }
+  for (const endMs = performance.now() + TIMEOUT_MS; performance.now() < endMs; await setTimeout(100))
+    if (await tryPut(kv, written, 'after-deletes', 4000)) return;
+  throw new Error('writes are still rejected after half of the data was deleted');
+}
