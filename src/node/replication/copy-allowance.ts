@@ -5,14 +5,20 @@
  * recovery reserve. A node that takes over partitions of an absent member in addition to its share must not: above its limit it
  * would stop the writes to all of its partitions, only to add a copy of data that is being served anyway.
  */
-import type { ClusterMap, MapPartition } from '../../cluster/cluster-map.ts';
+import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { dataMembers, electorateOf, minOf } from '../../cluster/electorate.ts';
 import type { NodeContext } from '../context.ts';
+
+/** The partitions of a node have grown when they use this much more of its limit. */
+const GROWTH_SHARE = 0.05;
 
 export class CopyAllowance {
   readonly #context: NodeContext;
   /** The largest number of partitions that one member was assigned while no member was down. */
   #share = 0;
+  /** The share before nodes were added, and the sizes of this node's partitions at that time or when it received them. */
+  #previousShare = 0;
+  readonly #sizes: Map<number, number> = new Map();
   #seen: ClusterMap | null = null;
 
   constructor(context: NodeContext) {
@@ -21,16 +27,34 @@ export class CopyAllowance {
 
   /** Updates the share from the current cluster map. Call it on every tick. */
   observe(): void {
-    const { clusterMap, members } = this.#context;
-    if (clusterMap === null || clusterMap === this.#seen) return;
+    const { clusterMap, members, replicas } = this.#context;
+    if (clusterMap === null || clusterMap === this.#seen || members.self === NO_MEMBER) return;
     this.#seen = clusterMap;
-    const counts = clusterMap.members.map(() => 0);
-    for (const { target } of clusterMap.partitions) for (const slot of target) counts[slot] = (counts[slot] ?? 0) + 1;
-    const largest = Math.max(...counts);
-    if (dataMembers(clusterMap).every(({ health }) => health !== 'down')) this.#share = largest;
+    const isInSync = clusterMap.partitions.map(({ isr }) => isr.includes(members.self));
+    const largest = largestShareOf(clusterMap);
+    if (dataMembers(clusterMap).every(({ health }) => health !== 'down')) this.#setShare(largest);
     // A node that has just started may never have seen the cluster complete.
-    else if (!clusterMap.partitions.some(({ isr }) => isr.includes(members.self)))
-      this.#share = Math.max(this.#share, largest);
+    else if (!isInSync.includes(true)) this.#setShare(Math.max(this.#share, largest));
+    for (const [id, replica] of replicas.entries()) {
+      if (replica === null || !isInSync[id]) this.#sizes.delete(id);
+      else if (!this.#sizes.has(id)) this.#sizes.set(id, replica.state.bytes);
+    }
+  }
+
+  #setShare(share: number): void {
+    if (share < this.#share && this.#provenShare === this.#share) {
+      this.#previousShare = this.#share;
+      this.#sizes.clear();
+    }
+    this.#share = share;
+  }
+
+  /** The number of partitions that is known to fit. Adding a node lowers the share, but the previous one fits until the data grows. */
+  get #provenShare(): number {
+    const { replicas, memory } = this.#context;
+    let growth = 0;
+    for (const [id, bytes] of this.#sizes) growth += (replicas[id]?.state.bytes ?? bytes) - bytes;
+    return growth > memory.limits.writes * GROWTH_SHARE ? this.#share : Math.max(this.#share, this.#previousShare);
   }
 
   /** Returns the memory usage in bytes up to which this node may receive a snapshot of `partition`. */
@@ -41,7 +65,7 @@ export class CopyAllowance {
     if (clusterMap === null || entry === undefined) return memory.limits.takeover;
     const isNeeded = entry.isr.length < minOf(clusterMap, entry) || electorateOf(entry).includes(members.self);
     if (isNeeded) return memory.limits.emergency;
-    if (this.#countHeld(clusterMap.partitions, partition) >= this.#share) return memory.limits.takeover;
+    if (this.#countHeld(clusterMap.partitions, partition) >= this.#provenShare) return memory.limits.takeover;
     return isPrimaryFull ? memory.limits.emergency : memory.limits.recovery;
   }
 
@@ -53,4 +77,15 @@ export class CopyAllowance {
       if (id !== except && target.includes(members.self) && replicas[id]?.replica.isEmpty === false) held += 1;
     return held;
   }
+}
+
+/** Returns the largest number of partitions that one member is assigned or holds in sync. */
+function largestShareOf({ members, partitions }: ClusterMap): number {
+  const assigned = members.map(() => 0);
+  const held = members.map(() => 0);
+  for (const { target, isr } of partitions) {
+    for (const slot of target) assigned[slot] = (assigned[slot] ?? 0) + 1;
+    for (const slot of isr) held[slot] = (held[slot] ?? 0) + 1;
+  }
+  return Math.max(...assigned, ...held);
 }

@@ -1,0 +1,202 @@
+/** Simulated clusters at their memory limit: they recover, they still lock, and they report their state (H6, H9). */
+import type { ExecutionContext } from 'ava';
+import { KeyvalError } from '../../src/errors.ts';
+import { nodeStatus } from '../../src/node/admin/status.ts';
+import { metricsText } from '../../src/node/metrics/metrics-text.ts';
+import type { Node } from '../../src/node/node.ts';
+import type { Seat } from '../../src/testing/sim-cluster.ts';
+import { BEHIND, LOCAL_BEHIND, type StoredCluster, scenario } from './support/stored-cluster.ts';
+
+const LIMIT = 2 ** 21;
+const FULL = { memoryBytesMax: LIMIT, partitions: 8 } as const;
+const VALUE = 'x'.repeat(8000);
+const OUT_OF_MEMORY = { code: 'KV_OUT_OF_MEMORY' } as const;
+
+function nodeOf({ node }: Seat): Node {
+  return node as Node;
+}
+
+function usageOf({ node }: Seat): number {
+  return (node?.context.memory.usedBytes ?? 0) / LIMIT;
+}
+
+function isAccepted(request: Promise<unknown>): Promise<boolean> {
+  return request.then(
+    () => true,
+    (error) => {
+      if (error instanceof KeyvalError && error.code === OUT_OF_MEMORY.code) return false;
+      throw error;
+    },
+  );
+}
+
+/** Writes until a node reaches `share` of its limit or writes are rejected for good. Returns the number of keys. */
+async function fill(c: StoredCluster, share = 2, value = VALUE): Promise<number> {
+  let keys = Object.keys(await c.content()).length;
+  for (let before = -1; keys > before; await c.sleep(500)) {
+    before = keys;
+    while (c.seats.every((seat) => usageOf(seat) < share) && (await isAccepted(c.client.put(`key ${keys}`, value))))
+      keys += 1;
+  }
+  return keys;
+}
+
+async function expectKeys(t: ExecutionContext, c: StoredCluster, keys: number): Promise<void> {
+  t.is(Object.values(await c.content()).filter((value) => value === VALUE).length, keys);
+}
+
+scenario('H9: a full cluster survives a rolling restart, and accepts writes after deletes', FULL, async (t, c) => {
+  const keys = await fill(c);
+  t.true(usageOf(c.primary) > 0.98);
+  await c.roll(null);
+  await expectKeys(t, c, keys);
+  for (let key = 0; key < 20; key += 1) await c.client.delete(`key ${key}`);
+  await c.sleep(500);
+  t.true(await isAccepted(c.client.put('again', VALUE)));
+});
+
+scenario('H9: a full cluster is loaded from its store', { ...FULL, stores: BEHIND }, async (t, c) => {
+  const keys = await fill(c);
+  await c.stored();
+  await c.killAndStart();
+  await expectKeys(t, c, keys);
+});
+
+scenario('H9: a store that holds twice the limit is loaded too', { ...FULL, store: LOCAL_BEHIND }, async (t, c) => {
+  const keys = await fill(c);
+  await c.stored();
+  c.kill();
+  Object.assign(c.sim.settings, { memoryBytesMax: LIMIT / 2 });
+  await c.start();
+  await expectKeys(t, c, keys);
+  await t.throwsAsync(c.client.put('more', 'x'), OUT_OF_MEMORY);
+});
+
+scenario('H6: a new node replaces a lost one in a full cluster', FULL, async (t, c) => {
+  const keys = await fill(c);
+  c.sim.removeSeat(c.primary);
+  const added = c.sim.addSeat('');
+  await c.until(() => c.map.partitions.every(({ isr }) => isr.includes(added.node?.context.members.self ?? -1)));
+  await c.until(() => c.map.partitions.every(({ isr }) => isr.length === 3));
+  await expectKeys(t, c, keys);
+});
+
+scenario('H6: a full cluster that was given a fourth node heals when it loses one', FULL, async (t, c) => {
+  const keys = await fill(c);
+  c.sim.addSeat('');
+  await c.until(() => c.seats.every((seat) => usageOf(seat) > 0.5 && usageOf(seat) < 0.9));
+  await c.sleep(10_000);
+  c.sim.removeSeat(c.primary);
+  await c.sleep(5000);
+  await c.until(() => c.map.partitions.every(({ isr }) => isr.length === 3));
+  await expectKeys(t, c, keys);
+});
+
+scenario('H6: a backup that is fuller than its primary gets its share back', { ...FULL, nodes: 5 }, async (t, c) => {
+  const keys = await fill(c);
+  await c.roll(null);
+  await expectKeys(t, c, keys);
+});
+
+scenario('H6: a snapshot is loaded beside the stale state of a full node', { ...FULL, partitions: 2 }, async (t, c) => {
+  const keys = await fill(c, 0.97);
+  const [stale] = c.backups;
+  const heal = c.cutOff(stale);
+  await c.sleep(40_000);
+  for (let key = 0; key < 10; key += 1) await c.client.delete(`key ${key}`);
+  // The primary drops the log for a follower that has been away for long.
+  await c.until(() =>
+    c.seats.every(({ node }) => node?.context.primaries.every((one) => !one?.log.usedBytes) || node === stale.node),
+  );
+  const { catchUp } = nodeOf(stale).dataPlane;
+  const { installed } = catchUp;
+  heal();
+  await c.until(() => c.map.partitions.every(({ isr }) => isr.length === 3));
+  t.is(catchUp.installed, installed + 2);
+  await expectKeys(t, c, keys - 10);
+});
+
+scenario(
+  'H6: nodes that cannot take over all partitions report it, retry rarely and go on accepting writes',
+  { ...FULL, partitions: 16 },
+  async (t, c) => {
+    // Each of the first three nodes held all partitions once, but the data has grown since.
+    c.sim.addSeat('');
+    await c.sleep(20_000);
+    await fill(c, 0.85);
+    c.sim.removeSeat(c.backups[0]);
+    const lacking = (): Seat | undefined => c.seats.find(({ node }) => node?.dataPlane.catchUp.partitionsWithoutMemory);
+    await c.until(() => lacking() !== undefined);
+    await c.sleep(120_000);
+    const node = nodeOf(lacking() as Seat);
+    t.regex(node.obstacles().join(), /partitions do not fit into this node's memory/);
+    t.regex(metricsText(node), /^keyval_partitions_without_memory [1-9]/m);
+    const attempts = new Set<string>();
+    for (let tick = 0; tick < 600; tick += 1) {
+      await c.sleep(100);
+      attempts.add(`${node.dataPlane.catchUp.lastSliceMs}`);
+    }
+    t.true(attempts.size <= 2 * node.dataPlane.catchUp.partitionsWithoutMemory + 1, `${attempts.size} attempts`);
+    t.true(c.seats.every((seat) => usageOf(seat) < 0.96));
+    for (let key = 0; key < 32; key += 1) t.true(await isAccepted(c.client.put(`key ${key}`, VALUE)));
+  },
+);
+
+scenario('H9: a burst of large values does not overshoot the limit', { ...FULL, nodes: 1 }, async (t, c) => {
+  const value = 'x'.repeat(50_000);
+  await c.sleep(10_000);
+  await Promise.all(Array.from({ length: 200 }, (_, key) => isAccepted(c.client.put(`key ${key}`, value))));
+  await c.sleep(500);
+  t.true(usageOf(c.primary) > 0.9 && usageOf(c.primary) < 1.03, `${usageOf(c.primary)}`);
+});
+
+scenario('H9: a full cluster grants a bounded number of locks, and again after their release', FULL, async (t, c) => {
+  await fill(c);
+  await c.sleep(15_000);
+  const { client } = c.sim.addClient({ timeoutMs: 20_000 });
+  const lockAll = async (): Promise<number> => {
+    const held: { release(): Promise<unknown> }[] = [];
+    while (await isAccepted(client.lock(`lock ${held.length}`).then((lock) => held.push(lock))));
+    t.true(usageOf(c.primary) < 1.15, `${usageOf(c.primary)}`);
+    for (const lock of held) await lock.release();
+    await c.sleep(500);
+    return held.length;
+  };
+  // 5 % of the limit at about 210 bytes for each lock.
+  for (const count of [await lockAll(), await lockAll()]) t.true(count > 400 && count < 600, `${count} locks`);
+});
+
+scenario('H9: new TTLs take a bounded amount of memory, and existing ones can be changed', FULL, async (t, c) => {
+  const keys = await fill(c, 0.5, 'x');
+  await c.client.expire('key 0', 3_600_000);
+  for (let key = 0; await isAccepted(c.client.put(`large ${key}`, VALUE)); ) key += 1;
+  let given = 1;
+  while (given < keys && (await isAccepted(c.client.expire(`key ${given}`, 3_600_000)))) given += 1;
+  t.true(given < keys && usageOf(c.primary) < 1.15, `${given} of ${keys} at ${usageOf(c.primary)}`);
+  t.true(await isAccepted(c.client.expire('key 0', 7_200_000)));
+});
+
+scenario('status, log and metrics warn before the limit and report rejected writes', FULL, async (t, c) => {
+  const node = nodeOf(c.primary);
+  const nearlyFull = (): number => c.logged('memory is nearly full').length;
+  await fill(c, 0.8);
+  t.like(nodeStatus(node), { memory: { state: 'ok' } });
+  t.is(nearlyFull(), 0);
+
+  await fill(c, 0.9);
+  t.like(nodeStatus(node), { memory: { state: 'high', rejectedRequests: 0 }, partitions: { serving: 8 } });
+  t.is(nearlyFull(), 3);
+  t.regex(metricsText(node), /^keyval_memory_full 0$/m);
+
+  const keys = await fill(c);
+  t.like(nodeStatus(node), { memory: { state: 'full' }, partitions: { serving: 0 } });
+  t.regex(c.obstacle, /has reached --max-memory/);
+  t.regex(metricsText(node), /^keyval_memory_full 1$/m);
+  t.is(c.logged('requests were rejected for lack of memory').length, 1);
+  t.true(node.isServing, 'a full node stays ready');
+
+  for (let key = 0; key < keys / 2; key += 1) await c.client.delete(`key ${key}`);
+  await c.sleep(500);
+  t.like(nodeStatus(node), { memory: { state: 'ok' }, partitions: { serving: 8 }, obstacle: null });
+  t.is(c.logged('memory is no longer nearly full').length, 3);
+});
