@@ -19,7 +19,7 @@ const SIZES = [
 /** The size of the value of every acknowledged key. */
 export type Written = Map<string, number>;
 
-function valueOf(key: string, bytes: number): string {
+function valueFor(key: string, bytes: number): string {
   return ''.padEnd(bytes, `${key};`);
 }
 
@@ -34,7 +34,7 @@ async function repeat(loops: number, step: () => Promise<boolean>): Promise<void
 /** Returns false if the write was rejected with KV_OUT_OF_MEMORY. */
 export async function tryPut(kv: Client, written: Written, key: string, bytes: number): Promise<boolean> {
   try {
-    await kv.put(key, valueOf(key, bytes));
+    await kv.put(key, valueFor(key, bytes));
   } catch (error) {
     if (error instanceof KeyvalError && error.code === 'KV_OUT_OF_MEMORY') return false;
     throw error;
@@ -65,7 +65,7 @@ export async function verifyKeys(kv: Client, written: Written): Promise<void> {
     const { done, value: entry } = entries.next();
     if (done) return false;
     const value = await kv.get(entry[0]);
-    if (value !== valueOf(...entry))
+    if (value !== valueFor(...entry))
       throw new Error(`${entry[0]} ${value == null ? 'is missing' : 'has a wrong value'}`);
     return true;
   });
@@ -80,7 +80,7 @@ export async function verifyBackup(file: string, written: Written): Promise<void
       for (const row of rows) {
         const key = Buffer.from(row.key).toString();
         const bytes = missing.get(key);
-        if (bytes === undefined || Buffer.from(row.value).toString() !== valueOf(key, bytes))
+        if (bytes === undefined || Buffer.from(row.value).toString() !== valueFor(key, bytes))
           throw new Error(`the backup has an unexpected row for ${key}`);
         missing.delete(key);
       }
