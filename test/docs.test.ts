@@ -3,12 +3,12 @@
  * users have it.
  */
 import { execFile } from 'node:child_process';
-import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import test from 'ava';
 import { codes, type RunningNode, startNode } from '../src/index.ts';
-import { installed, publishedFiles, root } from './helpers/installed-package.ts';
+import { install, publishedFiles, root } from './helpers/installed-package.ts';
 
 const PORT = 26_400;
 const run = promisify(execFile);
@@ -26,7 +26,8 @@ const pages = new Map(
   ]),
 );
 let nodes: RunningNode[] = [];
-let files: string[] = [];
+/** The package is installed once. Each test works in its own subfolder. */
+let installation = '';
 
 function blocks(text: string, language: string): string[] {
   return [...text.matchAll(/^```(\w*)\n(.*?)^```$/gms)]
@@ -39,7 +40,7 @@ function linesIn(text: string, language: string, start: string): string[] {
 }
 
 test.before('three nodes and the package', async () => {
-  files = await publishedFiles();
+  installation = install(await publishedFiles());
   nodes = await Promise.all(
     peers.map((listen) => startNode({ peers, listen, data: 'none', new: true, logLevel: 'silent' })),
   );
@@ -48,12 +49,13 @@ test.before('three nodes and the package', async () => {
 
 test.after.always('stop them', async () => {
   await Promise.all(nodes.map((node) => node.close()));
+  rmSync(installation, { recursive: true });
 });
 
 for (const [path, text] of pages) {
   for (const [index, code] of blocks(text, 'js').entries()) {
     test.serial(`program ${index + 1} of ${path}`, async (t) => {
-      const app = installed(t, files);
+      const app = mkdtempSync(join(installation, 'app-'));
       writeFileSync(
         join(app, 'program.js'),
         code.replaceAll(/127\.0\.0\.\d/g, (host) => `${host}:${PORT}`),
@@ -65,8 +67,8 @@ for (const [path, text] of pages) {
 
   for (const command of linesIn(text, 'sh', 'npx keyval')) {
     test.serial(`command of ${path}: ${command}`, async (t) => {
-      const app = installed(t, files);
-      const launcher = join(app, 'node_modules', 'keyval', 'src', 'cli', 'bin', 'keyval.js');
+      const app = mkdtempSync(join(installation, 'app-'));
+      const launcher = join(installation, 'node_modules', 'keyval', 'src', 'cli', 'bin', 'keyval.js');
       const shell = `npx() { shift; "${process.execPath}" "${launcher}" "$@"; }; ${command}`;
       const env = { ...process.env, KEYVAL_ENDPOINTS: peers.join(',') };
       const { stdout } = await run('sh', ['-c', shell], { cwd: app, env, timeout: 20_000 });
@@ -77,9 +79,9 @@ for (const [path, text] of pages) {
   // They name machines and folders that are not here: the node says whether it would start so.
   for (const command of linesIn(text, '', 'keyval-node ')) {
     test.serial(`command of ${path}: ${command}`, async (t) => {
-      const app = installed(t, files);
+      const app = mkdtempSync(join(installation, 'app-'));
       writeFileSync(join(app, 'secret'), 'of 32 letters, drawn by chance: x');
-      const launcher = join(app, 'node_modules', 'keyval', 'src', 'cli', 'bin', 'keyval-node.js');
+      const launcher = join(installation, 'node_modules', 'keyval', 'src', 'cli', 'bin', 'keyval-node.js');
       const args = command.replace('/etc/keyval/secret', 'secret').split(' ').slice(1);
       args.push('--listen', '127.0.0.1', '--advertise', '10.0.0.1');
       await t.notThrowsAsync(run(process.execPath, [launcher, ...args, '--check-config'], { cwd: app }));

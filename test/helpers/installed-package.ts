@@ -22,8 +22,14 @@ export async function publishedFiles(): Promise<string[]> {
 
 /** A new folder with `files` installed as the package keyval; removed after the test. */
 export function installed(t: ExecutionContext, files: readonly string[]): string {
-  const app = mkdtempSync(join(tmpdir(), 'keyval-'));
+  const app = install(files);
   t.teardown(() => rmSync(app, { recursive: true }));
+  return app;
+}
+
+/** Like `installed`, for a folder that several tests share. The caller removes it. */
+export function install(files: readonly string[]): string {
+  const app = mkdtempSync(join(tmpdir(), 'keyval-'));
   for (const file of files) cpSync(join(root, file), join(app, 'node_modules', 'keyval', file));
   for (const name of [...Object.keys(dependencies), '@types/node']) {
     const link = join(app, 'node_modules', name);
