@@ -33,4 +33,9 @@ export interface BackupHead {
   readonly begunMs: number;
   /** Of the program that wrote the file. */
   readonly version: string;
+  /**
+   * The TTLs of a partition keep running from its Unix time. False in files of older programs, whose TTLs resume at the restore.
+   * The writer's default is true.
+   */
+  readonly countsDowntime?: boolean;
 }

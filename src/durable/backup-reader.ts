@@ -144,12 +144,13 @@ function bodyOf(
 
 function parseHead(body: Uint8Array): BackupHead | null {
   try {
-    const { cluster, partitions, prefix, begun, version } = JSON.parse(new TextDecoder().decode(body));
+    const { cluster, partitions, prefix, begun, version, ttlDowntime } = JSON.parse(new TextDecoder().decode(body));
     const hasTexts = [cluster, prefix, version].every((text) => typeof text === 'string');
     const hasNumbers = [partitions, begun].every(
       (number) => Number.isInteger(number) && number >= 0 && number < 2 ** 48,
     );
-    return hasTexts && hasNumbers ? { cluster, partitions, prefix, begunMs: begun, version } : null;
+    if (!hasTexts || !hasNumbers) return null;
+    return { cluster, partitions, prefix, begunMs: begun, version, countsDowntime: ttlDowntime === 'count' };
   } catch {
     return null;
   }

@@ -33,13 +33,17 @@ export class BackupWriter {
   #partitions = 0;
   #keys = 0;
 
-  constructor({ cluster, partitions, prefix, begunMs, version }: BackupHead, out: (bytes: Uint8Array) => void) {
+  constructor(
+    { cluster, partitions, prefix, begunMs, version, countsDowntime = true }: BackupHead,
+    out: (bytes: Uint8Array) => void,
+  ) {
     this.#out = out;
     const opening = new Uint8Array(OPENING_BYTES);
     opening.set(MAGIC);
     writeU16(opening, MAGIC.length, BACKUP_FORMAT);
     this.#emit(opening);
-    const head = JSON.stringify({ cluster, partitions, prefix, begun: Math.floor(begunMs), version });
+    const ttl = countsDowntime ? { ttlDowntime: 'count' } : {};
+    const head = JSON.stringify({ cluster, partitions, prefix, begun: Math.floor(begunMs), version, ...ttl });
     this.#block(BlockKind.head, new TextEncoder().encode(head));
   }
 

@@ -1,6 +1,17 @@
 /** Files of imports, exports and backups: written and read from any place on, and small notes beside them that are whole or absent. */
 import { createReadStream } from 'node:fs';
-import { type FileHandle, open, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
+import {
+  type FileHandle,
+  lstat,
+  open,
+  readFile,
+  readlink,
+  realpath,
+  rename,
+  rm,
+  stat,
+  writeFile,
+} from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { KeyvalError } from '../errors.ts';
 import { fileTrouble } from './file-trouble.ts';
@@ -22,6 +33,25 @@ export async function fileFacts(path: string): Promise<FileFacts | null> {
   } catch (cause) {
     if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return null;
     throw failed('read', path, cause);
+  }
+}
+
+/**
+ * Returns the file that the symbolic link `path` points to, or `path` itself if it is no link. Renaming a new file to a link would
+ * replace the link and leave its target unchanged.
+ * @throws KeyvalError KV_USAGE if the target does not exist, as when its volume is not mounted
+ */
+export async function followLink(path: string): Promise<string> {
+  const found = await lstat(path).catch(() => null);
+  if (!found?.isSymbolicLink()) return path;
+  // `stat` applies the system's restrictions on following the links of other users, and `realpath` does not.
+  const target = await fileFacts(path);
+  try {
+    if (target !== null) return target.regular ? await realpath(path) : path;
+    const text = `${path} is a symbolic link to ${await readlink(path)}, which does not exist; write to that path, or remove the link`;
+    throw new KeyvalError('KV_USAGE', text);
+  } catch (cause) {
+    throw cause instanceof KeyvalError ? cause : failed('read', path, cause);
   }
 }
 

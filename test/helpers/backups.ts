@@ -13,6 +13,7 @@ export const HEAD: BackupHead = {
   prefix: '',
   begunMs: 1_700_000_000_000,
   version: '1.2.3',
+  countsDowntime: false,
 };
 
 export function row(key: string | Uint8Array, value: string | Uint8Array, ttlMs = 0): BackupRow {
@@ -30,9 +31,9 @@ export function saved(partition: number, rows: BackupRow[], epoch = 7): Saved {
 }
 
 /** The opening, and each block. */
-export function blocksOf(partitions: readonly Saved[]): Uint8Array[] {
+export function blocksOf(partitions: readonly Saved[], head: BackupHead = HEAD): Uint8Array[] {
   const blocks: Uint8Array[] = [];
-  const writer = new BackupWriter(HEAD, (block) => blocks.push(block));
+  const writer = new BackupWriter(head, (block) => blocks.push(block));
   for (const one of partitions) {
     writer.partition(one.partition, one, one.unixMs);
     for (const each of one.rows) writer.row(each.key, each.value, each, each.ttlMs);
@@ -42,8 +43,8 @@ export function blocksOf(partitions: readonly Saved[]): Uint8Array[] {
   return blocks;
 }
 
-export function fileOf(partitions: readonly Saved[]): Buffer {
-  return Buffer.concat(blocksOf(partitions));
+export function fileOf(partitions: readonly Saved[], head: BackupHead = HEAD): Buffer {
+  return Buffer.concat(blocksOf(partitions, head));
 }
 
 export async function partitionsIn(file: Uint8Array, pieceBytes = 65_536): Promise<Saved[]> {

@@ -4,7 +4,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import { KeyvalError } from '../../errors.ts';
-import { fileFacts, GrowingFile, removeNote, replaceFile, syncFolderOf } from '../../io/long-files.ts';
+import { fileFacts, followLink, GrowingFile, removeNote, replaceFile, syncFolderOf } from '../../io/long-files.ts';
 import { print, ReaderGone } from '../shared/streams.ts';
 import { usage } from '../shared/values.ts';
 
@@ -87,9 +87,10 @@ export class FileOutput implements BackupOutput {
     this.#force = force;
   }
 
-  /** `force`: it may replace a file. @throws KeyvalError KV_USAGE */
-  static async open(path: string, force: boolean): Promise<FileOutput> {
-    await mustBeFree(path, force);
+  /** `force`: it may replace a file, or the target of a symbolic link. @throws KeyvalError KV_USAGE */
+  static async open(named: string, force: boolean): Promise<FileOutput> {
+    await mustBeFree(named, force);
+    const path = await followLink(named);
     // Two backups to one path must not write into each other.
     const partial = `${path}.${randomBytes(4).toString('hex')}.partial`;
     return new FileOutput(path, partial, await GrowingFile.createPrivate(partial), force);

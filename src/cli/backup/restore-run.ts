@@ -13,6 +13,7 @@ import { usage } from '../shared/values.ts';
 import { clusterStateOf, mustHaveLasted } from './cluster-state.ts';
 import type { Restorer } from './restorer.ts';
 import { mustHaveHigherRevisions } from './revision-check.ts';
+import type { RowExpiry } from './row-expiry.ts';
 
 export interface BackupSource {
   readonly name: string;
@@ -41,15 +42,37 @@ export interface RestoreJob {
   /** Put before every key. */
   readonly under: Uint8Array;
   readonly acceptsLowerRevisions: boolean;
+  readonly expiry: RowExpiry;
   readonly figures: Figures;
 }
 
+export interface CheckedBackup extends BackupContents {
+  /** The wanted keys whose TTL has run out since the backup. */
+  readonly expired: number;
+  /** Why a restore on this machine would be rejected; null if it would not. */
+  readonly clockProblem: string | null;
+}
+
 /** Reads the file to its end and writes nothing. @throws KeyvalError KV_STORE, KV_BAD_KEY */
-export function checkBackup(
+export async function checkBackup(
   job: RestoreJob,
   partition: BackupVisitor['partition'] = () => undefined,
-): Promise<BackupContents> {
-  return job.source.read({ partition, rows: (rows) => void wantedRows(rows, job) });
+): Promise<CheckedBackup> {
+  const { source, expiry } = job;
+  let expired = 0;
+  let clockProblem: string | null = null;
+  const contents = await source.read({
+    partition: (saved, head) => {
+      expiry.onPartition(saved, head);
+      partition(saved, head);
+    },
+    rows: (rows) => {
+      const wanted = wantedRows(rows, job);
+      clockProblem ??= expiry.clockProblem(wanted);
+      expired += wanted.filter((row) => expiry.remainingMs(row) === null).length;
+    },
+  });
+  return { ...contents, expired, clockProblem };
 }
 
 export async function restoreBackup(
@@ -58,23 +81,30 @@ export async function restoreBackup(
   restorer: Restorer,
   job: RestoreJob,
 ): Promise<BackupContents> {
-  const { source, figures } = job;
+  const { source, expiry, figures } = job;
   const cluster = await clusterStateOf(client, limits);
   const partition: BackupVisitor['partition'] = (saved, head) => {
+    expiry.onPartition(saved, head);
     // Under a prefix they are other keys, which never had the revisions of the backup.
     if (job.under.length === 0 && !job.acceptsLowerRevisions) mustHaveHigherRevisions(cluster, head, saved);
   };
   const rows: BackupVisitor['rows'] = async (found, offset) => {
-    await restorer.restore(wantedRows(found, job));
+    const wanted = wantedRows(found, job);
+    rejectWrongClock(expiry.clockProblem(wanted));
+    await restorer.restore(wanted);
     figures.rows += found.length;
     figures.done = offset;
   };
-  if (source.size !== null) await checkBackup(job, partition);
+  if (source.size !== null) rejectWrongClock((await checkBackup(job, partition)).clockProblem);
   const contents = await source.read({ partition, rows }).catch((error: unknown) => {
     throw halfway(error, restorer.counts.restored);
   });
   await mustHaveLasted(client, limits, cluster, 'restored keys may be gone; run the restore again');
   return contents;
+}
+
+function rejectWrongClock(problem: string | null): void {
+  if (problem !== null) throw usage(problem);
 }
 
 function halfway(error: unknown, restored: number): unknown {

@@ -7,13 +7,15 @@ import type { Pace } from '../bulk/pace.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { quoted } from '../shared/key.ts';
 import { oneLine } from '../shared/output.ts';
+import type { RowExpiry } from './row-expiry.ts';
 
 export interface RestorerOptions extends LoaderOptions {
   readonly pace: Pace;
+  readonly expiry: RowExpiry;
   readonly note: (line: string) => void;
 }
 
-type Outcome = 'restored' | 'same' | 'different';
+type Outcome = 'restored' | 'same' | 'different' | 'expired';
 
 /** Keys under way at a time. */
 const WINDOW = 512;
@@ -21,7 +23,9 @@ const WINDOW = 512;
 const NAMED_MAX = 100;
 
 export class Restorer {
-  readonly counts: Record<Outcome, number> = { restored: 0, same: 0, different: 0 };
+  readonly counts: Record<Outcome, number> = { restored: 0, same: 0, different: 0, expired: 0 };
+  /** Of the restored keys, those that had expired and were written because of `--keep-expired`. */
+  keptExpired = 0;
   readonly #client: BytesClient;
   readonly #options: RestorerOptions;
 
@@ -54,14 +58,22 @@ export class Restorer {
     for (const result of results) if (result.status === 'rejected') throw result.reason;
   }
 
-  async #restoreRow({ key, value, ttlMs }: BackupRow, timeoutMs: number): Promise<Outcome> {
+  async #restoreRow(row: BackupRow, timeoutMs: number): Promise<Outcome> {
+    const { key, value } = row;
+    const { expiry } = this.#options;
+    // Each attempt computes the TTL again, because a restore may be slow or may wait for the cluster.
+    const remainingMs = expiry.remainingMs(row);
+    const ttlMs = expiry.keepsExpired ? row.ttlMs : remainingMs;
+    if (ttlMs === null) return 'expired';
     const options = ttlMs === 0 ? { timeoutMs } : { timeoutMs, ttlMs };
     // A large value is not uploaded only to be refused.
     for (let looksFirst = value.length > INLINE_VALUE_BYTES_MAX; ; looksFirst = true) {
       const found = looksFirst ? await this.#client.digest(key, { timeoutMs }) : null;
       if (found !== null) return found.sha256 === hash('sha256', value) ? 'same' : 'different';
-      if ((await this.#client.cas(key, 0n, value, options)).ok) return 'restored';
+      if ((await this.#client.cas(key, 0n, value, options)).ok) break;
     }
+    if (remainingMs === null) this.keptExpired += 1;
+    return 'restored';
   }
 
   #count(key: Uint8Array, outcome: Outcome): void {

@@ -1,5 +1,6 @@
 /** `keyval export`: everything in the cluster as NDJSON. */
 import { ExitCode, KeyvalError } from '../../errors.ts';
+import { followLink } from '../../io/long-files.ts';
 import { ClusterLife } from '../bulk/cluster-life.ts';
 import { ExportRun } from '../bulk/export-run.ts';
 import { type ExportTarget, FileTarget, noteOf, OutputTarget, partialOf } from '../bulk/export-target.ts';
@@ -60,8 +61,11 @@ async function run(client: BytesClient, file: string | null, values: Values): Pr
   const { life } = cluster;
   const force = values.flag('force');
   const fresh = { partitions: 0, partitionsTotal: client.partitions, prefix, rows: 0, bytes: 0, life, force };
+  const written = file === null ? null : await followLink(file);
   const target: ExportTarget =
-    file === null ? new OutputTarget(fresh) : await FileTarget.open(file, fresh, { resume: values.flag('resume') });
+    written === null
+      ? new OutputTarget(fresh)
+      : await FileTarget.open(written, fresh, { resume: values.flag('resume') });
   cluster.adopt(target.before.life);
   const figures: Figures = { rows: 0, failed: 0, done: 0, total: 0, unit: 'partitions' };
   const interruption = new Interruption();
@@ -79,7 +83,7 @@ async function run(client: BytesClient, file: string | null, values: Values): Pr
   } finally {
     progress[Symbol.dispose]();
     await target.close(whole);
-    if (!whole && !lost && file !== null) note(goOnText(file, figures));
+    if (!whole && !lost && written !== null) note(goOnText(written, figures));
   }
   if (!whole) return interruption.exitCode ?? ExitCode.error;
   await unlessReaderGone(tell(format, file, figures, target.before.rows, progress));

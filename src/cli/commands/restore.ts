@@ -1,8 +1,10 @@
 /** `keyval restore`: the keys of a backup file into a cluster. */
 import type { BackupContents } from '../../durable/backup-reader.ts';
 import { ExitCode } from '../../errors.ts';
+import { systemClock } from '../../io/clock.ts';
 import { checkBackup, type RestoreJob, restoreBackup, sourceAt } from '../backup/restore-run.ts';
 import { Restorer } from '../backup/restorer.ts';
+import { RowExpiry } from '../backup/row-expiry.ts';
 import { Pace } from '../bulk/pace.ts';
 import { DEFAULT_RETRY_FOR_MS } from '../bulk/passing.ts';
 import { countText, Progress } from '../bulk/progress.ts';
@@ -23,12 +25,14 @@ export const restore: Command = {
   summary: 'write the keys of a backup that the cluster does not have',
   details: `FILE is checked to its end before anything is written; - is standard input, which is checked as it comes. No key is
 overwritten, so a restore can be interrupted and run again. Keys that are there with another value are named, and the exit code is
-4 then. Times to live go on from where they stood. The cluster may have any number of partitions.`,
+4 then. The time since the backup counts against TTLs: keys that have expired are counted and left out. The cluster may have any
+number of partitions.`,
   options: {
     under: valued('put this prefix before every key'),
     prefix: valued('only keys of FILE that begin with this'),
     'dry-run': flag('only check FILE and say what it holds; needs no cluster'),
     'accept-lower-revisions': flag("also into a cluster whose revisions are not above the backup's"),
+    'keep-expired': flag('restore every key with the TTL that it had in the backup, even if it has expired since'),
     rate: valued('at most so many keys a second'),
     'retry-for': valued('how long to try again what a node cannot take', '1m'),
   },
@@ -46,10 +50,12 @@ overwritten, so a restore can be interrupted and run again. Keys that are there 
       prefix: Buffer.from(values.text('prefix') ?? ''),
       under: Buffer.from(values.text('under') ?? ''),
       acceptsLowerRevisions: values.flag('accept-lower-revisions'),
+      expiry: new RowExpiry(values.flag('keep-expired'), systemClock.unixMs),
       figures: { rows: 0, failed: 0, done: 0, total: source.size ?? 0, unit: 'bytes' },
     };
     const { contents, document, text, exitCode } = await (values.flag('dry-run') ? check(job) : write(job, values));
     const { partitions, head } = contents;
+    if (job.expiry.warning !== null) note(job.expiry.warning);
     if (partitions < head.partitions)
       note(`${source.name} holds only ${partitions} of the ${head.partitions} partitions of its cluster`);
     await unlessReaderGone(printResult(format, { ...document, partitions, partitionsTotal: head.partitions }, text));
@@ -66,12 +72,13 @@ interface Result {
 
 async function check(job: RestoreJob): Promise<Result> {
   const contents = await checkBackup(job);
-  const { keys, partitions } = contents;
+  const { keys, partitions, expired, clockProblem } = contents;
+  if (clockProblem !== null) note(clockProblem);
   const { cluster, prefix, begunMs, version } = contents.head;
   const begun = new Date(begunMs).toISOString();
   const held = `${countText(keys)} keys${prefix === '' ? '' : ` with prefix ${quoted(prefix)}`} of ${partitions} partitions`;
-  const text = `${job.source.name} is sound: ${held}, from cluster ${cluster} at ${begun}`;
-  return { contents, document: { cluster, begun, version, prefix, keys }, text, exitCode: ExitCode.ok };
+  const text = `${job.source.name} is sound: ${held}, from cluster ${cluster} at ${begun}${expired === 0 ? '' : `; ${countText(expired)} keys have expired since`}`;
+  return { contents, document: { cluster, begun, version, prefix, keys, expired }, text, exitCode: ExitCode.ok };
 }
 
 async function write(job: RestoreJob, values: Values): Promise<Result> {
@@ -82,15 +89,20 @@ async function write(job: RestoreJob, values: Values): Promise<Result> {
   const limits = { timeoutMs, retryForMs, signal: new AbortController().signal };
   await using client = await openClient(values);
   using progress = new Progress('restore', job.figures);
-  const restorer = new Restorer(client, { ...limits, pace, note: (line) => progress.note(`keyval: ${line}`) });
+  const { expiry } = job;
+  const restorer = new Restorer(client, { ...limits, pace, expiry, note: (line) => progress.note(`keyval: ${line}`) });
   const contents = await restoreBackup(client, limits, restorer, job);
-  const { restored, same, different } = restorer.counts;
-  const skipped = contents.keys - restored - same - different;
+  const { restored, same, different, expired } = restorer.counts;
+  const { keptExpired } = restorer;
+  const skipped = contents.keys - restored - same - different - expired;
   const seconds = progress.elapsedMs / 1000;
   const parts = [`restored ${countText(restored)} keys in ${seconds.toFixed(1)} s`];
   if (same > 0) parts.push(`${countText(same)} there already`);
   if (different > 0) parts.push(`${countText(different)} there with another value`);
+  if (expired > 0) parts.push(`${countText(expired)} expired and left out (--keep-expired restores them)`);
+  if (keptExpired > 0) parts.push(`${countText(keptExpired)} had expired and were kept`);
   if (skipped > 0) parts.push(`${countText(skipped)} left out by --prefix`);
   const exitCode = different === 0 ? ExitCode.ok : ExitCode.conflict;
-  return { contents, document: { restored, same, different, skipped, seconds }, text: parts.join(', '), exitCode };
+  const document = { restored, same, different, expired, keptExpired, skipped, seconds };
+  return { contents, document, text: parts.join(', '), exitCode };
 }

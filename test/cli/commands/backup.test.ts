@@ -1,6 +1,7 @@
 /** `keyval backup`, as a process with real nodes, and the way back. */
-import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { lstatSync, mkdirSync, readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { type Client, connect, type NodeOptions, type RunningNode, startNode } from '../../../src/index.ts';
@@ -114,4 +115,45 @@ test.serial('a store is read while its node runs, and without it', async (t) => 
   writeFileSync(join(folder, 'keys.db'), 'no database'.repeat(100));
   t.regex((await keyval(t, node.address, args)).stderr, /^keyval: KV_STORE: /);
   t.deepEqual((await keysIn(readFileSync(file))).sort(), keys);
+});
+
+test.serial('a backup and an export replace the target of a symbolic link, and reject a broken link', async (t) => {
+  const { address } = await nodeFor(t);
+  await using client = await clientOf(address);
+  await client.put('written-today', Buffer.from('1'));
+  for (const command of ['backup', 'export']) {
+    const folder = folderFor(t);
+    const [link, target] = [join(folder, 'link'), join(folder, 'volume', 'file')];
+    symlinkSync(join('volume', 'file'), link);
+    const broken = await keyval(t, address, [command, '--force', link]);
+    t.regex(broken.stderr, /KV_USAGE: .* is a symbolic link to volume.file, which does not exist/);
+    mkdirSync(join(folder, 'volume'));
+    writeFileSync(target, 'old');
+    t.is((await keyval(t, address, [command, '--force', link])).code, 0);
+    t.true(lstatSync(link).isSymbolicLink());
+    t.true(readFileSync(target).includes('written-today'));
+    t.deepEqual(readdirSync(folder, { recursive: true }).sort(), ['link', 'volume', join('volume', 'file')]);
+  }
+});
+
+test.serial('S26: a backup of a stopped store does not rewind TTLs, however long the partition was idle', async (t) => {
+  const folder = folderFor(t);
+  const path = join(folder, 'keys.db');
+  const node = await nodeFor(t, { store: `sqlite:${path}`, data: join(folder, 'state') });
+  {
+    await using client = await clientOf(node.address);
+    await client.put('code', Buffer.from('1'), { ttlMs: 3_600_000 });
+    await client.put('session', Buffer.from('1'), { ttlMs: 36_000_000 });
+  }
+  await node.close();
+  // The marks now look as if they had been written three hours ago.
+  const database = new DatabaseSync(path);
+  database.exec('UPDATE keyval_partitions SET unix_ms = unix_ms - 3 * 3600000');
+  database.close();
+  const file = join(folder, 'all.kvb');
+  const { address } = await nodeFor(t);
+  t.is((await keyval(t, address, ['backup', '--store', `sqlite:${path}`, file])).code, 0);
+  t.regex((await keyval(t, address, ['restore', '--under', 'x', file])).stdout, /^restored 1 keys .* 1 expired/);
+  await using client = await clientOf(address);
+  t.is(Math.round(Number((await client.getEntry('xsession'))?.ttlMs) / 3_600_000), 7);
 });

@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { type Client, type RunningNode, startNode } from '../../../src/index.ts';
-import { fileOf, row, saved } from '../../helpers/backups.ts';
+import { fileOf, HEAD, row, saved } from '../../helpers/backups.ts';
 import { folderFor } from '../../helpers/notes.ts';
 import { type Ended, keyval } from '../../helpers/processes.ts';
 
@@ -60,4 +60,49 @@ test.serial('a key that is too long under the prefix is found before anything is
   const file = fileOf([saved(0, [row('short', '')]), saved(1, [row('k'.repeat(65_535), '')])]);
   t.regex((await restore(t, file, '--under', 'x')).stderr, /KV_BAD_KEY: .* 65536 bytes/);
   t.is(await client.get('xshort'), null);
+});
+
+const HOUR_MS = 3_600_000;
+
+/** A backup made `ageMs` ago with the keys `none` (no TTL), `short` (one hour) and `long` (ten hours). */
+function agedBackup(ageMs: number, countsDowntime = true): Buffer {
+  const rows = [row('none', 'v'), row('short', 'v', HOUR_MS), row('long', 'v', 10 * HOUR_MS)];
+  return fileOf([{ ...saved(0, rows), unixMs: Date.now() - ageMs }], { ...HEAD, partitions: 1, countsDowntime });
+}
+
+/** Returns the TTLs of the keys of `agedBackup` in hours: 0 for no TTL, null for an absent key. */
+async function hoursLeft(under: string): Promise<(number | null)[]> {
+  const entries = await Promise.all(['none', 'short', 'long'].map((key) => client.getEntry(under + key)));
+  return entries.map((entry) => entry && Math.round((entry.ttlMs ?? 0) / HOUR_MS));
+}
+
+test.serial('S26: the age of a backup counts against its TTLs, and expired keys are counted', async (t) => {
+  const file = agedBackup(3 * HOUR_MS);
+  t.regex((await restore(t, file, '--dry-run')).stdout, /; 1 keys have expired since\n$/);
+  const { code, stdout, stderr } = await restore(t, file, '--under', 'aged/', '--output', 'json');
+  t.deepEqual([code, stderr], [0, '']);
+  t.like(JSON.parse(stdout), { restored: 2, expired: 1, keptExpired: 0, skipped: 0 });
+  t.deepEqual(await hoursLeft('aged/'), [0, null, 7]);
+});
+
+test.serial('S26: --keep-expired, and a backup of an older program, resume the TTLs', async (t) => {
+  const { stdout } = await restore(t, agedBackup(3 * HOUR_MS), '--under', 'kept/', '--keep-expired');
+  t.regex(stdout, /^restored 3 keys in .*, 1 had expired and were kept\n$/);
+  t.deepEqual(await hoursLeft('kept/'), [0, 1, 10]);
+  await restore(t, agedBackup(3 * HOUR_MS, false), '--under', 'old/');
+  t.deepEqual(await hoursLeft('old/'), [0, 1, 10]);
+});
+
+test.serial('S26: a clock that is behind the backup is rejected, and one that is far ahead is reported', async (t) => {
+  const input = agedBackup(-HOUR_MS);
+  const advice = /KV_USAGE: the backup was made at .*Correct the clock, or use --keep-expired/;
+  t.regex((await restore(t, input, '--under', 'clock/')).stderr, advice);
+  t.regex((await keyval(t, node.address, ['restore', '--under', 'clock/', '-'], { input })).stderr, advice);
+  t.deepEqual(await hoursLeft('clock/'), [null, null, null]);
+
+  const { stdout, stderr } = await restore(t, agedBackup(365 * 24 * HOUR_MS), '--under', 'clock/');
+  t.regex(stdout, /2 expired and left out \(--keep-expired restores them\)/);
+  t.regex(stderr, /If the clock is wrong, correct it and restore again/);
+  t.is((await restore(t, input, '--under', 'clock/', '--keep-expired')).code, 0);
+  t.deepEqual(await hoursLeft('clock/'), [0, 1, 10]);
 });
