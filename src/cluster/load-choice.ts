@@ -1,9 +1,10 @@
 /** Which copy a partition without a primary is loaded from, or what stands in the way (S14 to S18). The commander's policy. */
+
+import { describeWrongClock } from '../base/downtime.ts';
 import { compareRanks } from '../base/ranks.ts';
 import { compareRevisions, type Revision } from '../base/revision.ts';
 import { epochAtClock } from './clock-epochs.ts';
 import type { ClusterMap, MapMember, MapPartition } from './cluster-map.ts';
-import { describeWrongClock } from './downtime.ts';
 import { dataMembers, electorateOf, lossPolicyOf, memberOf } from './electorate.ts';
 import { replaceAfterOf } from './healing.ts';
 import { choiceText, type InEpoch, type Load, type Source, type StoredPartition, wasStored } from './map-store.ts';

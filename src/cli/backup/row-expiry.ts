@@ -1,5 +1,5 @@
 /** S26: subtracts the age of a backup from the TTLs in it, so that a restore does not bring back keys that have expired since. */
-import { CLOCK_BEHIND_MS_MAX, DOWNTIME_MS_MAX, downtimeMs } from '../../cluster/downtime.ts';
+import { CLOCK_BEHIND_MS_MAX, DOWNTIME_MS_MAX, downtimeMs } from '../../base/downtime.ts';
 import type { BackupHead } from '../../durable/backup-format.ts';
 import type { BackupPartition, BackupRow } from '../../durable/backup-reader.ts';
 

@@ -1,6 +1,7 @@
 /** S18: chooses the log time at which a loaded partition resumes, and holds back a load while this node's wall clock looks wrong. */
+
+import { describeWrongClock, downtimeMs, isPlausibleDowntime } from '../../base/downtime.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
-import { describeWrongClock, downtimeMs, isPlausibleDowntime } from '../../cluster/downtime.ts';
 import type { ClockDoubt } from '../../cluster/load-choice.ts';
 import type { Source } from '../../cluster/map-store.ts';
 import type { Mark } from '../../durable/store-port.ts';
@@ -50,7 +51,7 @@ export class LoadClock {
     if (nowMs - this.#loggedAtMs >= LOG_AGAIN_MS) {
       this.#loggedAtMs = nowMs;
       const why = describeWrongClock(settings.address, mark.unixMs, doubt.unixMs);
-      log.write('error', 'wall clock looks wrong', { partition, why });
+      log.write('error', 'wall clock looks wrong', { partition, writtenAt: mark.unixMs, why });
     }
     return false;
   }
