@@ -164,6 +164,8 @@ export type DiskStep =
 export interface Disk {
   /** For messages. */
   readonly path: string;
+  /** The files were recently copied or restored, so they may be older than what the node last wrote. */
+  readonly wasCopied?: boolean;
   list(): readonly string[];
   /** Null: there is no such file. */
   read(name: string): Uint8Array | null;

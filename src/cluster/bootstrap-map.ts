@@ -19,6 +19,7 @@ import {
 } from './cluster-map.ts';
 import { wantedMin } from './electorate.ts';
 import { placeInGroups } from './group-placement.ts';
+import { firstLeaseBounds } from './lease-bounds.ts';
 import { placeTargets } from './targets.ts';
 
 export type Founder = Pick<MapMember, 'id' | 'incarnation' | 'address' | 'zone' | 'role' | 'protocolVersion'>;
@@ -54,7 +55,8 @@ export function bootstrapMap(bootstrap: Bootstrap): ClusterMap {
       : placeInGroups({ members, settings }, nothing);
   const min = clusterVersion < SETTINGS_VERSION ? 0 : wantedMin({ members, settings });
   const partitions = targets.map((target) => partitionOn(target, settings.foundedAtSeconds, locksFromMs, min));
-  return { version: FIRST_VERSION, settings, members, partitions, unplacedSince: 0, removed: [] };
+  const leases = isNew ? firstLeaseBounds(clusterVersion, settings.partitions) : {};
+  return { version: FIRST_VERSION, settings, members, partitions, unplacedSince: 0, removed: [], ...leases };
 }
 
 function settingsFrom(bootstrap: Bootstrap): MapSettings {

@@ -14,6 +14,7 @@ import {
   NO_MEMBER,
 } from './cluster-map.ts';
 import { bytesOfJson, JsonFields, jsonOfBytes } from './json-fields.ts';
+import { itemOfLeaseBounds, readLeaseBounds } from './lease-bounds.ts';
 import {
   ADDRESS,
   CLUSTER_TEXT,
@@ -51,7 +52,8 @@ export function encodeMap(clusterMap: ClusterMap): Uint8Array {
   const items = [format, clusterMap.version, itemsOfSettings(clusterMap.settings, format), members, partitions];
   if (format < HEALING_VERSION) return bytesOfJson(items);
   const store = format < STORE_VERSION ? [] : itemsOfStore(clusterMap.store);
-  return bytesOfJson([...items, clusterMap.unplacedSince, clusterMap.removed, ...store]);
+  const leases = format < RECOVERY_VERSION ? [] : [itemOfLeaseBounds(clusterMap.leases)];
+  return bytesOfJson([...items, clusterMap.unplacedSince, clusterMap.removed, ...store, ...leases]);
 }
 
 /** Null for anything that is no cluster map. */
@@ -65,6 +67,7 @@ export function decodeMap(bytes: Uint8Array): ClusterMap | null {
   const unplacedSince = format < HEALING_VERSION ? 0 : fields.whole(version);
   const removed = format < HEALING_VERSION ? [] : fields.wholes(NODE_ID_MAX, REMOVED_MAX);
   const store = format < STORE_VERSION ? null : readStore(fields);
+  const leases = format < RECOVERY_VERSION ? null : readLeaseBounds(fields, version);
   if (!fields.isComplete || settings === null) return null;
   const members = rows.map((row) => row.member);
   const clusterMap: ClusterMap = {
@@ -75,6 +78,7 @@ export function decodeMap(bytes: Uint8Array): ClusterMap | null {
     unplacedSince,
     removed,
     ...(store && { store }),
+    ...(leases && { leases }),
   };
   return isConsistent(clusterMap) ? clusterMap : null;
 }
@@ -176,6 +180,7 @@ function isConsistent(clusterMap: ClusterMap): boolean {
   return (
     clusterMap.partitions.length === clusterMap.settings.partitions &&
     (clusterMap.store ?? clusterMap).partitions.length === clusterMap.settings.partitions &&
+    (clusterMap.leases ?? clusterMap.partitions).length === clusterMap.settings.partitions &&
     areDistinct(present.map((member) => member.id)) &&
     areDistinct(present.map((member) => member.address)) &&
     present.every((member) => member.joinedAt <= clusterMap.version) &&

@@ -72,6 +72,16 @@ export interface MapPartition {
   readonly min: number;
 }
 
+/** L15: how long the leases of a partition's locks can be. */
+export interface LeaseBound {
+  /** No lock has a longer lease plus lock-delay, unless this is `maxLeaseMs`. 0: there are no locks. */
+  readonly leaseMs: number;
+  /** The bound at the time of the last load or empty start, which new locks must outlast. 0: that wait has ended. */
+  readonly formerLeaseMs: number;
+  /** The version of the cluster map in which this bound last changed. */
+  readonly version: number;
+}
+
 /** What becomes of partitions whose every copy is gone: they wait for an operator, or begin anew. */
 export type LossPolicy = 'stop' | 'empty';
 
@@ -131,6 +141,8 @@ export interface ClusterMap {
   readonly unplacedSince: number;
   /** The durable store, once every member that keeps keys has offered it (S25). */
   readonly store?: MapStore;
+  /** By partition, from cluster version 5 on. If it is absent, the bounds are not known (lease-bounds.ts). */
+  readonly leases?: readonly LeaseBound[];
   /** H12: the nodes that operators removed last, the oldest first. None of them joins again. */
   readonly removed: readonly NodeId[];
 }

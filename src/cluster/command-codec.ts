@@ -9,6 +9,7 @@ import { NO_MEMBER } from './cluster-map.ts';
 import type { Command, InSyncCommand, PlaceCommand, UpgradeCommand } from './commands.ts';
 import { versionNeededBy } from './commands.ts';
 import { bytesOfJson, JsonFields, jsonOfBytes } from './json-fields.ts';
+import { itemsOfLeaseBoundsCommand, readLeaseBoundsCommand } from './lease-bounds.ts';
 import { isStoreCommand } from './map-store.ts';
 import {
   ADDRESS,
@@ -74,6 +75,8 @@ function itemsOf(command: Command): readonly unknown[] {
     }
     case 'revive':
       return [command.kind, command.partition, command.version, command.nowMs];
+    case 'lease-bounds':
+      return itemsOfLeaseBoundsCommand(command);
     case 'touch':
       return [command.kind, command.partition, command.version];
     case 'upgrade': {
@@ -148,6 +151,8 @@ function readCommand(fields: JsonFields): Command | null {
       return { kind, since: fields.whole(), targets: fields.list(PARTITIONS_MAX, readTarget) };
     case 'revive':
       return { kind, ...readVersion(fields), nowMs: fields.whole(UNIX_MS_MAX) };
+    case 'lease-bounds':
+      return readLeaseBoundsCommand(fields);
     case 'touch':
       return { kind, ...readVersion(fields) };
     case 'upgrade': {

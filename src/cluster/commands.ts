@@ -5,6 +5,7 @@
 
 import { HEALING_VERSION, RECOVERY_VERSION, SETTINGS_VERSION, STORE_VERSION } from '../base/versions.ts';
 import type { MapSettings, NodeId } from './cluster-map.ts';
+import type { LeaseBoundsCommand } from './lease-bounds.ts';
 import { isStoreCommand, type StoreCommand } from './map-store.ts';
 
 /** A node comes in for the first time, or in a new incarnation: then its former one is fenced (R3, R4). */
@@ -173,6 +174,7 @@ export type Command =
   | ReviveCommand
   | TouchCommand
   | RaiseEpochsCommand
+  | LeaseBoundsCommand
   | UpgradeCommand
   | SettingsCommand
   | StoreCommand;
@@ -183,6 +185,7 @@ export function versionNeededBy(command: Command): number {
   switch (command.kind) {
     case 'admit':
     case 'raise-epochs':
+    case 'lease-bounds':
       return RECOVERY_VERSION;
     case 'place':
     case 'drain':

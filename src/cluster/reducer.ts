@@ -21,6 +21,7 @@ import type {
   PlaceCommand,
 } from './commands.ts';
 import { versionNeededBy } from './commands.ts';
+import { changeLeaseBounds, withFormerLeases, withLongestLeases } from './lease-bounds.ts';
 import { isStoreCommand } from './map-store.ts';
 import { admit, changeHealth, join, leave } from './membership-changes.ts';
 import { changePartition, type PartitionCommand, place } from './partition-changes.ts';
@@ -30,7 +31,14 @@ import { changeSettings, upgrade } from './settings-changes.ts';
 import { settle } from './settle.ts';
 import { changeStore, withoutCopies } from './store-changes.ts';
 
-export function applyCommand(clusterMap: ClusterMap, command: Command): Applied {
+export function applyCommand(before: ClusterMap, command: Command): Applied {
+  const { clusterMap, refused } = change(before, command);
+  // L15: clients of the cluster that wrote an adopted store may still hold locks, with any lease.
+  const isAdoption = command.kind === 'use-store' && command.adopts && clusterMap !== before;
+  return { clusterMap: isAdoption ? withLongestLeases(clusterMap) : withFormerLeases(before, clusterMap), refused };
+}
+
+function change(clusterMap: ClusterMap, command: Command): Applied {
   const needed = versionNeededBy(command);
   if (needed > clusterMap.settings.clusterVersion) return { clusterMap, refused: `it needs cluster version ${needed}` };
   if (isStoreCommand(command)) return changeStore(clusterMap, command);
@@ -50,6 +58,8 @@ export function applyCommand(clusterMap: ClusterMap, command: Command): Applied 
       return changeSettings(clusterMap, command);
     case 'raise-epochs':
       return raiseEpochs(clusterMap, command);
+    case 'lease-bounds':
+      return changeLeaseBounds(clusterMap, command);
     case 'place':
       return applyPlaces(clusterMap, command);
     default:

@@ -19,23 +19,42 @@ import { type FileHandle, open, rename, rm, truncate } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { Disk, DiskStep } from '../base/ports.ts';
 import { type Code, KeyvalError } from '../errors.ts';
+import { LEASE_MS_MAX } from '../protocol/limits.ts';
 import { DirectoryLock } from './directory-lock.ts';
+import { isCopy, markOrigin } from './directory-origin.ts';
 
 /** Of a disk that is full, read-only or broken: only an operator can help. */
 const UNUSABLE: Code = 'KV_STATE';
+
+/** How long a copied directory counts as one. This outlasts the longest lease, with clock drift. */
+const COPY_MS = 1.25 * LEASE_MS_MAX;
 
 const PRIVATE_DIRECTORY = 0o700;
 const PRIVATE_FILE = 0o600;
 
 export class StateDirectory implements Disk {
   readonly path: string;
+  readonly wasCopied: boolean;
   readonly #lock: DirectoryLock;
+  readonly #markTimer: NodeJS.Timeout | undefined;
   /** The file appended to last. */
   #appending: { readonly name: string; readonly handle: FileHandle } | null = null;
 
   private constructor(path: string, lock: DirectoryLock) {
     this.path = path;
     this.#lock = lock;
+    this.wasCopied = isCopy(path);
+    // A copy counts as one, also across restarts, until every lease that the original may have granted has expired.
+    if (this.wasCopied) this.#markTimer = setTimeout(() => this.#markLate(), COPY_MS).unref();
+    else markOrigin(path);
+  }
+
+  #markLate(): void {
+    try {
+      markOrigin(this.path);
+    } catch {
+      // The directory then still counts as a copy at the next start, which is safe.
+    }
   }
 
   /**
@@ -49,11 +68,11 @@ export class StateDirectory implements Disk {
       try {
         probe(path);
         syncParents(realpathSync(path));
+        return new StateDirectory(path, lock);
       } catch (cause) {
         lock.release();
         throw cause;
       }
-      return new StateDirectory(path, lock);
     } catch (cause) {
       throw unusable(path, cause);
     }
@@ -131,6 +150,7 @@ export class StateDirectory implements Disk {
 
   /** Lets go of the directory. Nothing may be under way. */
   async close(): Promise<void> {
+    clearTimeout(this.#markTimer);
     await this.#closeAppending();
     this.#lock.release();
   }

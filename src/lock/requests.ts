@@ -146,6 +146,13 @@ export class Requests {
   }
 
   /** What its holder says it is for; empty: nothing. */
+  /** Returns the longest lock-delay of any request; 0 if there is none. */
+  longestDelayMs(): number {
+    let longestMs = 0;
+    for (const delayMs of this.#delays.values()) longestMs = Math.max(longestMs, delayMs);
+    return longestMs;
+  }
+
   label(request: number): string {
     return this.#labels.size === 0 ? '' : (this.#labels.get(request) ?? '');
   }

@@ -10,6 +10,7 @@ import type { Connections } from './connection/connections.ts';
 import type { NodeContext } from './context.ts';
 import { Durability, type Transfer } from './durable/durability.ts';
 import { Deadlocks } from './locks/deadlocks.ts';
+import { LeaseBoundKeeper } from './locks/lease-bound-keeper.ts';
 import { LockLosses } from './locks/lock-losses.ts';
 import { Clearance } from './partition/clearance.ts';
 import { LeasedAnswers } from './partition/leased-answers.ts';
@@ -61,6 +62,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   readonly clearance: Clearance;
   readonly losses: LockLosses;
   readonly deadlocks: Deadlocks;
+  readonly leaseBounds: LeaseBoundKeeper;
   /** The store behind the memory. */
   readonly durability: Durability;
   /** Epochs begun here so far, and those ended by the cluster map. */
@@ -90,6 +92,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.clearance = new Clearance(context);
     this.losses = new LockLosses(context);
     this.deadlocks = new Deadlocks(context);
+    this.leaseBounds = new LeaseBoundKeeper(context, this.parked);
   }
 
   // ---- the cluster map
@@ -125,12 +128,14 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
 
   epochBegan(partition: PartitionPrimary): void {
     this.epochsBegun += 1;
+    this.leaseBounds.epochBegan(partition);
     this.#roles.began(partition.id);
   }
 
   /** R17: the next primary need not wait for leases to run out. */
   epochEnded(partition: PartitionPrimary): void {
     this.epochsEnded += 1;
+    this.leaseBounds.epochEnded(partition.id);
     this.largeWrites.epochEnded(partition);
     this.durability.epochEnded(partition.id);
     const { id, epoch } = partition;
@@ -224,6 +229,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     const { log, clusterMap } = this.#context;
     this.#roles.write(log, clusterMap?.version ?? 0);
     this.losses.endOfTurn();
+    this.leaseBounds.endOfTurn();
     if (this.parked.size > 0) this.parked.retry();
     this.strictReads.endOfTurn();
     if (this.handOvers.size > 0) this.handOvers.tick();
@@ -251,6 +257,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.strictReads.tick();
     this.popularKeys.tick();
     this.deadlocks.tick();
+    this.leaseBounds.tick();
     this.durability.tick();
     if (this.parked.size > 0 || this.replicator.pending) ports.turn.wake();
   }

@@ -156,6 +156,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     this.#links.stopDialling();
     await this.#requests.stop();
     while (this.#unfinished && clock.monotonicMs() < deadline) await context.pause(5);
+    await this.dataPlane.leaseBounds.stop(deadline);
     await this.dataPlane.durability.stop();
     await context.control.stop();
     this.#tickTimer?.cancel();

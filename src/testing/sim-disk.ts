@@ -10,9 +10,11 @@
  * time, slow, lose everything, or lie: a bit flips, a sector is written over another. A node must notice what was lost or
  * damaged, and promise nothing that it may have promised otherwise before.
  */
+import { outlasting } from '../base/clock-drift.ts';
 import type { Disk, DiskStep } from '../base/ports.ts';
 import type { Prng } from '../base/prng.ts';
 import { KeyvalError } from '../errors.ts';
+import { LEASE_MS_MAX } from '../protocol/limits.ts';
 import type { SimProcess } from './sim-process.ts';
 import { chance, pick } from './swarm.ts';
 import type { World } from './world.ts';
@@ -51,6 +53,8 @@ export class SimDisk {
   readonly counters = { steps: 0, torn: 0, refused: 0, wiped: 0, damaged: 0 };
   /** Bytes are no longer what was written: a node on it may refuse to start. */
   isDamaged = false;
+  /** The files were restored in a way that a node can detect (io/directory-origin.ts). */
+  wasCopied = false;
   /** A write has failed in the present incarnation of the node. */
   hasFailed = false;
   /** Told when the whole disk is lost, not the directory alone. */
@@ -82,8 +86,14 @@ export class SimDisk {
     this.#user = user;
     this.#writing = null;
     this.hasFailed = false;
+    if (this.wasCopied) {
+      this.#world.schedule(user, outlasting(LEASE_MS_MAX), () => {
+        this.wasCopied = false;
+      });
+    }
     return {
       path: this.path,
+      wasCopied: this.wasCopied,
       list: () => [...this.files.keys()].sort(),
       read: (name) => this.files.get(name)?.slice() ?? null,
       sync: (names) => this.#sync(names),
@@ -134,6 +144,7 @@ export class SimDisk {
       this.wipe();
       for (const [name, bytes] of files) this.files.set(name, bytes);
       this.isDamaged = isDamaged;
+      this.wasCopied = true;
     };
   }
 
@@ -153,6 +164,7 @@ export class SimDisk {
     this.files.clear();
     this.#unsynced.clear();
     this.isDamaged = false;
+    this.wasCopied = false;
     this.counters.wiped += 1;
   }
 

@@ -2,10 +2,12 @@
 import { spawn } from 'node:child_process';
 import fs, {
   chmodSync,
+  cpSync,
   mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
+  renameSync,
   rmSync,
   symlinkSync,
   writeFileSync,
@@ -52,11 +54,11 @@ test('steps are taken in order, and nothing else is left behind', async (t) => {
     { kind: 'create', name: 'c', bytes: bytes('second') },
   );
   t.is(failure, null);
-  t.deepEqual(disk.list().sort(), ['a', 'c', 'lock', 'lock.db']);
+  t.deepEqual(disk.list().sort(), ['a', 'c', 'lock', 'lock-origin', 'lock.db']);
   t.deepEqual(disk.read('a'), bytes('one two!'));
   t.deepEqual(disk.read('c'), bytes('second'));
   await disk.close();
-  t.deepEqual(readdirSync(path).sort(), ['a', 'c', 'lock.db']);
+  t.deepEqual(readdirSync(path).sort(), ['a', 'c', 'lock-origin', 'lock.db']);
 });
 
 test('a durable log lives in it across restarts', async (t) => {
@@ -182,7 +184,7 @@ test('where the kernel keeps no lock the number of the process counts, and it is
   await kill();
   const disk = StateDirectory.open(path);
   t.not(disk.weakness, '');
-  t.deepEqual(disk.list(), ['lock']);
+  t.deepEqual(disk.list().sort(), ['lock', 'lock-origin']);
   await disk.close();
 });
 
@@ -294,4 +296,29 @@ test('a write that fails does not keep the next from being tried', async (t) => 
   t.not(await written(disk, { kind: 'cut', name: 'nothing', length: 1 }), null);
   t.is(await written(disk, { kind: 'create', name: 'a', bytes: bytes('x') }), null);
   await disk.close();
+});
+
+async function opensAsCopy(path: string): Promise<boolean> {
+  const disk = StateDirectory.open(path);
+  await disk.close();
+  return disk.wasCopied;
+}
+
+test('L15: a directory that is reopened or renamed is not a copy', async (t) => {
+  const path = join(folder(t), 'data');
+  t.false(await opensAsCopy(path));
+  t.false(await opensAsCopy(path));
+  renameSync(path, `${path}-moved`);
+  t.false(await opensAsCopy(`${path}-moved`));
+});
+
+test('L15: a copy is detected, also at the next start and when it overwrites the original', async (t) => {
+  const [path, copy] = [join(folder(t), 'data'), join(folder(t), 'copy')];
+  await opensAsCopy(path);
+  cpSync(path, copy, { recursive: true, preserveTimestamps: true });
+  t.true(await opensAsCopy(copy));
+  t.true(await opensAsCopy(copy));
+  t.false(await opensAsCopy(path));
+  writeFileSync(join(path, 'lock-origin'), readFileSync(join(copy, 'lock-origin')));
+  t.true(await opensAsCopy(path));
 });

@@ -2,6 +2,7 @@
 import test from 'ava';
 import { hexOf } from '../../src/base/bytes.ts';
 import { outlasting } from '../../src/base/clock-drift.ts';
+import { withLongestLeases } from '../../src/cluster/lease-bounds.ts';
 import { withMember } from '../helpers/cluster-maps.ts';
 import { PARTITION } from './support/partition.ts';
 import { Planes } from './support/planes.ts';
@@ -179,6 +180,7 @@ test('R9: a partition that begins anew is empty, and grants no lock for a while'
   session.put('k', 'one');
   planes.beat();
   const epoch = planes.entry.epoch + 5;
+  planes.decide(withLongestLeases({ ...planes.clusterMap, version: planes.clusterMap.version + 1 }));
   planes.change({ epoch, firstEpoch: epoch, locksFromMs: 2_000_000_000_000 });
   planes.beat(8);
   t.deepEqual(sizes(planes), [0, 0, 0]);

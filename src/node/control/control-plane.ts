@@ -38,6 +38,8 @@ const INTRODUCE_AGAIN_MS = 500;
 
 const FOUNDED = 'cluster founded';
 
+const COPY_EFFECT = 'if all nodes have restarted, locks wait for 1.2 times --max-lease';
+
 const NOTHING: Uint8Array = new Uint8Array(0);
 
 export class ControlPlane implements BootstrapHost {
@@ -49,6 +51,8 @@ export class ControlPlane implements BootstrapHost {
   readonly self: codec.Founder;
   /** What stands in the way of finding other nodes, for people; '' nothing. Who looks for them keeps it. */
   searchReport = '';
+  /** L15: the state directory is a copy or its log ends in a torn record, so the cluster map may have gone back in time. */
+  mayBeRestored = false;
   readonly #host: ControlHost;
   readonly #bootstrap: Bootstrap;
   #member: ClusterMember | null = null;
@@ -77,7 +81,12 @@ export class ControlPlane implements BootstrapHost {
     this.waiting = new Waiting(ports.clock, ports.log);
     this.self = founderOf({ identity, nodeId: this.keeper.nodeId, isVolatile: this.keeper.isVolatile });
     this.#bootstrap = new Bootstrap(this);
-    if (this.keeper.clusterId !== '') this.#member = this.#open(this.keeper.open());
+    if (this.keeper.clusterId === '') return;
+    const opened = this.keeper.open();
+    this.#member = this.#open(opened);
+    this.mayBeRestored = disk?.wasCopied === true || opened.tornBytes > 0;
+    if (disk?.wasCopied)
+      ports.log.write('warn', 'state directory is a copy', { directory: disk.path, effect: COPY_EFFECT });
   }
 
   #open(opened: Opened): ClusterMember {

@@ -8,6 +8,7 @@ import { hexOf } from '../../base/bytes.ts';
 import type { Random } from '../../base/ports.ts';
 import { epochAtClock } from '../../cluster/clock-epochs.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
+import { withLongestLeases } from '../../cluster/lease-bounds.ts';
 import { ALL_STOPPED_MS } from '../../cluster/membership-changes.ts';
 import { RECOVERY_MARK } from '../../protocol/cluster-id.ts';
 import { type DurableState, type Entry, EntryKind, NOBODY, type NodeId, type Ready } from '../../raft/messages.ts';
@@ -101,7 +102,7 @@ function newHistory(clusterMap: ClusterMap, { clusterId, unixMs }: RecoveredClus
     const epoch = Math.max(partition.epoch + 1, epochNow);
     return { ...partition, version, epoch, locksFromMs: Math.max(partition.locksFromMs, locksFromMs) };
   });
-  return { ...clusterMap, version, settings: { ...clusterMap.settings, clusterId }, partitions };
+  return withLongestLeases({ ...clusterMap, version, settings: { ...clusterMap.settings, clusterId }, partitions });
 }
 
 /** The state of the only voter: everything up to its last entry is in the snapshot, and a new term begins. */

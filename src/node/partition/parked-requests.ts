@@ -1,6 +1,7 @@
 /**
  * Requests set aside until their partition can answer them: reads that found a key due, until its expiry is applied (R23);
- * reads until the primary holds its lease (R12); anything until a partition that is about to serve does.
+ * reads until the primary holds its lease (R12); locks until the lease bound has been raised (L15); anything until a partition
+ * that is about to serve does.
  */
 
 import { readU32, writeU32 } from '../../base/bytes.ts';
@@ -48,6 +49,7 @@ export class ParkedRequests {
   readonly #context: NodeContext;
   readonly #handleAgain: HandleAgain;
   #parked: ParkedRequest[] = [];
+  #haveBoundsChanged = false;
 
   constructor(context: NodeContext, handleAgain: HandleAgain) {
     this.#context = context;
@@ -73,6 +75,11 @@ export class ParkedRequests {
     this.bytes += request.body.length + WAITING_BYTES;
   }
 
+  /** Makes the next `retry` handle the requests that wait for a lease bound. */
+  leaseBoundsChanged(): void {
+    this.#haveBoundsChanged = this.#parked.length > 0;
+  }
+
   /** Handles again whatever need not wait any longer; it may be set aside again. */
   retry(): void {
     const parked = this.#parked;
@@ -85,12 +92,15 @@ export class ParkedRequests {
       else if (this.#waitsOn(request)) this.#keep(request);
       else this.#again(request, nowMs);
     }
+    this.#haveBoundsChanged = false;
   }
 
   #tooLate({ to, messageId, until }: ParkedRequest): void {
     const texts: Readonly<Record<number, string>> = {
       [Until.serving]: 'the deadline passed before the partition had a primary that serves',
       [Until.leased]: 'the deadline passed before the other replicas had granted the primary their leases',
+      [Until.leaseBound]:
+        'the deadline passed before the commander had recorded the lease of this lock; see keyval status',
     };
     replyFail(to, messageId, 'KV_DEADLINE', texts[until] ?? 'the deadline passed while the key was expiring');
   }
@@ -100,6 +110,7 @@ export class ParkedRequests {
     if (primary === null) return until === Until.serving && this.#context.elected.has(partition);
     if (until === Until.serving) return primary.starting;
     if (primary !== at) return false;
+    if (until === Until.leaseBound) return !this.#haveBoundsChanged && primary.writable && !this.#context.stopping;
     return until === Until.leased ? primary.serving && !primary.lease.holds : primary.applied <= until;
   }
 

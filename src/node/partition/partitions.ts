@@ -4,11 +4,11 @@
  * more under a lease that this node has granted (R12).
  */
 import { assert } from '../../base/assert.ts';
-import { outlasting } from '../../base/clock-drift.ts';
 import { epochWaitMs } from '../../cluster/clock-epochs.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { electorateOf, minOf, wantedMin } from '../../cluster/electorate.ts';
 import type { NodeContext } from '../context.ts';
+import { RestartWaits } from '../locks/restart-waits.ts';
 import type { Replicator } from '../replication/replicator.ts';
 import { FormerLeases } from './former-leases.ts';
 import { PartitionBackup } from './partition-backup.ts';
@@ -37,8 +37,7 @@ export class Partitions {
   readonly #replicator: Replicator;
   readonly #host: PartitionsHost & PrimaryHost;
   readonly #formerLeases: FormerLeases;
-  /** By partition: when it was seen here to begin anew, monotonic milliseconds. */
-  readonly #begunAnewMs: Map<number, number> = new Map();
+  readonly #restartWaits: RestartWaits;
 
   constructor(context: NodeContext, replicator: Replicator, host: PartitionsHost & PrimaryHost) {
     this.#context = context;
@@ -46,6 +45,7 @@ export class Partitions {
     this.#host = host;
     this.makeState = (_, takeUpload): PartitionState => new PartitionState(context.arena, takeUpload);
     this.#formerLeases = new FormerLeases(context);
+    this.#restartWaits = new RestartWaits(context);
   }
 
   entry(partition: number): MapPartition {
@@ -65,8 +65,7 @@ export class Partitions {
       const old = before?.partitions[partition] ?? null;
       if (entry === old && !others) continue;
       this.#formerLeases.changed(partition, entry, old, clusterMap, before);
-      if (old !== null && entry.firstEpoch !== old.firstEpoch) this.#begunAnewMs.set(partition, this.#context.nowMs);
-      else if (entry.locksFromMs !== old?.locksFromMs) this.#begunAnewMs.delete(partition); // a forced recovery
+      this.#restartWaits.changed(partition, entry, old);
       this.#configure(partition, entry);
     }
   }
@@ -185,35 +184,12 @@ export class Partitions {
       this.#context,
       this.#host,
     );
-    primary.locksFromMs = this.#locksFromMs(primary, entry, unixMs);
+    primary.locksFromMs = this.#restartWaits.locksFromMs(primary, entry);
     this.#context.primaries[partition] = primary;
     this.#reconfigure(primary, entry);
     primary.changed();
     this.#host.epochBegan(primary);
     this.#host.configured(partition);
-  }
-
-  /**
-   * R9: by the own clock where the beginning was seen here; wall clocks of different nodes only where it was not. The cluster map
-   * says when the longest lease is over by the clock that it was written by; holders may count by a slower one.
-   * A node that has restarted sees old beginnings again in the Raft log: the log time since a load tells how long ago it was.
-   */
-  #locksFromMs(primary: PartitionPrimary, { locksFromMs }: MapPartition, unixMs: number): number {
-    const { nowMs } = this.#context;
-    if (locksFromMs === 0) return 0;
-    const maxLeaseMs = this.#context.clusterMap?.settings.maxLeaseMs ?? 0;
-    const longestMs = outlasting(maxLeaseMs);
-    const begunMs = this.#begunAnewMs.get(primary.id);
-    if (begunMs !== undefined) return Math.min(begunMs, nowMs - this.#servedMs(primary)) + longestMs;
-    const waitMs = Math.min(longestMs, locksFromMs - maxLeaseMs + longestMs - unixMs);
-    return waitMs > 0 ? nowMs + waitMs : 0;
-  }
-
-  /** For how long a loaded partition has had entries, at least; 0 for others, whose log time may have leapt. */
-  #servedMs(primary: PartitionPrimary): number {
-    const { sinceMs } = primary.state.losses;
-    const isLoaded = Boolean(this.#context.clusterMap?.store?.partitions[primary.id]?.source);
-    return isLoaded && sinceMs > 0 ? primary.logTimeMs() - sinceMs : 0;
   }
 
   /** R5, R8: who must hold what commits, and who is to be brought there. */

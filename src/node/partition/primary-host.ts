@@ -15,6 +15,8 @@ export const Until = {
   serving: -1,
   /** Its primary holds the lease of everybody who could elect another (R12). */
   leased: -2,
+  /** The cluster map allows the lease of the requested lock (L15). */
+  leaseBound: -3,
 } as const;
 
 /** The parts of its node that a primary hands something to, or asks. */

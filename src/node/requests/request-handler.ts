@@ -228,6 +228,8 @@ export class RequestHandler implements FrameHandler {
     const primary = this.#context.primaries[partition] ?? null;
     if (primary === null) return this.#elsewhere(partition, opcode, from, messageId, bytes, start, end);
     if (primary.starting) return this.#wait(partition, opcode, from, messageId, bytes, start, end);
+    if (kind === EntryKind.acquire && !this.#host.dataPlane.leaseBounds.admitsLock(primary, bytes, start, end))
+      return this.#waitForBound(partition, opcode, from, messageId, bytes.slice(start, end));
     if (kind === NO_ENTRY) primary.locks.watch(from, messageId, bytes, start, end);
     else if (kind === EntryKind.cancel) primary.locks.cancel(from, messageId, bytes, start, end);
     else primary.write(kind, from, messageId, bytes, start, end);
@@ -354,7 +356,13 @@ export class RequestHandler implements FrameHandler {
     const primary = this.#context.primaries[partition] ?? null;
     if (primary === null) return this.#elsewhere(partition, op.ATCH, from, messageId, bytes, start, end);
     if (primary.starting) return this.#wait(partition, op.ATCH, from, messageId, bytes, start, end);
+    if (!this.#host.dataPlane.leaseBounds.admitsAttach(primary, leaseMs, bytes, start))
+      return this.#waitForBound(partition, op.ATCH, from, messageId, bytes.slice(start, end));
     primary.attach(from, messageId, bytes, start, end);
+  }
+
+  #waitForBound(partition: number, opcode: number, from: Connection, messageId: number, body: Uint8Array): void {
+    this.#host.dataPlane.parked.park(partition, Until.leaseBound, from, messageId, opcode, body);
   }
 
   #scan(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {

@@ -1,0 +1,109 @@
+/**
+ * The lease bound of a partition (L15): a durable upper limit on the leases of its locks. Locks exist only in memory, so after
+ * all replicas are lost, the bound is what tells the next primary how long previous holders can still believe in their locks.
+ * The primary raises the bound before it accepts a longer lease, and lowers it when no lock needs it (node/locks/lease-gate.ts).
+ */
+import { RECOVERY_VERSION } from '../base/versions.ts';
+import { type Applied, type ClusterMap, type LeaseBound, type MapPartition, NO_MEMBER } from './cluster-map.ts';
+import type { JsonFields } from './json-fields.ts';
+import { EPOCH_MAX, PARTITIONS_MAX, WAIT_MS_MAX } from './record-fields.ts';
+
+export interface LeaseBoundChange {
+  readonly partition: number;
+  /** The epoch of the primary that proposes the change. */
+  readonly epoch: number;
+  /** The version of the bound that the change replaces. A delayed or repeated proposal therefore has no effect. */
+  readonly version: number;
+  readonly leaseMs: number;
+}
+
+/** Primaries set the bounds of their partitions. A primary does so only after its wait for previous holders has ended. */
+export interface LeaseBoundsCommand {
+  readonly kind: 'lease-bounds';
+  readonly changes: readonly LeaseBoundChange[];
+}
+
+/** Returns the bound of a partition. If the cluster map has none, any lease that the cluster allows may be outstanding. */
+export function leaseBoundOf({ leases, settings }: ClusterMap, partition: number): LeaseBound {
+  return leases?.[partition] ?? { leaseMs: settings.maxLeaseMs, formerLeaseMs: settings.maxLeaseMs, version: 0 };
+}
+
+function leaseBoundsOf(clusterMap: ClusterMap): LeaseBound[] {
+  return clusterMap.partitions.map((_, partition) => leaseBoundOf(clusterMap, partition));
+}
+
+/** Applies each change whose epoch and version are current, and ignores the others. */
+export function changeLeaseBounds(clusterMap: ClusterMap, { changes }: LeaseBoundsCommand): Applied {
+  const version = clusterMap.version + 1;
+  const leases = leaseBoundsOf(clusterMap);
+  let isChanged = false;
+  for (const change of changes) {
+    const entry = clusterMap.partitions[change.partition];
+    if (entry?.epoch !== change.epoch || entry.primary === NO_MEMBER) continue;
+    if (leases[change.partition]?.version !== change.version) continue;
+    const leaseMs = Math.min(change.leaseMs, clusterMap.settings.maxLeaseMs);
+    leases[change.partition] = { leaseMs, formerLeaseMs: 0, version };
+    isChanged = true;
+  }
+  return { clusterMap: isChanged ? { ...clusterMap, version, leases } : clusterMap, refused: null };
+}
+
+/** Returns `after` with the wait for previous holders set in every partition that was loaded or started empty since `before`. */
+export function withFormerLeases(before: ClusterMap, after: ClusterMap): ClusterMap {
+  const isRestarted = (partition: number): boolean =>
+    after.partitions[partition]?.firstEpoch !== before.partitions[partition]?.firstEpoch;
+  if (after.leases === undefined || !after.leases.some((_, partition) => isRestarted(partition))) return after;
+  const leases = after.leases.map((bound, partition) => {
+    if (!isRestarted(partition)) return bound;
+    const old = before.partitions[partition] as MapPartition;
+    // A copy from an epoch that the cluster map has never seen shows that the map is out of date, and so is its bound.
+    const isStale = (after.store?.partitions[partition]?.source?.epoch ?? 0) > old.epoch;
+    const leaseMs = isStale ? after.settings.maxLeaseMs : bound.leaseMs;
+    return { leaseMs, formerLeaseMs: leaseMs, version: after.version };
+  });
+  return { ...after, leases };
+}
+
+/** Returns the cluster map with all bounds at the maximum, for cases in which nodes outside this map may have granted locks. */
+export function withLongestLeases(clusterMap: ClusterMap): ClusterMap {
+  const { leases, settings, version } = clusterMap;
+  if (leases === undefined) return clusterMap;
+  const bound = { leaseMs: settings.maxLeaseMs, formerLeaseMs: settings.maxLeaseMs, version };
+  return { ...clusterMap, leases: leases.map(() => bound) };
+}
+
+/** Returns the bounds of a cluster that had no predecessor, as a field of its first cluster map. */
+export function firstLeaseBounds(clusterVersion: number, partitions: number): Pick<ClusterMap, 'leases'> {
+  if (clusterVersion < RECOVERY_VERSION) return {};
+  return { leases: Array.from({ length: partitions }, () => ({ leaseMs: 0, formerLeaseMs: 0, version: 0 })) };
+}
+
+// ---- encoding
+
+export function itemOfLeaseBounds(leases: ClusterMap['leases']): unknown {
+  return leases?.map(({ leaseMs, formerLeaseMs, version }) => [leaseMs, formerLeaseMs, version]) ?? '';
+}
+
+export function readLeaseBounds(fields: JsonFields, mapVersion: number): LeaseBound[] | null {
+  return fields.optional(() =>
+    fields.records(PARTITIONS_MAX, (one) => ({
+      leaseMs: one.whole(WAIT_MS_MAX),
+      formerLeaseMs: one.whole(WAIT_MS_MAX),
+      version: one.whole(mapVersion),
+    })),
+  );
+}
+
+export function itemsOfLeaseBoundsCommand({ kind, changes }: LeaseBoundsCommand): unknown[] {
+  return [kind, changes.map(({ partition, epoch, version, leaseMs }) => [partition, epoch, version, leaseMs])];
+}
+
+export function readLeaseBoundsCommand(fields: JsonFields): LeaseBoundsCommand {
+  const changes = fields.records(PARTITIONS_MAX, (one) => ({
+    partition: one.whole(PARTITIONS_MAX - 1),
+    epoch: one.whole(EPOCH_MAX),
+    version: one.whole(),
+    leaseMs: one.whole(WAIT_MS_MAX),
+  }));
+  return { kind: 'lease-bounds', changes };
+}

@@ -1,0 +1,46 @@
+/**
+ * Detects that a state directory is a copy, for example one that was restored with cp, tar or rsync. At every start the node
+ * creates the file `lock-origin` and writes that file's own inode number and creation time into it. In a copy they do not match.
+ * A snapshot of a block device or of a file system preserves both, and is not detected.
+ */
+import {
+  closeSync,
+  fstatSync,
+  fsyncSync,
+  openSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeSync,
+} from 'node:fs';
+import { join } from 'node:path';
+
+const FILE = 'lock-origin';
+const PRIVATE_FILE = 0o600;
+/** Where a file system has no creation time, Node.js reports the last change instead, which writing and renaming move a little. */
+const BIRTH_TOLERANCE_MS = 100;
+
+/** Returns true if the directory was marked by `markOrigin` and has been copied since. */
+export function isCopy(directory: string): boolean {
+  const path = join(directory, FILE);
+  const stats = statSync(path, { bigint: true, throwIfNoEntry: false });
+  if (stats === undefined) return false;
+  const [inode, birthMs] = readFileSync(path, 'utf8').trim().split(' ');
+  return inode !== `${stats.ino}` || !(Math.abs(Number(birthMs) - Number(stats.birthtimeMs)) <= BIRTH_TOLERANCE_MS);
+}
+
+/** Marks the directory as the original. The file is always a new one, so a restore that overwrites it in place is detected too. */
+export function markOrigin(directory: string): void {
+  const part = join(directory, `${FILE}.part`);
+  rmSync(part, { force: true });
+  const descriptor = openSync(part, 'wx', PRIVATE_FILE);
+  try {
+    const { ino, birthtimeMs } = fstatSync(descriptor, { bigint: true });
+    writeSync(descriptor, `${ino} ${birthtimeMs}\n`);
+    fsyncSync(descriptor);
+  } finally {
+    closeSync(descriptor);
+  }
+  renameSync(part, join(directory, FILE));
+}
