@@ -200,3 +200,18 @@ scenario('status, log and metrics warn before the limit and report rejected writ
   t.like(nodeStatus(node), { memory: { state: 'ok' }, partitions: { serving: 8 }, obstacle: null });
   t.is(c.logged('memory is no longer nearly full').length, 3);
 });
+
+scenario('a node that an older primary does not fill says what to do', { ...FULL, isUpgraded: true }, async (t, c) => {
+  await fill(c, 0.92);
+  const [upgraded] = c.backups;
+  // The simulator runs the current code at an older protocol version, so the older sender's refusal is imitated.
+  const senders = c.seats.filter((seat) => seat !== upgraded).map((seat) => nodeOf(seat).dataPlane.catchUp);
+  for (const sender of senders) sender.tick = (): void => undefined;
+  await c.stop([upgraded]);
+  c.boot([upgraded]);
+  t.regex(`${(await c.untilLogged('a primary of an older release sends no copy')).message}`, /90 %.*delete keys/);
+  t.regex(nodeOf(upgraded).obstacles().join(), /runs an older release/);
+  for (const sender of senders) Reflect.deleteProperty(sender, 'tick');
+  await c.served();
+  t.deepEqual(nodeOf(upgraded).obstacles(), []);
+});

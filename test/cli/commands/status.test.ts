@@ -26,7 +26,7 @@ test('all is well: 0', async (t) => {
   t.regex(stdout, /\nKeys live in memory: stopping all nodes loses them\.\n$/);
 });
 
-test('a full node is named with its rejections, and the exit code is 5', async (t) => {
+test.serial('a full node is named with its rejections, and the exit code is 5', async (t) => {
   const node = await readyNode(t, { maxMemoryBytes: 2 * 1024 * 1024, partitions: 1 });
   await using kv = await connect(node.address, { timeoutMs: 60_000 });
   const fill = async (): Promise<never> => {
