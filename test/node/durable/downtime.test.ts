@@ -1,5 +1,8 @@
 // S18: TTLs of keys that are loaded from the store.
 import { RECOVERY_VERSION } from '../../../src/base/versions.ts';
+import type { Call } from '../../../src/http/call.ts';
+import { FirstKeys } from '../../../src/http/first-keys.ts';
+import { addLocalKeys } from '../../../src/http/local-keys.ts';
 import type { Seat } from '../../../src/testing/sim-cluster.ts';
 import {
   BEHIND,
@@ -25,6 +28,14 @@ async function putLongKey(c: StoredCluster): Promise<(reader?: StoredCluster) =>
   const deadlineMs = c.sim.world.nowMs + TTL_MS;
   await c.stored();
   return async (reader = c) => Number((await reader.client.getEntry('long'))?.ttlMs) - (deadlineMs - c.sim.world.nowMs);
+}
+
+/** Returns what `GET /kv/?local` lists. */
+async function listLocalKeys({ node }: Seat): Promise<string[]> {
+  const found = new FirstKeys(10, undefined);
+  const exchange = { connection: { signal: new AbortController().signal } };
+  await addLocalKeys({ node, exchange, key: Buffer.alloc(0) } as Call, found);
+  return found.page().keys.map(String);
 }
 
 function jumpClocks({ seats }: StoredCluster, byMs: number): void {
@@ -94,6 +105,8 @@ scenario(
     await c.until(() => Boolean(node?.context.primaries[0]));
     const reads = await Promise.all(Array.from({ length: 6 }, () => stale.get('code').catch(() => 'no reply')));
     t.false(reads.includes('1'));
+    // In `through` mode the listing waits for the store instead.
+    if (c.map.store?.mode === 'behind') t.deepEqual(await listLocalKeys(primary), ['kept']);
     t.is(node?.context.replicas[0]?.state.keys.size, 2, 'the expired key is still in memory');
 
     for (const { host } of c.seats) if (host !== primary.host) c.sim.network.link(primary.host, host).slowness = 1;

@@ -1,9 +1,9 @@
 // R23: log time must not run ahead of elapsed time when a partition moves between nodes whose clocks run at different rates.
 import type { Seat } from '../../../src/testing/sim-cluster.ts';
-import { type Setup, type StoredCluster, scenario } from '../support/stored-cluster.ts';
+import { type Setup, SHARED_BEHIND, type StoredCluster, scenario } from '../support/stored-cluster.ts';
 
-const FAST_RATE = 1.08;
-/** A fast clock gains 12 s in this time. */
+const FAST_RATE = 1.16;
+/** A fast clock gains 24 s in this time. */
 const IDLE_MS = 150_000;
 const TTL_MS = 30_000;
 
@@ -61,3 +61,28 @@ scenario(
     t.true(lifetimeMs >= TTL_MS && lifetimeMs < TTL_MS + 1000, `the key lived for ${lifetimeMs} ms`);
   },
 );
+
+for (const [when, waitMs] of [
+  ['before', 1000],
+  ['after', 11_000],
+] as const) {
+  scenario(
+    `R23, S18: a load ignores the clock of a previous primary, ${when} the new one has raised the floor`,
+    { ...EXACT_CLOCKS, store: SHARED_BEHIND },
+    async (t, c) => {
+      await c.client.admin().changeSettings({ ttlDowntime: 'pause' });
+      const [fast] = c.backups;
+      await makeFastPrimary(c, fast);
+      await c.client.put('keeps the floor moving', '1', { ttlMs: 10 * IDLE_MS });
+      await c.sleep(IDLE_MS);
+      c.kill([fast]);
+      await c.until(() => c.seats.some(({ node }) => node?.context.primaries[0]?.serving));
+      await c.client.put('code', '1', { ttlMs: TTL_MS });
+      await c.sleep(waitMs);
+      t.is(c.map.store?.partitions[0]?.floor.epoch === c.map.partitions[0]?.epoch, when === 'after');
+      await c.killAndStart();
+      const leftMs = Number((await c.client.getEntry('code'))?.ttlMs);
+      t.true(leftMs > TTL_MS - waitMs - 3000, `${leftMs} ms are left`);
+    },
+  );
+}
