@@ -13,8 +13,23 @@ export type ClusterRequest =
   | ({ readonly command: 'remove' } & RemovalChange)
   /** Has the partitions without a primary loaded from the store. Asked again until the cluster has taken note of it. */
   | { readonly command: 'load'; readonly acceptsLoss: boolean }
+  /** Raises the epoch of every partition before a restore. Repeated until the reply says that it is done. */
+  | ({ readonly command: 'raise-epochs' } & EpochsChange)
   /** Makes the node that is asked the only voter. On trial: says what that would mean, and does nothing. */
   | { readonly command: 'reform'; readonly isTrial: boolean };
+
+export interface EpochsChange {
+  /** Every partition is to have a higher epoch than this. */
+  readonly above: number;
+  /** The epochs are also to exceed the current Unix second on the node that receives the request. */
+  readonly isAboveClock: boolean;
+}
+
+export interface EpochsAnswer {
+  /** This node's cluster map shows `epoch` or a higher one for every partition. Otherwise the node has proposed it. */
+  readonly isDone: boolean;
+  readonly epoch: number;
+}
 
 /** What is not named stays. */
 export interface SettingsChange {

@@ -10,6 +10,7 @@ import type { BytesClient } from '../shared/connection.ts';
 
 export interface ClusterState {
   readonly id: string;
+  readonly clusterVersion: number;
   readonly members: readonly MemberFacts[];
   /** By number. */
   readonly partitions: readonly PartitionFacts[];
@@ -32,7 +33,12 @@ async function newestState(admin: ClusterAdmin): Promise<ClusterState> {
     .sort((one, other) => other.bookVersion - one.bookVersion);
   if (newest === undefined) throw new KeyvalError('KV_NO_QUORUM', 'no member answers; keyval cluster says why');
   const node = admin.at(newest.endpoint);
-  return { id: newest.id, members: (await node.members()).members, partitions: await node.partitions() };
+  return {
+    id: newest.id,
+    clusterVersion: newest.clusterVersion ?? 1,
+    members: (await node.members()).members,
+    partitions: await node.partitions(),
+  };
 }
 
 /** @throws KeyvalError KV_RESTARTED, with `consequence` */

@@ -12,7 +12,7 @@ import { oneLine } from '../shared/output.ts';
 import { usage } from '../shared/values.ts';
 import { clusterStateOf, mustHaveLasted } from './cluster-state.ts';
 import type { Restorer } from './restorer.ts';
-import { mustHaveHigherRevisions } from './revision-check.ts';
+import { type GuardOptions, RevisionGuard } from './revision-guard.ts';
 import type { RowExpiry } from './row-expiry.ts';
 
 export interface BackupSource {
@@ -77,28 +77,35 @@ export async function checkBackup(
 
 export async function restoreBackup(
   client: BytesClient,
-  limits: LoaderOptions,
+  limits: LoaderOptions & Pick<GuardOptions, 'note'>,
   restorer: Restorer,
   job: RestoreJob,
 ): Promise<BackupContents> {
   const { source, expiry, figures } = job;
   const cluster = await clusterStateOf(client, limits);
+  const guard = new RevisionGuard(client, cluster, { ...limits, acceptsLowerRevisions: job.acceptsLowerRevisions });
   const partition: BackupVisitor['partition'] = (saved, head) => {
     expiry.onPartition(saved, head);
     // Under a prefix they are other keys, which never had the revisions of the backup.
-    if (job.under.length === 0 && !job.acceptsLowerRevisions) mustHaveHigherRevisions(cluster, head, saved);
+    if (job.under.length === 0) guard.add(saved, head);
   };
   const rows: BackupVisitor['rows'] = async (found, offset) => {
     const wanted = wantedRows(found, job);
     rejectWrongClock(expiry.clockProblem(wanted));
+    await guard.ensure();
     await restorer.restore(wanted);
     figures.rows += found.length;
     figures.done = offset;
   };
   if (source.size !== null) rejectWrongClock((await checkBackup(job, partition)).clockProblem);
-  const contents = await source.read({ partition, rows }).catch((error: unknown) => {
+  let contents: BackupContents;
+  try {
+    contents = await source.read({ partition, rows });
+    // A partition without keys may have issued fencing tokens too.
+    await guard.ensure();
+  } catch (error) {
     throw halfway(error, restorer.counts.restored);
-  });
+  }
   await mustHaveLasted(client, limits, cluster, 'restored keys may be gone; run the restore again');
   return contents;
 }

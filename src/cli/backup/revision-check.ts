@@ -3,19 +3,18 @@
  * kept may fit another value, and fencing tokens go back.
  */
 import type { BackupHead } from '../../durable/backup-format.ts';
-import { KeyvalError } from '../../errors.ts';
 
-interface PartitionEpoch {
+export interface PartitionEpoch {
   readonly partition: number;
   readonly epoch: number;
 }
 
-/** Of the partitions of `cluster` that get keys of `saved`. @throws KeyvalError KV_STORE */
-export function mustHaveHigherRevisions(
+/** Describes a partition of `cluster` that would give keys of `saved` a revision that is too low; returns null if there is none. */
+export function lowerRevisionsOf(
   cluster: { readonly id: string; readonly partitions: readonly PartitionEpoch[] },
   head: Pick<BackupHead, 'cluster' | 'partitions'>,
   saved: PartitionEpoch,
-): void {
+): string | null {
   // Within an epoch of one cluster operations only grow.
   const least = cluster.id === head.cluster ? saved.epoch : saved.epoch + 1;
   // Partitions are equal ranges of the same hash slots.
@@ -25,12 +24,6 @@ export function mustHaveHigherRevisions(
     Math.ceil((saved.partition + 1) * ratio),
   );
   const behind = receivers.find(({ epoch }) => epoch < least);
-  if (behind === undefined) return;
-  const found = `partition ${behind.partition} is in epoch ${behind.epoch}, the backup in ${saved.epoch}`;
-  const ways =
-    'restore into a newly founded cluster or --under a prefix; if no program has kept any, give --accept-lower-revisions';
-  throw new KeyvalError(
-    'KV_STORE',
-    `the revisions of this cluster are not above those of the backup (${found}), so revisions and fencing tokens could repeat; ${ways}`,
-  );
+  if (behind === undefined) return null;
+  return `partition ${behind.partition} is in epoch ${behind.epoch}, the backup in ${saved.epoch}`;
 }

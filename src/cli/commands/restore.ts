@@ -31,7 +31,7 @@ number of partitions.`,
     under: valued('put this prefix before every key'),
     prefix: valued('only keys of FILE that begin with this'),
     'dry-run': flag('only check FILE and say what it holds; needs no cluster'),
-    'accept-lower-revisions': flag("also into a cluster whose revisions are not above the backup's"),
+    'accept-lower-revisions': flag("continue if the cluster's revisions cannot be raised above the backup's"),
     'keep-expired': flag('restore every key with the TTL that it had in the backup, even if it has expired since'),
     rate: valued('at most so many keys a second'),
     'retry-for': valued('how long to try again what a node cannot take', '1m'),
@@ -90,8 +90,9 @@ async function write(job: RestoreJob, values: Values): Promise<Result> {
   await using client = await openClient(values);
   using progress = new Progress('restore', job.figures);
   const { expiry } = job;
-  const restorer = new Restorer(client, { ...limits, pace, expiry, note: (line) => progress.note(`keyval: ${line}`) });
-  const contents = await restoreBackup(client, limits, restorer, job);
+  const options = { ...limits, note: (line: string) => progress.note(`keyval: ${line}`) };
+  const restorer = new Restorer(client, { ...options, pace, expiry });
+  const contents = await restoreBackup(client, options, restorer, job);
   const { restored, same, different, expired } = restorer.counts;
   const { keptExpired } = restorer;
   const skipped = contents.keys - restored - same - different - expired;

@@ -3,6 +3,7 @@ import { anything, flag, OptionTable, text } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import type {
   ClusterRequest,
+  EpochsAnswer,
   MembersAnswer,
   PartitionFacts,
   PartitionsAnswer,
@@ -189,6 +190,24 @@ export class ClusterAdmin {
   async loadFromStore(options: StoreLoadOptions = {}): Promise<void> {
     mustFit(storeLoadTable, options);
     await this.#agree({ command: 'load', acceptsLoss: options.acceptsLoss ?? false }, 'the load was');
+  }
+
+  /**
+   * @internal Raises the epoch of every partition above `above` and above a node's wall clock, and returns the new lowest epoch.
+   * Resolves once every primary has applied the change, so that each later write gets a revision in that epoch or a higher one.
+   * @throws KeyvalError KV_USAGE if `above` is far ahead of the clock; KV_FORBIDDEN, KV_VERSION, KV_AMBIGUOUS
+   */
+  async raiseEpochs(above: number): Promise<number> {
+    const command = 'raise-epochs';
+    const first = await this.#askAny<EpochsAnswer>(this.#anyLink(), { command, above, isAboveClock: true });
+    const { epoch } = first.answer;
+    const request = { command, above: epoch - 1, isAboveClock: false } as const;
+    const what = 'the new epoch was';
+    const node = this.at(first.by.endpoint);
+    await node.#agree(request, what);
+    const primaries = new Set((await node.partitions()).flatMap(({ primary }) => primary ?? []));
+    await Promise.all([...primaries].map((address) => this.at(address).#agree(request, what)));
+    return epoch;
   }
 
   async #agree(request: ClusterRequest, what: string): Promise<SettingsAnswer> {

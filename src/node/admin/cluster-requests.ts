@@ -13,6 +13,7 @@ import { loadAsked } from '../../cluster/store-changes.ts';
 import { KeyvalError } from '../../errors.ts';
 import type {
   ClusterRequest,
+  EpochsAnswer,
   MembersAnswer,
   PartitionsAnswer,
   RecoveryAnswer,
@@ -34,6 +35,7 @@ import {
   slotAt,
 } from './cluster-facts.ts';
 import { permitted } from './command-rights.ts';
+import { raiseEpochsCommand } from './epoch-request.ts';
 import { type Asker, lockRequestIn, type OperatorLockRequests } from './operator-lock-requests.ts';
 import { removalIn, removalRequestIn } from './removal-request.ts';
 
@@ -130,6 +132,11 @@ export function requestOf(body: Uint8Array): ClusterRequest {
     case 'load':
       if (typeof request.acceptsLoss !== 'boolean') throw malformed();
       return { command: 'load', acceptsLoss: request.acceptsLoss };
+    case 'raise-epochs': {
+      const { above, isAboveClock } = request;
+      if (!isIndex(above) || typeof isAboveClock !== 'boolean') throw malformed();
+      return { command: 'raise-epochs', above, isAboveClock };
+    }
     case 'reform':
       if (typeof request.isTrial !== 'boolean') throw malformed();
       return { command: 'reform', isTrial: request.isTrial };
@@ -174,6 +181,7 @@ export type ClusterAnswer =
   | PartitionsAnswer
   | TransferAnswer
   | SettingsAnswer
+  | EpochsAnswer
   | RecoveryAnswer;
 
 /** @throws KeyvalError KV_USAGE for names and numbers that are none of the cluster map's, KV_NO_QUORUM for what cannot be now */
@@ -195,6 +203,10 @@ export function answerClusterRequest(host: ClusterHost, request: ClusterRequest)
       return agree(host, removalIn(mapOf(host), request, Math.floor(host.context.ports.clock.unixMs())));
     case 'load':
       return agree(host, loadAsked(mapOf(host), request.acceptsLoss));
+    case 'raise-epochs': {
+      const command = raiseEpochsCommand(mapOf(host), request, host.context.ports.clock.unixMs());
+      return { ...agree(host, command), epoch: command.epoch };
+    }
     case 'reform':
       return recover(host, request.isTrial);
   }

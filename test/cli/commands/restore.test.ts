@@ -49,7 +49,18 @@ test.serial('S26: nothing of a cut file is written; of a pipe what came before',
   t.is(await client.get('cut'), 'v');
 });
 
-test.serial('S26: a cluster with lower revisions is refused before anything is written', async (t) => {
+test.serial('S26: a file and a pipe raise the revisions above those of the backup', async (t) => {
+  const epochOf = async (key: string): Promise<number> => Number(((await client.getEntry(key))?.revision ?? 0n) >> 32n);
+  const epoch = Math.floor(Date.now() / 1000) + 3600;
+  t.is((await restore(t, fileOf([saved(0, [row('raised', 'v')]), saved(1, [], epoch)]))).code, 0);
+  t.is(await epochOf('raised'), epoch + 1);
+  const input = fileOf([saved(0, [row('piped', 'v')], epoch + 10), saved(1, [], epoch + 20)]);
+  t.is((await keyval(t, node.address, ['restore', '-'], { input })).code, 0);
+  await client.put('later', 'v');
+  t.deepEqual([await epochOf('piped'), await epochOf('later')], [epoch + 11, epoch + 21]);
+});
+
+test.serial('S26: a backup with an absurd epoch is rejected before anything is written', async (t) => {
   const file = fileOf([saved(0, [row('early', 'v')]), saved(1, [], 2 ** 32 - 1)]);
   t.regex((await restore(t, file)).stderr, /KV_STORE: the revisions of this cluster are not above/);
   t.is((await restore(t, file, '--under', 'x/')).code, 0);

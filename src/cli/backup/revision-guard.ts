@@ -1,0 +1,80 @@
+/**
+ * S26: makes sure that a cluster's revisions and fencing tokens are above those of a backup before its keys are restored. The guard
+ * has the cluster raise its epochs. If the cluster cannot do that, the guard only checks that they are high enough already.
+ */
+import { RECOVERY_VERSION } from '../../base/versions.ts';
+import type { BackupHead } from '../../durable/backup-format.ts';
+import { KeyvalError } from '../../errors.ts';
+import { Attempts, type LoaderOptions } from '../bulk/attempts.ts';
+import type { BytesClient } from '../shared/connection.ts';
+import type { ClusterState } from './cluster-state.ts';
+import { lowerRevisionsOf, type PartitionEpoch } from './revision-check.ts';
+
+export interface GuardOptions extends LoaderOptions {
+  /** `--accept-lower-revisions`: the restore continues even if the epochs remain too low. */
+  readonly acceptsLowerRevisions: boolean;
+  /** Prints a warning. */
+  readonly note: (line: string) => void;
+}
+
+const OLD_CLUSTER = `raising them requires cluster version ${RECOVERY_VERSION}, so upgrade all nodes first`;
+
+export class RevisionGuard {
+  readonly #client: Pick<BytesClient, 'admin'>;
+  readonly #cluster: ClusterState;
+  readonly #options: GuardOptions;
+  /** The highest epoch of the backup that the cluster still has to exceed; null if there is none. */
+  #required: number | null = null;
+  /** Describes a partition whose epoch is not above the backup's; null if there is none. */
+  #lower: string | null = null;
+  #raisedTo = 0;
+  /** Why the cluster does not raise its epochs; null unless that is known. */
+  #refusal: string | null;
+
+  constructor(client: Pick<BytesClient, 'admin'>, cluster: ClusterState, options: GuardOptions) {
+    this.#client = client;
+    this.#cluster = cluster;
+    this.#options = options;
+    this.#refusal = cluster.clusterVersion < RECOVERY_VERSION ? OLD_CLUSTER : null;
+  }
+
+  /** Registers a partition of the backup. */
+  add(saved: PartitionEpoch, head: Pick<BackupHead, 'cluster' | 'partitions'>): void {
+    if (saved.epoch < this.#raisedTo) return;
+    const lower = lowerRevisionsOf(this.#cluster, head, saved);
+    this.#lower ??= lower;
+    // Another cluster may have issued higher tokens since the backup, even if this one is above the backup itself.
+    if (lower !== null || head.cluster !== this.#cluster.id)
+      this.#required = Math.max(this.#required ?? 0, saved.epoch);
+  }
+
+  /**
+   * Resolves when the keys of all registered partitions may be written.
+   * @throws KeyvalError KV_STORE if the cluster's revisions are too low and cannot be raised
+   */
+  async ensure(): Promise<void> {
+    if (this.#required !== null && this.#refusal === null) await this.#raise(this.#required);
+    if (this.#lower === null || this.#options.acceptsLowerRevisions) return;
+    const problem = `the revisions of this cluster are not above those of the backup (${this.#lower}), so revisions and fencing tokens could repeat`;
+    const alternatives =
+      'restore into a new cluster or --under a prefix, or pass --accept-lower-revisions if no program has retained any';
+    throw new KeyvalError('KV_STORE', `${problem}; ${this.#refusal}; otherwise ${alternatives}`);
+  }
+
+  async #raise(above: number): Promise<void> {
+    try {
+      this.#raisedTo = await new Attempts(this.#options).run("raising the cluster's epochs", ({ timeoutMs }) =>
+        this.#client.admin({ timeoutMs }).raiseEpochs(above),
+      );
+      this.#required = null;
+      this.#lower = null;
+    } catch (error) {
+      if (!(error instanceof KeyvalError) || (error.code !== 'KV_FORBIDDEN' && error.code !== 'KV_USAGE')) throw error;
+      this.#refusal = `the cluster did not raise its epochs: ${error.message}`;
+      if (this.#lower === null && !this.#options.acceptsLowerRevisions)
+        this.#options.note(
+          `tokens that the backup's cluster issued after the backup could repeat, because ${this.#refusal}`,
+        );
+    }
+  }
+}
