@@ -152,10 +152,11 @@ export interface ProgressFile {
 }
 
 /**
- * passing: it may work later (unreachable, slow, read-only, full). damaged: a local file cannot be believed any more.
+ * passing: it may work later (unreachable, slow, full). read-only: the same, for a shared store that rejects writes and serves reads.
+ * damaged: a local file cannot be believed any more.
  * unfit: the store is not for this node (another cluster's, a newer format, other partitions), which stops.
  */
-export type StoreTrouble = 'passing' | 'damaged' | 'unfit';
+export type StoreTrouble = 'passing' | 'read-only' | 'damaged' | 'unfit';
 
 export class StoreError extends Error {
   readonly trouble: StoreTrouble;

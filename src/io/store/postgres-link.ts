@@ -17,8 +17,10 @@ const BEGIN = {
   write: 'BEGIN ISOLATION LEVEL READ COMMITTED',
 };
 
+const READ_ONLY = '25006';
+
 const advice: Readonly<Record<string, string>> = {
-  '25006': '; name the server that takes writes',
+  [READ_ONLY]: '; name the server that takes writes',
   '28P01': '; give the password in the URL, in PGPASSWORD or in ~/.pgpass',
   '3D000': '; create the database first',
   '42501': '; this user must be able to create and change the tables keyval_*',
@@ -116,7 +118,8 @@ export class PostgresLink {
     if (cause instanceof StoreError) return cause;
     const { message } = cause instanceof AggregateError ? (cause.errors[0] as Error) : (cause as Error);
     const state = stateOf(cause);
-    if (state !== '') return new StoreError('passing', `${message} (SQLSTATE ${state})${advice[state] ?? ''}`);
+    const trouble = state === READ_ONLY ? 'read-only' : 'passing';
+    if (state !== '') return new StoreError(trouble, `${message} (SQLSTATE ${state})${advice[state] ?? ''}`);
     if (message.includes('password must be'))
       return new StoreError('passing', `the database asks for a password${advice['28P01']}`);
     return new StoreError('passing', `the database cannot be reached: ${message}`);

@@ -64,8 +64,20 @@ export class CopyLoader {
 
   /** The job that loads the next one; null: there is none. */
   loading(): (() => Promise<void>) | null {
-    const next = this.pending.find((id) => this.#session.hasClaimed(id, this.#partitions.entry(id).epoch));
+    const next = this.pending.find((id) => this.#mayRead(id, this.#partitions.entry(id).epoch));
     return next === undefined ? null : () => this.#load(next, this.#partitions.entry(next));
+  }
+
+  /** S6: the copy is claimed, or else the store is read-only and no later primary has claimed it. */
+  #mayRead(partition: number, epoch: number): boolean {
+    const session = this.#session;
+    if (session.hasClaimed(partition, epoch)) return true;
+    return this.#readsUnclaimed && (session.copies.get(partition)?.writerEpoch ?? 0) < epoch;
+  }
+
+  /** Never with `through`: only a claim keeps the previous primary from storing and acknowledging one more write. */
+  get #readsUnclaimed(): boolean {
+    return this.#session.isReadOnly && this.#context.clusterMap?.store?.mode === 'behind';
   }
 
   async #load(partition: number, entry: MapPartition): Promise<void> {
@@ -141,6 +153,7 @@ export class CopyLoader {
   ): Promise<void> {
     const session = this.#session;
     if (session.damaged.has(partition)) return;
+    if (!session.hasClaimed(partition, epoch)) return;
     const { clusterId: cluster } = (this.#context.clusterMap as ClusterMap).settings;
     const counts = { keys: from.keys - from.refused, refused: 0 };
     const to = { ...from, ...counts, cluster, epoch: firstEpoch, operation: LOADED, position: LOADED, logMs };
@@ -156,7 +169,7 @@ export class CopyLoader {
     const { failure, failingSinceMs } = this.#session;
     const { pending } = this;
     if (pending.length === 0 && this.#loaded.length > 0) this.#logLoaded();
-    if (failure !== null && nowMs - failingSinceMs > GIVE_UP_MS) {
+    if (failure !== null && !this.#readsUnclaimed && nowMs - failingSinceMs > GIVE_UP_MS) {
       for (const partition of pending) this.#givenUp.set(partition, this.#partitions.entry(partition).epoch);
     }
     for (const [partition, epoch] of this.#givenUp)

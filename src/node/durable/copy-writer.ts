@@ -36,6 +36,10 @@ export class CopyWriter {
   readonly #recoveredAt: Map<number, Revision> = new Map();
   readonly #notesBudget: number;
   readonly #planner: BatchPlanner;
+  /** The partitions for which this node has committed a batch since it started. */
+  readonly #written: Set<number> = new Set();
+  /** The partitions whose last batch ran out of memory although it had no other part. */
+  readonly #outgrown: Set<number> = new Set();
   #isWriting = false;
 
   constructor(context: NodeContext, session: StoreSession) {
@@ -82,9 +86,20 @@ export class CopyWriter {
     return mark.refused > 0 && this.#context.nowMs - partition.comparedAtMs >= REFUSED_AGAIN_MS;
   }
 
-  /** This node has a change to store. */
+  /** This node has a change to store, or it is stopping and has yet to check that its file is still there. */
   owes(partition: DurablePartition): boolean {
-    return this.isWriterOf(partition) && (this.markOf(partition)?.position ?? -1) < partition.notes.lastChange;
+    if (!this.isWriterOf(partition)) return false;
+    return this.#session.needsLastRead || (this.markOf(partition)?.position ?? -1) < partition.notes.lastChange;
+  }
+
+  /** The mark is behind the replica, if only by entries that changed no key. */
+  isBehind(partition: DurablePartition): boolean {
+    return this.isWriterOf(partition) && (this.markOf(partition)?.position ?? -1) < partition.kept.applied;
+  }
+
+  /** The copy has not been up to date since this node started. */
+  awaitsFirstComparison(partition: DurablePartition): boolean {
+    return !this.#written.has(partition.id) && this.isWriterOf(partition) && this.needsComparison(partition);
   }
 
   /** S20. */
@@ -125,8 +140,10 @@ export class CopyWriter {
     if (mark.position === kept.applied) return this.#hasOldClock(partition);
     if (mark.epoch < kept.state.appliedEpoch || stopping) return true;
     const mode = this.#clusterMap.store?.mode ?? 'behind';
+    // S5: the notes of the next primary may start after the mark, and it would have to compare the copy.
+    if (primary !== null && primary.closedFor !== null) return true;
     if (notes.lastChange <= mark.position) return nowMs - partition.writtenAtMs >= MARK_DELAY_MS[mode];
-    if (mode === 'through' || (primary !== null && primary.closedFor !== null)) return true;
+    if (mode === 'through') return true;
     const delayMs = this.#delayMs(partition);
     const ageMs = partition.times.ageMs(mark.position, nowMs);
     if (ageMs >= delayMs) return true;
@@ -154,7 +171,10 @@ export class CopyWriter {
   /** @throws StoreError */
   async write(partitions: readonly DurablePartition[]): Promise<void> {
     const { memory, log } = this.#context;
-    const batch = new TableBatch((bytes) => memory.reserveForCopy(bytes, memory.limits.storeReserve));
+    // S4: memory beyond the reserve counts against --max-memory, so writes are rejected until the batch has caught up.
+    const isOutgrown = partitions.some(({ id }) => this.#outgrown.has(id));
+    const reserve = isOutgrown ? Number.POSITIVE_INFINITY : memory.limits.storeReserve;
+    const batch = new TableBatch((bytes) => memory.reserveForCopy(bytes, reserve));
     const stillRefused = partitions.map((partition) => this.#add(batch, partition));
     this.#isWriting = true;
     const result = await this.#session.write(batch).finally(() => {
@@ -164,6 +184,7 @@ export class CopyWriter {
     });
     if (batch.lacksRoom) {
       this.#planner.onOutOfMemory(partitions.length);
+      if (partitions.length === 1) this.#outgrown.add((partitions[0] as DurablePartition).id);
       throw new StoreError('passing', 'no memory for the keys that changed during a batch; raise --max-memory');
     }
     this.#planner.onCommitted();
@@ -171,6 +192,8 @@ export class CopyWriter {
     this.batches += 1;
     for (const [index, partition] of partitions.entries()) {
       if (result.leftOut.includes(partition.id)) continue;
+      this.#written.add(partition.id);
+      this.#outgrown.delete(partition.id);
       const refused = result.refused.filter((row) => row.partition === partition.id);
       if (refused.length + partition.refused.length > 0)
         partition.refused = [...(stillRefused[index] ?? []), ...refused];

@@ -165,7 +165,7 @@ export class Durability implements OwnStoreHost {
     const partition = this.#partitions.get(id);
     const own = this.#used;
     if (partition === undefined || own === null || own.session.failure !== null) return false;
-    return partition.held.size > 0 || (own.session.store.kind === 'shared' && own.writer.owes(partition));
+    return partition.held.size > 0 || (own.session.store.kind === 'shared' && own.writer.isBehind(partition));
   }
 
   // ---- messages
@@ -374,13 +374,24 @@ export class Durability implements OwnStoreHost {
     if (this.#awaitsFirstStore) return `the cluster's store is not active yet: ${this.#failure}`;
     const own = [...elected].find((id) => this.awaitsStore(id));
     if (own !== undefined) return `partition ${own} waits for the store: ${this.#failure ?? 'it is being loaded'}`;
-    if (this.#hasLoadedAll) return null;
+    if (this.#hasLoadedAll) return this.#comparisonObstacle();
     // A replica that is fenced by its own restart may be named primary still.
     const isServed = (id: number, primary: number): boolean =>
       primary === members.self || members.peerOf(primary) !== null || this.obstacleOf(id)?.needsOperator !== false;
     const next = clusterMap.partitions.findIndex(({ primary }, id) => !isServed(id, primary));
     this.#hasLoadedAll = next < 0;
-    return next < 0 ? null : `partition ${next}: ${this.#failure ?? this.obstacleOf(next)?.why}`;
+    return next < 0 ? this.#comparisonObstacle() : `partition ${next}: ${this.#failure ?? this.obstacleOf(next)?.why}`;
+  }
+
+  /**
+   * S12: a file counts towards `min` only after its first comparison, so a rolling restart must not go on before that. A file that
+   * fails does not make the node unready, because waiting would not help and the node can serve from memory.
+   */
+  #comparisonObstacle(): string | null {
+    const own = this.#used;
+    if (!this.isThrough || own?.session.store.kind !== 'local' || own.session.failure !== null) return null;
+    const count = this.kept.filter((partition) => own.writer.awaitsFirstComparison(partition)).length;
+    return count === 0 ? null : `the store of this node is not up to date yet for ${count} partitions`;
   }
 
   /** Null: neither this node nor the cluster has a store. */

@@ -12,7 +12,7 @@ import { Progress } from './progress.ts';
 import { SharedWatch } from './shared-watch.ts';
 import { StoreSession } from './store-session.ts';
 
-/** S8: marks of a shared store are read so often; and more often while a claim is refused or a partition has no primary. */
+/** S8: marks are read at this interval; those of a shared store more often while a claim is refused or a partition has no primary. */
 const READ_MS = 10_000;
 const READ_SOON_MS = 500;
 /** A claim that is refused for so long is no race with a successor. */
@@ -54,7 +54,7 @@ export class OwnStore {
     this.writer = new CopyWriter(context, this.session);
     this.loader = new CopyLoader(context, this.session, partitions);
     this.#progress = new Progress(context.ports.progressFile);
-    this.#watch = store.kind === 'shared' ? new SharedWatch(context, store) : null;
+    this.#watch = store.kind === 'shared' ? new SharedWatch(context, store, this.session) : null;
   }
 
   /** The cluster has a store of this kind. */
@@ -77,13 +77,14 @@ export class OwnStore {
     if (session.damage !== null && store.kind === 'local' && this.#isAllInMemory(clusterMap))
       return () => session.setAside(store);
     if (!session.isOpen) return () => session.open(clusterMap);
-    if (store.kind === 'local') return session.knowsCopies ? null : () => session.claim([]);
+    const { nowMs } = this.#context;
+    if (store.kind === 'local')
+      return session.needsLastRead || nowMs - session.readAtMs >= READ_MS ? () => session.claim([]) : null;
     const claims = this.#claims(clusterMap);
     const open = claims.filter(({ partition, epoch }) => !session.hasClaimed(partition, epoch));
     const fresh = open.filter(({ partition, epoch }) => this.#claimed.get(partition)?.epoch !== epoch);
-    const { nowMs } = this.#context;
     for (const { partition, epoch } of fresh) this.#claimed.set(partition, { epoch, sinceMs: nowMs });
-    const isSoon = open.length > 0 || clusterMap.partitions.some(({ primary }) => primary === NO_MEMBER);
+    const isSoon = open.length > 0 || this.#isLoadAhead(clusterMap);
     return fresh.length > 0 || nowMs - session.readAtMs >= (isSoon ? READ_SOON_MS : READ_MS)
       ? () => session.claim(claims)
       : null;
@@ -98,11 +99,25 @@ export class OwnStore {
     });
   }
 
-  #claims({ partitions }: ClusterMap): Claim[] {
+  #isLoadAhead({ partitions }: ClusterMap): boolean {
+    return partitions.some(({ primary }) => primary === NO_MEMBER) || this.loader.pending.length > 0;
+  }
+
+  /** Returns the claims to make for the partitions of which this node is primary (S6, S9). */
+  #claims(clusterMap: ClusterMap): Claim[] {
+    if (!this.isInUse) return [];
+    const { session } = this;
     const { self } = this.#context.members;
-    return this.isInUse
-      ? partitions.flatMap(({ primary, epoch }, partition) => (primary === self ? [{ partition, epoch }] : []))
-      : [];
+    // A claim would fail, and the marks that a load needs would not be read.
+    const readsOnly = session.isReadOnly && this.#isLoadAhead(clusterMap);
+    return clusterMap.partitions.flatMap(({ primary, epoch, firstEpoch }, partition) => {
+      if (primary !== self) return [];
+      const copy = session.copies.get(partition);
+      const takesOver = copy === undefined ? !session.knowsCopies : copy.writerEpoch < firstEpoch;
+      if (!readsOnly && (!takesOver || this.#watch?.mayTakeOver)) return [{ partition, epoch }];
+      this.#claimed.delete(partition);
+      return [];
+    });
   }
 
   #job(): Job | null {

@@ -1,6 +1,7 @@
 /** S9: who else serves from a shared store. A node that is no member does so only where this cluster's state directories were copied. */
 import { type NodeRow, type SharedStore, StoreError } from '../../durable/store-port.ts';
 import type { NodeContext } from '../context.ts';
+import type { StoreSession } from './store-session.ts';
 
 const BEAT_MS = 1000;
 /** A node that serves has counted up its row within this time. */
@@ -15,15 +16,28 @@ export class SharedWatch {
   wroteAtMs: number = Number.NEGATIVE_INFINITY;
   readonly #context: NodeContext;
   readonly #store: SharedStore;
+  readonly #session: StoreSession;
   /** By incarnation; null: the last look failed. */
   #beats: Map<string, number> | null = null;
   #quietSinceMs = 0;
+  /** When the last beat that was answered had been sent. */
+  #lookedAtMs = 0;
   #askedAtMs: number = Number.NEGATIVE_INFINITY;
   #isAsking = false;
 
-  constructor(context: NodeContext, store: SharedStore) {
+  constructor(context: NodeContext, store: SharedStore, session: StoreSession) {
+    this.#session = session;
     this.#context = context;
     this.#store = store;
+  }
+
+  /**
+   * Whether this node may claim a copy that the partition's current history has not claimed yet. No node can show that it serves while
+   * the store is read-only, so after that the store must be writable and free of strangers for the whole quiet period.
+   */
+  get mayTakeOver(): boolean {
+    const { wasReadOnly, writableSinceMs } = this.#session;
+    return !wasReadOnly || (this.isAlone && this.#lookedAtMs - writableSinceMs >= QUIET_MS);
   }
 
   /** Of the beat that is under way; 0: none is. */
@@ -37,8 +51,7 @@ export class SharedWatch {
     this.#isAsking = true;
     this.#askedAtMs = nowMs;
     try {
-      this.#look(await this.#store.beat(serves));
-      if (serves) this.wroteAtMs = nowMs;
+      this.#look((serves ? await this.#beat() : null) ?? (await this.#store.beat(false)));
     } catch (error) {
       if (!(error instanceof StoreError)) throw error;
       this.#beats = null;
@@ -47,7 +60,22 @@ export class SharedWatch {
     this.#isAsking = false;
   }
 
+  /** Returns null if the store is read-only. @throws StoreError */
+  async #beat(): Promise<readonly NodeRow[] | null> {
+    try {
+      const rows = await this.#store.beat(true);
+      this.wroteAtMs = this.#askedAtMs;
+      this.#session.onWritten();
+      return rows;
+    } catch (error) {
+      if (!(error instanceof StoreError) || error.trouble !== 'read-only') throw error;
+      this.#session.onReadOnly(error);
+      return null;
+    }
+  }
+
   #look(rows: readonly NodeRow[]): void {
+    this.#lookedAtMs = this.#askedAtMs;
     const members = this.#context.clusterMap?.members.flatMap((one) => (one === null ? [] : [one.incarnation])) ?? [];
     const before = this.#beats;
     this.#beats = new Map(rows.map(({ incarnation, beats }) => [incarnation, beats]));

@@ -37,6 +37,12 @@ export class StoreSession {
   /** When `copies` were read; −∞: they have to be read before anything else is done (S7). */
   readAtMs: number = Number.NEGATIVE_INFINITY;
   isBusy = false;
+  /** The last failure was that the shared store is read-only, and no write has succeeded since. */
+  isReadOnly = false;
+  /** The shared store was read-only at some time since this node started. */
+  wasReadOnly = false;
+  /** When a write first succeeded after the last failure that puts writes in doubt; ∞: none has yet. */
+  writableSinceMs: number = Number.NEGATIVE_INFINITY;
   readonly #context: NodeContext;
   readonly #onIdle: () => void;
   readonly #backoff: Backoff;
@@ -44,6 +50,9 @@ export class StoreSession {
   readonly #doubtful: Map<number, Mark> = new Map();
   #openedFor = '';
   #pausedUntilMs = 0;
+  #hasReadWhileStopping = false;
+  /** The start of a failure that was logged, until its end is logged too. */
+  #loggedFailureSinceMs: number | null = null;
   #loggedAtMs: number = Number.NEGATIVE_INFINITY;
 
   constructor(context: NodeContext, store: Store, onIdle: () => void) {
@@ -71,6 +80,11 @@ export class StoreSession {
     return !this.isBusy && this.#context.nowMs >= this.#pausedUntilMs;
   }
 
+  /** S8: a node that stops reads the marks of its file once more, because the file may have been deleted since the last batch. */
+  get needsLastRead(): boolean {
+    return this.store.kind === 'local' && this.#context.stopping && !this.#hasReadWhileStopping;
+  }
+
   markOf(partition: number): Mark | null {
     return this.copies.get(partition)?.mark ?? null;
   }
@@ -96,12 +110,10 @@ export class StoreSession {
 
   failed(error: unknown): void {
     if (!(error instanceof StoreError)) throw error;
-    const { clusterMap, control, log } = this.#context;
+    const { clusterMap, control } = this.#context;
     const nowMs = this.#context.touch();
     const { message, trouble } = error;
-    if (this.failure === null) this.failingSinceMs = nowMs;
-    this.failure = message;
-    this.failedAtMs = nowMs;
+    this.#recordFailure(error);
     this.readAtMs = Number.NEGATIVE_INFINITY;
     this.#pausedUntilMs = nowMs + this.#backoff.next();
     // A file that this cluster has never used may be anything: it is not moved away.
@@ -110,19 +122,53 @@ export class StoreSession {
       return control.failed(new KeyvalError('KV_STORE', `--store ${this.store.name}: ${message}`));
     }
     if (trouble === 'damaged' && this.store.kind === 'local') this.damage = message;
-    if (nowMs - this.#loggedAtMs < LOG_AGAIN_MS) return;
-    this.#loggedAtMs = nowMs;
-    log.write('error', 'store fails', { store: this.store.name, message });
+    this.#logFailure();
   }
 
-  /** It has done all that it was asked: reading marks alone shows little of a disk that is full. */
-  succeeded(): void {
-    if (this.failure === null) return;
+  /** A heartbeat has found the shared store read-only. Other calls go on, because reads still work. */
+  onReadOnly(error: StoreError): void {
+    this.#recordFailure(error);
+    this.#logFailure();
+  }
+
+  #recordFailure({ message, trouble }: StoreError): void {
+    const nowMs = this.#context.touch();
+    if (this.failure === null) this.failingSinceMs = nowMs;
+    this.failure = message;
+    this.failedAtMs = nowMs;
+    this.isReadOnly = trouble === 'read-only';
+    this.wasReadOnly ||= this.isReadOnly;
+    // A database may come back as a standby.
+    if (this.store.kind === 'shared') this.writableSinceMs = Number.POSITIVE_INFINITY;
+  }
+
+  #logFailure(): void {
     const { log, nowMs } = this.#context;
-    const fields = { store: this.store.name, afterMs: Math.round(nowMs - this.failingSinceMs) };
-    if (this.#loggedAtMs >= this.failingSinceMs) log.write('info', 'store works again', fields);
+    if (nowMs - this.#loggedAtMs < LOG_AGAIN_MS) return;
+    this.#loggedAtMs = nowMs;
+    this.#loggedFailureSinceMs ??= this.failingSinceMs;
+    log.write('error', 'store fails', { store: this.store.name, message: this.failure });
+  }
+
+  /** The store has accepted a claim, a batch or a heartbeat. */
+  onWritten(): void {
+    this.isReadOnly = false;
+    this.writableSinceMs = Math.min(this.writableSinceMs, this.#context.touch());
+  }
+
+  /**
+   * Ends the current failure. Call it when the store has done all that it was asked; reading marks alone shows little of a full disk.
+   * The log reports the recovery only once the store has also accepted a write.
+   */
+  succeeded(): void {
+    if (this.isReadOnly) return;
+    if (this.failure !== null) this.#backoff.reset();
     this.failure = null;
-    this.#backoff.reset();
+    const sinceMs = this.#loggedFailureSinceMs;
+    if (sinceMs === null || this.writableSinceMs === Number.POSITIVE_INFINITY) return;
+    this.#loggedFailureSinceMs = null;
+    const { log, nowMs } = this.#context;
+    log.write('info', 'store works again', { store: this.store.name, afterMs: Math.round(nowMs - sinceMs) });
   }
 
   async open({ settings }: ClusterMap): Promise<void> {
@@ -140,7 +186,12 @@ export class StoreSession {
 
   async claim(claims: readonly Claim[]): Promise<void> {
     const askedMs = this.#context.nowMs;
-    const copies = new Map((await this.store.claim(claims)).map((copy) => [copy.partition, copy]));
+    const { stopping } = this.#context;
+    const found = await this.store.claim(claims).finally(() => {
+      this.#hasReadWhileStopping = stopping;
+    });
+    if (claims.length > 0) this.onWritten();
+    const copies = new Map(found.map((copy) => [copy.partition, copy]));
     const before = this.copies;
     this.copies = copies;
     this.readAtMs = askedMs;
@@ -164,7 +215,11 @@ export class StoreSession {
 
   async write(batch: Batch): Promise<BatchResult> {
     for (const { partition, to } of batch.parts) this.#doubtful.set(partition, to);
-    const result = await this.store.write(batch);
+    const result = await this.store.write(batch).catch((error) => {
+      this.writableSinceMs = Number.POSITIVE_INFINITY;
+      throw error;
+    });
+    if (result.leftOut.length < batch.parts.length) this.onWritten();
     this.#doubtful.clear();
     for (const { partition, to, isWhole } of batch.parts) {
       if (result.leftOut.includes(partition)) continue;

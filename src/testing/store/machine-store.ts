@@ -9,8 +9,9 @@ import { type SimCopy, SimDatabase } from './sim-database.ts';
 /**
  * down: every call fails. full: batches fail. stalled: calls wait until it is over, or time out. slow: each step takes long.
  * unanswered: a batch fails for its node and is committed all the same, up to seconds later. cut: it fails at its commit, undone.
+ * read-only: a shared store rejects claims, batches and heartbeats, as a standby does.
  */
-export type Trouble = 'down' | 'full' | 'stalled' | 'slow' | 'unanswered' | 'cut';
+export type Trouble = 'down' | 'full' | 'stalled' | 'slow' | 'unanswered' | 'cut' | 'read-only';
 
 export interface StoreEvents {
   /** A node begins to write a copy; what this gives is told of the copy before and after, if the batch commits. */

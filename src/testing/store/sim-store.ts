@@ -64,6 +64,7 @@ class SimStore<Kind extends StoreKind> {
     return this.#call(async ({ incarnation }) => {
       const database = this.#database;
       await this.#step(this.kind === 'local' ? [...database.locks.keys()] : claims.map(({ partition }) => partition));
+      if (claims.length > 0) this.#checkWritable();
       for (const claim of claims) database.claim(claim, incarnation);
       return [...database.copies.values()].map(({ rows: _, ...copy }) => copy);
     });
@@ -75,6 +76,7 @@ class SimStore<Kind extends StoreKind> {
     const watchers = new Map(batch.parts.map((part) => [part, this.#machine.events?.writing(part)]));
     return this.#call(async ({ incarnation }) => {
       await this.#step(all);
+      this.#checkWritable();
       const parts = batch.parts.filter((part) => database.expects(part, this.kind === 'shared' ? incarnation : null));
       const rows = await this.#receive(batch, parts);
       if (rows === null) return { leftOut: all, refused: [], rescued: [] };
@@ -186,6 +188,7 @@ class SimStore<Kind extends StoreKind> {
     const { incarnation, address } = this.#user as StoreUser;
     const { nodes } = this.#database;
     await this.#step();
+    if (serves) this.#checkWritable();
     if (serves) nodes.set(incarnation, { incarnation, address, beats: (nodes.get(incarnation)?.beats ?? 0) + 1 });
     return [...nodes.values()];
   }
@@ -224,6 +227,10 @@ class SimStore<Kind extends StoreKind> {
     }
     if (machine.is('down')) throw new StoreError('passing', 'it cannot be reached');
     if (this.#database.isUnreadable) throw new StoreError('damaged', 'the file is no database');
+  }
+
+  #checkWritable(): void {
+    if (this.kind === 'shared' && this.#machine.is('read-only')) throw new StoreError('read-only', 'it is read-only');
   }
 
   #sleep(ms: number): Promise<void> {

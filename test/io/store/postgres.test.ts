@@ -148,7 +148,7 @@ test('S13: a full disk is no fault of a row, and a read-only database can be rea
   await fails(t, store.write(batchOf(step(1, [B]))), 'passing', /53100.*free some space/);
   const standby = storeOf(t, { ...site, url: `${site.url}%20-cdefault_transaction_read_only%3Don` });
   await standby.open(USER);
-  await fails(t, marksOf(standby), 'passing', /read-only/);
+  await fails(t, marksOf(standby), 'read-only', /read-only/);
   await holds(t, standby, [A]);
 });
 

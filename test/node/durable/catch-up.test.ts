@@ -1,5 +1,5 @@
 // S4: after an outage the store catches up while clients keep creating and deleting keys.
-import { BEHIND, type StoredCluster, scenario } from '../support/stored-cluster.ts';
+import { BEHIND, LOCAL_BEHIND, type StoredCluster, scenario } from '../support/stored-cluster.ts';
 
 const MEMORY_BYTES = 8 * 2 ** 20;
 const PARTITIONS = 8;
@@ -70,3 +70,24 @@ scenario('S4: no partition starves on a node that has no memory to spare for not
   await c.stored();
   t.is(c.facts().lagMs, 0);
 });
+
+scenario(
+  'S4: a partition is stored although its keys change faster than a full node can set them aside',
+  { store: LOCAL_BEHIND, nodes: 1, memoryBytesMax: MEMORY_BYTES },
+  async (t, c) => {
+    const count = 440;
+    const overwrite = async (): Promise<void> => {
+      for (let index = count - 1; index >= 0; index -= 1)
+        await Promise.allSettled([c.client.put(`k${index}`, 'v'.repeat(16_000))]);
+    };
+    const mend = c.suffer('down');
+    await overwrite();
+    c.suffer('slow');
+    mend();
+    for (let round = 0; round < 20 && c.storedKeys().length === 0; round += 1) {
+      await overwrite();
+      await c.sleep(2000);
+    }
+    t.is(c.storedKeys().length, count);
+  },
+);
