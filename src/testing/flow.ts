@@ -330,7 +330,14 @@ export class Flow {
     const letGo = this.#claim(lock);
     guard.holds(key, lock.token, this.#name);
     const read = recorder.call(this.#name, 'get', key, {}, sentNs);
-    recorder.answered(read, lock.value === null ? { v: null } : { v: inHistory(lock.value), ver: `${lock.revision}` });
+    try {
+      recorder.answered(
+        read,
+        lock.value === null ? { v: null } : { v: inHistory(lock.value), ver: `${lock.revision}` },
+      );
+    } catch (error) {
+      recorder.failed(read, error); // S11: during a store outage a lock may be granted without its value.
+    }
     await this.#sleep(this.#random.float() * settings.leaseMs * settings.sectionOfLease);
     if (!lock.held) return;
     const value = this.#value();
