@@ -83,7 +83,7 @@ export interface Fault {
    * clog: how many times slower; stutterNode: milliseconds of each pause; clockJump, slowDisk: milliseconds; crashNode,
    * crashClient, killAll: 1 silently; damageDisk: 1 a sector in a wrong place, 0 a flipped bit; fillMemory: bytes of the
    * largest value; stopAll: 1 a primary is killed first; restoreDisks: 1 the shared database, too; addNode: 1 without a store;
-   * delayBytes: the longest delay in milliseconds.
+   * failOverTwice: 1 the primary loses power; delayBytes: the longest delay in milliseconds.
    */
   readonly amount: number;
 }
@@ -294,7 +294,7 @@ export function faultText(
     churn: 'a client starts to write short-lived keys with long names',
     stopAll: `${amount === 1 ? 'a primary is killed, and ' : ''}all nodes are stopped, back ${forMs} ms after the last has exited`,
     restoreDisks: `all disks ${amount === 1 ? 'and the database ' : ''}are copied, and restored after ${forMs} ms`,
-    failOverTwice: `the primary of a partition loses power, and its successor is stopped within ${forMs} ms`,
+    failOverTwice: `a primary ${amount === 1 ? 'loses power' : 'is isolated'}, and its successor is stopped within ${forMs} ms`,
     addNode: `a node ${amount === 1 ? 'without a store ' : ''}joins`,
     removeNode: 'a node is removed',
     replaceNode: 'a node is replaced',

@@ -70,8 +70,8 @@ export class CombinedRun {
       return nothing;
     },
     stopAll: (fault) => ifDone(this.#restarts.stopAll(fault)),
-    restoreDisks: (fault) => this.#restarts.copyDisks(fault),
-    failOverTwice: (fault) => this.#restarts.failOverTwice(fault),
+    restoreDisks: (fault) => this.#restarts.copyDisks(fault, () => this.#membership.leaving !== null),
+    failOverTwice: (fault) => ifDone(this.#restarts.failOverTwice(fault)),
     addNode: ({ amount }) => ifDone(this.#membership.add(amount === 0)),
     removeNode: (fault) => ifDone(this.#membership.remove(fault, false)),
     replaceNode: (fault) => ifDone(this.#membership.remove(fault, true)),

@@ -2,6 +2,7 @@
  * Writes keys with long TTLs to every partition and follows them at the primaries. No key may expire before its TTL has elapsed on the
  * fastest clock. And when a partition is loaded from the store, no key may come back whose TTL ran out during the downtime.
  */
+import { compareRevisions, type Revision } from '../../base/revision.ts';
 import type { PartitionPrimary } from '../../node/partition/partition-primary.ts';
 import { DRIFT_PPM } from '../recorder.ts';
 import type { SimCluster } from '../sim-cluster.ts';
@@ -18,13 +19,12 @@ const LOAD_SLACK_MS = 2000;
 /** A load may return a key for this long after it has expired; then the key is forgotten. */
 const FOLLOWED_MS = 120_000;
 
-interface Followed {
+/** Its revision is that of the write. */
+interface Followed extends Revision {
   readonly name: string;
   readonly key: Uint8Array;
   readonly ttlMs: number;
   readonly sentMs: number;
-  /** The epoch in which the write was applied. */
-  readonly epoch: number;
   /** The latest time at which any primary has expected it to expire. */
   dueMs: number;
 }
@@ -69,7 +69,8 @@ export class ExpiryWatch {
     const revision = await side.attempt('ttl', side.client.put(name, '1', { ttlMs }));
     if (typeof revision !== 'bigint') return;
     const key = new TextEncoder().encode(name);
-    const followed = { name, key, ttlMs, sentMs, epoch: Number(revision >> 32n), dueMs: world.nowMs + ttlMs };
+    const [epoch, operation] = [Number(revision >> 32n), Number(BigInt.asUintN(32, revision))];
+    const followed = { name, key, ttlMs, sentMs, epoch, operation, dueMs: world.nowMs + ttlMs };
     this.#partitions[partition]?.keys.push(followed);
   }
 
@@ -94,10 +95,12 @@ export class ExpiryWatch {
     partition.epoch = primary.epoch;
     partition.firstEpoch = firstEpoch;
     partition.keys = partition.keys.filter(({ dueMs }) => world.nowMs < dueMs + FOLLOWED_MS);
-    const { keys } = primary.state;
+    const { keys, appliedEpoch, appliedOperation } = primary.state;
+    const applied = { epoch: appliedEpoch, operation: appliedOperation };
     for (const followed of partition.keys) {
       const { name, key, ttlMs, sentMs, epoch, dueMs } = followed;
-      if (epoch > primary.epoch || (!isJustLoaded && world.nowMs > dueMs + ttlMs)) continue;
+      // A deposed primary may not know that its successor has committed the write.
+      if (compareRevisions(followed, applied) > 0 || (!isJustLoaded && world.nowMs > dueMs + ttlMs)) continue;
       const slot = keys.find(key, 0, key.length);
       const leftMs = slot < 0 ? 0 : keys.deadlineMs(slot) - primary.logTimeMs();
       const ageMs = Math.round(world.nowMs - sentMs);

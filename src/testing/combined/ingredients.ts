@@ -13,8 +13,9 @@ export type Ingredient = (typeof ingredients)[number];
 const INGREDIENT_SHARE = 0.45;
 const STORE_SHARE = 0.85;
 const MEBIBYTE: number = 1024 * 1024;
-/** Each key stands for several hundred, so that a comparison takes several batches and a noticeable time. */
-const COMPARISONS = { comparedKeysMax: 30, comparedRowMs: 5 } as const;
+/** Each key stands for several hundred, so that comparisons take several batches and a noticeable time. */
+const COMPARED_KEYS_MAX = 30;
+const COMPARED_ROW_MS: readonly number[] = [5, 15, 20];
 const BYTES_PER_MS_MIN = 10_000;
 /** The ordinary clients work this many times slower, which pays for the extra load. */
 const SLOWER = 2;
@@ -39,15 +40,18 @@ export function combinedSettings(
   fixedNodes: number | undefined,
 ): ClusterSettings {
   const { clusterMap, network, expect } = drawn;
-  const nodes = fixedNodes ?? pick(random, [1, 2, 3, 3, 3, 3, 3, 4]);
+  const nodes = fixedNodes ?? pick(random, chosen.has('idle') ? [2, 3, 3, 3] : [1, 1, 2, 3, 3, 3, 3, 4]);
   const isLimited = chosen.has('memory') || chosen.has('outages');
   const bytesPerMs = Math.max(network.quality.bytesPerMs, BYTES_PER_MS_MIN);
   return {
     ...drawn,
-    ...(chosen.has('outages') && COMPARISONS),
+    ...(chosen.has('outages') && {
+      comparedKeysMax: COMPARED_KEYS_MAX,
+      comparedRowMs: pick(random.fork('rows'), COMPARED_ROW_MS),
+    }),
     nodes,
     partitions: pick(random, chosen.has('outages') ? [4, 8] : [2, 4]),
-    replicas: pick(random, chosen.has('members') ? [1, 2, 3, 3] : [1, 2, 3, 3, 3, 3]),
+    replicas: pick(random, chosen.has('members') ? [1, 2, 3, 3] : [1, 2, 3, 3, 3, 3, 3, 3]),
     memoryBytesMax: isLimited ? pick(random, [3, 4]) * MEBIBYTE : 0,
     isUpgraded: false,
     isCareful: false,

@@ -118,19 +118,21 @@ class Planner {
   }
 
   /**
-   * Inserts an idle period, in which the clocks drift apart, and postpones all later faults by its length, which it returns. The
-   * first writes after it usually meet a failover.
+   * Inserts an idle period, in which the clocks drift apart, usually followed by a failover. Postpones all later
+   * faults and returns by how much.
    */
   idle(): number {
     const atMs = this.#time(0.1, 0.8);
-    const forMs = this.#duration(40_000, 180_000);
+    const forMs = this.#duration(35_000, 140_000);
+    const failoverMs = chance(this.#random, 0.8) ? this.#duration(5000, 9000) : 0;
+    const addedMs = forMs + failoverMs;
     this.faults = this.faults.map((fault) => {
-      if (fault.atMs >= atMs) return { ...fault, atMs: fault.atMs + forMs };
+      if (fault.atMs >= atMs) return { ...fault, atMs: fault.atMs + addedMs };
       const spansIdle = fault.kind === 'restoreDisks' && fault.atMs + fault.forMs >= atMs;
-      return spansIdle ? { ...fault, forMs: fault.forMs + forMs } : fault;
+      return spansIdle ? { ...fault, forMs: fault.forMs + addedMs } : fault;
     });
     this.#add('idle', atMs, forMs);
-    if (chance(this.#random, 0.8)) this.#add('failOverTwice', atMs + forMs, this.#duration(4000, 10_000));
-    return forMs;
+    if (failoverMs > 0) this.#add('failOverTwice', atMs + forMs, failoverMs, { amount: pick(this.#random, [0, 0, 1]) });
+    return addedMs;
   }
 }

@@ -63,20 +63,23 @@ export class Restarts {
 
   /**
    * Takes a snapshot of every disk, and optionally of the shared database. The returned function kills all nodes, restores the
-   * snapshots and starts the nodes. It does nothing if the machines of the cluster have changed in the meantime.
+   * snapshots and starts the nodes. Machines that were added in the meantime are switched off. Nothing is restored after a removal.
    */
-  copyDisks({ amount }: Fault): (() => void) | null {
+  copyDisks({ amount }: Fault, isRemoving: () => boolean): (() => void) | null {
     const cluster = this.#cluster;
     const { seats, database, settings } = cluster;
     const members = newestMapOf(cluster)?.members.filter((member) => member !== null) ?? [];
-    if (members.length !== seats.length || members.some(({ drainTo }) => drainTo !== null)) return null;
+    if (members.length !== seats.length || isRemoving()) return null;
     const restores = seats.flatMap(({ disk, store }) => [disk.backUp(), store.backUp()]);
     if (amount === 1 && settings.store?.kind === 'shared') restores.push(database.backUp());
     const restore = (): void => {
-      if (cluster.seats !== seats || seats.some(({ isRetired }) => isRetired)) return;
+      if (isRemoving() || seats.some(({ isRetired }) => isRetired)) return;
       cluster.world.trace.line('fault', 'all nodes are killed, and their disks are restored');
       this.pending += 1;
-      for (const seat of seats) cluster.crashNode(seat, true);
+      for (const seat of cluster.seats) {
+        if (seats.includes(seat)) cluster.crashNode(seat, true);
+        else cluster.removeSeat(seat);
+      }
       for (const putBack of restores) putBack();
       this.#counters.count('disksRestored');
       this.#events.allDown();
@@ -88,39 +91,52 @@ export class Restarts {
   }
 
   /**
-   * A primary's last entries miss its successor, then the primary dies. Soon afterwards the successor is stopped, so that a replica
-   * that had to discard those entries takes over. The returned function starts both again.
+   * The last entries of a primary miss its successor, because the primary is isolated or loses power. Soon after the failover the
+   * successor is stopped, so that a replica that had to discard those entries takes over. Everything comes back by itself.
    */
-  failOverTwice({ target, forMs }: Fault): (() => void) | null {
+  failOverTwice({ forMs, amount }: Fault): boolean {
     const cluster = this.#cluster;
     const { network, world } = cluster;
-    const [primary, successor] = this.#replicasOf(target);
-    if (primary === undefined || successor === undefined || this.pending > 0) return null;
+    const [primary, successor] = this.#mostDriftedReplicas();
+    if (primary === undefined || successor === undefined || this.pending > 0) return false;
+    const others = amount === 1 ? [successor] : cluster.seats.filter((seat) => seat !== primary);
     const start = (seat: Seat): void => {
       if (seat.node === null) cluster.startNode(seat);
     };
-    network.cut(primary.host, successor.host);
-    world.schedule(null, 100 + this.#random.below(300), () => {
-      cluster.crashNode(primary, true);
-      network.reset(successor.host, primary.host);
-      network.heal(primary.host, successor.host);
+    for (const { host } of others) network.cut(primary.host, host);
+    if (amount === 1) world.schedule(null, 100 + this.#random.below(300), () => cluster.crashNode(primary, true));
+    world.schedule(null, forMs * 0.4, () => {
+      for (const { host } of others) {
+        network.reset(host, primary.host);
+        network.heal(primary.host, host);
+      }
+      start(primary);
     });
-    world.schedule(null, forMs * (0.3 + 0.3 * this.#random.float()), () => start(primary));
     world.schedule(null, forMs * (0.4 + 0.3 * this.#random.float()), () => {
       const { node } = successor;
       cluster.stopNode(successor);
       this.#when(
         () => node === null || successor.node !== node,
-        () => world.schedule(null, forMs / 2, () => start(successor)),
+        () => world.schedule(null, forMs * 0.3, () => start(successor)),
       );
     });
-    return () => undefined;
+    return true;
+  }
+
+  /** Returns the replicas of the partition whose primary's clock is furthest ahead of its successor's. */
+  #mostDriftedReplicas(): Seat[] {
+    const leadOf = ([primary, successor]: Seat[]): number =>
+      (primary?.machine.rate ?? 0) - (successor?.machine.rate ?? 2);
+    const all = Array.from({ length: this.#cluster.settings.partitions }, (_, partition) =>
+      this.#replicasOf(partition),
+    );
+    return all.sort((one, other) => leadOf(other) - leadOf(one))[0] ?? [];
   }
 
   /** Returns the primary of a partition, followed by its other replicas in order of preference. */
   #replicasOf(partition: number): Seat[] {
     const clusterMap = newestMapOf(this.#cluster);
-    const entry = clusterMap?.partitions[partition % clusterMap.partitions.length];
+    const entry = clusterMap?.partitions[partition];
     if (entry === undefined) return [];
     return [...new Set([entry.primary, ...entry.target])].flatMap((slot) =>
       this.#cluster.seats.filter(

@@ -30,7 +30,7 @@ const LATE_COMMIT_MS_MAX = 2000;
 const IDLE_MS = 5000;
 const STATEMENT_MS = 30_000;
 /** For one partition. */
-const COMPARISON_MS_MAX = 400;
+const COMPARISON_MS_MAX = 1200;
 const LOOK_AGAIN_MS = 50;
 
 export function simStore(kind: StoreKind, machine: MachineStore, process: SimProcess): Store {

@@ -85,8 +85,12 @@ export class StoreRun {
     while (world.breach === null) {
       const changes = Array.from({ length: settings.partitions }, (_, partition) => this.#loads.lastChange(partition));
       await world.run(CAUGHT_UP_LAG_MS);
-      const behind = changes.findIndex((change, partition) =>
-        this.#cluster.seats.every(({ store }) => compareRevisions(store.database.highestOf(partition), change) < 0),
+      const behind = changes.findIndex(
+        (change, partition) =>
+          !this.#cluster.seats.some(
+            ({ node, store }) =>
+              node?.context.primaries[partition] && compareRevisions(store.database.highestOf(partition), change) >= 0,
+          ),
       );
       if (behind < 0) return;
       if (world.nowMs > untilMs)
