@@ -33,6 +33,14 @@ export class RunningNode implements AsyncDisposable {
    * cluster. The program should then close the node.
    */
   readonly failed: Promise<KeyvalError>;
+  /**
+   * Set when `close()` resolves: a `KV_STORE` error if acknowledged writes did not reach the store, otherwise null. The message
+   * names the rescue file, which the next start applies.
+   * @example
+   * await node.close();
+   * if (node.closeError !== null) process.exitCode = node.closeError.exitCode;
+   */
+  closeError: KeyvalError | null = null;
   /** @internal The watch on its users file. */
   users: { close(): void } | null = null;
   /** @internal */
@@ -151,7 +159,10 @@ export class RunningNode implements AsyncDisposable {
     };
   }
 
-  /** Accepts nothing new, finishes what is under way (at most 5 s), stores the rest (at most 30 s more), closes every connection. */
+  /**
+   * Stops the node. It finishes the requests in flight (at most 5 s), stores the remaining writes (at most 30 s more) and closes
+   * every connection. Writes that did not reach the store go to a rescue file; see `closeError`.
+   */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
@@ -162,7 +173,9 @@ export class RunningNode implements AsyncDisposable {
     this.users?.close();
     this.#tls?.close();
     await Promise.all([this.gossip?.vine.end(), this.http?.close()]);
-    const stopped = this.#node.stop(CLOSE_GRACE_MS);
+    const stopped = this.#node.stop(CLOSE_GRACE_MS).then((error) => {
+      this.closeError = error;
+    });
     await Promise.all([stopped, this.gossip?.close(stopped)]);
     await this.#node.context.ports.workers.close();
     await this.#node.context.ports.liveness?.close();

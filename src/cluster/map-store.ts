@@ -28,6 +28,8 @@ export interface Source extends Revision {
   readonly missing: number;
   /** An operator wants its sound rows if it is damaged. */
   readonly isSalvaged: boolean;
+  /** S30: it is known to contain every acknowledged write. Since version 5. */
+  readonly isComplete?: true;
 }
 
 /** The history that begins with `firstEpoch` went on from this revision; from 0/0 where it began empty. */

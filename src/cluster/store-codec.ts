@@ -14,6 +14,10 @@ import {
 } from './map-store.ts';
 import { EPOCH_MAX, LOSS_SETTINGS, NODE_ID_MAX, PARTITIONS_MAX, SLOT_MAX, UNIX_MS_MAX } from './record-fields.ts';
 
+/** The flags of a source share one item. */
+const SALVAGED = 1;
+const COMPLETE = 2;
+
 export function itemsOfStore(store: MapStore | undefined): unknown[] {
   if (store === undefined) return [''];
   const partitions = store.partitions.map(({ durable, durableVersion, floor, source, askedAt, acceptsLoss, forks }) => {
@@ -139,7 +143,17 @@ function readFloor(fields: JsonFields): Floor {
 function itemsOfSource(source: Source | null): unknown[] {
   return source === null
     ? ['']
-    : [...itemsOfFloor(source), source.untilUnixMs, source.missing, Number(source.isSalvaged)];
+    : [
+        ...itemsOfFloor(source),
+        source.untilUnixMs,
+        source.missing,
+        (source.isSalvaged ? SALVAGED : 0) | (source.isComplete ? COMPLETE : 0),
+      ];
+}
+
+function readSourceFlags(fields: JsonFields): Pick<Source, 'isSalvaged' | 'isComplete'> {
+  const flags = fields.whole(SALVAGED | COMPLETE);
+  return { isSalvaged: (flags & SALVAGED) !== 0, ...((flags & COMPLETE) !== 0 && { isComplete: true }) };
 }
 
 function readSource(fields: JsonFields): Source | null {
@@ -147,6 +161,6 @@ function readSource(fields: JsonFields): Source | null {
     ...readFloor(fields),
     untilUnixMs: fields.whole(UNIX_MS_MAX),
     missing: fields.whole(),
-    isSalvaged: fields.flag(),
+    ...readSourceFlags(fields),
   }));
 }

@@ -84,7 +84,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.#inSync = new InSyncKeeper(context, host.reportUnreachable);
     this.staleReads = new StaleReads(context);
     this.durability = new Durability(context, this.partitions, this.replicator, this.staleReads, host.transfer);
-    this.handOvers = new HandOvers(context, this.#inSync, this.durability);
+    this.handOvers = new HandOvers(context, this.#inSync, this.durability, this.replicator);
     this.leasedAnswers = new LeasedAnswers(context, this.leases);
     this.popularKeys = new PopularKeys(context, this.leasedAnswers);
     this.strictReads = new StrictReads(context, host.handleAgain);

@@ -39,6 +39,9 @@ import { TablePushes } from './requests/table-pushes.ts';
 import { UserGate } from './requests/user-gate.ts';
 import type { NodeSettings } from './settings.ts';
 
+/** The last frames get this long to leave, even if storing has used up the grace period. */
+const DRAIN_MS = 200;
+
 export class Node implements ControlHost, PeerHost, RequestHost {
   readonly context: NodeContext;
   readonly connections: Connections;
@@ -145,11 +148,12 @@ export class Node implements ControlHost, PeerHost, RequestHost {
   /**
    * Leaves in order: hands its partitions and the lead over, refuses what is new, answers what is under way, all for at
    * most `graceMs`, stores what is not stored yet, then closes everything.
+   * Resolves with null, or with a `KV_STORE` error if acknowledged writes did not reach the store (S28).
    */
-  async stop(graceMs: number): Promise<void> {
+  async stop(graceMs: number): Promise<KeyvalError | null> {
     const { context, connections } = this;
     const { clock, turn } = context.ports;
-    if (context.stopping) return;
+    if (context.stopping) return null;
     const deadline = clock.monotonicMs() + graceMs;
     await new Departure(context, this.dataPlane.handOvers).leave(deadline);
     context.stopping = true;
@@ -157,14 +161,18 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     await this.#requests.stop();
     while (this.#unfinished && clock.monotonicMs() < deadline) await context.pause(5);
     await this.dataPlane.leaseBounds.stop(deadline);
-    await this.dataPlane.durability.stop();
+    const { orderlyStop } = this.dataPlane.durability;
+    await orderlyStop.flush.wait();
     await context.control.stop();
+    orderlyStop.seal();
     this.#tickTimer?.cancel();
     for (const connection of connections) connection.endSoon();
-    while (connections.size > 0 && clock.monotonicMs() < deadline) await context.pause(5);
+    const drainDeadline = Math.max(deadline, clock.monotonicMs() + Math.min(graceMs, DRAIN_MS));
+    while (connections.size > 0 && clock.monotonicMs() < drainDeadline) await context.pause(5);
     for (const connection of [...connections]) connection.destroy();
     this.#links.stop();
     turn.removeHook(this.#turnHook);
+    return orderlyStop.finish();
   }
 
   get #unfinished(): boolean {

@@ -3,6 +3,7 @@
 import type { Clock, Crypto, Disk, Log, LookUps, Multicast, Random, Timers, Transport } from '../base/ports.ts';
 import type { Turn } from '../base/turn.ts';
 import type { WorkerPool } from '../bulk/worker-pool.ts';
+import type { RescueFolder } from '../durable/rescue-port.ts';
 import type { ProgressFile, Store } from '../durable/store-port.ts';
 import type { HelloFields } from '../protocol/login.ts';
 
@@ -27,6 +28,8 @@ export interface NodePorts {
   readonly store?: Store;
   /** Without it the log cannot say how much a load from the store lacks. */
   readonly progressFile?: ProgressFile;
+  /** Where a stopping node saves the writes that are not in the store. */
+  readonly rescueFolder?: RescueFolder;
   /** Of TLS, the one in force. Milliseconds since 1970. */
   readonly certificate?: { readonly expiresAtMs: number };
   /** A way to write keys wherever they belong, as a client of the cluster would. Asked for at the first bulk load. */

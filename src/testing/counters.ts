@@ -78,6 +78,7 @@ export const dynamicHappenings = {
   copiesCompared: 'copies brought forward by a comparison',
   copiesWithRefusals: 'copies written without refused rows',
   answersFoundStored: 'answers whose revision was found stored',
+  rescuesLoaded: 'partitions loaded from a rescue file',
   partitionsLoaded: 'partitions loaded from a store',
   loadsBehindMemory: 'loads that lacked changes',
   lossesAccepted: 'losses accepted by an operator',

@@ -192,6 +192,8 @@ export class Observer {
     };
     const apply = state.apply.bind(state);
     state.apply = (log, position): void => {
+      // S28: a node that has stopped applies uncommitted entries for its rescue file.
+      if (watched.node.dataPlane.durability.orderlyStop.isFinishing) return apply(log, position);
       const entry = entryHash(log, position);
       const name = `${log.epoch(position)}/${log.operation(position)}`;
       const before = watched.chain;

@@ -63,7 +63,11 @@ export function startIncarnation(options: NodeIncarnationOptions): NodeIncarnati
       services: () => Promise.resolve([]),
     },
     disk,
-    ...(store.choice && { store: simStore(store.choice.kind, store, process), progressFile: store.progressFile }),
+    ...(store.choice && {
+      store: simStore(store.choice.kind, store, process),
+      progressFile: store.progressFile,
+      rescueFolder: store.rescueFolder.attach(process),
+    }),
     openBulkWriter: () => bulkWriter(ports, settings),
     processFacts: () => ({ pid: process.number, cpuMicros: 0, residentBytes: 0 }),
   };

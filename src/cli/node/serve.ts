@@ -29,7 +29,7 @@ export async function serve(options: NodeOptions, launcher: Launcher): Promise<n
   node.log.write('info', 'stopping', { reason: failure?.message ?? reason, address: node.address });
   await node.close();
   node.log.write('info', 'stopped', { address: node.address });
-  return failure === null ? ExitCode.ok : failure.exitCode;
+  return (failure ?? node.closeError)?.exitCode ?? ExitCode.ok;
 }
 
 /** What of `status` stands in the start log. */

@@ -1,14 +1,16 @@
 /** The ports of a node that has a store. Nothing is opened before the node asks for it. */
 import { dirname, resolve } from 'node:path';
 import type { Log } from '../../base/ports.ts';
+import type { RescueFolder } from '../../durable/rescue-port.ts';
 import type { ProgressFile, Store } from '../../durable/store-port.ts';
+import { DiskRescueFolder } from './disk-rescue-folder.ts';
 import { type StoreSettings, usualLimits } from './messages.ts';
 import { checkedPlace } from './place-check.ts';
 import { DiskProgressFile } from './progress-file.ts';
 import { StoreProxy } from './store-proxy.ts';
 
 export interface NodeStore {
-  readonly ports: { readonly store: Store; readonly progressFile?: ProgressFile };
+  readonly ports: { readonly store: Store; readonly rescueFolder: RescueFolder; readonly progressFile?: ProgressFile };
   close(): Promise<void>;
 }
 
@@ -24,7 +26,7 @@ export function nodeStore(
   const store = new StoreProxy(settings, (message) => log.write('warn', 'store is held up', { message }));
   const progressFile = directory === null ? null : new DiskProgressFile(directory);
   return {
-    ports: progressFile === null ? { store } : { store, progressFile },
+    ports: { store, rescueFolder: new DiskRescueFolder(rescueFolder), ...(progressFile && { progressFile }) },
     close: async () => void (await Promise.all([store.close(), progressFile?.close()])),
   };
 }

@@ -8,6 +8,7 @@ export class DiskProgressFile implements ProgressFile {
   readonly #path: string;
   #handle: FileHandle | null = null;
   #writing: Promise<void> | null = null;
+  #next: Uint8Array | null = null;
   #isClosed = false;
 
   constructor(directory: string) {
@@ -22,9 +23,19 @@ export class DiskProgressFile implements ProgressFile {
     }
   }
 
-  /** Skipped while the former one is under way. */
+  /** While a write is in flight, only the latest `bytes` are kept for the next one. */
   write(bytes: Uint8Array): void {
-    if (!this.#isClosed) this.#writing ??= this.#write(bytes);
+    if (this.#isClosed) return;
+    this.#next = bytes;
+    this.#writing ??= this.#writeAll();
+  }
+
+  async #writeAll(): Promise<void> {
+    for (let bytes = this.#next; bytes !== null; bytes = this.#next) {
+      this.#next = null;
+      await this.#write(bytes);
+    }
+    this.#writing = null;
   }
 
   async #write(bytes: Uint8Array): Promise<void> {
@@ -34,7 +45,6 @@ export class DiskProgressFile implements ProgressFile {
     } catch {
       // No key depends on it, and the next write tries again.
     }
-    this.#writing = null;
   }
 
   async close(): Promise<void> {

@@ -12,6 +12,8 @@ import type { HandOvers } from '../replication/hand-overs.ts';
 const STEP_MS = 20;
 /** A proposal without effect is made again. */
 const AGAIN_MS = 500;
+/** The longest wait for the commander to replace a primary that is silent. */
+const FAILOVER_MS = 2000;
 /** Hand-overs under way at a time. */
 const AT_ONCE = 64;
 
@@ -28,9 +30,27 @@ export class Departure {
   /** Resolves when nothing is left to hand over, or at `deadlineMs` (monotonic). */
   async leave(deadlineMs: number): Promise<void> {
     const { ports } = this.#context;
+    const startedMs = ports.clock.monotonicMs();
+    const failoverDeadlineMs = Math.min(deadlineMs, startedMs + FAILOVER_MS);
+    while (ports.clock.monotonicMs() < failoverDeadlineMs && this.#followsSilentPrimary(startedMs))
+      await this.#context.pause(STEP_MS);
     while (ports.clock.monotonicMs() < deadlineMs && this.#step(ports.clock.monotonicMs())) {
       await this.#context.pause(STEP_MS);
     }
+  }
+
+  /**
+   * Returns whether a primary of this node's partitions has sent nothing since `sinceMs`. It may have crashed. Its successor can
+   * commit and store its last writes only if this node is still in the in-sync set (S27).
+   */
+  #followsSilentPrimary(sinceMs: number): boolean {
+    const { clusterMap, members } = this.#context;
+    if (clusterMap?.store?.mode !== 'behind' || !this.#hasOthers(clusterMap)) return false;
+    return clusterMap.partitions.some(({ isr, primary }) => {
+      if (primary === members.self || primary === NO_MEMBER || !isr.includes(members.self)) return false;
+      const peer = members.peerOf(primary);
+      return peer === null || peer.control === null || peer.heardAtMs <= sinceMs;
+    });
   }
 
   /** True while something is left to do that others could take. */

@@ -8,6 +8,7 @@ import type { NodeContext } from '../context.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import type { Partitions } from '../partition/partitions.ts';
 import { LoadClock } from './load-clock.ts';
+import { fits as fitsCopy, isNewer, type RescueFiles, type Section } from './rescue-files.ts';
 import type { StoreSession } from './store-session.ts';
 
 /** A store that fails for so long leaves the load to another member. */
@@ -19,6 +20,8 @@ interface Loaded {
   readonly source: Source;
   readonly mark: Mark;
   readonly keys: number;
+  /** The rescue file that was applied, or null. */
+  readonly rescueFile: string | null;
   /** S18: the downtime that was counted against TTLs. */
   readonly downtimeMs: number;
 }
@@ -29,11 +32,16 @@ export function awaitedSource({ clusterMap, elected, replicas }: NodeContext, pa
   return clusterMap?.store?.partitions[partition]?.source ?? null;
 }
 
+function noRoomError(partition: number): StoreError {
+  return new StoreError('passing', `partition ${partition} does not fit into memory; raise --max-memory`);
+}
+
 export class CopyLoader {
   readonly clock: LoadClock;
   readonly #context: NodeContext;
   readonly #session: StoreSession;
   readonly #partitions: Partitions;
+  readonly #rescues: RescueFiles | null;
   /** By partition: the epoch in which it was given up. It is not loaded in that one any more, for the proposal may come late. */
   readonly #givenUp: Map<number, number> = new Map();
   #loading: PartitionState | null = null;
@@ -41,7 +49,8 @@ export class CopyLoader {
   #loaded: Loaded[] = [];
   #beganMs = 0;
 
-  constructor(context: NodeContext, session: StoreSession, partitions: Partitions) {
+  constructor(context: NodeContext, session: StoreSession, partitions: Partitions, rescues: RescueFiles | null) {
+    this.#rescues = rescues;
     this.#context = context;
     this.#session = session;
     this.#partitions = partitions;
@@ -87,11 +96,12 @@ export class CopyLoader {
     if (this.#loaded.length === 0) this.#beganMs = this.#context.nowMs;
     this.#loading = state;
     try {
-      const mark = await this.#read(partition, source, state);
+      const { mark, rescueFile } = await this.#read(partition, source, state);
       const hasTtls = state.keys.earliestDeadlineMs() < Number.POSITIVE_INFINITY;
       const isRejected = (read: Mark): boolean => hasTtls && !this.clock.accepts(partition, entry.epoch, read);
       if (mark === null || isRejected(mark)) return void this.#givenUp.set(partition, entry.epoch);
-      if (this.#isWanted(partition, entry.epoch))
+      // The rescued rows are not in the copy, so it keeps its mark until the first comparison writes them.
+      if (rescueFile === null && this.#isWanted(partition, entry.epoch))
         await this.#markAsLoaded(partition, entry, mark, this.clock.markedLogMs(source, mark));
       if (!this.#isWanted(partition, entry.epoch)) return;
       // The clock or the setting may have changed during the write.
@@ -105,6 +115,7 @@ export class CopyLoader {
         source,
         mark,
         keys: state.keys.size,
+        rescueFile,
         downtimeMs: Math.max(0, logMs - Math.max(source.logMs, mark.logMs)),
       });
       this.#partitions.beginEpochs();
@@ -114,18 +125,65 @@ export class CopyLoader {
     }
   }
 
-  /** Gives the mark of what was read; null: it is not what the commander has chosen. */
-  async #read(partition: number, source: Source, { keys }: PartitionState): Promise<Mark | null> {
+  /** Fills `state` from the copy and from a newer rescue file (S29). The mark is null if that is not what the commander chose. */
+  async #read(
+    partition: number,
+    source: Source,
+    state: PartitionState,
+  ): Promise<{ readonly mark: Mark | null; readonly rescueFile: string | null }> {
+    const newest = this.#rescues?.newest(partition) ?? null;
+    const section = newest !== null && compareRevisions(newest.mark, source) >= 0 ? newest : null;
+    let mark = section?.since === null ? null : await this.#readCopy(partition, source, state);
+    let rescueFile: string | null = null;
+    if (section !== null && fitsCopy(section, mark) && isNewer(section.mark, mark)) {
+      if (!(await this.#applyRescue(section, state))) return { mark: null, rescueFile };
+      mark = section.mark;
+      rescueFile = this.#rescues?.folder.pathOf(section.file) ?? null;
+    }
+    if (mark !== null && compareRevisions(mark, source) >= 0) return { mark, rescueFile };
+    if (mark === null && this.#session.damaged.has(partition)) return { mark, rescueFile };
+    this.#session.readAtMs = Number.NEGATIVE_INFINITY;
+    const fields = { partition, expected: revisionText(source), found: revisionText(mark) };
+    this.#context.log.write('error', 'copy has gone back', fields);
+    return { mark: null, rescueFile };
+  }
+
+  /** Returns false if the file cannot be read any more. */
+  async #applyRescue(section: Section, state: PartitionState): Promise<boolean> {
+    try {
+      for await (const page of (this.#rescues as RescueFiles).read(section))
+        if (!this.#applyRows(page, state)) throw noRoomError(section.partition);
+      return true;
+    } catch (error) {
+      if (section.damage === null) throw error;
+      return false;
+    }
+  }
+
+  /** Returns false, and applies nothing, if the node is out of memory. */
+  #applyRows(bytes: Uint8Array, { keys }: PartitionState): boolean {
+    const { memory } = this.#context;
+    if (!memory.admit(bytes.length, memory.limits.emergency)) return false;
+    for (const row = new RowReader(bytes); row.next(); ) {
+      const { keyStart, keyEnd } = row;
+      if (row.isRemoval) {
+        const slot = keys.find(bytes, keyStart, keyEnd);
+        if (slot >= 0) keys.remove(slot);
+      } else keys.put(bytes, keyStart, keyEnd, bytes, keyEnd, row.end, row.epoch, row.operation, row.deadlineMs);
+    }
+    return true;
+  }
+
+  /** Returns the mark of the copy, or null if there is no copy or it is damaged. */
+  async #readCopy(partition: number, source: Source, state: PartitionState): Promise<Mark | null> {
     const session = this.#session;
-    const { memory, log } = this.#context;
+    const { log } = this.#context;
+    const { keys } = state;
     let fits = true;
     const { mark, damage } = await session.store.read(partition, (bytes) => {
-      fits &&= memory.admit(bytes.length, memory.limits.emergency);
-      for (const row = new RowReader(bytes); fits && row.next(); ) {
-        keys.put(bytes, row.keyStart, row.keyEnd, bytes, row.keyEnd, row.end, row.epoch, row.operation, row.deadlineMs);
-      }
+      fits &&= this.#applyRows(bytes, state);
     });
-    if (!fits) throw new StoreError('passing', `partition ${partition} does not fit into memory; raise --max-memory`);
+    if (!fits) throw noRoomError(partition);
     session.succeeded();
     if (damage !== null) {
       session.damaged.add(partition);
@@ -138,10 +196,7 @@ export class CopyLoader {
       });
       if (!source.isSalvaged) return null;
     }
-    if (mark !== null && compareRevisions(mark, source) >= 0) return mark;
-    session.readAtMs = Number.NEGATIVE_INFINITY;
-    log.write('error', 'copy has gone back', { partition, expected: revisionText(source), found: revisionText(mark) });
-    return null;
+    return mark;
   }
 
   /** From now on this copy wins against those that were passed over. A disk that is full is no reason not to serve. */
@@ -179,7 +234,7 @@ export class CopyLoader {
     if (changes.length > 0) control.propose({ kind: 'give-up-load', changes, nowMs: Math.floor(ports.clock.unixMs()) });
   }
 
-  /** S21. */
+  /** S21, S30: logs what was loaded and what is missing. A count of 0 is logged only if it is known to be right. */
   #logLoaded(): void {
     const { log, nowMs } = this.#context;
     const loaded = this.#loaded;
@@ -187,13 +242,17 @@ export class CopyLoader {
     const sum = (of: (one: Loaded) => number): number => loaded.reduce((total, one) => total + of(one), 0);
     const operationsLostAtLeast = sum(({ source, mark }) => (compareRevisions(mark, source) > 0 ? 0 : source.missing));
     const rowsLost = sum(({ mark, keys }) => mark.keys - keys);
-    log.write(operationsLostAtLeast + rowsLost > 0 ? 'warn' : 'info', 'partitions loaded from the store', {
+    const isComplete = loaded.every(({ source }) => source.isComplete);
+    const loss = operationsLostAtLeast + rowsLost > 0 ? 'some' : isComplete ? 'none' : 'unknown';
+    log.write(loss === 'none' ? 'info' : 'warn', 'partitions loaded from the store', {
       store: this.#session.store.name,
       count: loaded.length,
       keys: sum(({ keys }) => keys),
       completeUntil: Math.min(...loaded.map(({ source, mark }) => Math.max(source.untilUnixMs, mark.unixMs))),
-      operationsLostAtLeast,
+      loss,
+      operationsLostAtLeast: operationsLostAtLeast > 0 || isComplete ? operationsLostAtLeast : null,
       rowsLost,
+      rescueFiles: [...new Set(loaded.flatMap(({ rescueFile }) => rescueFile ?? []))],
       downtimeCountedMs: Math.max(...loaded.map(({ downtimeMs }) => downtimeMs)),
       tookMs: Math.round(nowMs - this.#beganMs),
     });

@@ -138,7 +138,7 @@ export class CopyWriter {
     const { kept, notes, primary } = partition;
     const { nowMs, stopping } = this.#context;
     if (mark.position === kept.applied) return this.#hasOldClock(partition);
-    if (mark.epoch < kept.state.appliedEpoch || stopping) return true;
+    if (mark.epoch < kept.state.appliedEpoch || stopping || this.#hasLeavingReplica(partition)) return true;
     const mode = this.#clusterMap.store?.mode ?? 'behind';
     // S5: the notes of the next primary may start after the mark, and it would have to compare the copy.
     if (primary !== null && primary.closedFor !== null) return true;
@@ -160,6 +160,12 @@ export class CopyWriter {
     if (stopping) return nowMs - writtenAtMs >= CLOCK_MARK_MS.stopping;
     // All idle partitions become due at the same moment and share one transaction.
     return writtenAtMs < nowMs - (nowMs % CLOCK_MARK_MS.running);
+  }
+
+  /** S27: a replica that is stopping waits until its writes are stored. */
+  #hasLeavingReplica({ entry }: DurablePartition): boolean {
+    const { members } = this.#clusterMap;
+    return entry.target.some((slot) => members[slot]?.health === 'leaving');
   }
 
   /** A backup takes its time only while the primary's copy is up to date. */

@@ -23,6 +23,7 @@ import { awaitedSource } from './copy-loader.ts';
 import { DurablePartition, keyText } from './durable-partition.ts';
 import { decodeMessage, type MarkRow, type Send, type StoreMessage, sendMessage } from './messages.ts';
 import { trimNotes } from './notes-budget.ts';
+import { OrderlyStop } from './orderly-stop.ts';
 import { OwnStore, type OwnStoreHost } from './own-store.ts';
 import { Settling, STALL_MS } from './settling.ts';
 import { SAID_MS, StoreDuties } from './store-duties.ts';
@@ -30,8 +31,6 @@ import { StoreLog } from './store-log.ts';
 
 /** Messages are repeated after so many ticks. */
 const TICKS_PER_ROUND = 3;
-/** S10. */
-const STOP_MS = 30_000;
 const KEYS_SHOWN_MAX = 10;
 
 /** Moves a primary for good to the member in slot `to`. */
@@ -39,6 +38,7 @@ export type Transfer = (partition: number, to: number) => void;
 
 export class Durability implements OwnStoreHost {
   isThrough = false;
+  readonly orderlyStop: OrderlyStop;
   readonly #context: NodeContext;
   readonly #replicator: Replicator;
   readonly #ages: StaleReads;
@@ -75,6 +75,7 @@ export class Durability implements OwnStoreHost {
     this.#choice = store === undefined ? null : { kind: store.kind, mode: context.settings.storeMode ?? 'behind' };
     this.#settling = new Settling(context, this.#send);
     this.#log = new StoreLog(context);
+    this.orderlyStop = new OrderlyStop(context, this.#own, this, replicator, this.#send);
   }
 
   get kept(): readonly DurablePartition[] {
@@ -192,6 +193,14 @@ export class Durability implements OwnStoreHost {
         return this.#duties?.offered(member, message);
       case 'copies':
         return this.#duties?.reported(member, message.rows);
+      case 'stops':
+        return this.#duties?.onStopReports(member, message.rows);
+      case 'final-commits':
+        for (const row of message.rows) {
+          const partition = this.#partitions.get(row[0]);
+          if (partition !== undefined) this.orderlyStop.flush.onFinalCommit(partition, row);
+        }
+        return;
       case 'reachable':
         return void this.#reachableMs.set(slot, nowMs);
       case 'obstacles':
@@ -288,6 +297,8 @@ export class Durability implements OwnStoreHost {
       const isUnused = replicas.every((kept) => kept?.replica.isEmpty !== false);
       this.#send(commander, { kind: 'offer', choice: this.#choice, adopts: own?.adopts ?? false, isUnused });
     }
+    const stops = this.orderlyStop.reports(clusterMap);
+    if (stops !== null) this.#send(commander, { kind: 'stops', rows: stops });
     const rows = own?.reports(clusterMap) ?? [];
     if (rows.length > 0) this.#send(commander, { kind: 'copies', rows });
   }
@@ -323,23 +334,6 @@ export class Durability implements OwnStoreHost {
   /** Replies wait for the store. */
   get holdsReplies(): boolean {
     return this.kept.some(({ held }) => held.size > 0);
-  }
-
-  /** S10: stores the rest. The node is stopping. */
-  async stop(): Promise<void> {
-    const context = this.#context;
-    const own = this.#own;
-    if (own === null) return;
-    const deadlineMs = context.touch() + STOP_MS;
-    const owed = (): DurablePartition[] => this.kept.filter((partition) => own.isInUse && own.writer.owes(partition));
-    own.work();
-    while (owed().length > 0 && !own.session.isUnfit && context.touch() < deadlineMs) await context.pause(10);
-    own.isStopped = true;
-    if (owed().length > 0)
-      context.log.write('error', 'stopped before everything was stored', {
-        partitions: owed().length,
-        ...this.facts(),
-      });
   }
 
   // ---- for people

@@ -26,6 +26,8 @@ export class DurablePartition {
   readonly id: number;
   readonly kept: PartitionReplica;
   readonly firstEpoch: number;
+  /** The entries before this position were written before the store had its current kind and mode. */
+  readonly inheritedUntil: number;
   readonly times: ChangeTimes;
   readonly held: HeldReplies = new HeldReplies();
   /** Every change up to this position is settled. */
@@ -50,6 +52,7 @@ export class DurablePartition {
     this.id = kept.id;
     this.kept = kept;
     this.firstEpoch = this.entry.firstEpoch;
+    this.inheritedUntil = kept.log.next;
     this.times = new ChangeTimes(context.nowMs);
     this.writtenAtMs = context.nowMs;
     this.comparedAtMs = context.nowMs;

@@ -4,6 +4,7 @@ import { bytesOfJson, jsonOfBytes } from '../../cluster/json-fields.ts';
 import type { CopyReport, Obstacle } from '../../cluster/load-choice.ts';
 import { STORE_KINDS, STORE_MODES, type StoreChoice } from '../../cluster/map-store.ts';
 import { EPOCH_MAX, PARTITIONS_MAX, UNIX_MS_MAX } from '../../cluster/record-fields.ts';
+import type { LogEnd, StopReport } from '../../cluster/stop-reports.ts';
 import { STOR } from '../../protocol/opcode.ts';
 import type { Peer } from '../peers/peer.ts';
 
@@ -25,6 +26,7 @@ export type MarkRow = readonly [
   operation: number,
 ];
 export type SettledRow = readonly [partition: number, firstEpoch: number, position: number];
+export type FinalCommitRow = readonly [partition: number, epoch: number, commit: number];
 
 export type StoreMessage =
   | Offer
@@ -36,6 +38,10 @@ export type StoreMessage =
   | { readonly kind: 'reachable' }
   /** S15, to the commander. */
   | { readonly kind: 'copies'; readonly rows: readonly CopyReport[] }
+  /** S27, from a primary that stops to its followers. Since version 5. */
+  | { readonly kind: 'final-commits'; readonly rows: readonly FinalCommitRow[] }
+  /** S29, S30, to the commander while a partition has no primary. Since version 5. */
+  | { readonly kind: 'stops'; readonly rows: readonly StopReport[] }
   /** From the commander: why partitions are not loaded. */
   | { readonly kind: 'obstacles'; readonly rows: readonly (Obstacle & { readonly partition: number })[] };
 
@@ -59,12 +65,22 @@ const report = v.object({
   progress: reached,
   clockDoubt: v.exactOptional(v.object({ unixMs: u48, isBlocking: flag })),
 });
+export const logEndSchema: v.GenericSchema<LogEnd> = v.object({
+  epoch: u32,
+  operation: u32,
+  firstEpoch: u32,
+  lastChange: u48,
+});
+const logEnd = v.nullable(logEndSchema);
+const stopReport = v.object({ partition, held: logEnd, rescued: logEnd, problem: v.nullable(v.string()) });
 
 const schema = v.variant('kind', [
   v.object({ kind: v.literal('offer'), choice, adopts: flag, isUnused: flag }),
   v.object({ kind: v.literal('marks'), rows: v.array(v.tuple([partition, u32, u48, u32, u32])) }),
   v.object({ kind: v.literal('settled'), rows: v.array(v.tuple([partition, u32, u48])) }),
   v.object({ kind: v.literal('reachable') }),
+  v.object({ kind: v.literal('final-commits'), rows: v.array(v.tuple([partition, u32, u48])) }),
+  v.object({ kind: v.literal('stops'), rows: v.array(stopReport) }),
   v.object({ kind: v.literal('copies'), rows: v.array(report) }),
   v.object({
     kind: v.literal('obstacles'),

@@ -9,6 +9,8 @@ import { CopyLoader } from './copy-loader.ts';
 import { CopyWriter } from './copy-writer.ts';
 import type { DurablePartition } from './durable-partition.ts';
 import { Progress } from './progress.ts';
+import { RescueCleanup } from './rescue-cleanup.ts';
+import { RescueFiles } from './rescue-files.ts';
 import { SharedWatch } from './shared-watch.ts';
 import { StoreSession } from './store-session.ts';
 
@@ -34,10 +36,13 @@ export class OwnStore {
   readonly session: StoreSession;
   readonly writer: CopyWriter;
   readonly loader: CopyLoader;
+  readonly progress: Progress;
+  /** Null if the node has no folder for rescue files. */
+  readonly rescues: RescueFiles | null;
   isStopped = false;
   readonly #context: NodeContext;
   readonly #host: OwnStoreHost;
-  readonly #progress: Progress;
+  readonly #cleanup: RescueCleanup | null;
   readonly #watch: SharedWatch | null;
   /** By partition: the epoch that was claimed last, and since when. */
   readonly #claimed: Map<number, { readonly epoch: number; readonly sinceMs: number }> = new Map();
@@ -52,8 +57,12 @@ export class OwnStore {
       this.work();
     });
     this.writer = new CopyWriter(context, this.session);
-    this.loader = new CopyLoader(context, this.session, partitions);
-    this.#progress = new Progress(context.ports.progressFile);
+    const { rescueFolder } = context.ports;
+    this.rescues = rescueFolder === undefined ? null : new RescueFiles(context, this.session, rescueFolder);
+    this.#cleanup = this.rescues && new RescueCleanup(context, this.rescues);
+    void this.rescues?.scan();
+    this.loader = new CopyLoader(context, this.session, partitions, this.rescues);
+    this.progress = new Progress(context.ports.progressFile);
     this.#watch = store.kind === 'shared' ? new SharedWatch(context, store, this.session) : null;
   }
 
@@ -128,12 +137,19 @@ export class OwnStore {
     return due.length > 0 ? () => this.writer.write(due) : (loading ?? this.writer.dropping());
   }
 
-  tick(): void {
+  /** Writes the progress file and returns the partitions that are being served. */
+  noteProgress(): DurablePartition[] {
     const { lacksCommander } = this.#context;
     const served = this.#host.kept.filter(
       ({ entry, kept }) => !lacksCommander && entry.primary !== NO_MEMBER && kept.applied > 0,
     );
-    this.#progress.note(served);
+    this.progress.note(served);
+    return served;
+  }
+
+  tick(): void {
+    const served = this.noteProgress();
+    this.#cleanup?.tick(this.#context.clusterMap as ClusterMap);
     if (this.session.isOpen) void this.#watch?.tick(served.length > 0 || this.loader.pending.length > 0);
     this.work();
   }
@@ -153,10 +169,14 @@ export class OwnStore {
     const isUnreadable = session.damage !== null && !session.knowsCopies;
     if (!this.isInUse || !(session.knowsCopies || isUnreadable) || this.#watch?.isAlone === false) return [];
     if (this.#watch !== null && this.#context.nowMs - session.readAtMs > 4 * READ_SOON_MS) return [];
+    if (this.rescues !== null && this.rescues.state !== 'verified') return [];
     return partitions.flatMap(({ primary, epoch }, partition) => {
       if (primary !== NO_MEMBER) return [];
-      const { mark = null, writerEpoch = 0 } = session.copies.get(partition) ?? {};
-      const isDamaged = isUnreadable || session.damaged.has(partition);
+      const { mark: stored = null, writerEpoch = 0 } = session.copies.get(partition) ?? {};
+      // S29: the copy counts as far as a rescue file brings it. A file with the complete state does not need the copy.
+      const rescued = this.rescues?.newest(partition);
+      const mark = rescued?.mark ?? stored;
+      const isDamaged = isUnreadable || (session.damaged.has(partition) && rescued?.since !== null);
       const clockDoubt = this.loader.clock.doubtAbout(partition, mark);
       return [
         {
@@ -166,7 +186,7 @@ export class OwnStore {
           mark,
           isDamaged,
           isAdopted: this.#isAdopted(mark),
-          progress: this.#progress.of(partition),
+          progress: this.progress.of(partition),
           ...(clockDoubt && { clockDoubt }),
         },
       ];

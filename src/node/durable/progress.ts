@@ -2,6 +2,8 @@
  * S21: how far this node has applied each partition, kept where its next incarnation finds it. Big-endian:
  *
  *     count u16 | (partition u16 | epoch u32 | operation u32 | last change u48 | log ms u48 | Unix ms u48) × count | CRC-32
+ *
+ * After an orderly stop, a stop record follows (stop-record.ts).
  */
 import { ByteReader } from '../../base/byte-reader.ts';
 import { ByteWriter } from '../../base/byte-writer.ts';
@@ -10,10 +12,13 @@ import { crc32 } from '../../base/crc32.ts';
 import type { Reached } from '../../cluster/load-choice.ts';
 import type { ProgressFile } from '../../durable/store-port.ts';
 import type { DurablePartition } from './durable-partition.ts';
+import { decodeStopRecord, encodeStopRecord, type StopRecord } from './stop-record.ts';
 
 const ROW_BYTES = 28;
 
 export class Progress {
+  /** What an earlier incarnation recorded when it stopped in order, or null. */
+  readonly stopRecord: StopRecord | null = null;
   readonly #file: ProgressFile | undefined;
   readonly #reached: Map<number, Reached> = new Map();
 
@@ -23,6 +28,7 @@ export class Progress {
     const bytes = file?.read() ?? new Uint8Array(0);
     const end = bytes.length < 2 ? 0 : 2 + readU16(bytes, 0) * ROW_BYTES;
     if (bytes.length < end + 4 || readU32(bytes, end) !== crc32(bytes, 0, end)) return;
+    this.stopRecord = decodeStopRecord(bytes.subarray(end + 4));
     for (const rows = new ByteReader(bytes, 2, end); rows.left > 0; ) {
       this.#reached.set(rows.u16(), {
         epoch: rows.u32(),
@@ -51,6 +57,19 @@ export class Progress {
         unixMs: one.completeUntilUnixMs(),
       });
     }
+    this.#file?.write(this.#encode());
+  }
+
+  recordStop(record: StopRecord): void {
+    const rows = this.#encode();
+    const tail = encodeStopRecord(record);
+    const bytes = new Uint8Array(rows.length + tail.length);
+    bytes.set(rows);
+    bytes.set(tail, rows.length);
+    this.#file?.write(bytes);
+  }
+
+  #encode(): Uint8Array {
     const writer = new ByteWriter();
     writer.u16(this.#reached.size);
     for (const [partition, { epoch, operation, position, logMs, unixMs }] of this.#reached) {
@@ -62,6 +81,6 @@ export class Progress {
       writer.u48(unixMs);
     }
     writer.u32(crc32(writer.finish()));
-    this.#file?.write(writer.finish());
+    return writer.finish();
   }
 }

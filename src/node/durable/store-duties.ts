@@ -1,4 +1,5 @@
 /** What the commander does for the store: it takes one into use that all members offer (S25), and has partitions loaded (S15). */
+import { RECOVERY_VERSION } from '../../base/versions.ts';
 import { type ClusterMap, type MapMember, type MapSettings, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { dataMembers } from '../../cluster/electorate.ts';
 import { type CopyReport, chooseLoad, type Obstacle } from '../../cluster/load-choice.ts';
@@ -6,6 +7,7 @@ import { CHANGES_MAX, isSameChoice, type Load, type UseStoreCommand } from '../.
 import { applyCommand } from '../../cluster/reducer.ts';
 import { isDrained } from '../../cluster/removals.ts';
 import { canStore } from '../../cluster/standby.ts';
+import { checkLoad, type StopReport, type StopReports } from '../../cluster/stop-reports.ts';
 import type { NodeContext } from '../context.ts';
 import type { Offer, Send } from './messages.ts';
 
@@ -27,6 +29,7 @@ export class StoreDuties {
   /** By incarnation. */
   readonly #offers: Map<string, Said<Offer>> = new Map();
   readonly #reports: Map<string, Said<ReadonlyMap<number, CopyReport>>> = new Map();
+  readonly #stops: Map<string, Said<StopReports>> = new Map();
   /** By partition without a primary: its epoch and whether it is lost, and since when it was seen so. */
   #seen: Map<number, Said<string>> = new Map();
   #loggedAtMs: number = Number.NEGATIVE_INFINITY;
@@ -47,10 +50,14 @@ export class StoreDuties {
     });
   }
 
+  onStopReports({ incarnation }: MapMember, rows: readonly StopReport[]): void {
+    this.#stops.set(incarnation, { what: new Map(rows.map((row) => [row.partition, row])), atMs: this.#context.nowMs });
+  }
+
   /** To be called a few times a second. */
   tick(clusterMap: ClusterMap): void {
     const { nowMs, ports } = this.#context;
-    for (const said of [this.#offers, this.#reports]) {
+    for (const said of [this.#offers, this.#reports, this.#stops]) {
       for (const [incarnation, { atMs }] of said) if (nowMs - atMs > SAID_MS) said.delete(incarnation);
     }
     const unixMs = Math.floor(ports.clock.unixMs());
@@ -111,6 +118,7 @@ export class StoreDuties {
     const { control, nowMs } = this.#context;
     const before = this.#seen;
     this.#seen = new Map();
+    const stops = this.#stopsBySlot(clusterMap);
     const loads: Load[] = [];
     const rows: (Obstacle & { readonly partition: number })[] = [];
     for (const [partition, { primary, epoch, lost }] of clusterMap.partitions.entries()) {
@@ -120,7 +128,9 @@ export class StoreDuties {
       const atMs = seen?.what === what ? seen.atMs : nowMs;
       this.#seen.set(partition, { what, atMs });
       const reports = this.#reportsOf(clusterMap, partition, epoch);
-      const answer = chooseLoad({ clusterMap, partition, reports, waitedMs: nowMs - atMs, unixMs });
+      const question = { clusterMap, partition, reports, waitedMs: nowMs - atMs, unixMs };
+      const chosen = chooseLoad(question);
+      const answer = 'why' in chosen || stops === null ? chosen : checkLoad(chosen, question, stops);
       if ('why' in answer) rows.push({ partition, ...answer });
       else loads.push(answer);
     }
@@ -131,6 +141,17 @@ export class StoreDuties {
     const [first] = closed;
     if (first)
       this.#log('partitions are not loaded', { count: closed.length, partition: first.partition, why: first.why });
+  }
+
+  /** Returns null in a cluster whose members do not send stop reports yet. */
+  #stopsBySlot(clusterMap: ClusterMap): Map<number, StopReports> | null {
+    if (clusterMap.settings.clusterVersion < RECOVERY_VERSION) return null;
+    const stops = new Map<number, StopReports>();
+    for (const { slot, incarnation } of dataMembers(clusterMap)) {
+      const said = this.#stops.get(incarnation);
+      if (said !== undefined) stops.set(slot, said.what);
+    }
+    return stops;
   }
 
   #reportsOf(clusterMap: ClusterMap, partition: number, epoch: number): Map<number, CopyReport> {

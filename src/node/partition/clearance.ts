@@ -42,6 +42,8 @@ export class Clearance {
 
   #clear(): void {
     this.#scheduled = false;
+    // A stopping node lets nothing expire, because its final flush would never end (S27). The deadlines are stored with the keys.
+    if (this.#context.stopping) return;
     this.#context.touch();
     let left = CLEARED_PER_TURN;
     for (let partitions = this.#waiting.size; partitions > 0 && left > 0; partitions -= 1) {

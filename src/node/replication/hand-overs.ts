@@ -10,6 +10,7 @@ import type { NodeContext } from '../context.ts';
 import type { Durability } from '../durable/durability.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { InSyncKeeper } from './in-sync-keeper.ts';
+import type { Replicator } from './replicator.ts';
 
 /** The target must hold everything within this, or it is given up: nothing was proposed. */
 const DRAIN_MS = 2000;
@@ -36,13 +37,16 @@ export class HandOvers {
   readonly #context: NodeContext;
   readonly #inSync: Pick<InSyncKeeper, 'isProposing'>;
   readonly #durability: Pick<Durability, 'isStoring'>;
+  readonly #replicator: Pick<Replicator, 'tellCommit' | 'batchesTold'>;
   readonly #under: Map<number, HandOver> = new Map();
 
   constructor(
     context: NodeContext,
     inSync: Pick<InSyncKeeper, 'isProposing'>,
     durability: Pick<Durability, 'isStoring'>,
+    replicator: Pick<Replicator, 'tellCommit' | 'batchesTold'>,
   ) {
+    this.#replicator = replicator;
     this.#durability = durability;
     this.#context = context;
     this.#inSync = inSync;
@@ -93,6 +97,9 @@ export class HandOvers {
     const { next } = partition.log;
     const isThere = to === this.#context.members.self || (follower !== null && follower.match === next);
     if (isThere && partition.applied === next) {
+      // The successor may never commit its barrier. Followers that know the commit point can store the last writes anyway (S27).
+      this.#replicator.tellCommit(partition);
+      this.#replicator.batchesTold();
       one.version = entry.version;
       one.proposedMs = this.#context.nowMs;
       return this.#propose(id, one);

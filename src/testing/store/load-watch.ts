@@ -33,6 +33,8 @@ export class LoadWatch {
   readonly #counters: Counters;
   readonly #mayLack: (partition: number) => void;
   readonly #histories: History[];
+  /** The states that went into rescue files, by partition and revision. */
+  readonly #rescued: Map<string, ReturnType<typeof keysDigest>> = new Map();
 
   constructor(cluster: SimCluster, counters: Counters, mayLack: (partition: number) => void) {
     this.#cluster = cluster;
@@ -47,6 +49,13 @@ export class LoadWatch {
 
   started(seat: Seat, node: Node): void {
     const { partitions } = node.dataPlane;
+    seat.store.rescueFolder.onRescue = (): void => {
+      for (const kept of node.context.replicas) {
+        if (kept === null) continue;
+        const { appliedEpoch: epoch, appliedOperation: operation } = kept.state;
+        this.#rescued.set(`${kept.id} ${revisionText({ epoch, operation })}`, keysDigest(kept.state));
+      }
+    };
     const make = partitions.makeState;
     partitions.makeState = (partition, takeUpload): PartitionState => {
       const state = make(partition, takeUpload);
@@ -59,7 +68,16 @@ export class LoadWatch {
     const restored = state.restoredAt.bind(state);
     state.restoredAt = (epoch, operation, timeMs): void => {
       restored(epoch, operation, timeMs);
-      if (!node.context.elected.has(partition) || store.lastRead === null) return;
+      if (!node.context.elected.has(partition)) return;
+      const source = node.clusterMap?.store?.partitions[partition]?.source ?? NO_REVISION;
+      if (compareRevisions(source, store.database.copyOf(partition).mark ?? NO_REVISION) > 0) {
+        const rescued = this.#rescued.get(`${partition} ${revisionText(source)}`);
+        if (rescued === keysDigest(state)) {
+          this.#counters.count('rescuesLoaded');
+          return this.loaded(node, partition, { ...source, refused: 0, unixMs: 0 }, epoch);
+        }
+      }
+      if (store.lastRead === null) return;
       if (rowsDigest(store.lastRead.rows.values()) !== keysDigest(state))
         this.#cluster.world.fail('S17', `partition ${partition}: ${host} has not loaded what it read`);
       this.loaded(node, partition, store.lastRead.mark, epoch);
@@ -67,7 +85,7 @@ export class LoadWatch {
     const apply = state.apply.bind(state);
     state.apply = (log, position): void => {
       apply(log, position);
-      if (!node.context.primaries[partition]) return;
+      if (!node.context.primaries[partition] || node.dataPlane.durability.orderlyStop.isFinishing) return;
       if (position === 0) this.loaded(node, partition, null, node.dataPlane.partitions.entry(partition).firstEpoch);
       if (state.keys.notes?.lastChange === position + 1) this.#changed(partition, state);
     };
@@ -93,7 +111,12 @@ export class LoadWatch {
   }
 
   /** The history that begins with `firstEpoch` goes on from the copy with this mark; null: from nothing. */
-  loaded({ clusterMap }: Node, partition: number, mark: Mark | null, firstEpoch: number): void {
+  loaded(
+    { clusterMap }: Node,
+    partition: number,
+    mark: Pick<Mark, keyof Revision | 'refused' | 'unixMs'> | null,
+    firstEpoch: number,
+  ): void {
     const { seats, world } = this.#cluster;
     const history = this.#histories[partition] as History;
     if (firstEpoch <= history.firstEpoch) return;

@@ -5,6 +5,7 @@ import type { BatchPart, ProgressFile } from '../../durable/store-port.ts';
 import { pick } from '../swarm.ts';
 import type { World } from '../world.ts';
 import { type SimCopy, SimDatabase } from './sim-database.ts';
+import { SimRescueFolder } from './sim-rescue-folder.ts';
 
 /**
  * down: every call fails. full: batches fail. stalled: calls wait until it is over, or time out. slow: each step takes long.
@@ -33,6 +34,7 @@ export class MachineStore {
   lastRead: SimCopy | null = null;
   /** When its node last had to wait for a transaction. */
   waitedAtMs: number = Number.NEGATIVE_INFINITY;
+  readonly rescueFolder: SimRescueFolder;
   readonly world: World;
   readonly random: Prng;
   readonly #troubles: Trouble[] = [];
@@ -44,6 +46,7 @@ export class MachineStore {
   constructor(world: World, host: string, choice: StoreChoice | null, shared: SimDatabase) {
     this.world = world;
     this.random = world.random(`store of ${host}`);
+    this.rescueFolder = new SimRescueFolder(world, host);
     this.choice = choice;
     this.shared = shared;
   }
@@ -97,6 +100,7 @@ export class MachineStore {
 
   loseDisk(): void {
     this.local.wipe();
+    this.rescueFolder.files.clear();
     this.#progress = null;
     this.#syncedProgress = null;
   }

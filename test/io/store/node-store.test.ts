@@ -64,7 +64,7 @@ test('a path that cannot be a store is told at the start', async (t) => {
   await t.throwsAsync(start(data), { code: 'KV_USAGE', message: /is a folder, not a file/ });
 });
 
-test('S21: the progress file skips a write while it is busy, and is no stranger in the state directory', async (t) => {
+test('S21: the progress file ends with the last write, and is no stranger in the state directory', async (t) => {
   const directory = StateDirectory.open(folderOf(t));
   t.teardown(() => directory.close());
   const file = new DiskProgressFile(directory.path);
@@ -72,6 +72,6 @@ test('S21: the progress file skips a write while it is busy, and is no stranger 
   file.write(Uint8Array.of(1, 2));
   file.write(Uint8Array.of(3, 4));
   await file.close();
-  t.deepEqual(new DiskProgressFile(directory.path).read(), Uint8Array.of(1, 2));
+  t.deepEqual(new DiskProgressFile(directory.path).read(), Uint8Array.of(3, 4));
   t.is(readIdentity(directory), null);
 });

@@ -256,7 +256,7 @@ scenario(
     await c.killAndStart();
     await c.sleep(1000);
     t.deepEqual(
-      c.logged('partitions loaded').map(({ operationsLostAtLeast }) => operationsLostAtLeast !== 0),
+      c.logged('partitions loaded').map(({ loss }) => loss === 'some'),
       [false, true],
     );
   },

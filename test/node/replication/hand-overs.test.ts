@@ -10,7 +10,12 @@ function subject(): { primaryEpoch: EpochSubject; handOvers: HandOvers; session:
   const session = new TestSession(primaryEpoch.world);
   return {
     primaryEpoch,
-    handOvers: new HandOvers(primaryEpoch.context, primaryEpoch, { isStoring: () => false }),
+    handOvers: new HandOvers(
+      primaryEpoch.context,
+      primaryEpoch,
+      { isStoring: () => false },
+      { tellCommit: () => undefined, batchesTold: () => undefined },
+    ),
     session,
   };
 }

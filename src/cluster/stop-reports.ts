@@ -1,0 +1,88 @@
+/**
+ * Checks the commander's choice of a copy against what the members recorded when they last stopped (S29, S30). A load must not
+ * pass over a rescue file, and it is called complete only if that can be proven.
+ */
+import { compareRevisions, type Revision } from '../base/revision.ts';
+import type { MapMember, MapPartition } from './cluster-map.ts';
+import { dataMembers } from './electorate.ts';
+import { type LoadQuestion, type Obstacle, REPORTS_MS, type Reached } from './load-choice.ts';
+import type { Load, StoredPartition } from './map-store.ts';
+
+/** The end of a replica's log when its node stopped. */
+export interface LogEnd extends Revision {
+  readonly firstEpoch: number;
+  /** The position of the last write that may have been acknowledged. */
+  readonly lastChange: number;
+}
+
+/** What one member knows about a partition from earlier orderly stops. */
+export interface StopReport {
+  readonly partition: number;
+  /** What the member's previous incarnation held. Null if it held nothing or did not stop in order. */
+  readonly held: LogEnd | null;
+  /** The newest state in the member's rescue files. */
+  readonly rescued: LogEnd | null;
+  /** Why the member cannot load `rescued`. Null if it can, or if it does not know yet. */
+  readonly problem: string | null;
+}
+
+/** The reports of one member, by partition. */
+export type StopReports = ReadonlyMap<number, StopReport>;
+
+/**
+ * Returns `load`, marked as complete if no acknowledged write is missing from it, or the reason to postpone it.
+ * `stops` contains the members that have reported, by slot.
+ */
+export function checkLoad(
+  load: Load,
+  question: LoadQuestion,
+  stops: ReadonlyMap<number, StopReports>,
+): Load | Obstacle {
+  const { clusterMap, partition, reports, waitedMs } = question;
+  const entry = clusterMap.partitions[partition] as MapPartition;
+  const stored = clusterMap.store?.partitions[partition] as StoredPartition;
+  const acceptsLoss = stored.askedAt === entry.epoch && stored.acceptsLoss;
+  const members = dataMembers(clusterMap).filter(({ health }) => health === 'up');
+  const silent = members.find(({ slot }) => !stops.has(slot));
+  if (silent !== undefined && waitedMs < REPORTS_MS)
+    return { why: `it waits for ${silent.address} to report its rescue files`, needsOperator: false };
+
+  const reportOf = ({ slot }: Pick<MapMember, 'slot'>): StopReport | undefined => stops.get(slot)?.get(partition);
+  const { mark = null, isDamaged = false, isAdopted = false } = reports.get(load.slot) ?? {};
+  const isFromRescue = Boolean(reportOf(load)?.rescued);
+  const lacks = (end: LogEnd | null | undefined): boolean => Boolean(end && !contains(mark, end, isFromRescue));
+  const newer = acceptsLoss ? undefined : members.find((member) => lacks(reportOf(member)?.rescued));
+  if (newer !== undefined) return rescueObstacle(newer, reportOf(newer)?.problem ?? null);
+  if (load.source === null || isDamaged) return load;
+
+  // The last member of the electorate held every committed entry, so its record is an upper bound for what was acknowledged.
+  const keeper = members.find(({ address }) => entry.lost?.keepers.includes(address));
+  const held = keeper && reportOf(keeper)?.held;
+  if (held?.firstEpoch === entry.firstEpoch && !lacks(held))
+    return { ...load, source: { ...load.source, missing: 0, isComplete: true } };
+  const isSynced = clusterMap.store?.mode === 'through' && !acceptsLoss && !isAdopted && load.source.missing === 0;
+  return isSynced ? { ...load, source: { ...load.source, isComplete: true } } : load;
+}
+
+/**
+ * Returns whether the state at `mark` contains every write up to `end`. An older mark does if no key changed after it. That test
+ * compares positions, so it is not valid for a rescued state of an earlier epoch, whose last entries may have been overwritten.
+ */
+function contains(mark: Reached | null, end: LogEnd, isFromRescue: boolean): boolean {
+  if (mark === null) return false;
+  if (compareRevisions(mark, end) >= 0) return true;
+  return mark.epoch >= (isFromRescue ? end.epoch : end.firstEpoch) && mark.position >= end.lastChange;
+}
+
+function rescueObstacle({ address }: MapMember, problem: string | null): Obstacle {
+  const override = 'keyval cluster load --accept-loss loads the partition without these writes';
+  if (problem === null) {
+    const why = `it waits for ${address} to read its store and its rescue file, which has newer writes; ${override}`;
+    return { why, needsOperator: false };
+  }
+  const fix = 'start a node that has a usable rescue file, or repair the cause and restart this one';
+  return {
+    why: `${address} saved newer writes in a rescue file, but ${problem}; ${fix}; ${override}`,
+    needsOperator: true,
+  };
+}

@@ -1,0 +1,139 @@
+/** The store's part of an orderly stop (S27, S28, S30), and what the next incarnation reports about it. */
+import { hexOf } from '../../base/bytes.ts';
+import { compareRevisions } from '../../base/revision.ts';
+import { RECOVERY_VERSION } from '../../base/versions.ts';
+import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
+import type { LogEnd, StopReport } from '../../cluster/stop-reports.ts';
+import { StoreError } from '../../durable/store-port.ts';
+import { KeyvalError } from '../../errors.ts';
+import type { StoreFacts } from '../../protocol/node-facts.ts';
+import type { NodeContext } from '../context.ts';
+import type { Replicator } from '../replication/replicator.ts';
+import type { DurablePartition } from './durable-partition.ts';
+import { FinalFlush } from './final-flush.ts';
+import type { FinalCommitRow, Send } from './messages.ts';
+import type { OwnStore } from './own-store.ts';
+import { type WrittenRescue, writeRescueFile } from './rescue-writer.ts';
+
+export interface OrderlyStopHost {
+  readonly kept: readonly DurablePartition[];
+  facts(): StoreFacts | null;
+}
+
+/** A stopping node calls `flush.wait`, `seal` and `finish`, in this order. */
+export class OrderlyStop {
+  readonly flush: FinalFlush;
+  /** True once the node has closed its connections. Its replicas may then apply entries that are not committed. */
+  isFinishing = false;
+  readonly #context: NodeContext;
+  readonly #own: OwnStore | null;
+  readonly #host: OrderlyStopHost;
+  readonly #replicator: Replicator;
+  readonly #send: Send;
+
+  constructor(context: NodeContext, own: OwnStore | null, host: OrderlyStopHost, replicator: Replicator, send: Send) {
+    this.#context = context;
+    this.#own = own;
+    this.#host = host;
+    this.#replicator = replicator;
+    this.#send = send;
+    this.flush = new FinalFlush(context, own, () => host.kept);
+  }
+
+  /**
+   * Ends all commits on this node and sends the final commit points to the followers, so that they need not save entries that
+   * were never acknowledged. The control plane must have stopped, and the links must still be open.
+   */
+  seal(): void {
+    if (this.#own !== null) this.#own.isStopped = true;
+    const rows = new Map<number, FinalCommitRow[]>();
+    for (const { id, primary } of this.#host.kept) {
+      if (primary === null) continue;
+      primary.primary.frozen = true;
+      if (!primary.primary.serving) continue;
+      this.#replicator.tellCommit(primary);
+      for (const { member } of primary.primary.followers) {
+        if (!rows.has(member)) rows.set(member, []);
+        rows.get(member)?.push([id, primary.epoch, primary.primary.commit]);
+      }
+    }
+    this.#replicator.batchesTold();
+    if ((this.#context.clusterMap?.settings.clusterVersion ?? 0) < RECOVERY_VERSION) return;
+    for (const [slot, some] of rows) this.#send(slot, { kind: 'final-commits', rows: some });
+  }
+
+  /**
+   * Saves what is not stored and records the stop. All connections must be closed.
+   * Returns null if the store has every write that this node is responsible for, and otherwise the error to exit with.
+   */
+  async finish(): Promise<KeyvalError | null> {
+    const context = this.#context;
+    this.isFinishing = true;
+    const unstored = this.flush.unstored();
+    const facts = this.#host.facts();
+    const held = this.#host.kept.flatMap((partition) =>
+      partition.kept.replica.isEmpty ? [] : [[partition.id, this.#logEndOf(partition)] as const],
+    );
+    this.#own?.noteProgress();
+    const saved = unstored.length === 0 ? null : await this.#save(unstored);
+    const rescue = typeof saved === 'string' ? null : saved;
+    this.#own?.progress.recordStop({ incarnation: hexOf(context.incarnation), held, rescue });
+    if (saved === null) return null;
+
+    const rescueFile = rescue && (context.ports.rescueFolder?.pathOf(rescue.name) ?? null);
+    const cause = facts?.failure ?? 'no primary stored them in time';
+    const outcome =
+      rescueFile === null
+        ? `No rescue file was written: ${saved}. The writes are lost unless another replica has them`
+        : `They are saved in ${rescueFile}. Keep this file and start the node again: it is applied automatically if it is needed`;
+    const message = `writes to ${unstored.length} of ${context.partitionCount} partitions are not in the store (${cause}). ${outcome}`;
+    const fields = { partitions: unstored.length, ...facts, rescueFile, message };
+    context.log.write('error', 'stopped before everything was stored', fields);
+    return new KeyvalError('KV_STORE', message);
+  }
+
+  #logEndOf(partition: DurablePartition): LogEnd {
+    const { firstEpoch, kept } = partition;
+    const lastChange = this.flush.lastWrite(partition);
+    return { ...kept.replica.epochs.lastBefore(Math.max(kept.applied, lastChange)), firstEpoch, lastChange };
+  }
+
+  /** Returns the file, or the reason why there is none. */
+  async #save(partitions: readonly DurablePartition[]): Promise<WrittenRescue | string> {
+    const folder = this.#context.ports.rescueFolder;
+    if (folder === undefined) return 'this node was started without --store';
+    try {
+      return await writeRescueFile(this.#context, folder, this.flush, partitions);
+    } catch (error) {
+      if (!(error instanceof StoreError)) throw error;
+      return error.message;
+    }
+  }
+
+  /** Returns what this node knows from earlier stops, for the commander. Returns null if there is nothing to send yet. */
+  reports({ members, partitions, settings, store }: ClusterMap): StopReport[] | null {
+    const own = this.#own;
+    if (store === undefined || settings.clusterVersion < RECOVERY_VERSION) return null;
+    if (partitions.every(({ primary }) => primary !== NO_MEMBER)) return null;
+    if (own === null) return [];
+    const { rescues } = own;
+    if (rescues?.state === 'listing') return null;
+    const record = own.progress.stopRecord;
+    const recorded = new Map(record?.held);
+    const isOfPrevious = record?.incarnation === members[this.#context.members.self]?.former;
+    // The record also shows what a file contained whose header cannot be read.
+    const unreadable = rescues?.unreadable.get(record?.rescue?.name ?? '');
+    const inUnreadable = new Set(unreadable === undefined ? [] : record?.rescue?.partitions);
+    return partitions.flatMap((_, partition): StopReport[] => {
+      const end = recorded.get(partition) ?? null;
+      const held = isOfPrevious ? end : null;
+      const [section] = rescues?.sectionsOf(partition) ?? [];
+      if (end !== null && inUnreadable.has(partition) && (!section || compareRevisions(end, section.mark) > 0))
+        return [{ partition, held, rescued: end, problem: unreadable ?? null }];
+      if (section === undefined) return held === null ? [] : [{ partition, held, rescued: null, problem: null }];
+      const { mark, firstEpoch, lastChange } = section;
+      const rescued = { epoch: mark.epoch, operation: mark.operation, firstEpoch, lastChange };
+      return [{ partition, held, rescued, problem: rescues?.problemOf(section) ?? null }];
+    });
+  }
+}

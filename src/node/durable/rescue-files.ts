@@ -1,0 +1,142 @@
+/** The rescue files that a node finds when it starts: it verifies them and offers their contents to loads (S29). */
+import { compareRevisions, type Revision } from '../../base/revision.ts';
+import type { RescueFolder } from '../../durable/rescue-port.ts';
+import { type Mark, StoreError } from '../../durable/store-port.ts';
+import { areOfOneCluster } from '../../protocol/cluster-id.ts';
+import type { NodeContext } from '../context.ts';
+import { type RescueHeader, type RescuePart, RescueReader } from './rescue-format.ts';
+import type { StoreSession } from './store-session.ts';
+
+/** The rows of one partition in a rescue file. */
+export interface Section extends RescuePart {
+  readonly file: string;
+  /** Where the rows start. Null until they have been verified. */
+  offset: number | null;
+  /** Why the rows cannot be read; null if they can. */
+  damage: string | null;
+}
+
+export interface RescueFile {
+  readonly name: string;
+  readonly header: RescueHeader;
+  readonly sections: readonly Section[];
+}
+
+export class RescueFiles {
+  /** The files with a readable header, by name. */
+  readonly files: Map<string, RescueFile> = new Map();
+  /** Why the other files cannot be read, by name. */
+  readonly unreadable: Map<string, string> = new Map();
+  /** `listed` means that the headers are known and the rows are being verified. */
+  state: 'listing' | 'listed' | 'verified' = 'listing';
+  readonly folder: RescueFolder;
+  readonly #context: NodeContext;
+  readonly #session: StoreSession;
+
+  constructor(context: NodeContext, session: StoreSession, folder: RescueFolder) {
+    this.#context = context;
+    this.#session = session;
+    this.folder = folder;
+  }
+
+  /** Reads and verifies all files in the folder. It logs the files that are damaged. */
+  async scan(): Promise<void> {
+    const readers = new Map<RescueFile, RescueReader>();
+    const names = await this.folder.list().catch((error) => void this.#logUnusable(error, null));
+    for (const name of names ?? []) {
+      const reader = new RescueReader(this.folder, name);
+      try {
+        const header = await reader.readHeader();
+        const sections = header.parts.map((part) => ({ ...part, file: name, offset: null, damage: null }));
+        const file = { name, header, sections };
+        this.files.set(name, file);
+        readers.set(file, reader);
+      } catch (error) {
+        this.unreadable.set(name, this.#logUnusable(error, null));
+      }
+    }
+    this.state = 'listed';
+    for (const [file, reader] of readers) await this.#verify(file, reader);
+    this.state = 'verified';
+  }
+
+  async #verify({ name, sections }: RescueFile, reader: RescueReader): Promise<void> {
+    try {
+      for (const section of sections) {
+        const { offset } = reader;
+        for await (const _ of reader.readSection());
+        section.offset = offset;
+      }
+      this.#context.log.write('info', 'rescue file found', {
+        file: this.folder.pathOf(name),
+        partitions: sections.length,
+      });
+    } catch (error) {
+      const lost = sections.filter(({ offset }) => offset === null);
+      const damage = this.#logUnusable(error, lost.length);
+      for (const section of lost) section.damage = damage;
+    }
+  }
+
+  /** Logs a `StoreError` and returns its message. `partitions` is the number affected, or null if that is unknown. */
+  #logUnusable(error: unknown, partitions: number | null): string {
+    if (!(error instanceof StoreError)) throw error;
+    this.#context.log.write('error', 'rescue file cannot be read', { why: error.message, partitions });
+    return error.message;
+  }
+
+  /** Returns whether the file was written by this cluster, or by the cluster whose store this one has adopted. */
+  isRelevant({ header }: RescueFile): boolean {
+    const { clusterId = '', partitions } = this.#context.clusterMap?.settings ?? {};
+    if (header.partitions !== partitions) return false;
+    if (areOfOneCluster(header.cluster, clusterId)) return true;
+    return [...this.#session.copies.values()].some(({ mark }) => mark && areOfOneCluster(mark.cluster, header.cluster));
+  }
+
+  /** Returns the sections of all relevant files for a partition, the newest first. */
+  sectionsOf(partition: number): Section[] {
+    return [...this.files.values()]
+      .filter((file) => this.isRelevant(file))
+      .flatMap(({ sections }) => sections.filter((section) => section.partition === partition))
+      .sort((one, other) => compareRevisions(other.mark, one.mark));
+  }
+
+  /**
+   * Returns the newest section that can be applied to the copy in the store, or null if there is none. A section that is not newer
+   * than the copy is never returned, so a stale file cannot roll a key back.
+   */
+  newest(partition: number): Section | null {
+    const mark = this.#session.markOf(partition);
+    const usable = this.sectionsOf(partition).filter((one) => one.offset !== null && this.problemOf(one) === null);
+    return usable.find((section) => isNewer(section.mark, mark)) ?? null;
+  }
+
+  /** Returns why a section cannot be applied, or null if no reason is known. */
+  problemOf(section: Section): string | null {
+    if (section.damage !== null) return section.damage;
+    const { damage, knowsCopies, store } = this.#session;
+    if (!knowsCopies) return damage === null ? null : `${store.name} is damaged and must be moved away`;
+    if (fits(section, this.#session.markOf(section.partition))) return null;
+    return `${this.folder.pathOf(section.file)} contains changes to a newer copy than the one in ${store.name}`;
+  }
+
+  /** Yields the pages of rows of a verified section. If that fails, the section is not used again. @throws StoreError */
+  async *read(section: Section): AsyncGenerator<Uint8Array> {
+    try {
+      yield* new RescueReader(this.folder, section.file, section.offset as number).readSection();
+    } catch (error) {
+      section.damage = this.#logUnusable(error, 1);
+      throw error;
+    }
+  }
+}
+
+export function isNewer(one: Revision, other: Revision | null): boolean {
+  return other === null || compareRevisions(one, other) > 0;
+}
+
+/** Returns whether the rows of `part` and the copy at `mark` together contain the complete state. */
+export function fits({ since, firstEpoch, mark: { cluster } }: RescuePart, mark: Mark | null): boolean {
+  if (since === null) return true;
+  return mark !== null && mark.cluster === cluster && mark.epoch >= firstEpoch && mark.position >= since;
+}

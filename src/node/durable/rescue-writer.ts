@@ -1,0 +1,64 @@
+/** Writes the rescue file of a node that has stopped with writes that are not in the store (S28). */
+import { assert } from '../../base/assert.ts';
+import { hexOf } from '../../base/bytes.ts';
+import type { ClusterMap } from '../../cluster/cluster-map.ts';
+import { RESCUE_SUFFIX, type RescueFolder } from '../../durable/rescue-port.ts';
+import type { NodeContext } from '../context.ts';
+import type { DurablePartition } from './durable-partition.ts';
+import type { FinalFlush } from './final-flush.ts';
+import { applyTail } from './log-tail.ts';
+import { encodeRescue, type RescuePart } from './rescue-format.ts';
+import { TableBatch } from './table-batch.ts';
+
+export interface WrittenRescue {
+  readonly name: string;
+  readonly partitions: readonly number[];
+}
+
+/**
+ * Saves the state of `partitions`, including the writes that this node has not applied yet. The node must have closed its
+ * connections. The rows are streamed page by page, so a node at its memory limit can write the file.
+ * @throws StoreError if the file cannot be written
+ */
+export async function writeRescueFile(
+  context: NodeContext,
+  folder: RescueFolder,
+  flush: FinalFlush,
+  partitions: readonly DurablePartition[],
+): Promise<WrittenRescue> {
+  const { clusterId: cluster, partitions: count } = (context.clusterMap as ClusterMap).settings;
+  const sources = new Map(partitions.map((partition) => [preparePart(cluster, flush, partition), partition]));
+  const header = { cluster, partitions: count, version: context.settings.version, parts: [...sources.keys()] };
+  // The incarnation makes the name unique, so no earlier file is replaced before the store has its writes.
+  const name = `unstored-${hexOf(context.incarnation)}${RESCUE_SUFFIX}`;
+  await folder.write(
+    name,
+    encodeRescue(header, (part) => pagesOf(part, sources.get(part) as DurablePartition)),
+  );
+  return { name, partitions: partitions.map(({ id }) => id) };
+}
+
+function preparePart(cluster: string, flush: FinalFlush, partition: DurablePartition): RescuePart {
+  const { id, firstEpoch, kept, notes, primary } = partition;
+  const base = flush.basePosition(partition);
+  const times = partition.markTimes();
+  const lastChange = flush.lastWrite(partition);
+  if (!primary?.primary.serving) applyTail(kept, lastChange);
+  const { keys, appliedEpoch: epoch, appliedOperation: operation } = kept.state;
+  const mark = { cluster, epoch, operation, position: kept.applied, ...times, keys: keys.size, refused: 0 };
+  const hasDifference = base > 0 && base >= notes.since && partition.refused.length === 0;
+  return { partition: id, firstEpoch, since: hasDifference ? base : null, lastChange, mark };
+}
+
+function* pagesOf({ partition, since, mark }: RescuePart, { kept }: DurablePartition): Generator<Uint8Array> {
+  // The table does not change any more, so the batch never needs memory to set an entry aside.
+  const batch = new TableBatch(() => true);
+  const part = { partition, writerEpoch: 0, from: null, to: mark, isWhole: since === null, rescueAbove: null };
+  batch.add(part, kept.state.keys, since ?? 0);
+  for (let isLast = false; !isLast; ) {
+    const page = batch.next();
+    assert(page !== null, 'rescue: the table of a stopped node does not change');
+    yield page.rows;
+    isLast = page.isLast;
+  }
+}

@@ -1,0 +1,62 @@
+/** The rescue files of a simulated machine. They outlive the node's process and are lost with the disk. */
+import { RESCUE_SUFFIX, type RescueFolder } from '../../durable/rescue-port.ts';
+import { StoreError } from '../../durable/store-port.ts';
+import type { SimProcess } from '../sim-process.ts';
+import type { World } from '../world.ts';
+
+const STEP_MS = 0.2;
+
+export class SimRescueFolder {
+  readonly files: Map<string, Uint8Array> = new Map();
+  /** While this is true, every write fails. */
+  isFull = false;
+  /** Called when a node starts to write a rescue file. Its replicas have the saved state at this moment. */
+  onRescue: (() => void) | null = null;
+  readonly #world: World;
+  readonly #host: string;
+
+  constructor(world: World, host: string) {
+    this.#world = world;
+    this.#host = host;
+  }
+
+  /** Returns the port for one incarnation. Each step takes time, so a crash can truncate a file. */
+  attach(process: SimProcess): RescueFolder {
+    const { files } = this;
+    const pathOf = (name: string): string => `/${this.#host}/${name}`;
+    const step = (): Promise<void> => new Promise((resolve) => void this.#world.schedule(process, STEP_MS, resolve));
+    return {
+      pathOf,
+      list: async () => [...files.keys()].filter((name) => name.endsWith(RESCUE_SUFFIX)),
+      read: async (name, offset, length) => {
+        await step();
+        const bytes = files.get(name);
+        if (bytes === undefined) throw new StoreError('passing', `${pathOf(name)} does not exist`);
+        return bytes.slice(offset, offset + length);
+      },
+      write: async (name, chunks) => {
+        if (name.endsWith(RESCUE_SUFFIX)) this.onRescue?.();
+        files.delete(name);
+        for await (const chunk of chunks) {
+          await step();
+          if (this.isFull) {
+            files.delete(name);
+            throw new StoreError('passing', `${pathOf(name)} is on a device that is full`);
+          }
+          files.set(name, concat(files.get(name) ?? new Uint8Array(0), chunk));
+        }
+      },
+      remove: async (name) => {
+        await step();
+        files.delete(name);
+      },
+    };
+  }
+}
+
+function concat(first: Uint8Array, second: Uint8Array): Uint8Array {
+  const bytes = new Uint8Array(first.length + second.length);
+  bytes.set(first);
+  bytes.set(second, first.length);
+  return bytes;
+}

@@ -1,0 +1,250 @@
+// The next start applies the newest rescue file, and never one that is stale or damaged.
+import { Readable } from 'node:stream';
+import { readBackup } from '../../../src/durable/backup-reader.ts';
+import type { Seat } from '../../../src/testing/sim-cluster.ts';
+import { BEHIND, FLOOR_MS, SHARED_BEHIND, type StoredCluster, scenario } from '../support/stored-cluster.ts';
+
+const LOADED = 'partitions loaded from the store';
+
+function filesOf({ store }: Seat): Map<string, Uint8Array> {
+  return store.rescueFolder.files;
+}
+
+function onlyFileOf(seat: Seat): [string, Uint8Array] {
+  const [file, ...others] = filesOf(seat);
+  if (file === undefined || others.length > 0) throw new Error(`expected one file, found ${filesOf(seat).size}`);
+  return file;
+}
+
+async function rowsOfBackup(bytes: Uint8Array): Promise<string[][]> {
+  const found: string[][] = [];
+  await readBackup('backup', Readable.from([bytes]), {
+    partition: () => undefined,
+    rows: (rows) =>
+      void found.push(...rows.map(({ key, value }) => [key, value].map((one) => Buffer.from(one).toString()))),
+  });
+  return found;
+}
+
+/** Stores `a` as 'old', writes 'new' during an outage, and stops all nodes. The store then works again. */
+async function stopDuringOutage(c: StoredCluster): Promise<void> {
+  await c.client.put('a', 'old');
+  await c.stored();
+  const mend = c.suffer('down');
+  await c.client.put('a', 'new');
+  await c.stop();
+  mend();
+}
+
+scenario(
+  'S29: a rescue file restores overwrites, deletions and TTLs, and is removed once they are stored',
+  { stores: BEHIND, partitions: 2 },
+  async (t, c) => {
+    const large = 'large'.repeat(60_000);
+    for (const key of ['overwritten', 'deleted', 'recreated', 'expiring']) await c.client.put(key, 'old');
+    await c.client.put('untouched', large);
+    await c.client.put('persistent', 'old', { ttlMs: 3_600_000 });
+    await c.stored();
+    const mend = c.suffer('down');
+    const revision = await c.client.put('overwritten', 'new');
+    await c.client.delete('deleted');
+    await c.client.delete('recreated');
+    await c.client.put('recreated', 'new');
+    await c.client.expire('expiring', 600_000);
+    await c.client.put('persistent', 'new');
+    await c.stop();
+    for (const seat of c.seats) t.true(onlyFileOf(seat)[1].length < large.length, 'the file has only the changes');
+    mend();
+    await c.start();
+    const expected = { overwritten: 'new', recreated: 'new', expiring: 'old', persistent: 'new', untouched: large };
+    t.deepEqual(await c.content(), expected);
+    t.like(await c.client.getEntry('overwritten'), { revision });
+    const ttlMs = (await c.client.getEntry('expiring'))?.ttlMs ?? 0;
+    t.true(ttlMs > 500_000 && ttlMs < 600_000);
+    t.falsy((await c.client.getEntry('persistent'))?.ttlMs);
+    await c.until(() => c.seats.every((seat) => filesOf(seat).size === 0));
+    t.deepEqual(c.logged('rescue file was not applied'), []);
+    await c.killAndStart();
+    t.deepEqual(await c.content(), expected);
+  },
+);
+
+scenario(
+  'S29: a rescue file outlives a crash that comes before the store has its rows',
+  { stores: BEHIND },
+  async (t, c) => {
+    await stopDuringOutage(c);
+    const mend = c.suffer('full');
+    await c.start();
+    await c.sleep(2 * FLOOR_MS);
+    c.kill();
+    mend();
+    await c.start();
+    t.is(await c.client.get('a'), 'new');
+  },
+);
+
+scenario(
+  'S29: a second stop during the same outage saves the writes of both runs',
+  { stores: BEHIND },
+  async (t, c) => {
+    await c.client.put('deleted', '1');
+    await stopDuringOutage(c);
+    const mend = c.suffer('full');
+    await c.start();
+    await c.client.delete('deleted');
+    await c.client.put('b', '1');
+    await c.stop();
+    mend();
+    await c.start();
+    t.deepEqual(await c.content(), { a: 'new', b: '1' });
+  },
+);
+
+scenario(
+  'S29: the newest of several rescue files wins, even if its node is slow to reach the store',
+  { stores: BEHIND },
+  async (t, c) => {
+    const [first, second] = c.backups;
+    const last = c.primary;
+    const mend = c.suffer('down');
+    await c.client.put('a', 'older');
+    await c.client.put('deleted', '1');
+    await c.stop([first]);
+    await c.client.put('a', 'newer');
+    await c.client.delete('deleted');
+    await c.stop([second, last]);
+    filesOf(second).clear();
+    mend();
+    await Promise.all([c.sleep(45_000).then(c.suffer('down', [last])), c.start()]);
+    t.deepEqual(await c.content(), { a: 'newer' });
+  },
+);
+
+scenario('S29: a stale rescue file never rolls a key back', { stores: BEHIND }, async (t, c) => {
+  const [seat] = c.backups;
+  const mend = c.suffer('down');
+  await c.client.put('a', 'old');
+  await c.client.put('deleted', '1');
+  await c.stop([seat]);
+  const stale = onlyFileOf(seat);
+  mend();
+  await c.client.put('a', 'new');
+  await c.client.delete('deleted');
+  await c.stored();
+  for (let restarts = 0; restarts < 2; restarts += 1) {
+    c.kill();
+    for (const one of c.seats) filesOf(one).set(...stale);
+    await c.start();
+    t.deepEqual(await c.content(), { a: 'new' });
+    await c.until(() => c.seats.every((one) => filesOf(one).size === 0));
+  }
+});
+
+scenario(
+  'S29: the rows of a rescue file that came too late go to a backup file',
+  { store: SHARED_BEHIND },
+  async (t, c) => {
+    const [late] = c.backups;
+    await c.client.put('stored', '1');
+    await c.stored();
+    const mend = c.suffer('down');
+    await c.client.put('a', 'rescued');
+    await c.stop([late]);
+    c.kill();
+    mend();
+    c.boot(c.seats.filter((seat) => seat !== late));
+    await c.client.put('b', 'later', { timeoutMs: 60_000 });
+    await c.start();
+    t.like(await c.untilLogged('rescue file was not applied'), { rows: 1 });
+    await c.untilLogged('rescue file removed');
+    t.deepEqual(await c.content(), { stored: '1', b: 'later' });
+    const [name, bytes] = onlyFileOf(late);
+    t.regex(name, /\.backup$/);
+    t.deepEqual(await rowsOfBackup(bytes), [['a', 'rescued']]);
+  },
+);
+
+const DAMAGES: Readonly<Record<string, (bytes: Uint8Array) => Uint8Array>> = {
+  truncated: (bytes) => bytes.slice(0, -8),
+  empty: () => new Uint8Array(0),
+  'damaged in a row': (bytes) => bytes.with(-9, (bytes.at(-9) as number) ^ 1),
+  'damaged in its header': (bytes) => bytes.with(30, (bytes.at(30) as number) ^ 1),
+};
+
+for (const [what, damage] of Object.entries(DAMAGES)) {
+  const spoil = (seat: Seat): void => {
+    const [name, bytes] = onlyFileOf(seat);
+    filesOf(seat).set(name, damage(bytes));
+  };
+
+  scenario(
+    `S29: if the only rescue file is ${what}, an operator must accept the loss`,
+    { store: SHARED_BEHIND, nodes: 1 },
+    async (t, c) => {
+      await stopDuringOutage(c);
+      spoil(c.seats[0] as Seat);
+      c.boot();
+      t.regex(
+        String((await c.untilLogged('partitions are not loaded')).why),
+        /\.rescue is (truncated|damaged).*--accept-loss/,
+      );
+      await c.client.admin().loadFromStore({ acceptsLoss: true });
+      t.is(await c.client.get('a', { timeoutMs: 60_000 }), 'old');
+      t.like(await c.untilLogged(LOADED), { loss: 'some', rescueFiles: [] });
+    },
+  );
+
+  scenario(
+    `S29: a rescue file that is ${what} is passed over for an intact one`,
+    { store: SHARED_BEHIND },
+    async (t, c) => {
+      await stopDuringOutage(c);
+      for (const seat of c.seats.slice(1)) spoil(seat);
+      await c.start();
+      t.is(await c.client.get('a'), 'new');
+      t.is(c.logged('rescue file cannot be read').length, 2);
+    },
+  );
+}
+
+scenario(
+  'S29: changes are not applied to a database that was restored to an earlier state',
+  { store: SHARED_BEHIND, nodes: 1 },
+  async (t, c) => {
+    const restore = c.sim.database.backUp();
+    await c.client.put('b', '1');
+    await stopDuringOutage(c);
+    restore();
+    c.boot();
+    t.regex(String((await c.untilLogged('partitions are not loaded')).why), /changes to a newer copy|older than what/);
+    t.deepEqual(c.logged(LOADED), []);
+  },
+);
+
+scenario(
+  'S28: a node at its memory limit saves its complete state and loads it again',
+  { stores: BEHIND, nodes: 1, memoryBytesMax: 8 * 2 ** 20 },
+  async (t, c) => {
+    const keyOf = (index: number): string => `${index}`.padEnd(4000, '.');
+    await c.client.put(keyOf(0), '1');
+    await c.stored();
+    const mend = c.suffer('down');
+    // The names of the deleted keys overflow the change notes, so the node no longer knows the difference to its store.
+    for (let index = 0; index < 100; index += 1)
+      await Promise.all([c.client.put(keyOf(index), '1'), c.client.delete(keyOf(index))]);
+    await c.sleep(5000);
+    let count = 0;
+    await t.throwsAsync(
+      async () => {
+        for (; ; count += 1) await c.client.put(`k${count}`, 'v'.repeat(20_000), { timeoutMs: 500 });
+      },
+      { code: 'KV_OUT_OF_MEMORY' },
+    );
+    await c.stop();
+    t.regex(new TextDecoder().decode(onlyFileOf(c.seats[0] as Seat)[1].subarray(0, 500)), /"since":null/);
+    mend();
+    await c.start();
+    t.deepEqual(Object.keys(await c.content()).sort(), Array.from({ length: count }, (_, index) => `k${index}`).sort());
+  },
+);
