@@ -11,7 +11,10 @@ import { type Setup, StoredCluster } from './stored-cluster.ts';
 const LOOPS = 64;
 /** So many keys, spread over all, are written and judged; the others must stay as they are. */
 const WRITTEN_KEYS_MAX = 20_000;
-const PATIENT = { timeoutMs: 120_000, connectTimeoutMs: 60_000 };
+export const PATIENT: { readonly timeoutMs: number; readonly connectTimeoutMs: number } = {
+  timeoutMs: 120_000,
+  connectTimeoutMs: 60_000,
+};
 
 export interface CrashOptions extends Setup {
   readonly keys: number;
@@ -47,7 +50,7 @@ export interface Write {
 
 export type Values = ReadonlyMap<string, string | null>;
 
-const nowMs = (): number => performance.timeOrigin + performance.now();
+export const nowMs = (): number => performance.timeOrigin + performance.now();
 
 export async function crashes(options: CrashOptions): Promise<CrashReport> {
   await using cluster = await StoredCluster.prepare(options, options.port);
@@ -86,7 +89,7 @@ export async function crashes(options: CrashOptions): Promise<CrashReport> {
   return { rounds, rows: expected.size, faults };
 }
 
-async function read(kv: Client, keys: readonly string[]): Promise<Values> {
+export async function read(kv: Client, keys: readonly string[]): Promise<Values> {
   const values = new Map<string, string | null>();
   await forEachIndex(keys.length, async (index) =>
     values.set(keys[index] as string, (await kv.get(keys[index] as string)) ?? null),
@@ -124,18 +127,11 @@ async function writeUntilKilled(
   return { writes, killedMs };
 }
 
-/** What the logs say, once they speak of every partition. */
 async function completeUntil(cluster: StoredCluster, kv: Client): Promise<number> {
-  const { length: partitions } = await kv.admin().partitions();
-  for (const untilMs = nowMs() + PATIENT.timeoutMs; nowMs() < untilMs; await setTimeout(100)) {
-    const lines = cluster.logged<{ count: number; completeUntil: number }>('partitions loaded from the store');
-    if (lines.reduce((sum, { count }) => sum + count, 0) >= partitions)
-      return Math.min(...lines.map((line) => line.completeUntil));
-  }
-  throw new Error('the logs do not say that all partitions were loaded');
+  return Math.min(...(await cluster.loads(kv)).map((line) => line.completeUntil));
 }
 
-function isAnswered({ answeredMs }: Write): boolean {
+export function isAnswered({ answeredMs }: Write): boolean {
   return answeredMs < Number.POSITIVE_INFINITY;
 }
 
@@ -170,7 +166,7 @@ export function faultOf(before: Values, writes: readonly Write[], after: Values,
 }
 
 /** Answered writes behind the last one of their key that agrees with what was read. */
-function lostOf(writes: readonly Write[], after: Values): Write[] {
+export function lostOf(writes: readonly Write[], after: Values): Write[] {
   return [...Map.groupBy(writes, ({ key }) => key)].flatMap(([key, own]) => {
     return own.slice(own.findLastIndex(({ value }) => value === after.get(key)) + 1).filter(isAnswered);
   });

@@ -3,6 +3,8 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
+import { setTimeout } from 'node:timers/promises';
+import type { Client } from '../../src/index.ts';
 import { usage } from '../options.ts';
 import { PostgresServer, queryPostgres } from '../postgres.ts';
 import { format, nextFreePort, planAddresses } from '../start/addresses.ts';
@@ -10,7 +12,16 @@ import { NodeProcess } from '../start/node-process.ts';
 import { root } from '../start/serving-cluster.ts';
 
 const NODES = 3;
-const STOP_MS = 40_000;
+const STOP_MS = 60_000;
+const LOADS_MS_MAX = 120_000;
+
+/** The fields of the log event `partitions loaded from the store`. */
+export interface LoadLine {
+  readonly count: number;
+  readonly completeUntil: number;
+  readonly loss: 'none' | 'some' | 'unknown';
+  readonly rescueFiles: readonly string[];
+}
 
 export interface Setup {
   readonly store: 'none' | 'sqlite' | 'postgres';
@@ -74,6 +85,43 @@ export class StoredCluster implements AsyncDisposable {
 
   async stop(): Promise<void> {
     await Promise.all(this.#nodes.map((node) => node.stop(STOP_MS)));
+  }
+
+  async killNode(index: number): Promise<void> {
+    const node = this.#nodes[index] as NodeProcess;
+    process.kill(node.pid as number, 'SIGKILL');
+    await node.ended;
+  }
+
+  /** Sends SIGTERM and returns the exit code, or null if the node had to be killed. */
+  async stopNode(index: number): Promise<number | null> {
+    const node = this.#nodes[index] as NodeProcess;
+    await node.stop(STOP_MS);
+    return (await node.ended).code;
+  }
+
+  /** Stops PostgreSQL, or takes the write lock of every SQLite file. Returns the function that ends the outage. */
+  async startOutage(): Promise<() => Promise<void>> {
+    const postgres = this.#postgres;
+    if (postgres !== null) {
+      await postgres.stop();
+      return () => postgres.start();
+    }
+    const databases = this.endpoints.map((_, node) => new DatabaseSync(this.#fileOf(node), { timeout: STOP_MS }));
+    for (const database of databases) database.exec('BEGIN IMMEDIATE');
+    return async () => {
+      for (const database of databases) database.close();
+    };
+  }
+
+  /** Returns what the nodes have logged about their loads since the last start, once that covers every partition. */
+  async loads(kv: Client): Promise<LoadLine[]> {
+    const { length: partitions } = await kv.admin().partitions();
+    for (const untilMs = performance.now() + LOADS_MS_MAX; performance.now() < untilMs; await setTimeout(100)) {
+      const lines = this.logged<LoadLine>('partitions loaded from the store');
+      if (lines.reduce((sum, { count }) => sum + count, 0) >= partitions) return lines;
+    }
+    throw new Error('the logs do not say that all partitions were loaded');
   }
 
   /** Lines of that event in the logs since the last start. */
