@@ -65,6 +65,14 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     t.deepEqual(await site.sql('SELECT checksum FROM keyval_keys WHERE partition = 2'), [String(checksum)]);
   });
 
+  test('S18: a batch without rows changes the times of a mark and keeps its revision', async (t, site) => {
+    const store = await opened(t, site);
+    await store.write(batchOf(step(0, [A])));
+    const to = { ...markOf(1, 1), logMs: 11_000, unixMs: 1.8e12 + 10_000 };
+    t.deepEqual((await store.write(batchOf(step(1, [], { to })))).leftOut, []);
+    t.deepEqual(await store.read(0, () => undefined), { mark: to, damage: null });
+  });
+
   test('S1: a batch that is given up, or whose thread dies, leaves nothing', async (t, site) => {
     const started = once(process, 'worker');
     const store = await opened(t, site);
