@@ -3,11 +3,20 @@
 import { describeWrongClock } from '../base/downtime.ts';
 import { compareRanks } from '../base/ranks.ts';
 import { compareRevisions, type Revision } from '../base/revision.ts';
+import { type AdoptionEvidence, adoptionDoubt, missingCopyText } from './adoption.ts';
 import { epochAtClock } from './clock-epochs.ts';
 import type { ClusterMap, MapMember, MapPartition } from './cluster-map.ts';
 import { dataMembers, electorateOf, lossPolicyOf, memberOf } from './electorate.ts';
 import { replaceAfterOf } from './healing.ts';
-import { choiceText, type InEpoch, type Load, type Source, type StoredPartition, wasStored } from './map-store.ts';
+import {
+  choiceText,
+  type InEpoch,
+  isAdopting,
+  type Load,
+  type Source,
+  type StoredPartition,
+  wasStored,
+} from './map-store.ts';
 import { ALL_STOPPED_MS } from './membership-changes.ts';
 
 /** S15: members that may have a better copy are waited for so long. */
@@ -54,6 +63,7 @@ export interface LoadQuestion {
   /** For how long this commander has seen the partition as it is. */
   readonly waitedMs: number;
   readonly unixMs: number;
+  readonly adoption: AdoptionEvidence;
 }
 
 interface Candidate extends CopyReport {
@@ -66,7 +76,7 @@ export function chooseLoad(question: LoadQuestion): Load | Obstacle {
   const stored = clusterMap.store?.partitions[partition] as StoredPartition;
   const isAsked = stored.askedAt === entry.epoch;
   const acceptsLoss = isAsked && stored.acceptsLoss;
-  const early = tooEarly(question, entry, isAsked);
+  const early = tooEarly(question, entry, stored, isAsked);
   if (early !== null) return early;
 
   const candidates = dataMembers(clusterMap).flatMap((member) => {
@@ -86,6 +96,8 @@ export function chooseLoad(question: LoadQuestion): Load | Obstacle {
   if (awaited.length > 0 && waitedMs < REPORTS_MS)
     return { why: `it waits for the copies of ${namesOf(awaited)}`, needsOperator: false };
 
+  const unproven = acceptsLoss ? null : adoptionObstacle(question, best, candidates, stored, isAsked);
+  if (unproven !== null) return { why: unproven, needsOperator: true };
   const doubt = acceptsLoss ? null : doubtOf(best, candidates, awaited, stored, clusterMap);
   if (doubt !== null) return { why: `${doubt}; ${wayOut(best, question.unixMs)}`, needsOperator: true };
   if (best.mark !== null && best.clockDoubt?.isBlocking)
@@ -108,9 +120,14 @@ export function chooseLoad(question: LoadQuestion): Load | Obstacle {
 }
 
 /** R9, S14: a former holder may be serving, or may come back with everything. */
-function tooEarly({ clusterMap, waitedMs }: LoadQuestion, entry: MapPartition, isAsked: boolean): Obstacle | null {
+function tooEarly(
+  { clusterMap, waitedMs }: LoadQuestion,
+  entry: MapPartition,
+  stored: StoredPartition,
+  isAsked: boolean,
+): Obstacle | null {
   const policy = lossPolicyOf(clusterMap);
-  if (!isAsked && policy !== 'load')
+  if (!isAsked && (policy === 'stop' || (policy === 'empty' && !isAdopting(stored))))
     return { why: `on-loss is ${policy}; keyval cluster load loads it`, needsOperator: true };
   const waitMs = entry.lost?.waitMs ?? ALL_STOPPED_MS + (isAsked ? 0 : replaceAfterOf(clusterMap));
   if (waitedMs >= waitMs) return null;
@@ -156,6 +173,22 @@ function rankOf(
 /** This cluster has written copies of its own: those of the cluster that it adopted are outdated. */
 function isOwn({ durable, floor }: StoredPartition): boolean {
   return durable.length > 0 || floor.operation > 0;
+}
+
+/** S29: returns why the adopted store may lack the partition's latest state, and what to do; null if nothing suggests that. */
+function adoptionObstacle(
+  { clusterMap, adoption }: LoadQuestion,
+  { mark, isAdopted, isDamaged }: Candidate,
+  all: readonly Candidate[],
+  stored: StoredPartition,
+  isAsked: boolean,
+): string | null {
+  if (isOwn(stored) || isDamaged) return null;
+  if (mark === null) return isAdopting(stored) ? missingCopyText(clusterMap, adoption) : null;
+  if (!isAdopted || clusterMap.store?.kind !== 'local') return null;
+  const newer = all.find((one) => one.isDamaged && compareRevisions(one.mark ?? mark, mark) > 0);
+  if (newer === undefined) return adoptionDoubt(adoption, mark.unixMs, isAsked);
+  return `the newest copy, on ${newer.member.address}, is damaged; restore that file, or run keyval cluster load --accept-loss to load an older copy`;
 }
 
 /** S14, S16, S24: why the best copy may lack what was promised; null: it does not. */

@@ -138,6 +138,14 @@ export function wasStored({ durable, floor, source }: StoredPartition): boolean 
   return durable.length > 0 || floor.operation > 0 || source !== null;
 }
 
+/** S29: the epoch of the floor from the adoption of a store until this cluster has entered a floor of its own. */
+export const ADOPTING_EPOCH = 0;
+
+/** Returns whether the partition's keys are still expected in the copies of the cluster whose store was adopted. */
+export function isAdopting({ floor }: StoredPartition): boolean {
+  return floor.epoch === ADOPTING_EPOCH;
+}
+
 export function isSameChoice(one: StoreChoice | null | undefined, other: StoreChoice | null | undefined): boolean {
   return one?.kind === other?.kind && one?.mode === other?.mode;
 }

@@ -6,6 +6,7 @@
 import type { ClusterMap, MapPartition } from './cluster-map.ts';
 import type { ReviveCommand } from './commands.ts';
 import { isUpKeeper } from './electorate.ts';
+import { isAdopting, type StoredPartition } from './map-store.ts';
 
 /** At a time: each is an entry of the Raft log. */
 export const REVIVALS_MAX = 256;
@@ -23,6 +24,9 @@ export class Revivals {
     for (const [partition, seenMs] of this.#seenMs) {
       if (due.length === REVIVALS_MAX) break;
       const { version, lost } = clusterMap.partitions[partition] as MapPartition;
+      // S29: an adopted partition is loaded whatever `on-loss` says.
+      if (clusterMap.store !== undefined && isAdopting(clusterMap.store.partitions[partition] as StoredPartition))
+        continue;
       const isDue = lost !== null && nowMs - seenMs >= lost.waitMs;
       if (isDue) due.push({ kind: 'revive', partition, version, nowMs: unixMs });
     }

@@ -4,6 +4,7 @@ import { RECOVERY_VERSION } from '../base/versions.ts';
 import { type Applied, type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import { isUpKeeper, memberIn, minOf } from './electorate.ts';
 import {
+  ADOPTING_EPOCH,
   type AskLoadCommand,
   CHANGES_MAX,
   FORKS_MAX,
@@ -153,12 +154,13 @@ function useStore(clusterMap: ClusterMap, { choice, adopts, onLoss, nowMs }: Use
   if (choice === null) return { clusterMap: { ...rest, version }, refused: null };
   // S14: what the former store has must not begin empty because the new one has no copy yet.
   const operation = before === undefined ? 0 : 1;
+  const isAdopted = adopts && before === undefined;
+  const isMarked = isAdopted && rest.settings.clusterVersion >= RECOVERY_VERSION;
   const stored = rest.partitions.map(({ epoch }) => ({
     ...neverStored(clusterMap, epoch),
-    floor: { epoch, operation, logMs: 0 },
+    floor: { epoch: isMarked ? ADOPTING_EPOCH : epoch, operation, logMs: 0 },
   }));
   const store = { ...choice, partitions: stored };
-  const isAdopted = adopts && before === undefined;
   const partitions = rest.partitions.map((entry) =>
     isAdopted ? { ...lost(clusterMap, entry, nowMs), version } : entry,
   );

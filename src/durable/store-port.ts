@@ -41,6 +41,16 @@ export interface StoreUser {
   readonly incarnation: string;
 }
 
+/** S29: the members that held data of a cluster, as one of them recorded it in its local store. */
+export interface Roster {
+  readonly cluster: string;
+  /** The version of the cluster map from which the roster was taken. */
+  readonly mapVersion: number;
+  /** The id of the member that wrote the roster. */
+  readonly node: number;
+  readonly members: readonly { readonly id: number; readonly address: string }[];
+}
+
 export interface Claim {
   readonly partition: number;
   readonly epoch: number;
@@ -114,6 +124,8 @@ export interface StorePort {
   readonly kind: StoreKind;
   /** For people; without a password. */
   readonly name: string;
+  /** The node was started with `--store-adopt`. */
+  readonly mayAdopt: boolean;
   /** Makes the tables, or checks whose they are and takes them over where that was asked for (S9, S25). Repeated until it succeeds. */
   open(user: StoreUser): Promise<void>;
   /**
@@ -134,6 +146,10 @@ export interface LocalStore extends StorePort {
   drop(partition: number, rescueAbove: Revision | null): Promise<readonly Rescue[]>;
   /** S24: moves a damaged file away and says where to; the next `open` makes a new one. */
   setAside(): Promise<string>;
+  /** S29: returns the stored rosters, at most one per cluster. */
+  readRosters(): Promise<readonly Roster[]>;
+  /** S29: replaces the stored rosters in one transaction. */
+  writeRosters(rosters: readonly Roster[]): Promise<void>;
 }
 
 export interface SharedStore extends StorePort {

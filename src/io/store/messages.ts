@@ -1,6 +1,6 @@
 /** What passes between a store's thread and its proxy. Pages go either way, and the receiver tells each that it has taken. */
 import type { Revision } from '../../base/revision.ts';
-import type { BatchPart, Claim, Copy, Page, StoreTrouble, StoreUser } from '../../durable/store-port.ts';
+import type { BatchPart, Claim, Copy, Page, Roster, StoreTrouble, StoreUser } from '../../durable/store-port.ts';
 import type { StorePlace } from '../../durable/store-url.ts';
 
 /** No further page is sent while so many bytes are not taken yet. */
@@ -57,8 +57,9 @@ export type Call =
   | { readonly kind: 'write'; readonly parts: readonly BatchPart[]; readonly page: Page | null }
   | { readonly kind: 'read'; readonly partition: number }
   | { readonly kind: 'drop'; readonly partition: number; readonly rescueAbove: Revision | null }
+  | { readonly kind: 'writeRosters'; readonly rosters: readonly Roster[] }
   | { readonly kind: 'beat'; readonly serves: boolean }
-  | { readonly kind: 'contents' | 'setAside' | 'close' };
+  | { readonly kind: 'contents' | 'readRosters' | 'setAside' | 'close' };
 
 export type Flow =
   | { readonly kind: 'page'; readonly page: Page | null }

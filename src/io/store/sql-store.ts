@@ -9,6 +9,7 @@ import {
   type Page,
   type ReadResult,
   type Rescue,
+  type Roster,
   StoreError,
   type StoreUser,
 } from '../../durable/store-port.ts';
@@ -18,6 +19,7 @@ import type { Database } from './database.ts';
 import type { Contents, StoreSettings } from './messages.ts';
 import { checkFormat, isOwnedBy, takeOwnership } from './ownership.ts';
 import { rescue } from './rescue.ts';
+import { readRosters, writeRosters } from './roster-table.ts';
 import { copyOf, type Owner, ownerOf, SELECT_COPIES, SELECT_OWNER } from './tables.ts';
 
 /** Of nodes that make the tables at the same time one wins, and the others look again. */
@@ -175,6 +177,23 @@ export class SqlStore {
         return { mark, damage: error.message };
       }
       return { mark, damage: mark === null ? null : damageOf(scan, mark) };
+    });
+  }
+
+  readRosters(): Promise<Roster[]> {
+    return this.#call(async (database) => {
+      await database.begin('read');
+      const rosters = await readRosters(database);
+      await database.query('COMMIT');
+      return rosters;
+    });
+  }
+
+  writeRosters(rosters: readonly Roster[]): Promise<void> {
+    return this.#call(async (database) => {
+      await this.#lock([]);
+      await writeRosters(database, rosters);
+      await database.query('COMMIT');
     });
   }
 

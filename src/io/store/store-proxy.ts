@@ -9,6 +9,7 @@ import type {
   Page,
   ReadResult,
   Rescue,
+  Roster,
   StoreKind,
   StorePort,
   StoreUser,
@@ -23,11 +24,13 @@ const PAGES_AT_ONCE = 2;
 export class StoreProxy implements StorePort {
   readonly kind: StoreKind;
   readonly name: string;
+  readonly mayAdopt: boolean;
   readonly #thread: StoreThread;
 
   constructor(settings: StoreSettings, warn: (message: string) => void) {
     this.kind = settings.place.kind;
     this.name = storeName(settings.place);
+    this.mayAdopt = settings.adopt !== null;
     this.#thread = new StoreThread({ settings, user: null }, warn);
   }
 
@@ -71,6 +74,14 @@ export class StoreProxy implements StorePort {
 
   drop(partition: number, rescueAbove: Revision | null): Promise<readonly Rescue[]> {
     return this.#thread.call({ kind: 'drop', partition, rescueAbove });
+  }
+
+  readRosters(): Promise<readonly Roster[]> {
+    return this.#thread.call({ kind: 'readRosters' });
+  }
+
+  writeRosters(rosters: readonly Roster[]): Promise<void> {
+    return this.#thread.call({ kind: 'writeRosters', rosters });
   }
 
   setAside(): Promise<string> {

@@ -88,6 +88,10 @@ function perform(call: Call, pages: Pages): unknown {
       return store.read(call.partition, (rows) => pages.send(rows));
     case 'drop':
       return store.drop(call.partition, call.rescueAbove);
+    case 'readRosters':
+      return store.readRosters();
+    case 'writeRosters':
+      return store.writeRosters(call.rosters);
     case 'setAside':
       return (database as Sqlite).setAside();
     case 'beat':

@@ -192,7 +192,7 @@ export class Durability implements OwnStoreHost {
       case 'offer':
         return this.#duties?.offered(member, message);
       case 'copies':
-        return this.#duties?.reported(member, message.rows);
+        return this.#duties?.reported(member, message.rows, message.rosters);
       case 'stops':
         return this.#duties?.onStopReports(member, message.rows);
       case 'final-commits':
@@ -295,12 +295,16 @@ export class Durability implements OwnStoreHost {
     const hasOffer = this.#isStandby || !isSameChoice(this.#choice, clusterMap.store);
     if (hasOffer && (own === null || own.isInUse || own.session.knowsCopies)) {
       const isUnused = replicas.every((kept) => kept?.replica.isEmpty !== false);
-      this.#send(commander, { kind: 'offer', choice: this.#choice, adopts: own?.adopts ?? false, isUnused });
+      // S29: the keys of the previous cluster may all be in the files of other nodes.
+      const expectsCopies = own?.session.store.mayAdopt === true && clusterMap.store === undefined && isUnused;
+      const adopts = expectsCopies || own?.adopts === true;
+      this.#send(commander, { kind: 'offer', choice: this.#choice, adopts, isUnused });
     }
     const stops = this.orderlyStop.reports(clusterMap);
     if (stops !== null) this.#send(commander, { kind: 'stops', rows: stops });
     const rows = own?.reports(clusterMap) ?? [];
-    if (rows.length > 0) this.#send(commander, { kind: 'copies', rows });
+    if (rows.length > 0)
+      this.#send(commander, { kind: 'copies', rows, rosters: own?.rosters?.reports(clusterMap) ?? [] });
   }
 
   /** S12: primaries go where the shared store can be reached. */

@@ -1,18 +1,19 @@
 /** What members tell each other about the store: STOR frames on control links, each one JSON object. All are repeated, none is answered. */
 import * as v from 'valibot';
+import type { ReportedRoster } from '../../cluster/adoption.ts';
 import { bytesOfJson, jsonOfBytes } from '../../cluster/json-fields.ts';
 import type { CopyReport, Obstacle } from '../../cluster/load-choice.ts';
 import { STORE_KINDS, STORE_MODES, type StoreChoice } from '../../cluster/map-store.ts';
-import { EPOCH_MAX, PARTITIONS_MAX, UNIX_MS_MAX } from '../../cluster/record-fields.ts';
+import { EPOCH_MAX, NODE_ID_MAX, PARTITIONS_MAX, UNIX_MS_MAX } from '../../cluster/record-fields.ts';
 import type { LogEnd, StopReport } from '../../cluster/stop-reports.ts';
 import { STOR } from '../../protocol/opcode.ts';
 import type { Peer } from '../peers/peer.ts';
 
-/** S25, to the commander: the sender was started with another store than the cluster has. */
+/** S25, S27, to the commander: the sender was started with another store than the cluster has, or it is a standby member. */
 export interface Offer {
   readonly kind: 'offer';
   readonly choice: StoreChoice | null;
-  /** Its store has copies of another cluster. */
+  /** Its store has copies of another cluster, or the cluster is new and the sender was started with `--store-adopt`. */
   readonly adopts: boolean;
   /** None of its replicas has an entry. */
   readonly isUnused: boolean;
@@ -36,8 +37,8 @@ export type StoreMessage =
   | { readonly kind: 'settled'; readonly rows: readonly SettledRow[] }
   /** S12, to a primary: the sender can write to the shared store. */
   | { readonly kind: 'reachable' }
-  /** S15, to the commander. */
-  | { readonly kind: 'copies'; readonly rows: readonly CopyReport[] }
+  /** S15, S29, to the commander. Nodes before protocol version 5 neither send nor read `rosters`. */
+  | { readonly kind: 'copies'; readonly rows: readonly CopyReport[]; readonly rosters: readonly ReportedRoster[] }
   /** S27, from a primary that stops to its followers. Since version 5. */
   | { readonly kind: 'final-commits'; readonly rows: readonly FinalCommitRow[] }
   /** S29, S30, to the commander while a partition has no primary. Since version 5. */
@@ -74,6 +75,15 @@ export const logEndSchema: v.GenericSchema<LogEnd> = v.object({
 const logEnd = v.nullable(logEndSchema);
 const stopReport = v.object({ partition, held: logEnd, rescued: logEnd, problem: v.nullable(v.string()) });
 
+const nodeId = upTo(NODE_ID_MAX);
+const roster = v.object({
+  origin: v.string(),
+  recoveries: u32,
+  mapVersion: upTo(Number.MAX_SAFE_INTEGER),
+  node: nodeId,
+  members: v.array(v.object({ id: nodeId, address: v.string() })),
+});
+
 const schema = v.variant('kind', [
   v.object({ kind: v.literal('offer'), choice, adopts: flag, isUnused: flag }),
   v.object({ kind: v.literal('marks'), rows: v.array(v.tuple([partition, u32, u48, u32, u32])) }),
@@ -81,7 +91,7 @@ const schema = v.variant('kind', [
   v.object({ kind: v.literal('reachable') }),
   v.object({ kind: v.literal('final-commits'), rows: v.array(v.tuple([partition, u32, u48])) }),
   v.object({ kind: v.literal('stops'), rows: v.array(stopReport) }),
-  v.object({ kind: v.literal('copies'), rows: v.array(report) }),
+  v.object({ kind: v.literal('copies'), rows: v.array(report), rosters: v.optional(v.array(roster), []) }),
   v.object({
     kind: v.literal('obstacles'),
     rows: v.array(v.object({ partition, why: v.string(), needsOperator: flag })),

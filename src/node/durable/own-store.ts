@@ -11,6 +11,7 @@ import type { DurablePartition } from './durable-partition.ts';
 import { Progress } from './progress.ts';
 import { RescueCleanup } from './rescue-cleanup.ts';
 import { RescueFiles } from './rescue-files.ts';
+import { Rosters } from './rosters.ts';
 import { SharedWatch } from './shared-watch.ts';
 import { StoreSession } from './store-session.ts';
 
@@ -39,6 +40,8 @@ export class OwnStore {
   readonly progress: Progress;
   /** Null if the node has no folder for rescue files. */
   readonly rescues: RescueFiles | null;
+  /** Null for a shared store. */
+  readonly rosters: Rosters | null;
   isStopped = false;
   readonly #context: NodeContext;
   readonly #host: OwnStoreHost;
@@ -63,6 +66,7 @@ export class OwnStore {
     void this.rescues?.scan();
     this.loader = new CopyLoader(context, this.session, partitions, this.rescues);
     this.progress = new Progress(context.ports.progressFile);
+    this.rosters = store.kind === 'local' ? new Rosters(store) : null;
     this.#watch = store.kind === 'shared' ? new SharedWatch(context, store, this.session) : null;
   }
 
@@ -88,7 +92,7 @@ export class OwnStore {
     if (!session.isOpen) return () => session.open(clusterMap);
     const { nowMs } = this.#context;
     if (store.kind === 'local')
-      return session.needsLastRead || nowMs - session.readAtMs >= READ_MS ? () => session.claim([]) : null;
+      return session.needsLastRead || nowMs - session.readAtMs >= READ_MS ? () => this.#readLocal() : null;
     const claims = this.#claims(clusterMap);
     const open = claims.filter(({ partition, epoch }) => !session.hasClaimed(partition, epoch));
     const fresh = open.filter(({ partition, epoch }) => this.#claimed.get(partition)?.epoch !== epoch);
@@ -97,6 +101,12 @@ export class OwnStore {
     return fresh.length > 0 || nowMs - session.readAtMs >= (isSoon ? READ_SOON_MS : READ_MS)
       ? () => session.claim(claims)
       : null;
+  }
+
+  /** The rosters are read first, because the copies are reported as soon as they are known. */
+  async #readLocal(): Promise<void> {
+    await this.rosters?.read();
+    await this.session.claim([]);
   }
 
   /** S24: no copy in a damaged file may be needed any more. A primary that is alone with its partition may still be loading it. */
@@ -132,6 +142,9 @@ export class OwnStore {
   #job(): Job | null {
     const loading = this.loader.loading();
     if (this.session.damage !== null) return loading;
+    const { clusterMap, control } = this.#context;
+    const roster = loading === null ? this.rosters?.updateJob(clusterMap as ClusterMap, control.nodeId) : null;
+    if (roster) return roster;
     const due = loading !== null && this.#hasWritten ? [] : this.writer.due(this.#host.kept);
     this.#hasWritten = due.length > 0;
     return due.length > 0 ? () => this.writer.write(due) : (loading ?? this.writer.dropping());

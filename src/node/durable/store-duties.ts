@@ -1,5 +1,6 @@
 /** What the commander does for the store: it takes one into use that all members offer (S25), and has partitions loaded (S15). */
 import { RECOVERY_VERSION } from '../../base/versions.ts';
+import { type AdoptionEvidence, adoptionEvidence, type ReportedRoster } from '../../cluster/adoption.ts';
 import { type ClusterMap, type MapMember, type MapSettings, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { dataMembers } from '../../cluster/electorate.ts';
 import { type CopyReport, chooseLoad, type Obstacle } from '../../cluster/load-choice.ts';
@@ -30,6 +31,7 @@ export class StoreDuties {
   readonly #offers: Map<string, Said<Offer>> = new Map();
   readonly #reports: Map<string, Said<ReadonlyMap<number, CopyReport>>> = new Map();
   readonly #stops: Map<string, Said<StopReports>> = new Map();
+  readonly #rosters: Map<string, Said<readonly ReportedRoster[]>> = new Map();
   /** By partition without a primary: its epoch and whether it is lost, and since when it was seen so. */
   #seen: Map<number, Said<string>> = new Map();
   #loggedAtMs: number = Number.NEGATIVE_INFINITY;
@@ -43,7 +45,8 @@ export class StoreDuties {
     this.#offers.set(incarnation, { what, atMs: this.#context.nowMs });
   }
 
-  reported({ incarnation }: MapMember, rows: readonly CopyReport[]): void {
+  reported({ incarnation }: MapMember, rows: readonly CopyReport[], rosters: readonly ReportedRoster[]): void {
+    this.#rosters.set(incarnation, { what: rosters, atMs: this.#context.nowMs });
     this.#reports.set(incarnation, {
       what: new Map(rows.map((row) => [row.partition, row])),
       atMs: this.#context.nowMs,
@@ -57,7 +60,7 @@ export class StoreDuties {
   /** To be called a few times a second. */
   tick(clusterMap: ClusterMap): void {
     const { nowMs, ports } = this.#context;
-    for (const said of [this.#offers, this.#reports, this.#stops]) {
+    for (const said of [this.#offers, this.#reports, this.#stops, this.#rosters]) {
       for (const [incarnation, { atMs }] of said) if (nowMs - atMs > SAID_MS) said.delete(incarnation);
     }
     const unixMs = Math.floor(ports.clock.unixMs());
@@ -119,6 +122,7 @@ export class StoreDuties {
     const before = this.#seen;
     this.#seen = new Map();
     const stops = this.#stopsBySlot(clusterMap);
+    let adoption: AdoptionEvidence | undefined;
     const loads: Load[] = [];
     const rows: (Obstacle & { readonly partition: number })[] = [];
     for (const [partition, { primary, epoch, lost }] of clusterMap.partitions.entries()) {
@@ -128,7 +132,8 @@ export class StoreDuties {
       const atMs = seen?.what === what ? seen.atMs : nowMs;
       this.#seen.set(partition, { what, atMs });
       const reports = this.#reportsOf(clusterMap, partition, epoch);
-      const question = { clusterMap, partition, reports, waitedMs: nowMs - atMs, unixMs };
+      adoption ??= this.#adoptionEvidence(clusterMap);
+      const question = { clusterMap, partition, reports, waitedMs: nowMs - atMs, unixMs, adoption };
       const chosen = chooseLoad(question);
       const answer = 'why' in chosen || stops === null ? chosen : checkLoad(chosen, question, stops);
       if ('why' in answer) rows.push({ partition, ...answer });
@@ -152,6 +157,16 @@ export class StoreDuties {
       if (said !== undefined) stops.set(slot, said.what);
     }
     return stops;
+  }
+
+  /** S29: only the members that are candidates for a load count, so that a file is never present without its copies being compared. */
+  #adoptionEvidence(clusterMap: ClusterMap): AdoptionEvidence {
+    const members = dataMembers(clusterMap).filter(({ health }) => health === 'up');
+    return adoptionEvidence(
+      clusterMap,
+      members.flatMap(({ incarnation }) => this.#rosters.get(incarnation)?.what ?? []),
+      members.flatMap(({ incarnation }) => [...(this.#reports.get(incarnation)?.what.values() ?? [])]),
+    );
   }
 
   #reportsOf(clusterMap: ClusterMap, partition: number, epoch: number): Map<number, CopyReport> {

@@ -7,6 +7,7 @@ import {
   type NodeRow,
   type RefusedRow,
   type Rescue,
+  type Roster,
   StoreError,
   type StoreUser,
 } from '../../durable/store-port.ts';
@@ -21,6 +22,7 @@ export interface SimCopy extends Copy {
 export class SimDatabase {
   /** By partition. A copy is replaced, never changed. */
   copies: Map<number, SimCopy> = new Map();
+  rosters: readonly Roster[] = [];
   readonly nodes: Map<string, NodeRow> = new Map();
   /** By partition: whether the transaction that locked its copy last is still open. */
   readonly locks: Map<number, () => boolean> = new Map();
@@ -132,6 +134,7 @@ export class SimDatabase {
 
   wipe(): void {
     this.copies.clear();
+    this.rosters = [];
     this.locks.clear();
     this.#owner = null;
     this.isUnreadable = false;

@@ -12,6 +12,7 @@ import {
   type NodeRow,
   type ReadResult,
   type Rescue,
+  type Roster,
   type Store,
   StoreError,
   type StoreKind,
@@ -40,6 +41,7 @@ export function simStore(kind: StoreKind, machine: MachineStore, process: SimPro
 class SimStore<Kind extends StoreKind> {
   readonly kind: Kind;
   readonly name: string;
+  readonly mayAdopt: boolean;
   readonly #machine: MachineStore;
   readonly #database: SimDatabase;
   readonly #process: SimProcess;
@@ -49,6 +51,7 @@ class SimStore<Kind extends StoreKind> {
   constructor(kind: Kind, machine: MachineStore, process: SimProcess) {
     this.kind = kind;
     this.name = `simulated:${kind}`;
+    this.mayAdopt = machine.adopts !== null;
     this.#machine = machine;
     this.#database = machine[kind];
     this.#process = process;
@@ -175,6 +178,21 @@ class SimStore<Kind extends StoreKind> {
       const rescued = this.#database.rescue(partition, rescueAbove);
       this.#database.copies.delete(partition);
       return rescued;
+    });
+  }
+
+  readRosters(): Promise<readonly Roster[]> {
+    return this.#call(async () => {
+      await this.#step();
+      return this.#database.rosters;
+    });
+  }
+
+  writeRosters(rosters: readonly Roster[]): Promise<void> {
+    return this.#call(async () => {
+      await this.#step();
+      if (this.#machine.is('full')) throw new StoreError('passing', 'the disk is full');
+      this.#database.rosters = rosters;
     });
   }
 

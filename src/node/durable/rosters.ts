@@ -1,0 +1,63 @@
+/** S29: records in a node's local store which members hold the cluster's data, so that a later adoption knows which files it needs. */
+import { RECOVERY_VERSION } from '../../base/versions.ts';
+import type { ReportedRoster } from '../../cluster/adoption.ts';
+import type { ClusterMap, NodeId } from '../../cluster/cluster-map.ts';
+import { dataMembers } from '../../cluster/electorate.ts';
+import { isAdopting } from '../../cluster/map-store.ts';
+import { hasData } from '../../cluster/standby.ts';
+import type { LocalStore, Roster } from '../../durable/store-port.ts';
+import { areOfOneCluster, RECOVERY_MARK, recoveriesOf } from '../../protocol/cluster-id.ts';
+
+export class Rosters {
+  readonly #store: LocalStore;
+  #stored: readonly Roster[] = [];
+  /** The cluster map with which the stored rosters were last found to agree. */
+  #checked: ClusterMap | null = null;
+
+  constructor(store: LocalStore) {
+    this.#store = store;
+  }
+
+  /** @throws StoreError */
+  async read(): Promise<void> {
+    this.#stored = await this.#store.readRosters();
+    this.#checked = null;
+  }
+
+  /** Returns the rosters that previous clusters left in the store. */
+  reports({ settings }: ClusterMap): ReportedRoster[] {
+    return this.#ofOtherClusters(settings.clusterId).map(({ cluster, ...roster }) => ({
+      ...roster,
+      origin: cluster.split(RECOVERY_MARK)[0] as string,
+      recoveries: recoveriesOf(cluster),
+    }));
+  }
+
+  #ofOtherClusters(clusterId: string): Roster[] {
+    return this.#stored.filter(({ cluster }) => !areOfOneCluster(cluster, clusterId));
+  }
+
+  /**
+   * Returns the job that updates the stored rosters, or null if they are current. Below cluster version 5 nothing is written,
+   * because the node could still be downgraded to a version that does not update them.
+   */
+  updateJob(clusterMap: ClusterMap, node: NodeId): (() => Promise<void>) | null {
+    const { settings, store, version: mapVersion } = clusterMap;
+    if (clusterMap === this.#checked || settings.clusterVersion < RECOVERY_VERSION) return null;
+    const members = dataMembers(clusterMap)
+      .filter((member) => hasData(clusterMap, member))
+      .map(({ id, address }) => ({ id, address }));
+    const previous = store?.partitions.some(isAdopting) ? this.#ofOtherClusters(settings.clusterId) : [];
+    const own = this.#stored.find(({ cluster }) => cluster === settings.clusterId);
+    const isCurrent = own?.node === node && JSON.stringify(own.members) === JSON.stringify(members);
+    if (isCurrent && this.#stored.length === previous.length + 1) {
+      this.#checked = clusterMap;
+      return null;
+    }
+    const rosters = [...previous, { cluster: settings.clusterId, mapVersion, node, members }];
+    return async () => {
+      await this.#store.writeRosters(rosters);
+      this.#stored = rosters;
+    };
+  }
+}
