@@ -7,7 +7,6 @@
 
 import type { StoreChoice } from '../cluster/map-store.ts';
 import { removalText } from '../node/control/removal-notices.ts';
-import type { Node } from '../node/node.ts';
 import { judgeHistory } from './checkers/index.ts';
 import { formatVerdict } from './checkers/report.ts';
 import { CombinedRun } from './combined/combined-run.ts';
@@ -149,8 +148,6 @@ class Scenario {
   readonly #store: StoreRun | null;
   readonly #ingredients: ReadonlySet<Ingredient> | null;
   #combined: CombinedRun | null = null;
-  /** Nodes that have logged that they stopped before everything was stored. */
-  readonly #incomplete: WeakSet<Node> = new WeakSet();
   #figures: readonly string[] = [];
 
   constructor(options: RunOptions) {
@@ -178,7 +175,7 @@ class Scenario {
         this.#combined?.started(node);
       },
       stopping: (node) => this.#store?.stops.stopping(node),
-      stopped: (seat, node) => this.#store?.stops.stopped(seat, node, !this.#incomplete.has(node)),
+      stopped: (seat, node, isComplete) => this.#store?.stops.stopped(seat, node, isComplete),
       ended: (node) => {
         this.#observer.ended(node);
         this.#store?.stops.ended(node);
@@ -264,8 +261,7 @@ class Scenario {
     return planCombined(random, chosen, settings, { fromMs: Math.min(CALM_MS, untilMs / 2), untilMs }, ordinary);
   }
 
-  #nodeError({ host, disk, node }: Seat, event: string, fields: Readonly<Record<string, unknown>>): void {
-    if (node !== null && event.startsWith('stopped before everything was stored')) this.#incomplete.add(node);
+  #nodeError({ host, disk }: Seat, event: string, fields: Readonly<Record<string, unknown>>): void {
     if (disk.hasFailed || disk.isDamaged) return; // it has every right to complain
     if (this.#store?.mayLog(event)) return;
     if (event === 'partitions lost') return; // judged by the rules (R9)

@@ -86,8 +86,8 @@ export interface ClusterEvents {
   started(seat: Seat, node: Node): void;
   /** It was told to stop. */
   stopping?(node: Node): void;
-  /** Its orderly stop is complete, and the process is about to exit. */
-  stopped?(seat: Seat, node: Node): void;
+  /** Its orderly stop is complete, and the process is about to exit. `isComplete`: with exit code 0. */
+  stopped?(seat: Seat, node: Node, isComplete: boolean): void;
   /** It is over. */
   ended(node: Node): void;
   /** A node logged an error. */
@@ -297,10 +297,10 @@ export class SimCluster {
     this.#toldToStop.add(incarnation);
     this.world.schedule(incarnation.process, 0, () => {
       this.#events.stopping?.(incarnation.node);
-      void incarnation.node.stop(STOP_GRACE_MS).then(() => {
+      void incarnation.node.stop(STOP_GRACE_MS).then((error) => {
         if (seat.incarnation !== incarnation) return;
         this.stopped += 1;
-        this.#events.stopped?.(seat, incarnation.node);
+        this.#events.stopped?.(seat, incarnation.node, error === null);
         this.crashNode(seat, false);
       });
     });

@@ -123,8 +123,8 @@ class Planner {
    */
   idle(): number {
     const atMs = this.#time(0.1, 0.8);
-    const forMs = this.#duration(35_000, 140_000);
-    const failoverMs = chance(this.#random, 0.8) ? this.#duration(5000, 9000) : 0;
+    const forMs = this.#duration(45_000, 120_000);
+    const failoverMs = chance(this.#random, 0.9) ? this.#duration(5000, 9000) : 0;
     const addedMs = forMs + failoverMs;
     this.faults = this.faults.map((fault) => {
       if (fault.atMs >= atMs) return { ...fault, atMs: fault.atMs + addedMs };
@@ -132,7 +132,7 @@ class Planner {
       return spansIdle ? { ...fault, forMs: fault.forMs + addedMs } : fault;
     });
     this.#add('idle', atMs, forMs);
-    if (failoverMs > 0) this.#add('failOverTwice', atMs + forMs, failoverMs, { amount: pick(this.#random, [0, 0, 1]) });
+    if (failoverMs > 0) this.#add('failOverTwice', atMs + forMs, failoverMs, { amount: pick(this.#random, [0, 1, 1]) });
     return addedMs;
   }
 }

@@ -97,7 +97,8 @@ export class Restarts {
   failOverTwice({ forMs, amount }: Fault): boolean {
     const cluster = this.#cluster;
     const { network, world } = cluster;
-    const [primary, successor] = this.#mostDriftedReplicas();
+    const partition = this.#mostDriftedPartition();
+    const [primary, successor] = this.#replicasOf(partition);
     if (primary === undefined || successor === undefined || this.pending > 0) return false;
     const others = amount === 1 ? [successor] : cluster.seats.filter((seat) => seat !== primary);
     const start = (seat: Seat): void => {
@@ -105,32 +106,34 @@ export class Restarts {
     };
     for (const { host } of others) network.cut(primary.host, host);
     if (amount === 1) world.schedule(null, 100 + this.#random.below(300), () => cluster.crashNode(primary, true));
-    world.schedule(null, forMs * 0.4, () => {
+    const untilMs = world.nowMs + forMs;
+    const hasTakenOver = (): boolean =>
+      successor.node?.context.primaries[partition]?.writable === true || world.nowMs > untilMs;
+    this.#when(hasTakenOver, () => {
       for (const { host } of others) {
         network.reset(host, primary.host);
         network.heal(primary.host, host);
       }
-      start(primary);
-    });
-    world.schedule(null, forMs * (0.4 + 0.3 * this.#random.float()), () => {
-      const { node } = successor;
-      cluster.stopNode(successor);
-      this.#when(
-        () => node === null || successor.node !== node,
-        () => world.schedule(null, forMs * 0.3, () => start(successor)),
-      );
+      world.schedule(null, 500 + this.#random.below(1000), () => {
+        const { node } = successor;
+        cluster.stopNode(successor);
+        world.schedule(null, forMs * 0.1, () => start(primary));
+        this.#when(
+          () => node === null || successor.node !== node,
+          () => world.schedule(null, forMs * 0.3, () => start(successor)),
+        );
+      });
     });
     return true;
   }
 
-  /** Returns the replicas of the partition whose primary's clock is furthest ahead of its successor's. */
-  #mostDriftedReplicas(): Seat[] {
-    const leadOf = ([primary, successor]: Seat[]): number =>
-      (primary?.machine.rate ?? 0) - (successor?.machine.rate ?? 2);
-    const all = Array.from({ length: this.#cluster.settings.partitions }, (_, partition) =>
-      this.#replicasOf(partition),
-    );
-    return all.sort((one, other) => leadOf(other) - leadOf(one))[0] ?? [];
+  /** Returns the partition whose primary's clock is furthest ahead of its successor's. */
+  #mostDriftedPartition(): number {
+    const leads = Array.from({ length: this.#cluster.settings.partitions }, (_, partition) => {
+      const [primary, successor] = this.#replicasOf(partition);
+      return primary && successor ? primary.machine.rate - successor.machine.rate : Number.NEGATIVE_INFINITY;
+    });
+    return leads.indexOf(Math.max(...leads));
   }
 
   /** Returns the primary of a partition, followed by its other replicas in order of preference. */

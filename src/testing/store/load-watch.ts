@@ -26,6 +26,8 @@ interface History {
   changes: Change[];
   /** An operator has accepted a loss, and no key has changed since. */
   isGivenUp: boolean;
+  /** The machines whose nodes exited with an error after an orderly stop, and the last change that each held. */
+  readonly rescuers: Map<Seat, Revision>;
 }
 
 export class LoadWatch {
@@ -44,6 +46,7 @@ export class LoadWatch {
       firstEpoch: 0,
       changes: [],
       isGivenUp: false,
+      rescuers: new Map(),
     }));
   }
 
@@ -106,6 +109,23 @@ export class LoadWatch {
     return changes.findLast((change) => upTo === undefined || compareRevisions(change, upTo) <= 0) ?? NO_REVISION;
   }
 
+  /** A node could not store its replica, whose log ends at `last`, and has reported that when it stopped. */
+  rescued(seat: Seat, partition: number, last: Revision): void {
+    (this.#histories[partition] as History).rescuers.set(seat, this.lastChange(partition, last));
+  }
+
+  /** S28, S30: a load lacks the change `lost`. No running node may have rescued it, and the load must not claim to be complete. */
+  #checkLoss(partition: number, lost: Change, isComplete: boolean, rescuers: readonly [Seat, Revision][]): void {
+    const { seats, world } = this.#cluster;
+    if (seats.some(({ store }) => store.local.wasHarmed || store.shared.wasHarmed)) return;
+    const text = `partition ${partition} was loaded without ${revisionText(lost)}`;
+    if (isComplete) world.fail('silent loss in a load', `${text}, but the load claims to be complete`);
+    for (const [{ host, node, disk }, last] of rescuers) {
+      if (node !== null && disk.counters.wiped === 0 && compareRevisions(last, lost) >= 0)
+        world.fail('rescued writes are not loaded', `${text}, which ${host} held when it stopped`);
+    }
+  }
+
   lossAccepted(partition: number): void {
     (this.#histories[partition] as History).isGivenUp = true;
   }
@@ -124,10 +144,14 @@ export class LoadWatch {
     const isKept = (change: Change): boolean => compareRevisions(change, mark ?? NO_REVISION) <= 0;
     const lost = history.changes.find((change) => !isKept(change));
     history.changes = history.changes.filter(isKept);
+    const rescuers = [...history.rescuers];
+    history.rescuers.clear();
     if (mark !== null) this.#counters.count('partitionsLoaded');
     if (history.isGivenUp || (mark?.refused ?? 0) > 0) this.#mayLack(partition);
     if (lost === undefined) return;
     this.#counters.count('loadsBehindMemory');
+    if (clusterMap?.store?.mode === 'behind' && !history.isGivenUp)
+      this.#checkLoss(partition, lost, clusterMap.store.partitions[partition]?.source?.isComplete === true, rescuers);
     if (
       clusterMap?.store?.mode === 'behind' ||
       seats.some(({ store }) => store.database.mayHaveUndone(partition, lost))

@@ -91,8 +91,12 @@ export class MachineStore {
   backUp(): () => void {
     const restoreLocal = this.local.backUp();
     const progress = this.#progress;
+    const { files } = this.rescueFolder;
+    const rescueFiles = [...files];
     return () => {
       restoreLocal();
+      files.clear();
+      for (const [name, bytes] of rescueFiles) files.set(name, bytes);
       this.#progress = progress;
       this.#syncedProgress = progress;
     };

@@ -30,7 +30,7 @@ export class StopWatch {
   }
 
   /** `isComplete`: the node claims that nothing is left to store. */
-  stopped({ host }: Seat, node: Node, isComplete: boolean): void {
+  stopped(seat: Seat, node: Node, isComplete: boolean): void {
     const held = latest(heldBy(node), this.#stopping.get(node));
     const excused = latest(this.#reported, this.#crashed.get(node));
     this.#stopping.delete(node);
@@ -38,8 +38,9 @@ export class StopWatch {
     if (!isComplete) {
       this.#counters.count('incompleteStops');
       this.#reported = latest(this.#reported, held);
+      for (const [partition, last] of heldBy(node).entries()) this.#loads.rescued(seat, partition, last);
     } else if (node.clusterMap?.store?.mode === 'behind') {
-      for (const [partition, last] of held.entries()) this.#check(host, node, partition, last, excused[partition]);
+      for (const [partition, last] of held.entries()) this.#check(seat.host, node, partition, last, excused[partition]);
     }
   }
 

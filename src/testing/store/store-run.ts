@@ -19,7 +19,7 @@ const CAUGHT_UP_LAG_MS = 3000;
 const CATCH_UP_MS = 45_000;
 /** Errors that a node may log whenever a store or other nodes are away, and those that it may only where a store was harmed. */
 const OF_TROUBLE =
-  /^(store fails|store refuses a row|stopped before everything was stored|partitions are not loaded|store is not in use)/;
+  /^(store fails|store refuses a row|stopped before everything was stored|partitions are not loaded|store is not in use|rescue file cannot be read)/;
 const OF_HARM = /^(copy is damaged|copy has gone back|store was restored|store is damaged)/;
 
 /** Nodes of the oldest version have no store, and lost partitions are loaded. */
