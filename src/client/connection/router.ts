@@ -25,6 +25,11 @@ export class Router {
     return this.#table !== null;
   }
 
+  /** The version of the table in use; 0 if there is none. */
+  get version(): number {
+    return this.#table?.version ?? 0;
+  }
+
   get partitions(): number {
     return this.#table === null ? 0 : this.#table.partitions;
   }

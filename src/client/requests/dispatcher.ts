@@ -18,6 +18,7 @@ import { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import { LinkSet } from '../connection/link-set.ts';
 import { type ClientPorts, type LinkOptions, type LinkOwner, NodeLink } from '../connection/node-link.ts';
 import { Router } from '../connection/router.ts';
+import { TableRollback } from '../connection/table-rollback.ts';
 import type { Codec } from '../input/codecs.ts';
 import { Deadlines } from './deadlines.ts';
 import { Endings } from './endings.ts';
@@ -62,6 +63,7 @@ export class Dispatcher implements LinkOwner {
   readonly #sender: Sender;
   readonly #replies: Replies;
   readonly #deadlines: Deadlines;
+  readonly #rollback: TableRollback;
 
   constructor(
     endpoints: readonly string[],
@@ -105,6 +107,7 @@ export class Dispatcher implements LinkOwner {
       swept: () => this.#letGo(),
       askElsewhere,
     });
+    this.#rollback = new TableRollback(timers, router, links, (table) => this.#follow(table, true));
     links.openGiven();
   }
 
@@ -181,6 +184,7 @@ export class Dispatcher implements LinkOwner {
   linkUp(link: NodeLink, table: RoutingTable): void {
     const sameCluster = link.clusterId !== '' && link.clusterId === this.#clusterId;
     const changed = this.#learn(table, !sameCluster && !this.#links.anyUp(link)) ?? [];
+    this.#rollback.onTable(link, table);
     if (link.clusterId !== '') this.#clusterId = link.clusterId;
     if (this.dialsAll) for (const member of this.router.links) member.open();
     this.#letGo();
@@ -189,8 +193,14 @@ export class Dispatcher implements LinkOwner {
     this.#events.primariesFound([...changed, ...this.router.ownedBy(link, this.session.attached())]);
   }
 
-  tablePushed(_link: NodeLink, table: RoutingTable): void {
-    const changed = this.#learn(table, false);
+  tablePushed(link: NodeLink, table: RoutingTable): void {
+    this.#follow(table, false);
+    this.#rollback.onTable(link, table);
+  }
+
+  /** Routes by `table` if it is newer than the known one, or with `anew` even if it is older. */
+  #follow(table: RoutingTable, anew: boolean): void {
+    const changed = this.#learn(table, anew);
     if (changed === null) return;
     if (this.dialsAll) for (const member of this.router.links) member.open();
     this.#letGo();
@@ -265,6 +275,7 @@ export class Dispatcher implements LinkOwner {
   async close(flushMs: number): Promise<void> {
     this.closed = true;
     this.#deadlines.stop();
+    this.#rollback.stop();
     for (const operation of [...this.#waiting.all(), ...this.#links.drain()]) this.#endings.abandon(operation);
     await this.#links.close(flushMs);
   }

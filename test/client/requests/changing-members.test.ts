@@ -1,5 +1,6 @@
 /** Members come and go; the client keeps a connection to each, and finds back when all are gone. */
 import test from 'ava';
+import { ROLLBACK_AFTER_MS } from '../../../src/client/connection/table-rollback.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { number } from '../../../tools/fuzz/world/frames.ts';
@@ -120,6 +121,30 @@ test('a node that has an older table of the same cluster does not turn the clien
   void world.client.get('key').catch(() => undefined);
   await world.rest();
   t.deepEqual(world.end(B).asked(), []);
+});
+
+test('the client follows an older table when the restored nodes keep reporting it', async (t) => {
+  const world = await ClientWorld.connected({ version: 900, primaries: [0] });
+  for (const endpoint of [A, B, C]) await world.end(endpoint).break();
+  await world.pass(1000);
+  await world.end(B).welcome({ version: 3, primaries: [1] }, 'c1');
+  await world.pass(ROLLBACK_AFTER_MS);
+  world.end(B).asked();
+  void world.client.get('key').catch(() => undefined);
+  await world.rest();
+  t.is(world.end(B).only().opcode, 'GETK');
+});
+
+test('a restored node does not turn the client back while another node has the known table', async (t) => {
+  const world = await ClientWorld.connected({ version: 900, primaries: [0] });
+  await world.end(B).break();
+  await world.pass(1000);
+  await world.end(B).welcome({ version: 3, primaries: [1] }, 'c1');
+  await world.pass(ROLLBACK_AFTER_MS);
+  world.end(A).asked();
+  void world.client.get('key').catch(() => undefined);
+  await world.rest();
+  t.is(world.end(A).only().opcode, 'GETK');
 });
 
 test('a node of another bootstrap is not spoken to while the known cluster is reached', async (t) => {

@@ -1,0 +1,57 @@
+/**
+ * Detects that the cluster map has gone back, because the state directories were restored from an earlier copy. The client would
+ * otherwise ignore every routing table until the cluster reaches the old version again.
+ *
+ * A node that has just restarted also reports an older table for a moment. So a table counts as rolled back only if its node had
+ * reported a newer one before, and no connected node has reported the client's version for several seconds.
+ */
+import type { TimerHandle, Timers } from '../../base/ports.ts';
+import type { RoutingTable } from '../../protocol/hello-codec.ts';
+import type { NodeLink } from './node-link.ts';
+import type { Router } from './router.ts';
+
+export const ROLLBACK_AFTER_MS = 5000;
+
+interface Reported {
+  readonly latest: RoutingTable;
+  readonly highestVersion: number;
+}
+
+export class TableRollback {
+  readonly #timers: Timers;
+  readonly #router: Router;
+  readonly #links: Iterable<NodeLink>;
+  readonly #onRolledBack: (table: RoutingTable) => void;
+  #reported: WeakMap<NodeLink, Reported> = new WeakMap();
+  #timer: TimerHandle | null = null;
+
+  constructor(timers: Timers, router: Router, links: Iterable<NodeLink>, onRolledBack: (table: RoutingTable) => void) {
+    this.#timers = timers;
+    this.#router = router;
+    this.#links = links;
+    this.#onRolledBack = onRolledBack;
+  }
+
+  /** Records a table that a node has sent. Call it after the router has seen the table. */
+  onTable(link: NodeLink, table: RoutingTable): void {
+    const highestVersion = Math.max(table.version, this.#reported.get(link)?.highestVersion ?? 0);
+    this.#reported.set(link, { latest: table, highestVersion });
+    if (table.version >= this.#router.version) this.stop();
+    else if (table.version < highestVersion) this.#timer ??= this.#timers.after(ROLLBACK_AFTER_MS, () => this.#check());
+  }
+
+  #check(): void {
+    this.#timer = null;
+    const connected = [...this.#links].flatMap((link) => (link.up ? (this.#reported.get(link) ?? []) : []));
+    const [newest] = connected.map(({ latest }) => latest).sort((one, other) => other.version - one.version);
+    if (newest === undefined || newest.version === 0 || newest.version >= this.#router.version) return;
+    if (!connected.some(({ latest, highestVersion }) => latest.version < highestVersion)) return;
+    this.#reported = new WeakMap();
+    this.#onRolledBack(newest);
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+    this.#timer = null;
+  }
+}
