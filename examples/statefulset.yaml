@@ -31,8 +31,8 @@ spec:
   template:
     metadata: { labels: { app: keyval } }
     spec:
-      # Handing over and storing the last writes may take 40 s.
-      terminationGracePeriodSeconds: 60
+      # Handing over and storing the last writes may take 40 s. The rest is for a rescue file.
+      terminationGracePeriodSeconds: 120
       automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true

@@ -199,7 +199,7 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
     false,
     'not-done',
     error,
-    'A store or a backup cannot be used: damaged, newer, or of another cluster; the message says which.',
+    'A store or a backup is damaged, newer or of another cluster, or a node stopped with unstored writes.',
   ),
   KV_FORBIDDEN: row(
     36,

@@ -18,9 +18,11 @@ Environment: ${[...variablesOf(nodeOptionTable), NODE_FILE_VARIABLE].join(', ')}
 The log goes to standard output, one JSON object a line. GET /livez and /readyz on the port tell how the node is.
 SIGTERM and SIGINT hand over what the node is primary of, finish what is in flight and stop it; a second signal
 ends it at once.
-Exit codes: 0 stopped, 1 error (the address is in use, the state directory is damaged), 2 usage (the directory is
-held by another process, or cannot be written), 70 uncaught error, 128 + n ended at once by signal n.
-Keys live in memory: stopping all nodes loses them. With --store they come back; a stop may take 30 s more.`;
+Exit codes: 0 stopped, 1 error (the address is in use, the state directory is damaged, writes did not reach the
+store), 2 usage (the directory is held by another process, or cannot be written), 70 uncaught error, 128 + n ended
+at once by signal n.
+Keys live in memory: stopping all nodes loses them. With --store they come back; a stop may take 30 s more.
+Writes that do not reach the store in that time go to a rescue file, which the next start applies.`;
 
 /**
  * The options to start a node with; an exit code when the command line asked for something else, and got it.

@@ -32,7 +32,10 @@ export class RescueCleanup {
     if (this.#isBusy || rescues.state !== 'verified' || store === undefined || this.#context.stopping) return;
     for (const file of rescues.files.values()) {
       if (rescues.isRelevant(file)) this.#relevant.add(file.name);
-      if (!this.#relevant.has(file.name)) continue;
+      if (!this.#relevant.has(file.name)) {
+        rescues.warnIfForeign(file);
+        continue;
+      }
       const isStored = ({ partition, mark }: Section): boolean => {
         const stored = store.partitions[partition];
         // A floor that a load has just set says nothing about the store yet.

@@ -32,6 +32,7 @@ export class RescueFiles {
   readonly folder: RescueFolder;
   readonly #context: NodeContext;
   readonly #session: StoreSession;
+  readonly #warned: Set<RescueFile> = new Set();
 
   constructor(context: NodeContext, session: StoreSession, folder: RescueFolder) {
     this.#context = context;
@@ -81,7 +82,8 @@ export class RescueFiles {
   /** Logs a `StoreError` and returns its message. `partitions` is the number affected, or null if that is unknown. */
   #logUnusable(error: unknown, partitions: number | null): string {
     if (!(error instanceof StoreError)) throw error;
-    this.#context.log.write('error', 'rescue file cannot be read', { why: error.message, partitions });
+    const advice = 'repair the cause and restart this node, or delete the file once all partitions have been loaded';
+    this.#context.log.write('error', 'rescue file cannot be read', { why: error.message, partitions, advice });
     return error.message;
   }
 
@@ -91,6 +93,17 @@ export class RescueFiles {
     if (header.partitions !== partitions) return false;
     if (areOfOneCluster(header.cluster, clusterId)) return true;
     return [...this.#session.copies.values()].some(({ mark }) => mark && areOfOneCluster(mark.cluster, header.cluster));
+  }
+
+  /** Logs once if a file is known not to be relevant, because it would otherwise be ignored silently. */
+  warnIfForeign(file: RescueFile): void {
+    if (!this.#session.knowsCopies || this.#warned.has(file)) return;
+    this.#warned.add(file);
+    this.#context.log.write('warn', 'rescue file belongs to another cluster', {
+      file: this.folder.pathOf(file.name),
+      cluster: file.header.cluster,
+      advice: 'move it to a node of that cluster, or of a new cluster that adopts its store',
+    });
   }
 
   /** Returns the sections of all relevant files for a partition, the newest first. */

@@ -1,0 +1,43 @@
+import { mkdirSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import test, { type ExecutionContext } from 'ava';
+import { StoreError } from '../../../src/durable/store-port.ts';
+import { DiskRescueFolder } from '../../../src/io/store/disk-rescue-folder.ts';
+
+function folderOf(t: ExecutionContext): string {
+  const path = mkdtempSync(join(tmpdir(), 'keyval-'));
+  t.teardown(() => rmSync(path, { recursive: true }));
+  return path;
+}
+
+test('files are written in chunks, read in ranges, listed by their suffix and removed', async (t) => {
+  const folder = new DiskRescueFolder(folderOf(t));
+  await folder.write('a.rescue', [Uint8Array.of(1, 2), Uint8Array.of(3)]);
+  await folder.write('a.backup', [Uint8Array.of(4)]);
+  t.deepEqual(await folder.list(), ['a.rescue']);
+  t.deepEqual(await folder.read('a.rescue', 1, 10), Uint8Array.of(2, 3));
+  await folder.remove('a.rescue');
+  await folder.remove('a.rescue');
+  t.deepEqual(await folder.list(), []);
+});
+
+test('a write that runs out of space leaves no file behind', async (t) => {
+  const path = folderOf(t);
+  function* chunks(): Generator<Uint8Array> {
+    yield new Uint8Array(1000);
+    throw Object.assign(new Error('no space left on device'), { code: 'ENOSPC', syscall: 'write' });
+  }
+  const expected = { instanceOf: StoreError, message: /a\.rescue .* full/ };
+  await t.throwsAsync(new DiskRescueFolder(path).write('a.rescue', chunks()), expected);
+  t.deepEqual(readdirSync(path), []);
+});
+
+test('a file that cannot be read is named in the error', async (t) => {
+  const path = folderOf(t);
+  mkdirSync(join(path, 'a.rescue'));
+  await t.throwsAsync(new DiskRescueFolder(path).read('a.rescue', 0, 1), {
+    instanceOf: StoreError,
+    message: /a\.rescue/,
+  });
+});
