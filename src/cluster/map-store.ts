@@ -28,7 +28,7 @@ export interface Source extends Revision {
   readonly missing: number;
   /** An operator wants its sound rows if it is damaged. */
   readonly isSalvaged: boolean;
-  /** S30: it is known to contain every acknowledged write. Since version 5. */
+  /** S33: it is known to contain every acknowledged write. Since version 5. */
   readonly isComplete?: true;
 }
 

@@ -1,5 +1,5 @@
 /**
- * Checks the commander's choice of a copy against what the members recorded when they last stopped (S29, S30). A load must not
+ * Checks the commander's choice of a copy against what the members recorded when they last stopped (S32, S33). A load must not
  * pass over a rescue file, and it is called complete only if that can be proven.
  */
 import { compareRevisions, type Revision } from '../base/revision.ts';

@@ -1,4 +1,4 @@
-/** The folder in which a node writes its rescue files (S28): a real one in `io/store/`, a simulated one in `testing/`. */
+/** The folder in which a node writes its rescue files (S31): a real one in `io/store/`, a simulated one in `testing/`. */
 
 export const RESCUE_SUFFIX = '.rescue';
 

@@ -148,7 +148,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
   /**
    * Leaves in order: hands its partitions and the lead over, refuses what is new, answers what is under way, all for at
    * most `graceMs`, stores what is not stored yet, then closes everything.
-   * Resolves with null, or with a `KV_STORE` error if acknowledged writes did not reach the store (S28).
+   * Resolves with null, or with a `KV_STORE` error if acknowledged writes did not reach the store (S31).
    */
   async stop(graceMs: number): Promise<KeyvalError | null> {
     const { context, connections } = this;

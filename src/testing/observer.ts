@@ -192,7 +192,7 @@ export class Observer {
     };
     const apply = state.apply.bind(state);
     state.apply = (log, position): void => {
-      // S28: a node that has stopped applies uncommitted entries for its rescue file.
+      // S31: a node that has stopped applies uncommitted entries for its rescue file.
       if (watched.node.dataPlane.durability.orderlyStop.isFinishing) return apply(log, position);
       const entry = entryHash(log, position);
       const name = `${log.epoch(position)}/${log.operation(position)}`;

@@ -41,7 +41,7 @@ export class Departure {
 
   /**
    * Returns whether a primary of this node's partitions has sent nothing since `sinceMs`. It may have crashed. Its successor can
-   * commit and store its last writes only if this node is still in the in-sync set (S27).
+   * commit and store its last writes only if this node is still in the in-sync set (S30).
    */
   #followsSilentPrimary(sinceMs: number): boolean {
     const { clusterMap, members } = this.#context;

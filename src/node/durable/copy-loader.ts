@@ -125,7 +125,7 @@ export class CopyLoader {
     }
   }
 
-  /** Fills `state` from the copy and from a newer rescue file (S29). The mark is null if that is not what the commander chose. */
+  /** Fills `state` from the copy and from a newer rescue file (S32). The mark is null if that is not what the commander chose. */
   async #read(
     partition: number,
     source: Source,
@@ -234,7 +234,7 @@ export class CopyLoader {
     if (changes.length > 0) control.propose({ kind: 'give-up-load', changes, nowMs: Math.floor(ports.clock.unixMs()) });
   }
 
-  /** S21, S30: logs what was loaded and what is missing. A count of 0 is logged only if it is known to be right. */
+  /** S21, S33: logs what was loaded and what is missing. A count of 0 is logged only if it is known to be right. */
   #logLoaded(): void {
     const { log, nowMs } = this.#context;
     const loaded = this.#loaded;

@@ -162,7 +162,7 @@ export class CopyWriter {
     return writtenAtMs < nowMs - (nowMs % CLOCK_MARK_MS.running);
   }
 
-  /** S27: a replica that is stopping waits until its writes are stored. */
+  /** S30: a replica that is stopping waits until its writes are stored. */
   #hasLeavingReplica({ entry }: DurablePartition): boolean {
     const { members } = this.#clusterMap;
     return entry.target.some((slot) => members[slot]?.health === 'leaving');

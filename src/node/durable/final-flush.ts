@@ -1,5 +1,5 @@
 /**
- * Decides which writes a stopping node is responsible for, and waits until they are in the store (S27).
+ * Decides which writes a stopping node is responsible for, and waits until they are in the store (S30).
  *
  * A node is responsible for every write in its logs that may have been acknowledged, whatever its role: the primary may have
  * crashed, and a successor may never start its epoch. The node keeps replicating and voting while it waits, so that the other

@@ -1,6 +1,6 @@
 /**
  * The entries at the end of a replica's log that it has not applied. A follower learns the commit point after the primary has
- * replied, so these entries may contain acknowledged writes (S27).
+ * replied, so these entries may contain acknowledged writes (S30).
  */
 import { requestStart } from '../../replication/entry-layout.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';

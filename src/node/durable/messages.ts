@@ -39,9 +39,9 @@ export type StoreMessage =
   | { readonly kind: 'reachable' }
   /** S15, S29, to the commander. Nodes before protocol version 5 neither send nor read `rosters`. */
   | { readonly kind: 'copies'; readonly rows: readonly CopyReport[]; readonly rosters: readonly ReportedRoster[] }
-  /** S27, from a primary that stops to its followers. Since version 5. */
+  /** S30, from a primary that stops to its followers. Since version 5. */
   | { readonly kind: 'final-commits'; readonly rows: readonly FinalCommitRow[] }
-  /** S29, S30, to the commander while a partition has no primary. Since version 5. */
+  /** S32, S33, to the commander while a partition has no primary. Since version 5. */
   | { readonly kind: 'stops'; readonly rows: readonly StopReport[] }
   /** From the commander: why partitions are not loaded. */
   | { readonly kind: 'obstacles'; readonly rows: readonly (Obstacle & { readonly partition: number })[] };

@@ -1,4 +1,4 @@
-/** The store's part of an orderly stop (S27, S28, S30), and what the next incarnation reports about it. */
+/** The store's part of an orderly stop (S30, S31, S33), and what the next incarnation reports about it. */
 import { hexOf } from '../../base/bytes.ts';
 import { compareRevisions } from '../../base/revision.ts';
 import { RECOVERY_VERSION } from '../../base/versions.ts';

@@ -186,7 +186,7 @@ export class OwnStore {
     return partitions.flatMap(({ primary, epoch }, partition) => {
       if (primary !== NO_MEMBER) return [];
       const { mark: stored = null, writerEpoch = 0 } = session.copies.get(partition) ?? {};
-      // S29: the copy counts as far as a rescue file brings it. A file with the complete state does not need the copy.
+      // S32: the copy counts as far as a rescue file brings it. A file with the complete state does not need the copy.
       const rescued = this.rescues?.newest(partition);
       const mark = rescued?.mark ?? stored;
       const isDamaged = isUnreadable || (session.damaged.has(partition) && rescued?.since !== null);

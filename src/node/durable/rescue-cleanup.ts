@@ -1,5 +1,5 @@
 /**
- * Removes a rescue file once the store is newer than all of it (S29). If a partition was loaded without the file, the rows that
+ * Removes a rescue file once the store is newer than all of it (S32). If a partition was loaded without the file, the rows that
  * the load lacked are first copied to a backup file, as in S19.
  */
 import { compareRevisions, NO_REVISION, type Revision } from '../../base/revision.ts';
@@ -38,8 +38,7 @@ export class RescueCleanup {
       }
       const isStored = ({ partition, mark }: Section): boolean => {
         const stored = store.partitions[partition];
-        // A floor that a load has just set says nothing about the store yet.
-        return stored !== undefined && compareRevisions(stored.floor, mark) >= 0 && !isSetByLoad(stored);
+        return stored !== undefined && isFloorOfStoredMark(stored) && compareRevisions(stored.floor, mark) >= 0;
       };
       if (file.sections.every(isStored)) return void this.#remove(file, clusterMap);
     }
@@ -113,9 +112,12 @@ export class RescueCleanup {
   }
 }
 
-/** `keyval cluster load --accept-loss` sets the floor to the revision that it loads, which may exist only in a rescue file. */
-function isSetByLoad({ floor, source }: StoredPartition): boolean {
-  return source !== null && compareRevisions(floor, source) === 0;
+/**
+ * Returns whether the floor shows that a store has reached it. It does not before the first mark is entered, or after
+ * `keyval cluster load --accept-loss` has set it to the loaded revision, which may exist only in a rescue file.
+ */
+function isFloorOfStoredMark({ floor, source }: StoredPartition): boolean {
+  return floor.operation > 0 && (source === null || compareRevisions(floor, source) !== 0);
 }
 
 /** Returns the revision up to which the partition's current history is known to include the writes of `section`. */

@@ -1,4 +1,4 @@
-/** The rescue files that a node finds when it starts: it verifies them and offers their contents to loads (S29). */
+/** The rescue files that a node finds when it starts: it verifies them and offers their contents to loads (S32). */
 import { compareRevisions, type Revision } from '../../base/revision.ts';
 import type { RescueFolder } from '../../durable/rescue-port.ts';
 import { type Mark, StoreError } from '../../durable/store-port.ts';

@@ -1,5 +1,5 @@
 /**
- * The layout of a rescue file (S28). All numbers are big-endian.
+ * The layout of a rescue file (S31). All numbers are big-endian.
  *
  *     file    = "KVRESCUE" | format u16 | header frame | section × number of parts
  *     section = frame with rows … | empty frame

@@ -1,4 +1,4 @@
-/** Writes the rescue file of a node that has stopped with writes that are not in the store (S28). */
+/** Writes the rescue file of a node that has stopped with writes that are not in the store (S31). */
 import { assert } from '../../base/assert.ts';
 import { hexOf } from '../../base/bytes.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
@@ -30,7 +30,7 @@ export async function writeRescueFile(
   const sources = new Map(partitions.map((partition) => [preparePart(cluster, flush, partition), partition]));
   const header = { cluster, partitions: count, version: context.settings.version, parts: [...sources.keys()] };
   // The incarnation makes the name unique, so no earlier file is replaced before the store has its writes.
-  const name = `unstored-${hexOf(context.incarnation)}${RESCUE_SUFFIX}`;
+  const name = `rescued-${hexOf(context.incarnation)}${RESCUE_SUFFIX}`;
   await folder.write(
     name,
     encodeRescue(header, (part) => pagesOf(part, sources.get(part) as DurablePartition)),

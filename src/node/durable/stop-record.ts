@@ -1,5 +1,5 @@
 /**
- * What a node held when it stopped in order (S30). The record follows the rows of the progress file:
+ * What a node held when it stopped in order (S33). The record follows the rows of the progress file:
  *
  *     length u32 | JSON | CRC-32 of the JSON u32
  *

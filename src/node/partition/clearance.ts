@@ -42,7 +42,7 @@ export class Clearance {
 
   #clear(): void {
     this.#scheduled = false;
-    // A stopping node lets nothing expire, because its final flush would never end (S27). The deadlines are stored with the keys.
+    // A stopping node lets nothing expire, because its final flush would never end (S30). The deadlines are stored with the keys.
     if (this.#context.stopping) return;
     this.#context.touch();
     let left = CLEARED_PER_TURN;

@@ -97,7 +97,7 @@ export class HandOvers {
     const { next } = partition.log;
     const isThere = to === this.#context.members.self || (follower !== null && follower.match === next);
     if (isThere && partition.applied === next) {
-      // The successor may never commit its barrier. Followers that know the commit point can store the last writes anyway (S27).
+      // The successor may never commit its barrier. Followers that know the commit point can store the last writes anyway (S30).
       this.#replicator.tellCommit(partition);
       this.#replicator.batchesTold();
       one.version = entry.version;

@@ -37,7 +37,7 @@ async function stopDuringOutage(c: StoredCluster): Promise<void> {
 }
 
 scenario(
-  'S29: a rescue file restores overwrites, deletions and TTLs, and is removed once they are stored',
+  'S32: a rescue file restores overwrites, deletions and TTLs, and is removed once they are stored',
   { stores: BEHIND, partitions: 2 },
   async (t, c) => {
     const large = 'large'.repeat(60_000);
@@ -70,7 +70,7 @@ scenario(
 );
 
 scenario(
-  'S29: a rescue file outlives a crash that comes before the store has its rows',
+  'S32: a rescue file outlives a crash that comes before the store has its rows',
   { stores: BEHIND },
   async (t, c) => {
     await stopDuringOutage(c);
@@ -85,7 +85,7 @@ scenario(
 );
 
 scenario(
-  'S29: a second stop during the same outage saves the writes of both runs',
+  'S32: a second stop during the same outage saves the writes of both runs',
   { stores: BEHIND },
   async (t, c) => {
     await c.client.put('deleted', '1');
@@ -102,7 +102,7 @@ scenario(
 );
 
 scenario(
-  'S29: the newest of several rescue files wins, even if its node is slow to reach the store',
+  'S32: the newest of several rescue files wins, even if its node is slow to reach the store',
   { stores: BEHIND },
   async (t, c) => {
     const [first, second] = c.backups;
@@ -121,7 +121,7 @@ scenario(
   },
 );
 
-scenario('S29: a stale rescue file never rolls a key back', { stores: BEHIND }, async (t, c) => {
+scenario('S32: a stale rescue file never rolls a key back', { stores: BEHIND }, async (t, c) => {
   const [seat] = c.backups;
   const mend = c.suffer('down');
   await c.client.put('a', 'old');
@@ -142,7 +142,7 @@ scenario('S29: a stale rescue file never rolls a key back', { stores: BEHIND }, 
 });
 
 scenario(
-  'S29: the rows of a rescue file that came too late go to a backup file',
+  'S32: the rows of a rescue file that came too late go to a backup file',
   { store: SHARED_BEHIND },
   async (t, c) => {
     const [late] = c.backups;
@@ -179,7 +179,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
   };
 
   scenario(
-    `S29: if the only rescue file is ${what}, an operator must accept the loss`,
+    `S32: if the only rescue file is ${what}, an operator must accept the loss`,
     { store: SHARED_BEHIND, nodes: 1 },
     async (t, c) => {
       await stopDuringOutage(c);
@@ -196,7 +196,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
   );
 
   scenario(
-    `S29: a rescue file that is ${what} is passed over for an intact one`,
+    `S32: a rescue file that is ${what} is passed over for an intact one`,
     { store: SHARED_BEHIND },
     async (t, c) => {
       await stopDuringOutage(c);
@@ -209,7 +209,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
 }
 
 scenario(
-  'S29: changes are not applied to a database that was restored to an earlier state',
+  'S32: changes are not applied to a database that was restored to an earlier state',
   { store: SHARED_BEHIND, nodes: 1 },
   async (t, c) => {
     const restore = c.sim.database.backUp();
@@ -223,7 +223,7 @@ scenario(
 );
 
 scenario(
-  'S28: a node at its memory limit saves its complete state and loads it again',
+  'S31: a node at its memory limit saves its complete state and loads it again',
   { stores: BEHIND, nodes: 1, memoryBytesMax: 8 * 2 ** 20 },
   async (t, c) => {
     const keyOf = (index: number): string => `${index}`.padEnd(4000, '.');

@@ -45,7 +45,7 @@ async function restart(c: StoredCluster): Promise<Record<string, unknown>[]> {
 
 for (const isOutage of [false, true]) {
   scenario(
-    `S27: stops under load lose nothing at any gap, with a store that is ${isOutage ? 'down' : 'healthy'}`,
+    `S30: stops under load lose nothing at any gap, with a store that is ${isOutage ? 'down' : 'healthy'}`,
     { stores: isOutage ? BEHIND : EVERY_STORE, partitions: 4 },
     async (t, c) => {
       for (const [round, gapMs] of [0, 1, 30, 400, 1500].entries()) {
@@ -65,7 +65,7 @@ for (const isOutage of [false, true]) {
 }
 
 scenario(
-  'S27: followers that are stopped after the primary crashed store its last writes',
+  'S30: followers that are stopped after the primary crashed store its last writes',
   { stores: BEHIND },
   async (t, c) => {
     const { backups, primary } = c;
@@ -78,7 +78,7 @@ scenario(
 );
 
 scenario(
-  'S28: the last follower saves a write whose commit point it has not received',
+  'S31: the last follower saves a write whose commit point it has not received',
   { stores: BEHIND },
   async (t, c) => {
     const [survivor, other] = c.backups;
@@ -98,7 +98,7 @@ scenario(
 );
 
 scenario(
-  'S27: a rolling restart under load is quick and needs no rescue file',
+  'S30: a rolling restart under load is quick and needs no rescue file',
   { stores: EVERY_STORE, partitions: 4 },
   async (t, c) => {
     const { client } = c;
@@ -118,7 +118,7 @@ scenario(
   },
 );
 
-scenario('S27: keys that keep expiring do not hold up a stop', { stores: BEHIND }, async (t, c) => {
+scenario('S30: keys that keep expiring do not hold up a stop', { stores: BEHIND }, async (t, c) => {
   await Promise.all(
     Array.from({ length: 1000 }, (_, index) => c.client.put(`k${index}`, '1', { ttlMs: 100 + 10 * index })),
   );
@@ -130,7 +130,7 @@ scenario('S27: keys that keep expiring do not hold up a stop', { stores: BEHIND 
 });
 
 scenario(
-  'S27: through mode needs no rescue file, because nothing unstored was acknowledged',
+  'S30: through mode needs no rescue file, because nothing unstored was acknowledged',
   { stores: THROUGH },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -141,7 +141,7 @@ scenario(
   },
 );
 
-scenario('S27: writes from before a change to through mode are still saved', { store: SHARED_BEHIND }, async (t, c) => {
+scenario('S30: writes from before a change to through mode are still saved', { store: SHARED_BEHIND }, async (t, c) => {
   await c.client.put('a', '1');
   const mend = c.suffer('full');
   await c.client.put('a', '2');
@@ -154,7 +154,7 @@ scenario('S27: writes from before a change to through mode are still saved', { s
   t.is(await c.client.get('a'), '2');
 });
 
-scenario('S30: after a crash in behind mode the loss is unknown, not 0', { stores: BEHIND }, async (t, c) => {
+scenario('S33: after a crash in behind mode the loss is unknown, not 0', { stores: BEHIND }, async (t, c) => {
   await c.client.put('a', '1');
   await c.stop();
   t.like(await restart(c), [{ loss: 'none', operationsLostAtLeast: 0 }]);
@@ -165,7 +165,7 @@ scenario('S30: after a crash in behind mode the loss is unknown, not 0', { store
 });
 
 scenario(
-  'S30: the record of a node that stopped before the others proves nothing',
+  'S33: the record of a node that stopped before the others proves nothing',
   { stores: BEHIND },
   async (t, c) => {
     await c.stop([c.backups[0]]);
@@ -175,14 +175,14 @@ scenario(
   },
 );
 
-scenario('S30: after a crash in through mode nothing is lost', { stores: THROUGH }, async (t, c) => {
+scenario('S33: after a crash in through mode nothing is lost', { stores: THROUGH }, async (t, c) => {
   await c.client.put('a', '1');
   c.kill();
   t.like(await restart(c), [{ loss: 'none', operationsLostAtLeast: 0 }]);
 });
 
 scenario(
-  'S28: a node that cannot write its rescue file reports the loss, and so does the load',
+  'S31: a node that cannot write its rescue file reports the loss, and so does the load',
   { stores: BEHIND, nodes: 1 },
   async (t, c) => {
     const mend = c.suffer('down');
