@@ -91,7 +91,7 @@ export class FinalFlush {
   #isWorthWaiting(unstored: readonly DurablePartition[], elapsedMs: number, idleMs: number): boolean {
     const own = this.#used;
     if (own !== null && own.session.failure !== null) {
-      if (unstored.length === 0) return false;
+      if (unstored.length === 0 && !this.#partitions().some(({ id }) => own.session.hasLost(id))) return false;
       if (unstored.some((partition) => own.writer.owes(partition))) return elapsedMs < FAILING_MS_MAX;
     }
     return idleMs < IDLE_MS_MAX && elapsedMs < FLUSH_MS_MAX;
@@ -124,6 +124,12 @@ export class FinalFlush {
     return this.#partitions().filter((partition) => {
       let required = this.lastWrite(partition);
       if (this.#continued.has(partition)) required = Math.min(required, this.#starts.get(partition)?.lastWrite ?? 0);
+      if (this.#used?.session.hasLost(partition.id)) {
+        // Not even the loaded state, or what was stored before it was acknowledged, is in this node's store any more.
+        if (partition.kept.gate !== null)
+          required = Math.min(required, Math.max(partition.settled, partition.inheritedUntil));
+        return required > this.#storedByOthers(partition);
+      }
       // In `through` mode a write is stored before it is acknowledged.
       if (partition.kept.gate !== null) required = Math.min(required, partition.inheritedUntil);
       return required > Math.max(FIRST_ENTRY, this.basePosition(partition), this.#storedByOthers(partition));

@@ -38,7 +38,10 @@ export class RescueCleanup {
       }
       const isStored = ({ partition, mark }: Section): boolean => {
         const stored = store.partitions[partition];
-        return stored !== undefined && isFloorOfStoredMark(stored) && compareRevisions(stored.floor, mark) >= 0;
+        if (stored === undefined || !isFloorOfStoredMark(stored)) return false;
+        // A file at the floor may replace a copy that was lost after it had raised the floor (S24).
+        const order = compareRevisions(stored.floor, mark);
+        return order > 0 || (order === 0 && rescues.newest(partition) === null);
       };
       if (file.sections.every(isStored)) return void this.#remove(file, clusterMap);
     }

@@ -51,6 +51,8 @@ export class StoreSession {
   #openedFor = '';
   #pausedUntilMs = 0;
   #hasReadWhileStopping = false;
+  /** The partitions whose copies went with a damaged file and have not been written again. */
+  readonly #lost: Set<number> = new Set();
   /** The start of a failure that was logged, until its end is logged too. */
   #loggedFailureSinceMs: number | null = null;
   #loggedAtMs: number = Number.NEGATIVE_INFINITY;
@@ -83,6 +85,11 @@ export class StoreSession {
   /** S8: a node that stops reads the marks of its file once more, because the file may have been deleted since the last batch. */
   get needsLastRead(): boolean {
     return this.store.kind === 'local' && this.#context.stopping && !this.#hasReadWhileStopping;
+  }
+
+  /** S24: the partition had a copy in a file that is damaged or deleted, and has no new one yet. */
+  hasLost(partition: number): boolean {
+    return this.#lost.has(partition) || (this.damage !== null && this.markOf(partition) !== null);
   }
 
   markOf(partition: number): Mark | null {
@@ -245,6 +252,7 @@ export class StoreSession {
   }
 
   #believe(partition: number): void {
+    this.#lost.delete(partition);
     this.suspect.delete(partition);
     this.damaged.delete(partition);
   }
@@ -260,6 +268,7 @@ export class StoreSession {
     const fields = { store: store.name, why: this.damage, keptAs };
     this.#context.log.write('error', 'store is damaged: a new file is filled from memory', fields);
     this.damage = null;
+    for (const partition of this.copies.keys()) this.#lost.add(partition);
     this.copies.clear();
     this.damaged.clear();
   }
