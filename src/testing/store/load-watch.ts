@@ -6,6 +6,7 @@ import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../.
 import type { Mark } from '../../durable/store-port.ts';
 import type { Node } from '../../node/node.ts';
 import type { PartitionState } from '../../node/partition/partition-state.ts';
+import { EntryKind } from '../../replication/entry-kind.ts';
 import type { Counters } from '../counters.ts';
 import { keysDigest } from '../replica-digest.ts';
 import type { Seat, SimCluster } from '../sim-cluster.ts';
@@ -19,6 +20,8 @@ const CHANGES_KEPT = 20_000;
 /** A key has changed; `unixMs`: by the wall clock that is furthest ahead. */
 interface Change extends Revision {
   readonly unixMs: number;
+  /** False for an expiry. No client was promised it, and the key expires again after a load. */
+  readonly isWrite: boolean;
 }
 
 interface History {
@@ -90,31 +93,44 @@ export class LoadWatch {
       apply(log, position);
       if (!node.context.primaries[partition] || node.dataPlane.durability.orderlyStop.isFinishing) return;
       if (position === 0) this.loaded(node, partition, null, node.dataPlane.partitions.entry(partition).firstEpoch);
-      if (state.keys.notes?.lastChange === position + 1) this.#changed(partition, state);
+      if (state.keys.notes?.lastChange === position + 1)
+        this.#changed(partition, state, log.kind(position) !== EntryKind.expireKey);
     };
   }
 
-  #changed(partition: number, { appliedEpoch: epoch, appliedOperation: operation }: PartitionState): void {
+  #changed(
+    partition: number,
+    { appliedEpoch: epoch, appliedOperation: operation }: PartitionState,
+    isWrite: boolean,
+  ): void {
     const history = this.#histories[partition] as History;
     const { changes } = history;
     if (compareRevisions({ epoch, operation }, changes.at(-1) ?? NO_REVISION) <= 0) return;
-    changes.push({ epoch, operation, unixMs: Math.max(...this.#cluster.seats.map(({ machine }) => machine.unixMs)) });
+    changes.push({
+      epoch,
+      operation,
+      isWrite,
+      unixMs: Math.max(...this.#cluster.seats.map(({ machine }) => machine.unixMs)),
+    });
     if (changes.length > 2 * CHANGES_KEPT) changes.splice(0, CHANGES_KEPT);
     history.isGivenUp = false;
   }
 
-  /** Returns the last committed change of a key in the partition's current history, up to and including `upTo`. */
-  lastChange(partition: number, upTo?: Revision): Revision {
+  /** Returns the last committed write in the partition's current history, up to and including `upTo`. */
+  lastWrite(partition: number, upTo?: Revision): Revision {
     const { changes } = this.#histories[partition] as History;
-    return changes.findLast((change) => upTo === undefined || compareRevisions(change, upTo) <= 0) ?? NO_REVISION;
+    return (
+      changes.findLast((change) => change.isWrite && (upTo === undefined || compareRevisions(change, upTo) <= 0)) ??
+      NO_REVISION
+    );
   }
 
   /** A node could not store its replica, whose log ends at `last`, and has reported that when it stopped. */
   rescued(seat: Seat, partition: number, last: Revision): void {
-    (this.#histories[partition] as History).rescuers.set(seat, this.lastChange(partition, last));
+    (this.#histories[partition] as History).rescuers.set(seat, this.lastWrite(partition, last));
   }
 
-  /** S28, S30: a load lacks the change `lost`. No running node may have rescued it, and the load must not claim to be complete. */
+  /** S28, S30: a load lacks the write `lost`. No running node may have rescued it, and the load must not claim to be complete. */
   #checkLoss(partition: number, lost: Change, isComplete: boolean, rescuers: readonly [Seat, Revision][]): void {
     const { seats, world } = this.#cluster;
     if (seats.some(({ store }) => store.local.wasHarmed || store.shared.wasHarmed)) return;
@@ -143,6 +159,7 @@ export class LoadWatch {
     history.firstEpoch = firstEpoch;
     const isKept = (change: Change): boolean => compareRevisions(change, mark ?? NO_REVISION) <= 0;
     const lost = history.changes.find((change) => !isKept(change));
+    const lostWrite = history.changes.find((change) => change.isWrite && !isKept(change));
     history.changes = history.changes.filter(isKept);
     const rescuers = [...history.rescuers];
     history.rescuers.clear();
@@ -150,8 +167,13 @@ export class LoadWatch {
     if (history.isGivenUp || (mark?.refused ?? 0) > 0) this.#mayLack(partition);
     if (lost === undefined) return;
     this.#counters.count('loadsBehindMemory');
-    if (clusterMap?.store?.mode === 'behind' && !history.isGivenUp)
-      this.#checkLoss(partition, lost, clusterMap.store.partitions[partition]?.source?.isComplete === true, rescuers);
+    if (lostWrite !== undefined && clusterMap?.store?.mode === 'behind' && !history.isGivenUp)
+      this.#checkLoss(
+        partition,
+        lostWrite,
+        clusterMap.store.partitions[partition]?.source?.isComplete === true,
+        rescuers,
+      );
     if (
       clusterMap?.store?.mode === 'behind' ||
       seats.some(({ store }) => store.database.mayHaveUndone(partition, lost))

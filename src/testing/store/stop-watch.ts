@@ -1,6 +1,6 @@
 /**
- * Checks that an orderly stop loses nothing silently. When the last running replica that holds a committed change exits, a store must
- * have that change, or a stopping node must have reported that it could not store it.
+ * Checks that an orderly stop loses nothing silently. When the last running replica that holds a committed write exits, a store must
+ * have that write, or a stopping node must have reported that it could not store it.
  */
 import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../base/revision.ts';
 import type { Node } from '../../node/node.ts';
@@ -54,7 +54,7 @@ export class StopWatch {
 
   #check(host: string, node: Node, partition: number, last: Revision, excused: Revision = NO_REVISION): void {
     const { seats, world } = this.#cluster;
-    const change = this.#loads.lastChange(partition, last);
+    const change = this.#loads.lastWrite(partition, last);
     const has = (revision: Revision = NO_REVISION): boolean => compareRevisions(revision, change) >= 0;
     if (
       has(excused) ||

@@ -83,7 +83,7 @@ export class StoreRun {
     const { world, settings } = this.#cluster;
     const untilMs = world.nowMs + CATCH_UP_MS;
     while (world.breach === null) {
-      const changes = Array.from({ length: settings.partitions }, (_, partition) => this.#loads.lastChange(partition));
+      const changes = Array.from({ length: settings.partitions }, (_, partition) => this.#loads.lastWrite(partition));
       await world.run(CAUGHT_UP_LAG_MS);
       const behind = changes.findIndex(
         (change, partition) =>
