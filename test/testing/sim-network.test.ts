@@ -244,3 +244,21 @@ test('closing now still sends what the kernel has', async (t) => {
   t.is(pair.far.finishes, 1);
   t.deepEqual(pair.near.ends, [null]);
 });
+
+test('with delayBytes the sender sees a reset immediately, and its last bytes arrive later', async (t) => {
+  const pair = await Pair.connected();
+  pair.network.delayBytes(5000);
+  let sent = 0;
+  for (; pair.network.counters.delayed === 0; sent += 1) {
+    await pair.world.run(10);
+    pair.near.channel?.write(Uint8Array.of(sent));
+  }
+  await pair.world.run(5);
+  t.deepEqual(pair.near.ends.map(codeOf), ['ECONNRESET']);
+  t.is(pair.far.bytes.length, sent - 1);
+  // A reply to the closed end does not reveal the break.
+  pair.far.channel?.write(Uint8Array.of(0));
+  await pair.world.run(5100);
+  t.is(pair.far.bytes.length, sent);
+  t.is(pair.far.finishes, 1);
+});

@@ -12,7 +12,7 @@ const DEFAULT_DRILLS: readonly DrillKind[] = ['upgrade', 'replace', 'zones', 're
 /** One seed in ten has popular keys. */
 const POPULAR = { seed: 8, of: 10 } as const;
 /** By default the seeds that end in these digits are combined runs. */
-const COMBINED_DIGITS: readonly number[] = [];
+const COMBINED_DIGITS: readonly number[] = [1, 3, 6, 7];
 /** Longer runs are healed and judged in stages, which a combined run does not have. */
 const COMBINED_SECONDS_MAX = 600;
 

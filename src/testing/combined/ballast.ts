@@ -3,7 +3,9 @@ import { KeyvalError } from '../../errors.ts';
 import type { SideClient } from './side-client.ts';
 
 const RESIDENTS_PER_PARTITION = 40;
-const FILL_PAUSE_MS = 40;
+/** While there is room, about this many bytes are written per round, and at least one value per partition. */
+const FILL_ROUND_BYTES = 80_000;
+const FILL_PAUSE_MS = 60;
 /** A full cluster is topped up this often, because other clients keep freeing memory. */
 const TOP_UP_MS = 1500;
 const RETRY_MS = 500;
@@ -33,10 +35,11 @@ export class Ballast {
   fill(valueBytes: number): void {
     const side = this.#side;
     const { partitions } = side.load.cluster.settings;
+    const count = Math.max(partitions, Math.floor(FILL_ROUND_BYTES / valueBytes));
     this.#isFilling = true;
     side.repeat('ballast', async () => {
       const length = Math.ceil(valueBytes * (0.5 + side.random.float() / 2));
-      const errors = await Promise.all(Array.from({ length: partitions }, () => this.#put(length)));
+      const errors = await Promise.all(Array.from({ length: count }, () => this.#put(length)));
       if (errors.includes('KV_OUT_OF_MEMORY')) side.load.counters.count('fullRejections');
       await side.sleep(errors.includes(null) ? FILL_PAUSE_MS : TOP_UP_MS);
       return this.#isFilling;

@@ -130,7 +130,7 @@ export class LoadWatch {
     (this.#histories[partition] as History).rescuers.set(seat, this.lastWrite(partition, last));
   }
 
-  /** S28, S30: a load lacks the write `lost`. No running node may have rescued it, and the load must not claim to be complete. */
+  /** S32, S33: a load lacks the write `lost`. No running node may have rescued it, and the load must not claim to be complete. */
   #checkLoss(partition: number, lost: Change, isComplete: boolean, rescuers: readonly [Seat, Revision][]): void {
     const { seats, world } = this.#cluster;
     if (seats.some(({ store }) => store.local.wasHarmed || store.shared.wasHarmed)) return;

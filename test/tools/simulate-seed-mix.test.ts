@@ -1,0 +1,49 @@
+import test from 'ava';
+import { ingredients } from '../../src/testing/combined/ingredients.ts';
+import { plannedFaults } from '../../src/testing/scenario.ts';
+import { DEFAULT_MIX, replayCommand, runOptions } from '../../tools/simulate/seed-mix.ts';
+
+const SEEDS = Array.from({ length: 50 }, (_, index) => index + 1);
+
+test('the default mix has combined runs, drills, stores and popular keys', (t) => {
+  const runs = SEEDS.slice(0, 10).map((seed) => runOptions(seed, DEFAULT_MIX));
+  const kinds = runs.map(({ ingredients, drill, store, load }) => {
+    if (ingredients !== undefined) return 'combined';
+    return drill === undefined ? (store ? 'store' : load) : 'drill';
+  });
+  t.is(kinds.join(' '), 'combined all combined store drill combined combined popular store drill');
+  t.deepEqual(runs[0]?.ingredients, ingredients);
+});
+
+test('the first 50 default seeds plan every fault of combined runs', (t) => {
+  const kinds = new Set(SEEDS.flatMap((seed) => plannedFaults(runOptions(seed, DEFAULT_MIX))).map(({ kind }) => kind));
+  const wanted = [
+    'fillMemory',
+    'churn',
+    'stopAll',
+    'restoreDisks',
+    'addNode',
+    'replaceNode',
+    'delayBytes',
+    'idle',
+  ] as const;
+  t.deepEqual(
+    wanted.filter((kind) => !kinds.has(kind)),
+    [],
+  );
+});
+
+test('--combine selects ingredients, and rejects unknown ones and drills', (t) => {
+  const mix = { ...DEFAULT_MIX, combine: 'memory,stops' };
+  t.deepEqual(runOptions(5, mix), { seed: 5, seconds: 60, load: 'all', ingredients: ['memory', 'stops'] });
+  t.is(runOptions(5, { ...mix, store: 'none' }).store, null);
+  t.is(runOptions(1, { ...mix, combine: 'none' }).ingredients, undefined);
+  t.throws(() => runOptions(1, { ...mix, combine: 'memory,salt' }), { code: 'KV_USAGE', message: /got 'salt'/ });
+  t.throws(() => runOptions(1, { ...mix, drill: 'zones' }), { code: 'KV_USAGE', message: /--drill zones/ });
+});
+
+test('the replay command repeats the options that differ from the defaults', (t) => {
+  t.is(replayCommand(7, DEFAULT_MIX), 'npm run simulate -- --replay 7');
+  const command = replayCommand(7, { ...DEFAULT_MIX, nodes: 3, combine: 'idle' });
+  t.is(command, 'npm run simulate -- --replay 7 --nodes 3 --combine idle');
+});
