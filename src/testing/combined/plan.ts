@@ -85,8 +85,8 @@ class Planner {
     this.#repeat(2, () => {
       const atMs = this.#time(0.1);
       this.#add('stopAll', atMs, this.#duration(500, 20_000), { amount: this.#random.below(2) });
-      if (hasOutages && this.#settings.store !== undefined && chance(this.#random, 0.6))
-        this.#add('failStore', atMs - this.#duration(200, 3000), pick(this.#random, [5000, 45_000]));
+      if (this.#settings.store !== undefined && chance(this.#random, hasOutages ? 0.6 : 0.4))
+        this.#add('failStore', atMs - this.#duration(200, 3000), pick(this.#random, [5000, 35_000, 35_000]));
     });
     this.#repeat(2, () => this.#add('stopNode', this.#time(), this.#duration(2000, 8000)));
   }

@@ -18,7 +18,7 @@ const EVIDENCE: Readonly<Record<Ingredient, (counters: Counters) => number>> = {
 for (const ingredient of Object.keys(EVIDENCE) as Ingredient[]) {
   test.serial(`a run with the ingredient '${ingredient}' exercises it and passes`, async (t) => {
     const store = { kind: 'shared', mode: 'behind' } as const;
-    const options = { seed: 2, seconds: 25, nodes: 3, store, ingredients: [ingredient] };
+    const options = { seed: 13, seconds: 25, nodes: 3, store, ingredients: [ingredient] };
     const { breach, counters } = await runSeed(options, false);
     t.is(breach, null);
     t.true(EVIDENCE[ingredient](counters) > 0);
