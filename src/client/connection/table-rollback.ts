@@ -37,15 +37,21 @@ export class TableRollback {
     const highestVersion = Math.max(table.version, this.#reported.get(link)?.highestVersion ?? 0);
     this.#reported.set(link, { latest: table, highestVersion });
     if (table.version >= this.#router.version) this.stop();
-    else if (table.version < highestVersion) this.#timer ??= this.#timers.after(ROLLBACK_AFTER_MS, () => this.#check());
+    else if (table.version < highestVersion) this.#checkLater();
+  }
+
+  #checkLater(): void {
+    this.#timer ??= this.#timers.after(ROLLBACK_AFTER_MS, () => this.#check());
   }
 
   #check(): void {
     this.#timer = null;
     const connected = [...this.#links].flatMap((link) => (link.up ? (this.#reported.get(link) ?? []) : []));
     const [newest] = connected.map(({ latest }) => latest).sort((one, other) => other.version - one.version);
-    if (newest === undefined || newest.version === 0 || newest.version >= this.#router.version) return;
+    if (newest === undefined || newest.version === 0) return;
     if (!connected.some(({ latest, highestVersion }) => latest.version < highestVersion)) return;
+    // The node that has the known table may be gone without the client having noticed yet.
+    if (newest.version >= this.#router.version) return this.#checkLater();
     this.#reported = new WeakMap();
     this.#onRolledBack(newest);
   }

@@ -135,7 +135,7 @@ test('the client follows an older table when the restored nodes keep reporting i
   t.is(world.end(B).only().opcode, 'GETK');
 });
 
-test('a restored node does not turn the client back while another node has the known table', async (t) => {
+test('a restored node turns the client back only when no connected node has the known table', async (t) => {
   const world = await ClientWorld.connected({ version: 900, primaries: [0] });
   await world.end(B).break();
   await world.pass(1000);
@@ -145,6 +145,12 @@ test('a restored node does not turn the client back while another node has the k
   void world.client.get('key').catch(() => undefined);
   await world.rest();
   t.is(world.end(A).only().opcode, 'GETK');
+  for (const endpoint of [A, C]) await world.end(endpoint).break();
+  await world.pass(ROLLBACK_AFTER_MS);
+  world.end(B).asked();
+  void world.client.get('key').catch(() => undefined);
+  await world.rest();
+  t.is(world.end(B).only().opcode, 'GETK');
 });
 
 test('a node of another bootstrap is not spoken to while the known cluster is reached', async (t) => {
