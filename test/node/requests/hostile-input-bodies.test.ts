@@ -34,8 +34,8 @@ const requests: readonly [opcode: string, body: Buffer, fixedBytes: number][] = 
 ];
 
 /** Logged in, and attached to every partition. */
-function attached(): ScriptedConnection {
-  const connection = new ScriptedNode({ partitions: PARTITIONS }).connect();
+function attached(node = new ScriptedNode({ partitions: PARTITIONS })): ScriptedConnection {
+  const connection = node.connect();
   connection.send(bodies.frame('HELO', 0, bodies.hello()));
   for (let partition = 0; partition < PARTITIONS; partition += 1) {
     const reply = decodeOne(connection.send(bodies.frame('ATCH', 1, bodies.attach({ partition, session }))));
@@ -50,6 +50,13 @@ function answer(connection: ScriptedConnection, opcode: string, body: Uint8Array
   return reply.opcode === 'FAIL' ? Buffer.from(reply.body).readUInt16BE(0) : reply.opcode;
 }
 
+/** The first lock waits until Raft has committed its lease bound (L15). Later locks get their reply in the same turn. */
+function takeFirstLock(node: ScriptedNode, connection: ScriptedConnection): void {
+  connection.send(bodies.frame('LCKK', 8, write({ sequence: 2 })));
+  node.advance(100);
+  decodeOne(connection.received());
+}
+
 const BAD_REQUEST = 4;
 const BAD_KEY = 5;
 
@@ -60,7 +67,9 @@ function isUploaded(opcode: string, body: Buffer): boolean {
 
 for (const [opcode, body, fixedBytes] of requests) {
   test(`${opcode} of ${body.length} bytes, cut at every byte, is KV_BAD_REQUEST`, (t) => {
-    const connection = attached();
+    const node = new ScriptedNode({ partitions: PARTITIONS });
+    const connection = attached(node);
+    if (opcode === 'LCKK') takeFirstLock(node, connection);
     for (let end = 0; end < fixedBytes; end += 1)
       t.is(answer(connection, opcode, body.subarray(0, end)), BAD_REQUEST, `cut at ${end}`);
     if (!isUploaded(opcode, body)) t.not(answer(connection, opcode, body), BAD_REQUEST, 'whole');
