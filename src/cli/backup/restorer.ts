@@ -1,6 +1,7 @@
 /** S26: writes the keys of a backup that are absent, and compares those that are there. So any request may be repeated. */
 import { hash } from 'node:crypto';
 import type { BackupRow } from '../../durable/backup-reader.ts';
+import { KeyvalError } from '../../errors.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { Attempts, type LoaderOptions } from '../bulk/attempts.ts';
 import type { Pace } from '../bulk/pace.ts';
@@ -68,12 +69,25 @@ export class Restorer {
     const options = ttlMs === 0 ? { timeoutMs } : { timeoutMs, ttlMs };
     // A large value is not uploaded only to be refused.
     for (let looksFirst = value.length > INLINE_VALUE_BYTES_MAX; ; looksFirst = true) {
-      const found = looksFirst ? await this.#client.digest(key, { timeoutMs }) : null;
-      if (found !== null) return found.sha256 === hash('sha256', value) ? 'same' : 'different';
-      if ((await this.#client.cas(key, 0n, value, options)).ok) break;
+      const existing = looksFirst ? await this.#compare(row, timeoutMs) : null;
+      if (existing !== null) return existing;
+      try {
+        if ((await this.#client.cas(key, 0n, value, options)).ok) break;
+      } catch (error) {
+        // A full node rejects the write before it evaluates the condition, but a key that exists needs no memory.
+        const isFull = error instanceof KeyvalError && error.code === 'KV_OUT_OF_MEMORY';
+        if (!isFull || looksFirst) throw error;
+      }
     }
     if (remainingMs === null) this.keptExpired += 1;
     return 'restored';
+  }
+
+  /** Compares the row with the cluster's value. Returns null if the cluster does not have the key. */
+  async #compare({ key, value }: BackupRow, timeoutMs: number): Promise<Outcome | null> {
+    const found = await this.#client.digest(key, { timeoutMs });
+    if (found === null) return null;
+    return found.sha256 === hash('sha256', value) ? 'same' : 'different';
   }
 
   #count(key: Uint8Array, outcome: Outcome): void {

@@ -57,7 +57,7 @@ export class RevisionGuard {
     if (this.#lower === null || this.#options.acceptsLowerRevisions) return;
     const problem = `the revisions of this cluster are not above those of the backup (${this.#lower}), so revisions and fencing tokens could repeat`;
     const alternatives =
-      'restore into a new cluster or --under a prefix, or pass --accept-lower-revisions if no program has retained any';
+      'restore --under a prefix or into a cluster with higher revisions, or pass --accept-lower-revisions if no program has retained any';
     throw new KeyvalError('KV_STORE', `${problem}; ${this.#refusal}; otherwise ${alternatives}`);
   }
 

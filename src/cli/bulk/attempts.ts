@@ -59,7 +59,8 @@ export class Attempts {
     if (this.#patience.over) {
       const unsure =
         why.code === 'KV_AMBIGUOUS' ? '; they may be stored or not, and storing them again does no harm' : '';
-      throw new KeyvalError(why.code, `${lines}: ${why.message}; tried for --retry-for, then given up${unsure}`);
+      const gaveUp = `gave up after ${this.#options.retryForMs / 1000} s without progress (--retry-for)`;
+      throw new KeyvalError(why.code, `${lines}: ${why.message}; ${gaveUp}${unsure}`);
     }
     await pause(this.#patience.nextDelayMs(), this.#options.signal);
     this.#checkSignal();

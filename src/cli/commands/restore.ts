@@ -77,7 +77,7 @@ async function check(job: RestoreJob): Promise<Result> {
   const { cluster, prefix, begunMs, version } = contents.head;
   const begun = new Date(begunMs).toISOString();
   const held = `${countText(keys)} keys${prefix === '' ? '' : ` with prefix ${quoted(prefix)}`} of ${partitions} partitions`;
-  const text = `${job.source.name} is sound: ${held}, from cluster ${cluster} at ${begun}${expired === 0 ? '' : `; ${countText(expired)} keys have expired since`}`;
+  const text = `${job.source.name} is sound: ${held}, from cluster ${cluster} at ${begun}${expired === 0 ? '' : `; ${countText(expired)} of them expired since`}`;
   return { contents, document: { cluster, begun, version, prefix, keys, expired }, text, exitCode: ExitCode.ok };
 }
 

@@ -55,7 +55,7 @@ class Cluster {
 test('part of a chunk that never passes: it is given up, after few attempts', async (t) => {
   const cluster = new Cluster((key) => (key % 2 === 1 ? 'KV_OUT_OF_MEMORY' : null));
   const error = await t.throwsAsync(cluster.loader(200).load(chunkOf(rowsOf(300))), { code: 'KV_OUT_OF_MEMORY' });
-  t.regex(error?.message ?? '', /refused; tried for --retry-for, then given up/);
+  t.regex(error?.message ?? '', /refused; gave up after [\d.]+ s without progress \(--retry-for\)/);
   t.is(cluster.stored.size, 150);
   t.true(cluster.loads < 30, `${cluster.loads}`);
 });

@@ -89,7 +89,7 @@ async function hoursLeft(under: string): Promise<(number | null)[]> {
 
 test.serial('S26: the age of a backup counts against its TTLs, and expired keys are counted', async (t) => {
   const file = agedBackup(3 * HOUR_MS);
-  t.regex((await restore(t, file, '--dry-run')).stdout, /; 1 keys have expired since\n$/);
+  t.regex((await restore(t, file, '--dry-run')).stdout, /; 1 of them expired since\n$/);
   const { code, stdout, stderr } = await restore(t, file, '--under', 'aged/', '--output', 'json');
   t.deepEqual([code, stderr], [0, '']);
   t.like(JSON.parse(stdout), { restored: 2, expired: 1, keptExpired: 0, skipped: 0 });
