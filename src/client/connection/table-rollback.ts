@@ -12,6 +12,12 @@ import type { Router } from './router.ts';
 
 export const ROLLBACK_AFTER_MS = 5000;
 
+export interface RollbackEvents {
+  /** Sends any request over `link`, so that the link is closed if its node is gone. */
+  probe(link: NodeLink): void;
+  rolledBack(table: RoutingTable): void;
+}
+
 interface Reported {
   readonly latest: RoutingTable;
   readonly highestVersion: number;
@@ -21,15 +27,15 @@ export class TableRollback {
   readonly #timers: Timers;
   readonly #router: Router;
   readonly #links: Iterable<NodeLink>;
-  readonly #onRolledBack: (table: RoutingTable) => void;
+  readonly #events: RollbackEvents;
   #reported: WeakMap<NodeLink, Reported> = new WeakMap();
   #timer: TimerHandle | null = null;
 
-  constructor(timers: Timers, router: Router, links: Iterable<NodeLink>, onRolledBack: (table: RoutingTable) => void) {
+  constructor(timers: Timers, router: Router, links: Iterable<NodeLink>, events: RollbackEvents) {
     this.#timers = timers;
     this.#router = router;
     this.#links = links;
-    this.#onRolledBack = onRolledBack;
+    this.#events = events;
   }
 
   /** Records a table that a node has sent. Call it after the router has seen the table. */
@@ -50,14 +56,22 @@ export class TableRollback {
     const [newest] = connected.map(({ latest }) => latest).sort((one, other) => other.version - one.version);
     if (newest === undefined || newest.version === 0) return;
     if (!connected.some(({ latest, highestVersion }) => latest.version < highestVersion)) return;
-    // The node that has the known table may be gone without the client having noticed yet.
-    if (newest.version >= this.#router.version) return this.#checkLater();
+    if (newest.version >= this.#router.version) {
+      if (connected.every(({ latest }) => routesAlike(latest, newest))) return;
+      // The nodes that have the known table may be gone, which an idle connection does not reveal.
+      for (const link of this.#links) if (link.up) this.#events.probe(link);
+      return this.#checkLater();
+    }
     this.#reported = new WeakMap();
-    this.#onRolledBack(newest);
+    this.#events.rolledBack(newest);
   }
 
   stop(): void {
     this.#timer?.cancel();
     this.#timer = null;
   }
+}
+
+function routesAlike(one: RoutingTable, other: RoutingTable): boolean {
+  return one.members.join() === other.members.join() && one.primaries.join() === other.primaries.join();
 }

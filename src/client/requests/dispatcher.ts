@@ -12,8 +12,9 @@ import { KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { RoutingTable, Welcome } from '../../protocol/hello-codec.ts';
-import { ATCH } from '../../protocol/opcode.ts';
+import { ATCH, PING } from '../../protocol/opcode.ts';
 import type { CachedReads } from '../cache/cached-reads.ts';
+import { Shape } from '../connection/answers.ts';
 import { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import { LinkSet } from '../connection/link-set.ts';
 import { type ClientPorts, type LinkOptions, type LinkOwner, NodeLink } from '../connection/node-link.ts';
@@ -22,13 +23,16 @@ import { TableRollback } from '../connection/table-rollback.ts';
 import type { Codec } from '../input/codecs.ts';
 import { Deadlines } from './deadlines.ts';
 import { Endings } from './endings.ts';
-import type { Operation } from './operation.ts';
+import { Operation } from './operation.ts';
 import { Replies } from './replies.ts';
 import { Retries } from './retries.ts';
 import { Sender } from './sender.ts';
 import { NO_SEQUENCE, Session } from './session.ts';
 import { ambiguous, isHarmless } from './verdict.ts';
 import { Waiting } from './waiting.ts';
+
+/** Longer than a silent link is kept open. */
+const PROBE_TIMEOUT_MS = 20_000;
 
 export interface DispatcherEvents {
   linkChanged(link: NodeLink, state: 'connected' | 'disconnected' | 'refused', error: KeyvalError | null): void;
@@ -107,7 +111,10 @@ export class Dispatcher implements LinkOwner {
       swept: () => this.#letGo(),
       askElsewhere,
     });
-    this.#rollback = new TableRollback(timers, router, links, (table) => this.#follow(table, true));
+    this.#rollback = new TableRollback(timers, router, links, {
+      probe: (link) => this.#ping(link),
+      rolledBack: (table) => this.#follow(table, true),
+    });
     links.openGiven();
   }
 
@@ -196,6 +203,15 @@ export class Dispatcher implements LinkOwner {
   tablePushed(link: NodeLink, table: RoutingTable): void {
     this.#follow(table, false);
     this.#rollback.onTable(link, table);
+  }
+
+  #ping(link: NodeLink): void {
+    const ignore = (): void => undefined;
+    const ping = new Operation(PING, '', null, this.ports.clock.monotonicMs() + PROBE_TIMEOUT_MS, ignore, ignore);
+    ping.body = new Uint8Array(0);
+    ping.link = link;
+    ping.shape = Shape.raw;
+    this.submit(ping);
   }
 
   /** Routes by `table` if it is newer than the known one, or with `anew` even if it is older. */

@@ -141,7 +141,7 @@ test('a restored node turns the client back only when no connected node has the 
   await world.pass(1000);
   await world.end(B).welcome({ version: 3, primaries: [1] }, 'c1');
   await world.pass(ROLLBACK_AFTER_MS);
-  world.end(A).asked();
+  t.is(world.end(A).only().opcode, 'PING');
   void world.client.get('key').catch(() => undefined);
   await world.rest();
   t.is(world.end(A).only().opcode, 'GETK');
