@@ -1,4 +1,5 @@
 /** What a combined run adds to a scenario: its faults, its extra clients, and the checks that the cluster has recovered. */
+import { FLAPPING_MS } from '../../cluster/electorate.ts';
 import type { Node } from '../../node/node.ts';
 import type { Counters } from '../counters.ts';
 import type { FaultAction } from '../fault-runner.ts';
@@ -85,11 +86,12 @@ export class CombinedRun {
     this.#ballast.stopFilling();
     if (!(await world.run(RESTARTED_MS, () => this.#restarts.pending === 0)))
       world.fail('progress', `a node has not stopped ${RESTARTED_MS} ms after everything healed`);
-    if (!(await world.run(REMOVED_MS, () => this.#membership.leaving === null)))
-      world.fail(
-        'progress',
-        `${this.#membership.leaving?.host} is not removed ${REMOVED_MS} ms after everything healed`,
-      );
+    const isRemoved = (): boolean => this.#membership.leaving === null;
+    // A node that has failed repeatedly takes over no partitions for a while, and a removal may have to wait for it.
+    if (!(await world.run(REMOVED_MS, isRemoved)) && this.#membership.hasFlappingMember)
+      await world.run(FLAPPING_MS, isRemoved);
+    if (!isRemoved())
+      world.fail('progress', `${this.#membership.leaving?.host} is not removed after everything healed`);
   }
 
   /** Every partition serves again. The store must catch up under the load, and the ballast must be intact. */

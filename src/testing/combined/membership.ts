@@ -1,5 +1,6 @@
 /** An operator who adds and removes machines while faults go on. */
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
+import { isFlapping } from '../../cluster/electorate.ts';
 import type { Counters } from '../counters.ts';
 import type { Fault } from '../faults.ts';
 import type { Seat, SimCluster } from '../sim-cluster.ts';
@@ -16,6 +17,14 @@ export class Membership {
   constructor(cluster: SimCluster, counters: Counters) {
     this.#cluster = cluster;
     this.#counters = counters;
+  }
+
+  /** Whether the commander considers any member to be flapping. */
+  get hasFlappingMember(): boolean {
+    const { node, machine } = commanderOf(this.#cluster) ?? {};
+    return (
+      node?.clusterMap?.members.some((member) => member !== null && isFlapping(member, machine?.unixMs ?? 0)) === true
+    );
   }
 
   add(hasStore: boolean): boolean {
