@@ -58,7 +58,7 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) {
   });
 }
 
-test.serial('a key outlives a restart, which says that locks wait; tokens grow', async (t) => {
+test.serial('a key outlives a restart, which says that locks may wait; tokens grow', async (t) => {
   const port = await freePortFor(nodes);
   const args = ['--nodes', `${nodes}`, '--port', `${port}`];
   const first = npmStart(t, [...args, '--empty', '--max-lease', '2s']);
@@ -73,7 +73,7 @@ test.serial('a key outlives a restart, which says that locks wait; tokens grow',
 
   const second = npmStart(t, args);
   await second.served();
-  t.regex(second.output, /This is a restart: locks wait for about 2 s/);
+  t.regex(second.output, /This is a restart: .* locks wait for up to 2 s/);
   await using after = await connect(`keyval://127.0.0.1:${port}`, { leaseMs: 2000 });
   t.is(await after.get('greeting'), 'hello');
   t.true((await after.lock('job')).token > token);

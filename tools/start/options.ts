@@ -5,7 +5,7 @@ import { flag, type Option, type Tool, text, usage, whole } from '../options.ts'
 export const defaultPort = 6234;
 /** More processes than this show nothing new on one machine. */
 const nodesMax = 16;
-/** The usual lease of a client, and no more: after a restart locks wait for 1.2 times as long. */
+/** The usual lease of a client, and no more: after a crash, locks wait for up to 1.2 times as long. */
 export const usualMaxLeaseSeconds = 10;
 
 export interface StartOptions {

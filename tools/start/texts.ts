@@ -44,7 +44,7 @@ function failoverText(nodes: readonly NodeProcess[]): string {
 
 function keptText({ path, isRestart, maxLeaseSeconds }: ClusterDirectory): string {
   const waitSeconds = Math.round(outlasting(maxLeaseSeconds * 1000) / 1000);
-  const wait = `\nThis is a restart: locks wait for about ${waitSeconds} s, until all leases of the former run have ended.`;
+  const wait = `\nThis is a restart: if leases of the previous run may be outstanding, locks wait for up to ${waitSeconds} s.`;
   return `Keys are kept in ${relative('', path)} for the next start; --empty begins without them.
 A lease is at most ${maxLeaseSeconds} s (--max-lease).${isRestart ? wait : ''}`;
 }
