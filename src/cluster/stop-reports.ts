@@ -80,7 +80,7 @@ function rescueObstacle({ address }: MapMember, problem: string | null): Obstacl
     const why = `it waits for ${address} to read its store and its rescue file, which has newer writes; ${override}`;
     return { why, needsOperator: false };
   }
-  const fix = 'start a node that has a usable rescue file, or repair the cause and restart this one';
+  const fix = 'start a node that has a usable rescue file, or restart this one with an intact copy of the file';
   return {
     why: `${address} saved newer writes in a rescue file, but ${problem}; ${fix}; ${override}`,
     needsOperator: true,

@@ -3,6 +3,8 @@ import { hexOf } from '../../base/bytes.ts';
 import { compareRevisions } from '../../base/revision.ts';
 import { RECOVERY_VERSION } from '../../base/versions.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
+import { isAdopting } from '../../cluster/map-store.ts';
+import { EPOCH_MAX } from '../../cluster/record-fields.ts';
 import type { LogEnd, StopReport } from '../../cluster/stop-reports.ts';
 import { StoreError } from '../../durable/store-port.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -14,6 +16,9 @@ import { FinalFlush } from './final-flush.ts';
 import type { FinalCommitRow, Send } from './messages.ts';
 import type { OwnStore } from './own-store.ts';
 import { type WrittenRescue, writeRescueFile } from './rescue-writer.ts';
+
+/** Stands for the contents of a file that cannot be read. No copy contains it. */
+const AFTER_EVERY_WRITE: LogEnd = { epoch: EPOCH_MAX, operation: 0, firstEpoch: EPOCH_MAX, lastChange: 0 };
 
 export interface OrderlyStopHost {
   readonly kept: readonly DurablePartition[];
@@ -124,7 +129,11 @@ export class OrderlyStop {
     // The record also shows what a file contained whose header cannot be read.
     const unreadable = rescues?.unreadable.get(record?.rescue?.name ?? '');
     const inUnreadable = new Set(unreadable === undefined ? [] : record?.rescue?.partitions);
-    return partitions.flatMap((_, partition): StopReport[] => {
+    // An adopting cluster has no record, so an unreadable file may contain newer writes to any partition.
+    const [unknownFile] = rescues?.unreadable.values() ?? [];
+    return store.partitions.flatMap((stored, partition): StopReport[] => {
+      if (unknownFile !== undefined && isAdopting(stored))
+        return [{ partition, held: null, rescued: AFTER_EVERY_WRITE, problem: unknownFile }];
       const end = recorded.get(partition) ?? null;
       const held = isOfPrevious ? end : null;
       const [section] = rescues?.sectionsOf(partition) ?? [];

@@ -179,6 +179,25 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
   };
 
   scenario(
+    `S32: an adopted store stays closed if its rescue file is ${what}`,
+    { store: SHARED_BEHIND, nodes: 1 },
+    async (t, c) => {
+      const { clusterId } = c.map.settings;
+      await stopDuringOutage(c);
+      const [name, bytes] = onlyFileOf(c.seats[0] as Seat);
+      const heir = c.another();
+      const seat = heir.seats[0] as Seat;
+      seat.store.adopts = clusterId;
+      filesOf(seat).set(name, damage(bytes));
+      heir.boot();
+      await heir.sleep(60_000);
+      t.regex(heir.obstacle, /\.rescue is (truncated|damaged).*--accept-loss/);
+      await heir.client.admin().loadFromStore({ acceptsLoss: true });
+      t.is(await heir.client.get('a', { timeoutMs: 60_000 }), 'old');
+    },
+  );
+
+  scenario(
     `S32: if the only rescue file is ${what}, an operator must accept the loss`,
     { store: SHARED_BEHIND, nodes: 1 },
     async (t, c) => {
