@@ -6,7 +6,7 @@
  *     store ─► reports ─► store-duties (commander) ─► cluster map ─► copy-loader ─► key table
  */
 
-import { STORE_VERSION } from '../../base/versions.ts';
+import { RECOVERY_VERSION, STORE_VERSION } from '../../base/versions.ts';
 import { FIRST_VERSION } from '../../cluster/bootstrap-map.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { isUpKeeper, memberAt } from '../../cluster/electorate.ts';
@@ -57,6 +57,8 @@ export class Durability implements OwnStoreHost {
   #obstacles: ReadonlyMap<number, Obstacle> = new Map();
   #obstaclesAtMs = 0;
   #hasLoadedAll = false;
+  /** The commander has told this node that other members do not offer its store yet. */
+  #isOfferDeferred = false;
   #ticks = 0;
 
   constructor(
@@ -97,6 +99,17 @@ export class Durability implements OwnStoreHost {
     const { clusterMap, members } = this.#context;
     if (this.#own === null || clusterMap === null || clusterMap.store !== undefined) return false;
     return clusterMap.members[members.self]?.joinedAt === FIRST_VERSION;
+  }
+
+  /**
+   * S25: this node was started with another store or mode than the cluster has, and may be the last one of a rolling change. It is
+   * not ready until it knows, because the operator relies on the new store from then on.
+   */
+  get #awaitsStoreChange(): boolean {
+    const { clusterMap } = this.#context;
+    if (clusterMap === null || clusterMap.settings.clusterVersion < RECOVERY_VERSION) return false;
+    if (this.#isOfferDeferred || this.#own?.session.failure !== null) return false;
+    return !isSameChoice(this.#choice, clusterMap.store);
   }
 
   get #isStandby(): boolean {
@@ -191,6 +204,9 @@ export class Durability implements OwnStoreHost {
     switch (message.kind) {
       case 'offer':
         return this.#duties?.offered(member, message);
+      case 'offer-deferred':
+        this.#isOfferDeferred = true;
+        return;
       case 'copies':
         return this.#duties?.reported(member, message.rows, message.rosters);
       case 'stops':
@@ -370,6 +386,7 @@ export class Durability implements OwnStoreHost {
       return 'this node waits for the commander to admit it as a data member';
     if (this.#own === null) return null;
     if (this.#awaitsFirstStore) return `the cluster's store is not active yet: ${this.#failure}`;
+    if (this.#awaitsStoreChange) return `the cluster is about to switch to ${choiceText(this.#choice)}`;
     const own = [...elected].find((id) => this.awaitsStore(id));
     if (own !== undefined) return `partition ${own} waits for the store: ${this.#failure ?? 'it is being loaded'}`;
     if (this.#hasLoadedAll) return this.#comparisonObstacle();

@@ -31,6 +31,8 @@ export type FinalCommitRow = readonly [partition: number, epoch: number, commit:
 
 export type StoreMessage =
   | Offer
+  /** S25, from the commander: the receiver's offer does not change the cluster's store at present. Since version 5. */
+  | { readonly kind: 'offer-deferred' }
   /** S12, to a primary: how far the sender's local copies have got; position 0: it has none. */
   | { readonly kind: 'marks'; readonly rows: readonly MarkRow[] }
   /** S5, to a follower. */
@@ -88,6 +90,7 @@ const schema = v.variant('kind', [
   v.object({ kind: v.literal('offer'), choice, adopts: flag, isUnused: flag }),
   v.object({ kind: v.literal('marks'), rows: v.array(v.tuple([partition, u32, u48, u32, u32])) }),
   v.object({ kind: v.literal('settled'), rows: v.array(v.tuple([partition, u32, u48])) }),
+  v.object({ kind: v.literal('offer-deferred') }),
   v.object({ kind: v.literal('reachable') }),
   v.object({ kind: v.literal('final-commits'), rows: v.array(v.tuple([partition, u32, u48])) }),
   v.object({ kind: v.literal('stops'), rows: v.array(stopReport) }),

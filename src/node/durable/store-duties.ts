@@ -27,6 +27,7 @@ export class StoreDuties {
   withoutStore: readonly number[] = [];
   readonly #context: NodeContext;
   readonly #send: Send;
+  readonly #startedMs: number;
   /** By incarnation. */
   readonly #offers: Map<string, Said<Offer>> = new Map();
   readonly #reports: Map<string, Said<ReadonlyMap<number, CopyReport>>> = new Map();
@@ -39,6 +40,7 @@ export class StoreDuties {
   constructor(context: NodeContext, send: Send) {
     this.#context = context;
     this.#send = send;
+    this.#startedMs = context.nowMs;
   }
 
   offered({ incarnation }: MapMember, what: Offer): void {
@@ -65,7 +67,7 @@ export class StoreDuties {
     }
     const unixMs = Math.floor(ports.clock.unixMs());
     this.#admit(clusterMap);
-    if (this.#offers.size > 0) this.#agree(clusterMap, unixMs);
+    if (this.#offers.size > 0 && !this.#agree(clusterMap, unixMs)) this.#deferOffers(clusterMap);
     if (clusterMap.store !== undefined) this.#load(clusterMap, unixMs);
   }
 
@@ -81,8 +83,19 @@ export class StoreDuties {
     this.withoutStore = withoutStore;
   }
 
-  /** A member that is down counts until others have taken over what it kept. */
-  #agree(clusterMap: ClusterMap, nowMs: number): void {
+  /** S25: tells the members that offer another store not to wait for it. A new commander first waits for everyone's offer. */
+  #deferOffers({ members, settings }: ClusterMap): void {
+    if (settings.clusterVersion < RECOVERY_VERSION || this.#context.nowMs - this.#startedMs <= SAID_MS) return;
+    for (const member of members) {
+      if (member !== null && this.#offers.has(member.incarnation)) this.#send(member.slot, { kind: 'offer-deferred' });
+    }
+  }
+
+  /**
+   * Proposes the store that all members offer, and returns whether it has. A member that is down counts until others have taken
+   * over its partitions.
+   */
+  #agree(clusterMap: ClusterMap, nowMs: number): boolean {
     const { control, settings } = this.#context;
     const members = dataMembers(clusterMap).filter(
       ({ health, slot }) => health !== 'down' || !isDrained(clusterMap, slot),
@@ -94,7 +107,7 @@ export class StoreDuties {
       offers.length < members.length ||
       !offers.every((one) => isSameChoice(one.choice, choice))
     )
-      return;
+      return false;
     const adopts = offers.some((one) => one.adopts);
     if (
       adopts &&
@@ -103,7 +116,8 @@ export class StoreDuties {
     ) {
       const why =
         'this cluster has keys of its own; adopt a store with a new cluster, or use keyval backup --store and keyval restore';
-      return this.#log('store is not adopted', { why });
+      this.#log('store is not adopted', { why });
+      return false;
     }
     const command: UseStoreCommand = {
       kind: 'use-store',
@@ -114,7 +128,9 @@ export class StoreDuties {
     };
     const { clusterMap: after, refused } = applyCommand(clusterMap, command);
     if (refused !== null) this.#log('store is not changed', { why: refused });
-    else if (after !== clusterMap) control.propose(command);
+    if (after === clusterMap) return false;
+    control.propose(command);
+    return true;
   }
 
   #load(clusterMap: ClusterMap, unixMs: number): void {
