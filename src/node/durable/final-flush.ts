@@ -90,8 +90,10 @@ export class FinalFlush {
 
   #isWorthWaiting(unstored: readonly DurablePartition[], elapsedMs: number, idleMs: number): boolean {
     const own = this.#used;
+    // Replacing a lost file shows no progress until its first batch, which can take long on a busy machine.
+    if (this.#partitions().some(({ id }) => own?.session.hasLost(id)) && elapsedMs < FAILING_MS_MAX) return true;
     if (own !== null && own.session.failure !== null) {
-      if (unstored.length === 0 && !this.#partitions().some(({ id }) => own.session.hasLost(id))) return false;
+      if (unstored.length === 0) return false;
       if (unstored.some((partition) => own.writer.owes(partition))) return elapsedMs < FAILING_MS_MAX;
     }
     return idleMs < IDLE_MS_MAX && elapsedMs < FLUSH_MS_MAX;
