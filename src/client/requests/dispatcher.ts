@@ -31,7 +31,7 @@ import { NO_SEQUENCE, Session } from './session.ts';
 import { ambiguous, isHarmless } from './verdict.ts';
 import { Waiting } from './waiting.ts';
 
-/** Longer than a silent link is kept open. */
+/** Probes overlap, so a reply is awaited without interruption until the keep-alive resets a silent link. */
 const PROBE_TIMEOUT_MS = 20_000;
 
 export interface DispatcherEvents {
