@@ -64,7 +64,8 @@ for (const [shape, setup] of Object.entries(SHAPES)) {
     const holders = new Holders(c);
     const workers = ['one', 'two', 'three', 'four'].map((name) => holders.work(name));
     for (let round = 0; round < ROUNDS; round += 1) {
-      await c.sleep(random.below(20_000));
+      // Some restarts interrupt the wait for previous holders (up to 14.4 s), and the others follow new grants.
+      await c.sleep(random.below(30_000));
       const ends = c.seats.map(({ disk }) => disk.slowDown(pick(random, [0, 0, 100])));
       const gapMs = pick(random, [0, 50, 1500]);
       const first = random.below(c.seats.length);
