@@ -205,6 +205,11 @@ const play = test.macro<[language: string, secret: string | null]>((t, language,
       answer = connection.send(bytes);
       continue;
     }
+    if (answer.length === 0) {
+      // The first lock is granted after Raft has committed its lease bound (L15).
+      node.advance(100);
+      answer = connection.received();
+    }
     t.is(answer.subarray(0, bytes.length).toString('hex'), bytes.toString('hex'), lines);
     answer = answer.subarray(bytes.length);
   }
