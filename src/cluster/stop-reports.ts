@@ -52,7 +52,9 @@ export function checkLoad(
   const isFromRescue = Boolean(reportOf(load)?.rescued);
   const lacks = (end: LogEnd | null | undefined): boolean => Boolean(end && !contains(mark, end, isFromRescue));
   const newer = acceptsLoss ? undefined : members.find((member) => lacks(reportOf(member)?.rescued));
-  if (newer !== undefined) return rescueObstacle(newer, reportOf(newer)?.problem ?? null);
+  const problemOf = (member: MapMember): string | null =>
+    reportOf(member)?.problem ?? (reports.get(member.slot)?.isDamaged ? 'the copy that it builds on is damaged' : null);
+  if (newer !== undefined) return rescueObstacle(newer, problemOf(newer));
   if (load.source === null || isDamaged) return load;
 
   // The last member of the electorate held every committed entry, so its record is an upper bound for what was acknowledged.

@@ -267,3 +267,20 @@ scenario(
     t.deepEqual(Object.keys(await c.content()).sort(), Array.from({ length: count }, (_, index) => `k${index}`).sort());
   },
 );
+
+scenario(
+  'S32: an operator is asked to act if the copy under a rescue file is damaged',
+  { store: SHARED_BEHIND },
+  async (t, c) => {
+    await c.client.put('b', 'stored');
+    await stopDuringOutage(c);
+    const [holder, ...others] = c.seats.filter((seat) => filesOf(seat).size > 0) as [Seat, ...Seat[]];
+    for (const seat of others) filesOf(seat).clear();
+    c.sim.database.flip('b');
+    c.boot();
+    await c.sleep(60_000);
+    const obstacle = holder.node?.dataPlane.durability.obstacleOf(0);
+    t.true(obstacle?.needsOperator);
+    t.regex(obstacle?.why ?? '', /rescue file, but the copy that it builds on is damaged.*--accept-loss/);
+  },
+);
