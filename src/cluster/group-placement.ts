@@ -20,12 +20,13 @@ const UNEVEN = 2;
 /**
  * For each partition the slots that are to keep it, the preferred primary first; none, if no member keeps keys.
  * @param present the same as it is now, members that are gone left out; at bootstrap nothing for each
+ * @param tolerance nothing is moved while every member differs from its share by less than this
  */
-export function placeInGroups(roll: Roll, present: readonly Target[]): readonly Target[] {
+export function placeInGroups(roll: Roll, present: readonly Target[], tolerance: number = UNEVEN): readonly Target[] {
   const keepers = dataMembers(roll);
   if (keepers.length === 0) return present.map(() => []);
   const copies = Math.min(roll.settings.replicas, keepers.length);
-  const kept = keepersOf(roll, present, keepers, copies).map(sorted);
+  const kept = keepersOf(roll, present, keepers, copies, tolerance).map(sorted);
   const isTogether = roll.settings.primaries === 'together';
   const primaries = isTogether ? leadersOf(kept, present) : spreadPrimaries(kept, present, keepers);
   return kept.map((target, index) => {
@@ -41,11 +42,12 @@ function keepersOf(
   present: readonly Target[],
   keepers: readonly MapMember[],
   copies: number,
+  tolerance: number,
 ): readonly Target[] {
   const zones = Math.min(copies, new Set(keepers.map(zoneOf)).size);
   const isSpread = (target: Target): boolean => zonesIn(roll, target) >= zones;
   const isFine = (shareOf: (slot: number) => number): boolean =>
-    present.every(isSpread) && isInOrder(present, keepers, copies, shareOf);
+    present.every(isSpread) && isInOrder(present, keepers, copies, shareOf, tolerance);
   if (isFine(() => (present.length * copies) / keepers.length)) return present;
   const groups = copysetsOf(rowOf(present, keepers, copies), copies, present.length);
   if (groups.every(({ members }) => isSpread(members))) return regrouped(present, keepers, copies, groups);
@@ -64,11 +66,12 @@ function isInOrder(
   keepers: readonly MapMember[],
   copies: number,
   shareOf: (slot: number) => number,
+  tolerance: number,
 ): boolean {
   if (present.some((target) => target.length !== copies)) return false;
   if (countsOfSets(present).size > keepers.length) return false;
   const places = countsOf(present);
-  return keepers.every(({ slot }) => Math.abs((places.get(slot) ?? 0) - shareOf(slot)) < UNEVEN);
+  return keepers.every(({ slot }) => Math.abs((places.get(slot) ?? 0) - shareOf(slot)) < tolerance);
 }
 
 function countsOf(targets: readonly Target[]): Map<number, number> {

@@ -18,6 +18,7 @@ import { Absences, type Absentee } from './absence.ts';
 import { type ClusterMap, type MapMember, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import type { RetargetCommand } from './commands.ts';
 import { dataMembers, electorateOf, isFlapping, isUpKeeper, learnersOf, memberIn, minOf } from './electorate.ts';
+import { StalledRemoval } from './stalled-removal.ts';
 
 /** Where nobody has asked for another time. */
 export const REPLACE_AFTER_MS = 60_000;
@@ -41,6 +42,7 @@ interface Vacancy {
 
 export class Healing {
   readonly #absences = new Absences();
+  readonly #stalledRemoval = new StalledRemoval();
 
   commands(
     clusterMap: ClusterMap,
@@ -53,7 +55,8 @@ export class Healing {
     const leavers = clusterMap.members.filter((member): member is MapMember => member?.drainTo != null);
     if (absentees.length === 0 && leavers.length === 0) return [];
     const vacancies = vacanciesOf(clusterMap, absentees);
-    return vacancies.length === 0 ? [] : new Assignment(clusterMap, unixMs, withoutStore).give(vacancies);
+    if (vacancies.length > 0) return new Assignment(clusterMap, unixMs, withoutStore).give(vacancies);
+    return absentees.length === 0 ? this.#stalledRemoval.commands(clusterMap, nowMs, withoutStore) : [];
   }
 }
 

@@ -7,22 +7,33 @@ import type { ClusterMap, MapMember } from './cluster-map.ts';
 import type { PlaceCommand } from './commands.ts';
 import { placeInGroups } from './group-placement.ts';
 
-/** S27: a partition that has all its replicas is not moved to a member in `withoutStore`. */
 export function placingOf(clusterMap: ClusterMap, withoutStore: readonly number[] = []): PlaceCommand[] {
-  const { unplacedSince: since, partitions } = clusterMap;
-  if (since === 0) return [];
+  const since = clusterMap.unplacedSince;
+  return since === 0 ? [] : [{ kind: 'place', since, targets: balancedTargets(clusterMap, withoutStore) }];
+}
+
+/**
+ * Returns the changes that spread the partitions evenly over the members that stay. A partition that has all its replicas is not
+ * moved to a member in `withoutStore` (S27).
+ */
+export function balancedTargets(
+  clusterMap: ClusterMap,
+  withoutStore: readonly number[],
+  tolerance?: number,
+): PlaceCommand['targets'] {
+  const { partitions } = clusterMap;
   const members = clusterMap.members.map((member) => (takesPart(clusterMap, member) ? member : null));
   const wanted = placeInGroups(
     { ...clusterMap, members },
     partitions.map(({ target }) => target.filter((slot) => members[slot])),
+    tolerance,
   );
-  const targets = partitions.flatMap(({ version, target: present }, partition) => {
+  return partitions.flatMap(({ version, target: present }, partition) => {
     const target = wanted[partition] as readonly number[];
     const addsStoreless = target.some((slot) => withoutStore.includes(slot) && !present.includes(slot));
     if (addsStoreless && present.length === target.length) return [];
     return target.join() === present.join() ? [] : [{ partition, version, target }];
   });
-  return [{ kind: 'place', since, targets }];
 }
 
 /** Not who is to leave, nor who is away and has been replaced already (healing.ts). */

@@ -5,7 +5,7 @@
 import { type ClusterMap, type MapMember, NO_MEMBER } from './cluster-map.ts';
 import type { MapDraft } from './cluster-map-draft.ts';
 import type { DrainCommand, DropCommand, LeaveCommand } from './commands.ts';
-import { dataMembers, electorateOf, isUpKeeper, memberIn, wantedMin } from './electorate.ts';
+import { dataMembers, electorateOf, isUpKeeper, memberIn, memberOf, wantedMin } from './electorate.ts';
 import { named, placeAgain, takeOff } from './membership-changes.ts';
 import type { Observation } from './silence.ts';
 
@@ -68,7 +68,16 @@ export function drainedMembers(clusterMap: ClusterMap, { self, unixMs }: Observa
   const leavers = clusterMap.members.filter((member): member is MapMember => member?.drainTo != null);
   return leavers
     .filter(({ slot }) => slot !== self && isDrained(clusterMap, slot))
+    .filter((member) => !hasLastDurableCopy(clusterMap, member))
     .map(({ slot, incarnation }) => ({ kind: 'remove', slot, incarnation, nowMs: unixMs }));
+}
+
+/** S12: a member that is stopped while it is being removed may have the only file from which a partition can be loaded. */
+function hasLastDurableCopy(clusterMap: ClusterMap, { id }: MapMember): boolean {
+  const isSubstitute = (other: number): boolean => other !== id && memberOf(clusterMap, other) !== null;
+  return (
+    clusterMap.store?.partitions.some(({ durable }) => durable.includes(id) && !durable.some(isSubstitute)) === true
+  );
 }
 
 export function isDrained(clusterMap: ClusterMap, slot: number): boolean {

@@ -7,6 +7,7 @@ import { Healing } from '../../src/cluster/healing.ts';
 import { placingOf } from '../../src/cluster/placing.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
 import { drainedMembers } from '../../src/cluster/removals.ts';
+import { STALLED_MS } from '../../src/cluster/stalled-removal.ts';
 import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 import {
   after,
@@ -73,6 +74,47 @@ test('its replica stays until another has it, then it goes off the map', (t) => 
 
 test('the one that is named takes its places', (t) => {
   t.like(decided(after(mapWith(6, { target: [0, 1, 2] }), drain(2, 5)))[0], { target: [0, 1, 5] });
+});
+
+test('H10: a removal that stalls at an overloaded successor rebalances the partitions', (t) => {
+  const start = after(mapOf(5, { partitions: 4 }), drain(3, 4));
+  // Member 4 is assigned all four partitions and has not received the second one, which the leaving member still holds.
+  const targets = [
+    [4, 1, 0],
+    [2, 1, 4],
+    [4, 2, 1],
+    [4, 0, 1],
+  ];
+  const partitions = start.partitions.map((entry, index) => {
+    const target = targets[index] as number[];
+    return { ...entry, target, primary: target[0] as number, isr: index === 1 ? [2, 1, 3] : target };
+  });
+  const clusterMap = { ...start, partitions };
+  const healing = new Healing();
+  t.deepEqual(healing.commands(clusterMap, 0, NOW_MS), []);
+  t.deepEqual(healing.commands(clusterMap, STALLED_MS - 1, NOW_MS), []);
+  const balanced = after(clusterMap, ...healing.commands(clusterMap, STALLED_MS, NOW_MS));
+  const assigned = balanced.partitions.flatMap(({ target }) => target);
+  t.deepEqual(
+    [0, 1, 2, 3, 4].map((slot) => assigned.filter((one) => one === slot).length),
+    [3, 3, 3, 0, 3],
+  );
+  healing.commands(balanced, 2 * STALLED_MS, NOW_MS);
+  t.deepEqual(healing.commands(balanced, 4 * STALLED_MS, NOW_MS), [], 'an even assignment is left alone');
+});
+
+test('S12: a stopped member is not removed while no other member is in a durable set', (t) => {
+  const choice = { kind: 'local', mode: 'behind' } as const;
+  const useStore: Command = { kind: 'use-store', choice, adopts: false, onLoss: 'auto', nowMs: NOW_MS };
+  const stopped = after(mapWith(4, { target: [0, 1, 2] }, { min: 1 }), useStore, drain(3), down(3));
+  const withDurable = (...slots: number[]): ClusterMap => {
+    const version = stopped.store?.partitions[0]?.durableVersion ?? 0;
+    const members = slots.map((slot) => memberOfSlot(stopped, slot).id);
+    const { epoch } = partitionOf(stopped);
+    return after(stopped, { kind: 'durable-sets', changes: [{ partition: 0, epoch, version, members }] });
+  };
+  t.deepEqual(decided(withDurable(3)), []);
+  t.like(decided(withDurable(3, 0))[0], { kind: 'remove', slot: 3 });
 });
 
 test('it may stay after all', (t) => {
