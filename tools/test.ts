@@ -12,8 +12,9 @@ import { describeSkips, findSkips } from './test/skips.ts';
 type Stage = readonly [title: string, script: string, ...args: string[]];
 
 const SLOW_FILES = 'test/**/*.slow.test.ts';
-/** Many tests mostly wait for timers or other processes, so two files per core keep the cores busy. */
-const CONCURRENCY = Math.min(2 * availableParallelism(), 8);
+const IS_SLOW = process.argv.includes('--slow');
+/** Many fast tests mostly wait, so two files per core keep the cores busy. Slow tests start many processes with real timeouts. */
+const CONCURRENCY = Math.min((IS_SLOW ? 1 : 2) * availableParallelism(), 8);
 const COLOR = process.stdout.isTTY && process.stdout.hasColors() ? ['--color'] : [];
 const AVA = ['node_modules/ava/entrypoints/cli.js', `--concurrency=${CONCURRENCY}`, ...COLOR] as const;
 /** Several test files need the build. Building first keeps them from replacing it while another one reads it. */
@@ -28,7 +29,7 @@ const FAST_STAGES: readonly Stage[] = [
 const SLOW_STAGES: readonly Stage[] = [BUILD, ['Slow tests (ava)', ...AVA, SLOW_FILES]];
 
 const root = fileURLToPath(new URL('..', import.meta.url));
-const stages = process.argv.includes('--slow') ? SLOW_STAGES : FAST_STAGES;
+const stages = IS_SLOW ? SLOW_STAGES : FAST_STAGES;
 // With a shared compile cache, each process that a test starts needs a third of the CPU time.
 const compileCache = mkdtempSync(join(tmpdir(), 'keyval-compiled-'));
 process.env.NODE_COMPILE_CACHE = compileCache;

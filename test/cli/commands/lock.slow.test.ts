@@ -42,7 +42,7 @@ async function untilWaiting(count: number): Promise<void> {
   while (node.status().waiters !== count) await client.ping();
 }
 
-test('the command gets token and key; the lock is free afterwards', async (t) => {
+test.serial('the command gets token and key; the lock is free afterwards', async (t) => {
   const first = await start(t, ['token'], 'echo "$KEYVAL_FENCE $KEYVAL_LOCK_KEY"').ended;
   t.is(first.stderr, '');
   t.is(first.code, 0);
@@ -52,7 +52,7 @@ test('the command gets token and key; the lock is free afterwards', async (t) =>
   t.true(next.token > BigInt(token));
 });
 
-test('its exit code is returned, 128 + n when a signal ended it, and the lock is free', async (t) => {
+test.serial('its exit code is returned, 128 + n when a signal ended it, and the lock is free', async (t) => {
   const ends = ['exit 7', 'kill -9 $$', 'kill -TERM $$'].map((script) => start(t, [script], script).ended);
   const codes = (await Promise.all(ends)).map(({ code, stderr }) => [code, stderr]);
   t.deepEqual(codes, [
@@ -64,7 +64,7 @@ test('its exit code is returned, 128 + n when a signal ended it, and the lock is
   t.true(freed.held);
 });
 
-test('--at-least: a short command keeps the lock for so long, and a signal ends that', async (t) => {
+test.serial('--at-least: a short command keeps the lock for so long, and a signal ends that', async (t) => {
   const first = start(t, ['cron', '--at-least', '5m'], 'echo done; exit 3');
   await first.until(() => first.stdout.includes('done') || undefined);
   const second = await keyval(t, node.address, ['lock', 'cron', '--wait', '0', '--', 'echo', 'ran twice']);
@@ -77,7 +77,7 @@ test('--at-least: a short command keeps the lock for so long, and a signal ends 
   t.is((await start(t, ['cron', '--at-least', '10ms'], 'exit 4').ended).code, 4);
 });
 
-test('what cannot be run: 127 and 126, and the lock is free', async (t) => {
+test.serial('what cannot be run: 127 and 126, and the lock is free', async (t) => {
   const [missing, folder, file] = await Promise.all([
     run(t, ['run', '--', 'no-such-command']),
     run(t, ['run-2', '--', '/']),
@@ -93,7 +93,7 @@ test('what cannot be run: 127 and 126, and the lock is free', async (t) => {
   t.true(freed.held);
 });
 
-test('nothing to run, a bad option: 2', async (t) => {
+test.serial('nothing to run, a bad option: 2', async (t) => {
   const cases = [
     ['k'],
     ['k', '--'],
@@ -109,7 +109,7 @@ test('nothing to run, a bad option: 2', async (t) => {
   t.regex((await run(t, ['k', 'true'])).stderr, /unexpected argument 'true'; write: keyval lock KEY -- COMMAND…/);
 });
 
-test('busy: 6, or --conflict-exit-code; the command does not run', async (t) => {
+test.serial('busy: 6, or --conflict-exit-code; the command does not run', async (t) => {
   await using _held = await client.lock('busy');
   const [now, later] = await Promise.all([
     start(t, ['busy', '--wait', '0'], 'echo ran').ended,
@@ -119,42 +119,48 @@ test('busy: 6, or --conflict-exit-code; the command does not run', async (t) => 
   for (const { stderr } of [now, later]) t.regex(stderr, /^keyval: KV_LOCK_BUSY: .*\n$/);
 });
 
-test('no node answers, another cluster, mistakes: the exit codes of every command, not that of a conflict', async (t) => {
-  const nowhere = '127.0.0.1:21411';
-  const args = ['lock', 'k', '--conflict-exit-code', '17', '--timeout', '100ms'];
-  const ends = await Promise.all([
-    keyval(t, nowhere, [...args, '--', 'echo', 'ran']),
-    keyval(t, node.address, ['lock', 'k', '--cluster', 'other', '--', 'echo', 'ran']),
-    keyval(t, node.address, ['lock', '', '--', 'echo', 'ran']),
-  ]);
-  t.deepEqual(
-    ends.map(({ code, stdout, stderr }) => [code, stdout, /^keyval: (KV_\w+): .*\n$/.exec(stderr)?.[1]]),
-    [
-      [1, '', 'KV_UNREACHABLE'],
-      [1, '', 'KV_WRONG_CLUSTER'],
-      [2, '', 'KV_BAD_KEY'],
-    ],
-  );
-});
+test.serial(
+  'no node answers, another cluster, mistakes: the exit codes of every command, not that of a conflict',
+  async (t) => {
+    const nowhere = '127.0.0.1:21411';
+    const args = ['lock', 'k', '--conflict-exit-code', '17', '--timeout', '100ms'];
+    const ends = await Promise.all([
+      keyval(t, nowhere, [...args, '--', 'echo', 'ran']),
+      keyval(t, node.address, ['lock', 'k', '--cluster', 'other', '--', 'echo', 'ran']),
+      keyval(t, node.address, ['lock', '', '--', 'echo', 'ran']),
+    ]);
+    t.deepEqual(
+      ends.map(({ code, stdout, stderr }) => [code, stdout, /^keyval: (KV_\w+): .*\n$/.exec(stderr)?.[1]]),
+      [
+        [1, '', 'KV_UNREACHABLE'],
+        [1, '', 'KV_WRONG_CLUSTER'],
+        [2, '', 'KV_BAD_KEY'],
+      ],
+    );
+  },
+);
 
-test('too few replicas to grant the lock: 5', async (t) => {
+test.serial('too few replicas to grant the lock: 5', async (t) => {
   const [listen, missing] = ['127.0.0.1:21412', '127.0.0.2:21412'];
   await startedNode(t, { peers: [listen, missing], listen, partitions: 1 });
   const { code, stderr } = await keyval(t, listen, ['lock', 'k', '--timeout', '1s', '--wait', '0', '--', 'true']);
   t.is(code, 5, stderr);
 });
 
-test('--help says what a kill of the wrapper means, when --conflict-exit-code counts, and how long --wait lasts', async (t) => {
-  const { stdout } = await keyval(t, node.address, ['lock', '--help']);
-  const said = stdout.replaceAll(/\s+/g, ' ');
-  t.regex(said, /killed with SIGKILL, or stopped, cannot end its command, .* beside the next holder.* KEYVAL_FENCE/);
-  t.regex(
-    said,
-    /--conflict-exit-code when others held the lock for the whole --wait, or it was lost; 1, 2, 5 for other/,
-  );
-  t.regex(said, /--wait longest wait for the lock while others hold it: .* is bounded by --timeout/);
-  t.regex(said, /--lease .*: milliseconds, or 100ms to 60s .*--delay .*: milliseconds, or up to 1h/);
-});
+test.serial(
+  '--help says what a kill of the wrapper means, when --conflict-exit-code counts, and how long --wait lasts',
+  async (t) => {
+    const { stdout } = await keyval(t, node.address, ['lock', '--help']);
+    const said = stdout.replaceAll(/\s+/g, ' ');
+    t.regex(said, /killed with SIGKILL, or stopped, cannot end its command, .* beside the next holder.* KEYVAL_FENCE/);
+    t.regex(
+      said,
+      /--conflict-exit-code when others held the lock for the whole --wait, or it was lost; 1, 2, 5 for other/,
+    );
+    t.regex(said, /--wait longest wait for the lock while others hold it: .* is bounded by --timeout/);
+    t.regex(said, /--lease .*: milliseconds, or 100ms to 60s .*--delay .*: milliseconds, or up to 1h/);
+  },
+);
 
 test.serial('a signal ends the wait with 128 + n, and leaves nothing behind', async (t) => {
   const held = await client.lock('awaited');
@@ -183,7 +189,7 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGU
   });
 }
 
-test('a signal that the command does not catch ends it with its children, and the lock is free', async (t) => {
+test.serial('a signal that the command does not catch ends it with its children, and the lock is free', async (t) => {
   const jobs = (['SIGUSR1', 'SIGUSR2'] as const).map((signal) => {
     const job = start(t, [`uncaught ${signal}`], `echo ready; ${forever}`);
     return { signal, job };
@@ -216,32 +222,35 @@ test.serial('SIGUSR2 ends the wait, SIGWINCH does not', async (t) => {
   await held.release();
 });
 
-test('--help says which signals are passed on', async (t) => {
+test.serial('--help says which signals are passed on', async (t) => {
   const { code, stdout } = await keyval(t, node.address, ['lock', '--help']);
   t.is(code, 0);
   const said = stdout.replaceAll(/\s+/g, ' ');
   t.true(said.includes('SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2 and SIGWINCH are passed on'), said);
 });
 
-test('the lock is lost: the command and its children are ended, also when they will not hear SIGTERM', async (t) => {
-  const { run: victim, address } = await servingNode(t);
-  const stubborn = `trap '' TERM; echo ready; sleep 60 & while :; do sleep 60; done`;
-  const gentle = `trap 'echo told; exit 0' TERM; echo ready; ${forever}`;
-  const jobs = [
-    start(t, ['stubborn', '--lease', '300'], stubborn, address),
-    start(t, ['gentle', '--lease', '300', '--conflict-exit-code', '99'], gentle, address),
-  ];
-  await Promise.all(jobs.map((job) => job.printed(/ready/)));
-  victim.child.kill('SIGKILL');
-  // A run has ended when nobody holds its standard output any more: no child is left.
-  const ends = await Promise.all(jobs.map((job) => job.ended));
-  t.deepEqual(
-    ends.map(({ code }) => code),
-    [6, 99],
-  );
-  t.regex(ends[1]?.stdout ?? '', /told/);
-  for (const { stderr } of ends) t.regex(stderr, /^keyval: KV_LOCK_LOST: the lock on '\w+' is lost: .*\n$/);
-});
+test.serial(
+  'the lock is lost: the command and its children are ended, also when they will not hear SIGTERM',
+  async (t) => {
+    const { run: victim, address } = await servingNode(t);
+    const stubborn = `trap '' TERM; echo ready; sleep 60 & while :; do sleep 60; done`;
+    const gentle = `trap 'echo told; exit 0' TERM; echo ready; ${forever}`;
+    const jobs = [
+      start(t, ['stubborn', '--lease', '300'], stubborn, address),
+      start(t, ['gentle', '--lease', '300', '--conflict-exit-code', '99'], gentle, address),
+    ];
+    await Promise.all(jobs.map((job) => job.printed(/ready/)));
+    victim.child.kill('SIGKILL');
+    // A run has ended when nobody holds its standard output any more: no child is left.
+    const ends = await Promise.all(jobs.map((job) => job.ended));
+    t.deepEqual(
+      ends.map(({ code }) => code),
+      [6, 99],
+    );
+    t.regex(ends[1]?.stdout ?? '', /told/);
+    for (const { stderr } of ends) t.regex(stderr, /^keyval: KV_LOCK_LOST: the lock on '\w+' is lost: .*\n$/);
+  },
+);
 
 /**
  * A program that starts no others: a shell that is stopped while it starts one waits for that to have begun, and counts as
@@ -294,7 +303,7 @@ needs('ps').serial('Ctrl-Z within the lease: the command goes on where it was', 
   t.deepEqual([code, stderr], [43, '']);
 });
 
-test('the node is gone when the command ends before the lease: its exit code counts', async (t) => {
+test.serial('the node is gone when the command ends before the lease: its exit code counts', async (t) => {
   const { run: victim, address } = await servingNode(t);
   const job = start(t, ['k', '--lease', '60s'], `trap "exit 5" HUP; echo ready; ${forever}`, address);
   await job.printed(/ready/);

@@ -38,7 +38,7 @@ async function untilWaiting(key: string, count = 1): Promise<void> {
   while ((await client.admin().lock(key)).lock?.waiterCount !== count);
 }
 
-test('ls and show: who holds, in which mode, with what label, who waits', async (t) => {
+test.serial('ls and show: who holds, in which mode, with what label, who waits', async (t) => {
   const run = await holding(t, 'seen', '--mode', 'read', '--label', 'the report', '--delay', '2s');
   const waiting = client.lock('seen', { label: 'impatient' });
   await untilWaiting('seen');
@@ -64,7 +64,7 @@ test('ls and show: who holds, in which mode, with what label, who waits', async 
   await (await waiting).release();
 });
 
-test('the label is the name of the command, unless another is given', async (t) => {
+test.serial('the label is the name of the command, unless another is given', async (t) => {
   const run = await holding(t, 'labelled');
   t.is((await client.admin().lock('labelled')).lock?.holders[0]?.label, 'sh');
   run.child.kill('SIGTERM');
@@ -72,7 +72,7 @@ test('the label is the name of the command, unless another is given', async (t) 
   t.deepEqual((await client.admin().lock('labelled')).losses, [], 'the end of the command is no loss');
 });
 
-test('nobody holds it, nothing is known: 3', async (t) => {
+test.serial('nobody holds it, nothing is known: 3', async (t) => {
   const [shown, why, broken] = await Promise.all([
     locks(t, 'show', 'nobody'),
     locks(t, 'why', 'nobody'),
@@ -84,7 +84,7 @@ test('nobody holds it, nothing is known: 3', async (t) => {
   t.is(broken.stderr, "keyval: KV_NOT_FOUND: nobody holds the lock of 'nobody'\n");
 });
 
-test('mistyped: 2', async (t) => {
+test.serial('mistyped: 2', async (t) => {
   const cases: readonly [readonly string[], RegExp][] = [
     [['sho', 'k'], /unknown action 'sho'; did you mean show\?/],
     [['show'], /KEY missing; write: keyval locks show KEY/],
@@ -105,42 +105,48 @@ test('mistyped: 2', async (t) => {
   }
 });
 
-test('break: without --yes nothing is done; with it the command of the holder is ended within a second', async (t) => {
-  const run = await holding(t, 'hung', '--conflict-exit-code', '41');
-  const next = client.lock('hung');
-  await untilWaiting('hung');
-  const trial = await locks(t, 'break', 'hung');
-  t.is(trial.code, 0);
-  t.regex(trial.stdout, /Nothing was done\. To take the lock away, add --yes\.\n$/);
-  t.is((await client.admin().lock('hung')).lock?.waiterCount, 1);
-  const wrong = await locks(t, 'break', 'hung', '--token', '7', '--yes');
-  t.deepEqual([wrong.code, wrong.stderr], [6, 'keyval: KV_NOT_HELD: nobody holds the lock under token 7\n']);
+test.serial(
+  'break: without --yes nothing is done; with it the command of the holder is ended within a second',
+  async (t) => {
+    const run = await holding(t, 'hung', '--conflict-exit-code', '41');
+    const next = client.lock('hung');
+    await untilWaiting('hung');
+    const trial = await locks(t, 'break', 'hung');
+    t.is(trial.code, 0);
+    t.regex(trial.stdout, /Nothing was done\. To take the lock away, add --yes\.\n$/);
+    t.is((await client.admin().lock('hung')).lock?.waiterCount, 1);
+    const wrong = await locks(t, 'break', 'hung', '--token', '7', '--yes');
+    t.deepEqual([wrong.code, wrong.stderr], [6, 'keyval: KV_NOT_HELD: nobody holds the lock under token 7\n']);
 
-  const broken = locks(t, 'break', 'hung', '--yes');
-  const taken = await next;
-  const brokenAt = performance.now();
-  const { code, stderr } = await run.ended;
-  t.true(performance.now() - brokenAt < 1500, 'a second, and what it takes to notice');
-  t.is(code, 41);
-  t.regex(stderr, /KV_LOCK_LOST: the lock on 'hung' is lost: an operator has taken it away/);
-  const { code: done, stdout } = await broken;
-  t.is(done, 0);
-  t.regex(
-    stdout,
-    new RegExp(
-      `lost it .*: broken by \\S+:\\d+\\n.*\\nHeld now by tester:1 \\(exclusive, token ${taken.token}\\)\\.\n$`,
-    ),
-  );
+    const broken = locks(t, 'break', 'hung', '--yes');
+    const taken = await next;
+    const brokenAt = performance.now();
+    const { code, stderr } = await run.ended;
+    t.true(performance.now() - brokenAt < 1500, 'a second, and what it takes to notice');
+    t.is(code, 41);
+    t.regex(stderr, /KV_LOCK_LOST: the lock on 'hung' is lost: an operator has taken it away/);
+    const { code: done, stdout } = await broken;
+    t.is(done, 0);
+    t.regex(
+      stdout,
+      new RegExp(
+        `lost it .*: broken by \\S+:\\d+\\n.*\\nHeld now by tester:1 \\(exclusive, token ${taken.token}\\)\\.\n$`,
+      ),
+    );
 
-  const why = await locks(t, 'why', 'hung');
-  t.is(why.code, 0);
-  t.regex(why.stdout, /^\d+\w* ago, \S+Z: \S+:\d+ lost it \(exclusive, token \d+, sh, held \d+\w*\): broken by \S+\n/);
-  const { losses } = await document<{ losses: Record<string, unknown>[] }>(t, 'why', 'hung');
-  t.like(losses[0], { cause: 'broken', mode: 'exclusive', label: 'sh' });
-  await taken.release();
-});
+    const why = await locks(t, 'why', 'hung');
+    t.is(why.code, 0);
+    t.regex(
+      why.stdout,
+      /^\d+\w* ago, \S+Z: \S+:\d+ lost it \(exclusive, token \d+, sh, held \d+\w*\): broken by \S+\n/,
+    );
+    const { losses } = await document<{ losses: Record<string, unknown>[] }>(t, 'why', 'hung');
+    t.like(losses[0], { cause: 'broken', mode: 'exclusive', label: 'sh' });
+    await taken.release();
+  },
+);
 
-test('ls: a long key is shortened in the table, and whole in documents', async (t) => {
+test.serial('ls: a long key is shortened in the table, and whole in documents', async (t) => {
   const key = `long-${'x'.repeat(800)}`;
   await using _held = await client.lock(key);
   const { stdout } = await locks(t, 'ls', '--prefix', 'long-');
@@ -149,7 +155,7 @@ test('ls: a long key is shortened in the table, and whole in documents', async (
   t.is(found[0]?.key, key);
 });
 
-test('ls: keys that are no text, or hold control characters, are handed on in base64', async (t) => {
+test.serial('ls: keys that are no text, or hold control characters, are handed on in base64', async (t) => {
   const keys = [Buffer.from('odd\0b'), Buffer.from([...Buffer.from('odd'), 0xff, 0x41])];
   await using _text = await client.lock(keys[0] as Buffer);
   await using _bytes = await client.lock(keys[1] as Buffer);
@@ -192,27 +198,30 @@ test.serial('graph: a circle, as text, as a document and for Graphviz', async (t
   await Promise.all(flows);
 });
 
-test('a bad mode, label, lease or delay of keyval lock: 2, and the option as it was typed with its limits', async (t) => {
-  const time = 'is a time in milliseconds (or 1.5s, 10m, 1h),';
-  const cases: readonly (readonly [option: string, value: string, message: string])[] = [
-    ['--mode', 'shared', '--mode is exclusive, '],
-    ['--label', 'x'.repeat(300), '--label is a text of at most 255 bytes, not of 300\n'],
-    ['--lease', '99', `--lease ${time} 100 to 60000, not '99'\n`],
-    ['--lease', '0', `--lease ${time} 100 to 60000, not '0'\n`],
-    ['--lease', '61s', `--lease ${time} 100 to 60000, not '61s'\n`],
-    ['--delay', '3600001', `--delay ${time} 0 to 3600000, not '3600001'\n`],
-    ['--delay', '2h', `--delay ${time} 0 to 3600000, not '2h'\n`],
-  ];
-  for (const [option, value, message] of cases) {
-    const { code, stderr } = await keyval(t, node.address, ['lock', 'k', option, value, '--', 'true']);
-    t.is(code, 2);
-    t.true(stderr.startsWith(`keyval: KV_USAGE: ${message}`), stderr);
-  }
-  const most = ['--lease', '60s', '--delay', '1h', '--label', 'x'.repeat(255)];
-  t.is((await keyval(t, node.address, ['lock', 'limits', ...most, '--', 'true'])).code, 0);
-});
+test.serial(
+  'a bad mode, label, lease or delay of keyval lock: 2, and the option as it was typed with its limits',
+  async (t) => {
+    const time = 'is a time in milliseconds (or 1.5s, 10m, 1h),';
+    const cases: readonly (readonly [option: string, value: string, message: string])[] = [
+      ['--mode', 'shared', '--mode is exclusive, '],
+      ['--label', 'x'.repeat(300), '--label is a text of at most 255 bytes, not of 300\n'],
+      ['--lease', '99', `--lease ${time} 100 to 60000, not '99'\n`],
+      ['--lease', '0', `--lease ${time} 100 to 60000, not '0'\n`],
+      ['--lease', '61s', `--lease ${time} 100 to 60000, not '61s'\n`],
+      ['--delay', '3600001', `--delay ${time} 0 to 3600000, not '3600001'\n`],
+      ['--delay', '2h', `--delay ${time} 0 to 3600000, not '2h'\n`],
+    ];
+    for (const [option, value, message] of cases) {
+      const { code, stderr } = await keyval(t, node.address, ['lock', 'k', option, value, '--', 'true']);
+      t.is(code, 2);
+      t.true(stderr.startsWith(`keyval: KV_USAGE: ${message}`), stderr);
+    }
+    const most = ['--lease', '60s', '--delay', '1h', '--label', 'x'.repeat(255)];
+    t.is((await keyval(t, node.address, ['lock', 'limits', ...most, '--', 'true'])).code, 0);
+  },
+);
 
-test('a break is a line in the log of the node', async (t) => {
+test.serial('a break is a line in the log of the node', async (t) => {
   const { run, address } = await servingNode(t, fleeting);
   await using holder = await connect([address], { name: 'holder:7' });
   await using operator = await connect([address], { name: 'operator:8' });
