@@ -35,7 +35,7 @@ export function fittedTable(
 }
 
 function widthOf(text: string): number {
-  return Math.max(...text.split('\n').map((line) => line.trimEnd().length));
+  return text.split('\n').reduce((widest, line) => Math.max(widest, line.trimEnd().length), 0);
 }
 
 const CELL_LENGTH_MAX = 64;
