@@ -1,9 +1,10 @@
 /** `--users`: the file is read when the node starts, and again whenever it changes. */
 import { resolve } from 'node:path';
 import type { Log } from './base/ports.ts';
+import { inSlices } from './io/slices.ts';
 import { WatchedFiles } from './io/watched-file.ts';
 import type { Access } from './node/access/access.ts';
-import { parseUsers, type UsersDocument } from './node/access/users-document.ts';
+import { parseUsers, parseUsersInSteps, type UsersDocument } from './node/access/users-document.ts';
 
 export class WatchedUsers {
   readonly #path: string;
@@ -19,7 +20,12 @@ export class WatchedUsers {
     this.#file = new WatchedFiles({
       files: [{ option: '--users', path }],
       parse: ([text = '']) => parseUsers(text, path),
-      changed: () => this.#apply(),
+      // A large file takes longer to load than a short lease lasts, so a running node loads it in slices.
+      parseAsync: ([text = '']) => inSlices(parseUsersInSteps(text, path)),
+      changed: async (users) => {
+        if (this.#access !== null) await inSlices(this.#access.replaceInSteps(users));
+        this.#logRead(users);
+      },
       refused: (message) => log.write('warn', 'users file refused: the former users stay in force', { message }),
     });
   }
@@ -27,13 +33,12 @@ export class WatchedUsers {
   /** `access` has the users of the file from now on. */
   feed(access: Access): void {
     this.#access = access;
-    this.#apply();
+    access.replace(this.#file.current);
+    this.#logRead(this.#file.current);
   }
 
-  #apply(): void {
-    const { current } = this.#file;
-    this.#access?.replace(current);
-    this.#log.write('info', 'users file read', { path: this.#path, users: current.users.length });
+  #logRead({ users }: UsersDocument): void {
+    this.#log.write('info', 'users file read', { path: this.#path, users: users.length });
   }
 
   close(): void {

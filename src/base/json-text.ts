@@ -3,6 +3,7 @@
  * mistake can be pointed at. `JSON.parse` names no line for most mistakes, and takes the second of two members of one
  * name without a word; here that is a mistake too.
  */
+import { finish, StepCounter, type Steps } from './steps.ts';
 
 /** Both count from 1. */
 export interface Place {
@@ -24,24 +25,29 @@ export class JsonMistake extends Error {
 export class JsonDocument {
   readonly value: unknown;
   readonly #text: string;
-  readonly #offsets: ReadonlyMap<string, number>;
 
   /** @throws JsonMistake */
   constructor(text: string) {
-    const reader = new Reader(text);
-    this.value = reader.document();
+    this.value = finish(readJson(text));
     this.#text = text;
-    this.#offsets = reader.offsets;
   }
 
-  /** Where the value at `path` begins; of the nearest part that is there when it is not. */
+  /** Returns where the value at `path` starts. If there is no such value, returns where its nearest ancestor starts. */
   placeOf(path: JsonPath): Place {
-    for (let length = path.length; length > 0; length -= 1) {
-      const offset = this.#offsets.get(keyOf(path.slice(0, length)));
-      if (offset !== undefined) return placeAt(this.#text, offset);
-    }
-    return placeAt(this.#text, this.#offsets.get(keyOf([])) ?? 0);
+    return finish(locateInJson(this.#text, path));
   }
+}
+
+/** Parses `text` in small steps. @throws JsonMistake */
+export function readJson(text: string): Steps<unknown> {
+  return new Reader(text, []).document();
+}
+
+/** Computes `JsonDocument.placeOf` in small steps. It parses `text` again, so that valid files need no table of offsets. */
+export function* locateInJson(text: string, path: JsonPath): Steps<Place> {
+  const reader = new Reader(text, path);
+  yield* reader.document();
+  return placeAt(text, reader.soughtOffset);
 }
 
 /** Far more than any configuration has; the reader calls itself for each. */
@@ -60,29 +66,34 @@ const words: ReadonlyMap<string, unknown> = new Map<string, unknown>([
 ]);
 
 class Reader {
-  readonly offsets: Map<string, number> = new Map();
+  /** The offset of the value at the sought path, or of its nearest ancestor. */
+  soughtOffset = 0;
   readonly #text: string;
+  readonly #sought: JsonPath;
   readonly #path: (string | number)[] = [];
+  readonly #counter: StepCounter = new StepCounter();
   #at = 0;
 
-  constructor(text: string) {
+  constructor(text: string, sought: JsonPath) {
     this.#text = text;
+    this.#sought = sought;
   }
 
-  document(): unknown {
-    const value = this.#value();
+  *document(): Steps<unknown> {
+    const value = yield* this.#value();
     this.#skipBlanks();
     if (this.#at < this.#text.length) this.#fail(`${this.#found()} behind the end of the document`);
     return value;
   }
 
-  #value(): unknown {
+  *#value(): Steps<unknown> {
+    if (this.#counter.count()) yield;
     this.#skipBlanks();
-    this.offsets.set(keyOf(this.#path), this.#at);
+    if (this.#path.every((step, depth) => step === this.#sought[depth])) this.soughtOffset = this.#at;
     if (this.#path.length > DEPTH_MAX) this.#fail(`nested more than ${DEPTH_MAX} deep`);
     const next = this.#text[this.#at];
-    if (next === '{') return this.#object();
-    if (next === '[') return this.#array();
+    if (next === '{') return yield* this.#object();
+    if (next === '[') return yield* this.#array();
     if (next === '"') return this.#string();
     const number = this.#match(NUMBER);
     if (number !== null) return Number(number);
@@ -97,7 +108,7 @@ class Reader {
     return this.#fail(`a value should stand here, not ${this.#found()}${this.#hint()}`);
   }
 
-  #object(): unknown {
+  *#object(): Steps<unknown> {
     const members = new Map<string, unknown>();
     this.#at += 1;
     if (this.#take('}')) return {};
@@ -108,19 +119,23 @@ class Reader {
       const name = this.#string();
       if (members.has(name)) this.#fail(`the member ${JSON.stringify(name)} stands here a second time`, start);
       if (!this.#take(':')) this.#fail(`a : should stand behind the name of a member, not ${this.#found()}`);
-      members.set(name, this.#inside(name));
+      this.#path.push(name);
+      members.set(name, yield* this.#value());
+      this.#path.pop();
     } while (this.#take(','));
     if (!this.#take('}')) this.#fail(`a , or } should stand here, not ${this.#found()}${this.#hint()}`);
     return Object.fromEntries(members);
   }
 
-  #array(): unknown {
+  *#array(): Steps<unknown> {
     const entries: unknown[] = [];
     this.#at += 1;
     if (this.#take(']')) return entries;
     do {
       this.#beforeNext(']');
-      entries.push(this.#inside(entries.length));
+      this.#path.push(entries.length);
+      entries.push(yield* this.#value());
+      this.#path.pop();
     } while (this.#take(','));
     if (!this.#take(']')) this.#fail(`a , or ] should stand here, not ${this.#found()}${this.#hint()}`);
     return entries;
@@ -131,13 +146,6 @@ class Reader {
     this.#skipBlanks();
     if (this.#text[this.#at] === close) this.#fail(`a comma with nothing between it and the ${close}`);
     return this.#at;
-  }
-
-  #inside(step: string | number): unknown {
-    this.#path.push(step);
-    const value = this.#value();
-    this.#path.pop();
-    return value;
   }
 
   #string(): string {
@@ -159,7 +167,8 @@ class Reader {
   }
 
   #skipBlanks(): void {
-    this.#match(BLANKS);
+    BLANKS.lastIndex = this.#at;
+    if (BLANKS.test(this.#text)) this.#at = BLANKS.lastIndex;
   }
 
   #match(form: RegExp): string | null {
@@ -192,10 +201,6 @@ class Reader {
   #fail(message: string, at: number = this.#at): never {
     throw new JsonMistake(message, placeAt(this.#text, at));
   }
-}
-
-function keyOf(path: JsonPath): string {
-  return JSON.stringify(path);
 }
 
 function placeAt(text: string, offset: number): Place {

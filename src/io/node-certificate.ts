@@ -51,6 +51,19 @@ export function nodeCertificate(
   return { texts, certificate, doubt: doubt && `${names.cert} ${doubt}` };
 }
 
+/** Returns the times at which the certificates in the texts of `namedFilesOf` become valid or expire. */
+export function validityTimes([cert = '', , ca]: readonly string[]): number[] {
+  try {
+    const authorities = ca === undefined ? usualAuthorities() : certificatesIn(ca, '--tls-ca');
+    const all = [...certificatesIn(cert, '--tls-cert'), ...authorities];
+    return all.flatMap(({ validFromDate, validToDate }) => [validFromDate.getTime(), validToDate.getTime()]);
+  } catch (error) {
+    // A damaged file is invalid at any time.
+    if (error instanceof KeyvalError) return [];
+    throw error;
+  }
+}
+
 function ownFault({ validFromDate: from, validToDate: to, keyUsage }: X509Certificate): string | null {
   if (to.getTime() <= Date.now()) return `expired on ${to.toISOString()}; renew it`;
   if (from.getTime() > Date.now()) return `is not valid before ${from.toISOString()}; check the clock`;

@@ -2,7 +2,7 @@
 import { formatAddress } from '../base/address.ts';
 import type { Log, NodeTlsFiles, TlsSettings, Transport } from '../base/ports.ts';
 import { KeyvalError } from '../errors.ts';
-import { type NodeCertificate, namedFilesOf, nodeCertificate, type Place } from './node-certificate.ts';
+import { type NodeCertificate, namedFilesOf, nodeCertificate, type Place, validityTimes } from './node-certificate.ts';
 import { tcpTransportOf } from './tcp-transport.ts';
 import { TlsServer } from './tls-server.ts';
 import { WatchedFiles } from './watched-file.ts';
@@ -36,6 +36,7 @@ export class NodeTls {
         wasSound = next.doubt === null;
         return next;
       },
+      retryTimes: validityTimes,
       changed: ({ texts }) => {
         this.server.use(texts);
         this.#calling = { ...this.settings(), files: {} };

@@ -10,7 +10,7 @@ import { encodingOfJson } from './text-encoding.ts';
 
 const LOOK_MS = 1000;
 /** More is a mistyped path. */
-const BYTES_MAX: number = 4 * 1024 * 1024;
+export const FILE_BYTES_MAX: number = 4 * 1024 * 1024;
 
 export interface NamedFile {
   /** For messages: `--tls-cert`. */
@@ -21,13 +21,25 @@ export interface NamedFile {
 export interface Watch<T> {
   /** They are taken together or not at all. */
   readonly files: readonly NamedFile[];
-  /** Gets their texts in the same order, and throws what is wrong with them. Refused texts come again at each look. */
+  /** Gets their texts in the same order, and throws what is wrong with them. It is not called again for unchanged texts. */
   readonly parse: (texts: readonly string[]) => T;
-  /** Not called for the first value. */
-  readonly changed: (value: T) => void;
+  /** Used instead of `parse` after the first read, for files that take too long to parse synchronously. */
+  readonly parseAsync?: (texts: readonly string[]) => Promise<T>;
+  /** Returns the times (ms since 1970) at which rejected texts may become valid. They are parsed again when the clock crosses one. */
+  readonly retryTimes?: (texts: readonly string[]) => readonly number[];
+  /** Not called for the first value. The next check waits for a returned promise. */
+  readonly changed: (value: T) => unknown;
   /** Called once for each mistake. */
   readonly refused: (message: string) => void;
   readonly everyMs?: number;
+}
+
+/** Texts that failed to parse. */
+interface Rejection {
+  readonly texts: readonly string[];
+  readonly error: unknown;
+  readonly parsedAtMs: number;
+  readonly retryTimes: readonly number[];
 }
 
 export class WatchedFiles<T> {
@@ -36,6 +48,7 @@ export class WatchedFiles<T> {
   readonly #watch: Watch<T>;
   #texts: readonly string[];
   #refusal: string | null = null;
+  #rejection: Rejection | null = null;
   /** Null: closed. */
   #timer: NodeJS.Timeout | null;
 
@@ -53,7 +66,7 @@ export class WatchedFiles<T> {
     try {
       const texts: string[] = [];
       for (const file of this.#watch.files) texts.push(await readAgain(file));
-      if (this.#timer !== null) this.#take(texts);
+      if (this.#timer !== null) await this.#take(texts);
     } catch (error) {
       const { message } = error as Error;
       if (this.#timer !== null && message !== this.#refusal) this.#watch.refused(message);
@@ -61,18 +74,44 @@ export class WatchedFiles<T> {
     }
   }
 
-  #take(texts: readonly string[]): void {
-    if (this.#refusal === null && texts.every((text, at) => text === this.#texts[at])) return;
-    this.current = this.#watch.parse(texts);
+  async #take(texts: readonly string[]): Promise<void> {
+    if (this.#refusal === null && areEqual(texts, this.#texts)) return;
+    const value = await this.#parse(texts);
+    if (this.#timer === null) return;
+    this.current = value;
     this.#texts = texts;
     this.#refusal = null;
-    this.#watch.changed(this.current);
+    await this.#watch.changed(value);
+  }
+
+  /** Parses the texts, or throws the previous error if the result cannot have changed. */
+  async #parse(texts: readonly string[]): Promise<T> {
+    const { parse, parseAsync = parse, retryTimes } = this.#watch;
+    const nowMs = Date.now();
+    if (this.#rejection !== null && stillApplies(this.#rejection, texts, nowMs)) throw this.#rejection.error;
+    this.#rejection = null;
+    try {
+      return await parseAsync(texts);
+    } catch (error) {
+      this.#rejection = { texts, error, parsedAtMs: nowMs, retryTimes: retryTimes?.(texts) ?? [] };
+      throw error;
+    }
   }
 
   close(): void {
     clearTimeout(this.#timer ?? undefined);
     this.#timer = null;
   }
+}
+
+function areEqual(texts: readonly string[], others: readonly string[]): boolean {
+  return texts.every((text, at) => text === others[at]);
+}
+
+/** The clock may cross a retry time in either direction: a clock that was ahead can be corrected. */
+function stillApplies(rejection: Rejection, texts: readonly string[], nowMs: number): boolean {
+  const isCrossed = (ms: number): boolean => ms <= rejection.parsedAtMs !== ms <= nowMs;
+  return areEqual(texts, rejection.texts) && !rejection.retryTimes.some(isCrossed);
 }
 
 /** @throws KeyvalError KV_USAGE */
@@ -102,7 +141,7 @@ function textOf(bytes: Uint8Array): string {
 /** Reading a pipe a second time would wait for ever. */
 function mustBeSmall(stats: Stats): void {
   if (!stats.isFile()) throw new Error('it is not a regular file');
-  if (stats.size > BYTES_MAX) throw new Error(`it has more than ${BYTES_MAX} bytes`);
+  if (stats.size > FILE_BYTES_MAX) throw new Error(`it has more than ${FILE_BYTES_MAX} bytes`);
 }
 
 function unreadable({ option, path }: NamedFile, cause: unknown): KeyvalError {

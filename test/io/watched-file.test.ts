@@ -2,8 +2,8 @@
 import { mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import test from 'ava';
-import { WatchedFiles } from '../../src/io/watched-file.ts';
+import test, { type ExecutionContext } from 'ava';
+import { type Watch, WatchedFiles } from '../../src/io/watched-file.ts';
 
 test('a write, a rename and a swapped link are taken; a mistake is told once and changes nothing', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-watched-'));
@@ -37,4 +37,62 @@ test('a write, a rename and a swapped link are taken; a mistake is told once and
   watched.close();
   t.deepEqual(await after(() => rmSync(path)), []);
   t.is(watched.current, 4n);
+});
+
+function watchedNumber(
+  t: ExecutionContext,
+  extra: Partial<Watch<bigint>>,
+): { path: string; watched: WatchedFiles<bigint> } {
+  const folder = mkdtempSync(join(tmpdir(), 'keyval-watched-'));
+  const path = join(folder, 'file');
+  writeFileSync(path, '1');
+  const watched = new WatchedFiles<bigint>({
+    files: [{ option: '--number', path }],
+    parse: ([text = '']) => BigInt(text),
+    changed: () => undefined,
+    refused: () => undefined,
+    everyMs: 3_600_000,
+    ...extra,
+  });
+  t.teardown(() => {
+    watched.close();
+    rmSync(folder, { recursive: true });
+  });
+  return { path, watched };
+}
+
+test('an invalid file is parsed once until it changes', async (t) => {
+  const parsed: string[] = [];
+  const { path, watched } = watchedNumber(t, {
+    parse: ([text = '']) => {
+      parsed.push(text);
+      return BigInt(text);
+    },
+  });
+  for (const text of ['x', 'x', 'x', 'y', 'y', '2', '2', 'y']) {
+    writeFileSync(path, text);
+    await watched.look();
+  }
+  t.deepEqual(parsed, ['1', 'x', 'y', '2', 'y']);
+  t.is(watched.current, 2n);
+});
+
+test.serial('a rejected file is parsed again when the clock crosses a retry time, in either direction', async (t) => {
+  const { now } = Date;
+  t.teardown(() => Object.assign(Date, { now }));
+  const parsedAt: number[] = [];
+  const { path, watched } = watchedNumber(t, {
+    parseAsync: () => {
+      parsedAt.push(Date.now());
+      return Date.now() >= 100 && Date.now() < 200 ? Promise.resolve(2n) : Promise.reject(new Error('not valid now'));
+    },
+    retryTimes: () => [100, 200],
+  });
+  writeFileSync(path, '2');
+  for (const ms of [10, 99, 250, 300, 199]) {
+    Date.now = (): number => ms;
+    await watched.look();
+  }
+  t.deepEqual(parsedAt, [10, 250, 199]);
+  t.is(watched.current, 2n);
 });

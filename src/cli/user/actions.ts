@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { KeyvalError } from '../../errors.ts';
 import { editFile } from '../../io/edited-file.ts';
-import { type NamedFile, readNamedFile } from '../../io/watched-file.ts';
+import { FILE_BYTES_MAX, type NamedFile, readNamedFile } from '../../io/watched-file.ts';
 import { type Grants, RIGHTS } from '../../node/access/user.ts';
 import { parseUsers, type UserEntry, type UsersDocument } from '../../node/access/users-document.ts';
 import type { ActionWords } from '../shared/action-command.ts';
@@ -121,9 +121,20 @@ async function change(
 ): Promise<void> {
   await editFile(file, (before) => {
     const { seed = randomUUID(), users }: UsersDocument = before ? parseUsers(before, file.path) : { users: [] };
-    const after = `${JSON.stringify({ seed, users: edit(users) }, null, 2)}\n`;
+    const after = fileText({ seed, users: edit(users) }, file);
     parseUsers(after, `${file.path} as it would be`);
     return after;
   });
   await printResult(format, { user: name, done }, `user '${name}' ${done}`);
+}
+
+/** Formats the file with indentation, or without it if it would otherwise be too large for a node. @throws KeyvalError KV_TOO_LARGE */
+function fileText(document: UsersDocument, { path }: NamedFile): string {
+  const indented = `${JSON.stringify(document, null, 2)}\n`;
+  if (Buffer.byteLength(indented) <= FILE_BYTES_MAX) return indented;
+  const compact = JSON.stringify(document);
+  const bytes = Buffer.byteLength(compact);
+  if (bytes <= FILE_BYTES_MAX) return compact;
+  const problem = `${path} would have ${bytes} bytes, but a node reads at most ${FILE_BYTES_MAX}`;
+  throw new KeyvalError('KV_TOO_LARGE', `${problem}; the file is unchanged; remove users or prefixes first`);
 }

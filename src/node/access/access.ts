@@ -5,6 +5,7 @@
 import { hexOf } from '../../base/bytes.ts';
 import type { Clock, Crypto } from '../../base/ports.ts';
 import { bareSecret } from '../../base/secret.ts';
+import { finish, StepCounter, type Steps } from '../../base/steps.ts';
 import { KeyvalError } from '../../errors.ts';
 import { NO_PROOF, OWNER_BYTES } from '../../protocol/hello-codec.ts';
 import {
@@ -19,6 +20,7 @@ import {
 import { Guesses, sourceOf } from './guesses.ts';
 import { HashQueue } from './hash-queue.ts';
 import { parseHash } from './hash-text.ts';
+import { Permissions } from './permissions.ts';
 import { User } from './user.ts';
 import type { UserEntry, UsersDocument } from './users-document.ts';
 
@@ -55,7 +57,7 @@ export class Access {
   /** Passwords being hashed: connections that bring the same one meanwhile share the result. */
   readonly #checks: Map<string, Promise<User>> = new Map();
   #accounts: ReadonlyMap<string, Account> = new Map();
-  readonly #byCertificate: Map<string, User> = new Map();
+  #byCertificate: ReadonlyMap<string, User> = new Map();
   #seed: Uint8Array = NO_PROOF;
 
   constructor(secret: Uint8Array | null, { crypto, clock }: { readonly crypto: Crypto; readonly clock: Clock }) {
@@ -65,25 +67,47 @@ export class Access {
     this.#guesses = new Guesses(clock);
   }
 
-  /** These users are in force from now on, also for those that have logged in. */
-  replace({ seed = '', users }: UsersDocument): void {
+  /** Replaces all users. The change also applies to users that have logged in. */
+  replace(document: UsersDocument): void {
+    finish(this.replaceInSteps(document));
+  }
+
+  /**
+   * Does the same as `replace` in small steps. The previous users apply until the last step, which switches to the new ones
+   * atomically. The caller must not start another replacement before this one has finished.
+   */
+  *replaceInSteps({ seed = '', users }: UsersDocument): Steps<void> {
     const before = this.#accounts;
     const accounts = new Map<string, Account>();
+    const byCertificate = new Map<string, User>();
+    const updates: { user: User; permissions: Permissions }[] = [];
     const curtailed = new Set<User>();
-    this.#byCertificate.clear();
+    const counter = new StepCounter();
     for (const entry of users) {
-      const former = before.get(entry.name);
-      const account = former?.login === loginOf(entry) ? former : accountOf(entry);
-      if (account.user.regrant(entry)) curtailed.add(account.user);
+      const previous = before.get(entry.name);
+      const account = previous?.login === loginOf(entry) ? previous : accountOf(entry);
+      const { user } = account;
+      const permissions = yield* Permissions.build(entry, counter);
+      if (!(yield* permissions.includes(user.permissions, counter))) curtailed.add(user);
+      updates.push({ user, permissions });
       accounts.set(entry.name, account);
-      if (entry.certificate !== undefined) this.#byCertificate.set(entry.certificate, account.user);
+      if (entry.certificate !== undefined) byCertificate.set(entry.certificate, user);
+      if (counter.count()) yield;
     }
+    const removed: Account[] = [];
     for (const [name, account] of before) {
-      if (accounts.get(name) === account) continue;
+      if (accounts.get(name) !== account) {
+        removed.push(account);
+        curtailed.add(account.user);
+      }
+      if (counter.count()) yield;
+    }
+    for (const { user, permissions } of updates) user.permissions = permissions;
+    for (const account of removed) {
       account.user.revoke();
-      curtailed.add(account.user);
     }
     this.#accounts = accounts;
+    this.#byCertificate = byCertificate;
     this.#seed = utf8.encode(seed);
     this.hasUsers = true;
     if (curtailed.size > 0) this.onCurtailed?.(curtailed);
@@ -182,7 +206,7 @@ function loginOf({ passwordHash = '', certificate = '' }: UserEntry): string {
 
 function accountOf(entry: UserEntry): Account {
   const hash = entry.passwordHash === undefined ? null : parseHash(entry.passwordHash);
-  return { user: new User(entry.name, {}), hash, login: loginOf(entry), knownDigest: NO_PROOF };
+  return { user: new User(entry.name), hash, login: loginOf(entry), knownDigest: NO_PROOF };
 }
 
 function wrongLogin(): KeyvalError {

@@ -1,39 +1,35 @@
 /** A user that has logged in, and its rights by key prefix. What is not granted is denied; no right includes another. */
+import { finish, StepCounter } from '../../base/steps.ts';
 import { shown } from '../../protocol/deadlock-cycle.ts';
+import { type Grants, Permissions, type Right } from './permissions.ts';
 
-export const RIGHTS = ['read', 'write', 'lock', 'admin'] as const;
-export type Right = (typeof RIGHTS)[number];
-/** By right: the prefixes of the keys that it holds for. */
-export type Grants = { readonly [right in Right]?: readonly string[] };
+export { type Grants, RIGHTS, type Right } from './permissions.ts';
 
 /** The prefix of every key. A right for it is one for the whole cluster. */
 export const ALL_KEYS: Uint8Array = new Uint8Array(0);
 
-const encoder = new TextEncoder();
+const NO_PERMISSIONS = new Permissions();
 const decoder = new TextDecoder();
 
 export class User {
   readonly name: string;
   /** False once the user was removed, or its password or certificate name was changed: it may do nothing then. */
   isValid = true;
-  #prefixes: Readonly<Record<Right, readonly Uint8Array[]>>;
+  /** Replaced when the users file is reloaded. */
+  permissions: Permissions;
 
-  constructor(name: string, grants: Grants) {
+  constructor(name: string, grants?: Grants) {
     this.name = name;
-    this.#prefixes = prefixesOf(grants);
+    this.permissions = grants === undefined ? NO_PERMISSIONS : finish(Permissions.build(grants, new StepCounter()));
   }
 
   /** Whether the right holds for a key, and so for all keys that begin with it. */
   may(right: Right, keyOrPrefix: Uint8Array, start = 0, end: number = keyOrPrefix.length): boolean {
-    const prefixes = this.#prefixes[right];
-    for (let index = 0; index < prefixes.length; index += 1) {
-      if (beginsWith(keyOrPrefix, start, end, prefixes[index] as Uint8Array)) return true;
-    }
-    return false;
+    return this.permissions.allows(right, keyOrPrefix, start, end);
   }
 
   mayAnywhere(right: Right): boolean {
-    return this.#prefixes[right].length > 0;
+    return this.permissions.allowsAnywhere(right);
   }
 
   /** Whether it may know who holds these locks and who waits for them. */
@@ -41,16 +37,9 @@ export class User {
     return this.may('lock', keyOrPrefix) || this.may('admin', keyOrPrefix);
   }
 
-  /** Replaces the rights. True: the user has lost one. */
-  regrant(grants: Grants): boolean {
-    const before = this.#prefixes;
-    this.#prefixes = prefixesOf(grants);
-    return RIGHTS.some((right) => before[right].some((prefix) => !this.may(right, prefix)));
-  }
-
   revoke(): void {
     this.isValid = false;
-    this.#prefixes = prefixesOf({});
+    this.permissions = NO_PERMISSIONS;
   }
 }
 
@@ -58,15 +47,4 @@ export class User {
 export function forbiddenText({ name }: User, right: Right, keyOrPrefix: Uint8Array): string {
   const what = keyOrPrefix.length === 0 ? 'all keys (the prefix "")' : `'${shown(decoder.decode(keyOrPrefix))}'`;
   return `user '${name}' lacks the right '${right}' for ${what}; rights are granted in the nodes' --users file`;
-}
-
-function prefixesOf({ read, write, lock, admin }: Grants): Record<Right, Uint8Array[]> {
-  const encoded = (prefixes: readonly string[] = []): Uint8Array[] => prefixes.map((prefix) => encoder.encode(prefix));
-  return { read: encoded(read), write: encoded(write), lock: encoded(lock), admin: encoded(admin) };
-}
-
-function beginsWith(bytes: Uint8Array, start: number, end: number, prefix: Uint8Array): boolean {
-  if (prefix.length > end - start) return false;
-  for (let at = 0; at < prefix.length; at += 1) if (bytes[start + at] !== prefix[at]) return false;
-  return true;
 }

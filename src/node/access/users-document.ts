@@ -3,11 +3,12 @@
  * that somebody has written there.
  */
 import * as v from 'valibot';
-import { JsonDocument, JsonMistake, type JsonPath, type Place } from '../../base/json-text.ts';
+import { JsonMistake, type JsonPath, locateInJson, type Place, readJson } from '../../base/json-text.ts';
+import { finish, StepCounter, type Steps } from '../../base/steps.ts';
 import { KeyvalError } from '../../errors.ts';
 import { USER_NAME_FORM, USER_NAME_RULE } from '../../protocol/password-proofs.ts';
 import { HASH_FORM } from './hash-text.ts';
-import type { Grants } from './user.ts';
+import { type Grants, RIGHTS } from './permissions.ts';
 
 export interface UserEntry extends Grants {
   readonly name: string;
@@ -29,11 +30,9 @@ function text(form: RegExp, rule: string): v.GenericSchema<string> {
 }
 
 const PREFIXES_RULE = 'a right is a list of key prefixes, such as ["app/"]; [""] stands for all keys';
-const prefix = v.pipe(
-  v.string(PREFIXES_RULE),
-  v.regex(/^[^\ufffd\p{Cs}]*$/u, 'a prefix is no text; save the file as UTF-8'),
-);
-const prefixes = v.exactOptional(v.array(prefix, PREFIXES_RULE));
+const NOT_TEXT = /[\ufffd\p{Cs}]/u;
+// The schemas do not descend into lists: `findProblem` checks their entries, so that it can yield in between.
+const prefixes = v.exactOptional(v.custom<unknown[]>(Array.isArray, PREFIXES_RULE));
 const userSchema = v.strictObject(
   {
     name: text(USER_NAME_FORM, `"name" is ${USER_NAME_RULE}`),
@@ -47,26 +46,34 @@ const userSchema = v.strictObject(
   'a user is an object with "name" and no other members than "passwordHash", "certificate", "read", "write", "lock" and "admin"',
 );
 const schema = v.strictObject(
-  { seed: v.exactOptional(text(/^.{16,}$/, SEED_RULE)), users: v.array(userSchema, '"users" is a list') },
+  {
+    seed: v.exactOptional(text(/^.{16,}$/, SEED_RULE)),
+    users: v.custom<unknown[]>(Array.isArray, '"users" is a list'),
+  },
   'the file is an object with "users" and no other member than "seed"',
 );
 
-/** `path` names the file in errors. @throws KeyvalError KV_USAGE with line and column of the first mistake */
-export function parseUsers(source: string, path: string): UsersDocument {
-  const json = jsonOf(source, path);
-  const result = v.safeParse(schema, json.value, { abortEarly: true });
-  if (!result.success) {
-    const [issue] = result.issues;
-    throw mistake(path, json.placeOf((issue.path ?? []).map(({ key }) => key as string | number)), issue.message);
-  }
-  const conflict = conflictIn(result.output);
-  if (conflict !== null) throw mistake(path, json.placeOf(conflict.at), conflict.what);
-  return result.output;
+interface Problem {
+  readonly at: JsonPath;
+  readonly what: string;
 }
 
-function jsonOf(source: string, path: string): JsonDocument {
+/** `path` names the file in errors. @throws KeyvalError KV_USAGE with line and column of the first mistake */
+export function parseUsers(source: string, path: string): UsersDocument {
+  return finish(parseUsersInSteps(source, path));
+}
+
+/** Does the same as `parseUsers` in small steps. */
+export function* parseUsersInSteps(source: string, path: string): Steps<UsersDocument> {
+  const value = yield* jsonOf(source, path);
+  const problem = (yield* findProblem(value)) ?? (yield* findConflict(value as UsersDocument));
+  if (problem !== null) throw mistake(path, yield* locateInJson(source, problem.at), problem.what);
+  return value as UsersDocument;
+}
+
+function* jsonOf(source: string, path: string): Steps<unknown> {
   try {
-    return new JsonDocument(source);
+    return yield* readJson(source);
   } catch (error) {
     if (!(error instanceof JsonMistake)) throw error;
     const what = error.message.replace(/(?<=, not )[\w$]+$|^[\w$]+(?= behind)/, 'a word without quotes');
@@ -74,13 +81,45 @@ function jsonOf(source: string, path: string): JsonDocument {
   }
 }
 
-function conflictIn({ seed, users }: UsersDocument): { at: JsonPath; what: string } | null {
+/** Finds a value that has the wrong type or format. */
+function* findProblem(value: unknown): Steps<Problem | null> {
+  const counter = new StepCounter();
+  const file = v.safeParse(schema, value, { abortEarly: true });
+  if (!file.success) return problemOf([], file.issues[0]);
+  for (const [index, entry] of file.output.users.entries()) {
+    const user = v.safeParse(userSchema, entry, { abortEarly: true });
+    if (!user.success) return problemOf(['users', index], user.issues[0]);
+    for (const right of RIGHTS) {
+      for (const [position, prefix] of (user.output[right] ?? []).entries()) {
+        const what = prefixProblem(prefix);
+        if (what !== null) return { at: ['users', index, right, position], what };
+        if (counter.count()) yield;
+      }
+    }
+    if (counter.count()) yield;
+  }
+  return null;
+}
+
+function prefixProblem(prefix: unknown): string | null {
+  if (typeof prefix !== 'string') return PREFIXES_RULE;
+  return NOT_TEXT.test(prefix) ? 'a prefix is not valid text; save the file as UTF-8' : null;
+}
+
+function problemOf(parent: JsonPath, { path, message }: v.BaseIssue<unknown>): Problem {
+  return { at: [...parent, ...(path ?? []).map(({ key }) => key as string | number)], what: message };
+}
+
+/** Finds entries that are valid by themselves but not together. */
+function* findConflict({ seed, users }: UsersDocument): Steps<Problem | null> {
+  const counter = new StepCounter();
   for (const member of ['name', 'certificate'] as const) {
     const seen = new Set<string>();
     for (const [index, { [member]: value }] of users.entries()) {
       if (value === undefined) continue;
       if (seen.has(value)) return { at: ['users', index, member], what: `an earlier user has the same "${member}"` };
       seen.add(value);
+      if (counter.count()) yield;
     }
   }
   const lacksSeed = seed === undefined && users.some(({ passwordHash }) => passwordHash !== undefined);

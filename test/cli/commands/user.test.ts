@@ -74,3 +74,18 @@ test('a user that is given a certificate and a password file gets both', async (
   t.is(certificate, 'b');
   t.regex(passwordHash, /^scrypt:/);
 });
+
+test.serial('a change never makes the file larger than a node can read', async (t) => {
+  const users = join(folderFor(t), 'users.json');
+  const add = (name: string): Promise<Ended> =>
+    keyval(t, '', ['user', 'add', name, '--certificate', name, '--read', 'a/', '--users', users]);
+  const textWith = (prefix: string): string =>
+    JSON.stringify({ seed: 's'.repeat(16), users: [{ name: 'large', read: [prefix] }] });
+  // There is space for one more user, but only without indentation.
+  writeFileSync(users, textWith('p'.repeat(4 * 1024 * 1024 - textWith('').length - 60)));
+  t.is((await add('anna')).code, 0);
+  const before = readFileSync(users, 'utf8');
+  t.is(JSON.parse(before).users[1].name, 'anna');
+  t.regex((await add('bert')).stderr, /^keyval: KV_TOO_LARGE: .* a node reads at most 4194304; the file is unchanged/);
+  t.true(readFileSync(users, 'utf8') === before);
+});

@@ -1,0 +1,26 @@
+/**
+ * Long computations that can be paused. Such a computation is a generator that yields after each small amount of work.
+ * `finish` runs it without a pause; `inSlices` (io/slices.ts) lets the event loop run in between.
+ */
+export type Steps<T> = Generator<void, T, void>;
+
+/** Runs all steps synchronously and returns the result. Throws what the computation throws. */
+export function finish<T>(steps: Steps<T>): T {
+  for (;;) {
+    const step = steps.next();
+    if (step.done) return step.value;
+  }
+}
+
+const ITEMS_PER_STEP = 128;
+
+/** Counts the items that a computation has processed, so that it yields once per step and not once per item. */
+export class StepCounter {
+  #items = 0;
+
+  /** Counts one item. Returns true if the computation should yield now. */
+  count(): boolean {
+    this.#items += 1;
+    return this.#items % ITEMS_PER_STEP === 0;
+  }
+}
