@@ -129,8 +129,13 @@ function fenceOf({ exchange, caller }: Call, key: Buffer): WriteOptions {
   const text = exchange.header('fencing-token');
   const lock = exchange.header('fencing-key');
   if (text === undefined && lock === undefined) return {};
-  const token = revisionIn(text ?? '');
-  if (token === null) throw usage('Fencing-Token is the token of a lock, in decimal digits');
+  if (text === undefined)
+    throw usage('Fencing-Key requires Fencing-Token; note that curl omits a header with an empty value');
+  const token = revisionIn(text);
+  if (token === null)
+    throw usage(
+      `Fencing-Token must be the token of a lock in decimal digits, got ${text === '' ? 'an empty value' : nameOf(text)}`,
+    );
   const fence = { key: lock === undefined ? key : percentDecoded(lock), token };
   mustHave(caller, 'lock', fence.key);
   return { fence };

@@ -11,8 +11,17 @@ export const fenceOptions: OptionTable = {
 
 /** @throws KeyvalError KV_USAGE */
 export function fenceOf(key: Key, values: Values): { readonly fence?: Fence } {
-  const token = values.revision('fence');
+  const token = tokenOf(values.text('fence'));
   const lockKey = values.text('lock-key');
   if (token === undefined && lockKey !== undefined) throw usage('--lock-key says whose token --fence is: give both');
   return token === undefined ? {} : { fence: { key: lockKey ?? key, token } };
+}
+
+/** Parses `--fence`. An empty value, which an unset shell variable produces, is an error and never means "no fence". */
+function tokenOf(text: string | undefined): bigint | undefined {
+  if (text === undefined) return undefined;
+  if (/^\d{1,20}$/.test(text)) return BigInt(text);
+  const actual =
+    text === '' ? 'an empty value; KEYVAL_FENCE is set only for commands that keyval lock runs' : `'${text}'`;
+  throw usage(`--fence must be a fencing token in decimal digits, got ${actual}`);
 }
