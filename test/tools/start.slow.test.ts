@@ -1,8 +1,10 @@
 /** `npm start` from outside: what it says, how it ends, and that no node stays behind however it ends. */
+import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
 import { connect } from '../../src/index.ts';
 import { NpmStart } from '../../tools/smoke/npm-start.ts';
@@ -47,10 +49,7 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) {
     const { run, addresses } = await serve(t);
     t.false(await areFree(addresses, 0), 'the nodes listen');
     for (const address of addresses) t.true(run.output.includes(`  ${format(address)}   process `));
-    const [first] = addresses.map(format);
-    t.true(run.output.includes(`npx keyval put greeting hello --endpoints ${first}\n`));
-    t.true(run.output.includes(`npx keyval get greeting --endpoints ${first}\n`));
-    t.true(run.output.includes(`npx keyval lock job --endpoints ${first} -- sleep 5\n`));
+    t.true(run.output.includes(`export KEYVAL_ENDPOINTS=${addresses.map(format).join(',')}\n`));
 
     run.kill(signal);
     t.is(await run.exit, 0);
@@ -109,6 +108,17 @@ test.serial('when a node is killed, the others keep serving and the node is rest
   run.kill('SIGINT');
   t.is(await run.exit, 0);
   t.true(await areFree(addresses, 0), 'the restarted node is stopped too');
+});
+
+test.serial('the suggested commands work after the first node is killed', async (t) => {
+  const { run, addresses } = await serve(t, 3);
+  const suggested = run.output.match(/^ {2}(?:export|npx) .*$/gm) ?? [];
+  t.is(suggested.length, 4);
+  process.kill(run.nodePid(format(addresses[0] as Address)), 'SIGKILL');
+  const script = suggested.join('\n').replace('sleep 5', 'echo locked');
+  const env = { ...process.env, KEYVAL_TIMEOUT: '30s' };
+  const { stdout } = await promisify(execFile)('sh', ['-ec', script], { cwd: root, env });
+  t.regex(stdout, /^hello\n?locked$/m);
 });
 
 test.serial('kill -9 of npm leaves no node behind', async (t) => {

@@ -5,7 +5,7 @@ import { type Address, nextFreePort, planAddresses } from './addresses.ts';
 import { ClusterDirectory } from './cluster-directory.ts';
 import { startLoad } from './load.ts';
 import { LocalCluster } from './local-cluster.ts';
-import { defaultPort, type StartOptions } from './options.ts';
+import type { StartOptions } from './options.ts';
 import type { StopReason } from './stop-signal.ts';
 import { supervise } from './supervisor.ts';
 import {
@@ -80,7 +80,7 @@ async function serve(
   if (early?.text && directory.isRestart) return failure(`${early.text}\n${failedRestartText(directory)}`);
   if (early !== null) return early;
 
-  console.log(servingText(cluster.nodes, options.port === defaultPort, directory));
+  console.log(servingText(cluster.nodes, directory));
   const addresses = cluster.nodes.map((node) => node.address);
   const load = options.load ? startLoad(root, addresses) : null;
   const leaving = new AbortController();

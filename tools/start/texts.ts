@@ -10,27 +10,27 @@ export function startingText(nodes: number): string {
   return nodes === 1 ? 'Starting a node …' : `Starting ${nodes} nodes …`;
 }
 
-/** `isDefaultPort`: the command line finds the nodes without being told where; otherwise one of them is enough. */
-export function servingText(
-  nodes: readonly NodeProcess[],
-  isDefaultPort: boolean,
-  directory: ClusterDirectory,
-): string {
+/**
+ * The suggested commands name every node, so that they keep working whichever node is killed. `--offline` keeps npx from
+ * looking for keyval in a registry when they are run in another directory.
+ */
+export function servingText(nodes: readonly NodeProcess[], directory: ClusterDirectory): string {
   const width = Math.max(...nodes.map(({ address }) => address.length));
   const lines = nodes.map(({ address, pid, logFile }) => {
     return `  ${address.padEnd(width)}   process ${pid}   log ${relative('', logFile)}`;
   });
-  const endpoints = isDefaultPort ? '' : ` --endpoints ${nodes[0]?.address}`;
+  const endpoints = nodes.map(({ address }) => address).join(',');
   return `
 ${nodes.length === 1 ? 'One node serves:' : `${nodes.length} nodes serve:`}
 
 ${lines.join('\n')}
 
-Try, in another terminal:
+Try, in another terminal in this directory:
 
-  npx keyval put greeting hello${endpoints}
-  npx keyval get greeting${endpoints}
-  npx keyval lock job${endpoints} -- sleep 5
+  export KEYVAL_ENDPOINTS=${endpoints}
+  npx --offline keyval put greeting hello
+  npx --offline keyval get greeting
+  npx --offline keyval lock job -- sleep 5
 
 ${keptText(directory)}
 ${failoverText(nodes)}Ctrl-C stops the nodes.`;
