@@ -1,4 +1,7 @@
-/** Rows of PostgreSQL that refuse a holder who comes late: docs/fencing.md says how. */
+/**
+ * PostgreSQL rows that reject writes with an outdated fencing token. See docs/fencing.md.
+ * Needs Node.js 22.20 or newer.
+ */
 import type { Client, Fence } from 'keyval';
 
 /** One connection of `pg`: a Client, or what `pool.connect()` gives. */

@@ -1,4 +1,7 @@
-/** A service over HTTP that refuses a holder who comes late, and its client: docs/fencing.md says how. */
+/**
+ * An HTTP service that rejects requests with an outdated fencing token, and its client. See docs/fencing.md.
+ * Needs Node.js 24 for `await using`.
+ */
 import { open, readFile, rename } from 'node:fs/promises';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { dirname } from 'node:path';

@@ -1,8 +1,9 @@
 /**
  * Who is there and what they are doing, without a server. Each line that you type becomes your status; Ctrl-D leaves.
+ * Needs Node.js 22.20 or newer. Run it in a clone, or copy it into a project that depends on keyval.
  *
- *     npx node examples/presence.ts ada 8000
- *     npx node examples/presence.ts bob 8001 127.0.0.1:8000
+ *     node examples/presence.ts ada 8000
+ *     node examples/presence.ts bob 8001 127.0.0.1:8000
  */
 import { createInterface } from 'node:readline';
 import { Vine } from 'keyval/vine';

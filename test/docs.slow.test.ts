@@ -3,12 +3,13 @@
  * users have it.
  */
 import { execFile } from 'node:child_process';
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { promisify } from 'node:util';
 import test from 'ava';
 import { codes, type RunningNode, startNode } from '../src/index.ts';
-import { install, publishedFiles, root } from './helpers/installed-package.ts';
+import { commandEnvironment, install, publishedFiles, root } from './helpers/installed-package.ts';
+import { brokenLinks } from './helpers/manual.ts';
 
 const PORT = 26_400;
 const run = promisify(execFile);
@@ -39,6 +40,12 @@ function linesIn(text: string, language: string, start: string): string[] {
   return blocks(text, language).flatMap((block) => block.split('\n').filter((line) => line.startsWith(start)));
 }
 
+/** The `keyval` commands of a page, except those that need a password, a cluster with TLS, or a lock held by the caller. */
+function commandsIn(text: string): string[] {
+  const lines = ['keyval ', 'npx --offline keyval '].flatMap((start) => linesIn(text, 'sh', start));
+  return lines.filter((line) => !/^keyval user |keyvals:|^keyval (?!lock ).*KEYVAL_FENCE/.test(line));
+}
+
 test.before('three nodes and the package', async () => {
   installation = install(await publishedFiles());
   nodes = await Promise.all(
@@ -65,13 +72,11 @@ for (const [path, text] of pages) {
     });
   }
 
-  for (const command of linesIn(text, 'sh', 'npx keyval')) {
+  for (const command of commandsIn(text)) {
     test.serial(`command of ${path}: ${command}`, async (t) => {
       const app = mkdtempSync(join(installation, 'app-'));
-      const launcher = join(installation, 'node_modules', 'keyval', 'src', 'cli', 'bin', 'keyval.js');
-      const shell = `npx() { shift; "${process.execPath}" "${launcher}" "$@"; }; ${command}`;
-      const env = { ...process.env, KEYVAL_ENDPOINTS: peers.join(',') };
-      const { stdout } = await run('sh', ['-c', shell], { cwd: app, env, timeout: 20_000 });
+      const env = { ...commandEnvironment(installation), KEYVAL_ENDPOINTS: peers.join(',') };
+      const { stdout } = await run('sh', ['-c', command], { cwd: app, env, timeout: 20_000 });
       t.not(stdout, '');
     });
   }
@@ -89,34 +94,14 @@ for (const [path, text] of pages) {
   }
 
   test(`${path}: what its links lead to is there`, (t) => {
-    const links = [...text.matchAll(/\]\(([^)\s]+)\)/g)].map(([, link]) => link as string);
-    t.deepEqual(
-      links.filter((link) => !/^https?:/.test(link) && !leadsSomewhere(path, link)),
-      [],
-    );
+    t.deepEqual(brokenLinks(root, path), []);
   });
-}
-
-function leadsSomewhere(path: string, link: string): boolean {
-  const [file = '', heading] = link.split('#');
-  const target = file === '' ? join(root, path) : join(root, dirname(path), file);
-  return existsSync(target) && (heading === undefined || headingsOf(readFileSync(target, 'utf8')).includes(heading));
-}
-
-/** As links name them. */
-function headingsOf(text: string): string[] {
-  return [...text.matchAll(/^#+ (.*)$/gm)].map(([, heading = '']) =>
-    heading
-      .toLowerCase()
-      .replaceAll(/[^\p{L}\p{N} _-]/gu, '')
-      .replaceAll(' ', '-'),
-  );
 }
 
 test('there are programs and commands', (t) => {
   const all = [...pages.values()];
   t.true(all.flatMap((text) => blocks(text, 'js')).length >= 15);
-  t.true(all.flatMap((text) => linesIn(text, 'sh', 'npx keyval')).length >= 8);
+  t.true(all.flatMap((text) => commandsIn(text)).length >= 8);
   t.true(all.flatMap((text) => linesIn(text, '', 'keyval-node ')).length >= 2);
 });
 

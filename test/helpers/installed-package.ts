@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { delimiter, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import type { ExecutionContext } from 'ava';
@@ -10,7 +10,7 @@ import { buildIfChanged } from '../../tools/build/build.ts';
 
 export const root: string = fileURLToPath(new URL('../..', import.meta.url));
 const run = promisify(execFile);
-const { dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+const { bin, dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 
 /** Builds if need be; gives the files that would be published. */
 export async function publishedFiles(): Promise<string[]> {
@@ -37,5 +37,17 @@ export function install(files: readonly string[]): string {
     symlinkSync(join(root, 'node_modules', name), link);
   }
   writeFileSync(join(app, 'package.json'), '{ "type": "module" }');
+  mkdirSync(join(app, 'node_modules', '.bin'));
+  for (const [name, file] of Object.entries<string>(bin)) {
+    symlinkSync(join('..', 'keyval', file), join(app, 'node_modules', '.bin', name));
+  }
   return app;
+}
+
+/** Returns an environment whose PATH has the commands installed in `app` and the Node.js of the tests. */
+export function commandEnvironment(app: string): NodeJS.ProcessEnv {
+  const PATH = [join(app, 'node_modules', '.bin'), dirname(process.execPath), process.env.PATH].join(delimiter);
+  // The npm that runs the tests exports its own directory, which would make npx look there.
+  const inherited = Object.entries(process.env).filter(([name]) => !/^npm_/i.test(name));
+  return { ...Object.fromEntries(inherited), PATH, no_proxy: '*', npm_config_update_notifier: 'false' };
 }

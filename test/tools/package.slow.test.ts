@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import test from 'ava';
 import { installed, publishedFiles, root } from '../helpers/installed-package.ts';
+import { brokenLinks, exampleFiles, manualPages } from '../helpers/manual.ts';
 
 const { bin, version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 const run = promisify(execFile);
@@ -16,7 +17,7 @@ test.before('build and list', async () => {
 
 test('holds the build, the launchers and the papers, nothing else', (t) => {
   const allowed =
-    /^(?:\.dist\/.+\.js|\.dist\/types\/\w+\.d\.c?ts|src\/(?:cli\/bin|entry)\/[\w-]+\.js|(?:README|CHANGELOG)\.md|LICENSE|package\.json)$/;
+    /^(?:\.dist\/.+\.js|\.dist\/types\/\w+\.d\.c?ts|src\/(?:cli\/bin|entry)\/[\w-]+\.js|(?:README|CHANGELOG|CONTRIBUTING|src\/ARCHITECTURE|docs\/.+)\.md|examples\/[\w.-]+|LICENSE|package\.json)$/;
   t.deepEqual(
     files.filter((file) => !allowed.test(file)),
     [],
@@ -31,6 +32,12 @@ test('holds the build, the launchers and the papers, nothing else', (t) => {
   ]) {
     t.true(files.includes(file), file);
   }
+});
+
+test('includes the manual and the examples, and every relative link in it resolves', (t) => {
+  for (const file of [...manualPages(), ...exampleFiles()]) t.true(files.includes(file), file);
+  const folder = join(installed(t, files), 'node_modules', 'keyval');
+  for (const page of files.filter((file) => file.endsWith('.md'))) t.deepEqual(brokenLinks(folder, page), [], page);
 });
 
 const entries = { keyval: 'index', 'keyval/client': 'client', 'keyval/testing': 'testing/index' };

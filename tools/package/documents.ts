@@ -25,7 +25,10 @@ export function addDocuments(tree: Tree, root: string, release: Release): void {
   const compress = (path: string, text: string): void => tree.write(`${path}.gz`, gzipSync(text, { level: 9 }));
   const nodeVersion = manifestOf(join(root, 'node_modules/node')).version;
 
-  tree.write(`${DOCUMENTS}/README.md`, read('README.md'));
+  // The README links to the other three.
+  for (const path of ['README.md', 'CONTRIBUTING.md', 'LICENSE', 'src/ARCHITECTURE.md']) {
+    tree.write(`${DOCUMENTS}/${path}`, read(path));
+  }
   for (const path of ['docs', 'examples']) tree.copyDirectory(join(root, path), `${DOCUMENTS}/${path}`);
   tree.write(`${DOCUMENTS}/copyright`, copyright(read('LICENSE')));
   compress(`${DOCUMENTS}/copyright.Node.js`, nodeLicence(root, nodeVersion));

@@ -35,7 +35,7 @@ synced, readable by its owner alone; - is standard output. keyval restore reads 
   },
   examples: [
     ['keyval backup monday.kvb', 'everything, to a file'],
-    ['keyval backup --prefix user: - | gzip > users.kvb.gz', 'some keys, compressed'],
+    ['set -o pipefail; keyval backup --prefix user: - | gzip > users.kvb.gz', 'some keys, compressed'],
     ['keyval backup --store sqlite:keys.db keys.kvb', 'what a store holds'],
   ],
   run: ({ operands: [path = ''], values }) => run(path, values),

@@ -40,7 +40,7 @@ which empties them, it ends with KV_RESTARTED. Exit code 0 only when everything 
   examples: [
     ['keyval export backup.ndjson', 'everything, to a file'],
     ['keyval export --resume backup.ndjson', 'go on with what was interrupted'],
-    ['keyval export --prefix user: | gzip > users.ndjson.gz', 'some keys, compressed'],
+    ['set -o pipefail; keyval export --prefix user: | gzip > users.ndjson.gz', 'some keys, compressed'],
   ],
   async run({ operands: [path], values }) {
     const file = path === undefined || path === '-' ? null : path;

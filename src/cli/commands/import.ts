@@ -55,7 +55,7 @@ every line is stored.`,
   examples: [
     ['keyval import backup.ndjson', 'everything in the file'],
     ['keyval import --resume backup.ndjson', 'go on with what was interrupted'],
-    ['gunzip -c users.ndjson.gz | keyval import --rate 20000 -', 'from a pipe, gently'],
+    ['set -o pipefail; gunzip -c users.ndjson.gz | keyval import --rate 20000 -', 'from a pipe, gently'],
     ['keyval import --dry-run backup.ndjson', 'what is wrong with it'],
   ],
   run: ({ operands: [path = ''], values }) => run(path, values),

@@ -40,7 +40,7 @@ number of partitions.`,
     ['keyval restore monday.kvb', 'into an empty cluster'],
     ['keyval restore --under monday/ monday.kvb', 'beside the present keys'],
     ['keyval restore --dry-run monday.kvb', 'whether the file is sound'],
-    ['gunzip -c users.kvb.gz | keyval restore -', 'from a pipe'],
+    ['set -o pipefail; gunzip -c users.kvb.gz | keyval restore -', 'from a pipe'],
   ],
   async run({ operands: [path = ''], values }) {
     const format = formatOf(values);

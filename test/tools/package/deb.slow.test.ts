@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import test from 'ava';
 import { root } from '../../helpers/installed-package.ts';
+import { brokenLinks, manualPages } from '../../helpers/manual.ts';
 import { needs } from '../../helpers/needs.ts';
 import { openSandbox, type Sandbox } from './sandbox.ts';
 
@@ -55,6 +56,13 @@ needs('dpkg').serial('npm run package prints the path of the package', async (t)
 test.after.always('close the sandbox', async () => {
   await sandbox?.close();
   if (packages !== '') rmSync(packages, { recursive: true });
+});
+
+needs('dpkg').serial('every relative link in the packaged manual resolves', async (t) => {
+  t.timeout(PATIENCE_MS);
+  const unpacked = join(packages, 'unpacked');
+  await run('dpkg-deb', ['--extract', firstPackage, unpacked]);
+  for (const page of manualPages()) t.deepEqual(brokenLinks(join(unpacked, 'usr/share/doc/keyval'), page), [], page);
 });
 
 needs('dpkg', 'lintian').serial('lintian finds no error and no warning', async (t) => {
