@@ -2,6 +2,9 @@
 import type { Address } from './ports.ts';
 
 export const DEFAULT_PORT = 6234;
+export const DEFAULT_HOST = '127.0.0.1';
+/** The local node, which clients use when no endpoint is configured. */
+export const DEFAULT_ENDPOINT: string = `${DEFAULT_HOST}:${DEFAULT_PORT}`;
 
 /** The address in `text`, or null when it is none. A port that is missing is `defaultPort`. */
 export function parseAddress(text: string, defaultPort: number = DEFAULT_PORT): Address | null {

@@ -13,6 +13,7 @@ const KEYED = [
   'getMany',
   'put',
   'delete',
+  'deleteMany',
   'getAndDelete',
   'cas',
   'incr',

@@ -11,31 +11,42 @@ import { tracedTo } from './call-traces.ts';
 import { Client } from './client.ts';
 import type { ClientPorts } from './connection/node-link.ts';
 import { firstConnection } from './first-connection.ts';
-import type { Endpoint } from './input/endpoints.ts';
+import { type ConnectTarget, resolveConnectArguments } from './input/connect-arguments.ts';
+import type { Endpoint, HostAndPort } from './input/endpoints.ts';
 import { type ConnectOptions, clientSettings } from './input/options.ts';
 import { RenewalThread } from './renewal/thread.ts';
 
 /**
- * Connects to a cluster through any of its nodes: `keyval://host,host:port`, a `URL`, or a list of endpoints. The secret may
- * stand in the URL: `keyval://:SECRET@host`. `keyvals://` speaks TLS.
+ * Connects to a cluster through any of its nodes: `keyval://host,host:port`, a `URL`, `{ host, port }`, or a list of these.
+ * Without endpoints it uses the environment variable KEYVAL_ENDPOINTS, or else the local node at 127.0.0.1:6234. The URL may
+ * contain the secret (`keyval://:SECRET@host`), and `keyvals://` selects TLS.
  * @throws KeyvalError KV_UNREACHABLE, KV_UNAUTHORIZED, KV_WRONG_CLUSTER, KV_TLS, KV_USAGE
+ * @example
+ * const kv = await connect();
+ * const users = await connect({ host: 'db1', port: 6234, codec: 'json' });
+ * const cluster = await connect('keyval://db1,db2,db3', { timeoutMs: 2000 });
  */
 export async function connect(
-  endpoints: Endpoint | readonly Endpoint[],
+  options?: HostAndPort & ConnectOptions<string> & { readonly codec?: 'string' },
+): Promise<Client<string>>;
+export async function connect(
+  options: HostAndPort & ConnectOptions<Uint8Array> & { readonly codec: 'buffer' },
+): Promise<Client<Uint8Array>>;
+export async function connect(
+  endpoints: Endpoint | readonly Endpoint[] | undefined,
   options?: ConnectOptions<string> & { readonly codec?: 'string' },
 ): Promise<Client<string>>;
 export async function connect(
-  endpoints: Endpoint | readonly Endpoint[],
+  endpoints: Endpoint | readonly Endpoint[] | undefined,
   options: ConnectOptions<Uint8Array> & { readonly codec: 'buffer' },
 ): Promise<Client<Uint8Array>>;
+export async function connect<V = unknown>(options: HostAndPort & ConnectOptions<V>): Promise<Client<V>>;
 export async function connect<V = unknown>(
-  endpoints: Endpoint | readonly Endpoint[],
+  endpoints: Endpoint | readonly Endpoint[] | undefined,
   options: ConnectOptions<V>,
 ): Promise<Client<V>>;
-export async function connect<V>(
-  endpoints: Endpoint | readonly Endpoint[],
-  options: ConnectOptions<V> = {},
-): Promise<Client<V>> {
+export async function connect<V>(target?: ConnectTarget<V>, given: ConnectOptions<V> = {}): Promise<Client<V>> {
+  const { endpoints, options } = resolveConnectArguments(target, given, process.env.KEYVAL_ENDPOINTS);
   const settings = clientSettings(endpoints, options, `${hostname()}:${process.pid}`);
   if (options.signal?.aborted)
     throw new KeyvalError('KV_ABORTED', 'aborted before connecting', { cause: options.signal.reason });

@@ -231,3 +231,76 @@ test('status and ping', async (t) => {
   t.is((await kv.ping())[0]?.node, node.address);
   await t.throwsAsync(async () => kv.ping('127.0.0.1:1'), { code: 'KV_USAGE' });
 });
+
+test('set is an alias of put', async (t) => {
+  const revision = await kv.set('set:a', 'one', { ttlMs: 600_000 });
+  const entry = await kv.getEntry('set:a');
+  t.like(entry, { value: 'one', revision });
+  t.is(typeof entry?.ttlMs, 'number');
+  await t.throwsAsync(kv.set('set:a', 'two', { ifAbsent: true }), { code: 'KV_CONFLICT' });
+});
+
+test('set and put reject Redis options, name the replacement and store nothing', async (t) => {
+  const untyped = kv as unknown as Record<'set' | 'put', (...args: unknown[]) => Promise<bigint>>;
+  const seconds = 'is not supported; pass { ttlMs: seconds * 1000 } as the third argument';
+  for (const [method, args, message] of [
+    ['set', ['EX', 10], `set: the Redis option EX ${seconds}`],
+    ['set', [{ EX: 10 }], `set: the Redis option EX ${seconds}`],
+    ['set', [{ ifAbsent: true }, 'ex', 10], `set: the Redis option ex ${seconds}`],
+    ['put', ['EX', 10], `put: the Redis option EX ${seconds}`],
+    ['set', ['NX'], 'set: the Redis option NX is not supported; pass { ifAbsent: true } as the third argument'],
+    ['set', [10], 'set: options are an object, not 10'],
+    ['set', [undefined, 10], 'set takes a key, a value and one object of options, but got more'],
+    ['set', [{ ttl: 10 }], "set: unknown option 'ttl'; did you mean ttlMs?"],
+  ] as const) {
+    await t.throwsAsync(untyped[method]('set:redis', 'v', ...args), { code: 'KV_USAGE', message });
+  }
+  t.is(await kv.get('set:redis'), null);
+});
+
+test('deleteMany reports in order which keys existed', async (t) => {
+  const binary = Uint8Array.of(0xff, 0xfe);
+  await Promise.all([kv.put('dm:1', 'a'), kv.put('dm:2', 'b'), kv.put(binary, 'c'), kv.put('dm:9999', 'd')]);
+  t.deepEqual(await kv.deleteMany(['dm:1', 'dm:none', binary, 'dm:1']), [true, false, true, false]);
+  t.deepEqual(await kv.getMany(['dm:1', 'dm:2', binary]), [null, 'b', null]);
+  t.deepEqual(await kv.deleteMany([]), []);
+  const keys = Array.from({ length: 10_000 }, (_, index) => `dm:${index}`);
+  const existed = await kv.deleteMany(keys, { timeoutMs: 50_000 });
+  t.deepEqual(
+    keys.filter((_, index) => existed[index]),
+    ['dm:2', 'dm:9999'],
+  );
+});
+
+test('deleteMany deletes nothing if its arguments are invalid', async (t) => {
+  await kv.put('dm:stays', 'v');
+  await t.throwsAsync(kv.deleteMany(['dm:stays', '']), { code: 'KV_BAD_KEY' });
+  await t.throwsAsync(kv.deleteMany(['dm:stays', 7 as never]), { code: 'KV_USAGE' });
+  await t.throwsAsync(kv.deleteMany('dm:stays' as never), { message: /^deleteMany takes a list of keys/ });
+  await t.throwsAsync(kv.deleteMany(Array(10_001).fill('dm:stays')), { message: /at most 10000 keys, not 10001/ });
+  await t.throwsAsync(kv.deleteMany(['dm:stays'], { ifRevision: 1n } as never), { code: 'KV_USAGE' });
+  await t.throwsAsync(kv.deleteMany(['dm:stays'], { signal: AbortSignal.abort() }), { code: 'KV_ABORTED' });
+  t.is(await kv.get('dm:stays'), 'v');
+});
+
+test('deleteMany honours a fence', async (t) => {
+  await Promise.all([kv.put('{dm}.a', '1'), kv.put('{dm}.b', '2')]);
+  const lock = await kv.lock('{dm}');
+  t.deepEqual(await kv.deleteMany(['{dm}.a'], { fence: lock }), [true]);
+  await lock.release({ confirm: true });
+  await t.throwsAsync(kv.deleteMany(['{dm}.b'], { fence: lock }), { code: 'KV_FENCED' });
+  t.is(await kv.get('{dm}.b'), '2');
+});
+
+test('connect takes { host, port } with options, and otherwise uses KEYVAL_ENDPOINTS', async (t) => {
+  const [host, port] = node.address.split(':');
+  await kv.put('connect:json', '[1]');
+  await using json = await connect<number[]>({ host, port: Number(port), codec: 'json' });
+  t.deepEqual(await json.get('connect:json'), [1]);
+  process.env.KEYVAL_ENDPOINTS = node.address;
+  t.teardown(() => void delete process.env.KEYVAL_ENDPOINTS);
+  await using text: Client<string> = await connect();
+  t.is(await text.get('connect:json'), '[1]');
+  await using bytes: Client<Uint8Array> = await connect({ codec: 'buffer' });
+  t.deepEqual([...((await bytes.get('connect:json')) ?? [])], [0x5b, 0x31, 0x5d]);
+});

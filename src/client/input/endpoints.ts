@@ -3,12 +3,19 @@
  * and a slash behind, a `URL`; with the secret, where it stands there: `keyval://:SECRET@host`, or with a user:
  * `keyval://NAME:PASSWORD@host`. No message shows these.
  */
-import { formatAddress, parseAddress } from '../../base/address.ts';
+import { DEFAULT_HOST, formatAddress, parseAddress } from '../../base/address.ts';
 import { shown } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 
-/** Text, or a `URL`. */
-export type Endpoint = string | { readonly href: string };
+export interface HostAndPort {
+  /** A host name or an IP address; default 127.0.0.1. */
+  readonly host?: string | undefined;
+  /** A number, or its digits as read from an environment variable; default 6234. */
+  readonly port?: number | string | undefined;
+}
+
+/** Text, a `URL`, or `{ host, port }`. */
+export type Endpoint = string | { readonly href: string } | HostAndPort;
 
 export interface Endpoints {
   /** As `host:port`, each once. */
@@ -62,7 +69,30 @@ function textOf(endpoint: unknown): string {
   if (typeof endpoint === 'string') return endpoint;
   const { href } = (endpoint ?? {}) as Partial<URL>;
   if (typeof href === 'string') return href;
-  throw usage(`endpoints are a string, a URL or a list of them, not ${shown(endpoint)}`);
+  if (isOptionsObject(endpoint)) return hostAndPortText(endpoint);
+  throw usage(`endpoints are a string, a URL, { host, port } or a list of them, not ${shown(endpoint)}`);
+}
+
+/** Returns true for an object that can hold options: not a list, a `URL`, a promise or another built-in object. */
+export function isOptionsObject(value: unknown): value is object {
+  return Object.prototype.toString.call(value) === '[object Object]' && !('href' in (value as object));
+}
+
+function hostAndPortText({ host, port, ...others }: HostAndPort): string {
+  const [other] = Object.keys(others);
+  if (other !== undefined) throw usage(`an endpoint in a list has only host and port, but this one has '${other}'`);
+  if (host === undefined && port === undefined) throw usage('an endpoint in a list needs a host or a port');
+  const name = host ?? DEFAULT_HOST;
+  // With a default port of 0, any other port was part of `host`.
+  const address = typeof name === 'string' ? parseAddress(name, 0) : null;
+  if (address === null || (address.port !== 0 && port !== undefined)) {
+    // The value is not shown, because a URL given here may contain a password.
+    throw usage('host must be a host name or an IP address; pass a URL or several nodes as a string instead');
+  }
+  if (port === undefined) return name;
+  if (!/^\d{1,5}$/.test(String(port)) || Number(port) < 1 || Number(port) > 65_535)
+    throw usage(`port must be an integer from 1 to 65535, got ${shown(port)}`);
+  return formatAddress({ host: address.host, port: Number(port) });
 }
 
 /** What stands before the @. */

@@ -51,6 +51,11 @@ export function modeOf(name: LockModeName): number {
 }
 
 export interface ConvertOptions extends RequestOptions {
+  /**
+   * How long to retry while the cluster cannot take the request, in milliseconds; default: the client's `timeoutMs`. It does
+   * not limit the wait for a lock that another client holds: use `waitMs` for that.
+   */
+  readonly timeoutMs?: number;
   /** Longest wait for the other holders, milliseconds. 0: try once. Default: until granted, or until `signal` aborts. */
   readonly waitMs?: number;
   /** Bring the value of the key along, as `lock.value` and `lock.revision`; default true. */

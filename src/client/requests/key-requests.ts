@@ -15,6 +15,7 @@ import { guard } from '../input/fence.ts';
 import type { Key } from '../input/key-buffer.ts';
 import * as tables from '../input/option-tables.ts';
 import { type ClientSettings, readFlagsOf } from '../input/options.ts';
+import { validatePutOptions } from '../input/put-options.ts';
 import {
   type DeleteOptions,
   type ExpireOptions,
@@ -29,10 +30,8 @@ import {
 import { encodeSummand, encodeValue, spanOf } from '../input/values.ts';
 import { type BatchOperation, type BatchResult, runBatch } from './batch.ts';
 import { getAndDelete } from './get-and-delete.ts';
+import { awaitAllWrites, validateKeys } from './many-keys.ts';
 import { Operation } from './operation.ts';
-
-/** Of one `getMany`: all their answers stand in memory together. */
-const KEYS_AT_ONCE_MAX = 10_000;
 
 export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
   readonly #codec: Codec<V>;
@@ -92,11 +91,7 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
    */
   async getMany(keys: readonly Key[], options?: ReadOptions): Promise<(V | null)[]> {
     mustFit(tables.getMany, options);
-    if (!Array.isArray(keys)) throw new KeyvalError('KV_USAGE', `getMany takes a list of keys, not ${shown(keys)}`);
-    if (keys.length > KEYS_AT_ONCE_MAX) {
-      const text = `getMany takes at most ${KEYS_AT_ONCE_MAX} keys, not ${keys.length}: ask for them in several calls`;
-      throw new KeyvalError('KV_USAGE', text);
-    }
+    validateKeys('getMany', keys);
     return Promise.all(Array.from(keys, (key: Key) => this.get(key, options)));
   }
 
@@ -146,7 +141,7 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
       Shape.revision,
       options,
       (operation) => {
-        mustFit(tables.put, options);
+        if (options !== undefined) validatePutOptions('put', tables.put, options);
         operation.span = spanOf(options?.ttlMs);
         guard(operation, options?.fence);
         if (options?.ifAbsent === true && options.ifRevision !== undefined && options.ifRevision !== 0n) {
@@ -158,6 +153,17 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
     );
   }
 
+  /**
+   * An alias of `put`. Redis options such as `'EX', 10` or `{ EX: 10 }` are rejected with KV_USAGE; use `ttlMs`.
+   * @example
+   * await kv.set('code', '1234', { ttlMs: 60_000 });
+   */
+  set(key: Key, value: V, options?: PutOptions): Promise<bigint>;
+  async set(key: Key, value: V, options?: PutOptions, ...surplus: unknown[]): Promise<bigint> {
+    validatePutOptions('set', tables.set, options, surplus);
+    return this.put(key, value, options);
+  }
+
   /** Deletes a key; true when it was there. @throws KeyvalError KV_CONFLICT when it does not have `ifRevision`, KV_FENCED */
   delete(key: Key, options?: DeleteOptions): Promise<boolean> {
     return this.#request(op.DELK, key, null, Shape.found, options, (operation) => {
@@ -165,6 +171,20 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
       guard(operation, options?.fence);
       if (options?.ifRevision !== undefined) requireRevision(operation, options.ifRevision);
     });
+  }
+
+  /**
+   * Deletes at most 10,000 keys and returns, in the order of `keys`, whether each one existed. Like `getMany`, it sends one
+   * request per key and is not atomic. An invalid key rejects the call before anything is deleted.
+   * @throws KeyvalError if a delete fails, once all others have finished; those may have succeeded. KV_AMBIGUOUS takes precedence
+   * over other errors. Use `batch` to get the outcome of each key.
+   * @example
+   * const existed = await kv.deleteMany(['a', 'b']); // [true, false]
+   */
+  async deleteMany(keys: readonly Key[], options?: WriteOptions): Promise<boolean[]> {
+    mustFit(tables.deleteMany, options);
+    validateKeys('deleteMany', keys);
+    return awaitAllWrites(keys.map((key) => this.delete(key, options)));
   }
 
   /**

@@ -81,8 +81,8 @@ test('connect refuses what it does not know', async (t) => {
     "connect: unknown option 'leaseMz'; did you mean leaseMs?",
   );
   t.is(await refusal(() => from(node.address, null)), 'connect: options are an object, not null');
-  t.is(await refusal(() => from()), 'endpoints are a string, a URL or a list of them, not undefined');
-  t.is(await refusal(() => from([5])), 'endpoints are a string, a URL or a list of them, not 5');
+  t.is(await refusal(() => from(null)), 'endpoints are a string, a URL, { host, port } or a list of them, not null');
+  t.is(await refusal(() => from([5])), 'endpoints are a string, a URL, { host, port } or a list of them, not 5');
 });
 
 test('what the options of a lock may not be', async (t) => {

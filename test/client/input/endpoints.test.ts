@@ -72,7 +72,7 @@ test('a bad one is refused, and the message says which', (t) => {
   );
   t.is(
     refusal(() => parseEndpoints(undefined as never)),
-    'KV_USAGE: endpoints are a string, a URL or a list of them, not undefined',
+    'KV_USAGE: endpoints are a string, a URL, { host, port } or a list of them, not undefined',
   );
 });
 

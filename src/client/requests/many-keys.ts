@@ -1,0 +1,40 @@
+/** What the calls that take a list of keys have in common. */
+import { shown } from '../../base/option-table.ts';
+import { KeyvalError } from '../../errors.ts';
+import { type Key, KeyBuffer } from '../input/key-buffer.ts';
+
+/** The requests and replies of one call are all in memory at the same time. */
+const KEYS_PER_CALL_MAX = 10_000;
+
+let scratch: KeyBuffer | null = null;
+
+/**
+ * Validates the list and every key in it, so that a call with an invalid key sends nothing.
+ * @throws KeyvalError KV_USAGE, KV_BAD_KEY
+ */
+export function validateKeys(method: string, keys: readonly Key[]): void {
+  if (!Array.isArray(keys)) throw new KeyvalError('KV_USAGE', `${method} takes a list of keys, not ${shown(keys)}`);
+  if (keys.length > KEYS_PER_CALL_MAX) {
+    const text = `${method} takes at most ${KEYS_PER_CALL_MAX} keys, not ${keys.length}; split them over several calls`;
+    throw new KeyvalError('KV_USAGE', text);
+  }
+  scratch ??= new KeyBuffer();
+  for (const key of keys) scratch.set(key);
+}
+
+/**
+ * Waits for all writes, even after one has failed, and returns their results in order.
+ * @throws the error of the first write whose outcome is unknown, or else of the first write that failed
+ */
+export async function awaitAllWrites<T>(writes: readonly Promise<T>[]): Promise<T[]> {
+  const settled = await Promise.allSettled(writes);
+  throwIfAnyFailed(settled);
+  return settled.map((result) => (result as PromiseFulfilledResult<T>).value);
+}
+
+/** An unknown outcome takes precedence: another error would suggest that every failed write had no effect. */
+export function throwIfAnyFailed(settled: readonly PromiseSettledResult<unknown>[]): void {
+  const errors = settled.flatMap((result): unknown[] => (result.status === 'rejected' ? [result.reason] : []));
+  if (errors.length === 0) return;
+  throw errors.find((error) => error instanceof KeyvalError && error.code === 'KV_AMBIGUOUS') ?? errors[0];
+}
