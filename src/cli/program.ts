@@ -8,6 +8,7 @@ import { clientConfiguration, sharedOptions } from './shared/client-configuratio
 import { CLIENT_FILE_VARIABLE, clientOptionTable } from './shared/client-option-table.ts';
 import { type Command, invocationOf, synopsis } from './shared/command.ts';
 import { commandLine, examplesText, explainMistake, splitAtDashes } from './shared/command-line.ts';
+import { maskNegativeNumbers, unmaskNegativeNumbers } from './shared/negative-numbers.ts';
 import { print } from './shared/streams.ts';
 import { table } from './shared/table.ts';
 import { type RawValues, usage } from './shared/values.ts';
@@ -72,7 +73,7 @@ async function parse(
   choose: (command: Command, values: RawValues) => void,
 ): Promise<RawValues> {
   try {
-    return (await parserOf(args, commands, choose).parseAsync()) as RawValues;
+    return unmaskNegativeNumbers((await parserOf(args, commands, choose).parseAsync()) as RawValues);
   } catch (error) {
     throw explainMistake(NAME, args, optionNames(args, commands), error);
   }
@@ -90,7 +91,7 @@ function parserOf(
   commands: readonly Command[],
   choose: (command: Command, values: RawValues) => void,
 ): Argv {
-  const parser = commandLine(NAME, args)
+  const parser = commandLine(NAME, maskNegativeNumbers(args))
     .usage(`Usage: ${NAME} COMMAND [options]\n\n${table(commands.map((one) => [`  ${synopsis(one)}`, one.summary]))}`)
     .options(sharedOptions)
     .demandCommand(args.includes('--print-config') ? 0 : 1, `name a command: ${commandNames.join(', ')}`)
@@ -100,7 +101,7 @@ function parserOf(
       command.name,
       false,
       (own) => withExamples(own.usage(usageOf(command)).options(command.options), command.examples),
-      (values) => choose(command, values as RawValues),
+      (values) => choose(command, unmaskNegativeNumbers(values as RawValues)),
     );
   }
   return parser;

@@ -1,11 +1,14 @@
-/** `keyval del KEY`. */
+/** `keyval del KEY…`. */
+import type { Key } from '../../client/input/key-buffer.ts';
+import type { DeleteOptions } from '../../client/input/request-options.ts';
+import { throwIfAnyFailed } from '../../client/requests/many-keys.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valued } from '../shared/command-line.ts';
-import { withClient } from '../shared/connection.ts';
+import { type BytesClient, withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
 import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
-import { bytesField, documentText, formatOf, printResult } from '../shared/output.ts';
+import { bytesField, type Document, documentText, type Format, formatOf } from '../shared/output.ts';
 import { print } from '../shared/streams.ts';
 import { usage } from '../shared/values.ts';
 
@@ -14,9 +17,10 @@ const LINE_END = Buffer.from('\n');
 export const del: Command = {
   name: 'del',
   operands: ['KEY'],
-  summary: 'delete a key',
+  takesMore: true,
+  summary: 'delete one or more keys',
   details:
-    'With --print the value goes to this command alone, however many take it away at the same time. Absent: exit code 3. A condition that does not hold: exit code 4, a fence: 6.',
+    'Each key is deleted separately, not atomically. With --print, only one of several concurrent callers receives the value. The exit code is 3 if a key was absent (the others are still deleted), 4 if --if-revision does not match, and 6 if the fence does not hold.',
   options: {
     ...keyOptions,
     print: flag('print the value that it had'),
@@ -25,28 +29,67 @@ export const del: Command = {
   },
   examples: [
     ['keyval del greeting', 'delete a key'],
+    ['keyval del seat-1 seat-2 seat-3', 'delete several keys'],
     ['keyval del code --print', 'a code that counts once'],
   ],
-  async run({ operands: [operand = ''], values }) {
+  async run({ operands, values }) {
     const format = formatOf(values);
-    const key = keyOf(operand, values);
+    const isSingle = operands.length === 1;
     const ifRevision = values.revision('if-revision');
-    const options = { ...(ifRevision === undefined ? {} : { ifRevision }), ...fenceOf(key, values) };
-    if (values.flag('print')) {
-      if (ifRevision !== undefined) throw usage('--print does not go with --if-revision');
-      const value = await withClient(values, (client) => client.getAndDelete(key, fenceOf(key, values)));
-      if (value === null) throw absent(operand);
-      const document = { ...keyField(key), deleted: true, ...bytesField('value', value) };
-      await print(format === 'table' ? Buffer.concat([value, LINE_END]) : `${documentText(format, document)}\n`);
-      return ExitCode.ok;
-    }
-    const existed = await withClient(values, (client) => client.delete(key, options));
-    if (!existed) throw absent(operand);
-    await printResult(format, { ...keyField(key), deleted: true }, 'deleted');
-    return ExitCode.ok;
+    const prints = values.flag('print');
+    if (ifRevision !== undefined && prints) throw usage('--print does not go with --if-revision');
+    if (ifRevision !== undefined && !isSingle)
+      throw usage('--if-revision applies to one key; delete the keys one by one');
+    const targets = [...new Set(operands)].map((operand): Target => {
+      const key = keyOf(operand, values);
+      return {
+        operand,
+        key,
+        options: { ...(ifRevision === undefined ? {} : { ifRevision }), ...fenceOf(key, values) },
+      };
+    });
+    const settled = await withClient(values, (client) =>
+      Promise.allSettled(targets.map((target) => deleteKey(client, target, prints))),
+    );
+    // The results are printed even if another key failed: a value taken by --print exists nowhere else.
+    const results = settled.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
+    const absent = results.filter(({ deleted }) => !deleted);
+    if (results.length > (isSingle ? absent.length : 0)) await print(outputOf(results, { format, prints, isSingle }));
+    throwIfAnyFailed(settled);
+    if (absent.length === 0) return ExitCode.ok;
+    throw new KeyvalError('KV_NOT_FOUND', `there is no key ${absent.map(({ operand }) => quoted(operand)).join(', ')}`);
   },
 };
 
-function absent(operand: string): KeyvalError {
-  return new KeyvalError('KV_NOT_FOUND', `there is no key ${quoted(operand)}`);
+interface Target {
+  readonly operand: string;
+  readonly key: Key;
+  readonly options: DeleteOptions;
+}
+
+interface Result extends Target {
+  readonly deleted: boolean;
+  /** Null without --print, or if the key was absent. */
+  readonly value: Uint8Array | null;
+}
+
+async function deleteKey(client: BytesClient, target: Target, prints: boolean): Promise<Result> {
+  if (!prints) return { ...target, deleted: await client.delete(target.key, target.options), value: null };
+  const value = await client.getAndDelete(target.key, target.options);
+  return { ...target, deleted: value !== null, value };
+}
+
+function outputOf(
+  results: readonly Result[],
+  { format, prints, isSingle }: { format: Format; prints: boolean; isSingle: boolean },
+): string | Uint8Array {
+  if (format === 'json' && !isSingle) return `${JSON.stringify(results.map(documentOf), null, 2)}\n`;
+  if (format !== 'table') return results.map((result) => `${documentText(format, documentOf(result))}\n`).join('');
+  if (prints) return Buffer.concat(results.flatMap(({ value }) => (value === null ? [] : [value, LINE_END])));
+  const count = results.filter(({ deleted }) => deleted).length;
+  return isSingle ? 'deleted\n' : `deleted ${count} ${count === 1 ? 'key' : 'keys'}\n`;
+}
+
+function documentOf({ key, deleted, value }: Result): Document {
+  return { ...keyField(key), deleted, ...(value === null ? {} : bytesField('value', value)) };
 }

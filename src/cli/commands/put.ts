@@ -26,7 +26,8 @@ export const put: Command = {
     ['keyval put greeting hello', 'store text'],
     ['keyval put picture - < picture.png', 'store the bytes of a file'],
     ['keyval put seat-7 anna --if-absent --ttl 10m', 'take a seat for ten minutes'],
-    ['keyval put note -- -5', 'a value that begins with a dash'],
+    ['keyval put balance -5', 'store a negative number'],
+    ['keyval put flags -- --verbose', 'store any other value that starts with a dash'],
     ['keyval put {job}.at 17 --fence $KEYVAL_FENCE --lock-key {job}', 'under keyval lock {job}: only while it is held'],
   ],
   async run({ operands: [operand = '', text = ''], values }) {

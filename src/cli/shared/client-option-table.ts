@@ -1,5 +1,6 @@
 /** The options that all commands of `keyval` share, and that its configuration file may hold. */
 
+import { DEFAULT_ENDPOINT } from '../../base/address.ts';
 import { DEFAULT_CLUSTER } from '../../node/settings.ts';
 import { CLUSTER_FORM, CLUSTER_RULE } from '../../node-options.ts';
 import { choice, list, path, text, time } from '../config/kinds.ts';
@@ -10,8 +11,6 @@ import { userOptions } from './user-options.ts';
 
 /** The variable that names the file: not that of the nodes, whose file has other members. */
 export const CLIENT_FILE_VARIABLE = 'KEYVAL_CLIENT_CONFIG';
-
-export const DEFAULT_ENDPOINT = '127.0.0.1:6234';
 
 export const clientOptionTable: readonly ConfigOption[] = [
   {

@@ -1,10 +1,10 @@
 /** How the commands of `keyval` reach the cluster: a client for as long as a command runs. */
+import { DEFAULT_ENDPOINT } from '../../base/address.ts';
 import { isWeakSecret, WEAK_SECRET } from '../../base/weak-secret.ts';
 import type { Client } from '../../client/client.ts';
 import { connect } from '../../client/index.ts';
 import type { ConnectOptions } from '../../client/input/options.ts';
 import { readSecretFile } from '../../io/files.ts';
-import { DEFAULT_ENDPOINT } from './client-option-table.ts';
 import { tlsOptionOf } from './client-tls.ts';
 import { note } from './streams.ts';
 import { userOptionsOf } from './user-options.ts';

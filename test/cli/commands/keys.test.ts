@@ -238,3 +238,31 @@ test.serial('a value too large: 2, without reading to its end', async (t) => {
     failure(2, 'KV_TOO_LARGE: standard input has more than 67108864 bytes'),
   );
 });
+
+test.serial('negative numbers are operands, not options', async (t) => {
+  t.is((await run(t, ['put', '-1', '--if-absent', '-1.5e3'])).code, 0);
+  t.is(`${await client.get('-1')}`, '-1.5e3');
+  t.is((await run(t, ['cas', '-1', await revisionOf('-1'), '-5'])).code, 0);
+  t.like(await run(t, ['incr', '-1', '-2']), { code: 0, stdout: '-7\n' });
+  t.like(await run(t, ['incr', '-1', '--by', '-3']), { code: 0, stdout: '-10\n' });
+  t.like(await run(t, ['incr', '-1', '1', '--by', '1']), { code: 2, stdout: '' });
+  t.regex((await run(t, ['put', '-1', '-x'])).stderr, /unknown option -x/);
+});
+
+test.serial('del deletes several keys and reports the absent ones', async (t) => {
+  const fill = (): Promise<unknown> => Promise.all(['d1', 'd2'].map((key) => client.put(key, Buffer.from(`${key}!`))));
+  await fill();
+  t.like(await run(t, ['del', 'd1', 'd2', '--if-revision', '1']), { code: 2, stdout: '' });
+  t.like(await run(t, ['del', 'd1', 'd2', 'd1']), { code: 0, stdout: 'deleted 2 keys\n', stderr: '' });
+  await fill();
+  const some = await run(t, ['del', 'd0', 'd1', '--output', 'json']);
+  t.like(some, { code: 3, stderr: "keyval: KV_NOT_FOUND: there is no key 'd0'\n" });
+  t.deepEqual(JSON.parse(some.stdout), [
+    { key: 'd0', deleted: false },
+    { key: 'd1', deleted: true },
+  ]);
+  await fill();
+  // The long key fails, and the values that were taken must still be printed.
+  t.like(await run(t, ['del', 'd2', 'k'.repeat(70_000), 'd1', '--print']), { code: 2, stdout: 'd2!\nd1!\n' });
+  t.deepEqual(await client.getMany(['d1', 'd2']), [null, null]);
+});
