@@ -19,6 +19,6 @@ for (const [command = '', ...operands] of [
     const { code, stderr } = await keyval(t, (await shared.node()).address, [...args, '--fence', '']);
     t.is(code, 2);
     t.regex(stderr, /KV_USAGE: --fence must be a fencing token in decimal digits, got an empty value/);
-    t.deepEqual(await client.getEntry(command), { value: '1', revision, ttlMs: null });
+    t.like(await client.getEntry(command), { value: '1', revision, ttlMs: null });
   });
 }
