@@ -134,7 +134,7 @@ function fenceOf({ exchange, caller }: Call, key: Buffer): WriteOptions {
   const token = revisionIn(text);
   if (token === null)
     throw usage(
-      `Fencing-Token must be the token of a lock in decimal digits, got ${text === '' ? 'an empty value' : nameOf(text)}`,
+      `Fencing-Token must be a positive 64-bit decimal integer, got ${text === '' ? 'an empty value' : nameOf(text)}`,
     );
   const fence = { key: lock === undefined ? key : percentDecoded(lock), token };
   mustHave(caller, 'lock', fence.key);

@@ -11,11 +11,11 @@ const invalid: readonly (readonly [headers: Record<string, string>, message: Reg
   [{ 'fencing-token': '', 'fencing-key': 'job' }, /got an empty value$/],
   [{ 'fencing-key': 'job' }, /^Fencing-Key requires Fencing-Token/],
   [{ 'fencing-key': '' }, /^Fencing-Key requires Fencing-Token/],
-  [{ 'fencing-token': 'KV_LOCK_BUSY' }, /decimal digits, got .*KV_LOCK_BUSY/],
-  [{ 'fencing-token': '-1' }, /decimal digits/],
-  [{ 'fencing-token': '7, 7' }, /decimal digits/],
-  [{ 'fencing-token': `${2n ** 64n}` }, /token/],
-  [{ 'fencing-token': '0' }, /above 0/],
+  [{ 'fencing-token': 'KV_LOCK_BUSY' }, /decimal integer, got .*KV_LOCK_BUSY/],
+  [{ 'fencing-token': '-1' }, /decimal integer/],
+  [{ 'fencing-token': '7, 7' }, /decimal integer/],
+  [{ 'fencing-token': `${2n ** 64n}` }, /64-bit/],
+  [{ 'fencing-token': '0' }, /positive .* got '0'/],
 ];
 
 for (const [index, [headers, message]] of invalid.entries()) {
