@@ -1,9 +1,11 @@
 /** The command `keyval`: asks a cluster, from a shell. */
+import { rememberInheritedDescriptors } from '../io/inherited-descriptors.ts';
 import { program } from './program.ts';
 import { reportFailure } from './shared/failure.ts';
 import { followStarter } from './shared/starter.ts';
 import { errorsWritten, surviveClosedPipes } from './shared/streams.ts';
 
+rememberInheritedDescriptors();
 followStarter();
 surviveClosedPipes();
 process.on('uncaughtException', (error) => process.exit(reportFailure('keyval', error)));

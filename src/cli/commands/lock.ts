@@ -10,7 +10,7 @@ import { systemClock, systemTimers } from '../../io/clock.ts';
 import { LEASE_MS_MAX, LEASE_MS_MIN, LOCK_DELAY_MS_MAX } from '../../protocol/limits.ts';
 import { LABEL_BYTES_MAX } from '../../protocol/write.ts';
 import { Job } from '../lock/job.ts';
-import { type Catcher, catchSignals, PASSED } from '../lock/signals.ts';
+import { type Catcher, catchSignals, FORWARDED } from '../lock/signals.ts';
 import type { Command, Invocation } from '../shared/command.ts';
 import { valued } from '../shared/command-line.ts';
 import { openClient } from '../shared/connection.ts';
@@ -27,10 +27,11 @@ export const lock: Command = {
   takesCommand: true,
   summary: 'run a command while holding a lock',
   details: [
-    `The command finds the fencing token in KEYVAL_FENCE, and in KEYVAL_LOCK_KEY the KEY as it was given. ${andMore(PASSED)} are passed on to it and its children (in a terminal, where it shares our process group, to it alone); while the lock is still awaited all but SIGWINCH end the wait.`,
-    'When the lock is lost the command is ended within a second, SIGTERM first, then SIGKILL, and its children with it (in a terminal it alone).',
-    'A keyval lock that is itself killed with SIGKILL, or stopped, cannot end its command, which then may run on beside the next holder. That is what KEYVAL_FENCE is there for: what is written under it is refused once the lock is lost (keyval put --fence). --delay leaves such a command time to end before the next one begins.',
-    "Exit code: the command's; 128 + n when signal n ended it; 127 not found, 126 not executable; --conflict-exit-code when others held the lock for the whole --wait, or it was lost; 1, 2, 5 for other failures of our own: no node answers, a mistake in the options, too few replicas.",
+    'The command receives the fencing token in KEYVAL_FENCE, and KEY as it was given in KEYVAL_LOCK_KEY. The job is the command and every process that it starts.',
+    `${andMore(FORWARDED)} are passed on to the whole job. After a signal the lock is held until every process of the job has exited; --kill-after limits that time. While keyval waits for the lock, each of these signals except SIGWINCH ends the wait. If the command exits normally and there was no signal, the lock is released and background processes are left running.`,
+    'If the lock is lost, or keyval itself is killed, the whole job is ended within a second: first with SIGTERM, then with SIGKILL. keyval cannot end the job while keyval is stopped with SIGSTOP, and it cannot signal processes of another user, so the job may then overlap with the next holder. To be safe in those cases, pass KEYVAL_FENCE with every write (keyval put --fence).',
+    'As with flock(1), the command keeps the controlling terminal and the inherited file descriptors. Unlike flock(1), it does not inherit ignored signals, because Node.js resets them at startup. The exception is SIGHUP under nohup. Without /bin/sh that exception does not apply, the job outlives a killed keyval, and a command that a real-time signal kills is reported as exit code 0. On Windows only the command itself is ended.',
+    "Exit code: the command's own; 128 + n if signal n killed it; 127 if it was not found; 126 if it is not executable; --conflict-exit-code when others held the lock for the whole --wait, or it was lost; 1, 2, 5 for other failures of keyval (no node is reachable, invalid options, too few replicas).",
   ].join('\n\n'),
   options: {
     ...keyOptions,
@@ -52,6 +53,10 @@ export const lock: Command = {
       '0',
     ),
     delay: valued('time for which the lock stays locked when its holder is lost: milliseconds, or up to 1h', '0'),
+    'kill-after': valued(
+      'time that the job gets to exit after SIGINT, SIGTERM, SIGHUP or SIGQUIT before it is killed with SIGKILL: milliseconds, or 10s, 5m',
+      'no limit',
+    ),
     'conflict-exit-code': valued('exit code when others hold the lock, or it is lost', `${ExitCode.lock}`),
   },
   examples: [
@@ -85,12 +90,13 @@ async function holdAndRun(
   const mode = values.oneOf('mode', MODE_NAMES);
   const delayMs = values.durationMs('delay', 0, LOCK_DELAY_MS_MAX);
   const atLeastMs = values.durationMs('at-least', 0) ?? 0;
+  const killAfterMs = values.durationMs('kill-after', 0);
   const label = labelIn(values) ?? labelOf(command);
   const key = keyOf(operand, values);
   await using client = await openClient(values, {
     signal: signals.stopWaiting,
     ...(leaseMs === undefined ? {} : { leaseMs }),
-    releaseOnExit: false, // should this end before its command, that may still be at work
+    releaseOnExit: false, // If keyval crashes, the job is still running, so the lock must be left to its lease.
   });
   const held = await client.lock(key, {
     fetch: false,
@@ -102,12 +108,13 @@ async function holdAndRun(
   });
   const heldFromMs = systemClock.monotonicMs();
   if (signals.interruption !== null) return signalExitCode(signals.interruption);
-  const job = await Job.start(command, { KEYVAL_FENCE: `${held.token}`, KEYVAL_LOCK_KEY: operand });
-  signals.passTo({
-    pass: (signal) => job.pass(signal),
+  const variables = { KEYVAL_FENCE: `${held.token}`, KEYVAL_LOCK_KEY: operand };
+  const job = await Job.start(command, { variables, killAfterMs });
+  signals.forwardTo({
+    forward: (signal) => job.forward(signal),
     suspend: () => job.suspend(),
     resume: () => {
-      void held.held; // if it is lost meanwhile, the job is told to end before it goes on
+      void held.held; // If the lease has expired meanwhile, this check ends the job before it continues.
       job.resume();
     },
   });
@@ -115,6 +122,7 @@ async function holdAndRun(
   held.signal.addEventListener('abort', lost, { once: true });
   if (held.signal.aborted) lost();
   const exitCode = await job.ended;
+  held.signal.removeEventListener('abort', lost);
   held.assertHeld();
   await keepUntil(heldFromMs + atLeastMs, held.signal, signals);
   // Lost since then: nothing is left to let go of, and the command had it to its end.
@@ -130,7 +138,11 @@ async function keepUntil(untilMs: number, lost: AbortSignal, signals: Catcher): 
   const timer = systemTimers.after(leftMs, over.resolve);
   lost.addEventListener('abort', () => over.resolve(), { once: true });
   if (lost.aborted) over.resolve();
-  signals.passTo({ pass: () => over.resolve(), suspend: () => undefined, resume: () => undefined });
+  signals.forwardTo({
+    forward: (signal) => (signal === 'SIGWINCH' ? undefined : over.resolve()),
+    suspend: () => Promise.resolve(),
+    resume: () => undefined,
+  });
   await over.promise;
   timer.cancel();
 }

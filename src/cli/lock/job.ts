@@ -1,111 +1,229 @@
 /**
- * The command that runs under a lock.
+ * The job that runs under a lock: the command and every process that it starts.
  *
- * It gets a process group of its own, so that each signal reaches it once, and so that its children end with it when the
- * lock is lost. In a terminal it shares ours: there Ctrl-C and Ctrl-Z go to the whole group without our doing, and
- * programs that ask the terminal go on working.
+ * If keyval has a controlling terminal, the job stays in keyval's process group, so that it can use the terminal.
+ * Otherwise it gets a session of its own. In both cases each signal reaches each process once.
  */
-import { type ChildProcess, spawn } from 'node:child_process';
+import type { ChildProcess } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { isatty } from 'node:tty';
-import { KeyvalError } from '../../errors.ts';
-import { systemTimers } from '../../io/clock.ts';
-import { Failure } from '../shared/failure.ts';
+import { constants } from 'node:os';
+import type { Readable } from 'node:stream';
+import type { TimerHandle } from '../../base/ports.ts';
+import { systemClock, systemTimers } from '../../io/clock.ts';
+import { descriptorsOf, findProcess, hasControllingTerminal, type ProcessInfo } from '../../io/process-table.ts';
 import { signalExitCode } from '../shared/signal-exit-code.ts';
+import { note } from '../shared/streams.ts';
+import { Guard } from './guard.ts';
+import { describeProcesses, JOB_VARIABLE, type JobIdentity, JobProcesses, signalEach, sleep } from './job-processes.ts';
+import { cannotRun, type Launched, launch, SIGNAL_MAX } from './launch.ts';
+import { TERMINATING } from './signals.ts';
 
-/** From SIGTERM to SIGKILL when the lock is lost; all is over within a second. */
-const GRACE_MS = 500;
+/** The interval between checks for remaining processes doubles from the first value up to the second. */
+const POLL_MS_MIN = 5;
+const POLL_MS_MAX = 200;
+/** After this time keyval prints which processes it is waiting for. */
+const EXPLAIN_AFTER_MS = 5000;
+/** How long programs get to restore the terminal after Ctrl-Z before they are stopped with SIGSTOP. */
+const SUSPEND_GRACE_MS = 100;
+const SIGNAL_EXIT_BASE = 128;
 
-/** As shells have it. */
-const NOT_FOUND = 127;
-const NOT_EXECUTABLE = 126;
+export interface JobOptions {
+  /** Added to the command's environment. */
+  readonly variables: Readonly<Record<string, string>>;
+  /** The time from a terminating signal to SIGKILL. Without it the job may take as long as it needs. */
+  readonly killAfterMs: number | undefined;
+}
 
-const STANDARD_INPUT = 0;
-
-/** What the terminal sends to the whole group itself. */
-const TERMINAL_SIGNALS: readonly NodeJS.Signals[] = ['SIGINT', 'SIGQUIT', 'SIGWINCH'];
+interface Setting {
+  readonly id: string;
+  readonly detached: boolean;
+  readonly guard: Guard;
+  readonly killAfterMs: number | undefined;
+}
 
 export class Job {
-  /** The exit code of the command, 128 + n when signal n ended it. After `end`: when its group is gone, too. */
+  /**
+   * Resolves with the command's exit code, or 128 + n if signal n killed it. After a signal or `end()` it only resolves
+   * when every process of the job has exited.
+   */
   readonly ended: Promise<number>;
   readonly #child: ChildProcess;
-  readonly #ownGroup: boolean;
+  readonly #guard: Guard;
+  readonly #processes: JobProcesses;
+  /** The process group that the job shares with keyval, or null if the job has its own session. */
+  readonly #sharedGroup: number | null;
+  readonly #killAfterMs: number | undefined;
+  /** For each process that existed when a signal arrived: whether it ignored all of those signals. */
+  readonly #ignoredEverySignal: Map<number, boolean> = new Map();
+  /** Signals are forwarded one at a time, in the order of their arrival. */
+  #forwarding: Promise<void>;
+  /** Set by `end()`. Resolves with the processes that could not be ended. */
+  #terminated: Promise<ProcessInfo[]> | null = null;
+  #killTimer: TimerHandle | null = null;
+  #wasSignalled = false;
+  #wasOverdue = false;
+  #isMarkerOpen = true;
   #isSuspended = false;
-  #killed: Promise<void> | null = null;
 
-  private constructor(child: ChildProcess, ownGroup: boolean) {
-    this.#child = child;
-    this.#ownGroup = ownGroup;
-    this.ended = this.#untilEnded();
-  }
-
-  /** Starts `command` with `variables` added to the environment. @throws Failure with exit code 127 or 126 */
-  static async start(command: readonly string[], variables: Readonly<Record<string, string>>): Promise<Job> {
-    const ownGroup = !isatty(STANDARD_INPUT);
-    const [file = '', ...args] = command;
+  /** @throws Failure with exit code 127 or 126 if the command cannot be started */
+  static async start(command: readonly string[], { variables, killAfterMs }: JobOptions): Promise<Job> {
+    const id = randomUUID();
+    const detached = process.platform !== 'win32' && !hasControllingTerminal();
+    const guard = new Guard({ id }, detached);
     try {
-      const child = spawn(file, args, { stdio: 'inherit', detached: ownGroup, env: { ...process.env, ...variables } });
-      await once(child, 'spawn');
-      return new Job(child, ownGroup);
-    } catch (cause) {
-      throw cannotRun(file, cause);
+      const jobs = `${process.env[JOB_VARIABLE] ?? ''} ${id}`.trim();
+      const launched = launch(command, { ...variables, [JOB_VARIABLE]: jobs }, detached);
+      if (launched.child.pid === undefined) throw (await once(launched.child, 'error'))[0];
+      return new Job(launched, { id, detached, guard, killAfterMs });
+    } catch (error) {
+      await guard.dismiss();
+      throw (error as NodeJS.ErrnoException).syscall === undefined ? error : cannotRun(command[0] ?? '', error);
     }
   }
 
-  async #untilEnded(): Promise<number> {
+  private constructor({ child, markerFd, announcesStart }: Launched, { id, detached, guard, killAfterMs }: Setting) {
+    const pid = child.pid as number;
+    const marker = descriptorsOf(pid).get(markerFd);
+    const self = findProcess(process.pid);
+    // A very short command may have exited already. Its descendants are still younger than keyval.
+    const started = (findProcess(pid) ?? self)?.started ?? 0;
+    const root = { pid, started, leadsSession: detached };
+    const identity: JobIdentity = { id, root, ...(marker?.startsWith('socket:') ? { marker } : {}) };
+    guard.watch(identity);
+    this.#child = child;
+    this.#guard = guard;
+    this.#processes = new JobProcesses(identity);
+    this.#sharedGroup = detached ? null : (self?.group ?? null);
+    this.#killAfterMs = killAfterMs;
+    const running = this.#watchMarker(child.stdio[markerFd] as Readable);
+    // The command has missed any signal that was sent to the process group before it started.
+    this.#forwarding = (announcesStart ? running : Promise.resolve()).then(() => guard.forgetSignals());
+    this.ended = this.#run();
+  }
+
+  /** Resolves when the command has announced its start, or when no process holds the marker socket any more. */
+  #watchMarker(socket: Readable): Promise<void> {
+    return new Promise((resolve) => {
+      socket.on('error', () => undefined).on('data', () => resolve());
+      socket.on('close', () => {
+        this.#isMarkerOpen = false;
+        resolve();
+      });
+    });
+  }
+
+  async #run(): Promise<number> {
     const [code, signal] = (await once(this.#child, 'exit')) as [number | null, NodeJS.Signals | null];
-    await this.#killed;
-    return signal === null ? (code ?? 0) : signalExitCode(signal);
+    const exitCode = signal === null ? (code ?? 0) : signalExitCode(signal);
+    // After Ctrl-C the command can exit before keyval has handled its own copy of the signal.
+    await sleep(0);
+    const wasKilled = exitCode > SIGNAL_EXIT_BASE && exitCode <= SIGNAL_EXIT_BASE + SIGNAL_MAX;
+    if (wasKilled || this.#wasSignalled) await this.#waitForRemainingProcesses();
+    const survivors = (await this.#terminated) ?? [];
+    if (survivors.length > 0)
+      note(`the lock is lost, and ${describeProcesses(survivors)} of the job could not be ended`);
+    this.#killTimer?.cancel();
+    await this.#guard.dismiss();
+    return this.#wasOverdue && exitCode === 0 ? signalExitCode('SIGKILL') : exitCode;
   }
 
-  /** Passes a signal on, unless the terminal has done so. */
-  pass(signal: NodeJS.Signals): void {
-    if (this.#ownGroup || !TERMINAL_SIGNALS.includes(signal)) this.#signal(signal);
+  /** Resolves when the processes that outlived the command have exited, or when the lock is lost. */
+  async #waitForRemainingProcesses(): Promise<void> {
+    await this.#forwarding;
+    if (this.#terminated !== null) return;
+    signalEach(this.#unawareProcesses(), 'SIGTERM');
+    this.#startKillTimer();
+    const explanation = systemTimers.after(EXPLAIN_AFTER_MS, () => {
+      const remaining = this.#processes.list();
+      const what = remaining.length > 0 ? describeProcesses(remaining) : 'a process that this user cannot see';
+      const advice = this.#killAfterMs === undefined ? '; --kill-after limits this wait' : '';
+      note(`the command has exited, but the lock is held until the rest of the job has ended: ${what}${advice}`);
+    });
+    let pollMs = POLL_MS_MIN;
+    while (this.#terminated === null && (this.#isMarkerOpen || !this.#processes.isGone())) {
+      await sleep(pollMs);
+      pollMs = Math.min(2 * pollMs, POLL_MS_MAX);
+    }
+    explanation.cancel();
   }
 
-  /** Stops it, unless the terminal has done so. */
-  suspend(): void {
-    this.#isSuspended = this.#ownGroup && this.#signal('SIGSTOP');
+  /**
+   * Returns the processes that have no reason to exit. If the command was killed directly, that is all of them.
+   * Otherwise it is those that ignored the signal, as a script's background commands ignore SIGINT, and their children.
+   */
+  #unawareProcesses(): ProcessInfo[] {
+    const unaware = new Map<number, ProcessInfo>();
+    for (const info of this.#processes.list()) {
+      const isUnaware = !this.#wasSignalled || (this.#ignoredEverySignal.get(info.pid) ?? unaware.has(info.parent));
+      if (isUnaware) unaware.set(info.pid, info);
+    }
+    return [...unaware.values()];
+  }
+
+  /** Forwards a signal to the processes of the job that have not received it from its sender. */
+  forward(signal: NodeJS.Signals): void {
+    if (signal !== 'SIGWINCH') this.#wasSignalled = true;
+    if (TERMINATING.includes(signal)) this.#startKillTimer();
+    void this.#enqueue(signal);
+  }
+
+  #enqueue(signal: NodeJS.Signals): Promise<void> {
+    this.#forwarding = this.#forwarding.then(async () => {
+      const wasBroadcast = await this.#guard.hasReceived(signal);
+      const processes = this.#processes.list();
+      if (signal !== 'SIGWINCH' && signal !== 'SIGTSTP') this.#noteWhichIgnore(processes, signal);
+      if (!wasBroadcast) this.#processes.signalAll(signal);
+      else if (this.#sharedGroup !== null) {
+        const otherGroups = processes.filter(({ group }) => group !== this.#sharedGroup);
+        signalEach(otherGroups, signal);
+      }
+      // A stopped process cannot handle the signal until it continues.
+      const stopped = processes.filter(({ isStopped }) => isStopped);
+      if (TERMINATING.includes(signal)) signalEach(stopped, 'SIGCONT');
+    });
+    return this.#forwarding;
+  }
+
+  #noteWhichIgnore(processes: readonly ProcessInfo[], signal: NodeJS.Signals): void {
+    const bit = 1 << (constants.signals[signal] - 1);
+    for (const { pid, ignoredSignals } of processes) {
+      this.#ignoredEverySignal.set(pid, (ignoredSignals & bit) !== 0 && this.#ignoredEverySignal.get(pid) !== false);
+    }
+  }
+
+  #startKillTimer(): void {
+    if (this.#killAfterMs === undefined) return;
+    this.#killTimer ??= systemTimers.after(this.#killAfterMs, () => {
+      const remaining = this.#processes.list();
+      if (remaining.length === 0) return;
+      this.#wasOverdue = true;
+      note(`the job did not end within --kill-after; sending SIGKILL to ${describeProcesses(remaining)}`);
+      void this.#processes.kill();
+    });
+  }
+
+  /** Stops the whole job, including processes that ignore SIGTSTP. A stopped keyval cannot renew the lock. */
+  async suspend(): Promise<void> {
+    if (this.#sharedGroup !== null) {
+      await this.#enqueue('SIGTSTP');
+      const untilMs = systemClock.monotonicMs() + SUSPEND_GRACE_MS;
+      const isRunning = (): boolean => this.#processes.list().some(({ isStopped }) => !isStopped);
+      while (systemClock.monotonicMs() < untilMs && isRunning()) await sleep(POLL_MS_MIN);
+    }
+    // The second round stops the processes that were forked during the first.
+    this.#processes.signalAll('SIGSTOP');
+    this.#processes.signalAll('SIGSTOP');
+    this.#isSuspended = true;
   }
 
   resume(): void {
-    if (this.#isSuspended) this.#signal('SIGCONT');
+    if (this.#isSuspended) this.#processes.signalAll('SIGCONT');
     this.#isSuspended = false;
   }
 
-  /** Makes it end: SIGTERM, and after half a second SIGKILL. */
+  /** Ends the whole job because the lock is lost: SIGTERM immediately, and SIGKILL after half a second. */
   end(): void {
-    this.#killed ??= this.#kill();
+    this.#terminated ??= this.#processes.terminate();
   }
-
-  async #kill(): Promise<void> {
-    if (!this.#signal('SIGTERM')) return;
-    const grace = Promise.withResolvers<void>();
-    const timer = systemTimers.after(GRACE_MS, grace.resolve);
-    const exited = once(this.#child, 'exit').then(() => (this.#signal(0) ? grace.promise : undefined));
-    await Promise.race([grace.promise, exited]);
-    timer.cancel();
-    this.#signal('SIGKILL');
-  }
-
-  /** True when there was somebody to signal. 0 only asks. */
-  #signal(signal: NodeJS.Signals | 0): boolean {
-    const { pid } = this.#child;
-    if (pid === undefined) return false;
-    if (!this.#ownGroup) return this.#child.kill(signal);
-    try {
-      return process.kill(-pid, signal);
-    } catch {
-      return false; // the group is gone
-    }
-  }
-}
-
-const reasons: Readonly<Record<string, string>> = { ENOENT: 'command not found', EACCES: 'it is not executable' };
-
-function cannotRun(file: string, cause: unknown): Failure {
-  const code = (cause as NodeJS.ErrnoException).code;
-  const why = reasons[code ?? ''] ?? (cause instanceof Error ? cause.message : String(cause));
-  const error = new KeyvalError('KV_USAGE', `cannot run '${file}': ${why}`, { cause });
-  return new Failure(error, code === 'ENOENT' ? NOT_FOUND : NOT_EXECUTABLE);
 }

@@ -1,63 +1,65 @@
 /**
- * The signals that are passed on: while the lock is awaited they end the wait, afterwards the command gets them and
- * decides. Ctrl-Z stops the command first: without us nobody would end it when the lock is lost. Any other that ends or
- * stops a process ends or stops us alone, and the command goes on.
+ * Catches the signals that `keyval lock` receives. While keyval waits for the lock, a signal ends the wait. Afterwards it
+ * is forwarded to the job. Ctrl-Z stops the job before keyval, because a stopped keyval cannot renew the lock.
  */
 import { heeded } from '../shared/starter.ts';
 
-export const PASSED = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2', 'SIGWINCH'] as const;
+/** The signals that ask a job to exit. They start the --kill-after timer. */
+export const TERMINATING: readonly NodeJS.Signals[] = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'];
+export const FORWARDED: readonly NodeJS.Signals[] = [...TERMINATING, 'SIGUSR1', 'SIGUSR2', 'SIGWINCH'];
 
-/** Ends no process by itself, and so no wait either. */
-const HARMLESS: readonly NodeJS.Signals[] = ['SIGWINCH'];
-
-/** Who gets the signals. */
 export interface Recipient {
-  pass(signal: NodeJS.Signals): void;
-  /** We are about to be stopped. */
-  suspend(): void;
-  /** We go on. */
+  forward(signal: NodeJS.Signals): void;
+  /** Called on SIGTSTP. keyval stops itself when the promise resolves. */
+  suspend(): Promise<void>;
+  /** Called when keyval continues. */
   resume(): void;
 }
 
 export class Catcher {
-  /** The signal that came before there was anybody to pass it to. */
+  /** The first signal that arrived before there was a recipient. */
   interruption: NodeJS.Signals | null = null;
   readonly #waiting: AbortController = new AbortController();
   #recipient: Recipient | null = null;
+  #isStopRequested = false;
 
-  /** Aborts when a signal comes before `passTo`. */
+  /** Aborts when a signal arrives before `forwardTo` is called. */
   get stopWaiting(): AbortSignal {
     return this.#waiting.signal;
   }
 
-  passTo(recipient: Recipient): void {
+  forwardTo(recipient: Recipient): void {
     this.#recipient = recipient;
-    if (this.interruption !== null) recipient.pass(this.interruption);
+    if (this.interruption !== null) recipient.forward(this.interruption);
   }
 
-  caught(signal: NodeJS.Signals): void {
-    if (this.#recipient !== null) return this.#recipient.pass(signal);
-    if (HARMLESS.includes(signal)) return;
+  onSignal(signal: NodeJS.Signals): void {
+    if (this.#recipient !== null) return this.#recipient.forward(signal);
+    if (signal === 'SIGWINCH') return; // It does not end a process, so it does not end the wait either.
     this.interruption ??= signal;
     this.#waiting.abort(signal);
   }
 
-  /** Ctrl-Z: this process stops, too. */
-  stopped(): void {
-    this.#recipient?.suspend();
-    process.kill(process.pid, 'SIGSTOP');
+  async onStop(): Promise<void> {
+    if (this.#isStopRequested) return;
+    this.#isStopRequested = true;
+    await this.#recipient?.suspend();
+    // SIGCONT may have arrived while the job was being stopped.
+    if (this.#isStopRequested) process.kill(process.pid, 'SIGSTOP');
+    else this.#recipient?.resume();
   }
 
-  continued(): void {
+  onContinue(): void {
+    this.#isStopRequested = false;
     this.#recipient?.resume();
   }
 }
 
-/** From now on the signals end nothing by themselves, and SIGUSR1 does not make Node.js listen for a debugger. */
+/** Installs the handlers. The signals then no longer end the process, and SIGUSR1 no longer starts the debugger. */
 export function catchSignals(): Catcher {
   const catcher = new Catcher();
-  for (const signal of heeded(PASSED)) process.on(signal, () => catcher.caught(signal));
-  process.on('SIGTSTP', () => catcher.stopped());
-  process.on('SIGCONT', () => catcher.continued());
+  for (const signal of heeded(FORWARDED)) process.on(signal, () => catcher.onSignal(signal));
+  process.on('SIGTSTP', () => void catcher.onStop());
+  process.on('SIGCONT', () => catcher.onContinue());
   return catcher;
 }

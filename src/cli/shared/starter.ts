@@ -5,18 +5,23 @@
 import { outlivesHangUp } from '../../io/nohup.ts';
 import { npmParents, watchParents } from '../../io/npm-parent.ts';
 
-let ignoresHangUp = false;
+let isHangUpIgnored = false;
 
 /** To be called first, while they all live. */
 export function followStarter(): void {
   const parents = npmParents();
   const leave = watchParents(parents, () => process.kill(process.pid, 'SIGTERM'));
-  ignoresHangUp = outlivesHangUp(parents);
+  isHangUpIgnored = outlivesHangUp(parents);
   // Node.js would end on it. The same hang-up ends npm, which is no reason any more.
-  if (ignoresHangUp) process.on('SIGHUP', leave);
+  if (isHangUpIgnored) process.on('SIGHUP', leave);
+}
+
+/** Returns true if this process was started under `nohup`. */
+export function ignoresHangUp(): boolean {
+  return isHangUpIgnored;
 }
 
 /** Those of `signals` that mean something here: without SIGHUP under `nohup`. */
 export function heeded<Signal extends NodeJS.Signals>(signals: readonly Signal[]): readonly Signal[] {
-  return ignoresHangUp ? signals.filter((signal) => signal !== 'SIGHUP') : signals;
+  return isHangUpIgnored ? signals.filter((signal) => signal !== 'SIGHUP') : signals;
 }

@@ -148,11 +148,11 @@ test.serial('too few replicas to grant the lock: 5', async (t) => {
 });
 
 test.serial(
-  '--help says what a kill of the wrapper means, when --conflict-exit-code counts, and how long --wait lasts',
+  '--help says what stopping keyval means, when --conflict-exit-code counts, and how long --wait lasts',
   async (t) => {
     const { stdout } = await keyval(t, node.address, ['lock', '--help']);
     const said = stdout.replaceAll(/\s+/g, ' ');
-    t.regex(said, /killed with SIGKILL, or stopped, cannot end its command, .* beside the next holder.* KEYVAL_FENCE/);
+    t.regex(said, /cannot end the job while keyval is stopped .* overlap with the next holder.* KEYVAL_FENCE/);
     t.regex(
       said,
       /--conflict-exit-code when others held the lock for the whole --wait, or it was lost; 1, 2, 5 for other/,

@@ -1,0 +1,51 @@
+/**
+ * Finds the descriptors above 2 that this process inherited. Node.js marks them close-on-exec when it starts, so a child
+ * process only gets them if they are passed explicitly.
+ */
+import { fstatSync, readdirSync } from 'node:fs';
+import { descriptorsOf } from './process-table.ts';
+
+const STANDARD_ERROR = 2;
+
+let inherited: readonly number[] = [];
+
+/** Records the inherited descriptors. Call it before the process opens a file or uses its standard streams. */
+export function rememberInheritedDescriptors(): void {
+  inherited = (process.platform === 'linux' ? fromProc() : fromDevFd()).filter((fd) => fd > STANDARD_ERROR);
+}
+
+export function inheritedDescriptors(): readonly number[] {
+  return inherited;
+}
+
+/**
+ * The event loop has already opened anonymous inodes and pipes of its own. This process holds both ends of such a pipe.
+ * It can also inherit both ends of a pipe, for example from `make`, but then the parent holds that pipe too.
+ */
+function fromProc(): number[] {
+  const open = descriptorsOf(process.pid);
+  const targets = [...open].flatMap(([fd, target]) => (fd > STANDARD_ERROR ? target : []));
+  const shared = new Set([...descriptorsOf(process.ppid).values(), open.get(0), open.get(1), open.get(2)]);
+  const isInternal = (target: string): boolean =>
+    target.startsWith('anon_inode:') ||
+    (target.startsWith('pipe:') && targets.indexOf(target) !== targets.lastIndexOf(target) && !shared.has(target));
+  return [...open].flatMap(([fd, target]) => (isInternal(target) ? [] : fd));
+}
+
+/** Without /proc the pipes of the event loop cannot be recognized, so they are included. */
+function fromDevFd(): number[] {
+  try {
+    return readdirSync('/dev/fd').map(Number).filter(isFileOrStream);
+  } catch {
+    return [];
+  }
+}
+
+function isFileOrStream(fd: number): boolean {
+  try {
+    const stats = fstatSync(fd);
+    return stats.isFile() || stats.isFIFO() || stats.isSocket() || stats.isCharacterDevice();
+  } catch {
+    return false;
+  }
+}

@@ -1,0 +1,106 @@
+/** Lists the processes of this machine: from /proc on Linux, and from `ps` on other Unix systems. */
+import { execFileSync } from 'node:child_process';
+import { closeSync, constants, openSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
+
+export interface ProcessInfo {
+  readonly pid: number;
+  readonly parent: number;
+  readonly group: number;
+  /** The session ID. `ps` does not report it portably, so there it is the process group. */
+  readonly session: number;
+  /** The start time in a system-specific unit. Together with the pid it identifies a process even if pids are reused. */
+  readonly started: number;
+  readonly isStopped: boolean;
+  /** Bit n - 1 is set if the process ignores signal n. Always 0 outside Linux. */
+  readonly ignoredSignals: number;
+}
+
+/** Offsets into the fields that follow the command name in /proc/PID/stat (see proc(5)). */
+const STAT = { state: 0, parent: 1, group: 2, session: 3, threads: 17, started: 19, ignoredSignals: 30 } as const;
+
+/** Returns all live processes that this user can see. Zombies are left out. Returns none on Windows. */
+export function listProcesses(): ProcessInfo[] {
+  if (process.platform !== 'linux') return listProcessesWithPs();
+  return entriesOf('/proc').flatMap((name) => (/^\d+$/.test(name) ? (readProcess(Number(name)) ?? []) : []));
+}
+
+/** Returns one live process, or null if it has exited. */
+export function findProcess(pid: number): ProcessInfo | null {
+  if (process.platform === 'linux') return readProcess(pid);
+  return listProcessesWithPs().find((info) => info.pid === pid) ?? null;
+}
+
+/** The implementation of `listProcesses` for systems without /proc. */
+export function listProcessesWithPs(): ProcessInfo[] {
+  const columns = ['pid', 'ppid', 'pgid', 'stat', 'lstart'].flatMap((column) => ['-o', `${column}=`]);
+  const env = { ...process.env, LC_ALL: 'C' };
+  const output = attempt(() => execFileSync('ps', ['-A', ...columns], { encoding: 'utf8', env, maxBuffer: 2 ** 30 }));
+  return (output ?? '').split('\n').flatMap((line) => {
+    const [pid, parent, group, state, ...started] = line.trim().split(/\s+/);
+    if (state === undefined || state.startsWith('Z')) return [];
+    return {
+      pid: Number(pid),
+      parent: Number(parent),
+      group: Number(group),
+      session: Number(group),
+      started: Date.parse(started.join(' ')),
+      isStopped: state.startsWith('T'),
+      ignoredSignals: 0,
+    };
+  });
+}
+
+function readProcess(pid: number): ProcessInfo | null {
+  const stat = attempt(() => readFileSync(`/proc/${pid}/stat`, 'latin1'));
+  if (!stat) return null;
+  // The command name is in parentheses and may itself contain spaces and parentheses.
+  const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
+  const state = fields[STAT.state];
+  // A process whose main thread has exited appears as a zombie while its other threads still run.
+  if (state === 'X' || (state === 'Z' && Number(fields[STAT.threads]) <= 1)) return null;
+  return {
+    pid,
+    parent: Number(fields[STAT.parent]),
+    group: Number(fields[STAT.group]),
+    session: Number(fields[STAT.session]),
+    started: Number(fields[STAT.started]),
+    isStopped: state === 'T' || state === 't',
+    ignoredSignals: Number(fields[STAT.ignoredSignals]),
+  };
+}
+
+/** Returns the `NAME=value` entries that a process was started with, one character per byte, or none if unreadable. */
+export function environmentOf(pid: number): string[] {
+  const text = attempt(() => readFileSync(`/proc/${pid}/environ`, 'latin1')) ?? '';
+  return text.split('\0').filter((entry) => entry !== '');
+}
+
+/** Maps each open descriptor of a process to its target, such as a path or `pipe:[4711]`. Empty if unreadable. */
+export function descriptorsOf(pid: number): Map<number, string> {
+  const targets = new Map<number, string>();
+  for (const name of entriesOf(`/proc/${pid}/fd`)) {
+    const target = attempt(() => readlinkSync(`/proc/${pid}/fd/${name}`));
+    if (target !== null) targets.set(Number(name), target);
+  }
+  return targets;
+}
+
+/** Returns true if this process has a controlling terminal, whether or not its standard streams are connected to it. */
+export function hasControllingTerminal(): boolean {
+  const fd = attempt(() => openSync('/dev/tty', constants.O_RDONLY | constants.O_NONBLOCK));
+  if (fd !== null) closeSync(fd);
+  return fd !== null;
+}
+
+function entriesOf(directory: string): string[] {
+  return attempt(() => readdirSync(directory)) ?? [];
+}
+
+/** Returns null if the read fails: the process has exited, it belongs to another user, or there is no /proc. */
+function attempt<T>(read: () => T): T | null {
+  try {
+    return read();
+  } catch {
+    return null;
+  }
+}
