@@ -26,6 +26,7 @@ export type RequirementName =
   | 'curl'
   | 'dpkg'
   | 'fish'
+  | 'flock'
   | 'git-history'
   | 'ip'
   | 'lintian'
@@ -52,6 +53,7 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
     isSystemFeature: true,
   },
   fish: program('fish', 'fish'),
+  flock: program('flock', 'util-linux'),
   'git-history': {
     isMet: () => succeeds('git', 'cat-file', '-e', `${OLDEST_RELEASE}^{commit}`),
     advice: 'use a git clone with the full history (git fetch --unshallow)',

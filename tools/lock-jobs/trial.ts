@@ -1,0 +1,150 @@
+/**
+ * One trial: a job with many kinds of children runs under `keyval lock`, a second job waits, and the first is disturbed.
+ *
+ * The kernel is the judge, so the result does not depend on keyval's own way of finding processes. The first job takes a
+ * flock(2) on a file, and all its processes inherit the descriptor. The file lock is free exactly when all have exited.
+ */
+import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Client } from '../../src/index.ts';
+
+export const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'] as const;
+/** A signal sent to keyval, a key pressed in the terminal, or a lock broken by an operator. */
+export type Disturbance = (typeof SIGNALS)[number] | 'SIGKILL' | 'Ctrl-C' | 'lost';
+
+/** The shell line that starts each kind of child. `worker.sh NAME SECONDS` cleans up for that long after a signal. */
+export const CHILDREN = {
+  background: 'sh worker.sh background 0.3 &',
+  pipeline: '(sh worker.sh pipeline 0.2 | cat | cat) &',
+  orphan: '(sh worker.sh orphan 0.4 &)',
+  'own session': 'setsid sh worker.sh session 0.3 &',
+  'own group': 'timeout 60 sh worker.sh group 0.2 &',
+  'orphan with an empty environment': '(env -i PATH="$PATH" sh worker.sh bare 0.4 &)',
+  'orphan in its own session': '(setsid sh worker.sh daemon 0.5 &)',
+  forking: '(while [ -e running ]; do (sleep 0.2 &); sleep 0.01; done) &',
+  stubborn: "(trap '' INT TERM HUP QUIT USR1 USR2; while [ -e running ]; do sleep 0.1; done) &",
+} as const;
+
+export interface Plan {
+  readonly disturbance: Disturbance;
+  readonly inTerminal: boolean;
+  /** True if keyval's standard input is a pipe. */
+  readonly isPiped: boolean;
+  readonly children: readonly (keyof typeof CHILDREN)[];
+  /** The time from the moment both jobs are in place to the disturbance. */
+  readonly pauseMs: number;
+}
+
+export interface Outcome {
+  /** True if a process of the first job was alive when the second job started. */
+  readonly overlapped: boolean;
+  /** The time from the start of the disturbance until every process of the first job had exited. */
+  readonly goneAfterMs: number;
+  /** True if the worker in the foreground finished its clean-up. */
+  readonly cleanedUp: boolean;
+  readonly exitCode: number;
+}
+
+export interface Setting {
+  readonly client: Client;
+  readonly endpoint: string;
+  /** The path of the `keyval` program. */
+  readonly program: string;
+  /** Further options for the first `keyval lock`. */
+  readonly args: readonly string[];
+}
+
+/** No step of a trial takes longer, unless something hangs. */
+const STEP_SECONDS = 30;
+
+const WORKER = `
+trap 'trap "" INT TERM HUP QUIT USR1 USR2; sleep $2; touch cleaned-$1; exit 1' INT TERM HUP QUIT USR1 USR2
+touch started-$1
+while [ -e running ]; do sleep 0.05; done
+`;
+
+export async function runTrial(key: string, plan: Plan, setting: Setting): Promise<Outcome> {
+  const folder = mkdtempSync(join(tmpdir(), 'keyval-lock-job-'));
+  const has = (name: string): boolean => existsSync(join(folder, name));
+  const numberIn = (name: string): number => Number(readFileSync(join(folder, name), 'utf8'));
+  const env = { PATH: process.env.PATH, HOME: process.env.HOME, KEYVAL_ENDPOINTS: setting.endpoint };
+  const variables = { ...env, NODE: process.execPath, PROGRAM: setting.program, KEY: key };
+  const exits: Promise<unknown>[] = [];
+  const start = (file: string, ...args: string[]): ChildProcess => {
+    const child = spawn(file, args, {
+      cwd: folder,
+      env: variables,
+      detached: true,
+      stdio: ['pipe', 'ignore', 'ignore'],
+    });
+    exits.push(once(child, 'exit'));
+    return child;
+  };
+  try {
+    writeScripts(folder, plan, setting.args);
+    const first = plan.inTerminal
+      ? start('script', '-qec', 'exec sh session.sh', '/dev/null')
+      : start('sh', 'session.sh');
+    await until('the first job starts', () => has('started-foreground'));
+    const lock = [setting.program, 'lock', key, '--timeout', '30s', '--wait', `${2 * STEP_SECONDS}s`];
+    const second = once(start(process.execPath, ...lock, '--', 'sh', 'second.sh'), 'exit');
+    const admin = setting.client.admin();
+    await until('the second job waits', async () => (await admin.lock(key)).lock?.waiterCount === 1);
+    const gone = once(start('flock', '--shared', '--wait', `${STEP_SECONDS}`, 'alive', 'true'), 'exit');
+    await delay(plan.pauseMs);
+
+    const startMs = performance.now();
+    if (plan.disturbance === 'lost') await admin.breakLock(key);
+    else if (plan.disturbance === 'Ctrl-C') first.stdin?.write('\x03');
+    else process.kill(numberIn('pid'), plan.disturbance);
+    const goneAfterMs = (await gone)[0] === 0 ? performance.now() - startMs : Number.POSITIVE_INFINITY;
+    await second;
+    if (!has('second-ran')) throw new Error('the second job did not run');
+    await until('keyval exits', () => has('code'));
+    return {
+      overlapped: has('overlap'),
+      goneAfterMs,
+      cleanedUp: has('cleaned-foreground'),
+      exitCode: numberIn('code'),
+    };
+  } finally {
+    rmSync(join(folder, 'running'), { force: true });
+    await Promise.all(exits);
+    rmSync(folder, { recursive: true, force: true, maxRetries: 5 });
+  }
+}
+
+function writeScripts(folder: string, { children, isPiped }: Plan, args: readonly string[]): void {
+  const scripts = {
+    running: '',
+    'worker.sh': WORKER,
+    'job.sh': [
+      'exec 3>alive; flock 3',
+      ...children.map((name) => CHILDREN[name]),
+      'sh worker.sh foreground 0.3 | cat',
+      'wait',
+    ].join('\n'),
+    'second.sh': 'flock --shared --nonblock alive true || touch overlap; touch second-ran',
+    'first.sh': `echo $$ >pid; exec "$NODE" "$PROGRAM" lock "$KEY" --timeout 30s ${args.join(' ')} -- sh job.sh`,
+    // The terminal stays open after keyval has exited. Otherwise its hang-up would end what keyval left behind.
+    'session.sh': [
+      'trap : INT; ulimit -c 0',
+      `${isPiped ? 'echo input | ' : ''}sh first.sh`,
+      'echo $? >code.new; mv code.new code',
+      'while [ -e running ]; do sleep 0.05; done',
+    ].join('\n'),
+  };
+  for (const [name, text] of Object.entries(scripts)) writeFileSync(join(folder, name), `${text}\n`);
+}
+
+async function until(what: string, isDone: () => boolean | Promise<boolean>): Promise<void> {
+  const deadlineMs = performance.now() + 1000 * STEP_SECONDS;
+  while (!(await isDone())) {
+    if (performance.now() > deadlineMs) throw new Error(`timed out waiting until ${what}`);
+    await delay(20);
+  }
+}
