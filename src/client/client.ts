@@ -44,7 +44,7 @@ import { Locks } from './locks/locks.ts';
 import { heldUnder, mustStand } from './locks/standing-locks.ts';
 import { KeepAlive } from './renewal/keep-alive.ts';
 import { Renewal } from './renewal/renewal.ts';
-import { either, listen, mustNotHaveFired } from './requests/aborts.ts';
+import { listen, mustNotHaveFired } from './requests/aborts.ts';
 import type { Bounds } from './requests/body-request.ts';
 import { Dispatcher } from './requests/dispatcher.ts';
 import { KeyRequests } from './requests/key-requests.ts';
@@ -56,13 +56,14 @@ import { clientVine } from './vine/client-vine.ts';
 const GOODBYE_MS = 1000;
 
 export class Client<V = string> extends KeyRequests<V> implements AsyncDisposable {
-  readonly #usualLock: LockSettings;
-  readonly #settings: ClientSettings<V>;
+  #usualLock: LockSettings;
+  #settings: ClientSettings<V>;
   readonly #codec: Codec<V>;
   readonly #ports: ClientPorts;
   readonly #dispatcher: Dispatcher;
   /** Shared with the sessions for other leases, whose writes are this client's own, too. */
   readonly #cache: CachedReads;
+  #ownsCache = true;
   readonly #bulk: BulkLoader;
   readonly #locks: Locks<V>;
   readonly #keepAlive: KeepAlive;
@@ -97,6 +98,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
       {
         linkChanged: (link, state, error) => this.#linkChanged(link, state, error),
         attached: (partition) => this.#keepAlive.attached(partition),
+        leaseLowered: () => this.#onLeaseLowered(),
         attachmentLost: (partition, reason) => this.#locks.lost(partition, 'session', reason),
         primariesFound: (partitions) => {
           this.#keepAlive.renewSoon(partitions);
@@ -107,18 +109,43 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
       },
       cache,
     );
+    this.#dispatcher.session.isLeaseFlexible = settings.isLeaseFlexible;
     this.#bulk = new BulkLoader(this.#dispatcher);
     this.#flows = flows;
     this.#renewal = this.#renewalBy(ports.renewal);
     this.#locks = new Locks<V>(this.#dispatcher, this, settings.codec, flows, this.#renewal);
-    this.#sessions = new LeaseSessions((leaseMs) =>
-      new Client(withLease(settings, leaseMs), ports, flows, cache).on('warning', (error) => this.#warn(error)),
-    );
+    this.#sessions = new LeaseSessions<Client<V>>(this, ports.timers, (leaseMs) => this.#openSession(leaseMs));
     this.#keepAlive = new KeepAlive(this.#dispatcher);
     // Who listens waits for something: the process stays alive for that, as it does for requests and locks.
     watchListeners(this, 'status', (isHeard) => this.#keepAlive.keepProcess(isHeard));
     publishCalls(this, settings.cluster);
     if (settings.traceCalls) traceCalls(this);
+  }
+
+  /** The lease may have been rounded up beyond the cluster's limit, so it is flexible. Each lock checks its own minimum. */
+  #openSession(leaseMs: number): Client<V> {
+    const settings = { ...withLease(this.#settings, leaseMs), isLeaseFlexible: true };
+    const session = new Client(settings, this.#ports, this.#flows, this.#cache);
+    session.#ownsCache = false;
+    return session.on('warning', (error) => this.#warn(error));
+  }
+
+  #onLeaseLowered(): void {
+    if (this.sessionLeaseMs === this.#settings.leaseMs) return;
+    this.#settings = withLease(this.#settings, this.sessionLeaseMs);
+    this.#usualLock = lockSettings(NO_OPTIONS, this.#settings);
+    this.#keepAlive.reschedule();
+    this.#renewal?.onLeaseLowered(this.#settings.hangBudgetMs);
+  }
+
+  /** @internal */
+  get sessionLeaseMs(): number {
+    return this.#dispatcher.session.leaseMs;
+  }
+
+  /** @internal True while the session holds a lock or has a request in flight. */
+  get isInUse(): boolean {
+    return this.#locks.size > 0 || this.#dispatcher.hasRequests;
   }
 
   #renewalBy(host: ClientPorts['renewal']): Renewal | null {
@@ -265,7 +292,12 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   #take(wanted: Key | readonly Key[], options: LockOptions, flow: Flow | null): Promise<Lock<V> | LockGroup<V>> {
     const settings = options === NO_OPTIONS ? this.#usualLock : lockSettings(options, this.#settings);
     const { leaseMs } = settings;
-    if (leaseMs !== this.#settings.leaseMs) return this.#sessions.of(leaseMs).#take(wanted, options, flow);
+    if (leaseMs === this.#settings.leaseMs) return this.#acquire(wanted, settings, flow);
+    return this.#sessions.use(leaseMs, (session) => session.#acquire(wanted, settings, flow));
+  }
+
+  /** Takes the locks in this client's own session. */
+  #acquire(wanted: Key | readonly Key[], settings: LockSettings, flow: Flow | null): Promise<Lock<V> | LockGroup<V>> {
     this.#listenToEnd();
     if (isKey(wanted)) {
       mustNotHaveFired(settings.signal);
@@ -273,8 +305,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     }
     const { clock } = this.#ports;
     const untilMs = clock.monotonicMs() + settings.waitMs;
-    return lockAll(wanted, (key, lost) => {
-      const signal = either(settings.signal, lost);
+    return lockAll(wanted, settings.signal, (key, signal) => {
       mustNotHaveFired(signal);
       const waitMs = Math.max(0, untilMs - clock.monotonicMs());
       return this.#locks.acquire(key, { ...settings, waitMs, signal }, flow);
@@ -400,7 +431,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     await Promise.all([leaving, this.#renewal?.close()]);
     this.#deaf?.();
     await this.#dispatcher.close(GOODBYE_MS);
-    this.#cache.clear();
+    if (this.#ownsCache) this.#cache.clear();
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -21,7 +21,7 @@ export class KeptModes {
   look(key: string, lock: Lock, session: string): void {
     const kept = this.#keptFor(key, lock, session);
     const believed = modeOf(lock.mode);
-    const isSettled = lock.grants.every(({ unsettled }) => unsettled === null);
+    const isSettled = (lock.grantOf(lock.grant.keyText)?.unsettled ?? null) === null;
     if (kept === null || (isSettled ? kept === believed : isDownward(kept, believed))) return;
     const text = `'${key}' is held in mode ${lock.mode} under ${lock.token}, and kept in mode ${LOCK_MODE_NAMES[kept]}`;
     this.#cluster.world.fail('L7', text);

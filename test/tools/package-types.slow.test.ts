@@ -51,7 +51,7 @@ export async function program(): Promise<void> {
   // @ts-expect-error: internal
   void client.dispatcher;
   // @ts-expect-error: internal
-  void lock.grants;
+  void lock.grant;
   // @ts-expect-error: connect makes clients
   void new Client();
   void [value, wrong, same, KeyvalError, startNode, simulate];

@@ -65,7 +65,10 @@ export interface ConvertOptions extends RequestOptions {
 export interface LockOptions extends ConvertOptions {
   /** Default `exclusive`. */
   readonly mode?: LockModeName;
-  /** Lease of the lock's session in milliseconds, 100 to 60,000; default: the client's. There is one session for each value. */
+  /**
+   * The lease in milliseconds, from 100 to the nodes' `--max-lease`; default: the client's. When more than six other lengths are
+   * in use, the lock may share a session whose lease is longer, but less than twice as long.
+   */
   readonly leaseMs?: number;
   /**
    * False: the lock ends with its lease, unless `lock.extend()` is called. Default true. Who runs under a lock that is not
@@ -110,6 +113,8 @@ export interface WaitSettings {
 export interface LockSettings extends WaitSettings {
   readonly mode: number;
   readonly leaseMs: number;
+  /** The lease that the caller specified, which the cluster's limit must not shorten; 0 if there is none. */
+  readonly minLeaseMs: number;
   readonly renew: boolean;
   readonly delayMs: number;
   readonly label: string;
@@ -139,6 +144,7 @@ export function lockSettings(options: LockOptions, defaults: Defaults): LockSett
     ...waitSettings(options, defaults),
     mode: modeOf(mode),
     leaseMs: mustBeLease(leaseMs),
+    minLeaseMs: options.leaseMs ?? 0,
     renew,
     delayMs,
     label,
@@ -148,8 +154,9 @@ export function lockSettings(options: LockOptions, defaults: Defaults): LockSett
 /** @throws KeyvalError KV_USAGE */
 export function mustBeLease(leaseMs: number): number {
   if (Number.isInteger(leaseMs) && leaseMs >= LEASE_MS_MIN && leaseMs <= LEASE_MS_MAX) return leaseMs;
+  const limit = leaseMs > LEASE_MS_MAX ? "; the nodes' --max-lease may set a lower limit" : '';
   throw new KeyvalError(
     'KV_USAGE',
-    `leaseMs is a whole number from ${LEASE_MS_MIN} to ${LEASE_MS_MAX}, not ${leaseMs}`,
+    `leaseMs is a whole number from ${LEASE_MS_MIN} to ${LEASE_MS_MAX}, not ${leaseMs}${limit}`,
   );
 }

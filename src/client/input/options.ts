@@ -31,7 +31,10 @@ export interface ConnectOptions<V = string> {
   readonly timeoutMs?: number;
   /** How long `connect` waits for the first node; default 5000. */
   readonly connectTimeoutMs?: number;
-  /** Lease of the session, and so of its locks, in milliseconds: 100 to 60,000; default 10,000. Renewed at a third. */
+  /**
+   * Lease of the session, and so of its locks, in milliseconds: from 100 to the nodes' `--max-lease`, which is at most 60,000.
+   * The default is 10,000, or `--max-lease` if that is lower. The lease is renewed after a third of it.
+   */
   readonly leaseMs?: number;
   /**
    * Who renews the leases of a client that holds locks. `thread` (the default): while the main thread is busy, a worker thread
@@ -108,6 +111,8 @@ export interface ClientSettings<V> {
   readonly timeoutMs: number;
   readonly connectTimeoutMs: number;
   readonly leaseMs: number;
+  /** True if the cluster's limit (`--max-lease`) may replace a longer `leaseMs`. */
+  readonly isLeaseFlexible: boolean;
   readonly renewal: RenewalMode;
   readonly hangBudgetMs: number;
   readonly releaseOnExit: boolean | 'exit';
@@ -144,6 +149,7 @@ export function clientSettings<V>(
     timeoutMs: positive('timeoutMs', options.timeoutMs ?? 5000),
     connectTimeoutMs: positive('connectTimeoutMs', options.connectTimeoutMs ?? 5000),
     leaseMs,
+    isLeaseFlexible: options.leaseMs === undefined,
     renewal: renewalOf(options.renewal ?? 'thread'),
     hangBudgetMs: hangBudgetOf(options.hangBudgetMs ?? usualHangBudget(leaseMs)),
     releaseOnExit: options.releaseOnExit ?? 'exit',

@@ -26,6 +26,7 @@ import type { Operation } from '../requests/operation.ts';
 import { ambiguous } from '../requests/verdict.ts';
 import { within } from '../requests/within.ts';
 import type { HeldLock } from './held-lock.ts';
+import type { HeldLocks } from './held-locks.ts';
 import type { Granted, LockRequests } from './lock-requests.ts';
 
 /** In place of what the key holds: it was asked for and could not be had. */
@@ -46,15 +47,23 @@ export class Conversions {
   readonly #dispatcher: Dispatcher;
   readonly #requests: LockRequests;
   readonly #keys: Keys;
+  readonly #held: HeldLocks;
   readonly #settled: (held: HeldLock) => void;
   /** Locks that are being converted, in whatever direction. */
   readonly #underWay: Set<HeldLock> = new Set();
 
   /** `settled` is told when the node has done with a conversion whose caller waits for it no longer. */
-  constructor(dispatcher: Dispatcher, requests: LockRequests, keys: Keys, settled: (held: HeldLock) => void) {
+  constructor(
+    dispatcher: Dispatcher,
+    requests: LockRequests,
+    keys: Keys,
+    held: HeldLocks,
+    settled: (held: HeldLock) => void,
+  ) {
     this.#dispatcher = dispatcher;
     this.#requests = requests;
     this.#keys = keys;
+    this.#held = held;
     this.#settled = settled;
   }
 
@@ -208,7 +217,7 @@ export class Conversions {
   #become(held: HeldLock, mode: number, { grant, operation }: Granted): void {
     held.mode = mode;
     if (grant.token === held.token) return;
-    held.token = grant.token;
+    this.#held.setToken(held, grant.token);
     held.sequence = operation.sequence;
   }
 }

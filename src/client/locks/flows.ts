@@ -56,11 +56,11 @@ export interface Turn {
 
 /** What a body runs under: a lock, or several. */
 interface Holding {
-  /** Those that its holder has not let go of. */
-  readonly grants: readonly HeldLock[];
+  /** Returns the grant for the key with this `keyText`, or null if there is none or its holder has released it. */
+  grantOf(name: string): HeldLock | null;
 }
 
-const NOTHING: Holding = { grants: [] };
+const NOTHING: Holding = { grantOf: () => null };
 
 /**
  * What runs below `withLock`, or below `flow`, until it is disposed of. What it leaves behind (timers, listeners, promises that
@@ -83,9 +83,12 @@ export class Body implements Disposable {
     return body === undefined || body.#hasEnded ? null : body;
   }
 
-  /** The locks that it runs under, innermost first; those around a body that has ended are not among them. */
-  *locks(): Iterable<HeldLock> {
-    for (let body: Body | null = this; body !== null; body = body.#parent) yield* body.#holding.grants;
+  /** Yields the locks on one key that the body runs under, innermost first. Locks around a body that has ended are left out. */
+  *locksOn(name: string): Iterable<HeldLock> {
+    for (let body: Body | null = this; body !== null; body = body.#parent) {
+      const held = body.#holding.grantOf(name);
+      if (held !== null) yield held;
+    }
   }
 
   run<T>(body: () => T): T {
@@ -184,9 +187,8 @@ export class Flows {
   again(key: Key, mode: number): HeldLock | null {
     const body = Body.present;
     if (body === null) return null;
-    const name = keyText(key);
-    for (const held of body.locks()) {
-      if (held.flows !== this || held.state !== 'held' || keyText(held.key) !== name) continue;
+    for (const held of body.locksOn(keyText(key))) {
+      if (held.flows !== this || held.state !== 'held') continue;
       if (isDownward(held.mode, mode)) return held;
       if (!isCompatible(held.mode, mode)) throw selfDeadlock(held, mode);
     }

@@ -1,6 +1,6 @@
 /** A lock that the session holds, as the client keeps it; a flow that took it several times has a handle for each (`Lock`). */
 import { KeyvalError } from '../../errors.ts';
-import type { Key } from '../input/key-buffer.ts';
+import { type Key, keyText } from '../input/key-buffer.ts';
 import type { FullLockModeName } from '../input/lock-options.ts';
 import type { Operation } from '../requests/operation.ts';
 import { type Flow, type Flows, outside } from './flows.ts';
@@ -43,6 +43,10 @@ export class HeldLock<O extends LockOwner = LockOwner> {
   isDoubted = false;
   /** Without renewal: monotonic milliseconds at which the holder lets it go. */
   untilMs: number = Number.POSITIVE_INFINITY;
+  /** The lease that was requested, in milliseconds. The lease of the session may be longer (L16). */
+  leaseMs = 0;
+  /** Its entry in `LockExpiries`, or -1. */
+  expiryId = -1;
   /** Ends a conversion upward that the node may not have done with, and resolves when it has forgotten it, or after a lease. */
   endConversion: (() => Promise<void>) | null = null;
   /** Resolves when the node has done with a conversion whose caller waits for it no longer. */
@@ -54,6 +58,7 @@ export class HeldLock<O extends LockOwner = LockOwner> {
   #wanted: Set<(wanted: LockWanted) => void> | null = null;
   #losing: Set<(loss: LockLoss) => void> | null = null;
   #abort: AbortController | null = null;
+  #keyText: string | null = null;
 
   /** `request`: what was granted. */
   constructor(owner: O, request: Operation, flow: Flow | null, token: bigint, mode: number) {
@@ -74,6 +79,11 @@ export class HeldLock<O extends LockOwner = LockOwner> {
       if (this.state === 'lost') this.#abort.abort(this.loss?.error);
     }
     return this.#abort.signal;
+  }
+
+  get keyText(): string {
+    this.#keyText ??= keyText(this.key);
+    return this.#keyText;
   }
 
   get isWatched(): boolean {

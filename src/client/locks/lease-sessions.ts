@@ -1,36 +1,110 @@
-/** Locks with other leases than the client's: one session, and so one client of its own, for each length. */
+/**
+ * The sessions for locks whose lease differs from the client's (L16). A lease belongs to a session, and each session is a client
+ * with its own connections, so their number is bounded: a few lengths get an exact session, and further lengths share a longer
+ * one. A lease is never shortened. Sessions that are no longer used are closed.
+ */
+import type { TimerHandle, Timers } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
+import { LEASE_MS_MAX } from '../../protocol/limits.ts';
 
-interface Session {
+/** The lengths to which leases are rounded up. Each is at most twice the previous one. */
+export const LEASE_STEPS_MS: readonly number[] = [125, 250, 500, 1000, 2000, 4000, 8000, 15_000, 30_000, LEASE_MS_MAX];
+/** The most sessions whose lease is not one of the steps. */
+export const EXACT_SESSIONS_MAX = 6;
+/** A session is closed after it has been unused for a full period. */
+export const IDLE_PERIOD_MS = 5000;
+
+export interface LeaseSession {
+  /** The current lease. It is shorter than the one that the session was opened with if the cluster's limit is lower. */
+  readonly sessionLeaseMs: number;
+  /** True while the session holds a lock or still has to send something for one, such as a release. */
+  readonly isInUse: boolean;
   close(): Promise<void>;
 }
 
-export class LeaseSessions<S extends Session> {
-  readonly #make: (leaseMs: number) => S;
-  readonly #sessions: Map<number, S> = new Map();
-  #closed = false;
+interface Entry<S> {
+  readonly session: S;
+  /** The number of lock calls in progress. */
+  calls: number;
+  /** The session was used during the current period. */
+  wasUsed: boolean;
+}
 
-  constructor(make: (leaseMs: number) => S) {
-    this.#make = make;
+export class LeaseSessions<S extends LeaseSession> {
+  readonly #own: S;
+  readonly #timers: Timers;
+  readonly #open: (leaseMs: number) => S;
+  /** By the lease that the session was opened with. */
+  readonly #entries: Map<number, Entry<S>> = new Map();
+  readonly #closing: Set<Promise<void>> = new Set();
+  #timer: TimerHandle | null = null;
+  #isClosed = false;
+
+  /** `own` is the client's main session. It is shared like the others, but never closed here. */
+  constructor(own: S, timers: Timers, open: (leaseMs: number) => S) {
+    this.#own = own;
+    this.#timers = timers;
+    this.#open = open;
   }
 
-  /** @throws KeyvalError KV_CLOSED */
-  of(leaseMs: number): S {
-    if (this.#closed) throw new KeyvalError('KV_CLOSED', 'the client was closed');
-    let session = this.#sessions.get(leaseMs);
-    if (session === undefined) {
-      session = this.#make(leaseMs);
-      this.#sessions.set(leaseMs, session);
+  /** Calls `take` with the session for a lock that requests `leaseMs`. @throws KeyvalError KV_CLOSED */
+  async use<T>(leaseMs: number, take: (session: S) => Promise<T>): Promise<T> {
+    if (this.#isClosed) throw new KeyvalError('KV_CLOSED', 'the client was closed');
+    const chosenMs = this.#choose(leaseMs);
+    if (chosenMs === this.#own.sessionLeaseMs) return take(this.#own);
+    const entry = this.#entries.get(chosenMs) ?? this.#add(chosenMs);
+    entry.calls += 1;
+    try {
+      return await take(entry.session);
+    } finally {
+      entry.calls -= 1;
+      // Rejected leases do not keep a session open, so that a cluster with a higher limit is asked again.
+      if (leaseMs <= entry.session.sessionLeaseMs) entry.wasUsed = true;
     }
-    return session;
   }
 
-  [Symbol.iterator](): IterableIterator<S> {
-    return this.#sessions.values();
+  /** Returns the lease of the session to use: at least `leaseMs` and less than twice that. */
+  #choose(leaseMs: number): number {
+    const lengths = [...this.#entries.keys()];
+    if (lengths.filter((ms) => !LEASE_STEPS_MS.includes(ms)).length < EXACT_SESSIONS_MAX) return leaseMs;
+    const stepMs = LEASE_STEPS_MS.find((ms) => ms >= leaseMs) as number;
+    return Math.min(stepMs, ...[this.#own.sessionLeaseMs, ...lengths].filter((ms) => ms >= leaseMs));
+  }
+
+  #add(leaseMs: number): Entry<S> {
+    const entry = { session: this.#open(leaseMs), calls: 0, wasUsed: false };
+    this.#entries.set(leaseMs, entry);
+    if (this.#timer === null) this.#startPeriod();
+    return entry;
+  }
+
+  #startPeriod(): void {
+    this.#timer = this.#timers.after(IDLE_PERIOD_MS, () => this.#closeIdle());
+    this.#timer.keepProcess?.(false);
+  }
+
+  #closeIdle(): void {
+    this.#timer = null;
+    for (const [leaseMs, entry] of this.#entries) {
+      const isInUse = entry.calls > 0 || entry.session.isInUse;
+      if (!isInUse && !entry.wasUsed) {
+        this.#entries.delete(leaseMs);
+        const closing = entry.session.close().finally(() => this.#closing.delete(closing));
+        this.#closing.add(closing);
+      }
+      entry.wasUsed = isInUse;
+    }
+    if (this.#entries.size > 0) this.#startPeriod();
+  }
+
+  /** Iterates over the open sessions, without the client's main session. */
+  *[Symbol.iterator](): IterableIterator<S> {
+    for (const { session } of this.#entries.values()) yield session;
   }
 
   async close(): Promise<void> {
-    this.#closed = true;
-    await Promise.all([...this.#sessions.values()].map((session) => session.close()));
+    this.#isClosed = true;
+    this.#timer?.cancel();
+    await Promise.all([...[...this].map((session) => session.close()), ...this.#closing]);
   }
 }

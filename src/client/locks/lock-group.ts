@@ -8,8 +8,9 @@ import { KeyvalError } from '../../errors.ts';
 import { type Key, KeyBuffer } from '../input/key-buffer.ts';
 import { mustFit } from '../input/request-options.ts';
 import { showAs } from '../input/shown.ts';
+import { onAbort } from '../requests/abort-listeners.ts';
 import type { HeldLock } from './held-lock.ts';
-import type { Lock, ReleaseOptions } from './lock.ts';
+import type { Lock, LockHost, ReleaseOptions } from './lock.ts';
 
 /** A value would belong to one of them. */
 type GroupReleaseOptions = Pick<ReleaseOptions, 'confirm'>;
@@ -20,34 +21,45 @@ export class LockGroup<V = string> implements AsyncDisposable {
   /** In the order in which the keys were given. */
   readonly locks: readonly Lock<V>[];
   readonly #signal: AbortSignal;
+  /** The sessions that hold the locks. There are several if the flow already held some of the locks under other leases. */
+  readonly #hosts: ReadonlySet<LockHost<V>>;
+  /** By `keyText`. It is built on the first re-entry. */
+  #byKey: Map<string, Lock<V>> | null = null;
+  #isPartlyReleased = false;
 
   /** @internal */
   constructor(locks: readonly Lock<V>[]) {
     this.locks = locks;
     this.#signal = AbortSignal.any(locks.map(({ signal }) => signal));
+    this.#hosts = new Set(locks.map(({ host }) => host));
+    const onRelease = (): void => {
+      this.#isPartlyReleased = true;
+    };
+    for (const lock of locks) lock.onRelease(onRelease);
   }
 
-  /**
-   * Aborts with KV_LOCK_LOST when one of them is lost. Like that of one lock it tells of this very moment when it is asked for.
-   */
+  /** Aborts with KV_LOCK_LOST when one of the locks is lost. Reading the property checks the leases, as it does for one lock. */
   get signal(): AbortSignal {
-    for (const lock of this.locks) void lock.signal;
+    for (const host of this.#hosts) host.checkLeases();
     return this.#signal;
   }
 
-  /** @internal Those that their holder has not let go of. */
-  get grants(): readonly HeldLock[] {
-    return this.locks.flatMap(({ grants }) => grants);
+  /** @internal Returns the grant for the key with this `keyText`, unless its handle has been released. */
+  grantOf(name: string): HeldLock | null {
+    this.#byKey ??= new Map(this.locks.map((lock) => [lock.grant.keyText, lock]));
+    return this.#byKey.get(name)?.grantOf(name) ?? null;
   }
 
   /** True until one of them is released or lost. */
   get held(): boolean {
-    return this.locks.every(({ held }) => held);
+    if (this.#isPartlyReleased) return this.locks.every(({ held }) => held);
+    // The end of the program releases all locks without aborting a signal, so one lock is checked directly.
+    return !this.signal.aborted && this.locks[0]?.held === true;
   }
 
   /** @throws KeyvalError KV_LOCK_LOST, KV_NOT_HELD */
   assertHeld(): void {
-    for (const lock of this.locks) lock.assertHeld();
+    if (!this.held) for (const lock of this.locks) lock.assertHeld();
   }
 
   /** @internal Released is not lost. @throws KeyvalError KV_LOCK_LOST */
@@ -70,34 +82,44 @@ export class LockGroup<V = string> implements AsyncDisposable {
 
 showAs(LockGroup, ({ held, locks }) => ({ held, locks }));
 
-/** Takes one; the wait ends when `lost` aborts, for one of those taken before is held no more. */
-type Take<V> = (key: Key, lost: AbortSignal) => Promise<Lock<V>>;
+/** Takes one lock. The wait must end when `stop` aborts: the caller has given up, or a lock taken earlier is lost. */
+type Take<V> = (key: Key, stop: AbortSignal) => Promise<Lock<V>>;
 
 /**
- * Takes all of them, or none: what was taken before one that cannot be had is released.
- * @throws KeyvalError KV_USAGE for an empty list or a key that stands in it twice, KV_BAD_KEY, and as `take` does
+ * Takes all of the locks or none: if one cannot be taken, those taken before it are released.
+ * @throws KeyvalError KV_USAGE for an empty list or a duplicate key, KV_BAD_KEY, and whatever `take` throws
  */
-export async function lockAll<V>(keys: readonly Key[], take: Take<V>): Promise<LockGroup<V>> {
+export async function lockAll<V>(
+  keys: readonly Key[],
+  signal: AbortSignal | undefined,
+  take: Take<V>,
+): Promise<LockGroup<V>> {
   const taken = new Map<Key, Lock<V>>();
-  const loss = new AbortController();
-  /** Nothing listens to the locks any more. */
-  const done = new AbortController();
+  const stop = new AbortController();
+  const subscriptions: (() => void)[] = [];
+  let loss: unknown = null;
+  if (signal?.aborted) stop.abort(signal.reason);
+  else if (signal !== undefined) subscriptions.push(onAbort(signal, () => stop.abort(signal.reason)));
   try {
     for (const key of inOrder(keys)) {
-      const lock = await take(key, loss.signal);
+      const lock = await take(key, stop.signal);
       taken.set(key, lock);
       lock.assertHeld();
-      const { signal } = lock;
-      signal.addEventListener('abort', () => loss.abort(signal.reason), { signal: done.signal });
+      const lost = lock.signal;
+      const onLost = (): void => {
+        loss ??= lost.reason;
+        stop.abort(loss);
+      };
+      subscriptions.push(onAbort(lost, onLost));
     }
     const group = new LockGroup(keys.map((key) => taken.get(key) as Lock<V>));
     group.assertHeld();
     return group;
   } catch (error) {
     for (const lock of taken.values()) await lock[Symbol.asyncDispose]();
-    throw loss.signal.aborted ? loss.signal.reason : error;
+    throw loss ?? error;
   } finally {
-    done.abort();
+    for (const unsubscribe of subscriptions) unsubscribe();
   }
 }
 

@@ -11,6 +11,7 @@ import { conversionPayload, lockPayload, WAIT_FOREVER, WantSpan, WriteFlag } fro
 import { type Grant, Shape } from '../connection/answers.ts';
 import type { Key } from '../input/key-buffer.ts';
 import type { LockSettings, WaitSettings } from '../input/lock-options.ts';
+import { onAbort } from '../requests/abort-listeners.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { type Fail, Operation } from '../requests/operation.ts';
 import { Pauses } from '../requests/pauses.ts';
@@ -79,6 +80,7 @@ export class LockRequests {
       resolve({ grant: grant as Grant, operation });
     };
     const operation = new Operation(op.LCKK, key, payload, nowMs + settings.timeoutMs, granted, fail);
+    operation.minLeaseMs = settings.minLeaseMs;
     this.#waiting.add(operation);
     this.#ask(operation, settings, waitMs);
   }
@@ -138,8 +140,7 @@ export class LockRequests {
       const error = new KeyvalError('KV_ABORTED', 'the wait for the lock was aborted', { cause: signal.reason });
       this.giveUp(operation, error);
     };
-    signal.addEventListener('abort', aborted, { once: true });
-    operation.unlisten = (): void => signal.removeEventListener('abort', aborted);
+    operation.unlisten = onAbort(signal, aborted);
   }
 
   /** The session is about to say good-bye, which ends its waits at the nodes. */

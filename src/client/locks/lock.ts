@@ -20,6 +20,8 @@ import type { LockLoss } from './lock-loss.ts';
 export interface LockHost<V> {
   /** Whether the lease of the lock has not run out. */
   leaseHolds(held: HeldLock): boolean;
+  /** Marks every lock of the session as lost whose lease has expired. */
+  checkLeases(): void;
   /** Without a promise: it stands in its queue. */
   release(held: HeldLock, options: { readonly confirm?: boolean }): Promise<void> | undefined;
   store(held: HeldLock, value: V, ttlMs: number | undefined): Promise<void>;
@@ -67,6 +69,7 @@ export class Lock<V = string> implements AsyncDisposable {
   #released = false;
   /** Its release let go of the lock: of several handles it was the last. */
   #isLast = false;
+  #onRelease: (() => void) | null = null;
   /** The release that stores a value, while it is under way. */
   #storing: Promise<void> | null = null;
   /** An error: the store was unavailable and lacked the key's last change (S11). */
@@ -84,9 +87,19 @@ export class Lock<V = string> implements AsyncDisposable {
     return this.#held;
   }
 
-  /** @internal What its holder has not let go of. */
-  get grants(): readonly HeldLock[] {
-    return this.#released ? [] : [this.#held];
+  /** @internal Returns the grant if it is for the key with this `keyText` and this handle has not released it. */
+  grantOf(name: string): HeldLock | null {
+    return !this.#released && this.#held.keyText === name ? this.#held : null;
+  }
+
+  /** @internal */
+  get host(): LockHost<V> {
+    return this.#host;
+  }
+
+  /** @internal Calls `listener` when the release of this handle starts. Only the handle's group listens. */
+  onRelease(listener: () => void): void {
+    this.#onRelease = listener;
   }
 
   get key(): Key {
@@ -277,6 +290,7 @@ export class Lock<V = string> implements AsyncDisposable {
 
   #letGo(options: ReleaseOptions<V>): Promise<void> | undefined {
     const held = this.#held;
+    this.#onRelease?.();
     this.#released = true;
     held.handles -= 1;
     if (held.handles > 0) return undefined;
@@ -292,6 +306,7 @@ export class Lock<V = string> implements AsyncDisposable {
       await this.put(value, ttlMs === undefined ? {} : { ttlMs });
       return this.release();
     }
+    this.#onRelease?.();
     held.state = 'storing';
     try {
       await this.#host.store(held, value, ttlMs);

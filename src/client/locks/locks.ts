@@ -24,6 +24,7 @@ import type { Flow, Flows } from './flows.ts';
 import { HeldLock } from './held-lock.ts';
 import { HeldLocks } from './held-locks.ts';
 import { isHeldAfter, Lock, type LockContent, type LockHost } from './lock.ts';
+import { LockExpiries } from './lock-expiries.ts';
 import type { LossCause } from './lock-loss.ts';
 import { LockRequests } from './lock-requests.ts';
 import { Releases } from './releases.ts';
@@ -52,6 +53,7 @@ export class Locks<V> implements LockHost<V> {
   readonly #releases: Releases;
   readonly #wanted: WantedLocks;
   readonly #held: HeldLocks = new HeldLocks();
+  readonly #expiries: LockExpiries = new LockExpiries();
   /** The session is about to say good-bye: no lock is taken any more. */
   #isClosing = false;
   /** How often somebody has said that locks may be gone. */
@@ -66,7 +68,7 @@ export class Locks<V> implements LockHost<V> {
     this.flows = flows;
     this.#renewal = renewal;
     this.#requests = new LockRequests(dispatcher);
-    this.#conversions = new Conversions(dispatcher, this.#requests, keys, (held) => this.#settled(held));
+    this.#conversions = new Conversions(dispatcher, this.#requests, keys, this.#held, (held) => this.#settled(held));
     this.#releases = new Releases(dispatcher, this.#requests);
     this.#wanted = new WantedLocks(this.#requests);
   }
@@ -101,7 +103,8 @@ export class Locks<V> implements LockHost<V> {
     this.#mustBePresent(operation);
     const held = new HeldLock(this, operation, flow, grant.token, settings.mode);
     held.delayMs = settings.delayMs;
-    if (!settings.renew) held.untilMs = this.#nowMs + settings.leaseMs; // not from when it began to wait in line
+    held.leaseMs = Math.min(settings.leaseMs, this.#dispatcher.session.leaseMs);
+    if (!settings.renew) held.untilMs = this.#nowMs + held.leaseMs; // not from when it began to wait in line
     this.#register(held);
     if (doubts !== this.#doubts) this.#ask(held);
     if (settings.fetch && grant.content === null) return this.#fetched(held, settings, grant.awaitsStore);
@@ -155,6 +158,7 @@ export class Locks<V> implements LockHost<V> {
       throw tooLate(held, this.#dispatcher.session.leaseMs);
     }
     this.#held.add(held);
+    if (held.untilMs !== Number.POSITIVE_INFINITY) this.#expiries.add(held);
     held.flow?.add(held);
     this.#wakeBy(this.#leaseUntilMs(held));
     if (this.#held.size === 1) this.#leaseTimer?.keepProcess?.(true); // for as long as locks are held
@@ -163,7 +167,12 @@ export class Locks<V> implements LockHost<V> {
   /** The lock of that key, if it is held under that token. */
   heldUnder({ key, token }: Fence): HeldLock | null {
     const name = keyText(key);
-    return this.#held.all().find((held) => held.token === token && keyText(held.key) === name) ?? null;
+    return this.#held.withToken(token).find((held) => held.keyText === name) ?? null;
+  }
+
+  /** The number of locks held. */
+  get size(): number {
+    return this.#held.size;
   }
 
   leaseUntilMs(partition: number): number {
@@ -187,8 +196,8 @@ export class Locks<V> implements LockHost<V> {
   /** Wakes at the end of the lease that ends first. */
   #watchLeases(): void {
     if (this.#held.size === 0) return;
-    let earliest = Number.POSITIVE_INFINITY;
-    for (const held of this.#held.all()) earliest = Math.min(earliest, this.#leaseUntilMs(held));
+    let earliest = this.#expiries.nextMs;
+    for (const partition of this.#held.partitions()) earliest = Math.min(earliest, this.leaseUntilMs(partition));
     this.#wakeBy(earliest);
   }
 
@@ -199,13 +208,18 @@ export class Locks<V> implements LockHost<V> {
     this.#wakesAtMs = untilMs;
     this.#leaseTimer = this.#dispatcher.ports.timers.after(Math.max(1, untilMs - this.#nowMs), () => {
       this.#leaseTimer = null;
-      this.#endLeases();
+      this.checkLeases();
       this.#watchLeases();
     });
   }
 
-  #endLeases(): void {
-    for (const held of this.#held.all()) if (held.state !== 'lost') this.leaseHolds(held);
+  /** Marks every lock as lost whose lease has expired. The cost does not depend on the number of locks that remain. */
+  checkLeases(): void {
+    if (this.endHung()) return;
+    const nowMs = this.#nowMs;
+    for (const partition of this.#held.partitions()) if (nowMs >= this.leaseUntilMs(partition)) this.#runOut(partition);
+    for (let held = this.#expiries.takeExpired(nowMs); held !== null; held = this.#expiries.takeExpired(nowMs))
+      this.#giveUp(held);
   }
 
   /**
@@ -237,13 +251,15 @@ export class Locks<V> implements LockHost<V> {
   }
 
   /** @throws KeyvalError KV_USAGE */
-  extend(held: HeldLock, ms: number = this.#dispatcher.session.leaseMs): void {
+  extend(held: HeldLock, ms: number = held.leaseMs): void {
     if (held.untilMs === Number.POSITIVE_INFINITY)
       throw new KeyvalError(
         'KV_USAGE',
         'extend: the lock is renewed by itself; take it with renew: false to extend it',
       );
+    const previousMs = held.untilMs;
     held.untilMs = this.#nowMs + mustBeLease(ms);
+    if (held.untilMs < previousMs) this.#expiries.add(held);
     this.#wakeBy(this.#leaseUntilMs(held));
   }
 
@@ -271,6 +287,7 @@ export class Locks<V> implements LockHost<V> {
   #drop(held: HeldLock): void {
     held.flow?.remove(held);
     this.#held.delete(held);
+    this.#expiries.delete(held);
     if (this.#held.size === 0) this.#leaseTimer?.keepProcess?.(false);
   }
 
@@ -286,8 +303,8 @@ export class Locks<V> implements LockHost<V> {
 
   /** A node says that somebody waits for a lock; without a `sequence`, for one of those under that token. */
   wanted(partition: number, token: bigint, sequence: number, mode: number): void {
-    for (const held of this.#held.at(partition))
-      if (held.token === token && (held.sequence === sequence || sequence === NO_SEQUENCE))
+    for (const held of this.#held.withToken(token))
+      if (held.partition === partition && (held.sequence === sequence || sequence === NO_SEQUENCE))
         this.#wanted.tell(held, mode);
   }
 

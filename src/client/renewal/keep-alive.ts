@@ -44,6 +44,13 @@ export class KeepAlive {
     this.#timer.keepProcess?.(this.#keepsProcess);
   }
 
+  /** Restarts the timer, because the lease has become shorter. */
+  reschedule(): void {
+    if (this.#isLeaving) return;
+    this.#timer?.cancel();
+    this.#later();
+  }
+
   /** Whether the process stays alive although nothing is asked of the client. */
   keepProcess(keep: boolean): void {
     this.#keepsProcess = keep;

@@ -29,7 +29,7 @@ export interface RenewalParts {
 }
 
 export class Renewal {
-  readonly #parts: RenewalParts;
+  #parts: RenewalParts;
   readonly #pulse: Pulse = new Pulse();
   #timer: TimerHandle | null = null;
   #end: RenewalEnd | null = null;
@@ -53,6 +53,19 @@ export class Renewal {
   hold(): void {
     this.#pulse.tick();
     if (this.#end === null && !this.#isOver) this.#begin();
+  }
+
+  /**
+   * The session's lease has become shorter. A thread that is already renewing would still count the previous lease, so it gets
+   * new work and a new board. Late replies to its earlier renewals go to the previous board, which is no longer read.
+   */
+  onLeaseLowered(hangBudgetMs: number): void {
+    this.#parts = { ...this.#parts, hangBudgetMs };
+    const endPrevious = this.#end;
+    if (endPrevious === null || this.#isOver) return;
+    this.#timer?.cancel();
+    this.#begin();
+    void endPrevious();
   }
 
   #begin(): void {

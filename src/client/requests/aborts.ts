@@ -1,5 +1,6 @@
 /** Requests and waits that a caller's AbortSignal ends. */
 import { KeyvalError } from '../../errors.ts';
+import { onAbort } from './abort-listeners.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import type { Operation } from './operation.ts';
 
@@ -11,9 +12,7 @@ export function listen(dispatcher: Dispatcher, operation: Operation, signal: Abo
     );
     return false;
   }
-  const aborted = (): void => dispatcher.abort(operation, signal.reason);
-  signal.addEventListener('abort', aborted, { once: true });
-  operation.unlisten = (): void => signal.removeEventListener('abort', aborted);
+  operation.unlisten = onAbort(signal, () => dispatcher.abort(operation, signal.reason));
   return true;
 }
 

@@ -1,8 +1,9 @@
 /** Attaching the session to a partition (R22): at most one ATCH under way per partition. */
 import { writeU16, writeU32 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/ports.ts';
-import type { KeyvalError } from '../../errors.ts';
+import { KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/client-codec.ts';
+import { leaseLimitIn } from '../../protocol/lease-limit.ts';
 import { NAME_BYTES_MAX } from '../../protocol/limits.ts';
 import { ATCH, CLOS } from '../../protocol/opcode.ts';
 import { Shape } from '../connection/answers.ts';
@@ -17,6 +18,8 @@ export interface AttachListener {
   attached(): void;
   /** The former attachment must end first: this request ends it. */
   leave(request: Operation): void;
+  /** The session's lease was lowered to the cluster's limit. The waiting requests must attach again. */
+  leaseLowered(): void;
   failed(error: KeyvalError): void;
 }
 
@@ -49,7 +52,11 @@ export class Attacher {
     };
     const failed = (error: KeyvalError): void => {
       attachment.attaching = false;
-      listener.failed(error);
+      const limitMs = leaseLimitIn(error);
+      if (limitMs === null || limitMs >= leaseMs) return listener.failed(error);
+      if (!this.#session.isLeaseFlexible) return listener.failed(leaseAboveLimit(leaseMs, limitMs));
+      this.#session.leaseMs = Math.min(this.#session.leaseMs, limitMs);
+      listener.leaseLowered();
     };
     const request = new Operation(
       ATCH,
@@ -78,6 +85,11 @@ export class Attacher {
     request.body = body;
     return request;
   }
+}
+
+export function leaseAboveLimit(leaseMs: number, limitMs: number): KeyvalError {
+  const text = `a lease of ${leaseMs} ms is above the cluster's limit of ${limitMs} ms, which the nodes' --max-lease sets; request at most ${limitMs} ms (leaseMs, or --lease on the command line)`;
+  return new KeyvalError('KV_BAD_REQUEST', text);
 }
 
 /** Of a long name the beginning is taken. */

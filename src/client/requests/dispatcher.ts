@@ -12,7 +12,7 @@ import { KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { RoutingTable, Welcome } from '../../protocol/hello-codec.ts';
-import { ATCH, PING } from '../../protocol/opcode.ts';
+import { ATCH, KEEP, PING } from '../../protocol/opcode.ts';
 import type { CachedReads } from '../cache/cached-reads.ts';
 import { Shape } from '../connection/answers.ts';
 import { FragmentedReplies } from '../connection/fragmented-replies.ts';
@@ -38,6 +38,8 @@ export interface DispatcherEvents {
   linkChanged(link: NodeLink, state: 'connected' | 'disconnected' | 'refused', error: KeyvalError | null): void;
   /** The session is attached to `partition`, perhaps; what waited for that goes out afterwards. */
   attached(partition: number): void;
+  /** The session's lease was lowered to the cluster's limit. */
+  leaseLowered?(): void;
   /** The session is no longer attached to `partition`: what it held there is lost. */
   attachmentLost(partition: number, reason: string): void;
   /** These have another primary now, or theirs is connected anew: it has not heard of the session for a while. */
@@ -97,7 +99,19 @@ export class Dispatcher implements LinkOwner {
     this.#retries = retries;
     const { name } = options;
     const attached = events.attached.bind(events);
-    this.#sender = new Sender({ clock, random, name, router, session, waiting, endings, retries, attached });
+    const leaseLowered = (): void => events.leaseLowered?.();
+    this.#sender = new Sender({
+      clock,
+      random,
+      name,
+      router,
+      session,
+      waiting,
+      endings,
+      retries,
+      attached,
+      leaseLowered,
+    });
     const askElsewhere = this.#askElsewhere.bind(this);
     this.#replies = new Replies({ router, session, endings, retries, fragments, decode, cache, askElsewhere });
     this.#deadlines = new Deadlines({
@@ -123,6 +137,12 @@ export class Dispatcher implements LinkOwner {
   }
 
   // ---- requests
+
+  /** True while any request is in flight, apart from renewals and probes. */
+  get hasRequests(): boolean {
+    const requests = [...this.#waiting.all(), ...this.links.flatMap((link) => [...link.pending])];
+    return requests.some(({ opcode }) => opcode !== KEEP && opcode !== PING);
+  }
 
   /** Takes a request. It settles exactly once. */
   submit(operation: Operation): void {

@@ -51,6 +51,8 @@ export class Operation {
   version = 1;
   /** The lock under which alone the write counts. */
   fence: Fence | null = null;
+  /** Of a lock request: it fails if the cluster's limit has lowered the session's lease below this. */
+  minLeaseMs = 0;
   /** Of a release: the request that was granted, where the token does not say which; see `WriteFlag.namesGrant`. */
   grantSequence = 0;
   /** How to read the answer: see `answers.ts`. */

@@ -1,6 +1,7 @@
 /** Waits that no node knows of, between two requests. */
 import type { Timers } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
+import { onAbort } from './abort-listeners.ts';
 
 type Next = (error: KeyvalError | null) => void;
 
@@ -16,14 +17,14 @@ export class Pauses {
   begin(ms: number, signal: AbortSignal | undefined, next: Next): void {
     const end = (error: KeyvalError | null): void => {
       timer.cancel();
-      signal?.removeEventListener('abort', aborted);
+      unlisten?.();
       this.#ends.delete(end);
       next(error);
     };
     const aborted = (): void =>
       end(new KeyvalError('KV_ABORTED', 'the wait for the lock was aborted', { cause: signal?.reason }));
     const timer = this.#timers.after(ms, () => end(null));
-    signal?.addEventListener('abort', aborted, { once: true });
+    const unlisten = signal && onAbort(signal, aborted);
     this.#ends.add(end);
   }
 

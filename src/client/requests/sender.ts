@@ -13,7 +13,7 @@ import { WriteFlag } from '../../protocol/write.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Router } from '../connection/router.ts';
 import { type Fence, fenceElsewhere } from '../input/fence.ts';
-import { Attacher } from './attacher.ts';
+import { Attacher, leaseAboveLimit } from './attacher.ts';
 import type { Endings } from './endings.ts';
 import { uploadValue } from './large-values.ts';
 import type { Operation, ValueSource } from './operation.ts';
@@ -35,6 +35,7 @@ export interface SenderParts {
   readonly retries: Retries;
   /** The session may be attached now. */
   attached(partition: number): void;
+  leaseLowered(): void;
 }
 
 export class Sender {
@@ -48,10 +49,22 @@ export class Sender {
   readonly #encoder: RequestEncoder;
   readonly #attacher: Attacher;
   readonly #attached: (partition: number) => void;
+  readonly #leaseLowered: () => void;
   /** By partition: writes beyond those that it takes at a time, in their order, from `at` on. */
   readonly #held: Map<number, { readonly operations: Operation[]; at: number }> = new Map();
 
-  constructor({ clock, random, name, router, session, waiting, endings, retries, attached }: SenderParts) {
+  constructor({
+    clock,
+    random,
+    name,
+    router,
+    session,
+    waiting,
+    endings,
+    retries,
+    attached,
+    leaseLowered,
+  }: SenderParts) {
     this.#router = router;
     this.#session = session;
     this.#waiting = waiting;
@@ -62,6 +75,7 @@ export class Sender {
     this.#encoder = new RequestEncoder(clock);
     this.#attacher = new Attacher(session, name, clock);
     this.#attached = attached;
+    this.#leaseLowered = leaseLowered;
     session.hasRoom = (partition): void => this.#goOn(partition);
   }
 
@@ -166,6 +180,9 @@ export class Sender {
       return this.#writeFrame(operation, link, attachment.lowestUnanswered, payload);
     }
     if (operation.sequence !== NO_SEQUENCE && !current && !this.#retries.startOver(operation)) return;
+    const { leaseMs } = this.#session;
+    if (operation.minLeaseMs > leaseMs)
+      return this.#endings.reject(operation, leaseAboveLimit(operation.minLeaseMs, leaseMs));
     if (!attachment.attached) return this.#attachFirst(operation, link);
     if (operation.sequence === NO_SEQUENCE) {
       if (attachment.isFull) return this.#holdBack(operation);
@@ -246,6 +263,10 @@ export class Sender {
     const request = this.#attacher.begin(partition, link, {
       attached: () => {
         this.#attached(partition);
+        this.#waiting.wakeAt(partition);
+      },
+      leaseLowered: () => {
+        this.#leaseLowered();
         this.#waiting.wakeAt(partition);
       },
       leave: (leaving) => {

@@ -128,7 +128,10 @@ export class Attachment {
 
 export class Session {
   readonly id: Uint8Array = new Uint8Array(SESSION_BYTES);
-  readonly leaseMs: number;
+  /** It is only ever lowered, and only if `isLeaseFlexible` is set. */
+  leaseMs: number;
+  /** True if the session accepts the cluster's limit (`--max-lease`) in place of a longer lease. */
+  isLeaseFlexible = false;
   #attachments: (Attachment | null)[] = [];
   /** See Attachment. */
   hasRoom: (partition: number) => void = () => undefined;

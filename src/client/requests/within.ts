@@ -1,6 +1,7 @@
 /** Answers that somebody waits for no longer than so. What was asked for goes its way all the same. */
 import type { Timers } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
+import { onAbort } from './abort-listeners.ts';
 
 export interface Patience {
   readonly timers: Timers;
@@ -23,9 +24,9 @@ export function within<T>(answer: Promise<T>, { timers, ms, late, signal }: Pati
     });
     const end = (): void => {
       timer.cancel();
-      signal?.removeEventListener('abort', aborted);
+      unlisten?.();
     };
-    signal?.addEventListener('abort', aborted, { once: true });
+    const unlisten = signal && onAbort(signal, aborted);
     answer.then(resolve, reject).then(end);
   });
 }

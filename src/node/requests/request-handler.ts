@@ -10,6 +10,7 @@ import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { codes, KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import { encodeTable } from '../../protocol/hello-codec.ts';
+import { leaseRejectionText } from '../../protocol/lease-limit.ts';
 import {
   BATCH_FRAMES_MAX,
   FRAME_HEADER_BYTES,
@@ -347,10 +348,8 @@ export class RequestHandler implements FrameHandler {
       return void malformed(from, messageId, 'ATCH');
     }
     const leaseMsMax = Math.min(LEASE_MS_MAX, this.#context.clusterMap?.settings.maxLeaseMs ?? LEASE_MS_MAX);
-    if (leaseMs < LEASE_MS_MIN || leaseMs > leaseMsMax) {
-      const text = `a lease of ${leaseMs} ms; ${LEASE_MS_MIN} to ${leaseMsMax} are allowed (--max-lease)`;
-      return replyFail(from, messageId, 'KV_BAD_REQUEST', text);
-    }
+    if (leaseMs < LEASE_MS_MIN || leaseMs > leaseMsMax)
+      return replyFail(from, messageId, 'KV_BAD_REQUEST', leaseRejectionText(leaseMs, leaseMsMax));
     if (this.#late(from, messageId, bytes, start)) return;
     if (refusedAsSession(from, messageId, partition, bytes, start + codec.ATTACH_SESSION)) return;
     const primary = this.#context.primaries[partition] ?? null;

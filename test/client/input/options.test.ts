@@ -24,6 +24,7 @@ test('defaults', (t) => {
     user: null,
     name: 'here:1',
     isNamed: false,
+    isLeaseFlexible: true,
     traceCalls: false,
     releaseOnExit: 'exit',
   });
@@ -46,6 +47,7 @@ test('what is given is taken', (t) => {
   t.deepEqual(taken, {
     ...given,
     isNamed: true,
+    isLeaseFlexible: false,
     readFlags: 0,
     nearCache: null,
     tls: null,
@@ -67,11 +69,15 @@ test('what is given is taken', (t) => {
 
 test('every refusal names the option and what it may be', (t) => {
   const range = 'KV_USAGE: leaseMs is a whole number from 100 to 60000, not';
-  for (const leaseMs of [99, 60_001, 100.5, Number.NaN])
+  for (const leaseMs of [99, 100.5, Number.NaN])
     t.is(
       refusal(() => settings({ leaseMs })),
       `${range} ${leaseMs}`,
     );
+  t.is(
+    refusal(() => settings({ leaseMs: 60_001 })),
+    `${range} 60001; the nodes' --max-lease may set a lower limit`,
+  );
   for (const hangBudgetMs of [99, 0, -1, Number.NaN])
     t.is(
       refusal(() => settings({ hangBudgetMs })),

@@ -18,7 +18,7 @@ function heldBy(flows: Flows, key: string): HeldLock {
 async function section<T>(flows: Flows, body: (turn: Turn) => Promise<T>, ...grants: HeldLock[]): Promise<T> {
   const turn = flows.ask() ?? flows.begin();
   try {
-    using below = flows.under({ grants }, turn);
+    using below = flows.under({ grantOf: (name) => grants.find(({ keyText }) => keyText === name) ?? null }, turn);
     return await below.run(() => body(turn));
   } finally {
     turn.end();

@@ -127,3 +127,29 @@ test('L11: bytes are keys as well', async (t) => {
   t.is(await kv.tryLock('text6'), null);
   await group.release();
 });
+
+test('L11: re-entry and the checks of a group do not visit its other locks', async (t) => {
+  const kv = await client(t);
+  const keys = Array.from({ length: 200 }, (_, index) => `seat${index}`);
+  await kv.withLock(keys, async (group) => {
+    const [first, second, ...others] = group.locks;
+    await kv.withLock('seat0', () => undefined); // builds the index
+    let visits = 0;
+    for (const lock of others) {
+      for (const name of ['held', 'signal', 'grantOf', 'assertHeld']) {
+        const get = (): unknown => {
+          visits += 1;
+          return Reflect.get(Object.getPrototypeOf(lock), name, lock);
+        };
+        Object.defineProperty(lock, name, { get });
+      }
+    }
+    t.is(await kv.withLock(Buffer.from('seat1'), ({ token }) => token), second?.token as bigint);
+    group.assertHeld();
+    t.deepEqual([group.held, group.signal.aborted, visits], [true, false, 0]);
+    await others.at(-1)?.release();
+    t.deepEqual([group.held, first?.held], [false, true]);
+    t.throws(() => group.assertHeld(), { code: 'KV_NOT_HELD' });
+    await kv.withLock('seat199', ({ token }) => t.true(token > (others.at(-1)?.token as bigint), 'it is taken again'));
+  });
+});

@@ -7,12 +7,15 @@ import { LeaseBoard } from '../../../src/client/renewal/lease-board.ts';
 import { Pulse } from '../../../src/client/renewal/pulse.ts';
 import type { RenewalEnd, RenewalHost, RenewalWork } from '../../../src/client/renewal/work.ts';
 import { KeyvalError } from '../../../src/errors.ts';
+import { leaseRejectionText } from '../../../src/protocol/lease-limit.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { number } from '../../../tools/fuzz/world/frames.ts';
 import { A, ATTACHMENT, B, C, ClientWorld, NOTHING_THERE, type NodeEnd } from '../support/world.ts';
 
 const LEASE_MS = 3000;
 const BUDGET_MS = 1000;
+/** The wire code of KV_BAD_REQUEST. */
+const BAD_REQUEST = 4;
 
 class ScriptedThread implements RenewalHost {
   readonly originMs = 500_000;
@@ -217,6 +220,34 @@ test('a thread that fails a lock with a lease of its own is told to whoever list
   thread.fail(failure);
   t.deepEqual(warnings, [failure]);
   t.true(lock.held);
+});
+
+test('when a new cluster lowers the lease, the thread stops counting the previous one', async (t) => {
+  const thread = new ScriptedThread();
+  const world = await ClientWorld.connected({ version: 1, primaries: [0] }, {}, thread);
+  const node = world.end(A);
+  await world.attach(A, 'key');
+  await locked(world, 'key');
+  world.client.dispatcher.attachmentLost(0, 'the cluster was bootstrapped again');
+  const taking = world.client.lock('key');
+  await world.rest();
+  await node.say(op.FAIL, node.only().messageId, number(2, BAD_REQUEST), leaseRejectionText(10_000, 2000));
+  await node.done(node.only(), ATTACHMENT + 10n);
+  await node.say(op.LKDK, node.only().messageId, number(8, ATTACHMENT + 11n), NOTHING_THERE);
+  const lock = await taking;
+  t.deepEqual(
+    thread.begun.map(({ leaseMs, hangBudgetMs }) => [leaseMs, hangBudgetMs]),
+    [
+      [10_000, 5000],
+      [2000, 1000],
+    ],
+  );
+  t.is(thread.ended, 1);
+  thread.board.renew(0, thread.board.stamp(0), world.time.monotonicMs() + 10_000);
+  await world.pass(1900);
+  t.true(lock.held);
+  await world.pass(100);
+  t.false(lock.held, 'a late renewal under the previous lease does not count');
 });
 
 test('close ends it', async (t) => {
