@@ -150,6 +150,7 @@ export async function writeNote(path: string, text: string): Promise<void> {
     await writeFile(temporary, text);
     await rename(temporary, path);
   } catch (cause) {
+    await removeLeftover(temporary);
     throw failed('write', path, cause);
   }
 }
@@ -176,6 +177,11 @@ export async function syncFolderOf(path: string): Promise<void> {
 
 export async function removeNote(path: string): Promise<void> {
   await rm(path, { force: true });
+}
+
+/** Removes a file after a failed write. It never throws, because the caller reports the error of the write. */
+export async function removeLeftover(path: string): Promise<void> {
+  await rm(path, { force: true }).catch(() => undefined);
 }
 
 function failed(what: string, path: string, cause: unknown): KeyvalError {

@@ -4,7 +4,15 @@
  * file was then, and which life of the cluster it shows. The note is replaced as a whole after each partition; whatever
  * stands behind that length is a torn tail, which `--resume` cuts off.
  */
-import { fileFacts, GrowingFile, readNote, removeNote, replaceFile, writeNote } from '../../io/long-files.ts';
+import {
+  fileFacts,
+  GrowingFile,
+  readNote,
+  removeLeftover,
+  removeNote,
+  replaceFile,
+  writeNote,
+} from '../../io/long-files.ts';
 import { print } from '../shared/streams.ts';
 import { usage } from '../shared/values.ts';
 import { checkSameLife, isLife, type Life } from './cluster-life.ts';
@@ -92,7 +100,15 @@ export class FileTarget implements ExportTarget {
     }
     if (!fresh.force && facts !== null) throw usage(`${path} is there already; --force writes over it`);
     const target = new FileTarget(path, await GrowingFile.open(partialOf(path), 0), fresh);
-    await target.#write();
+    try {
+      await target.#write();
+    } catch (error) {
+      // Without a progress file there is nothing to resume. One from an earlier export no longer matches the data.
+      await target.#file.close();
+      await removeLeftover(partialOf(path));
+      await removeLeftover(noteOf(path));
+      throw error;
+    }
     return target;
   }
 
