@@ -1,9 +1,11 @@
 /** `keyval` and its commands: finds the command, reads its options, runs it. */
+
 import type { Argv } from 'yargs';
 import { withoutSecret } from '../base/secret.ts';
 import { ExitCode, type KeyvalError } from '../errors.ts';
 import { commandMeant, commandNames, loadCommands } from './command-list.ts';
 import { variablesOf } from './config/option.ts';
+import { exactArguments } from './shared/argument-bytes.ts';
 import { clientConfiguration, sharedOptions } from './shared/client-configuration.ts';
 import { CLIENT_FILE_VARIABLE, clientOptionTable } from './shared/client-option-table.ts';
 import { type Command, invocationOf, synopsis } from './shared/command.ts';
@@ -22,7 +24,7 @@ Keys live in memory: stopping all nodes loses them. keyval-node starts a node.`;
 
 /** Runs one command line; gives the exit code. @throws KeyvalError, Failure, ReaderGone: see failure.ts */
 export async function program(argv: readonly string[]): Promise<number> {
-  const { args, rest } = splitAtDashes(argv);
+  const { args, rest } = splitAtDashes(exactArguments(argv));
   const chosen = await choose(args[0] === 'help' ? helpAsked(args.slice(1)) : args);
   if (chosen === null) return ExitCode.ok;
   const { command, operands, raw } = chosen;

@@ -1,6 +1,8 @@
 /** One JSON object per line on standard output, by pino, without a thread of its own. */
+
 import { type DestinationStream, type Logger, pino } from 'pino';
 import type { Log, LogLevel } from '../base/ports.ts';
+import { printable } from '../base/printable.ts';
 import { openLogOutput } from './log-output.ts';
 
 let output: DestinationStream | null = null;
@@ -23,6 +25,8 @@ function loggerOf(level: LogLevel | 'silent'): Logger {
       level,
       base: { pid: process.pid },
       timestamp: pino.stdTimeFunctions.isoTime,
+      // The log is often read on a terminal, and JSON allows DEL, C1 characters and direction marks without an escape.
+      hooks: { streamWrite: (line) => printable(line, 'lines') },
       formatters: { level: (label) => ({ level: label }) },
     },
     output,

@@ -104,6 +104,7 @@ export const layers: readonly Layer[] = [
       'io/',
       'base/address.ts',
       'base/ports.ts',
+      'base/printable.ts',
       'base/turn.ts',
       'bulk/',
       'gossip/limits.ts',

@@ -2,7 +2,9 @@
  * How a long command goes on: one line on the terminal, written over a few times a second, and notes that stand above it.
  * Where standard error is no terminal there is no line, only the notes.
  */
+
 import type { TimerHandle } from '../../base/ports.ts';
+import { printable } from '../../base/printable.ts';
 import { systemClock, systemTimers } from '../../io/clock.ts';
 import { bytesText, spanText } from '../shared/table.ts';
 
@@ -63,9 +65,9 @@ export class Progress {
     return total === 0 || since <= 0 ? null : (elapsedMs / since) * (total - done);
   }
 
-  /** A line above the bar. */
+  /** Writes a line above the bar, with control characters escaped. */
   note(line: string): void {
-    this.#terminal.write(`${this.#terminal.isTTY === true ? ERASE : ''}${line}\n`);
+    this.#terminal.write(`${this.#terminal.isTTY === true ? ERASE : ''}${printable(line)}\n`);
   }
 
   [Symbol.dispose](): void {

@@ -2,7 +2,7 @@
 import type { ClusterView } from '../../client/admin/cluster-admin.ts';
 import { ExitCode } from '../../errors.ts';
 import type { NodeInCluster } from '../../protocol/cluster-facts.ts';
-import { printResult } from '../shared/output.ts';
+import { printReport } from '../shared/output.ts';
 import { usage } from '../shared/values.ts';
 import type { Action } from './action.ts';
 
@@ -21,7 +21,7 @@ export const recoverAction: Action = {
     const { steps, obstacle, isBegun } = await admin.recover(chosen, isTrial);
     const trial = `Nothing was done. ${obstacle === null ? 'To do it, add --yes.' : `It cannot be done now: ${obstacle}.`}`;
     const end = isBegun ? `${chosen} recovers the cluster now.` : trial;
-    await printResult(format, { node: chosen, steps, obstacle, isBegun }, [...steps, '', end].join('\n'));
+    await printReport(format, { node: chosen, steps, obstacle, isBegun }, [...steps, '', end].join('\n'));
     return ExitCode.ok;
   },
 };

@@ -1,7 +1,7 @@
 /** `keyval cluster settings`: what the cluster has agreed on, and changing it while it runs. */
 import { ExitCode } from '../../errors.ts';
 import type { ClusterSummary } from '../../protocol/cluster-facts.ts';
-import { printResult } from '../shared/output.ts';
+import { printReport } from '../shared/output.ts';
 import { table } from '../shared/table.ts';
 import { usage } from '../shared/values.ts';
 import type { Action } from './action.ts';
@@ -26,7 +26,7 @@ export const settingsAction: Action = {
     const after = operand === '' ? before : await summary();
     const { settings, clusterVersion = 1 } = after;
     const text = [settingsText(after), warningText(before, after)].filter((part) => part !== '').join('\n\n');
-    await printResult(format, { ...settings, clusterVersion }, text);
+    await printReport(format, { ...settings, clusterVersion }, text);
     return ExitCode.ok;
 
     async function summary(): Promise<ClusterSummary> {

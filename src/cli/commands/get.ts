@@ -8,7 +8,7 @@ import { flag, valued } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
 import { bytesField, type Document, documentText, formatOf } from '../shared/output.ts';
-import { print } from '../shared/streams.ts';
+import { print, printRaw } from '../shared/streams.ts';
 import { usage } from '../shared/values.ts';
 
 const READ_MODES: readonly ReadMode[] = ['strict', 'lease', 'cached', 'stale'];
@@ -20,7 +20,7 @@ export const get: Command = {
   takesMore: true,
   summary: 'print the value of a key, or of several',
   details:
-    'Prints the bytes of each value and a line end, in the order of the keys; --output json adds revision and time to live. Some key is absent: exit code 3, after the values of the others.',
+    'Prints the bytes of each value and a line end, in the order of the keys. On a terminal, control characters are escaped unless you pass --raw. --output json adds revision and time to live. Some key is absent: exit code 3, after the values of the others.',
   options: {
     ...keyOptions,
     raw: flag('print the bytes of the value and nothing else, no line end'),
@@ -45,8 +45,8 @@ export const get: Command = {
     const entries = await withClient(values, (client) => Promise.all(keys.map((key) => client.getEntry(key, options))));
     const absent = operands.filter((_, index) => entries[index] === null).map(quoted);
     const found = entries.flatMap((entry, index) => (entry === null ? [] : [{ key: keys[index] as Key, ...entry }]));
-    if (format === 'table')
-      await print(Buffer.concat(found.flatMap(({ value }) => (raw ? [value] : [value, LINE_END]))));
+    if (raw) await printRaw(Buffer.concat(found.map(({ value }) => value)));
+    else if (format === 'table') await print(Buffer.concat(found.flatMap(({ value }) => [value, LINE_END])));
     else if (format === 'json' && keys.length > 1)
       await print(
         `${JSON.stringify(

@@ -2,8 +2,10 @@
  * The effective configuration: for each option what the command line says, else the environment, else the file, else the
  * default. All of them are checked, also where another comes first, and every mistake is found, not only the first.
  */
+
 import * as v from 'valibot';
 import { withoutSecret } from '../../base/secret.ts';
+import { requireUtf8Options } from '../shared/argument-bytes.ts';
 import { type RawValues, Values } from '../shared/values.ts';
 import { readConfigFile } from './config-file.ts';
 import { placed, type Setting } from './kinds.ts';
@@ -37,8 +39,10 @@ export interface Sources {
   readonly fileVariable: string;
 }
 
+/** @throws KeyvalError KV_USAGE if the value of an option is not valid UTF-8 */
 export async function configurationOf(sources: Sources): Promise<Configuration> {
   const { options, raw, environment } = sources;
+  requireUtf8Options(raw);
   const problems: string[] = [];
   const file = await fileOf(sources);
   const fromFlags = layer(

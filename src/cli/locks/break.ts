@@ -4,7 +4,7 @@ import { ExitCode, KeyvalError } from '../../errors.ts';
 import { systemClock } from '../../io/clock.ts';
 import type { Action } from '../cluster/action.ts';
 import { keyField, keyOf, quoted } from '../shared/key.ts';
-import { type Document, printResult } from '../shared/output.ts';
+import { type Document, printReport } from '../shared/output.ts';
 import { usage, type Values } from '../shared/values.ts';
 import { holdersText } from './show.ts';
 import { holderName, lockDocument, lossDocument, lossText } from './text.ts';
@@ -29,13 +29,13 @@ export const breakAction: Action = {
     if (values.flag('yes')) {
       const result = await admin.breakLock(key, token === undefined ? {} : { token });
       const nowMs = systemClock.unixMs();
-      await printResult(format, brokenDocument(result, nowMs), brokenText(result, operand, nowMs));
+      await printReport(format, brokenDocument(result, nowMs), brokenText(result, operand, nowMs));
       return ExitCode.ok;
     }
     const lock = await lockNow(client, key, operand);
     const meant = token === undefined ? lock : onlyUnder(lock, token);
     const trial = `${holdersText(meant)}\n\n${WARNING}\nNothing was done. To take the lock away, add --yes.`;
-    await printResult(format, { ...keyField(key), lock: lockDocument(meant), broken: null }, trial);
+    await printReport(format, { ...keyField(key), lock: lockDocument(meant), broken: null }, trial);
     return ExitCode.ok;
   },
 };

@@ -4,7 +4,7 @@ import { ExitCode } from '../../errors.ts';
 import { systemClock } from '../../io/clock.ts';
 import type { Action } from '../cluster/action.ts';
 import { keyField, keyOf } from '../shared/key.ts';
-import { type Document, printResult, printResults } from '../shared/output.ts';
+import { type Document, printReport, printResults } from '../shared/output.ts';
 import { fittedTable } from '../shared/table.ts';
 import {
   flowText,
@@ -28,7 +28,7 @@ export const showAction: Action = {
   async run({ client, values, format, operand }) {
     const state = await client.admin().lock(keyOf(operand, values));
     const nowMs = systemClock.unixMs();
-    await printResult(format, stateDocument(state, nowMs), showText(state, nowMs));
+    await printReport(format, stateDocument(state, nowMs), showText(state, nowMs));
     return state.lock === null ? ExitCode.notFound : ExitCode.ok;
   },
 };

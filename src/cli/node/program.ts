@@ -1,5 +1,7 @@
 /** All of `keyval-node` but its first step: command line, life, and how a failure is told. */
+
 import { KeyvalError } from '../../errors.ts';
+import { exactArguments } from '../shared/argument-bytes.ts';
 import { bugOf, reportFailure } from '../shared/failure.ts';
 import { surviveClosedPipes } from '../shared/streams.ts';
 import { Launcher } from './launcher.ts';
@@ -13,7 +15,7 @@ export async function program(argv: readonly string[]): Promise<number> {
   surviveClosedPipes();
   endAtUncaught(launcher);
   try {
-    const options = await nodeCommandLine(argv);
+    const options = await nodeCommandLine(exactArguments(argv));
     return typeof options === 'number' ? options : await serve(options, launcher);
   } catch (failure) {
     const exitCode = reportFailure('keyval-node', failure);

@@ -1,6 +1,7 @@
 /** What a command of `keyval` is: its words, its options and what it does. */
 
 import { withoutSecret } from '../../base/secret.ts';
+import { requireUtf8 } from './argument-bytes.ts';
 import type { OptionTable } from './command-line.ts';
 import { usage, type Values } from './values.ts';
 
@@ -49,7 +50,7 @@ function requiredOperands({ operands, optionalOperands = 0 }: Command): number {
 
 /**
  * `found` stands before `--`, `rest` behind it.
- * @throws KeyvalError KV_USAGE when operands are missing or too many
+ * @throws KeyvalError KV_USAGE when operands are missing or too many, or are not valid UTF-8 where text is required
  */
 export function invocationOf(
   command: Command,
@@ -63,5 +64,18 @@ export function invocationOf(
   const surplus = operands[command.operands.length];
   if (surplus !== undefined && !command.takesMore)
     throw usage(`unexpected argument '${withoutSecret(surplus)}'; write: keyval ${synopsis(command)}`);
-  return { operands, command: command.takesCommand ? (rest ?? []) : [], values };
+  const invocation = { operands, command: command.takesCommand ? (rest ?? []) : [], values };
+  checkEncoding(command, invocation);
+  return invocation;
+}
+
+/** Keys and values may be any bytes. Node.js can only pass UTF-8 to the file system and to other programs. */
+function checkEncoding({ operands: names, takesCommand }: Command, { operands, command }: Invocation): void {
+  for (const [at, operand] of operands.entries()) {
+    const name = names[Math.min(at, names.length - 1)] as string;
+    if (name !== 'KEY' && name !== 'VALUE') requireUtf8(name, operand);
+    // The command receives the key in an environment variable.
+    else if (takesCommand) requireUtf8(name, operand, 'pass it with --base64-key');
+  }
+  for (const word of command) requireUtf8('an argument of COMMAND', word, 'put the command into a script');
 }

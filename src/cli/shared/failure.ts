@@ -1,6 +1,6 @@
 /** How a command says that it failed: one line, `keyval: KV_CODE: message`, and an exit code. Never a stack. */
 import { ExitCode, KeyvalError } from '../../errors.ts';
-import { ReaderGone } from './streams.ts';
+import { printErrorLine, ReaderGone } from './streams.ts';
 
 /** A failure that has an exit code of its own and not that of its KeyvalError. */
 export class Failure extends Error {
@@ -18,7 +18,7 @@ export class Failure extends Error {
 export function reportFailure(program: string, failure: unknown): number {
   if (failure instanceof ReaderGone) return ExitCode.ok;
   const { error, exitCode } = failure instanceof Failure ? failure : known(failure);
-  process.stderr.write(`${failureLine(program, error)}\n`);
+  printErrorLine(`${program}: ${error.code}: ${error.message}`);
   return exitCode;
 }
 
@@ -30,8 +30,4 @@ function known(failure: unknown): { error: KeyvalError; exitCode: number } {
 
 export function bugOf(cause: unknown): KeyvalError {
   return new KeyvalError('KV_INTERNAL', cause instanceof Error ? cause.message : String(cause), { cause });
-}
-
-function failureLine(program: string, error: KeyvalError): string {
-  return `${program}: ${error.code}: ${error.message.replace(/\s*\n\s*/g, ' ')}`;
 }

@@ -1,7 +1,9 @@
 /** The lock that guards a write of the command line (L9): `--fence TOKEN`, of the key's own lock or of that of `--lock-key`. */
+
 import type { Fence } from '../../client/input/fence.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import { type OptionTable, valued } from './command-line.ts';
+import { literalKey } from './key.ts';
 import { usage, type Values } from './values.ts';
 
 export const fenceOptions: OptionTable = {
@@ -14,7 +16,7 @@ export function fenceOf(key: Key, values: Values): { readonly fence?: Fence } {
   const token = tokenOf(values.text('fence'));
   const lockKey = values.text('lock-key');
   if (token === undefined && lockKey !== undefined) throw usage('--lock-key says whose token --fence is: give both');
-  return token === undefined ? {} : { fence: { key: lockKey ?? key, token } };
+  return token === undefined ? {} : { fence: { key: lockKey === undefined ? key : literalKey(lockKey), token } };
 }
 
 /** Parses `--fence`. An empty value, which an unset shell variable produces, is an error and never means "no fence". */

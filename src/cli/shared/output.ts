@@ -2,7 +2,10 @@
  * `--output`: `table` is for people and shell scripts, `json` one document, `ndjson` one document a line. In documents a
  * 64-bit number is text, and bytes that are no UTF-8 are base64 under a name that says so.
  */
+
 import { isUtf8 } from 'node:buffer';
+import { printable } from '../../base/printable.ts';
+import { decodeLosslessly } from './raw-bytes.ts';
 import { print } from './streams.ts';
 import type { Values } from './values.ts';
 
@@ -16,8 +19,13 @@ export function formatOf(values: Values): Format {
 /** Anything that JSON can hold. */
 export type Document = Readonly<Record<string, unknown>>;
 
-/** Prints one result: `text` and a line end, or `document`. */
-export function printResult(format: Format, document: Document, text: string): Promise<void> {
+/** Prints one result: `document`, or `line` and a line feed. Line feeds inside `line` are escaped. */
+export function printResult(format: Format, document: Document, line: string): Promise<void> {
+  return printReport(format, document, printable(line));
+}
+
+/** Prints one result whose text has several lines. User text in it must have passed through `table`, `oneLine` or `printable`. */
+export function printReport(format: Format, document: Document, text: string): Promise<void> {
   return print(format === 'table' ? `${text}\n` : `${documentText(format, document)}\n`);
 }
 
@@ -26,7 +34,7 @@ export function printResults(
   format: Format,
   { document, lines, text }: { document: Document; lines: readonly Document[]; text: string },
 ): Promise<void> {
-  if (format !== 'ndjson') return printResult(format, document, text);
+  if (format !== 'ndjson') return printReport(format, document, text);
   return print(lines.map((line) => `${JSON.stringify(line)}\n`).join(''));
 }
 
@@ -40,13 +48,9 @@ export function bytesField(name: string, bytes: Uint8Array): Document {
   return { [`${name}Base64`]: viewOf(bytes).toString('base64') };
 }
 
-const named: Readonly<Record<string, string>> = { '\\': '\\\\', '\n': '\\n', '\r': '\\r', '\t': '\\t' };
-
-/** Bytes as text on one line: control characters, and bytes that are no UTF-8, are written as `\n`, `\x1b`. */
+/** Returns a key or a value as text on one line. Control characters and bytes that are not valid UTF-8 become `\n`, `\x1b`. */
 export function oneLine(bytes: Uint8Array): string {
-  const text = viewOf(bytes).toString(isUtf8(bytes) ? 'utf8' : 'latin1');
-  const special = isUtf8(bytes) ? /[\\\p{Cc}]/gu : /[^\x20-\x5b\x5d-\x7e]/g;
-  return text.replace(special, (found) => named[found] ?? `\\x${found.charCodeAt(0).toString(16).padStart(2, '0')}`);
+  return printable(decodeLosslessly(bytes), 'exact');
 }
 
 function viewOf(bytes: Uint8Array): Buffer {

@@ -1,8 +1,10 @@
 /** Columns for people, and numbers as they read them. */
+import { printable } from '../../base/printable.ts';
 import { terminalWidth } from './streams.ts';
 
-/** Cells as wide as the widest of their column, two blanks between; the last column is not filled up. */
-export function table(rows: readonly (readonly string[])[]): string {
+/** Cells as wide as the widest of their column, two blanks between; the last column is not filled up. Cells are escaped. */
+export function table(cells: readonly (readonly string[])[]): string {
+  const rows = cells.map((row) => row.map((cell) => printable(cell)));
   const widths: number[] = [];
   for (const row of rows)
     for (const [at, cell] of row.slice(0, -1).entries()) widths[at] = Math.max(widths[at] ?? 0, cell.length);

@@ -36,5 +36,6 @@ async function typedTwice(): Promise<string> {
   };
   const password = await ask('Password: ');
   if (password !== (await ask('Again: '))) throw usage('the two passwords differ; nothing is changed');
+  if (password.includes('\ufffd')) throw usage('the password is not valid UTF-8; set the terminal to UTF-8');
   return password;
 }

@@ -19,7 +19,7 @@ import {
 } from '../../protocol/lock-facts.ts';
 import { CLUS } from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
-import { type Key, noKey } from '../input/key-buffer.ts';
+import { type Key, noKey, requireWellFormed } from '../input/key-buffer.ts';
 import { type FullLockModeName, modeName } from '../input/lock-options.ts';
 import { mustFit } from '../input/request-options.ts';
 import { type Bounds, NO_PARTITION, requestBody } from '../requests/body-request.ts';
@@ -263,7 +263,10 @@ function bytesOf(key: Key): Uint8Array {
 }
 
 function nameOf(key: Key): KeyName {
-  if (typeof key === 'string') return { key };
+  if (typeof key === 'string') {
+    requireWellFormed(key);
+    return { key };
+  }
   if (!(key instanceof Uint8Array)) throw noKey(key);
   try {
     return { key: strict.decode(key) };

@@ -33,8 +33,7 @@ export class KeyBuffer {
   }
 
   #setUnicode(key: string): number {
-    if (!key.isWellFormed())
-      throw new KeyvalError('KV_BAD_KEY', 'the key has half a surrogate pair, which UTF-8 cannot write');
+    requireWellFormed(key);
     const { read, written } = encoder.encodeInto(key, this.bytes);
     if (read < key.length || written > KEY_BYTES_MAX) throw tooLong();
     return written;
@@ -45,6 +44,15 @@ export class KeyBuffer {
     this.bytes.set(key);
     return key.length;
   }
+}
+
+/**
+ * Encoding a lone surrogate as UTF-8 yields U+FFFD, so such a key would collide with another one.
+ * @throws KeyvalError KV_BAD_KEY
+ */
+export function requireWellFormed(key: string): void {
+  if (!key.isWellFormed())
+    throw new KeyvalError('KV_BAD_KEY', 'the key has half a surrogate pair, which UTF-8 cannot write');
 }
 
 export function emptyKey(): KeyvalError {
@@ -60,9 +68,10 @@ export function noKey(given: unknown): KeyvalError {
   return new KeyvalError('KV_USAGE', `a key is a string or a Uint8Array, not ${shown(given)}`);
 }
 
-/** The bytes of a key as a text of their own, for maps: each character stands for one byte. @throws KeyvalError KV_USAGE */
+/** The bytes of a key as a text of their own, for maps: each character stands for one byte. @throws KeyvalError KV_USAGE, KV_BAD_KEY */
 export function keyText(key: Key): string {
   if (typeof key !== 'string' && !(key instanceof Uint8Array)) throw noKey(key);
+  if (typeof key === 'string') requireWellFormed(key);
   const bytes = typeof key === 'string' ? Buffer.from(key) : Buffer.from(key.buffer, key.byteOffset, key.byteLength);
   return bytes.toString('latin1');
 }

@@ -1,4 +1,5 @@
 /** Errors name their key: a caller with a hundred requests under way cannot tell otherwise. */
+import { printable } from '../../base/printable.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { Key } from './key-buffer.ts';
 
@@ -32,5 +33,5 @@ export function nameOf(key: Key): string {
 
 function quoted(text: string): string {
   const shown = text.length > SHOWN_MAX ? `${text.slice(0, SHOWN_MAX)}…` : text;
-  return `'${shown.replaceAll(/\p{Cc}/gu, (character) => `\\x${character.charCodeAt(0).toString(16).padStart(2, '0')}`)}'`;
+  return `'${printable(shown)}'`;
 }

@@ -25,6 +25,8 @@ export function userLoginOf(name: string | undefined, given: unknown): UserLogin
 
 /** @throws KeyvalError KV_USAGE */
 export function mustBePassword(given: unknown): string {
+  if (typeof given === 'string' && !given.isWellFormed())
+    throw usage('the password contains a lone surrogate, which UTF-8 cannot encode');
   if (typeof given === 'string' && given !== '' && passwordBytes(given).length <= PASSWORD_BYTES_MAX) return given;
   throw usage(`a password is a string of 1 to ${PASSWORD_BYTES_MAX} bytes`);
 }

@@ -1,5 +1,7 @@
 /** The log of a vine: lines on standard error, since standard output is the program's, or the user's own function. */
+
 import type { Log } from '../../base/ports.ts';
+import { printable } from '../../base/printable.ts';
 
 export type VineLogLevel = 'debug' | 'info' | 'warn' | 'error' | 'fatal';
 export type VineLog = (level: VineLogLevel, message: string, fields: Readonly<Record<string, unknown>>) => unknown;
@@ -8,7 +10,7 @@ export const LOG_LEVELS: readonly (VineLogLevel | 'silent')[] = ['debug', 'info'
 
 const toStandardError: VineLog = (level, message, fields) => {
   const details = Object.keys(fields).length === 0 ? '' : ` ${JSON.stringify(fields)}`;
-  console.error(`keyval/vine ${level}: ${message}${details}`);
+  console.error(printable(`keyval/vine ${level}: ${message}${details}`));
 };
 
 export function logOf(least: VineLogLevel | 'silent', log: VineLog | undefined, report: (error: unknown) => void): Log {

@@ -23,7 +23,7 @@ test('the key is named once, with everything else as it was', (t) => {
 
 test('keys of any kind are named on one short line', (t) => {
   t.is(nameOf(Buffer.from('größe')), "'größe'");
-  t.is(nameOf('a\nb\0'), "'a\\x0ab\\x00'");
+  t.is(nameOf('a\nb\0'), "'a\\nb\\x00'");
   t.is(nameOf(Uint8Array.of(0xff, 0, 1)), '0xff0001');
   t.is(nameOf(new Uint8Array(1000).fill(0xff)), `0x${'ff'.repeat(32)}…`);
   t.is(nameOf('k'.repeat(65)), `'${'k'.repeat(64)}…'`);
