@@ -1,6 +1,5 @@
 /** The command `keyval`: asks a cluster, from a shell. */
 import { rememberInheritedDescriptors } from '../io/inherited-descriptors.ts';
-import { program } from './program.ts';
 import { reportFailure } from './shared/failure.ts';
 import { followStarter } from './shared/starter.ts';
 import { errorsWritten, surviveClosedPipes } from './shared/streams.ts';
@@ -9,6 +8,8 @@ rememberInheritedDescriptors();
 followStarter();
 surviveClosedPipes();
 process.on('uncaughtException', (error) => process.exit(reportFailure('keyval', error)));
+// Loaded after the descriptors are recorded, because yargs opens the standard streams when it is imported.
+const { program } = await import('./program.ts');
 const exitCode = await program(process.argv.slice(2)).catch((error: unknown) => reportFailure('keyval', error));
 await errorsWritten();
 // Ends at once: connections that are still being made keep no command waiting.

@@ -2,7 +2,7 @@
  * Finds the descriptors above 2 that this process inherited. Node.js marks them close-on-exec when it starts, so a child
  * process only gets them if they are passed explicitly.
  */
-import { fstatSync, readdirSync } from 'node:fs';
+import { constants, fstatSync, lstatSync, readdirSync } from 'node:fs';
 import { descriptorsOf } from './process-table.ts';
 
 const STANDARD_ERROR = 2;
@@ -24,12 +24,18 @@ export function inheritedDescriptors(): readonly number[] {
  */
 function fromProc(): number[] {
   const open = descriptorsOf(process.pid);
-  const targets = [...open].flatMap(([fd, target]) => (fd > STANDARD_ERROR ? target : []));
   const shared = new Set([...descriptorsOf(process.ppid).values(), open.get(0), open.get(1), open.get(2)]);
+  const pipes = [...open].filter(([, target]) => target.startsWith('pipe:') && !shared.has(target));
+  const written = new Set(pipes.flatMap(([fd, target]) => (isWritable(fd) ? target : [])));
+  const read = new Set(pipes.flatMap(([fd, target]) => (isWritable(fd) ? [] : target)));
   const isInternal = (target: string): boolean =>
-    target.startsWith('anon_inode:') ||
-    (target.startsWith('pipe:') && targets.indexOf(target) !== targets.lastIndexOf(target) && !shared.has(target));
+    target.startsWith('anon_inode:') || (written.has(target) && read.has(target));
   return [...open].flatMap(([fd, target]) => (isInternal(target) ? [] : fd));
+}
+
+/** The permissions of a link in /proc/self/fd show how the descriptor was opened. */
+function isWritable(fd: number): boolean {
+  return (lstatSync(`/proc/self/fd/${fd}`).mode & constants.S_IWUSR) !== 0;
 }
 
 /** Without /proc the pipes of the event loop cannot be recognized, so they are included. */

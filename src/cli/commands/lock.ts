@@ -64,7 +64,10 @@ export const lock: Command = {
     ['keyval lock nightly --wait 0 -- ./backup.sh', 'not at all if another one runs'],
     ['keyval lock nightly --wait 0 --at-least 30s -- ./report.sh', 'from cron on several hosts: runs on one of them'],
     ['keyval lock report --mode read -- ./report.sh', 'several at a time, while nobody writes'],
-    [`keyval lock job -- sh -c 'echo $KEYVAL_FENCE'`, 'the fencing token, which only grows'],
+    [
+      `keyval lock job -- sh -c 'keyval put job done --fence "$KEYVAL_FENCE"'`,
+      'a write that fails if the lock is lost',
+    ],
   ],
   async run(invocation) {
     const conflictExitCode = invocation.values.whole('conflict-exit-code', 0, EXIT_CODE_MAX) ?? ExitCode.lock;

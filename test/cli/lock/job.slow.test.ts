@@ -1,0 +1,151 @@
+/** What the job of `keyval lock` inherits, which signals it receives, and how long the lock covers it. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { fileURLToPath } from 'node:url';
+import test, { type ExecutionContext } from 'ava';
+import { type RunningNode, startNode } from '../../../src/index.ts';
+import { needs } from '../../helpers/needs.ts';
+import { cleanEnvironment } from '../../helpers/processes.ts';
+
+const entry = fileURLToPath(new URL('../../../src/cli/keyval.ts', import.meta.url));
+const LOCK = `'${process.execPath}' '${entry}' lock --timeout 30s`;
+
+let node: RunningNode;
+
+test.before(async () => {
+  node = await startNode({ port: 0, logLevel: 'silent' });
+  await node.ready();
+});
+
+test.after.always(() => node.close());
+
+/** Runs a bash script in an empty folder, in a session of its own, and returns everything that it printed. */
+async function bash(t: ExecutionContext, script: string, files = {}, inTerminal = false): Promise<string> {
+  const cwd = mkdtempSync(join(tmpdir(), 'keyval-job-'));
+  t.teardown(() => rmSync(cwd, { recursive: true, force: true }));
+  const main = `await() { for _ in $(seq 600); do "$@" && return; sleep 0.05; done; echo "timed out: $*"; }\n${script}`;
+  for (const [name, content] of Object.entries({ ...files, 'main.sh': main })) writeFileSync(join(cwd, name), content);
+  const line = inTerminal ? "script -qec 'bash main.sh' /dev/null" : 'bash main.sh';
+  const env = { ...cleanEnvironment, KEYVAL_ENDPOINTS: node.address };
+  const child = spawn('sh', ['-c', `exec ${line} 2>&1`], { cwd, env, detached: true });
+  const [output] = await Promise.all([text(child.stdout), once(child, 'exit')]);
+  return output.replaceAll('\r', '');
+}
+
+const linux = needs('linux', 'bash').serial;
+const terminal = needs('linux', 'bash', 'script').serial;
+
+linux('a real-time signal gives 128 + n, also when it is sent to the whole job', async (t) => {
+  const script = `
+    ${LOCK} k -- bash -c 'kill -37 $$; sleep 60'; echo $?
+    ${LOCK} k -- bash -c 'kill -64 0; sleep 60'; echo $?`;
+  t.is(await bash(t, script), '165\n192\n');
+});
+
+for (const inTerminal of [false, true]) {
+  const where = inTerminal ? 'in a terminal' : 'without a terminal';
+  const check = inTerminal ? terminal : linux;
+
+  check(`the command inherits open descriptors and none of keyval's own, ${where}`, async (t) => {
+    const script = `
+      ${LOCK} k -- bash -c 'echo a >&3; echo b >&9; echo c >&12; echo d >&200; cat <&5' 3>a 9>b 12>c 200>d 5< <(echo e)
+      cat a b c d
+      sh -c 'ls /proc/$$/fd >direct' 4>&1
+      ${LOCK} k -- sh -c 'ls /proc/$$/fd >locked' 4>&1
+      diff direct locked | grep '^[<>]'`;
+    t.is(await bash(t, script, {}, inTerminal), 'e\na\nb\nc\nd\n> 9\n', 'descriptor 9 is the marker socket');
+  });
+
+  check(`each process receives a signal once, whether it is sent to keyval or to its group, ${where}`, async (t) => {
+    const counter = `
+      let count = 0;
+      const { writeFileSync } = require('node:fs');
+      process.on('SIGINT', () => writeFileSync(process.argv[2] + '-' + ++count, ''));
+      process.on('SIGTERM', () => { console.log(String(count)); process.exit(); });
+      writeFileSync(process.argv[2] + '-0', '');
+      setInterval(() => {}, 1000);`;
+    const job = `trap : INT; setsid -w '${process.execPath}' counter.cjs far & '${process.execPath}' counter.cjs near; wait`;
+    const script = `
+      set -m; ${LOCK} k -- sh job.sh </dev/null 2>/dev/null & set +m
+      counted() { await test -e near-$1 -a -e far-$1; sleep 0.3; }
+      counted 0; kill -INT $!; counted 1; kill -INT -- -$!; counted 2; kill -TERM $!; wait $!`;
+    t.is(await bash(t, script, { 'counter.cjs': counter, 'job.sh': job }, inTerminal), '2\n2\n');
+  });
+
+  check(`SIGTSTP also stops a process that ignores it, ${where}`, async (t) => {
+    const script = `
+      set -m; ${LOCK} k -- sh -c "trap '' TSTP; echo \\$\\$ >pid; exec sleep 60" </dev/null & set +m
+      state() { grep -q "^State:.$2" /proc/$1/status; }
+      await test -s pid; kill -TSTP -- -$!
+      await state $! T; state $(cat pid) T && echo stopped
+      kill -CONT $!; await state $(cat pid) S; kill -TERM $!; wait $!; echo $?`;
+    t.is(await bash(t, script, {}, inTerminal), 'stopped\n143\n');
+  });
+}
+
+linux('the command runs when descriptors 3 to 9 are all in use', async (t) => {
+  const script = `${LOCK} k -- sh -c 'echo a >&3; echo b >&9; echo c >&2; exit 7' 3>&1 4>&1 5>&1 6>&1 7>&1 8>&1 9>&1; echo $?`;
+  t.is(await bash(t, script), 'a\nb\nc\n7\n');
+});
+
+terminal('the command can use the terminal when its standard input is a pipe', async (t) => {
+  t.is(await bash(t, `echo data | ${LOCK} k -- sh -c 'cat >/dev/tty' >/dev/null`, {}, true), 'data\n');
+});
+
+linux('SIGHUP stays ignored under nohup, and only there', async (t) => {
+  const command = `${LOCK} k -- sh -c 'kill -HUP $$; echo alive' </dev/null`;
+  t.is(await bash(t, `nohup ${command}; echo $?; ${command}; echo $?`), 'alive\n0\n129\n');
+});
+
+linux('the environment arrives unchanged, including unusual names and invalid UTF-8', async (t) => {
+  const script = String.raw`
+    greet() { echo hello; }; export -f greet; ln -s /usr/bin/env ./a=b
+    run() { env app.mode='%s \n é' LATIN=$'caf\xe9\n' $'N\xe4ME=1' "$@"; }
+    list() { grep -azv -e ^_= -e ^KEYVAL_FENCE= -e ^KEYVAL_LOCK_KEY= -e ^KEYVAL_LOCK_JOB= -e ^SHLVL= | LC_ALL=C sort -z; }
+    cmp <(run env -0 | list) <(run ${LOCK} k -- ./a=b -0 | list) && echo same
+    ${LOCK} k -- bash -c greet`;
+  t.is(await bash(t, script), 'same\nhello\n');
+});
+
+linux('--kill-after kills a job that does not exit, and keyval does not exit 0', async (t) => {
+  const job = `(trap '' TERM; touch ready; exec sleep 60) & echo $! >pid; trap 'exit 0' TERM; wait`;
+  const script = `
+    ${LOCK} k --kill-after 200ms -- sh job.sh & await test -e ready -a -s pid; sleep 0.1
+    kill -TERM $!; wait $!; echo $?; grep -s '^State:.[^Z]' /proc/$(cat pid)/status`;
+  t.regex(
+    await bash(t, script, { 'job.sh': job }),
+    /^keyval: the job did not end within --kill-after; sending SIGKILL to 1 process \(pid \d+\)\n137\n$/,
+  );
+});
+
+linux('children get SIGTERM and time to clean up when the command alone is killed', async (t) => {
+  const job = `(trap 'sleep 0.5; echo cleaned; exit' TERM; touch ready; sleep 60 & wait) & until [ -e ready ]; do :; done; kill -9 $$`;
+  t.is(await bash(t, `${LOCK} k -- sh job.sh; echo $?`, { 'job.sh': job }), 'cleaned\n137\n');
+});
+
+linux('a daemon keeps running after the command has exited normally', async (t) => {
+  const script = `
+    ${LOCK} k -- sh -c 'sleep 60 >/dev/null 2>&1 & echo $! >pid'; echo $?
+    ${LOCK} k --wait 0 -- grep -c '^State:.S' /proc/$(cat pid)/status; kill $(cat pid)`;
+  t.is(await bash(t, script), '0\n1\n');
+});
+
+linux('a signal reaches the job under two nested locks, and both locks are released', async (t) => {
+  const job = `trap 'sleep 0.3; echo cleaned; exit 9' TERM; touch ready; sleep 60 & wait`;
+  const script = `
+    ${LOCK} outer -- ${LOCK} inner -- sh job.sh & await test -e ready; sleep 0.1; kill -TERM $!; wait $!; echo $?
+    ${LOCK} outer --wait 0 -- ${LOCK} inner --wait 0 -- echo free`;
+  t.is(await bash(t, script, { 'job.sh': job }), 'cleaned\n9\nfree\n');
+});
+
+terminal('a signal for one job does not touch another job in the same process group', async (t) => {
+  const script = `
+    ${LOCK} one -- sh -c 'touch one; exec sleep 60' & first=$!; await test -e one
+    ${LOCK} two -- sh -c 'touch two; until [ -e done ]; do sleep 0.05; done' & await test -e two
+    kill -TERM $first; wait $first; echo $?; touch done; wait $!; echo $?`;
+  t.is(await bash(t, script, {}, true), '143\n0\n');
+});

@@ -1,0 +1,58 @@
+/** Jobs with every kind of child never overlap with the next holder. `npm run lock-jobs` runs random combinations. */
+import { fileURLToPath } from 'node:url';
+import test from 'ava';
+import { type Client, connect, type RunningNode, startNode } from '../../src/index.ts';
+import { CHILDREN, type Disturbance, type Outcome, type Plan, runTrial } from '../../tools/lock-jobs/trial.ts';
+import { needs } from '../helpers/needs.ts';
+
+const program = fileURLToPath(new URL('../../src/cli/bin/keyval.js', import.meta.url));
+const all = Object.keys(CHILDREN) as Plan['children'];
+const cooperative = all.filter((kind) => kind !== 'stubborn');
+const check = needs('linux', 'script', 'flock').serial;
+
+let node: RunningNode;
+let client: Client;
+
+test.before(async () => {
+  node = await startNode({ port: 0, logLevel: 'silent' });
+  await node.ready();
+  client = await connect([node.address], { timeoutMs: 30_000 });
+});
+
+test.after.always(async () => {
+  await client.close();
+  await node.close();
+});
+
+function trial(
+  disturbance: Disturbance,
+  inTerminal: boolean,
+  children: Plan['children'],
+  args: string[] = [],
+): Promise<Outcome> {
+  const plan = { disturbance, inTerminal, isPiped: true, children, pauseMs: 0 };
+  return runTrial(`${disturbance}-${inTerminal}`, plan, { client, endpoint: node.address, program, args });
+}
+
+for (const inTerminal of [false, true]) {
+  const where = inTerminal ? 'in a terminal' : 'without a terminal';
+
+  for (const [disturbance, exitCode] of [
+    ['SIGTERM', 143],
+    [inTerminal ? 'Ctrl-C' : 'SIGINT', 130],
+  ] as const) {
+    check(`after ${disturbance} the job cleans up before the next holder starts, ${where}`, async (t) => {
+      t.like(await trial(disturbance, inTerminal, cooperative), { overlapped: false, cleanedUp: true, exitCode });
+    });
+  }
+
+  check(`the whole job ends when the lock is lost, ${where}`, async (t) => {
+    const { goneAfterMs, exitCode } = await trial('lost', inTerminal, all);
+    t.true(Number.isFinite(goneAfterMs));
+    t.is(exitCode, 6);
+  });
+
+  check(`the whole job ends before the lease expires when keyval is killed, ${where}`, async (t) => {
+    t.like(await trial('SIGKILL', inTerminal, all, ['--lease', '6s']), { overlapped: false, exitCode: 137 });
+  });
+}
