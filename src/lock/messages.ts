@@ -2,6 +2,7 @@
  * What primaries report of locks that somebody waits for, so that deadlocks can be found (L10). Only what matters for that:
  * a lock that nobody waits for who holds another one is not reported.
  */
+import type { OwnerFilter } from '../base/owner-filter.ts';
 
 /** A grant that stands in the way of some wait and has an owner. */
 export interface ReportedGrant {
@@ -39,4 +40,16 @@ export interface ReportedLock {
   readonly grants: readonly ReportedGrant[];
   /** In the order in which they get it: conversions first, then the line. */
   readonly waits: readonly ReportedWait[];
+}
+
+/** One page of a member's report (L16). */
+export interface ReportPage {
+  readonly isLast: boolean;
+  /** The member skipped a partition that has waits, because it could not be sure that it is the primary. */
+  readonly isPartial: boolean;
+  /** The first lock of this page has further grants and waits of the previous page's last lock. */
+  readonly continuesLock: boolean;
+  /** Set on the last page of a report of holders. */
+  readonly holders: OwnerFilter | null;
+  readonly locks: readonly ReportedLock[];
 }

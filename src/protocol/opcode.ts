@@ -99,6 +99,8 @@ export const OWNR = 0x4f574e52;
 export const DLKQ = 0x444c4b51;
 export const DLKA = 0x444c4b41;
 export const DLKV = 0x444c4b56;
+export const DLKS = 0x444c4b53;
+export const DLKP = 0x444c4b50;
 
 // The durable store
 export const STOR = 0x53544f52;

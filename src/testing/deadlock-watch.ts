@@ -1,5 +1,5 @@
 /**
- * L10, seen from outside: nobody's wait ends for a deadlock that was none, and none lasts. At the moment at which a second
+ * L10, seen from outside: nobody's wait ends for a deadlock that was none, and none lasts. At the moment at which a confirmation
  * round begins, the state that has got furthest of each partition is looked at: what is found after that round must be there.
  * While everything is healed, a circle of waits must not last longer than two periods after it could be seen.
  *
@@ -40,7 +40,7 @@ interface Wait {
 export class DeadlockWatch {
   readonly #cluster: SimCluster;
   readonly #counters: Counters;
-  /** By node: all waits when its present second round began. */
+  /** By node: all waits when its current confirmation round began. */
   readonly #seen: WeakMap<Node, ReadonlyMap<string, Wait>> = new WeakMap();
   /** By wait that is part of a circle: since when it is seen so. */
   #since: Map<string, number> = new Map();
@@ -55,18 +55,13 @@ export class DeadlockWatch {
   started(node: Node): void {
     const { deadlocks } = node.dataPlane;
     const { rounds } = deadlocks;
-    const begin = rounds.begin.bind(rounds);
-    rounds.begin = (former, suspected): void => {
-      if (former !== null) this.#seen.set(node, this.#waits());
-      const { dropped } = rounds;
-      begin(former, suspected);
-      this.#counters.count('deadlocksDropped', rounds.dropped - dropped);
-    };
-    const answered = rounds.answered.bind(rounds);
-    rounds.answered = (slot, number, locks): void => {
-      const { dropped } = rounds;
-      answered(slot, number, locks);
-      this.#counters.count('deadlocksDropped', rounds.dropped - dropped);
+    rounds.onConfirming = (): void => void this.#seen.set(node, this.#waits());
+    const tick = rounds.tick.bind(rounds);
+    let counted = 0;
+    rounds.tick = (): void => {
+      tick();
+      this.#counters.count('deadlocksDropped', rounds.dropped - counted);
+      counted = rounds.dropped;
     };
     const condemn = deadlocks.condemn.bind(deadlocks);
     deadlocks.condemn = (deadlock, by, round): void => {
@@ -179,7 +174,7 @@ function waitsIn({ locks, attachments }: PartitionState, partition: number): Wai
     for (let wait = locks.firstConverting(slot); wait !== NONE; wait = locks.convertingAfter(wait))
       add(wait, [...line]);
     for (let wait = locks.firstWaiter(slot); wait !== NONE; wait = locks.waiterAfter(wait)) add(wait, [...line]);
-    waits.push(...line);
+    for (const wait of line) waits.push(wait);
   }
   return waits;
 }

@@ -2,15 +2,26 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { isCompatible, LockMode } from '../../src/base/lock-mode.ts';
-import { agreed, type Deadlock, deadlocksIn } from '../../src/lock/deadlock.ts';
+import { finish } from '../../src/base/steps.ts';
+import type { Deadlock } from '../../src/lock/deadlock.ts';
+import * as search from '../../src/lock/deadlock.ts';
 import type { ReportedGrant, ReportedLock, ReportedWait } from '../../src/lock/messages.ts';
+import { WaitForGraph } from '../../src/lock/wait-for-graph.ts';
 
 const { concurrentRead, concurrentWrite, exclusive, protectedRead } = LockMode;
 const AFTER_MS = 500;
 const MODES = Object.values(LockMode).filter((mode) => mode !== LockMode.null);
 
+function deadlocksIn(locks: readonly ReportedLock[], afterMs: number): readonly Deadlock[] {
+  return finish(search.deadlocksIn(locks, afterMs)).deadlocks;
+}
+
+function agreed(first: readonly ReportedLock[], second: readonly ReportedLock[]): ReportedLock[] {
+  return finish(search.agreed(first, second));
+}
+
 function sessionOf(flow: number): string {
-  return flow.toString(16).padStart(2, '0').repeat(16);
+  return flow.toString(16).padStart(8, '0').repeat(4);
 }
 
 function grant(flow: number, operation: number, mode: number = exclusive): ReportedGrant {
@@ -118,6 +129,81 @@ test('a lock that was let go of and taken again between the rounds is no part of
   ];
   t.is(deadlocksIn(agreed(round(5), round(5)), AFTER_MS).length, 1);
   t.deepEqual(deadlocksIn(agreed(round(5), round(7)), AFTER_MS), []);
+});
+
+function range<T>(count: number, make: (flow: number) => T, first = 1): T[] {
+  return Array.from({ length: count }, (_, at) => make(first + at));
+}
+
+/** The number of steps in which a search of `locks` finishes. */
+function stepsFor(locks: readonly ReportedLock[]): number {
+  return [...search.deadlocksIn(locks, AFTER_MS)].length;
+}
+
+const crowds: Readonly<Record<string, (count: number) => ReportedLock[]>> = {
+  'readers that wait elsewhere, and writers': (count) => [
+    lock(
+      1,
+      range(count, (flow) => grant(flow, 5, protectedRead)),
+      range(count, (flow) => wait(flow, 900), count + 1),
+    ),
+    lock(
+      2,
+      [grant(3 * count, 6)],
+      range(count, (flow) => wait(flow, 900)),
+    ),
+  ],
+  'holders and conversions': (count) => [
+    lock(
+      1,
+      [
+        ...range(count, (flow) => grant(flow, 5, concurrentRead)),
+        ...range(count, (flow) => grant(flow, 6, concurrentWrite), count + 1),
+      ],
+      range(count, (flow) => wait(flow, 900, { mode: protectedRead, converts: { epoch: 1, operation: 5 } })),
+    ),
+  ],
+  'one flow with many grants and many waits': (count) => [
+    ...range(count, (at) => lock(at, [grant(1, at)], [wait(at + 1, 900)])),
+    lock(
+      0,
+      [],
+      range(count, (sequence) => wait(1, 900, { sequence })),
+    ),
+  ],
+};
+
+for (const [name, crowd] of Object.entries(crowds)) {
+  test(`the search takes linear work: ${name}`, (t) => {
+    t.true(stepsFor(crowd(5000)) < 11 * stepsFor(crowd(500)));
+    t.true(finish(WaitForGraph.of(crowd(5000), AFTER_MS)).edges.size <= 6 * 5000);
+  });
+}
+
+test('a cycle through the end of a long queue of equal age ends one wait, which is part of the cycle', (t) => {
+  const queue = range(20_000, (flow) => wait(flow, 600), 2);
+  const locks = [lock(1, [grant(1, 5)], queue), lock(2, [grant(20_001, 6)], [wait(1, 900)])];
+  t.deepEqual(flowsOf(deadlocksIn(locks, AFTER_MS)), [[20_001, 1]]);
+});
+
+test('hundreds of overlapping cycles are resolved by one search', (t) => {
+  const readers = range(300, (flow) => grant(flow, 5, protectedRead), 2);
+  const locks = [
+    lock(1, readers, [wait(1, 9000)]),
+    lock(
+      2,
+      [grant(1, 6)],
+      range(300, (flow) => wait(flow, 2000 - flow), 2),
+    ),
+  ];
+  const { deadlocks, isComplete } = finish(search.deadlocksIn(locks, AFTER_MS));
+  t.deepEqual([deadlocks.length, isComplete], [300, true]);
+});
+
+test('a search that reaches its limit of victims reports that it is incomplete', (t) => {
+  const locks = range(search.VICTIMS_MAX + 1, (flow) => lock(flow, [grant(flow, 5)], [wait(flow, 900)]));
+  const { deadlocks, isComplete } = finish(search.deadlocksIn(locks, AFTER_MS));
+  t.deepEqual([deadlocks.length, isComplete], [search.VICTIMS_MAX, false]);
 });
 
 // ---- the rule, wait by wait

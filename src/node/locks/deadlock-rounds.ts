@@ -1,116 +1,202 @@
 /**
- * Looks for deadlocks while this node is commander (L10): in each period one round, in which every member reports what waits
- * there. A circle in it is only a suspicion, for the members were not asked at one moment. A second round begins when the
- * first has ended, and what both report alike was true in between (lock/deadlock.ts). A node that does not answer in time
- * contributes nothing. Nothing is kept from one period to the next, and a commander who is none any more does no harm: what
- * it has found was true.
+ * Searches for deadlocks once per period while this node is the commander (L10, L16). A search has up to three rounds, and it
+ * ends as soon as a round leaves nothing to follow up:
+ *
+ *   1. Holders: the members report the owners that hold a lock for which another flow waits. Only their waits can close a cycle.
+ *   2. Suspects: the members report the waits of those owners, and the commander looks for cycles.
+ *   3. Confirmation: the members report the waits of the owners in those cycles again. A cycle that rounds 2 and 3 both show is a
+ *      deadlock (lock/deadlock.ts).
+ *
+ * Reports arrive page by page and the analysis runs in slices, so a search does not delay heartbeats. No state survives a search,
+ * so a new commander simply starts its own. A deposed commander does no harm, because what it found was true.
  */
 
-import { agreed, type Deadlock, deadlocksIn } from '../../lock/deadlock.ts';
-import type { ReportedLock } from '../../lock/messages.ts';
+import type { OwnerFilter } from '../../base/owner-filter.ts';
+import type { Steps } from '../../base/steps.ts';
+import { agreed, type Deadlock, deadlocksIn, type Suspects, suspectsIn } from '../../lock/deadlock.ts';
+import type { ReportPage } from '../../lock/messages.ts';
 import type { NodeContext } from '../context.ts';
+import { ReportRound } from './report-round.ts';
+import type { SearchGap, SearchGaps } from './search-gaps.ts';
+import type { Report } from './wait-reports.ts';
 
-/** A round without all answers ends after this. */
-const ROUND_MS = 1000;
+/** The steps of the analysis between two returns to the event loop. A step handles one grant or wait; a slice takes a few milliseconds. */
+const SLICE_STEPS = 8192;
+/** Sending one verdict counts as this many steps. */
+const VERDICT_STEPS = 64;
+/** The slot under which this node's own report is collected. */
+const SELF = -1;
 
-/** How the members are asked, and told. */
+/** How the commander reaches the members. `owners` null requests the holders; otherwise it requests the waits of `owners`. */
 export interface Inquiry {
-  /** What this node itself would answer. */
-  report(afterMs: number): readonly ReportedLock[];
-  /** Asks every member that can be asked; gives their slots. */
-  ask(round: number, afterMs: number): number[];
-  /** That wait, the first of `deadlock`, is to end; the member in slot `by`, null: this node, has reported it in `round`. */
+  /** Returns this node's own report. */
+  report(afterMs: number, owners: OwnerFilter | null): Report;
+  /** Returns the slots of the other members that are reachable. */
+  reachable(): number[];
+  /** Requests the first page of a report from the member in `slot`. */
+  request(slot: number, round: number, afterMs: number, owners: OwnerFilter | null): void;
+  requestNextPage(slot: number, round: number): void;
+  /** Ends the first wait of `deadlock`. The member in slot `by` (null: this node) reported it in `round`. */
   condemn(deadlock: Deadlock, by: number | null, round: number): void;
 }
 
-interface Round {
-  readonly number: number;
-  readonly beganMs: number;
-  /** What the round before found, if this is the second one. */
-  readonly former: readonly ReportedLock[] | null;
-  readonly suspected: number;
-  /** Slots that have not answered. */
-  readonly missing: Set<number>;
-  readonly locks: ReportedLock[];
-  /** By partition: the slot of who reported it. */
-  readonly by: Map<number, number>;
+interface Search {
+  readonly gaps: Set<SearchGap>;
+  /** The members that have replied in every round so far. */
+  members: readonly number[];
+  /** The round that is collecting pages, and what follows it. Null while the commander analyses. */
+  collecting: { readonly round: ReportRound; readonly analyse: (round: ReportRound) => Steps<void> } | null;
 }
 
 export class DeadlockRounds {
-  readonly #context: NodeContext;
-  readonly #inquiry: Inquiry;
-  #round: Round | null = null;
-  #lastNumber = 0;
-  #nextAtMs: number = Number.NEGATIVE_INFINITY;
-  /** Deadlocks found so far, and circles of a first round that were none. */
+  /** The number of deadlocks found so far, and of suspected ones that the confirmation did not show. */
   found = 0;
   dropped = 0;
+  /** The number of searches started so far. */
+  searches = 0;
+  readonly #context: NodeContext;
+  readonly #inquiry: Inquiry;
+  readonly #gaps: SearchGaps;
+  #search: Search | null = null;
+  #lastNumber = 0;
+  #nextAtMs: number = Number.NEGATIVE_INFINITY;
+  /** Called just before a confirmation round starts. The simulator checks the verdicts against the state at that moment. */
+  onConfirming: () => void = () => undefined;
 
-  constructor(context: NodeContext, inquiry: Inquiry) {
+  constructor(context: NodeContext, inquiry: Inquiry, gaps: SearchGaps) {
     this.#context = context;
     this.#inquiry = inquiry;
+    this.#gaps = gaps;
   }
 
   tick(): void {
-    const { nowMs, control, settings } = this.#context;
-    const { deadlockPeriodMs } = settings;
-    if (!control.isCommander || deadlockPeriodMs === 0) {
-      this.#round = null;
+    const { nowMs, settings } = this.#context;
+    if (!this.#isSearcher) {
+      this.#search = null;
       return;
     }
-    if (this.#round !== null && nowMs - this.#round.beganMs >= ROUND_MS) this.#end(this.#round);
-    if (this.#round !== null || nowMs < this.#nextAtMs) return;
-    this.#nextAtMs = nowMs + deadlockPeriodMs;
-    this.begin(null, 0);
+    if (this.#search !== null) {
+      this.#search.collecting?.round.dropSilent(nowMs);
+      this.#endRoundIfOver(this.#search);
+    }
+    if (this.#search !== null || nowMs < this.#nextAtMs) return;
+    this.#nextAtMs = nowMs + settings.deadlockPeriodMs;
+    this.searches += 1;
+    const search: Search = { gaps: new Set(), members: this.#inquiry.reachable(), collecting: null };
+    this.#search = search;
+    this.#startRound(search, null, (round) => this.#afterHolders(search, round));
   }
 
-  /** Begins a round; `former`: what the one before found, of which so many deadlocks are `suspected`. */
-  begin(former: readonly ReportedLock[] | null, suspected: number): void {
-    const { deadlockAfterMs } = this.#context.settings;
+  /** Handles a page from the member in `slot`. */
+  onPage(slot: number, number: number, page: ReportPage): void {
+    const search = this.#search;
+    const round = search?.collecting?.round;
+    if (search === null || round?.number !== number || !round.expects(slot)) return;
+    round.add(slot, page, this.#context.nowMs);
+    if (round.expects(slot)) this.#inquiry.requestNextPage(slot, number);
+    this.#endRoundIfOver(search);
+  }
+
+  /** Marks the current search as incomplete. */
+  addGap(gap: SearchGap): void {
+    this.#search?.gaps.add(gap);
+  }
+
+  get #isSearcher(): boolean {
+    const { control, settings, stopping } = this.#context;
+    return control.isCommander && settings.deadlockPeriodMs > 0 && !stopping;
+  }
+
+  #isCurrent(search: Search): boolean {
+    if (!this.#isSearcher) this.#search = null;
+    return this.#search === search;
+  }
+
+  // ---- collecting
+
+  #startRound(search: Search, owners: OwnerFilter | null, analyse: (round: ReportRound) => Steps<void>): void {
+    const { nowMs, settings } = this.#context;
     this.#lastNumber = (this.#lastNumber + 1) >>> 0;
-    const missing = new Set(this.#inquiry.ask(this.#lastNumber, deadlockAfterMs));
-    const round: Round = {
-      number: this.#lastNumber,
-      beganMs: this.#context.nowMs,
-      former,
-      suspected,
-      missing,
-      locks: [...this.#inquiry.report(deadlockAfterMs)],
-      by: new Map(),
-    };
-    this.#round = round;
-    if (missing.size === 0) this.#end(round);
+    const round = new ReportRound(this.#lastNumber, [SELF, ...search.members], nowMs);
+    search.collecting = { round, analyse };
+    for (const slot of search.members) this.#inquiry.request(slot, round.number, settings.deadlockAfterMs, owners);
+    this.#readOwnPage(search, round, this.#inquiry.report(settings.deadlockAfterMs, owners));
   }
 
-  /** The member in `slot` reports. */
-  answered(slot: number, number: number, locks: readonly ReportedLock[]): void {
-    const round = this.#round;
-    if (round === null || round.number !== number || !round.missing.delete(slot)) return;
-    for (const lock of locks) {
-      round.locks.push(lock);
-      round.by.set(lock.partition, slot);
+  #readOwnPage(search: Search, round: ReportRound, report: Report): void {
+    if (!round.expects(SELF)) return;
+    round.add(SELF, report.next().value as ReportPage, this.#context.nowMs);
+    if (round.expects(SELF)) this.#later(search, () => this.#readOwnPage(search, round, report));
+    this.#endRoundIfOver(search);
+  }
+
+  #endRoundIfOver(search: Search): void {
+    const { collecting } = search;
+    if (collecting === null || !collecting.round.isOver || !this.#isCurrent(search)) return;
+    const { round, analyse } = collecting;
+    search.collecting = null;
+    search.members = search.members.filter((slot) => round.responsive.has(slot));
+    if (round.isCut) search.gaps.add('too-many-waits');
+    if (round.isPartial || this.#lacksPrimary(round)) search.gaps.add('unavailable');
+    this.#runSlice(search, analyse(round));
+  }
+
+  /** Whether the primary of some partition has not reported in `round`. */
+  #lacksPrimary({ responsive }: ReportRound): boolean {
+    const { clusterMap, members } = this.#context;
+    return (clusterMap?.partitions ?? []).some(
+      ({ primary }) => !responsive.has(primary === members.self ? SELF : primary),
+    );
+  }
+
+  // ---- analysing
+
+  #runSlice(search: Search, steps: Steps<void>): void {
+    for (let step = 0; step < SLICE_STEPS; step += 1) if (steps.next().done) return;
+    this.#later(search, () => this.#runSlice(search, steps));
+  }
+
+  /** Continues `search` after the event loop has handled timers and sockets. */
+  #later(search: Search, run: () => void): void {
+    this.#context.ports.timers.after(0, () => {
+      this.#context.touch();
+      if (this.#isCurrent(search)) run();
+    });
+  }
+
+  *#afterHolders(search: Search, { holders, locks }: ReportRound): Steps<void> {
+    // A member below protocol version 5 replies with its locks in every round.
+    for (const { grants } of locks) {
+      for (const grant of grants) holders.addOwner(grant);
+      yield;
     }
-    if (round.missing.size === 0) this.#end(round);
+    if (holders.buckets.length === 0) return this.#finish(search);
+    this.#startRound(search, holders, (round) => this.#afterSuspects(search, round));
   }
 
-  #end(round: Round): void {
-    const { control, settings } = this.#context;
-    const { locks, former } = round;
-    this.#round = null;
-    if (!control.isCommander || locks.length === 0) return this.#sort([], round);
-    const known = former === null ? locks : agreed(former, locks);
-    const deadlocks = deadlocksIn(known, settings.deadlockAfterMs);
-    if (former !== null) return this.#sort(deadlocks, round);
-    if (deadlocks.length > 0) this.begin(locks, deadlocks.length);
+  *#afterSuspects(search: Search, { locks }: ReportRound): Steps<void> {
+    const suspects = yield* suspectsIn(locks, this.#context.settings.deadlockAfterMs);
+    if (suspects.count === 0) return this.#finish(search);
+    this.onConfirming();
+    this.#startRound(search, suspects.owners, (round) => this.#afterConfirmation(search, suspects, round));
   }
 
-  /** The second round has ended. */
-  #sort(deadlocks: readonly Deadlock[], { number, by, suspected }: Round): void {
+  *#afterConfirmation(search: Search, suspects: Suspects, { locks, reporters, number }: ReportRound): Steps<void> {
+    const confirmed = yield* agreed(suspects.locks, locks);
+    const { deadlocks, isComplete } = yield* deadlocksIn(confirmed, this.#context.settings.deadlockAfterMs);
+    if (!isComplete) search.gaps.add('too-many-deadlocks');
     this.found += deadlocks.length;
-    this.dropped += Math.max(0, suspected - deadlocks.length);
+    this.dropped += Math.max(0, suspects.count - deadlocks.length);
     for (const deadlock of deadlocks) {
-      const partition = deadlock[0]?.lock.partition ?? 0;
-      this.#inquiry.condemn(deadlock, by.get(partition) ?? null, number);
+      const by = reporters.get(deadlock[0]?.lock.partition ?? 0) ?? SELF;
+      this.#inquiry.condemn(deadlock, by === SELF ? null : by, number);
+      for (let step = 0; step < VERDICT_STEPS; step += 1) yield;
     }
+    this.#finish(search);
+  }
+
+  #finish(search: Search): void {
+    this.#search = null;
+    this.#gaps.record(search.gaps);
   }
 }

@@ -1,59 +1,89 @@
 /**
- * Deadlocks at this node (L10): it answers those who look for them (wait-reports.ts), looks itself while it is commander
- * (deadlock-rounds.ts), and ends the wait that is to end. Every wait that ends so was part of a deadlock between two rounds;
- * whether it still waits is looked at here.
+ * Deadlock detection at this node (L10). The node replies to the commander's requests (wait-reports.ts), searches while it is
+ * the commander itself (deadlock-rounds.ts), and ends the waits that the commander chooses if they still wait.
  */
 
 import { readU32 } from '../../base/bytes.ts';
 import { LOCK_MODE_NAMES } from '../../base/lock-mode.ts';
+import type { OwnerFilter } from '../../base/owner-filter.ts';
+import { RECOVERY_VERSION } from '../../base/versions.ts';
 import type { DeadlockStep } from '../../errors.ts';
 import type { Deadlock } from '../../lock/deadlock.ts';
-import type { ReportedLock } from '../../lock/messages.ts';
+import type { ReportPage } from '../../lock/messages.ts';
 import * as codec from '../../protocol/deadlock-codec.ts';
 import { CYCLE_STEPS_MAX, describeCycle, failText } from '../../protocol/deadlock-cycle.ts';
-import { DLKA, DLKQ, DLKV } from '../../protocol/opcode.ts';
+import * as pages from '../../protocol/deadlock-page-codec.ts';
+import { DLKA, DLKP, DLKQ, DLKS, DLKV } from '../../protocol/opcode.ts';
 import type { Connection } from '../connection/connection.ts';
 import type { NodeContext } from '../context.ts';
 import type { Peer } from '../peers/peer.ts';
 import { DeadlockRounds, type Inquiry } from './deadlock-rounds.ts';
-import { waitsLasting } from './wait-reports.ts';
+import { type SearchGap, SearchGaps } from './search-gaps.ts';
+import { holdersReport, type Report, singleReport, waitsReport } from './wait-reports.ts';
 
-/** The node that asked says at once what follows from the answer; what it says later may be long since over. */
-const VERDICT_MS = 2000;
+/** A verdict or a request for the next page is ignored when the last page was sent longer ago than this. */
+const ROUND_VALID_MS = 2000;
+const NEXT_PAGE: pages.SearchRequest = { kind: pages.SearchKind.next, afterMs: 0, owners: null };
+
+/** The last round that this node replied to for a peer. */
+interface Replying {
+  readonly round: number;
+  atMs: number;
+  /** The pages that remain; null if there are none. */
+  report: Report | null;
+}
 
 export class Deadlocks implements Inquiry {
   readonly rounds: DeadlockRounds;
-  /** Waits ended here because of one. */
+  readonly gaps: SearchGaps;
+  /** The number of waits that this node has ended to resolve a deadlock. */
   ended = 0;
   readonly #context: NodeContext;
-  /** By peer: the last round of it that was answered, and when. */
-  readonly #answered: WeakMap<Peer, { readonly round: number; readonly atMs: number }> = new WeakMap();
+  readonly #replying: Map<Peer, Replying> = new Map();
 
   constructor(context: NodeContext) {
     this.#context = context;
-    this.rounds = new DeadlockRounds(context, this);
+    this.gaps = new SearchGaps(context.log);
+    this.rounds = new DeadlockRounds(context, this, this.gaps);
   }
 
   tick(): void {
+    for (const [peer, { atMs }] of this.#replying)
+      if (this.#context.nowMs - atMs > ROUND_VALID_MS) this.#replying.delete(peer);
     this.rounds.tick();
   }
 
-  // ---- looking
+  // ---- as the commander
 
-  report(afterMs: number): ReportedLock[] {
-    return waitsLasting(this.#context.primaries, afterMs);
+  report(afterMs: number, owners: OwnerFilter | null): Report {
+    const { primaries } = this.#context;
+    return owners === null ? holdersReport(primaries, afterMs) : waitsReport(primaries, afterMs, owners);
   }
 
-  ask(round: number, afterMs: number): number[] {
-    const asked: number[] = [];
-    for (const { isNamed, healthy, control, slot } of this.#context.peers) {
-      if (!isNamed || !healthy || control === null) continue;
-      control.frames.begin(DLKQ, round);
-      control.frames.u32(afterMs);
-      control.frames.end();
-      asked.push(slot);
+  reachable(): number[] {
+    const { peers } = this.#context;
+    return peers
+      .filter(({ isNamed, healthy, control }) => isNamed && healthy && control !== null)
+      .map(({ slot }) => slot);
+  }
+
+  request(slot: number, round: number, afterMs: number, owners: OwnerFilter | null): void {
+    const peer = this.#context.members.peerOf(slot);
+    if (!peer?.control) return;
+    if (peer.protocolVersion >= RECOVERY_VERSION) {
+      const kind = owners === null ? pages.SearchKind.holders : pages.SearchKind.waits;
+      return sendSearch(peer.control, round, { kind, afterMs, owners });
     }
-    return asked;
+    this.rounds.addGap('older-member');
+    const { frames } = peer.control;
+    frames.begin(DLKQ, round);
+    frames.u32(afterMs);
+    frames.end();
+  }
+
+  requestNextPage(slot: number, round: number): void {
+    const peer = this.#context.members.peerOf(slot);
+    if (peer?.control && peer.protocolVersion >= RECOVERY_VERSION) sendSearch(peer.control, round, NEXT_PAGE);
   }
 
   condemn(deadlock: Deadlock, by: number | null, round: number): void {
@@ -72,37 +102,62 @@ export class Deadlocks implements Inquiry {
 
   // ---- frames of other members
 
-  /** False: malformed. */
+  /** Handles a frame. Returns false if it is malformed. */
   frame(peer: Peer, { decoder }: Connection): boolean {
     const { opcode, messageId, buffer, bodyStart, bodyEnd } = decoder;
     if (opcode === DLKQ) {
       if (bodyEnd - bodyStart !== codec.DEADLOCK_ASKED_BYTES) return false;
-      this.#answer(peer, messageId, readU32(buffer, bodyStart + codec.DEADLOCK_AFTER));
+      this.#onOlderRequest(peer, messageId, readU32(buffer, bodyStart + codec.DEADLOCK_AFTER));
       return true;
     }
-    if (opcode === DLKA) {
-      const locks = codec.decodeReport(buffer, bodyStart, bodyEnd);
-      if (locks !== null && peer.isNamed) this.rounds.answered(peer.slot, messageId, locks);
-      return locks !== null;
+    if (opcode === DLKS) {
+      const request = pages.decodeSearch(buffer, bodyStart, bodyEnd);
+      if (request !== null) this.#onRequest(peer, messageId, request);
+      return request !== null;
     }
-    const condemned = codec.decodeCondemned(buffer, bodyStart, bodyEnd);
-    if (condemned !== null && this.#isAnswer(peer, messageId)) this.end(condemned);
-    return condemned !== null;
+    if (opcode === DLKV) {
+      const condemned = codec.decodeCondemned(buffer, bodyStart, bodyEnd);
+      if (condemned !== null && this.#replyingTo(peer, messageId) !== null) this.end(condemned);
+      return condemned !== null;
+    }
+    const page = (opcode === DLKP ? pages.decodePage : decodeOnlyPage)(buffer, bodyStart, bodyEnd);
+    if (page !== null && peer.isNamed) this.rounds.onPage(peer.slot, messageId, page);
+    return page !== null;
   }
 
-  #answer(peer: Peer, round: number, afterMs: number): void {
+  /** Sends one page. The commander requests each page after it has the previous one, so it cannot miss a page in between. */
+  #onRequest(peer: Peer, round: number, { kind, afterMs, owners }: pages.SearchRequest): void {
     const { control } = peer;
+    const { nowMs } = this.#context;
     if (!peer.isNamed || control === null) return;
-    this.#answered.set(peer, { round, atMs: this.#context.nowMs });
-    control.frames.begin(DLKA, round);
-    codec.encodeReport(control.frames, this.report(afterMs));
+    if (kind !== pages.SearchKind.next)
+      this.#replying.set(peer, { round, atMs: nowMs, report: this.report(afterMs, owners) });
+    const replying = this.#replyingTo(peer, round);
+    if (replying === null || replying.report === null) return;
+    const page = replying.report.next().value as ReportPage;
+    replying.atMs = nowMs;
+    if (page.isLast) replying.report = null;
+    control.frames.begin(DLKP, round);
+    pages.encodePage(control.frames, page);
     control.frames.end();
   }
 
-  /** It follows from what this node reported a moment ago. */
-  #isAnswer(peer: Peer, round: number): boolean {
-    const last = this.#answered.get(peer);
-    return peer.isNamed && last?.round === round && this.#context.nowMs - last.atMs <= VERDICT_MS;
+  /** A commander below protocol version 5 cannot be told that a report is cut, so this node records the gap. */
+  #onOlderRequest(peer: Peer, round: number, afterMs: number): void {
+    const { control } = peer;
+    if (!peer.isNamed || control === null) return;
+    this.#replying.set(peer, { round, atMs: this.#context.nowMs, report: null });
+    const { locks, isCut } = singleReport(this.#context.primaries, afterMs);
+    this.gaps.record(new Set<SearchGap>(isCut ? ['older-commander'] : []));
+    control.frames.begin(DLKA, round);
+    codec.encodeReport(control.frames, locks);
+    control.frames.end();
+  }
+
+  /** Returns the state of `round` if it is the last round of `peer` and this node replied to it recently. */
+  #replyingTo(peer: Peer, round: number): Replying | null {
+    const last = this.#replying.get(peer);
+    return peer.isNamed && last?.round === round && this.#context.nowMs - last.atMs <= ROUND_VALID_MS ? last : null;
   }
 
   /** Ends the wait, if it still waits here. */
@@ -116,6 +171,18 @@ export class Deadlocks implements Inquiry {
       why: describeCycle(cycle),
     });
   }
+}
+
+function sendSearch({ frames }: Connection, round: number, request: pages.SearchRequest): void {
+  frames.begin(DLKS, round);
+  pages.encodeSearch(frames, request);
+  frames.end();
+}
+
+/** Reads DLKA, the report of a member below protocol version 5, as a single page. */
+function decodeOnlyPage(bytes: Uint8Array, start: number, end: number): ReportPage | null {
+  const locks = codec.decodeReport(bytes, start, end);
+  return locks === null ? null : { isLast: true, isPartial: false, continuesLock: false, holders: null, locks };
 }
 
 function stepOf({ lock, wait, isBehind }: Deadlock[number]): DeadlockStep {

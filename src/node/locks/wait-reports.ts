@@ -1,138 +1,156 @@
 /**
- * What this node reports of waits for locks (L10): of the partitions whose primary it certainly is (R12), the locks that
- * somebody waits for who holds another one. `lock/deadlock.ts` says what is made of it.
+ * The reports that this node gives to the commander about the partitions it is primary of (L10, L16). A report is a sequence of
+ * pages, and producing one page takes a bounded amount of work, apart from a single pass over one partition or one lock.
  */
-import { assert } from '../../base/assert.ts';
-import { isCompatible } from '../../base/lock-mode.ts';
-import type { LockTable } from '../../lock/lock-table.ts';
-import type { ReportedGrant, ReportedLock, ReportedWait } from '../../lock/messages.ts';
-import { shown } from '../../protocol/deadlock-cycle.ts';
+
+import { OwnerFilter } from '../../base/owner-filter.ts';
+import type { ReportedLock, ReportPage } from '../../lock/messages.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
+import { PartitionWaits } from './partition-waits.ts';
 
-const NONE = -1;
-/** Grants and waits that one report has; further locks are left out: where so many wait, it is found later, or not at all. */
-const ENTRIES_MAX = 8192;
-const U32_MAX = 0xffff_ffff;
-const NOBODY: string = '0'.repeat(32);
-const utf8 = new TextDecoder();
+/** The most grants and waits in one page. */
+export const PAGE_ENTRIES_MAX = 2048;
+/** A page ends after this many requests were visited for it, even if it is empty. */
+const PAGE_VISITS_MAX = 32_768;
+/** The most grants and waits that a commander below protocol version 5 is sent. */
+export const SINGLE_REPORT_ENTRIES_MAX = 8192;
+/** That report is produced without pausing, so it ends after this many locks that did not fit. */
+const SKIPPED_LOCKS_MAX = 16;
 
-/** `primaries`: those of this node. */
-export function waitsLasting(primaries: readonly (PartitionPrimary | null)[], afterMs: number): ReportedLock[] {
-  const reported: ReportedLock[] = [];
-  let entries = 0;
-  for (const partition of primaries) {
-    if (partition === null || !partition.serving || partition.state.locks.waiting === 0) continue;
-    const locks = new PartitionWaits(partition, afterMs).locks();
-    // Looked at after the reading: what was read counts if nobody else can have been primary then.
-    if (locks.length === 0 || !partition.lease.holds) continue;
-    for (const lock of locks) {
-      entries += lock.grants.length + lock.waits.length;
-      if (entries > ENTRIES_MAX) return reported;
-      reported.push(lock);
-    }
-  }
-  return reported;
+type Primaries = readonly (PartitionPrimary | null)[];
+/** The last page has `isLast` set. */
+export type Report = Generator<ReportPage, void, void>;
+
+const EMPTY: ReportPage = { isLast: false, isPartial: false, continuesLock: false, holders: null, locks: [] };
+
+/** Takes the time of all partitions at the start, so that the ages of their waits are comparable. */
+function readersOf(primaries: Primaries, afterMs: number, owners: OwnerFilter | null): PartitionWaits[] {
+  const readers: PartitionWaits[] = [];
+  for (const partition of primaries)
+    if (partition !== null && partition.state.locks.waiting > 0)
+      readers.push(new PartitionWaits(partition, afterMs, owners));
+  return readers;
 }
 
-class PartitionWaits {
-  readonly #partition: PartitionPrimary;
-  readonly #locks: LockTable;
-  readonly #afterMs: number;
-  readonly #nowMs: number;
+/** Visits the locks that have a wait that counts, and keeps track of the work done for the current page. */
+class Walk {
+  /** A partition with waits was skipped, because this node could not be sure that it is the primary. */
+  isPartial = false;
+  readonly #primaries: Primaries;
+  readonly #readers: readonly PartitionWaits[];
+  #visited = 0;
 
-  constructor(partition: PartitionPrimary, afterMs: number) {
-    this.#partition = partition;
-    this.#locks = partition.state.locks;
-    this.#afterMs = afterMs;
-    this.#nowMs = partition.logTimeMs();
+  constructor(primaries: Primaries, afterMs: number, owners: OwnerFilter | null) {
+    this.#primaries = primaries;
+    this.#readers = readersOf(primaries, afterMs, owners);
   }
 
-  locks(): ReportedLock[] {
-    const slots: Set<number> = new Set();
-    for (const { slot } of this.#partition.state.attachments) {
-      for (let wait = this.#locks.firstWait(slot); wait !== NONE; wait = this.#locks.waitAfter(wait))
-        if (this.#counts(wait)) slots.add(this.#locks.requests.lock(wait));
-    }
-    return [...slots].map((slot) => this.#lock(slot));
-  }
-
-  /** Its owner is known and holds something, and it has lasted long enough. A conversion holds what it converts. */
-  #counts(wait: number): boolean {
-    const tag = this.#locks.requests.flow(wait);
-    const isOwned = this.#locks.conversionOf(wait) === undefined ? (tag & 1) !== 0 : tag > 1;
-    return isOwned && this.#waitsMs(wait) >= this.#afterMs;
-  }
-
-  #waitsMs(wait: number): number {
-    const since = this.#locks.conversionOf(wait)?.sinceMs ?? this.#locks.requests.sinceMs(wait);
-    return Math.min(Math.max(0, Math.floor(this.#nowMs - since)), U32_MAX);
-  }
-
-  #lock(slot: number): ReportedLock {
-    const locks = this.#locks;
-    const waits: ReportedWait[] = [];
-    for (let wait = locks.firstConverting(slot); wait !== NONE; wait = locks.convertingAfter(wait))
-      waits.push(this.#wait(wait, true, true));
-    this.#takeLine(slot, waits);
-    const key = new Uint8Array(locks.keyLength(slot));
-    locks.copyKey(slot, key, 0);
-    const modes = [...new Set(waits.map(({ mode }) => mode))];
-    return { partition: this.#partition.id, key: shown(utf8.decode(key)), grants: this.#grants(slot, modes), waits };
-  }
-
-  /**
-   * Who converts from the null mode stands in it, too. Of those that do not count one in each mode is enough, the first, between
-   * two that do.
-   */
-  #takeLine(slot: number, waits: ReportedWait[]): void {
-    const locks = this.#locks;
-    const others: Map<number, number> = new Map();
-    for (let wait = locks.firstWaiter(slot); wait !== NONE; wait = locks.waiterAfter(wait)) {
-      const mode = locks.wantedMode(wait);
-      if (!this.#counts(wait)) {
-        if (!others.has(mode)) others.set(mode, wait);
-        continue;
+  /** Yields each lock, and null whenever the current page has taken enough work. */
+  *locks(): Generator<readonly [reader: PartitionWaits, slot: number] | null, void, void> {
+    for (const reader of this.#readers) {
+      if (!this.#isReadable(reader)) continue;
+      const slots = reader.slots();
+      if (this.#isPageDue(reader)) yield null;
+      for (const slot of slots) {
+        if (!this.#isReadable(reader)) break;
+        yield [reader, slot];
+        if (this.#isPageDue(reader)) yield null;
       }
-      for (const other of others.values()) waits.push(this.#wait(other, false, false));
-      others.clear();
-      waits.push(this.#wait(wait, true, false));
     }
   }
 
-  #wait(wait: number, hasOwner: boolean, isAhead: boolean): ReportedWait {
-    const { requests } = this.#locks;
-    const { epoch, operation, session, name } = this.#attachmentOf(wait);
-    const flow = hasOwner ? requests.flow(wait) >>> 1 : 0;
-    return {
-      epoch,
-      operation,
-      sequence: this.#locks.waitSequence(wait),
-      mode: this.#locks.wantedMode(wait),
-      converts: isAhead ? { epoch: requests.tokenEpoch(wait), operation: requests.tokenOperation(wait) } : null,
-      session: flow > 0 ? session : NOBODY,
-      flow,
-      name: flow > 0 ? shown(name) : '',
-      waitsMs: this.#waitsMs(wait),
-    };
+  /** The epoch of a partition can end between two pages. Its state must not be read after that. */
+  #isReadable({ partition }: PartitionWaits): boolean {
+    const isReadable = partition.serving && this.#primaries[partition.id] === partition;
+    this.isPartial ||= !isReadable;
+    return isReadable;
   }
 
-  #attachmentOf(request: number): { epoch: number; operation: number; session: string; name: string } {
-    const attachment = this.#partition.state.attachments.atSlot(this.#locks.requests.attachment(request));
-    assert(attachment !== null, 'wait reports: waiters and holders are attached');
-    return attachment;
+  #isPageDue(reader: PartitionWaits): boolean {
+    this.#visited += reader.visited;
+    reader.visited = 0;
+    if (this.#visited < PAGE_VISITS_MAX) return false;
+    this.#visited = 0;
+    return true;
   }
 
-  /** Those that have an owner and stand in the way of one of `modes`. */
-  #grants(slot: number, modes: readonly number[]): ReportedGrant[] {
-    const { requests } = this.#locks;
-    const grants: ReportedGrant[] = [];
-    for (let held = this.#locks.firstGranted(slot); held !== NONE; held = this.#locks.grantedAfter(held)) {
-      const flow = requests.flow(held) >>> 1;
-      const mode = requests.mode(held);
-      if (flow === 0 || requests.isAbandoned(held) || modes.every((one) => isCompatible(one, mode))) continue;
-      const { session } = this.#attachmentOf(held);
-      grants.push({ epoch: requests.tokenEpoch(held), operation: requests.tokenOperation(held), mode, session, flow });
+  /** Reads one lock. The result is valid only if no other node can have been the primary, so the lease is checked last (R12). */
+  read(reader: PartitionWaits, slot: number): ReportedLock | null {
+    const lock = reader.lock(slot);
+    if (reader.partition.lease.holds) return lock;
+    this.isPartial = true;
+    return null;
+  }
+}
+
+/** Reports the owners that hold a lock for which a flow that holds another lock has waited `afterMs`. */
+export function* holdersReport(primaries: Primaries, afterMs: number): Report {
+  const walk = new Walk(primaries, afterMs, null);
+  const holders = new OwnerFilter();
+  for (const step of walk.locks()) {
+    if (step === null) yield EMPTY;
+    else step[0].addHolders(step[1], holders);
+  }
+  yield { ...EMPTY, isLast: true, isPartial: walk.isPartial, holders };
+}
+
+/** Reports the locks for which one of `owners` has waited `afterMs`. A lock that does not fit continues on the next page. */
+export function* waitsReport(primaries: Primaries, afterMs: number, owners: OwnerFilter): Report {
+  const walk = new Walk(primaries, afterMs, owners);
+  let locks: ReportedLock[] = [];
+  let room = PAGE_ENTRIES_MAX;
+  let continuesLock = false;
+  const takePage = (nextContinuesLock: boolean): ReportPage => {
+    const page = { ...EMPTY, continuesLock, locks };
+    locks = [];
+    room = PAGE_ENTRIES_MAX;
+    continuesLock = nextContinuesLock;
+    return page;
+  };
+  for (const step of walk.locks()) {
+    if (step === null) yield takePage(false);
+    const lock = step === null ? null : walk.read(step[0], step[1]);
+    for (let from = 0; lock !== null && from < entriesOf(lock); ) {
+      if (room === 0) yield takePage(from > 0);
+      const part = partOf(lock, from, from + room);
+      locks.push(part);
+      from += entriesOf(part);
+      room -= entriesOf(part);
     }
-    return grants;
   }
+  yield { ...takePage(false), isLast: true, isPartial: walk.isPartial };
+}
+
+export function entriesOf({ grants, waits }: ReportedLock): number {
+  return grants.length + waits.length;
+}
+
+/** Returns a range of the entries of a lock, where the grants come before the waits. */
+function partOf(lock: ReportedLock, from: number, to: number): ReportedLock {
+  const { grants, waits } = lock;
+  const waitsPart = waits.slice(Math.max(0, from - grants.length), Math.max(0, to - grants.length));
+  return { ...lock, grants: grants.slice(from, to), waits: waitsPart };
+}
+
+/**
+ * Returns the report for a commander below protocol version 5, which reads a single frame. A lock that does not fit is skipped,
+ * so one long queue does not hide the other locks.
+ */
+export function singleReport(primaries: Primaries, afterMs: number): { locks: ReportedLock[]; isCut: boolean } {
+  const walk = new Walk(primaries, afterMs, null);
+  const locks: ReportedLock[] = [];
+  let room = SINGLE_REPORT_ENTRIES_MAX;
+  let skipped = 0;
+  for (const step of walk.locks()) {
+    const lock = step === null ? null : walk.read(step[0], step[1]);
+    if (lock === null) continue;
+    if (entriesOf(lock) <= room) {
+      locks.push(lock);
+      room -= entriesOf(lock);
+      continue;
+    }
+    skipped += 1;
+    if (skipped === SKIPPED_LOCKS_MAX) break;
+  }
+  return { locks, isCut: skipped > 0 };
 }

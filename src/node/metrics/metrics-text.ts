@@ -133,6 +133,11 @@ function ofKeysAndLocks(out: Exposition, node: Node): void {
   );
   out.counter('keyval_locks_expired_total', 'Locks that were lost because their lease ran out.', losses.total);
   out.counter('keyval_deadlocks_total', 'Waits that were ended to resolve a deadlock.', deadlocks.ended);
+  out.counter(
+    'keyval_deadlock_searches_incomplete_total',
+    'Deadlock searches that may have missed a deadlock.',
+    deadlocks.gaps.total,
+  );
 }
 
 function ofReplication(out: Exposition, node: Node): void {

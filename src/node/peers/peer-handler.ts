@@ -83,6 +83,8 @@ export class PeerHandler implements FrameHandler {
       case op.DLKQ:
       case op.DLKA:
       case op.DLKV:
+      case op.DLKS:
+      case op.DLKP:
         return this.#check(dataPlane.deadlocks.frame(peer, connection), connection);
       case op.LEND:
       case op.BORW:

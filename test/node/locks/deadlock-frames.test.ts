@@ -16,6 +16,8 @@ const verdict = bytes(number(2, PARTITION), number(8, 1), number(4, 1));
 test('frames with their layout are taken', (t) => {
   t.true(send(op.DLKQ, 1, number(4, 500)));
   t.true(send(op.DLKA, 1));
+  for (const kind of [0, 2]) t.true(send(op.DLKS, 1, number(1, kind), number(4, 500)));
+  t.true(send(op.DLKP, 1, number(1, 1)));
   t.true(send(op.DLKV, 1, verdict, JSON.stringify(cycle)));
 });
 
@@ -28,6 +30,11 @@ for (const [title, opcode, body] of [
     op.DLKA,
     bytes(number(2, 1), number(1, 0), number(2, 0), number(2, 65_535)),
   ],
+  ['DLKS of an unknown kind', op.DLKS, bytes(number(1, 3), number(4, 500))],
+  ['DLKS for waits without owners', op.DLKS, bytes(number(1, 1), number(4, 500))],
+  ['DLKS with a bucket out of range', op.DLKS, bytes(number(1, 1), number(4, 500), number(1, 0), number(4, 2 ** 20))],
+  ['DLKP without flags', op.DLKP, bytes()],
+  ['DLKP with a short bitmap', op.DLKP, bytes(number(1, 9), number(1, 1), number(4, 0))],
   ['DLKV without a circle', op.DLKV, verdict],
   ['DLKV with nonsense for a circle', op.DLKV, bytes(verdict, '[{}]')],
 ] as const) {

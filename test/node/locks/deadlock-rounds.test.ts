@@ -2,9 +2,11 @@
 import test from 'ava';
 import { LockMode } from '../../../src/base/lock-mode.ts';
 import type { Deadlock } from '../../../src/lock/deadlock.ts';
-import type { ReportedLock } from '../../../src/lock/messages.ts';
+import type { ReportedLock, ReportPage } from '../../../src/lock/messages.ts';
 import type { NodeContext } from '../../../src/node/context.ts';
 import { DeadlockRounds, type Inquiry } from '../../../src/node/locks/deadlock-rounds.ts';
+import { SearchGaps } from '../../../src/node/locks/search-gaps.ts';
+import type { Report } from '../../../src/node/locks/wait-reports.ts';
 import { contextOf } from '../support/context.ts';
 
 /** Flow `holder` holds the lock under `operation`, `waiter` waits for it. */
@@ -25,6 +27,10 @@ function held(partition: number, holder: number, waiter: number, waitsMs: number
   return { partition, key: 'key', grants: [{ epoch: 1, operation, mode, session, flow: holder }], waits: [wait] };
 }
 
+function pageOf(locks: readonly ReportedLock[], isLast = true): ReportPage {
+  return { isLast, isPartial: false, continuesLock: false, holders: null, locks };
+}
+
 class Scene implements Inquiry {
   isCommander = true;
   readonly context: NodeContext;
@@ -33,6 +39,11 @@ class Scene implements Inquiry {
   readonly asked: number[] = [];
   readonly condemned: { deadlock: Deadlock; by: number | null; round: number }[] = [];
   readonly rounds: DeadlockRounds;
+  readonly logged: string[] = [];
+  readonly gaps: SearchGaps = new SearchGaps({
+    write: (_, event, fields) => void this.logged.push(`${event} ${fields?.reason ?? ''}`.trim()),
+  });
+  nextPages = 0;
 
   constructor() {
     const scene = this;
@@ -46,16 +57,23 @@ class Scene implements Inquiry {
       control,
       settings: { deadlockPeriodMs: 1000, deadlockAfterMs: 500 },
     });
-    this.rounds = new DeadlockRounds(this.context, this);
+    this.rounds = new DeadlockRounds(this.context, this, this.gaps);
   }
 
-  report(): ReportedLock[] {
-    return this.own;
+  *report(): Report {
+    yield pageOf(this.own);
   }
 
-  ask(round: number): number[] {
-    this.asked.push(round);
+  reachable(): number[] {
     return this.members;
+  }
+
+  request(_: number, round: number): void {
+    if (this.asked.at(-1) !== round) this.asked.push(round);
+  }
+
+  requestNextPage(): void {
+    this.nextPages += 1;
   }
 
   condemn(deadlock: Deadlock, by: number | null, round: number): void {
@@ -70,7 +88,13 @@ class Scene implements Inquiry {
 
   /** The answer of the member in slot 1 to the last round. */
   answer(...locks: ReportedLock[]): void {
-    this.rounds.answered(1, this.asked.at(-1) as number, locks);
+    this.rounds.onPage(1, this.asked.at(-1) as number, pageOf(locks));
+  }
+
+  /** Starts a search and replies to its round of holders. */
+  start(...locks: ReportedLock[]): this {
+    this.after(1000).answer(...locks);
+    return this;
   }
 }
 
@@ -80,12 +104,12 @@ const theirs = held(2, 2, 1, 600);
 test('a circle counts when a second round reports it, too; whoever reported the youngest wait is told', (t) => {
   const scene = new Scene();
   scene.own = [mine];
-  scene.after(100).answer(theirs);
-  t.deepEqual(scene.asked, [1, 2], 'the second begins at once');
+  scene.start(theirs).answer(theirs);
+  t.deepEqual(scene.asked, [1, 2, 3], 'the confirmation starts immediately');
   t.deepEqual(scene.condemned, []);
   scene.answer(theirs);
   t.is(scene.condemned.length, 1);
-  t.like(scene.condemned[0], { by: 1, round: 2 });
+  t.like(scene.condemned[0], { by: 1, round: 3 });
   t.is(scene.condemned[0]?.deadlock[0]?.wait.flow, 1);
   t.deepEqual([scene.rounds.found, scene.rounds.dropped], [1, 0]);
 });
@@ -93,7 +117,7 @@ test('a circle counts when a second round reports it, too; whoever reported the 
 test('a wait that has ended by the second round', (t) => {
   const scene = new Scene();
   scene.own = [mine];
-  scene.after(100).answer(theirs);
+  scene.start(theirs).answer(theirs);
   scene.answer();
   t.deepEqual(scene.condemned, []);
   t.is(scene.rounds.dropped, 1);
@@ -102,7 +126,7 @@ test('a wait that has ended by the second round', (t) => {
 test('a lock that is held under another token by the second round', (t) => {
   const scene = new Scene();
   scene.own = [mine];
-  scene.after(100);
+  scene.start(theirs);
   scene.own = [held(1, 1, 2, 900, 7)];
   scene.answer(theirs);
   scene.answer(theirs);
@@ -113,27 +137,47 @@ test('nothing to find: one round a period', (t) => {
   const scene = new Scene();
   for (let ticks = 0; ticks < 21; ticks += 1) {
     scene.after(100);
-    scene.answer(theirs);
+    scene.answer();
   }
   t.deepEqual(scene.asked, [1, 2, 3]);
 });
 
-test('whoever does not answer contributes nothing, and what comes late or of another round is passed over', (t) => {
+test('a silent member delays a search once, and late pages are ignored', (t) => {
   const scene = new Scene();
   scene.members = [1, 2];
-  scene.own = [mine, theirs];
-  scene.after(100);
-  scene.rounds.answered(1, 1, []);
-  scene.rounds.answered(1, 1, []);
-  scene.after(900);
+  scene.own = [mine];
+  scene.start(theirs).after(900);
   t.deepEqual(scene.asked, [1]);
   scene.after(100);
   t.deepEqual(scene.asked, [1, 2]);
-  scene.rounds.answered(2, 1, []);
-  scene.rounds.answered(1, 2, []);
+  scene.rounds.onPage(2, 2, pageOf([]));
+  scene.rounds.onPage(1, 1, pageOf([]));
+  scene.answer(theirs);
   t.deepEqual(scene.condemned, []);
-  scene.after(1000);
-  t.like(scene.condemned, [{ by: null }]);
+  scene.answer(theirs);
+  t.like(scene.condemned, [{ by: 1 }]);
+});
+
+test('a round lasts as long as pages keep arriving', (t) => {
+  const scene = new Scene();
+  scene.own = [mine];
+  scene.start(theirs);
+  for (let page = 0; page < 5; page += 1) scene.after(800).rounds.onPage(1, 2, pageOf([], false));
+  t.deepEqual([scene.asked, scene.nextPages], [[1, 2], 5]);
+  scene.answer(theirs);
+  scene.answer(theirs);
+  t.is(scene.condemned.length, 1);
+});
+
+test('every incomplete search is counted, and a lasting gap is logged once', (t) => {
+  const scene = new Scene();
+  const search = (isPartial: boolean): void =>
+    scene.after(1000).rounds.onPage(1, scene.asked.at(-1) as number, { ...pageOf([]), isPartial });
+  for (const isPartial of [true, true, false]) search(isPartial);
+  t.deepEqual([scene.gaps.total, scene.logged], [2, []]);
+  for (const isPartial of [true, true, true, true, false, false]) search(isPartial);
+  t.is(scene.gaps.total, 6);
+  t.deepEqual(scene.logged, ['deadlock detection is incomplete unavailable', 'deadlock detection is complete again']);
 });
 
 test('a cluster of one finds its own in one tick', (t) => {
@@ -152,10 +196,10 @@ test('whoever is no commander, or is told not to, asks nobody, and forgets what 
   scene.after(100).answer(theirs);
   t.deepEqual(scene.asked, [1]);
   scene.isCommander = true;
-  scene.after(2000).answer(theirs);
+  scene.start(theirs).answer(theirs);
   scene.isCommander = false;
   scene.answer(theirs);
-  t.deepEqual([scene.asked, scene.condemned], [[1, 2, 3], []]);
+  t.deepEqual([scene.asked, scene.condemned], [[1, 2, 3, 4], []]);
   const off = new Scene();
   Object.assign(off.context.settings, { deadlockPeriodMs: 0 });
   off.after(5000);

@@ -2,9 +2,17 @@
 import test from 'ava';
 import { Arena } from '../../../src/base/arena.ts';
 import { LockMode } from '../../../src/base/lock-mode.ts';
+import { OwnerFilter } from '../../../src/base/owner-filter.ts';
 import { LockTable } from '../../../src/lock/lock-table.ts';
 import type { ReportedLock } from '../../../src/lock/messages.ts';
-import { waitsLasting } from '../../../src/node/locks/wait-reports.ts';
+import { ReportRound } from '../../../src/node/locks/report-round.ts';
+import {
+  entriesOf,
+  holdersReport,
+  PAGE_ENTRIES_MAX,
+  singleReport,
+  waitsReport,
+} from '../../../src/node/locks/wait-reports.ts';
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
 
 const { exclusive, protectedRead, null: nullMode } = LockMode;
@@ -45,6 +53,10 @@ class Scene {
   }
 
   report(afterMs = 500): ReportedLock[] {
+    return singleReport(this.primaries(), afterMs).locks;
+  }
+
+  primaries(): (PartitionPrimary | null)[] {
     const attachments = this.#attachments;
     const partition = {
       id: 3,
@@ -59,7 +71,7 @@ class Scene {
         },
       },
     };
-    return waitsLasting([null, partition as unknown as PartitionPrimary], afterMs);
+    return [null, null, null, partition as unknown as PartitionPrimary];
   }
 }
 
@@ -180,4 +192,78 @@ test('a key is shown as text, cut', (t) => {
       .map(({ key }) => key),
     ['\ufffd\ufffd', `${'x'.repeat(99)}…`],
   );
+});
+
+function ownersOf(session: number, flows: readonly number[]): OwnerFilter {
+  const owners = new OwnerFilter();
+  for (const flow of flows) owners.addOwner({ session: `${session}`.repeat(32), flow });
+  return owners;
+}
+
+/** Flows 1 to `count` of session 0 read `long`, and as many flows of session 1 wait to write it. */
+function crowded(count: number): { scene: Scene; flows: number[] } {
+  const scene = new Scene();
+  const flows = Array.from({ length: count }, (_, at) => at + 1);
+  for (const flow of flows) scene.ask('long', 0, flow * 2, protectedRead);
+  for (const flow of flows) scene.ask('long', 1, flow * 2 + 1);
+  return { scene, flows };
+}
+
+test('the report of holders names the owners of locks that a flow waits for, and no others', (t) => {
+  const scene = waiting();
+  scene.ask('uncontended', 2, 8);
+  t.deepEqual([...holdersReport(scene.primaries(), 500)].at(-1)?.holders?.buckets, ownersOf(0, [1]).buckets);
+});
+
+test('a long queue is reduced to the requested owner and one wait that represents those ahead', (t) => {
+  const { scene } = crowded(5000);
+  const pages = [...waitsReport(scene.after(500).primaries(), 500, ownersOf(1, [4000]))];
+  t.deepEqual(
+    pages.flatMap(({ locks }) => locks.flatMap(({ waits }) => waits.map(({ flow }) => flow))),
+    [0, 4000],
+  );
+});
+
+test('a lock that spans several pages is reassembled unchanged', (t) => {
+  const { scene, flows } = crowded(3000);
+  scene.ask('short', 0, 2);
+  scene.ask('short', 1, 3);
+  const owners = ownersOf(0, flows);
+  for (const bucket of ownersOf(1, flows).buckets) owners.add(bucket);
+  const round = new ReportRound(1, [7], 0);
+  const sizes: number[] = [];
+  for (const page of waitsReport(scene.after(500).primaries(), 500, owners)) {
+    sizes.push(page.locks.reduce((sum, lock) => sum + entriesOf(lock), 0));
+    round.add(7, page, 0);
+  }
+  t.deepEqual(sizes, [PAGE_ENTRIES_MAX, PAGE_ENTRIES_MAX, 6002 - 2 * PAGE_ENTRIES_MAX]);
+  t.true(round.isOver);
+  t.deepEqual(round.locks, scene.report());
+});
+
+test('a report is partial if the epoch ends between two pages, or the lease does not hold', (t) => {
+  const { scene, flows } = crowded(3000);
+  scene.ask('short', 0, 2);
+  scene.ask('short', 1, 3);
+  const primaries = scene.after(500).primaries();
+  const report = waitsReport(primaries, 500, ownersOf(1, flows));
+  report.next();
+  primaries[3] = null;
+  const rest = [...report];
+  t.deepEqual(
+    rest.flatMap(({ locks }) => locks.map(({ key }) => key)),
+    ['long'],
+  );
+  t.true(rest.at(-1)?.isPartial);
+  scene.leased = false;
+  t.like([...waitsReport(scene.primaries(), 500, ownersOf(1, flows))], [{ isLast: true, isPartial: true, locks: [] }]);
+});
+
+test('the single report for an older commander skips a lock that does not fit, and is marked as cut', (t) => {
+  const { scene } = crowded(5000);
+  scene.ask('short', 0, 2);
+  scene.ask('short', 1, 3);
+  const { locks, isCut } = singleReport(scene.after(500).primaries(), 500);
+  t.deepEqual([locks.map(({ key }) => key), isCut], [['short'], true]);
+  t.false(singleReport(waiting().primaries(), 500).isCut);
 });

@@ -78,6 +78,8 @@ export const bodyCodecs: Readonly<Record<string, BodyCodec>> = {
   DLKQ: deadlock.asked,
   DLKA: deadlock.reported,
   DLKV: deadlock.condemned,
+  DLKS: deadlock.search,
+  DLKP: deadlock.page,
   SNAP: peer.snapshot,
   SNPD: peer.snapshotTaken,
   VINE: anything,

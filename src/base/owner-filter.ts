@@ -1,0 +1,48 @@
+/**
+ * A set of lock owners in bounded memory (L16). An owner is a flow of a client. Each owner maps to one of 2²⁰ buckets, so the
+ * set can contain owners that were never added. That only makes a report longer; it never hides a wait.
+ */
+export const OWNER_BUCKETS: number = 1 << 20;
+export const OWNER_BITMAP_BYTES: number = OWNER_BUCKETS / 8;
+
+/** Returns the first 4 bytes of a session ID as a number. They are random, and the same for all sessions of a client. */
+export function clientNumber(session: string): number {
+  return Number.parseInt(session.slice(0, 8), 16);
+}
+
+/** Returns the bucket of a flow. Consecutive flows of one client never share a bucket. */
+export function ownerBucket(client: number, flow: number): number {
+  return (client + flow) & (OWNER_BUCKETS - 1);
+}
+
+export class OwnerFilter {
+  /** Allocated for the first bucket, because most searches find no owner. */
+  #bitmap: Uint8Array | null = null;
+  readonly #buckets: number[] = [];
+
+  /** The buckets in the set, in the order in which they were added. */
+  get buckets(): readonly number[] {
+    return this.#buckets;
+  }
+
+  /** Bucket N is bit N mod 8 of byte N ÷ 8. */
+  get bitmap(): Uint8Array {
+    this.#bitmap ??= new Uint8Array(OWNER_BITMAP_BYTES);
+    return this.#bitmap;
+  }
+
+  has(bucket: number): boolean {
+    return this.#bitmap !== null && ((this.#bitmap[bucket >>> 3] as number) & (1 << (bucket & 7))) !== 0;
+  }
+
+  add(bucket: number): void {
+    if (this.has(bucket)) return;
+    const { bitmap } = this;
+    bitmap[bucket >>> 3] = (bitmap[bucket >>> 3] as number) | (1 << (bucket & 7));
+    this.#buckets.push(bucket);
+  }
+
+  addOwner({ session, flow }: { readonly session: string; readonly flow: number }): void {
+    this.add(ownerBucket(clientNumber(session), flow));
+  }
+}

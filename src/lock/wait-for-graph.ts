@@ -1,0 +1,125 @@
+/**
+ * The wait-for graph of the locks that primaries report (L10). A flow does one thing at a time, so a cycle of waits is a
+ * deadlock. Three kinds of shared vertex keep the number of edges linear in the number of grants and waits:
+ *
+ *     wait     ─► holders of its lock and mode, and the queue ahead of it
+ *     holders  ─► owner of each grant that is incompatible with the mode
+ *     queue    ─► the previous wait (its holders if that wait is not a vertex), and the queue ahead of it
+ *     owner    ─► each of its waits
+ *
+ * A wait is a vertex if its owner is known and it has lasted long enough. Removing that vertex gives the graph in which the
+ * wait has ended, because the queue vertices keep later waits connected to earlier ones.
+ */
+import { Digraph } from '../base/digraph.ts';
+import { isCompatible } from '../base/lock-mode.ts';
+import type { Steps } from '../base/steps.ts';
+import type { ReportedGrant, ReportedLock, ReportedWait } from './messages.ts';
+
+const NONE = -1;
+const OWNER_DIGITS = 16;
+
+/** Identifies an owner. Sessions whose IDs have the same prefix belong to one client. */
+export function ownerName({ session, flow }: Pick<ReportedGrant, 'session' | 'flow'>): string {
+  return `${session.slice(0, OWNER_DIGITS)} ${flow}`;
+}
+
+/** Identifies a grant of a lock. The token is not enough, because requests that are granted together share it. */
+export function grantName(
+  token: Pick<ReportedGrant, 'epoch' | 'operation'>,
+  owner: ReportedGrant | ReportedWait,
+): string {
+  return `${token.epoch} ${token.operation} ${owner.session} ${owner.flow}`;
+}
+
+/** The state of one lock while its edges are added. */
+interface LockEdges {
+  readonly lock: ReportedLock;
+  /** By mode: the holders vertex. */
+  readonly holders: (number | undefined)[];
+  /** By grant name: the modes, because one flow can be granted a lock several times under a token. Empty without conversions. */
+  readonly modes: Map<string, Set<number>>;
+}
+
+export class WaitForGraph {
+  readonly edges: Digraph = new Digraph();
+  /** By vertex: the wait, or null for a shared vertex. */
+  readonly waits: (ReportedWait | null)[] = [];
+  /** By vertex: the lock, or null for an owner. */
+  readonly locks: (ReportedLock | null)[] = [];
+  /** The owners that hold a reported lock. Other owners cannot be reached and need no vertex. */
+  readonly #owners: Map<string, number> = new Map();
+
+  /** Builds the graph of the waits in `locks` that have lasted at least `afterMs`. */
+  static *of(locks: readonly ReportedLock[], afterMs: number): Steps<WaitForGraph> {
+    const graph = new WaitForGraph();
+    for (const { grants } of locks) {
+      for (const grant of grants) {
+        const name = ownerName(grant);
+        if (!graph.#owners.has(name)) graph.#owners.set(name, graph.#add(null, null));
+        yield;
+      }
+    }
+    for (const lock of locks) yield* graph.#addLock(lock, afterMs);
+    return graph;
+  }
+
+  #add(lock: ReportedLock | null, wait: ReportedWait | null): number {
+    this.locks.push(lock);
+    this.waits.push(wait);
+    return this.edges.addVertex();
+  }
+
+  *#addLock(lock: ReportedLock, afterMs: number): Steps<void> {
+    const { edges } = this;
+    const state: LockEdges = { lock, holders: [], modes: new Map() };
+    if (lock.waits.some(({ converts }) => converts !== null)) {
+      for (const grant of lock.grants) {
+        const name = grantName(grant, grant);
+        state.modes.set(name, (state.modes.get(name) ?? new Set<number>()).add(grant.mode));
+        yield;
+      }
+    }
+    let queue = NONE;
+    let previous = NONE;
+    for (const wait of lock.waits) {
+      const holders = yield* this.#holdersFor(state, wait);
+      if (previous !== NONE) {
+        const longer = this.#add(lock, null);
+        if (queue !== NONE) edges.addEdge(longer, queue);
+        edges.addEdge(longer, previous);
+        queue = longer;
+      }
+      previous = holders;
+      if (wait.flow > 0 && wait.waitsMs >= afterMs) previous = this.#addWait(lock, wait, queue, holders);
+      yield;
+    }
+  }
+
+  #addWait(lock: ReportedLock, wait: ReportedWait, queue: number, holders: number): number {
+    const vertex = this.#add(lock, wait);
+    if (queue !== NONE) this.edges.addEdge(vertex, queue);
+    this.edges.addEdge(vertex, holders);
+    const owner = this.#owners.get(ownerName(wait));
+    if (owner !== undefined) this.edges.addEdge(owner, vertex);
+    return vertex;
+  }
+
+  /**
+   * Returns the vertex for the holders that block `wait`. A conversion that is incompatible with its own grant gets a vertex of
+   * its own, without that grant. A lock has only a few of these, because the lock table rejects conversions that block each other.
+   */
+  *#holdersFor({ lock, holders, modes }: LockEdges, wait: ReportedWait): Steps<number> {
+    const own = wait.converts === null ? '' : grantName(wait.converts, wait);
+    const isShared = [...(modes.get(own) ?? [])].every((mode) => isCompatible(wait.mode, mode));
+    const known = holders[wait.mode];
+    if (isShared && known !== undefined) return known;
+    const vertex = this.#add(lock, null);
+    if (isShared) holders[wait.mode] = vertex;
+    for (const grant of lock.grants) {
+      if (!isCompatible(wait.mode, grant.mode) && (isShared || grantName(grant, grant) !== own))
+        this.edges.addEdge(vertex, this.#owners.get(ownerName(grant)) as number);
+      yield;
+    }
+    return vertex;
+  }
+}

@@ -1,0 +1,165 @@
+/** Reads the waits of one partition for deadlock detection (L10, L16). Each method reads the lock table without pausing. */
+import { assert } from '../../base/assert.ts';
+import { isCompatible } from '../../base/lock-mode.ts';
+import { clientNumber, type OwnerFilter, ownerBucket } from '../../base/owner-filter.ts';
+import type { LockTable } from '../../lock/lock-table.ts';
+import type { ReportedGrant, ReportedLock, ReportedWait } from '../../lock/messages.ts';
+import { shown } from '../../protocol/deadlock-cycle.ts';
+import type { Attachment } from '../../replication/attachment.ts';
+import type { PartitionPrimary } from '../partition/partition-primary.ts';
+
+const NONE = -1;
+const U32_MAX = 0xffff_ffff;
+const NO_SESSION: string = '0'.repeat(32);
+const utf8 = new TextDecoder();
+
+/** What is derived from an attachment once, because many requests share it. */
+interface Client {
+  readonly attachment: Attachment;
+  readonly number: number;
+  readonly name: string;
+}
+
+export class PartitionWaits {
+  /** The number of requests visited since the caller last reset it. */
+  visited = 0;
+  readonly partition: PartitionPrimary;
+  readonly #locks: LockTable;
+  readonly #afterMs: number;
+  readonly #owners: OwnerFilter | null;
+  readonly #nowMs: number;
+  readonly #clients: Map<number, Client> = new Map();
+
+  /** Only waits that have lasted `afterMs` count. With `owners`, only the waits and grants of those owners count. */
+  constructor(partition: PartitionPrimary, afterMs: number, owners: OwnerFilter | null) {
+    this.partition = partition;
+    this.#locks = partition.state.locks;
+    this.#afterMs = afterMs;
+    this.#owners = owners;
+    this.#nowMs = partition.logTimeMs();
+  }
+
+  /** Returns the slots of the locks that have a wait that counts. */
+  slots(): Set<number> {
+    const locks = this.#locks;
+    const slots: Set<number> = new Set();
+    for (const { slot } of this.partition.state.attachments) {
+      for (let wait = locks.firstWait(slot); wait !== NONE; wait = locks.waitAfter(wait))
+        if (this.#counts(wait)) slots.add(locks.requests.lock(wait));
+    }
+    this.visited += locks.waiting;
+    return slots;
+  }
+
+  /** Adds the owners that hold the lock in `slot` to `holders`. */
+  addHolders(slot: number, holders: OwnerFilter): void {
+    for (let held = this.#locks.firstGranted(slot); held !== NONE; held = this.#locks.grantedAfter(held)) {
+      this.visited += 1;
+      if (this.#hasOwner(held)) holders.add(this.#bucketOf(held));
+    }
+  }
+
+  /** Returns the report of the lock in `slot`, or null if none of its waits counts any more. */
+  lock(slot: number): ReportedLock | null {
+    const locks = this.#locks;
+    const waits: ReportedWait[] = [];
+    for (let wait = locks.firstConverting(slot); wait !== NONE; wait = locks.convertingAfter(wait))
+      waits.push(this.#wait(wait, true, true));
+    this.#addQueue(slot, waits);
+    if (waits.length === 0) return null;
+    const key = new Uint8Array(locks.keyLength(slot));
+    locks.copyKey(slot, key, 0);
+    const modes = [...new Set(waits.map(({ mode }) => mode))];
+    return { partition: this.partition.id, key: shown(utf8.decode(key)), grants: this.#grants(slot, modes), waits };
+  }
+
+  /** A wait counts if its owner is known and holds a lock, and it has lasted long enough. A conversion holds what it converts. */
+  #counts(wait: number): boolean {
+    const tag = this.#locks.requests.flow(wait);
+    const isOwned = this.#locks.requests.isWaiting(wait) ? (tag & 1) !== 0 : tag > 1;
+    return isOwned && this.#isSelected(wait) && this.#waitsMs(wait) >= this.#afterMs;
+  }
+
+  #isSelected(request: number): boolean {
+    return this.#owners === null || this.#owners.has(this.#bucketOf(request));
+  }
+
+  #hasOwner(held: number): boolean {
+    return this.#locks.requests.flow(held) > 1 && !this.#locks.requests.isAbandoned(held);
+  }
+
+  #bucketOf(request: number): number {
+    return ownerBucket(this.#clientOf(request).number, this.#locks.requests.flow(request) >>> 1);
+  }
+
+  #clientOf(request: number): Client {
+    const slot = this.#locks.requests.attachment(request);
+    const attachment = this.partition.state.attachments.atSlot(slot);
+    assert(attachment !== null, 'wait reports: waiters and holders are attached');
+    const known = this.#clients.get(slot);
+    if (known?.attachment === attachment) return known;
+    const client = { attachment, number: clientNumber(attachment.session), name: shown(attachment.name) };
+    this.#clients.set(slot, client);
+    return client;
+  }
+
+  #waitsMs(wait: number): number {
+    const since = this.#locks.conversionOf(wait)?.sinceMs ?? this.#locks.requests.sinceMs(wait);
+    return Math.min(Math.max(0, Math.floor(this.#nowMs - since)), U32_MAX);
+  }
+
+  /**
+   * Adds the waits in the queue that count, including conversions from the null mode. The waits in between matter only through
+   * the holders that block them, so the first one in each mode represents them all.
+   */
+  #addQueue(slot: number, waits: ReportedWait[]): void {
+    const locks = this.#locks;
+    const between: number[] = [];
+    let modes = 0;
+    for (let wait = locks.firstWaiter(slot); wait !== NONE; wait = locks.waiterAfter(wait)) {
+      this.visited += 1;
+      if (this.#counts(wait)) {
+        for (const other of between) waits.push(this.#wait(other, false, false));
+        if (modes !== 0) between.length = 0;
+        modes = 0;
+        waits.push(this.#wait(wait, true, false));
+        continue;
+      }
+      const mode = 1 << locks.wantedMode(wait);
+      if ((modes & mode) === 0) between.push(wait);
+      modes |= mode;
+    }
+  }
+
+  #wait(wait: number, hasOwner: boolean, isAhead: boolean): ReportedWait {
+    const { requests } = this.#locks;
+    const { attachment, name } = this.#clientOf(wait);
+    const flow = hasOwner ? requests.flow(wait) >>> 1 : 0;
+    return {
+      epoch: attachment.epoch,
+      operation: attachment.operation,
+      sequence: this.#locks.waitSequence(wait),
+      mode: this.#locks.wantedMode(wait),
+      converts: isAhead ? { epoch: requests.tokenEpoch(wait), operation: requests.tokenOperation(wait) } : null,
+      session: flow > 0 ? attachment.session : NO_SESSION,
+      flow,
+      name: flow > 0 ? name : '',
+      waitsMs: this.#waitsMs(wait),
+    };
+  }
+
+  /** Returns the grants that have an owner and block one of `modes`. */
+  #grants(slot: number, modes: readonly number[]): ReportedGrant[] {
+    const { requests } = this.#locks;
+    const grants: ReportedGrant[] = [];
+    for (let held = this.#locks.firstGranted(slot); held !== NONE; held = this.#locks.grantedAfter(held)) {
+      this.visited += 1;
+      const mode = requests.mode(held);
+      if (!this.#hasOwner(held) || !this.#isSelected(held) || modes.every((one) => isCompatible(one, mode))) continue;
+      const { session } = this.#clientOf(held).attachment;
+      const flow = requests.flow(held) >>> 1;
+      grants.push({ epoch: requests.tokenEpoch(held), operation: requests.tokenOperation(held), mode, session, flow });
+    }
+    return grants;
+  }
+}

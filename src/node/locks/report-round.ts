@@ -1,0 +1,84 @@
+/** One round of a deadlock search at the commander: it collects the pages of each member's report (L16). */
+
+import { OwnerFilter } from '../../base/owner-filter.ts';
+import type { ReportedGrant, ReportedLock, ReportedWait, ReportPage } from '../../lock/messages.ts';
+import { entriesOf } from './wait-reports.ts';
+
+/** The round gives up on a member that has sent no page for this long. */
+const PAGE_TIMEOUT_MS = 1000;
+/** Bounds the commander's memory: it requests no further pages once a round has this many grants and waits. */
+export const ROUND_ENTRIES_MAX = 1_000_000;
+
+interface GrowingLock extends ReportedLock {
+  readonly grants: ReportedGrant[];
+  readonly waits: ReportedWait[];
+}
+
+interface Pending {
+  heardAtMs: number;
+  /** The lock that the member's next page may continue. */
+  lastLock: GrowingLock | null;
+}
+
+export class ReportRound {
+  readonly number: number;
+  readonly locks: ReportedLock[] = [];
+  /** The holders that the members have reported. */
+  readonly holders: OwnerFilter = new OwnerFilter();
+  /** By partition: the slot of the member that reported it. */
+  readonly reporters: Map<number, number> = new Map();
+  /** The slots of the members that did not time out. */
+  readonly responsive: Set<number>;
+  /** A member skipped a partition that has waits. */
+  isPartial = false;
+  /** ROUND_ENTRIES_MAX was reached. */
+  isCut = false;
+  readonly #pending: Map<number, Pending> = new Map();
+  #entries = 0;
+
+  constructor(number: number, slots: readonly number[], nowMs: number) {
+    this.number = number;
+    this.responsive = new Set(slots);
+    for (const slot of slots) this.#pending.set(slot, { heardAtMs: nowMs, lastLock: null });
+  }
+
+  get isOver(): boolean {
+    return this.#pending.size === 0;
+  }
+
+  /** Whether the round expects another page from the member in `slot`. */
+  expects(slot: number): boolean {
+    return this.#pending.has(slot);
+  }
+
+  /** Adds the next page of the member in `slot`, which the round must expect. */
+  add(slot: number, page: ReportPage, nowMs: number): void {
+    const pending = this.#pending.get(slot) as Pending;
+    pending.heardAtMs = nowMs;
+    this.isPartial ||= page.isPartial;
+    for (const bucket of page.holders?.buckets ?? []) this.holders.add(bucket);
+    for (const [index, lock] of page.locks.entries()) {
+      if (index > 0 || !page.continuesLock || pending.lastLock === null) {
+        pending.lastLock = { ...lock, grants: [...lock.grants], waits: [...lock.waits] };
+        this.locks.push(pending.lastLock);
+        this.reporters.set(lock.partition, slot);
+      } else {
+        for (const grant of lock.grants) pending.lastLock.grants.push(grant);
+        for (const wait of lock.waits) pending.lastLock.waits.push(wait);
+      }
+      this.#entries += entriesOf(lock);
+    }
+    if (!page.isLast && this.#entries < ROUND_ENTRIES_MAX) return;
+    this.isCut ||= !page.isLast;
+    this.#pending.delete(slot);
+  }
+
+  /** Gives up on silent members. The pages that they have sent remain valid, because each fact in them was true. */
+  dropSilent(nowMs: number): void {
+    for (const [slot, { heardAtMs }] of this.#pending) {
+      if (nowMs - heardAtMs < PAGE_TIMEOUT_MS) continue;
+      this.#pending.delete(slot);
+      this.responsive.delete(slot);
+    }
+  }
+}

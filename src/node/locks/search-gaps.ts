@@ -1,0 +1,51 @@
+/** Counts and logs deadlock searches that may have missed a deadlock (L17). */
+import type { Log } from '../../base/ports.ts';
+import { VICTIMS_MAX } from '../../lock/deadlock.ts';
+import { ROUND_ENTRIES_MAX } from './report-round.ts';
+import { SINGLE_REPORT_ENTRIES_MAX } from './wait-reports.ts';
+
+/** Why a search is incomplete. */
+export type SearchGap = 'unavailable' | 'older-member' | 'older-commander' | 'too-many-waits' | 'too-many-deadlocks';
+
+const explanations: Readonly<Record<SearchGap, string>> = {
+  unavailable: 'some partitions have no primary that reports its waits; check them with keyval status',
+  'older-member': `a member below protocol version 5 reports at most ${SINGLE_REPORT_ENTRIES_MAX} holders and waits; upgrade all nodes`,
+  'older-commander': `the commander is below protocol version 5 and receives at most ${SINGLE_REPORT_ENTRIES_MAX} holders and waits, but this node has more; upgrade all nodes`,
+  'too-many-waits': `more than ${ROUND_ENTRIES_MAX} holders and waits could be part of a deadlock; set waitMs to bound the waits`,
+  'too-many-deadlocks': `one search ends at most ${VICTIMS_MAX} waits, and fewer if their cycles overlap; the next search continues`,
+};
+
+/** A failover makes a search or two incomplete. That is counted, but a gap is logged only when it lasts this many searches. */
+const LOGGED_AFTER = 3;
+
+export class SearchGaps {
+  /** The number of incomplete searches so far. */
+  total = 0;
+  readonly #log: Log;
+  readonly #logged: Set<SearchGap> = new Set();
+  #consecutive = 0;
+
+  constructor(log: Log) {
+    this.#log = log;
+  }
+
+  /** Records the end of a search. `gaps` is empty if the search was complete. */
+  record(gaps: ReadonlySet<SearchGap>): void {
+    if (gaps.size === 0) {
+      if (this.#logged.size > 0) this.#log.write('info', 'deadlock detection is complete again', {});
+      this.#logged.clear();
+      this.#consecutive = 0;
+      return;
+    }
+    this.total += 1;
+    this.#consecutive += 1;
+    if (this.#consecutive < LOGGED_AFTER) return;
+    for (const reason of gaps) {
+      if (this.#logged.has(reason)) continue;
+      this.#logged.add(reason);
+      // An older member is normal during a rolling upgrade, and its report is usually complete.
+      const level = reason === 'older-member' ? 'info' : 'warn';
+      this.#log.write(level, 'deadlock detection is incomplete', { reason, why: explanations[reason] });
+    }
+  }
+}

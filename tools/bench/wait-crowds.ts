@@ -1,0 +1,101 @@
+/** Large sets of lock waits in one partition, and small deadlocks next to them or through them. Works with real and simulated clients. */
+import type { Client } from '../../src/client/client.ts';
+import type { KeyvalError } from '../../src/errors.ts';
+
+/**
+ * - `queue`: every flow holds a lock of its own and waits for one hot lock.
+ * - `locks`: the same, but there are only two waiters for each lock.
+ * - `readers`: the same as `queue`, but the hot lock has half as many readers as it has waiting writers.
+ * - `chain`: every flow waits for the lock of the previous one, so no wait can be left out of a report.
+ */
+export const crowdShapes = ['queue', 'locks', 'readers', 'chain'] as const;
+export type CrowdShape = (typeof crowdShapes)[number];
+
+/** One client takes this many waits, which is below the limit of a session. */
+const WAITS_PER_CLIENT = 10_000;
+/** This many flows start at a time. */
+const BATCH = 500;
+
+export interface CrowdHost {
+  connect(name: string): Promise<Client> | Client;
+  /** Resolves when the cluster has at least `count` waits. */
+  untilWaiting(count: number): Promise<void>;
+}
+
+/** A flow that holds a lock and can be told to wait for another. */
+export interface Holder {
+  /** Resolves with the error of the wait, or null if the lock was granted. The flow then releases both locks. */
+  waitFor(key: string): Promise<KeyvalError | null>;
+}
+
+/** Returns a key in the partition of the crowd. */
+export function crowdKey(name: string | number): string {
+  return `{crowd}${name}`;
+}
+
+/** Starts a flow, and resolves when it holds `key`. */
+export function hold(client: Client, key: string, mode: 'read' | 'exclusive' = 'exclusive'): Promise<Holder> {
+  return new Promise((resolve, reject) => {
+    const wanted = Promise.withResolvers<string>();
+    const ended = client.withLock(key, { mode }, async () => {
+      resolve({
+        waitFor: (other) => {
+          wanted.resolve(other);
+          return outcome;
+        },
+      });
+      await client.withLock(await wanted.promise, () => undefined);
+    });
+    const outcome = ended.then(
+      () => null,
+      (error: KeyvalError) => error,
+    );
+    ended.catch(reject);
+  });
+}
+
+export interface Crowd {
+  /** Every flow of the crowd waits for this one, directly or not; with `locks`, the last two flows do. */
+  readonly blocker: Holder;
+  /** The key that the last flow of the crowd holds. A wait of `blocker` for it closes a cycle. */
+  readonly lastKey: string;
+  /** The errors with which waits of the crowd have ended. */
+  readonly errors: readonly KeyvalError[];
+}
+
+/** Creates `waits` waits in one partition, without a deadlock. */
+export async function formCrowd(host: CrowdHost, shape: CrowdShape, waits: number): Promise<Crowd> {
+  const clients: Client[] = [];
+  while (clients.length * WAITS_PER_CLIENT < waits) clients.push(await host.connect(`crowd ${clients.length}`));
+  const clientOf = (index: number): Client => clients[index % clients.length] as Client;
+  const wantedBy = (index: number): string => {
+    if (shape === 'locks') return crowdKey(`hot ${index >>> 1}`);
+    return crowdKey(shape === 'chain' && index > 0 ? index - 1 : 'hot');
+  };
+  const blockers = await inBatches(shape === 'locks' || shape === 'readers' ? Math.ceil(waits / 2) : 1, (index) =>
+    hold(clientOf(index), wantedBy(2 * index), shape === 'readers' ? 'read' : 'exclusive'),
+  );
+  const flows = await inBatches(waits, (index) => hold(clientOf(index), crowdKey(index)));
+  const errors: KeyvalError[] = [];
+  for (const [index, flow] of flows.entries()) {
+    void flow.waitFor(wantedBy(index)).then((error) => error !== null && errors.push(error));
+    if ((index + 1) % (4 * BATCH) === 0 || index >= waits - 2) await host.untilWaiting(index + 1);
+  }
+  return { blocker: blockers.at(-1) as Holder, lastKey: crowdKey(waits - 1), errors };
+}
+
+async function inBatches<T>(count: number, make: (index: number) => Promise<T>): Promise<T[]> {
+  const made: T[] = [];
+  while (made.length < count) {
+    const batch = Array.from({ length: Math.min(BATCH, count - made.length) }, (_, at) => make(made.length + at));
+    for (const one of await Promise.all(batch)) made.push(one);
+  }
+  return made;
+}
+
+/** Makes two flows hold `keys` and wait for each other. Resolves with the errors of their waits when both have ended. */
+export async function deadlockPair(client: Client, keys: readonly [string, string]): Promise<KeyvalError[]> {
+  const [first, second] = await Promise.all([hold(client, keys[0]), hold(client, keys[1])]);
+  const outcomes = await Promise.all([first.waitFor(keys[1]), second.waitFor(keys[0])]);
+  return outcomes.filter((error) => error !== null);
+}
