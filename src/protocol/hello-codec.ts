@@ -15,13 +15,15 @@
  * CHAL   nonce 16 bytes | between nodes that speak version 2: version u16 | to a user: salt 16 bytes
  * PROV   proof 32 bytes | between nodes that speak version 2: address text8 (of the node that is called)
  * WLCM   version u16 | incarnation 8 bytes | proof 32 bytes (zeros without secret) | table |
- *        nodeId u48 | clusterId text8 ('' none yet) | address text8 (of the node itself)
+ *        nodeId u48 | clusterId text8 ('' none yet) | address text8 (of the node itself) |
+ *        from version 5: commander text8 ('' none known)
  * table  version u32 | partitions u16 | self u16 | count u16 | address text8 × count | primary u16 × partitions
  *        (an empty address is a place without a member; 0xffff as self or primary: none)
  *        (text8: length u8, UTF-8 bytes)
  */
 
 import { readU16, readU32, readU48 } from '../base/bytes.ts';
+import { RECOVERY_VERSION } from '../base/versions.ts';
 import { KeyvalError } from '../errors.ts';
 import type { FrameWriter } from './frame-writer.ts';
 import { NAME_BYTES_MAX } from './limits.ts';
@@ -114,6 +116,8 @@ export interface Welcome {
   readonly nodeId: number;
   readonly clusterId: string;
   readonly address: string;
+  /** The address of the commander, or '' if the node knows of none. Absent on connections below version 5. */
+  readonly commander?: string;
 }
 
 const encoder = new TextEncoder();
@@ -209,12 +213,13 @@ export function encodeWelcome(writer: FrameWriter, welcome: Welcome): void {
   writer.u48(welcome.nodeId);
   writeText(writer, welcome.clusterId);
   writeText(writer, welcome.address);
+  if (welcome.version >= RECOVERY_VERSION && welcome.commander !== undefined) writeText(writer, welcome.commander);
 }
 
 /** @throws KeyvalError KV_BAD_REQUEST */
 export function decodeWelcome(bytes: Uint8Array): Welcome {
   const reader = new BodyReader(bytes, 'WLCM');
-  return {
+  const welcome = {
     version: reader.u16(),
     incarnation: reader.bytes(INCARNATION_BYTES),
     proof: reader.bytes(PROOF_BYTES),
@@ -223,6 +228,8 @@ export function decodeWelcome(bytes: Uint8Array): Welcome {
     clusterId: reader.isAtEnd ? '' : reader.text(),
     address: reader.isAtEnd ? '' : reader.text(),
   };
+  if (welcome.version < RECOVERY_VERSION || reader.isAtEnd) return welcome;
+  return { ...welcome, commander: reader.text() };
 }
 
 /** A node tells all its clients the same table: it is encoded once. */

@@ -213,3 +213,14 @@ test('no garbage makes the decoders do anything but read or refuse', (t) => {
   );
   t.pass();
 });
+
+test('WLCM ends with the commander from version 5 on, and is unchanged below', (t) => {
+  const encode = (fields: codec.Welcome): Buffer =>
+    Buffer.from(encodedBody((writer) => codec.encodeWelcome(writer, fields)));
+  for (const commander of ['b:2', '']) {
+    const body = encode({ ...welcome, version: 5, commander });
+    t.deepEqual([...body.subarray(welcomeBody.length)], [commander.length, ...Buffer.from(commander)]);
+    t.is(codec.decodeWelcome(body).commander, commander);
+    t.deepEqual(encode({ ...welcome, version: 4, commander }), encode({ ...welcome, version: 4 }));
+  }
+});

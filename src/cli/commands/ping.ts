@@ -10,13 +10,15 @@ interface Pong {
   readonly node: string;
   /** Null when it did not answer. */
   readonly roundTripMs: number | null;
+  /** The commander according to this node, or null if it knows of none. Absent if the node is down or too old to report it. */
+  readonly commander?: string | null;
   readonly error: { readonly code: string; readonly message: string } | null;
 }
 
 export const ping: Command = {
   name: 'ping',
   operands: [],
-  summary: 'measure a round trip to every node',
+  summary: 'measure a round trip to every node and show the commander that it names',
   details: 'Exit code 0 when all nodes answer, otherwise 1.',
   options: {},
   examples: [['keyval ping', 'milliseconds to each node']],
@@ -39,13 +41,19 @@ async function pingOne(client: BytesClient, node: NodeStatus): Promise<Pong> {
   if (node.state === 'down') return { node: node.endpoint, roundTripMs: null, error: node.error };
   try {
     const [answer] = await client.ping(node.endpoint);
-    return { node: node.endpoint, roundTripMs: answer?.roundTripMs ?? null, error: null };
+    // This command has only just logged in, so the reply to HELO is current.
+    const named = client.dispatcher.links.find(({ endpoint }) => endpoint === node.endpoint)?.commanderAtLogin;
+    const commander = named === undefined ? {} : { commander: named || null };
+    return { node: node.endpoint, roundTripMs: answer?.roundTripMs ?? null, ...commander, error: null };
   } catch (error) {
     if (!(error instanceof KeyvalError)) throw error;
     return { node: node.endpoint, roundTripMs: null, error: { code: error.code, message: error.message } };
   }
 }
 
-function rowOf({ node, roundTripMs, error }: Pong): string[] {
-  return [node, roundTripMs === null ? `${error?.code}: ${error?.message}` : `${roundTripMs.toFixed(3)} ms`];
+function rowOf({ node, roundTripMs, commander, error }: Pong): string[] {
+  if (roundTripMs === null) return [node, `${error?.code}: ${error?.message}`];
+  const time = `${roundTripMs.toFixed(3)} ms`;
+  if (commander === undefined) return [node, time];
+  return [node, `${time}  ${commander === null ? 'no commander' : `commander ${commander}`}`];
 }

@@ -102,6 +102,8 @@ export class NodeLink implements ChannelHandler {
   version = 1;
   /** As the node said last, also where this client then turned away; empty: it belonged to no cluster yet. */
   clusterId = '';
+  /** The commander that the node named at the last login: '' if it knew of none, undefined if it is too old to report it. */
+  commanderAtLogin: string | undefined = undefined;
   readonly #ports: ClientPorts;
   readonly #options: LinkOptions;
   readonly #owner: LinkOwner;
@@ -270,6 +272,7 @@ export class NodeLink implements ChannelHandler {
     this.lastError = null;
     this.incarnation = hexOf(welcome.incarnation);
     this.version = welcome.version;
+    this.commanderAtLogin = welcome.commander;
     this.#backoff.reset();
     this.#owner.linkUp(this, welcome.table);
   }

@@ -130,7 +130,7 @@ export class LoginHandler implements FrameHandler {
   }
 
   #welcome(connection: Connection, callee: Callee | UserCallee, hello: Hello): void {
-    const { settings, identity, incarnation, table } = this.#context;
+    const { settings, identity, incarnation, table, control } = this.#context;
     checkCluster(hello, settings);
     const user = callee instanceof UserCallee ? callee.user : null;
     const owner = user === null ? hello.owner : this.#bind(connection, user, hello.owner as Uint8Array);
@@ -148,7 +148,8 @@ export class LoginHandler implements FrameHandler {
     connection.decoder.lengthMax = CLIENT_FRAME_LENGTH_MAX;
     const { nodeId, clusterId, address } = identity;
     const version = Math.min(hello.version, settings.own.protocolVersion);
-    callee.welcome({ version, incarnation, table, nodeId, clusterId, address }, connection.frames);
+    const commander = control.commanderAddress ?? '';
+    callee.welcome({ version, incarnation, table, nodeId, clusterId, address, commander }, connection.frames);
     if (hello.peer === null) this.#welcomeClient(connection);
     else this.#welcomePeer(connection, hello);
     this.#pending.delete(connection.id);

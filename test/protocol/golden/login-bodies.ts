@@ -70,6 +70,7 @@ export const welcome: BodyCodec = {
       nodeId: numberOf(fields, 'nodeId'),
       clusterId: textOf(fields, 'clusterId'),
       address: textOf(fields, 'address'),
+      ...(fields.commander === undefined ? {} : { commander: textOf(fields, 'commander') }),
     }),
 };
 
