@@ -12,7 +12,8 @@ export const check: Command = {
   operands: [],
   summary: 'compare the replicas of every partition',
   details: `Each partition is compared at one committed operation while writes go on: a digest of all keys, values, revisions and times to
-live. Exit code 0 when all are the same, 1 when some differ, 5 when some could not be compared.`,
+live. Exit code 0 when all are the same, 1 when some differ, 5 when some could not be compared. A node that is down does not
+count once other nodes have replaced all its replicas.`,
   options: {},
   examples: [
     ['keyval check', 'what differs, or that nothing does'],

@@ -4,9 +4,11 @@
  * each comes to in its own time. No writer is held up.
  */
 import { KeyvalError } from '../../errors.ts';
+import { ClusterAdmin } from '../admin/cluster-admin.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Bounds } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
+import { CheckScope } from './check-scope.ts';
 import { digestOfReplica, type ReplicaDigest } from './digest.ts';
 
 export interface CheckedReplica {
@@ -49,12 +51,14 @@ export class PartitionChecker {
   readonly #dispatcher: Dispatcher;
   readonly #partition: number;
   readonly #bounds: Bounds;
+  readonly #scope: CheckScope;
   readonly #silent: Silent;
 
-  constructor(dispatcher: Dispatcher, partition: number, bounds: Bounds, silent: Silent = new Map()) {
+  constructor(dispatcher: Dispatcher, partition: number, bounds: Bounds, scope: CheckScope, silent: Silent) {
     this.#dispatcher = dispatcher;
     this.#partition = partition;
     this.#bounds = bounds;
+    this.#scope = scope;
     this.#silent = silent;
   }
 
@@ -113,7 +117,9 @@ export class PartitionChecker {
 
   #ask(revision: bigint, withPrimary: boolean): Promise<Answer[]> {
     const primary = this.#primary;
-    const links = this.#dispatcher.router.links.filter((link) => withPrimary || link !== primary);
+    const links = this.#dispatcher.router.links.filter((link) =>
+      link === primary ? withPrimary : this.#scope.includes(link.endpoint, this.#partition),
+    );
     return Promise.all(links.map((link) => this.#askOne(link, revision)));
   }
 
@@ -129,7 +135,8 @@ export class PartitionChecker {
     } catch (error) {
       if (!(error instanceof KeyvalError) || error.code === 'KV_ABORTED') throw error;
       if (error.code === 'KV_DEADLINE' && leftMs >= SILENT_MS) this.#silent.set(link, error);
-      return error.code === 'KV_MOVED' ? { link, kind: 'none' } : { link, kind: 'failed', error };
+      const isRequired = link === this.#primary || this.#scope.requires(link.endpoint, this.#partition);
+      return error.code === 'KV_MOVED' || !isRequired ? { link, kind: 'none' } : { link, kind: 'failed', error };
     }
   }
 
@@ -176,13 +183,14 @@ function behindText(answers: readonly Answer[]): string | null {
 
 /** All partitions, a few at a time, in order. */
 export async function* checkReplicas(dispatcher: Dispatcher, boundsOf: () => Bounds): AsyncGenerator<PartitionCheck> {
+  const scope = await CheckScope.load(new ClusterAdmin(dispatcher, boundsOf));
   const { partitions } = dispatcher.router;
   const silent: Silent = new Map();
   const running: Promise<PartitionCheck>[] = [];
   let next = 0;
   const begin = (): void => {
     if (next >= partitions) return;
-    const check = new PartitionChecker(dispatcher, next, boundsOf(), silent).check();
+    const check = new PartitionChecker(dispatcher, next, boundsOf(), scope, silent).check();
     check.catch(() => undefined); // the caller hears of the first that fails and asks for no more
     running.push(check);
     next += 1;
