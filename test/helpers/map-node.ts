@@ -91,7 +91,7 @@ export class MapNode implements ClusterHost {
 
   #answer({ opcode, messageId, body }: PlainFrame): Uint8Array {
     if (opcode === op.HELO) return this.#welcome();
-    if (opcode === op.STAT) return frame(op.STAD, messageId, JSON.stringify(this.facts));
+    if (opcode === op.STAT) return frame(op.STAD, messageId, JSON.stringify({ ...this.#serving, ...this.facts }));
     if (opcode === op.CLUS && !this.isOld) {
       return encoded((frames) => {
         answerClusterFrame(
@@ -133,5 +133,12 @@ export class MapNode implements ClusterHost {
       encodedBody((frames) => encodeTable(frames, table)),
       ...[number(6, self + 1), number(1, clusterId.length), clusterId, number(1, this.address.length), this.address],
     );
+  }
+
+  /** The part of STAT that follows from the cluster map: the node serves every partition of which it is the primary. */
+  get #serving(): Record<string, unknown> {
+    const { partitions = [], members = [] } = this.clusterMap ?? {};
+    const serving = partitions.filter(({ primary }) => members[primary]?.address === this.address).length;
+    return { partitions: { total: partitions.length, serving }, obstacle: null };
   }
 }

@@ -1,10 +1,12 @@
 /** `keyval cluster status`: is there a cluster, who commands it, what is amiss, and what it can stand. */
 import type { ClusterView } from '../../client/admin/cluster-admin.ts';
+import type { ClusterStatus } from '../../client/admin/cluster-status.ts';
 import { ExitCode } from '../../errors.ts';
 import type { ClusterSummary, StatusAnswer } from '../../protocol/cluster-facts.ts';
 import { printResults } from '../shared/output.ts';
 import { fittedTable } from '../shared/table.ts';
 import type { Action } from './action.ts';
+import { countPartitions, obstacleText, upNodes } from './serving.ts';
 import { counted, momentText, nonZero, orDash } from './text.ts';
 
 export const statusAction: Action = {
@@ -15,13 +17,19 @@ export const statusAction: Action = {
   options: [],
   takesOperand: false,
   async run({ client, format }) {
-    const views = await client.admin().views();
+    const [views, found] = await Promise.all([client.admin().views(), client.status()]);
+    const partitions = countPartitions(found);
     const best = bestView(views);
     const cluster = best?.cluster ?? null;
     const commander = best?.node.commander ?? '';
     const nodes = views.map(documentOf);
-    await printResults(format, { document: { commander, cluster, nodes }, lines: nodes, text: statusText(views) });
-    return cluster !== null && commander !== '' && takesWrites(cluster) ? ExitCode.ok : ExitCode.noQuorum;
+    await printResults(format, {
+      document: { commander, cluster, nodes, partitions },
+      lines: nodes,
+      text: statusText(views, found),
+    });
+    const isWritable = cluster !== null && takesWrites(cluster) && partitions.serving === partitions.total;
+    return commander !== '' && isWritable ? ExitCode.ok : ExitCode.noQuorum;
   },
 };
 
@@ -52,18 +60,28 @@ export function canLoseText({ canLose, goesOnWithout }: Pick<ClusterSummary, 'ca
   return `can lose ${counted(goesOnWithout, 'node')} and go on, ${canLose} without losing a key`;
 }
 
-export function statusText(views: readonly ClusterView[]): string {
+/** `found` adds what the cluster map does not record: primaries that reject writes, for example because they are full. */
+export function statusText(views: readonly ClusterView[], found: ClusterStatus | null = null): string {
   const best = bestView(views);
+  const serving = found === null ? null : countPartitions(found).serving;
+  const { ok = 0, incomplete = 0 } = best?.cluster?.partitions ?? {};
+  const isBlocked = found !== null && serving !== null && serving < ok + incomplete;
   const paragraphs = [
-    headline(best),
+    headline(best, isBlocked ? serving : null),
     fittedTable([HEADINGS, ...views.map(rowOf)], YIELDING),
     upgradeText(views),
     problemsText(views),
+    isBlocked
+      ? upNodes(found)
+          .flatMap((node) => obstacleText(node) ?? [])
+          .join('\n')
+      : '',
   ];
   return paragraphs.filter((paragraph) => paragraph !== '').join('\n\n');
 }
 
-function headline(best: StatusAnswer | null): string {
+/** `serving` is the number of partitions that take writes, if that is fewer than the cluster map suggests. */
+function headline(best: StatusAnswer | null, serving: number | null): string {
   if (best === null) return 'no node answers';
   const { node, cluster } = best;
   if (cluster === null)
@@ -80,12 +98,14 @@ function headline(best: StatusAnswer | null): string {
     [partitions.withoutPrimary, 'without primary'],
     [partitions.lost, 'lost'],
   ]);
+  const healthy =
+    serving === null ? `${partitions.ok} ok` : `${serving} take writes; ${partitions.ok} fully replicated`;
   const lines = [
     `cluster ${cluster.name} (${cluster.id}), founded ${momentText(cluster.foundedAtMs)}, cluster map version ${cluster.bookVersion}`,
     node.commander === '' ? LEADERLESS : `commander ${node.commander}`,
     `voters ${voters.join(', ')}`,
     `${counted(members.total, 'member')}: ${members.up} up${others === '' ? '' : `, ${others}`}`,
-    `${counted(partitions.total, 'partition')}: ${partitions.ok} ok${amiss === '' ? '' : `, ${amiss}`} (${settings.replicas} copies, min ${settings.min})`,
+    `${counted(partitions.total, 'partition')}: ${healthy}${amiss === '' ? '' : `, ${amiss}`} (${settings.replicas} copies, min ${settings.min})`,
   ];
   if (partitions.copying) lines.push(`${counted(partitions.copying, 'copy', 'copies')} being made`);
   if (settings.ttlDowntime === 'pause') lines.push('TTLs are paused while the cluster is down (ttl-downtime=pause)');

@@ -5,6 +5,7 @@ import { ExitCode } from '../../errors.ts';
 import type { StatusAnswer } from '../../protocol/cluster-facts.ts';
 import type { SpreadMs } from '../../protocol/node-facts.ts';
 import { hotRows, hotText } from '../cluster/hot-keys.ts';
+import { countPartitions, obstacleText, type UpNode, upNodes } from '../cluster/serving.ts';
 import { bestView, canLoseText, NO_COMMANDER } from '../cluster/status.ts';
 import type { Command } from '../shared/command.ts';
 import { flag } from '../shared/command-line.ts';
@@ -21,7 +22,7 @@ export const status: Command = {
   operands: [],
   summary: 'show every node: state, keys, locks, sessions, memory, partitions',
   details:
-    'Exit code 0 when every partition takes writes, otherwise 5. Keys, locks and sessions are counted at the primary.',
+    'Exit code 0 when every partition takes writes, otherwise 5. KEYS counts all keys that a node holds, including those that it holds as a backup. AS PRIMARY, locks and sessions count only the partitions of which it is the primary.',
   options: { hot: flag('show the popular keys instead: their reads a second, and who holds copies') },
   examples: [
     ['keyval status', 'a table for people'],
@@ -32,7 +33,7 @@ export const status: Command = {
     const format = formatOf(values);
     const [found, views] = await withClient(values, (client) => Promise.all([client.status(), client.admin().views()]));
     const best = bestView(views);
-    const partitions = partitionsOf(found);
+    const partitions = countPartitions(found);
     const keptIn = 'memory';
     const document = { cluster: found.cluster, ...standing(best), nodes: found.nodes, partitions, keptIn };
     if (values.flag('hot')) {
@@ -46,19 +47,6 @@ export const status: Command = {
     return partitions.serving === partitions.total ? ExitCode.ok : ExitCode.noQuorum;
   },
 };
-
-type UpNode = Extract<NodeStatus, { state: 'up' }>;
-
-function upNodes({ nodes }: ClusterStatus): UpNode[] {
-  return nodes.filter((node) => node.state === 'up');
-}
-
-/** Partitions of the cluster, and those whose primary is there and takes writes. A cluster that nobody speaks for serves none. */
-function partitionsOf(found: ClusterStatus): { total: number; serving: number } {
-  const up = upNodes(found);
-  const total = Math.max(1, ...up.map(({ partitions }) => partitions.total));
-  return { total, serving: up.reduce((sum, { partitions }) => sum + partitions.serving, 0) };
-}
 
 /** Who commands, and what the cluster can stand; null: nobody says. */
 function standing(best: StatusAnswer | null): Document {
@@ -76,7 +64,7 @@ function standingText(best: StatusAnswer | null): string {
 }
 
 export function statusText(found: ClusterStatus, best: StatusAnswer | null = null): string {
-  const { total, serving } = partitionsOf(found);
+  const { total, serving } = countPartitions(found);
   const up = upNodes(found).length;
   const count = `${found.nodes.length} ${found.nodes.length === 1 ? 'node' : 'nodes'}`;
   const first = `cluster ${found.cluster}: ${count}, ${up} up; ${serving} of ${total} partitions take writes`;
@@ -100,6 +88,7 @@ const HEADINGS = [
   'NODE',
   'STATE',
   'KEYS',
+  'AS PRIMARY',
   'LOCKS',
   'WAITERS',
   'SESSIONS',
@@ -107,21 +96,35 @@ const HEADINGS = [
   'CONNECTIONS',
   'MEMORY',
   'PARTITIONS',
+  'BACKUP OF',
   'UPTIME',
   'VERSION',
 ];
 /** What goes first where a terminal is narrow. */
-const YIELDING = ['CONNECTIONS', 'SESSIONS', 'VERSION', 'WAITERS', 'UPTIME', 'CLIENTS', 'LOCKS'];
+const YIELDING = [
+  'CONNECTIONS',
+  'SESSIONS',
+  'VERSION',
+  'WAITERS',
+  'UPTIME',
+  'BACKUP OF',
+  'CLIENTS',
+  'AS PRIMARY',
+  'LOCKS',
+];
 
 function rowOf(node: NodeStatus): string[] {
   if (node.state === 'down') return [node.endpoint, 'down', ...HEADINGS.slice(2).map(() => '-')];
-  const { primary, serving } = node.partitions;
+  const { primary, backup, serving } = node.partitions;
+  // An older node reports only the keys of its primaries.
+  const held = node.heldKeys ?? (backup === 0 ? node.keys : '-');
   return [
     node.endpoint,
     'up',
-    ...[node.keys, node.locks, node.waiters, node.sessions, node.clients ?? '-', node.connections].map(String),
+    ...[held, node.keys, node.locks, node.waiters, node.sessions, node.clients ?? '-', node.connections].map(String),
     memoryText(node),
     `${serving} of ${primary} serving`,
+    `${backup}`,
     spanText(node.uptimeMs),
     node.version,
   ];
@@ -191,5 +194,5 @@ function spreadText({ p50, p99, max }: SpreadMs): string {
 /** Why a node is down or does not take writes; null when all is well. */
 function problemOf(node: NodeStatus): string | null {
   if (node.state === 'down') return `${node.endpoint} is down: ${node.error.code}: ${node.error.message}`;
-  return node.obstacle === null ? null : `${node.endpoint} does not take all writes: ${node.obstacle}`;
+  return obstacleText(node);
 }

@@ -41,6 +41,8 @@ export interface NodeFacts {
   readonly gossip?: GossipFacts;
   readonly workers: WorkerFacts;
   readonly keys: number;
+  /** All keys in this node's memory, as a primary or as a backup. Nodes before protocol version 5 omit it. */
+  readonly heldKeys?: number;
   readonly locks: number;
   readonly waiters: number;
   readonly sessions: number;

@@ -15,12 +15,12 @@ test('all is well: 0', async (t) => {
   t.regex(stdout, /^cluster keyval: 1 node, 1 up; 32 of 32 partitions take writes\n/);
   t.regex(
     stdout,
-    /NODE +STATE +KEYS +LOCKS +WAITERS +SESSIONS +CLIENTS +CONNECTIONS +MEMORY +PARTITIONS +UPTIME +VERSION\n/,
+    /NODE +STATE +KEYS +AS PRIMARY +LOCKS +WAITERS +SESSIONS +CLIENTS +CONNECTIONS +MEMORY +PARTITIONS +BACKUP OF +UPTIME +VERSION\n/,
   );
   t.regex(
     stdout,
     new RegExp(
-      `\n${node.address} +up +0 +0 +0 +0 +1 +1 +[\\d.]+ KiB of 100\\.0 MiB +32 of 32 serving +\\w+ +[\\d.]+\n`,
+      `\n${node.address} +up +0 +0 +0 +0 +0 +1 +1 +[\\d.]+ KiB of 100\\.0 MiB +32 of 32 serving +0 +\\w+ +[\\d.]+\n`,
     ),
   );
   t.regex(stdout, /\nKeys live in memory: stopping all nodes loses them\.\n$/);
@@ -38,6 +38,10 @@ test.serial('a full node is named with its rejections, and the exit code is 5', 
   t.regex(stdout, /0 of 1 partitions take writes/);
   t.regex(stdout, /uses \d+ % of --max-memory and is full/);
   t.regex(stdout, /requests rejected for lack of memory since its start: 1\n/);
+  const cluster = await keyval(t, node.address, ['cluster']);
+  t.is(cluster.code, 5);
+  t.regex(cluster.stdout, /\n1 partition: 0 take writes; 1 fully replicated /);
+  t.regex(cluster.stdout, /does not take all writes: partition 0: this node has reached --max-memory/);
 });
 
 test('what the worker threads have done: a line a node', async (t) => {
@@ -103,5 +107,5 @@ test('ping: a line a node', async (t) => {
   const node = await readyNode(t);
   const { code, stdout } = await keyval(t, node.address, ['ping']);
   t.is(code, 0);
-  t.regex(stdout, new RegExp(`^${node.address}  \\d+\\.\\d{3} ms\n$`));
+  t.regex(stdout, new RegExp(`^${node.address}  \\d+\\.\\d{3} ms  commander ${node.address}\n$`));
 });
