@@ -8,6 +8,7 @@ export type {
   NodeStatus,
   PingResult,
 } from './client/admin/cluster-status.ts';
+export type { KeyLocation } from './client/admin/locate.ts';
 export type {
   BreakOptions,
   BrokenLock,

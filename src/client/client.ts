@@ -12,6 +12,7 @@ import {
   type PingResult,
   pingNodes,
 } from './admin/cluster-status.ts';
+import { type KeyLocation, locateKey } from './admin/locate.ts';
 import { BulkLoader, type LoadResult } from './bulk/bulk.ts';
 import { checkReplicas, type PartitionCheck } from './bulk/check.ts';
 import { digestOfValue, type ValueDigest } from './bulk/digest.ts';
@@ -256,6 +257,17 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   /** SHA-256 of a value, made by its node; null when the key is absent. */
   async digest(key: Key, options?: RequestOptions): Promise<ValueDigest | null> {
     return digestOfValue(this.#dispatcher, key, this.#bounds(options, tables.digest));
+  }
+
+  /**
+   * Returns the partition of a key, its primary and its replicas. The key does not have to exist, and any user may call this.
+   * It does not wait for a failover to finish: until then, `primary` is the previous primary or null.
+   * @throws KeyvalError KV_BAD_KEY; KV_NO_QUORUM before the cluster is bootstrapped
+   * @example
+   * const { partition, primary, replicas } = await kv.locate('greeting');
+   */
+  async locate(key: Key, options?: RequestOptions): Promise<KeyLocation> {
+    return locateKey(this.#dispatcher, key, this.#bounds(options, tables.locate));
   }
 
   /** Compares the replicas of every partition, each at one operation, while writes go on. */

@@ -4,7 +4,14 @@ export type ClusterRequest =
   | { readonly command: 'status' }
   | { readonly command: 'members' }
   /** From partition `from` on, as many as one answer holds; `of`: only those that the node at this address keeps. */
-  | { readonly command: 'partitions'; readonly from: number; readonly of?: string; readonly lost?: boolean }
+  | {
+      readonly command: 'partitions';
+      readonly from: number;
+      readonly of?: string;
+      readonly lost?: boolean;
+      /** The most partitions to return. Nodes before version 5 ignore it. */
+      readonly limit?: number;
+    }
   /** Moves the primary; without `to` the node chooses. */
   | { readonly command: 'transfer'; readonly partition: number; readonly to?: string }
   /** Changes what the cluster has agreed on; `auto`: as the membership has it. Asked again until it is so. */

@@ -86,7 +86,7 @@ const mistakes: readonly (readonly [readonly string[], string])[] = [
   [['put', 'k', '-x'], 'unknown option -x; options are written --name, and behind -- everything is taken as it is'],
   [['put', 'k'], 'VALUE missing; write: keyval put KEY VALUE'],
   [['cas', 'k'], 'REVISION and VALUE missing; write: keyval cas KEY REVISION VALUE'],
-  [['del', 'k', 'l'], "unexpected argument 'l'; write: keyval del KEY"],
+  [['digest', 'k', 'l'], "unexpected argument 'l'; write: keyval digest KEY"],
   [['get', 'k', '--timeout'], '--timeout needs a value'],
   [['get', 'k', '--timeout', '0'], "--timeout is a time in milliseconds (or 1.5s, 10m, 1h), 1 or more, not '0'"],
   [['get', 'k', '--output', 'xml'], "--output is table, json, ndjson, not 'xml'"],

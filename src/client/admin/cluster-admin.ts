@@ -14,13 +14,13 @@ import type {
   StatusAnswer,
   TransferAnswer,
 } from '../../protocol/cluster-facts.ts';
-import { CLUS } from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { mustFit } from '../input/request-options.ts';
 import { either } from '../requests/aborts.ts';
-import { type Bounds, NO_PARTITION, requestBody } from '../requests/body-request.ts';
+import type { Bounds } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
+import { ASK_OTHERS_MS, requestCluster } from './cluster-request.ts';
 import {
   type BreakOptions,
   type BrokenLock,
@@ -30,9 +30,6 @@ import {
   type LocksOptions,
 } from './lock-admin.ts';
 import { obstacleSeen, type SeenNode } from './recovery-check.ts';
-
-const encoder = new TextEncoder();
-const decoder = new TextDecoder();
 
 /** What one node says, or why it says nothing. */
 export type ClusterView =
@@ -89,8 +86,6 @@ const storeLoadTable: OptionTable<StoreLoadOptions> = new OptionTable('loadFromS
 
 /** A proposal shows in every member's cluster map about so soon. */
 const SETTLE_MS = 50;
-/** A node that has not answered by then may be frozen. */
-const ASK_OTHERS_MS = 500;
 
 export class ClusterAdmin {
   readonly #dispatcher: Dispatcher;
@@ -321,24 +316,7 @@ export class ClusterAdmin {
     }
   }
 
-  async #ask<T>(link: NodeLink, request: ClusterRequest, bounds: Bounds = this.#bounds()): Promise<T> {
-    const body = encoder.encode(JSON.stringify(request));
-    const answer = await requestBody(this.#dispatcher, {
-      opcode: CLUS,
-      body,
-      partition: NO_PARTITION,
-      link,
-      ...bounds,
-      once: true,
-      changes:
-        request.command === 'transfer' ||
-        request.command === 'settings' ||
-        (request.command === 'reform' && !request.isTrial),
-    });
-    try {
-      return JSON.parse(decoder.decode(answer)) as T;
-    } catch (cause) {
-      throw new KeyvalError('KV_BAD_FRAME', `${link.endpoint} answers CLUS with what is no JSON`, { cause });
-    }
+  async #ask<T>(link: NodeLink, request: ClusterRequest, bounds?: Bounds): Promise<T> {
+    return requestCluster<T>(this.#dispatcher, link, request, bounds ?? this.#bounds());
   }
 }

@@ -38,6 +38,7 @@ function requestTable(method: string): OptionTable<RequestOptions> {
 export const batch: OptionTable<RequestOptions> = requestTable('batch');
 export const load: OptionTable<RequestOptions> = requestTable('load');
 export const digest: OptionTable<RequestOptions> = requestTable('digest');
+export const locate: OptionTable<RequestOptions> = requestTable('locate');
 export const check: OptionTable<RequestOptions> = requestTable('check');
 export const ping: OptionTable<RequestOptions> = requestTable('ping');
 export const status: OptionTable<RequestOptions> = requestTable('status');

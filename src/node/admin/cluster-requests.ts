@@ -98,9 +98,16 @@ export function requestOf(body: Uint8Array): ClusterRequest {
     case 'members':
       return { command: request.command };
     case 'partitions': {
-      const { from, of, lost } = request;
+      const { from, of, lost, limit } = request;
       if (!isIndex(from) || !isTextOrNone(of) || (lost !== undefined && typeof lost !== 'boolean')) throw malformed();
-      return { command: 'partitions', from, ...(of === undefined ? {} : { of }), ...(lost ? { lost } : {}) };
+      if (limit !== undefined && (!isIndex(limit) || limit === 0)) throw malformed();
+      return {
+        command: 'partitions',
+        from,
+        ...(of === undefined ? {} : { of }),
+        ...(lost ? { lost } : {}),
+        ...(limit === undefined ? {} : { limit }),
+      };
     }
     case 'transfer': {
       const { partition, to } = request;
@@ -230,11 +237,13 @@ function mapOf(host: ClusterHost): ClusterMap {
 
 type PartitionsRequest = Extract<ClusterRequest, { command: 'partitions' }>;
 
-function partitions(clusterMap: ClusterMap, { from, of, lost = false }: PartitionsRequest): PartitionsAnswer {
+function partitions(clusterMap: ClusterMap, request: PartitionsRequest): PartitionsAnswer {
+  const { from, of, lost = false, limit = PARTITIONS_PER_ANSWER } = request;
+  const most = Math.min(limit, PARTITIONS_PER_ANSWER);
   const slot = of === undefined ? null : slotAt(clusterMap, of);
   const found: number[] = [];
   let at = from;
-  for (; at < clusterMap.partitions.length && found.length < PARTITIONS_PER_ANSWER; at += 1) {
+  for (; at < clusterMap.partitions.length && found.length < most; at += 1) {
     const partition = clusterMap.partitions[at] as MapPartition;
     if ((slot === null || keeps(partition, slot)) && (!lost || partition.lost !== null)) found.push(at);
   }

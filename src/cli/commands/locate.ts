@@ -1,0 +1,38 @@
+/** `keyval locate KEY`: the partition of a key and the nodes that store it. */
+import type { KeyLocation } from '../../client/admin/locate.ts';
+import { ExitCode } from '../../errors.ts';
+import type { Command } from '../shared/command.ts';
+import { withClient } from '../shared/connection.ts';
+import { keyField, keyOf, keyOptions } from '../shared/key.ts';
+import { formatOf, printReport } from '../shared/output.ts';
+import { table } from '../shared/table.ts';
+
+export const locate: Command = {
+  name: 'locate',
+  operands: ['KEY'],
+  summary: 'show the partition, primary and replicas of a key',
+  details:
+    'The key does not have to exist. The replicas are the nodes that hold every committed write, including the primary. The exit code is 5 if the partition has no primary.',
+  options: keyOptions,
+  examples: [
+    ['keyval locate greeting', 'show which nodes store a key'],
+    ['keyval locate {order-7}.total --output json', 'only the hash tag in braces determines the partition'],
+  ],
+  async run({ operands: [operand = ''], values }) {
+    const format = formatOf(values);
+    const key = keyOf(operand, values);
+    const location = await withClient(values, (client) => client.locate(key));
+    await printReport(format, { ...keyField(key), ...location }, locationText(location));
+    return location.primary === null ? ExitCode.noQuorum : ExitCode.ok;
+  },
+};
+
+function locationText({ partition, state, primary, replicas, outOfSync }: KeyLocation): string {
+  return table([
+    ['partition', `${partition}`],
+    ['state', state],
+    ['primary', primary ?? '-'],
+    ['replicas', replicas.join(' ') || '-'],
+    ...(outOfSync.length === 0 ? [] : [['out of sync', outOfSync.join(' ')]]),
+  ]);
+}

@@ -1,0 +1,79 @@
+/** Finds the nodes that store a key. It uses the `partitions` command of CLUS, which every release answers for every user. */
+import { KeyvalError } from '../../errors.ts';
+import type { ClusterRequest, PartitionFacts, PartitionState, PartitionsAnswer } from '../../protocol/cluster-facts.ts';
+import type { NodeLink } from '../connection/node-link.ts';
+import { type Key, KeyBuffer } from '../input/key-buffer.ts';
+import { either } from '../requests/aborts.ts';
+import type { Bounds } from '../requests/body-request.ts';
+import type { Dispatcher } from '../requests/dispatcher.ts';
+import { ASK_OTHERS_MS, requestCluster } from './cluster-request.ts';
+
+/** Where a key is stored, or would be stored if it existed. Nodes are named by their addresses. */
+export interface KeyLocation {
+  readonly partition: number;
+  /** The replication state of the partition, as in `keyval cluster partitions`. */
+  readonly state: PartitionState;
+  /** Null while the partition has no primary. */
+  readonly primary: string | null;
+  /** The nodes that hold every committed write, the primary first. */
+  readonly replicas: readonly string[];
+  /** The nodes that are assigned to the partition but are down or still catching up. */
+  readonly outOfSync: readonly string[];
+}
+
+/** @throws KeyvalError KV_BAD_KEY, KV_USAGE; KV_NO_QUORUM before the cluster is bootstrapped; KV_DEADLINE, KV_ABORTED */
+export async function locateKey(dispatcher: Dispatcher, key: Key, bounds: Bounds): Promise<KeyLocation> {
+  const buffer = new KeyBuffer();
+  buffer.set(key);
+  const { router } = dispatcher;
+  // The number of partitions is unknown until a node that has the cluster map has replied.
+  if (router.version === 0) await requestNewest(dispatcher, 0, bounds);
+  const partition = router.partitionOf(buffer);
+  const [found] = (await requestNewest(dispatcher, partition, bounds)).partitions;
+  if (found?.partition !== partition)
+    throw new KeyvalError('KV_BAD_FRAME', `the reply to CLUS does not describe partition ${partition}`);
+  return locationOf(found);
+}
+
+function locationOf({ partition, state, primary, inSync, target }: PartitionFacts): KeyLocation {
+  const replicas = primary === null ? inSync : [primary, ...inSync.filter((address) => address !== primary)];
+  return { partition, state, primary, replicas, outOfSync: target.filter((address) => !replicas.includes(address)) };
+}
+
+/**
+ * Queries one node, and all others if that one fails, is silent or has an older cluster map than this client has seen. Returns
+ * the first reply that is up to date, or else the newest one.
+ */
+async function requestNewest(dispatcher: Dispatcher, partition: number, bounds: Bounds): Promise<PartitionsAnswer> {
+  const { router, ports } = dispatcher;
+  const known = router.links.length > 0 ? router.links : dispatcher.links;
+  const connected = known.filter(({ up }) => up);
+  const [first, ...others] = connected.length > 0 ? connected : known;
+  const request: ClusterRequest = { command: 'partitions', from: partition, limit: 1 };
+  const finished = new AbortController();
+  const shared = { deadlineMs: bounds.deadlineMs, signal: either(bounds.signal, finished.signal) };
+  const knownVersion = router.version;
+  const outdated: PartitionsAnswer[] = [];
+  const query = async (link: NodeLink): Promise<PartitionsAnswer> => {
+    const reply = await requestCluster<PartitionsAnswer>(dispatcher, link, request, shared);
+    if (reply.bookVersion >= knownVersion) return reply;
+    outdated.push(reply);
+    throw new KeyvalError('KV_NO_QUORUM', `${link.endpoint} has an outdated cluster map`);
+  };
+  const fallback = Promise.withResolvers<void>();
+  const timer = ports.timers.after(ASK_OTHERS_MS, fallback.resolve);
+  const firstReply = query(first as NodeLink);
+  firstReply.catch(() => fallback.resolve());
+  try {
+    return await Promise.any([firstReply, ...others.map((link) => fallback.promise.then(() => query(link)))]);
+  } catch (error) {
+    const [newest] = outdated.sort((one, other) => other.bookVersion - one.bookVersion);
+    if (bounds.signal?.aborted)
+      throw new KeyvalError('KV_ABORTED', 'locate was aborted', { cause: bounds.signal.reason });
+    if (newest === undefined) throw (error as AggregateError).errors[0];
+    return newest;
+  } finally {
+    timer.cancel();
+    finished.abort();
+  }
+}

@@ -1,0 +1,80 @@
+/** The commander in WLCM, `locate` and `deleteMany` with the code of both releases. Port 29960. */
+import { join } from 'node:path';
+import { connect, startNode } from '../../src/index.ts';
+import { decodeWelcome } from '../../src/protocol/hello-codec.ts';
+import { library, RELEASED, RELEASED_VERSION_4, released } from '../../tools/upgrade/versions.ts';
+import { hello } from '../helpers/bodies.ts';
+import { needs } from '../helpers/needs.ts';
+import { readyNode } from '../helpers/node.ts';
+import { keyval } from '../helpers/processes.ts';
+import { RawClient } from '../helpers/raw-client.ts';
+import { eventually } from '../helpers/tls.ts';
+
+const SECRET = 'a6f1c09be27d4c58b3e19d70f4a2c8e5';
+const PATIENT = { timeoutMs: 30_000, connectTimeoutMs: 30_000 };
+
+for (const commit of [RELEASED, RELEASED_VERSION_4]) {
+  needs('git-history').serial(`${commit} decodes a WLCM that names the commander`, async (t) => {
+    await using version = await released(commit);
+    const codec: { decodeWelcome: typeof decodeWelcome } = await import(
+      join(version.root, 'src/protocol/hello-codec.ts')
+    );
+    const { address } = await readyNode(t);
+    const raw = await RawClient.connect(address);
+    t.teardown(() => raw.destroy());
+    const { body } = await raw.request('HELO', 0, hello({ version: 5 }));
+    const { commander, ...others } = decodeWelcome(body);
+    t.is(commander, address);
+    t.deepEqual(codec.decodeWelcome(body), others);
+  });
+
+  for (const [name, newNodes] of [
+    ['released', 0],
+    ['mixed', 1],
+  ] as const) {
+    needs('git-history').serial(
+      `both clients work with a ${name} cluster of ${commit} that has a secret`,
+      async (t) => {
+        await using version = await released(commit);
+        const old = await library(version);
+        const peers = [1, 2, 3].map((host) => `127.0.0.${host}:29960`);
+        const options = { logLevel: 'silent', data: 'none', new: true, partitions: 8, secret: SECRET, peers } as const;
+        const nodes = await Promise.all(
+          peers.map((listen, index) => (index < newNodes ? startNode : old.startNode)({ ...options, listen })),
+        );
+        t.teardown(async () => void (await Promise.all(nodes.map((node) => node.close()))));
+        await Promise.all(nodes.map((node) => node.ready()));
+        await using oldClient = await old.connect(peers, { ...PATIENT, secret: SECRET });
+        await using kv = await connect(peers, { ...PATIENT, secret: SECRET });
+        t.is((await oldClient.ping()).length, 3);
+        await oldClient.put('123456789', 'v');
+        await eventually(async () =>
+          (await kv.admin().views()).every((view) => 'answer' in view && view.answer.cluster?.partitions.ok === 8),
+        );
+
+        const { partition, primary, replicas } = await kv.locate('123456789');
+        const counted = (await kv.status()).nodes.find((node) => node.state === 'up' && node.keys === 1);
+        t.deepEqual([partition, primary, [...replicas].sort()], [6, counted?.endpoint, peers]);
+        t.deepEqual(await kv.deleteMany(['123456789', 'absent']), [true, false]);
+
+        const run = (...args: string[]): ReturnType<typeof keyval> =>
+          keyval(t, `keyval://:${SECRET}@${peers.join()}`, args);
+        const [ping, ...others] = await Promise.all([
+          run('ping', '--output', 'json'),
+          run('status'),
+          run('cluster'),
+          run('check'),
+        ]);
+        t.deepEqual(
+          others.map(({ code }) => code),
+          [0, 0, 0],
+        );
+        const naming = JSON.parse(ping.stdout).nodes.filter((node: object) => 'commander' in node);
+        t.deepEqual(
+          naming.map(({ node }: { node: string }) => node),
+          peers.slice(0, newNodes),
+        );
+      },
+    );
+  }
+}
