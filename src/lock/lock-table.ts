@@ -18,6 +18,7 @@ import { isCompatible, isDownward, LockMode, mayWrite } from '../base/lock-mode.
 import type { Chains } from './chains.ts';
 import type { Conversion } from './conversions.ts';
 import { LockView } from './lock-view.ts';
+import { anyConflicts } from './wanted-modes.ts';
 
 export const AcquireOutcome = { granted: 0, queued: 1, busy: 2, deadlock: 3 } as const;
 
@@ -91,7 +92,17 @@ export class LockTable extends LockView {
     this.requests.setLock(request, slot);
     this.requests.wait(request, nowMs);
     this.queues.append(slot, request);
+    this.#joinWaits(request);
+  }
+
+  #joinWaits(request: number): void {
     this.waits.append(this.requests.attachment(request), request);
+    this.wanted.change(this.requests.lock(request), request, 1);
+  }
+
+  #leaveWaits(request: number): void {
+    this.waits.remove(this.requests.attachment(request), request);
+    this.wanted.change(this.requests.lock(request), request, -1);
   }
 
   /**
@@ -129,7 +140,7 @@ export class LockTable extends LockView {
     if (this.#isHeldFrom(next, mode)) return AcquireOutcome.deadlock;
     this.conversions.wait(request, conversion);
     this.#lineOf(request).insert(slot, request, next);
-    this.waits.append(this.requests.attachment(request), request);
+    this.#joinWaits(request);
     return AcquireOutcome.queued;
   }
 
@@ -152,6 +163,7 @@ export class LockTable extends LockView {
 
   /** The conversion that it stands before: the first one that waits for it. −1: it stands at the end. */
   #nextBehind(slot: number, held: number): number {
+    if (!anyConflicts(this.wanted.ofConversions(slot), held)) return NONE;
     let other = this.converting.first(slot);
     while (other !== NONE && isCompatible(this.wantedMode(other), held)) other = this.converting.after(other);
     return other;
@@ -248,7 +260,7 @@ export class LockTable extends LockView {
   }
 
   #removeWait(request: number): void {
-    this.waits.remove(this.requests.attachment(request), request);
+    this.#leaveWaits(request);
     this.ended[this.endedCount] = request;
     this.endedCount += 1;
   }
@@ -276,7 +288,7 @@ export class LockTable extends LockView {
     let request = this.queues.first(slot);
     while (request !== NONE && this.allows(slot, this.wantedMode(request), NONE)) {
       this.queues.remove(slot, request);
-      this.waits.remove(this.requests.attachment(request), request);
+      this.#leaveWaits(request);
       if (this.requests.isWaiting(request)) this.#grant(request, epoch, operation, nowMs);
       else this.#passOnConversion(request, epoch, operation, nowMs);
       this.#tellGranted(request);
@@ -289,7 +301,7 @@ export class LockTable extends LockView {
     let request = this.converting.first(slot);
     while (request !== NONE && this.allows(slot, this.wantedMode(request), this.requests.mode(request))) {
       this.converting.remove(slot, request);
-      this.waits.remove(this.requests.attachment(request), request);
+      this.#leaveWaits(request);
       this.#passOnConversion(request, epoch, operation, nowMs);
       this.#tellGranted(request);
       request = this.converting.first(slot);
@@ -343,6 +355,6 @@ export class LockTable extends LockView {
 
   /** What its attachment waited for next. */
   restoreWait(request: number): void {
-    this.waits.append(this.requests.attachment(request), request);
+    this.#joinWaits(request);
   }
 }

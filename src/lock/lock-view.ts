@@ -9,6 +9,7 @@ import { Chains } from './chains.ts';
 import { type Conversion, Conversions } from './conversions.ts';
 import { Requests } from './requests.ts';
 import { SessionChains } from './session-chains.ts';
+import { WantedModes } from './wanted-modes.ts';
 
 const NONE = -1;
 const SLOTS_MIN = 8;
@@ -17,6 +18,7 @@ export const LOCK_BYTES = 192;
 
 export class LockView {
   readonly requests: Requests = new Requests();
+  readonly wanted: WantedModes = new WantedModes(this);
   protected readonly index: KeyIndex;
   protected readonly conversions: Conversions = new Conversions();
   // By lock slot.
@@ -107,6 +109,11 @@ export class LockView {
 
   waiterAfter(request: number): number {
     return this.queues.after(request);
+  }
+
+  /** Whether a request waits for a conversion that bypasses the queue: one from any mode but null. */
+  isAheadOfQueue(request: number): boolean {
+    return this.conversions.pending(request) !== undefined && this.requests.mode(request) !== LockMode.null;
   }
 
   /** The conversion that a request waits for, or undefined. */

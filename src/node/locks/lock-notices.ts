@@ -2,14 +2,15 @@
  * Holders that want to hear when they stand in somebody's way (L7, the blocking AST of VMS): WANT registers one, WNTD tells it,
  * once for each mode while somebody waits. Known to the primary alone: a holder that listens says so again to the next one.
  */
-import { isCompatible } from '../../base/lock-mode.ts';
+import { isCompatible, LOCK_MODES } from '../../base/lock-mode.ts';
 import type { LockTable } from '../../lock/lock-table.ts';
 import { WNTD } from '../../protocol/opcode.ts';
 import { Connection } from '../connection/connection.ts';
-import { unitsOfSlots } from '../connection/fair-share.ts';
 import type { ReplyTarget } from '../connection/reply.ts';
 
 const NONE = -1;
+/** For a lock with more holders than this, further waiters in an announced mode do not visit the holders again. */
+const REVISITED_HOLDERS_MAX = 16;
 
 interface Watch {
   readonly to: Connection;
@@ -23,8 +24,8 @@ export class LockNotices {
   readonly #locks: LockTable;
   /** By the request that is granted. */
   readonly #watches: Map<number, Watch> = new Map();
-  /** Requests that have been looked at, for one who begins to listen. */
-  #looks = 0;
+  /** By lock slot: a bit for each mode that all its holders were notified of. Only for locks with many holders. */
+  readonly #announced: Map<number, number> = new Map();
 
   constructor(partition: number, locks: LockTable) {
     this.#partition = partition;
@@ -40,12 +41,10 @@ export class LockNotices {
     const locks = this.#locks;
     this.#watches.set(held, { to, operation: locks.requests.tokenOperation(held), sent: 0 });
     const slot = locks.requests.lock(held);
-    this.#looks = 0;
-    for (let request = locks.firstConverting(slot); request !== NONE; request = locks.convertingAfter(request))
-      this.#tell(held, request);
-    for (let request = locks.firstWaiter(slot); request !== NONE; request = locks.waiterAfter(request))
-      this.#tell(held, request);
-    to.units += unitsOfSlots(this.#looks);
+    const modes = locks.wanted.ofAll(slot);
+    for (let mode = 0; mode < LOCK_MODES; mode += 1) if ((modes & (1 << mode)) !== 0) this.#tell(held, mode);
+    const announced = this.#announced.get(slot);
+    if (announced !== undefined) this.#announced.set(slot, announced & modes);
   }
 
   /** Somebody waits from now on. */
@@ -54,11 +53,21 @@ export class LockNotices {
     const locks = this.#locks;
     const slot = locks.requests.lock(request);
     const isAlone = (locks.firstWaiter(slot) === request && locks.waiterAfter(request) === NONE) || this.#isOnly(slot);
-    for (let held = locks.firstGranted(slot); held !== NONE; held = locks.grantedAfter(held)) {
+    const mode = locks.wantedMode(request);
+    const announced = isAlone ? 0 : (this.#announced.get(slot) ?? 0);
+    if ((announced & (1 << mode)) !== 0) return;
+    let holders = 0;
+    for (let held = locks.firstGranted(slot); held !== NONE; held = locks.grantedAfter(held), holders += 1) {
       const watch = this.#watches.get(held);
       if (watch !== undefined && isAlone) watch.sent = 0;
-      if (held !== request) this.#tell(held, request);
+      if (held !== request) this.#tell(held, mode);
     }
+    // A holder is not notified of its own conversion, so the next waiter in that mode may still have to notify it.
+    const isAnnounced =
+      holders > REVISITED_HOLDERS_MAX &&
+      (!this.#watches.has(request) || isCompatible(mode, locks.requests.mode(request)));
+    if (isAnnounced) this.#announced.set(slot, announced | (1 << mode));
+    else if (isAlone) this.#announced.delete(slot);
   }
 
   /** Nobody waits but one that converts. */
@@ -69,6 +78,9 @@ export class LockNotices {
 
   /** Connections that are gone, and those whose grant is, are kept no longer. */
   forgetGone(): void {
+    for (const slot of this.#announced.keys())
+      if (this.#locks.firstWaiter(slot) === NONE && this.#locks.firstConverting(slot) === NONE)
+        this.#announced.delete(slot);
     if (this.#watches.size === 0) return;
     for (const [held, watch] of this.#watches) if (!this.#isHeard(held, watch)) this.#watches.delete(held);
   }
@@ -78,15 +90,13 @@ export class LockNotices {
     return !to.closed && requests.isGranted(held) && requests.tokenOperation(held) === operation;
   }
 
-  #tell(held: number, request: number): void {
-    this.#looks += 1;
+  #tell(held: number, mode: number): void {
     const watch = this.#watches.get(held);
     if (watch === undefined) return;
     const { requests } = this.#locks;
     const epoch = requests.tokenEpoch(held);
     const operation = requests.tokenOperation(held);
     if (!this.#isHeard(held, watch)) return void this.#watches.delete(held);
-    const mode = this.#locks.conversionOf(request)?.mode ?? requests.mode(request);
     if (isCompatible(mode, requests.mode(held)) || (watch.sent & (1 << mode)) !== 0) return;
     watch.sent |= 1 << mode;
     const { frames } = watch.to;
