@@ -24,12 +24,28 @@ export type LockRequest =
       readonly limit: number;
       /** Only keys that begin with it. */
       readonly prefix?: KeyName;
-      /** Only those that somebody waits for, in no order, with all who hold them and wait. */
+      /** Only those that somebody waits for, in no order, each with up to NAMED_PER_LOCK_MAX holders and waiters. */
       readonly waited?: boolean;
     }
-  | { readonly command: 'lock'; readonly name: KeyName }
+  /** With `page`, the reply is `{ page }`. A node below protocol version 5 ignores the field. */
+  | { readonly command: 'lock'; readonly name: KeyName; readonly page?: LockPageRequest }
   /** Takes the lock away from its holders under these tokens. */
   | { readonly command: 'break-lock'; readonly name: KeyName; readonly tokens: readonly string[] };
+
+export interface LockPageRequest {
+  readonly list: 'holders' | 'waiters';
+  /** The `next` of the previous page. */
+  readonly from?: string;
+}
+
+export interface LockPage {
+  /** HolderFacts or WaiterFacts, in the order of the list. */
+  readonly entries: readonly OwnerFacts[];
+  /** The page starts at the head of the list. If `from` was given, it is no longer valid: discard the previous pages. */
+  readonly isFirst: boolean;
+  /** Null on the last page. */
+  readonly next: string | null;
+}
 
 /** Grants that one request may break. */
 export const BROKEN_TOKENS_MAX = 100;

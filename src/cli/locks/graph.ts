@@ -1,18 +1,24 @@
 /** `keyval locks graph`: who waits for whom, as text or for Graphviz. */
+
+import type { LockList } from '../../client/admin/lock-admin.ts';
+import { isCut } from '../../client/admin/lock-pages.ts';
 import { ExitCode } from '../../errors.ts';
+import { systemClock } from '../../io/clock.ts';
 import type { Action } from '../cluster/action.ts';
-import { type Document, formatOf, printResults } from '../shared/output.ts';
+import { counted } from '../cluster/text.ts';
+import { type Document, type Format, formatOf, printResults } from '../shared/output.ts';
 import { note, print } from '../shared/streams.ts';
 import { fittedTable, shortened } from '../shared/table.ts';
 import { usage } from '../shared/values.ts';
-import { missingDocument, missingLines, shownText, timeText } from './text.ts';
-import { isCertain, type Owner, type Wait, type WaitGraph, waitGraph } from './wait-graph.ts';
+import type { Owner, Wait } from './listed-lock.ts';
+import { errorLines, missingDocument, missingLines, shownText, timeText } from './text.ts';
+import { doubtOf, edgeId, HOLDERS_REPEATED_MAX, type WaitGraph, waitGraph } from './wait-graph.ts';
 
 export const graphAction: Action = {
   name: 'graph',
   synopsis: 'graph [--dot]',
   summary:
-    'who waits for whom, circles marked; with --dot for Graphviz; exit code 1 when some nodes or partitions do not answer',
+    'who waits for whom, with cycles marked; --dot prints it for Graphviz; exit code 1 if the graph is incomplete or a node does not reply',
   options: ['dot'],
   takesOperand: false,
   check(values) {
@@ -20,25 +26,47 @@ export const graphAction: Action = {
       throw usage('--dot is for Graphviz: it does not go with --output');
   },
   async run({ client, values, format }) {
+    const startMs = systemClock.monotonicMs();
     const found = await client.admin().waitedLocks();
-    const graph = waitGraph(found.locks);
-    const lines = graph.waits.map((wait) => waitDocument(wait, graph));
-    const cycles = graph.cycles.map((cycle) => ({ text: cycleText(cycle), isCertain: isCertain(cycle) }));
-    if (values.flag('dot')) await print(dotText(graph));
-    else
-      await printResults(format, {
-        document: { waits: lines, cycles, ...missingDocument(found) },
-        lines,
-        text: graphText(graph),
-      });
-    const missing = missingLines(found);
+    const graph = waitGraph(found.locks, systemClock.monotonicMs() - startMs);
+    if (values.flag('dot')) await print(dotText(graph, !found.truncated));
+    else await printGraph(format, graph, found);
+    if (graph.repeatedEdges > 0)
+      note(
+        `where more than ${HOLDERS_REPEATED_MAX} holders block a mode, they are listed for its first waiter only; all cycles were searched`,
+      );
+    const missing = incompleteLines(found);
     for (const line of missing) note(line);
     return missing.length === 0 ? ExitCode.ok : ExitCode.error;
   },
 };
 
-function waitDocument({ from, to, ...wait }: Wait, graph: WaitGraph): Document {
-  const cycle = cycleOf(graph, from, to);
+/** Builds only the form that is printed, because a graph can have hundreds of thousands of edges. */
+function printGraph(format: Format, graph: WaitGraph, found: LockList): Promise<void> {
+  if (format === 'table')
+    return printResults(format, { document: {}, lines: [], text: graphText(graph, !found.truncated) });
+  const lines = graph.waits.map((wait) => waitDocument(wait, graph));
+  const cycles = graph.cycles.map((cycle) => ({
+    text: cycleText(cycle, graph),
+    isCertain: doubtOf(cycle, graph) === null,
+  }));
+  const document = { waits: lines, cycles, repeatedEdges: graph.repeatedEdges, ...missingDocument(found) };
+  return printResults(format, { document, lines, text: '' });
+}
+
+/** Returns the notes about nodes that did not reply and locks that were read only in part. */
+export function incompleteLines(found: LockList): string[] {
+  const cut = found.locks.filter(isCut).length;
+  if (cut === 0) return missingLines(found);
+  return [
+    ...(found.silentPartitions === 0 ? errorLines(found) : missingLines(found)),
+    `the graph is incomplete and may miss cycles: only the first holders and waiters of ${counted(cut, 'lock')} could be read, because the primary is an older release, failed, or the lock changed too quickly`,
+  ];
+}
+
+function waitDocument(edge: Wait, graph: WaitGraph): Document {
+  const { from, to, ...wait } = edge;
+  const cycle = cycleOf(graph, edge);
   return { from: ownerDocument(from), to: ownerDocument(to), ...wait, cycle: cycle === 0 ? null : cycle };
 }
 
@@ -46,19 +74,21 @@ function ownerDocument({ id, name, flow }: Owner): Document {
   return { id, name, flow };
 }
 
-/** Number of the circle that the edge between them is part of, from 1; 0: of none. */
-function cycleOf({ cycles }: WaitGraph, from: Owner, to: Owner): number {
-  return 1 + cycles.findIndex((cycle) => cycle.some((wait) => wait.from.id === from.id && wait.to.id === to.id));
+/** Returns the number of the cycle that `wait` is part of, from 1, or 0 if there is none. */
+function cycleOf({ cycleNumbers }: WaitGraph, wait: Wait): number {
+  return cycleNumbers.size === 0 ? 0 : (cycleNumbers.get(edgeId(wait)) ?? 0);
 }
 
 const HEADINGS = ['WHO', 'WAITS FOR', 'LOCK', 'WANTED', 'HELD', 'SINCE', 'CYCLE'];
 /** What goes first where a terminal is narrow. */
 const YIELDING = ['CYCLE', 'HELD', 'WANTED'];
 
-export function graphText(graph: WaitGraph): string {
-  if (graph.waits.length === 0) return 'nobody waits for a lock';
-  const rows = graph.waits.map(({ from, to, key, wanted, held, waitedMs }) => {
-    const cycle = cycleOf(graph, from, to);
+export function graphText(graph: WaitGraph, isComplete = true): string {
+  if (graph.waits.length === 0)
+    return isComplete ? 'nobody waits for a lock' : 'no waits were found, but the graph is incomplete';
+  const rows = graph.waits.map((wait) => {
+    const { from, to, key, wanted, held, waitedMs } = wait;
+    const cycle = cycleOf(graph, wait);
     const mark = cycle === 0 ? '-' : `${cycle}`;
     return [
       ownerText(from),
@@ -70,7 +100,7 @@ export function graphText(graph: WaitGraph): string {
       mark,
     ];
   });
-  const cycles = graph.cycles.map((cycle, at) => `cycle ${at + 1}: ${cycleText(cycle)}`);
+  const cycles = graph.cycles.map((cycle, at) => `cycle ${at + 1}: ${cycleText(cycle, graph)}`);
   return [fittedTable([HEADINGS, ...rows], YIELDING), ...(cycles.length === 0 ? [] : ['', ...cycles])].join('\n');
 }
 
@@ -79,27 +109,31 @@ function ownerText({ name, flow }: Owner): string {
   return flow === 0 ? shownText(name) : `${shownText(name)} flow ${flow}`;
 }
 
-function cycleText(cycle: readonly Wait[]): string {
+function cycleText(cycle: readonly Wait[], graph: WaitGraph): string {
   const steps = cycle.map(({ from, key }) => `${ownerText(from)} → ${shortened(key)}`);
   const last = ownerText((cycle[0] as Wait).from);
-  const doubt = isCertain(cycle) ? '' : ' (perhaps: not everybody says by flows what it does one after the other)';
-  return `${[...steps, last].join(' → ')}${doubt}`;
+  const doubt = doubtOf(cycle, graph);
+  return `${[...steps, last].join(' → ')}${doubt === null ? '' : ` (perhaps: ${doubt})`}`;
 }
 
 /** https://graphviz.org/doc/info/lang.html */
-export function dotText(graph: WaitGraph): string {
+export function dotText(graph: WaitGraph, isComplete = true): string {
   const owners = new Map(graph.waits.flatMap(({ from, to }) => [from, to]).map((owner) => [owner.id, owner]));
   const inCycle = new Set(graph.cycles.flat().flatMap(({ from, to }) => [from.id, to.id]));
   const nodes = [...owners.values()].map(
     (owner) => `  ${quote(owner.id)} [label=${quote(ownerText(owner))}${inCycle.has(owner.id) ? ', color=red' : ''}];`,
   );
-  const edges = graph.waits.map(({ from, to, key, wanted, held, waitedMs }) => {
+  const edges = graph.waits.map((wait) => {
+    const { from, to, key, wanted, held, waitedMs } = wait;
     const label = `${shortened(key)}: ${wanted}, ${timeText(waitedMs)}`;
     const style = held === null ? ', style=dashed' : '';
-    const mark = cycleOf(graph, from, to) === 0 ? '' : ', color=red, penwidth=2';
+    const mark = cycleOf(graph, wait) === 0 ? '' : ', color=red, penwidth=2';
     return `  ${quote(from.id)} -> ${quote(to.id)} [label=${quote(label)}${style}${mark}];`;
   });
-  return ['digraph locks {', '  rankdir=LR;', '  node [shape=box];', ...nodes, ...edges, '}', ''].join('\n');
+  const warning = isComplete ? [] : ['  label="This graph is incomplete";'];
+  return ['digraph locks {', '  rankdir=LR;', '  node [shape=box];', ...warning, ...nodes, ...edges, '}', ''].join(
+    '\n',
+  );
 }
 
 function quote(text: string): string {

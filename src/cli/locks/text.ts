@@ -110,10 +110,11 @@ export function missingLines({ silentPartitions, errors }: LockList): string[] {
     silentPartitions === 0
       ? 'the list is complete all the same: every partition has answered'
       : `the list is not complete: ${counted(silentPartitions, 'partition')} had no primary that answers`;
-  return [
-    ...errors.map(({ endpoint, error }) => `${endpoint} does not answer: ${error.code}: ${error.message}`),
-    verdict,
-  ];
+  return [...errorLines({ errors }), verdict];
+}
+
+export function errorLines({ errors }: Pick<LockList, 'errors'>): string[] {
+  return errors.map(({ endpoint, error }) => `${endpoint} does not answer: ${error.code}: ${error.message}`);
 }
 
 export function missingDocument({ silentPartitions, truncated, matching, errors }: LockList): Document {

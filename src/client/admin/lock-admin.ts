@@ -10,6 +10,8 @@ import {
   LOCKS_LISTED_MAX,
   type LockAnswer,
   type LockFacts,
+  type LockPage,
+  type LockPageRequest,
   type LockRequest,
   type LocksAnswer,
   type LocksCursor,
@@ -25,6 +27,7 @@ import { mustFit } from '../input/request-options.ts';
 import { type Bounds, NO_PARTITION, requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { together } from './lock-lists.ts';
+import { completed, isCut } from './lock-pages.ts';
 
 /** Mode by name. */
 type Named<T extends OwnerFacts | LossFacts> = Omit<T, 'mode' | 'token' | 'holds'> & {
@@ -67,7 +70,10 @@ export interface LockList {
   readonly locks: readonly LockInfo[];
   /** So many locks are as was asked; more than `locks.length` when `limit` cut them off. */
   readonly matching: number;
-  /** Not all are shown: `limit` has cut some off, or some partition has no primary that answers. */
+  /**
+   * The list is incomplete: `limit` has cut off locks, a partition has no primary that replies, or `waitedLocks` could not read
+   * all holders and waiters of a lock.
+   */
   readonly truncated: boolean;
   /** Partitions whose locks nobody told of. */
   readonly silentPartitions: number;
@@ -129,9 +135,33 @@ export class LockAdmin {
     return { ...all, locks, truncated: all.truncated || all.matching > locks.length };
   }
 
-  /** Those that somebody waits for. */
-  waited(): Promise<LockList> {
-    return this.#survey(LOCKS_LISTED_MAX, { waited: true });
+  /** Returns the locks that have waiters, each with all its holders and waiters. */
+  async waited(): Promise<LockList> {
+    const all = await this.#survey(LOCKS_LISTED_MAX, { waited: true });
+    return { ...all, truncated: all.truncated || all.locks.some(isCut) };
+  }
+
+  /** Fetches the holders and waiters that the listing has left out. After a failure, the other locks of that partition stay cut. */
+  async #complete(listed: readonly LockFacts[]): Promise<LockFacts[]> {
+    const failed: Set<number> = new Set();
+    const locks: LockFacts[] = [];
+    for (const lock of listed) {
+      const { partition } = lock;
+      try {
+        const isWanted = understood(() => isCut(lock)) && !failed.has(partition);
+        locks.push(isWanted ? await completed(lock, (page) => this.#page(lock, page)) : lock);
+      } catch (error) {
+        if (!isOfNode(error)) throw error;
+        failed.add(partition);
+        locks.push(lock);
+      }
+    }
+    return locks;
+  }
+
+  async #page(lock: LockFacts, page: LockPageRequest): Promise<LockPage | undefined> {
+    const name = 'key' in lock ? { key: lock.key } : { key64: lock.key64 };
+    return (await this.#ask<{ page?: LockPage } | null>({ command: 'lock', name, page }, lock.partition))?.page;
   }
 
   async #survey(limit: number, what: { prefix?: KeyName; waited?: boolean }): Promise<LockList> {
@@ -142,14 +172,14 @@ export class LockAdmin {
           if (!link.up && link.lastError !== null) throw link.lastError;
           return await this.#surveyOf(link, limit, what);
         } catch (error) {
-          if (!(error instanceof KeyvalError) || error.code === 'KV_ABORTED' || error.code === 'KV_FORBIDDEN')
-            throw error;
+          if (!isOfNode(error)) throw error;
           errors.push({ endpoint: link.endpoint, error });
           return [];
         }
       }),
     );
-    const { locks, matching, partitions } = understood(() => together(answers));
+    const { locks: listed, matching, partitions } = understood(() => together(answers));
+    const locks = what.waited ? await this.#complete(listed) : listed;
     const silentPartitions = Math.max(0, this.#host.dispatcher.router.partitions - partitions);
     return {
       locks: understood(() => locks.map(lockIn)),
@@ -230,6 +260,11 @@ export class LockAdmin {
       throw new KeyvalError('KV_BAD_FRAME', 'a node answers CLUS with what is no JSON', { cause });
     }
   }
+}
+
+/** Whether `error` concerns one node, so that a listing can continue without that node. */
+function isOfNode(error: unknown): error is KeyvalError {
+  return error instanceof KeyvalError && error.code !== 'KV_ABORTED' && error.code !== 'KV_FORBIDDEN';
 }
 
 /** @throws KeyvalError KV_BAD_FRAME when the answer does not have its form */

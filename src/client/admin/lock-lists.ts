@@ -21,7 +21,7 @@ export function together(answers: readonly (readonly LocksAnswer[])[]): LocksTog
     const own = new Set<number>();
     for (const { locks: listed, walked, ...piece } of pieces) {
       const shown = listed.filter(({ partition }) => !counted.has(partition));
-      locks.push(...shown);
+      for (const lock of shown) locks.push(lock);
       if (walked === undefined) {
         // A node of the first release: which partitions it has told of is known of those with locks.
         for (const { partition } of shown) own.add(partition);

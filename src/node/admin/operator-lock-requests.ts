@@ -6,6 +6,7 @@ import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import {
   BROKEN_TOKENS_MAX,
   type BrokenAnswer,
+  type KeyName,
   LOCKS_LISTED_MAX,
   type LockAnswer,
   type LockFacts,
@@ -17,6 +18,7 @@ import { refusalText } from '../connection/texts.ts';
 import type { NodeContext } from '../context.ts';
 import { isBackedUp } from '../locks/admission.ts';
 import { keyBytesOf, keyNameOf, lockFacts, lossFacts, tokenText, WHOLE } from '../locks/lock-facts.ts';
+import { lockPage } from '../locks/lock-pages.ts';
 import { answersForLocks, surveyLocks } from '../locks/lock-survey.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 
@@ -41,13 +43,21 @@ export function lockRequestIn(document: Readonly<Record<string, unknown>>): Lock
       const key = keyBytesOf(document.name);
       if (key === null || key.length === 0 || key.length > KEY_BYTES_MAX) return null;
       const name = keyNameOf(key);
-      if (document.command === 'lock') return { command: 'lock', name };
+      if (document.command === 'lock') return lockQueryIn(name, document.page);
       const { tokens } = document;
       return areTokens(tokens) ? { command: 'break-lock', name, tokens } : null;
     }
     default:
       return null;
   }
+}
+
+function lockQueryIn(name: KeyName, page: unknown): LockRequest | null {
+  if (page === undefined) return { command: 'lock', name };
+  const { list, from } = (page ?? {}) as Readonly<Record<string, unknown>>;
+  if (list !== 'holders' && list !== 'waiters') return null;
+  if (from === undefined) return { command: 'lock', name, page: { list } };
+  return typeof from === 'string' ? { command: 'lock', name, page: { list, from } } : null;
 }
 
 function surveyIn({ from, limit, prefix, waited }: Readonly<Record<string, unknown>>): LockRequest | null {
@@ -89,6 +99,10 @@ export class OperatorLockRequests {
     const partition = this.#context.primaries[index] ?? null;
     if (partition === null) return replyMoved(to, messageId, index, this.#context.primaryOf(index));
     if (!answersForLocks(partition)) throw new KeyvalError('KV_NO_QUORUM', partition.obstacle());
+    if (request.command === 'lock' && request.page !== undefined) {
+      to.units += SURVEY_UNITS;
+      return replyDocument(to, messageId, { page: lockPage(partition, key, request.page) });
+    }
     if (request.command === 'lock') return replyDocument(to, messageId, lockAnswer(partition, key));
     this.#break(partition, key, new Set(request.tokens.map((token) => `${BigInt(token)}`)), to, messageId);
   }

@@ -114,7 +114,7 @@ function addressOf(via: object | null): string | null {
   return via instanceof Connection && !via.closed && via.peer < 0 ? via.channel.remoteAddress : null;
 }
 
-function holderFacts(partition: PartitionPrimary, held: number): HolderFacts {
+export function holderFacts(partition: PartitionPrimary, held: number): HolderFacts {
   const { locks, attachments } = partition.state;
   const { requests } = locks;
   const attachment = attachments.atSlot(requests.attachment(held));
@@ -131,7 +131,7 @@ function holderFacts(partition: PartitionPrimary, held: number): HolderFacts {
   };
 }
 
-function waiterFacts(partition: PartitionPrimary, request: number): WaiterFacts {
+export function waiterFacts(partition: PartitionPrimary, request: number): WaiterFacts {
   const { locks } = partition.state;
   const { requests } = locks;
   const conversion = locks.conversionOf(request);

@@ -1,7 +1,7 @@
 /** The wait-for graph: who stands in whose way, and circles. */
 import test from 'ava';
-import { dotText, graphText } from '../../../src/cli/locks/graph.ts';
-import { isCertain, waitGraph } from '../../../src/cli/locks/wait-graph.ts';
+import { dotText, graphText, incompleteLines } from '../../../src/cli/locks/graph.ts';
+import { doubtOf, waitGraph } from '../../../src/cli/locks/wait-graph.ts';
 import type { LockHolder, LockInfo, LockWaiter } from '../../../src/client/admin/lock-admin.ts';
 import type { FullLockModeName } from '../../../src/index.ts';
 
@@ -79,7 +79,7 @@ test('a circle over two locks is found; who only waits for it is not part of it'
   ];
   t.deepEqual(cycles(locks), ['b a']);
   const graph = waitGraph(locks);
-  t.true(isCertain(graph.cycles[0] as never));
+  t.is(doubtOf(graph.cycles[0] as never, graph), null);
   const text = graphText(graph);
   t.regex(text, /^WHO +WAITS FOR +LOCK +WANTED +HELD +SINCE +CYCLE\n/);
   t.regex(text, /\nb flow 1 +a flow 1 +x +exclusive +exclusive +2s +1\n/);
@@ -107,7 +107,7 @@ test('without flows a circle is one perhaps', (t) => {
   ];
   const graph = waitGraph([lock('x', [holds(e)], [waits(f)]), lock('y', [holds(f)], [waits(e)])]);
   t.is(graph.cycles.length, 1);
-  t.false(isCertain(graph.cycles[0] as never));
+  t.regex(doubtOf(graph.cycles[0] as never, graph) ?? '', /outside flows/);
   t.regex(graphText(graph), /cycle 1: f → x → e → y → f \(perhaps: /);
 });
 
@@ -138,4 +138,45 @@ test('many who wait for one are no matter', (t) => {
     lock('m', [holds({ name: 'w0' })], [waits({ name: 'outside' })]),
   ]);
   t.is(stuck.cycles.length, 1);
+});
+
+test('many readers and many writers give a linear number of edges, and a cycle through the last of both is listed', (t) => {
+  const count = 5000;
+  const readers = Array.from({ length: count }, (_, at) => holds({ name: `r${at}`, mode: 'protected-read' }));
+  const writers = Array.from({ length: count }, (_, at) => waits({ name: `w${at}` }));
+  const graph = waitGraph([
+    lock('k', readers, writers),
+    lock('l', [holds({ name: 'w4999' })], [waits({ name: 'r4999' })]),
+  ]);
+  t.is(graph.waits.length, 2 * count + 1);
+  t.is(graph.repeatedEdges, (count - 1) * count - 1);
+  const text = graphText(graph);
+  t.regex(text, /\nw4999 flow 1 +r4999 flow 1 +k +exclusive +protected-read +2s +1\n/);
+  t.regex(text, /\ncycle 1: w4999 flow 1 → k → r4999 flow 1 → l → w4999 flow 1$/);
+});
+
+test('a cycle of flows is preferred to one through a session without flows', (t) => {
+  const plain = { name: 'plain', flow: 0 };
+  const locks = [
+    lock('x', [holds(a as Who)], [waits(plain), waits(b as Who)]),
+    lock(
+      'y',
+      [holds({ name: 'plain', flow: 0, mode: 'protected-read' }), holds({ name: 'b', mode: 'protected-read' })],
+      [waits(a as Who)],
+    ),
+  ];
+  t.deepEqual(cycles(locks), ['b a']);
+});
+
+test('a cycle with a grant that is younger than the read is not certain', (t) => {
+  const graph = waitGraph([lock('k', [holds(a as Who)], [waits(a as Who)])], 50);
+  t.regex(graphText(graph), /cycle 1: .* \(perhaps: these locks changed recently/);
+});
+
+test('a lock that was read only in part is reported in every form', (t) => {
+  const locks = [{ ...lock('k', [holds(a as Who)], [waits(b as Who)]), waiterCount: 200 }];
+  const found = { locks, matching: 1, truncated: true, silentPartitions: 0, errors: [] };
+  t.regex(incompleteLines(found).join(), /^the graph is incomplete .* of 1 lock /);
+  t.regex(dotText(waitGraph(locks), false), /label="This graph is incomplete"/);
+  t.regex(graphText(waitGraph([]), false), /incomplete/);
 });

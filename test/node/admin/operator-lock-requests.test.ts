@@ -5,7 +5,7 @@ import { type Client, connect, startNode } from '../../../src/index.ts';
 import { lockRequestIn } from '../../../src/node/admin/operator-lock-requests.ts';
 import { keyBytesOf, keyNameOf } from '../../../src/node/locks/lock-facts.ts';
 import { LOOKED_AT_MAX } from '../../../src/node/locks/lock-survey.ts';
-import type { LockAnswer, LockFacts, LocksAnswer } from '../../../src/protocol/lock-facts.ts';
+import type { LockAnswer, LockFacts, LockPage, LocksAnswer } from '../../../src/protocol/lock-facts.ts';
 import { RawClient } from '../../helpers/raw-client.ts';
 import { codeIn, nextMessageId, RawSession } from '../../helpers/raw-session.ts';
 
@@ -36,6 +36,9 @@ const from = { partition: 0, slot: 0 };
 test('requests that are none are refused, and nothing breaks', async (t) => {
   const name = { key: 'k' };
   const bad = [
+    { command: 'lock', name, page: null },
+    { command: 'lock', name, page: { list: 'constructor' } },
+    { command: 'lock', name, page: { list: 'waiters', from: 1 } },
     { command: 'locks' },
     { command: 'locks', from: 3, limit: 1 },
     { command: 'locks', from, limit: -1 },
@@ -156,4 +159,46 @@ test.serial('a listing of more than one piece holds all, and the largest come fi
   t.is(some.matching, 11);
   await many.admin().breakLock('key 77');
   await wanted;
+});
+
+test.serial('waitedLocks lists every holder and waiter in order, and a stale cursor restarts its list', async (t) => {
+  await using many = await connect([node.address], { timeoutMs: 30_000, name: 'many' });
+  const labels = Array.from({ length: 2000 }, (_, at) => `${at}`);
+  const readers = await Promise.all(labels.map((label) => many.lock('paged', { mode: 'read', label })));
+  readers
+    .at(-1)
+    ?.convert('exclusive')
+    .catch(() => undefined);
+  const aborts = labels.map(() => new AbortController());
+  for (const [at, { signal }] of aborts.entries())
+    many.lock('paged', { label: `${at}`, signal }).catch(() => undefined);
+  const waiting = async (count: number): Promise<void> => {
+    while ((await many.admin().lock('paged')).lock?.waiterCount !== count) await sleep(10);
+  };
+  await waiting(2001);
+  const { locks, truncated } = await many.admin().waitedLocks();
+  const lock = locks.find(({ key }) => key === 'paged');
+  t.false(truncated);
+  t.deepEqual(
+    lock?.holders.map(({ label }) => label),
+    labels,
+  );
+  t.deepEqual(
+    lock?.waiters.map(({ label }) => label),
+    ['1999', ...labels],
+  );
+
+  const pageFrom = async (cursor?: string | null): Promise<LockPage> =>
+    (
+      await ask<{ page: LockPage }>({
+        command: 'lock',
+        name: { key: 'paged' },
+        page: { list: 'waiters', from: cursor },
+      })
+    ).page;
+  const first = await pageFrom();
+  t.like(await pageFrom(first.next), { isFirst: false, next: null });
+  aborts[first.entries.length - 1]?.abort();
+  await waiting(2000);
+  for (const cursor of [first.next, '', '-1', '99999999999 1']) t.true((await pageFrom(cursor)).isFirst);
 });

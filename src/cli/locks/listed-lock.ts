@@ -1,0 +1,86 @@
+/** A lock of a listing as the wait-for graph sees it: which holders block which waiters, and the edges between them. */
+import { isCompatible } from '../../base/lock-mode.ts';
+import type { LockHolder, LockInfo, LockWaiter } from '../../client/admin/lock-admin.ts';
+import { type FullLockModeName, modeOf } from '../../client/input/lock-options.ts';
+import { keyText } from './text.ts';
+
+/** A flow of a session. Everything that a session does outside flows counts as its flow 0. */
+export interface Owner {
+  readonly id: string;
+  /** The name of the session. It is empty for a lock-delay, which has no holder. */
+  readonly name: string;
+  readonly flow: number;
+}
+
+/** An edge of the graph. */
+export interface Wait {
+  readonly from: Owner;
+  readonly to: Owner;
+  /** The key of the lock, on one line. */
+  readonly key: string;
+  readonly wanted: FullLockModeName;
+  /** The mode in which `to` holds the lock, and for how long. Both are null if `to` is ahead in the queue. */
+  readonly held: FullLockModeName | null;
+  readonly heldMs: number | null;
+  readonly waitedMs: number;
+}
+
+export function ownerId({ session, flow }: LockWaiter | LockHolder): string {
+  return `${session} ${flow}`;
+}
+
+/** Identifies the grant that `party` has under `token`. */
+export function grantId(party: LockWaiter | LockHolder, token: bigint | null): string {
+  return `${ownerId(party)} ${token}`;
+}
+
+function ownerOf(party: LockWaiter | LockHolder): Owner {
+  return { id: ownerId(party), name: party.name, flow: party.flow };
+}
+
+export class ListedLock {
+  readonly waiters: readonly LockWaiter[];
+  readonly #holders: readonly LockHolder[];
+  readonly #key: string;
+  readonly #blockers: Map<FullLockModeName, LockHolder[]> = new Map();
+  #grants: Map<string, LockHolder> | null = null;
+
+  constructor(lock: LockInfo) {
+    this.waiters = lock.waiters;
+    this.#holders = lock.holders;
+    this.#key = keyText(lock);
+  }
+
+  /** Returns the holders whose mode is incompatible with `mode`. */
+  blockersOf(mode: FullLockModeName): readonly LockHolder[] {
+    const blockers =
+      this.#blockers.get(mode) ?? this.#holders.filter((holder) => !isCompatible(modeOf(mode), modeOf(holder.mode)));
+    this.#blockers.set(mode, blockers);
+    return blockers;
+  }
+
+  /** Returns the grant that `waiter` wants to convert, if any. */
+  grantOf(waiter: LockWaiter): LockHolder | undefined {
+    if (waiter.holds === null) return undefined;
+    this.#grants ??= new Map(this.#holders.map((holder) => [grantId(holder, holder.token), holder]));
+    return this.#grants.get(grantId(waiter, waiter.holds));
+  }
+
+  /** Whether `waiter` waits for the waiter before it. A conversion bypasses the queue, unless it is from the null mode. */
+  isQueued(waiter: LockWaiter): boolean {
+    return waiter.holds === null || this.grantOf(waiter)?.mode === 'null';
+  }
+
+  waitForHolder(waiter: LockWaiter, holder: LockHolder): Wait {
+    const to = holder.abandonedForMs === null ? ownerOf(holder) : { id: `delay of ${this.#key}`, name: '', flow: 0 };
+    return this.#wait(waiter, to, holder.mode, holder.heldMs);
+  }
+
+  waitBehind(waiter: LockWaiter, ahead: LockWaiter): Wait {
+    return this.#wait(waiter, ownerOf(ahead), null, null);
+  }
+
+  #wait(waiter: LockWaiter, to: Owner, held: FullLockModeName | null, heldMs: number | null): Wait {
+    return { from: ownerOf(waiter), to, key: this.#key, wanted: waiter.mode, waitedMs: waiter.waitedMs, held, heldMs };
+  }
+}

@@ -1,0 +1,58 @@
+/** Fetches the holders and waiters of a lock that a listing has left out (L14). */
+import type {
+  HolderFacts,
+  LockFacts,
+  LockPage,
+  LockPageRequest,
+  OwnerFacts,
+  WaiterFacts,
+} from '../../protocol/lock-facts.ts';
+
+/** Resolves with a page, or with undefined if the node cannot provide it. */
+export type PageSource = (request: LockPageRequest) => Promise<LockPage | undefined>;
+
+/** A list that changes quickly can restart or grow forever. Reading stops after this many times its initial length. */
+const LENGTHS_READ_MAX = 4;
+
+/** Whether a lock has holders or waiters that are counted but not listed. */
+export function isCut(lock: {
+  holders: readonly unknown[];
+  holderCount: number;
+  waiters: readonly unknown[];
+  waiterCount: number;
+}): boolean {
+  return lock.holders.length < lock.holderCount || lock.waiters.length < lock.waiterCount;
+}
+
+/** Resolves with `lock` and all its holders and waiters. A list that cannot be read to its end stays as it was. */
+export async function completed(lock: LockFacts, source: PageSource): Promise<LockFacts> {
+  const holders = await readAll<HolderFacts>(source, 'holders', lock.holders.length, lock.holderCount);
+  const waiters = await readAll<WaiterFacts>(source, 'waiters', lock.waiters.length, lock.waiterCount);
+  return {
+    ...lock,
+    ...(holders && { holders, holderCount: holders.length }),
+    ...(waiters && { waiters, waiterCount: waiters.length }),
+  };
+}
+
+/** Resolves with null if the list is already complete or cannot be read. */
+async function readAll<T extends OwnerFacts>(
+  source: PageSource,
+  list: LockPageRequest['list'],
+  listed: number,
+  count: number,
+): Promise<T[] | null> {
+  if (listed >= count) return null;
+  const entries: T[] = [];
+  let request: LockPageRequest = { list };
+  for (let read = 0; read < LENGTHS_READ_MAX * count; ) {
+    const page = await source(request);
+    if (!Array.isArray(page?.entries)) return null;
+    if (page.isFirst) entries.length = 0;
+    for (const entry of page.entries) entries.push(entry as T);
+    if (page.next === null) return entries;
+    read += Math.max(1, page.entries.length);
+    request = { list, from: page.next };
+  }
+  return null;
+}

@@ -1,0 +1,44 @@
+/** Reading the holders and waiters that a listing has left out. */
+import test from 'ava';
+import { completed, isCut } from '../../../src/client/admin/lock-pages.ts';
+import type { LockFacts, LockPage, WaiterFacts } from '../../../src/protocol/lock-facts.ts';
+
+function waiters(labels: string): WaiterFacts[] {
+  return [...labels].map((label) => ({
+    session: '',
+    name: '',
+    from: null,
+    flow: 1,
+    mode: 5,
+    label,
+    waitedMs: 1,
+    holds: null,
+  }));
+}
+
+const listed: LockFacts = {
+  key: 'k',
+  partition: 0,
+  keyBytes: 1,
+  holders: [],
+  holderCount: 0,
+  waiters: waiters('a'),
+  waiterCount: 4,
+};
+
+test('a restarted list replaces the previous pages', async (t) => {
+  const pages: LockPage[] = [
+    { entries: waiters('ab'), isFirst: true, next: 'c' },
+    { entries: waiters('bd'), isFirst: true, next: 'e' },
+    { entries: waiters('e'), isFirst: false, next: null },
+  ];
+  const lock = await completed(listed, async () => pages.shift());
+  t.deepEqual([lock.waiters, lock.waiterCount, isCut(lock)], [waiters('bde'), 3, false]);
+});
+
+test('a lock stays cut if its node has no pages, or if its list keeps restarting', async (t) => {
+  for (const page of [undefined, { entries: waiters('ab'), isFirst: true, next: 'c' }]) {
+    const lock = await completed(listed, async () => page);
+    t.deepEqual([lock, isCut(lock)], [listed, true]);
+  }
+});
