@@ -1,7 +1,14 @@
 /** The README's example for PostgreSQL, against PostgreSQL itself (compiled to WebAssembly) and real locks. */
 import { PGlite } from '@electric-sql/pglite';
 import test from 'ava';
-import { fenced, LateWriteError, payOpenInvoices, setState, tables } from '../../examples/fenced-rows.ts';
+import {
+  type Connection,
+  fenced,
+  LateWriteError,
+  payOpenInvoices,
+  setState,
+  tables,
+} from '../../examples/fenced-rows.ts';
 import { type Client, type RunningNode, startNode } from '../../src/index.ts';
 import { PausedHolder } from './support/paused.ts';
 
@@ -93,4 +100,29 @@ test.serial('all 64 bits of a token count, where bigint has 63', async (t) => {
   t.is(BigInt(rows[0]?.token ?? 0), LARGEST_TOKEN);
   t.deepEqual(await states(), ['last', 'open']);
   await t.throwsAsync(db.query('SELECT $1::bigint', [String(2n ** 63n)]), { message: /out of range/ });
+});
+
+test.serial('payOpenInvoices pays nothing while the lock is busy', async (t) => {
+  await using rival = await node.client();
+  const lock = await rival.lock('invoices');
+  const paying = payOpenInvoices(kv, db);
+  await new Promise((resolve) => lock.on('wanted', resolve));
+  t.deepEqual(await states(), ['open', 'open']);
+  await lock.release();
+  t.is(await paying, 2);
+});
+
+test.serial('payOpenInvoices pays nothing when the lock is lost before its transaction', async (t) => {
+  await using rival = await node.client();
+  const delayed: Connection = {
+    async query(text, values) {
+      if (text === 'BEGIN') {
+        await rival.admin().breakLock('invoices');
+        await rival.withLock('invoices', (lock) => fenced(db, lock, async () => undefined));
+      }
+      return db.query(text, values);
+    },
+  };
+  await t.throwsAsync(payOpenInvoices(kv, delayed), late);
+  t.deepEqual(await states(), ['open', 'open']);
 });

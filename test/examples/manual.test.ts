@@ -1,0 +1,90 @@
+/** Rules for everything that readers copy from the manual and from examples/. */
+import { execFile } from 'node:child_process';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import test from 'ava';
+import { commandEnvironment } from '../helpers/installed-package.ts';
+import { codeBlocks, exampleFiles, manualPages, readText } from '../helpers/manual.ts';
+import { folderFor } from '../helpers/notes.ts';
+import { describes, LOCK_EXAMPLES, printedLockExamples, TAKES_LOCK } from './support/lock-examples.ts';
+
+/** The programs of other lock services, which docs/migrating.md shows for comparison. */
+const FOREIGN_PROGRAM = /from '(?:redlock|etcd3)'/;
+
+test('every lock example in the manual has one row in support/lock-examples.ts', (t) => {
+  const examples = printedLockExamples().filter(({ code }) => !FOREIGN_PROGRAM.test(code));
+  t.deepEqual(
+    examples.filter((example) => LOCK_EXAMPLES.filter((row) => describes(row, example)).length !== 1),
+    [],
+  );
+  t.is(examples.length, LOCK_EXAMPLES.length);
+});
+
+test('the only file in examples/ that takes a lock is the one that fenced-rows.test.ts covers', (t) => {
+  t.deepEqual(
+    exampleFiles().filter((file) => TAKES_LOCK.test(readText(file))),
+    ['examples/fenced-rows.ts'],
+  );
+});
+
+test('pages and files name the Node.js version that their programs need', (t) => {
+  const programs = [
+    ...manualPages().flatMap((path) =>
+      codeBlocks(path)
+        .filter(({ language }) => language === 'js')
+        .map(({ code }) => ({ path, code })),
+    ),
+    ...exampleFiles()
+      .filter((path) => path.endsWith('.ts'))
+      .map((path) => ({ path, code: readText(path) })),
+  ];
+  for (const { path, code } of programs) {
+    if (/\busing \w+ =/.test(code)) t.true(readText(path).includes('Node.js 24'), path);
+    else if (TAKES_LOCK.test(code)) t.regex(readText(path), /Node\.js 2[24]/, path);
+  }
+});
+
+test('curl never fails silently in an example', (t) => {
+  const code = manualPages()
+    .flatMap(codeBlocks)
+    .map(({ code }) => code);
+  const calls = code.join('').match(/\bcurl .*/g) ?? [];
+  t.true(calls.length > 0);
+  t.deepEqual(
+    calls.filter((call) => !call.startsWith('curl -fsS ')),
+    [],
+  );
+});
+
+test('every example that runs keyval through npx passes --offline', (t) => {
+  const files = [...manualPages(), ...exampleFiles(), 'CONTRIBUTING.md', 'tools/start/texts.ts'];
+  for (const file of files) {
+    const calls = readText(file).match(/\b(?:npx|npm exec) (?:-\S* )*keyval/g) ?? [];
+    t.deepEqual(
+      calls.filter((call) => call !== 'npx --offline keyval'),
+      [],
+      file,
+    );
+  }
+});
+
+test('outside a checkout, npx queries the registry unless it has --offline', async (t) => {
+  const requests: string[] = [];
+  const registry = createServer((request, response) => {
+    requests.push(request.url ?? '');
+    response.writeHead(404).end('{}');
+  });
+  await once(registry.listen(0, '127.0.0.1'), 'listening');
+  t.teardown(() => registry.close());
+  const home = folderFor(t);
+  const url = `http://127.0.0.1:${(registry.address() as AddressInfo).port}/`;
+  const env = { ...commandEnvironment(home), HOME: home, npm_config_registry: url };
+  const npx = (...options: string[]): Promise<Error | null> =>
+    new Promise((resolve) => execFile('npx', [...options, 'keyval', 'status'], { cwd: home, env }, resolve));
+
+  t.truthy(await npx('--offline'));
+  t.deepEqual(requests, []);
+  t.truthy(await npx('--no', '--'));
+  t.true(requests.includes('/keyval'));
+});

@@ -1,0 +1,139 @@
+/** Finds the lock examples in the manual, and lists what each of them must do. */
+import { type CodeBlock, codeBlocks, manualPages } from '../../helpers/manual.ts';
+
+export interface PrintedExample extends CodeBlock {
+  readonly page: string;
+}
+
+export interface LockExample {
+  readonly page: string;
+  /** Text that appears in this lock example and in no other on the page. */
+  readonly marker: string;
+  /** The keys that it locks, starting with the first. */
+  readonly locks: readonly [string, ...string[]];
+  /** The number of writes that it sends. It is tested with the lock lost before each of them. */
+  readonly writes: number;
+  /** Matches a write on the wire, if that is not one of the usual write opcodes. */
+  readonly writeRequest?: RegExp;
+  /** All keys and values after a run with the lock free. */
+  readonly result: Readonly<Record<string, RegExp>>;
+  /** Its exit code if the lock is busy. By default it waits. */
+  readonly busyExitCode?: number;
+  /** It waits for the lock again after a loss. By default it fails. */
+  readonly campaignsAgain?: true;
+  /** It holds the lock long after its work is done. */
+  readonly keepsLock?: true;
+}
+
+const CURL_HTTP_ERROR = 22;
+const LOCK_BUSY = 6;
+
+export const LEADER: LockExample = {
+  page: 'docs/recipes.md',
+  marker: "'leader'",
+  locks: ['leader'],
+  writes: 3,
+  result: { leader: /^\S+ \d+$/ },
+  campaignsAgain: true,
+};
+
+export const LOCK_EXAMPLES: readonly LockExample[] = [
+  { page: 'README.md', marker: 'lock nightly', locks: ['nightly'], writes: 0, result: {} },
+  { page: 'README.md', marker: '{invoices}', locks: ['{invoices}'], writes: 1, result: { '{invoices}.total': /^12$/ } },
+  {
+    page: 'docs/cli.md',
+    marker: 'put nightly done',
+    locks: ['nightly'],
+    writes: 1,
+    result: { nightly: /^done$/ },
+    busyExitCode: LOCK_BUSY,
+  },
+  {
+    page: 'docs/fencing.md',
+    marker: '{orders}',
+    locks: ['{orders}'],
+    writes: 3,
+    result: { '{orders}': /itself$/, '{orders}.total': /^12$/, '{orders}.count': /^1$/ },
+  },
+  {
+    page: 'docs/http.md',
+    marker: '/lock/app/job',
+    locks: ['app/job'],
+    writes: 1,
+    writeRequest: /(?:PUT|POST|DELETE) \/kv/,
+    result: { 'app/job': /^done$/ },
+    busyExitCode: CURL_HTTP_ERROR,
+  },
+  {
+    page: 'docs/locks.md',
+    marker: "'account'",
+    locks: ['invoices', 'account'],
+    writes: 1,
+    result: { account: /^10$/ },
+  },
+  { page: 'docs/locks.md', marker: "'watched'", locks: ['watched'], writes: 0, result: {} },
+  {
+    page: 'docs/locks.md',
+    marker: 'hangBudgetMs',
+    locks: ['report'],
+    writes: 1,
+    result: { report: /^12499997500000$/ },
+  },
+  {
+    page: 'docs/locks.md',
+    marker: "'catalogue'",
+    locks: ['catalogue'],
+    writes: 1,
+    result: { catalogue: /^first edition$/ },
+  },
+  {
+    page: 'docs/locks.md',
+    marker: "'balance'",
+    locks: ['balance'],
+    writes: 1,
+    writeRequest: /ULKK/,
+    result: { balance: /^10$/ },
+  },
+  { page: 'docs/locks.md', marker: "'orders'", locks: ['orders'], writes: 1, result: { orders: /^saved$/ } },
+  { page: 'docs/locks.md', marker: "'stuck'", locks: ['stuck'], writes: 0, result: {} },
+  { page: 'docs/migrating.md', marker: "'report'", locks: ['report'], writes: 1, result: { report: /^made/ } },
+  { page: 'docs/migrating.md', marker: "'scheduler'", locks: ['scheduler'], writes: 2, result: {} },
+  {
+    page: 'docs/recipes.md',
+    marker: '0 3 * * *',
+    locks: ['nightly'],
+    writes: 1,
+    result: { nightly: /UTC/ },
+    busyExitCode: LOCK_BUSY,
+    keepsLock: true,
+  },
+  LEADER,
+  { page: 'docs/recipes.md', marker: 'cached(', locks: ['page'], writes: 1, result: { page: /^made at / } },
+];
+
+/** Matches code that takes a keyval lock through the client, the command line or HTTP. */
+export const TAKES_LOCK: RegExp = /\.(?:lock|tryLock|withLock)\(|\bkeyval lock |\/lock\//;
+
+/** Returns every lock example of the manual. In a list of independent commands, each line is an example. */
+export function printedLockExamples(): PrintedExample[] {
+  return manualPages()
+    .flatMap((page) => codeBlocks(page).map((block) => ({ page, ...block })))
+    .flatMap((block) => (isCommandList(block) ? block.code.split('\n').map((code) => ({ ...block, code })) : [block]))
+    .filter(({ language, code }) => language !== 'text' && TAKES_LOCK.test(code));
+}
+
+function isCommandList({ language, code }: CodeBlock): boolean {
+  const lines = code.trimEnd().split('\n');
+  return language === 'sh' && lines.every((line) => /^(?:keyval|npx|export) .*[^\\]$/.test(line));
+}
+
+export function describes({ page, marker }: LockExample, printed: PrintedExample): boolean {
+  return printed.page === page && printed.code.includes(marker);
+}
+
+/** Returns the code of `example` as the manual prints it. Throws unless exactly one block matches. */
+export function printed(example: LockExample): PrintedExample {
+  const [first, ...others] = printedLockExamples().filter((candidate) => describes(example, candidate));
+  if (first !== undefined && others.length === 0) return first;
+  throw new Error(`${example.page} must have exactly one lock example that contains ${example.marker}`);
+}
