@@ -67,8 +67,9 @@ function untilQueued(run: ExampleRun, rival: Client, key: string): Promise<void>
 }
 
 async function contents(client: Client): Promise<Record<string, { value: string; revision: bigint }>> {
-  const entries = await Array.fromAsync(client.scan());
-  return Object.fromEntries(entries.map(({ key, value, revision }) => [key, { value, revision }]));
+  const entries: Record<string, { value: string; revision: bigint }> = {};
+  for await (const { key, value, revision } of client.scan()) entries[key] = { value, revision };
+  return entries;
 }
 
 /** Breaks the example's locks and takes them. Removes all TTLs, so that only a write can change the keys afterwards. */

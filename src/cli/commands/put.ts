@@ -28,7 +28,10 @@ export const put: Command = {
     ['keyval put seat-7 anna --if-absent --ttl 10m', 'take a seat for ten minutes'],
     ['keyval put balance -5', 'store a negative number'],
     ['keyval put flags -- --verbose', 'store any other value that starts with a dash'],
-    ['keyval put {job}.at 17 --fence $KEYVAL_FENCE --lock-key {job}', 'under keyval lock {job}: only while it is held'],
+    [
+      'keyval put {job}.at 17 --fence "$KEYVAL_FENCE" --lock-key {job}',
+      'under keyval lock {job}: only while it is held',
+    ],
   ],
   async run({ operands: [operand = '', text = ''], values }) {
     const format = formatOf(values);
