@@ -66,8 +66,8 @@ function untilQueued(run: ExampleRun, rival: Client, key: string): Promise<void>
   return whileRunning(run, async () => ((await rival.admin().lock(key)).lock?.waiterCount ?? 0) > 0);
 }
 
-async function contents(client: Client): Promise<Record<string, { value: string; revision: bigint }>> {
-  const entries: Record<string, { value: string; revision: bigint }> = {};
+async function contents(client: Client): Promise<Record<string, { value: string | null; revision: bigint }>> {
+  const entries: Record<string, { value: string | null; revision: bigint }> = {};
   for await (const { key, value, revision } of client.scan()) entries[key] = { value, revision };
   return entries;
 }
