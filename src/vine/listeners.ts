@@ -23,6 +23,10 @@ interface Listener extends Interest {
   unwatch?: Unwatch;
 }
 
+type Index<K> = Map<K, Set<Listener>>;
+
+const NONE: ReadonlySet<Listener> = new Set();
+
 /** @throws KeyvalError KV_USAGE, KV_BAD_KEY */
 export function interestOf(name: unknown, second: unknown, third: unknown): Interest {
   const event = name === 'gossip' ? 'data' : EVENTS.find((known) => known === name);
@@ -37,6 +41,10 @@ export function interestOf(name: unknown, second: unknown, third: unknown): Inte
 export class Listeners {
   readonly #backend: VineBackend;
   readonly #all = new Set<Listener>();
+  // The indexes let `off` and `emit` find their listeners without visiting all others.
+  readonly #byEvent: Index<EventName> = new Map();
+  readonly #byKey: Index<string | null> = new Map();
+  readonly #byCallback: Index<Callback | undefined> = new Map();
 
   constructor(backend: VineBackend) {
     this.#backend = backend;
@@ -47,12 +55,17 @@ export class Listeners {
     if (interest.event === 'data') listener.unwatch = this.#watchData(listener);
     if (interest.event === 'member') listener.unwatch = this.#watchMembers(listener);
     this.#all.add(listener);
+    addTo(this.#byEvent, listener.event, listener);
+    addTo(this.#byKey, listener.key, listener);
+    addTo(this.#byCallback, listener.callback, listener);
   }
 
   /** Without a key: for whichever key. Without a callback: all of the key. */
   remove({ event, key, callback }: Interest): void {
-    for (const one of this.#of(event))
-      if ((key ?? one.key) === one.key && (callback ?? one.callback) === one.callback) this.#drop(one);
+    const ofKey = key === null ? this.#all : (this.#byKey.get(key) ?? NONE);
+    const ofCallback = callback === undefined ? this.#all : (this.#byCallback.get(callback) ?? NONE);
+    for (const one of ofKey.size < ofCallback.size ? ofKey : ofCallback)
+      if (one.event === event && ofKey.has(one) && ofCallback.has(one)) this.#drop(one);
   }
 
   /** Resolves when all have finished. */
@@ -72,11 +85,15 @@ export class Listeners {
   }
 
   #of(event: EventName): Listener[] {
-    return [...this.#all].filter((listener) => listener.event === event);
+    return [...(this.#byEvent.get(event) ?? NONE)];
   }
 
   #drop(listener: Listener): void {
-    if (this.#all.delete(listener)) listener.unwatch?.();
+    if (!this.#all.delete(listener)) return;
+    deleteFrom(this.#byEvent, listener.event, listener);
+    deleteFrom(this.#byKey, listener.key, listener);
+    deleteFrom(this.#byCallback, listener.callback, listener);
+    listener.unwatch?.();
   }
 
   #watchData(listener: Listener): Unwatch {
@@ -117,6 +134,15 @@ export class Listeners {
       else this.report(error);
     }
   }
+}
+
+function addTo<K>(index: Index<K>, key: K, listener: Listener): void {
+  index.set(key, (index.get(key) ?? new Set<Listener>()).add(listener));
+}
+
+function deleteFrom<K>(index: Index<K>, key: K, listener: Listener): void {
+  const listeners = index.get(key);
+  if (listeners?.delete(listener) && listeners.size === 0) index.delete(key);
 }
 
 function throwUncaught(error: unknown): void {

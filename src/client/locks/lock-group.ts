@@ -20,7 +20,8 @@ const releaseTable: OptionTable<GroupReleaseOptions> = new OptionTable('release 
 export class LockGroup<V = string> implements AsyncDisposable {
   /** In the order in which the keys were given. */
   readonly locks: readonly Lock<V>[];
-  readonly #signal: AbortSignal;
+  /** A signal from `AbortSignal.any` would visit all of its sources each time `aborted` is read. */
+  readonly #loss: AbortController = new AbortController();
   /** The sessions that hold the locks. There are several if the flow already held some of the locks under other leases. */
   readonly #hosts: ReadonlySet<LockHost<V>>;
   /** By `keyText`. It is built on the first re-entry. */
@@ -30,18 +31,24 @@ export class LockGroup<V = string> implements AsyncDisposable {
   /** @internal */
   constructor(locks: readonly Lock<V>[]) {
     this.locks = locks;
-    this.#signal = AbortSignal.any(locks.map(({ signal }) => signal));
     this.#hosts = new Set(locks.map(({ host }) => host));
-    const onRelease = (): void => {
+    for (const lock of locks) this.#follow(lock);
+  }
+
+  #follow(lock: Lock<V>): void {
+    const { signal } = lock;
+    if (signal.aborted) this.#loss.abort(signal.reason);
+    const unsubscribe = onAbort(signal, () => this.#loss.abort(signal.reason));
+    lock.onRelease((isFinal) => {
       this.#isPartlyReleased = true;
-    };
-    for (const lock of locks) lock.onRelease(onRelease);
+      if (isFinal) unsubscribe();
+    });
   }
 
   /** Aborts with KV_LOCK_LOST when one of the locks is lost. Reading the property checks the leases, as it does for one lock. */
   get signal(): AbortSignal {
     for (const host of this.#hosts) host.checkLeases();
-    return this.#signal;
+    return this.#loss.signal;
   }
 
   /** @internal Returns the grant for the key with this `keyText`, unless its handle has been released. */

@@ -69,7 +69,7 @@ export class Lock<V = string> implements AsyncDisposable {
   #released = false;
   /** Its release let go of the lock: of several handles it was the last. */
   #isLast = false;
-  #onRelease: (() => void) | null = null;
+  #onRelease: ((isFinal: boolean) => void) | null = null;
   /** The release that stores a value, while it is under way. */
   #storing: Promise<void> | null = null;
   /** An error: the store was unavailable and lacked the key's last change (S11). */
@@ -97,8 +97,8 @@ export class Lock<V = string> implements AsyncDisposable {
     return this.#host;
   }
 
-  /** @internal Calls `listener` when the release of this handle starts. Only the handle's group listens. */
-  onRelease(listener: () => void): void {
+  /** @internal Calls `listener` when a release starts. One that stores a value may fail, so it is not final. For the group only. */
+  onRelease(listener: (isFinal: boolean) => void): void {
     this.#onRelease = listener;
   }
 
@@ -290,7 +290,7 @@ export class Lock<V = string> implements AsyncDisposable {
 
   #letGo(options: ReleaseOptions<V>): Promise<void> | undefined {
     const held = this.#held;
-    this.#onRelease?.();
+    this.#onRelease?.(true);
     this.#released = true;
     held.handles -= 1;
     if (held.handles > 0) return undefined;
@@ -306,7 +306,7 @@ export class Lock<V = string> implements AsyncDisposable {
       await this.put(value, ttlMs === undefined ? {} : { ttlMs });
       return this.release();
     }
-    this.#onRelease?.();
+    this.#onRelease?.(false);
     held.state = 'storing';
     try {
       await this.#host.store(held, value, ttlMs);
