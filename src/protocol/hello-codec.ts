@@ -16,7 +16,7 @@
  * PROV   proof 32 bytes | between nodes that speak version 2: address text8 (of the node that is called)
  * WLCM   version u16 | incarnation 8 bytes | proof 32 bytes (zeros without secret) | table |
  *        nodeId u48 | clusterId text8 ('' none yet) | address text8 (of the node itself) |
- *        from version 5: commander text8 ('' none known)
+ *        from version 5: commander text8 ('' none known) | maxLeaseMs u32 (0 none known)
  * table  version u32 | partitions u16 | self u16 | count u16 | address text8 × count | primary u16 × partitions
  *        (an empty address is a place without a member; 0xffff as self or primary: none)
  *        (text8: length u8, UTF-8 bytes)
@@ -118,6 +118,8 @@ export interface Welcome {
   readonly address: string;
   /** The address of the commander, or '' if the node knows of none. Absent on connections below version 5. */
   readonly commander?: string;
+  /** The cluster's `--max-lease`, or 0 if the node belongs to no cluster yet. Absent on connections below version 5. */
+  readonly maxLeaseMs?: number;
 }
 
 const encoder = new TextEncoder();
@@ -213,7 +215,9 @@ export function encodeWelcome(writer: FrameWriter, welcome: Welcome): void {
   writer.u48(welcome.nodeId);
   writeText(writer, welcome.clusterId);
   writeText(writer, welcome.address);
-  if (welcome.version >= RECOVERY_VERSION && welcome.commander !== undefined) writeText(writer, welcome.commander);
+  if (welcome.version < RECOVERY_VERSION || welcome.commander === undefined) return;
+  writeText(writer, welcome.commander);
+  if (welcome.maxLeaseMs !== undefined) writer.u32(welcome.maxLeaseMs);
 }
 
 /** @throws KeyvalError KV_BAD_REQUEST */
@@ -229,7 +233,8 @@ export function decodeWelcome(bytes: Uint8Array): Welcome {
     address: reader.isAtEnd ? '' : reader.text(),
   };
   if (welcome.version < RECOVERY_VERSION || reader.isAtEnd) return welcome;
-  return { ...welcome, commander: reader.text() };
+  const commander = reader.text();
+  return reader.isAtEnd ? { ...welcome, commander } : { ...welcome, commander, maxLeaseMs: reader.u32() };
 }
 
 /** A node tells all its clients the same table: it is encoded once. */

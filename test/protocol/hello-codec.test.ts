@@ -224,3 +224,10 @@ test('WLCM ends with the commander from version 5 on, and is unchanged below', (
     t.deepEqual(encode({ ...welcome, version: 4, commander }), encode({ ...welcome, version: 4 }));
   }
 });
+
+test("WLCM has the cluster's lease limit after the commander", (t) => {
+  const fields = { ...welcome, version: 5, commander: '', maxLeaseMs: 5000 };
+  const body = Buffer.from(encodedBody((writer) => codec.encodeWelcome(writer, fields)));
+  t.is(body.subarray(welcomeBody.length).toString('hex'), '0000001388');
+  t.is(codec.decodeWelcome(body).maxLeaseMs, 5000);
+});

@@ -23,8 +23,8 @@ for (const commit of [RELEASED, RELEASED_VERSION_4]) {
     const raw = await RawClient.connect(address);
     t.teardown(() => raw.destroy());
     const { body } = await raw.request('HELO', 0, hello({ version: 5 }));
-    const { commander, ...others } = decodeWelcome(body);
-    t.is(commander, address);
+    const { commander, maxLeaseMs, ...others } = decodeWelcome(body);
+    t.deepEqual([commander, maxLeaseMs], [address, 60_000]);
     t.deepEqual(codec.decodeWelcome(body), others);
   });
 

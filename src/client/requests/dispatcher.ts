@@ -200,7 +200,12 @@ export class Dispatcher implements LinkOwner {
   // ---- the cluster
 
   /** A node of another bootstrap is refused while one of the known cluster is reached. */
-  admit({ clusterId }: Welcome): void {
+  admit({ clusterId, maxLeaseMs }: Welcome): void {
+    this.#checkCluster(clusterId);
+    this.session.leaseLimitMs = maxLeaseMs || Number.POSITIVE_INFINITY;
+  }
+
+  #checkCluster(clusterId: string): void {
     if (clusterId === '' || this.#clusterId === '' || clusterId === this.#clusterId) return;
     // One that belonged to none yet when it let this client in says nothing of the known cluster.
     if (!this.links.some((link) => link.up && link.clusterId === this.#clusterId)) return;

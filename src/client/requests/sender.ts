@@ -119,9 +119,12 @@ export class Sender {
     return this.#router.someUp(this.#random, asked) ?? primary;
   }
 
-  /** Finds the partition of the key; a key, or a fence, that cannot be ends the request. */
+  /** Finds the partition of the key. An invalid key or fence ends the request, and so does a lease that the cluster rejects. */
   #place(operation: Operation): boolean {
     try {
+      // Reads need no session, but they fail too, so that the first call of a misconfigured client reports the limit.
+      const { leaseMs, leaseLimitMs, isLeaseFlexible } = this.#session;
+      if (leaseMs > leaseLimitMs && !isLeaseFlexible) throw leaseAboveLimit(leaseMs, leaseLimitMs);
       this.#encoder.key.set(operation.key);
       operation.partition = this.#router.partitionOf(this.#encoder.key);
       if (operation.fence !== null) this.#mustGuard(operation.fence, operation);

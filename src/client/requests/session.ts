@@ -132,6 +132,8 @@ export class Session {
   leaseMs: number;
   /** True if the session accepts the cluster's limit (`--max-lease`) in place of a longer lease. */
   isLeaseFlexible = false;
+  /** The cluster's limit according to the last login. Infinity if that node did not report it. */
+  leaseLimitMs: number = Number.POSITIVE_INFINITY;
   #attachments: (Attachment | null)[] = [];
   /** See Attachment. */
   hasRoom: (partition: number) => void = () => undefined;

@@ -149,7 +149,11 @@ export class LoginHandler implements FrameHandler {
     const { nodeId, clusterId, address } = identity;
     const version = Math.min(hello.version, settings.own.protocolVersion);
     const commander = control.commanderAddress ?? '';
-    callee.welcome({ version, incarnation, table, nodeId, clusterId, address, commander }, connection.frames);
+    const maxLeaseMs = this.#context.clusterMap?.settings.maxLeaseMs ?? 0;
+    callee.welcome(
+      { version, incarnation, table, nodeId, clusterId, address, commander, maxLeaseMs },
+      connection.frames,
+    );
     if (hello.peer === null) this.#welcomeClient(connection);
     else this.#welcomePeer(connection, hello);
     this.#pending.delete(connection.id);

@@ -121,6 +121,7 @@ scenario("a lease above the cluster's limit fails the first call", withLimit(500
     code: 'KV_BAD_REQUEST',
     message: new RegExp(`^a lease of ${leaseMs} ms is above the cluster's limit of 5000 ms.*--max-lease.*leaseMs`),
   });
+  await t.throwsAsync(newClient(c, { leaseMs: 30_000 }).get('key'), rejection(30_000));
   await t.throwsAsync(newClient(c, { leaseMs: 30_000 }).put('key', 'value'), rejection(30_000));
   await t.throwsAsync(newClient(c, { leaseMs: 10_000 }).lock('job'), rejection(10_000));
   for (const leaseMs of [5001, 10_000, 60_000])

@@ -71,6 +71,7 @@ export const welcome: BodyCodec = {
       clusterId: textOf(fields, 'clusterId'),
       address: textOf(fields, 'address'),
       ...(fields.commander === undefined ? {} : { commander: textOf(fields, 'commander') }),
+      ...(fields.maxLeaseMs === undefined ? {} : { maxLeaseMs: numberOf(fields, 'maxLeaseMs') }),
     }),
 };
 
