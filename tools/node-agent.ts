@@ -1,15 +1,22 @@
-/** Loaded into a node by `--import`: tells the tool that started it about its memory and its pauses, and makes CPU profiles. */
+/** Loaded into a node by `--import`: tells the tool that started it about its memory, CPU time and pauses, and makes CPU profiles. */
 import { answerQuestions } from './child.ts';
 import { GcWatch, settledUsage } from './micro/memory/gc-watch.ts';
 import { Profiler } from './profiler.ts';
 
-export type AgentQuestion = 'memory' | 'begin pauses' | 'end pauses' | 'begin profile' | { readonly profile: string };
+export type AgentQuestion =
+  | 'memory'
+  | 'cpu'
+  | 'begin pauses'
+  | 'end pauses'
+  | 'begin profile'
+  | { readonly profile: string };
 
 const watch = new GcWatch();
 const profiler = new Profiler();
 
 answerQuestions(async (question: AgentQuestion) => {
   if (question === 'memory') return settledUsage();
+  if (question === 'cpu') return process.cpuUsage();
   if (question === 'begin pauses') return watch.begin();
   if (question === 'end pauses') return watch.end();
   if (question === 'begin profile') return profiler.begin();

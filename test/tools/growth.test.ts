@@ -1,0 +1,17 @@
+// How `npm run growth` judges and prints its figures.
+import test from 'ava';
+import { cellOf, growsTooFast } from '../../tools/growth/ratios.ts';
+
+test('a row fails if its CPU time or its memory grows more than 15-fold', (t) => {
+  t.false(growsTooFast({ cpuMs: [2, 30], kibibytes: [100, 1500] }));
+  t.true(growsTooFast({ cpuMs: [2, 31], kibibytes: [100, 1000] }));
+  t.true(growsTooFast({ cpuMs: [2, 20], kibibytes: [100, 1600] }));
+});
+
+test('noise at the usual size neither fails a row nor hides a large figure', (t) => {
+  t.false(growsTooFast({ cpuMs: [0.001, 0.1], kibibytes: [1, 500] }));
+  t.true(growsTooFast({ cpuMs: [1, 10], kibibytes: [-20, 5000] }));
+  t.is(cellOf([-20, 640], 64), '<64 → 640 (10.0×)');
+  t.is(cellOf([3, 40], 64), '<64');
+  t.is(cellOf([1.2, 13.2], 0.2), '1.20 → 13.2 (11.0×)');
+});
