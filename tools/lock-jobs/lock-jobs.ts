@@ -1,8 +1,8 @@
 /** `npm run lock-jobs`: checks that jobs under `keyval lock` never overlap, whatever interrupts them. */
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { Prng } from '../../src/base/prng.ts';
 import { connect } from '../../src/index.ts';
-import { runTool, seed, text, whole } from '../options.ts';
+import { runTool, seed, whole } from '../options.ts';
 import { root, ServingCluster } from '../start/serving-cluster.ts';
 import { CHILDREN, type Disturbance, type Outcome, type Plan, runTrial, SIGNALS } from './trial.ts';
 
@@ -18,15 +18,14 @@ await runTool(
     options: {
       runs: whole('the number of runs', 200),
       seed: seed('selects the jobs and what happens to them'),
-      checkout: text('the checkout whose keyval command is tested', root),
       port: whole('the first port to try', 25_400, 1, 65_000),
     },
     notes: 'Exit code 1: two jobs overlapped, a job outlived its lost lock by a second, or a clean-up was cut short.',
   },
-  async ({ runs, seed, checkout, port }) => {
+  async ({ runs, seed, port }) => {
     await using cluster = await ServingCluster.start({ port });
     await using client = await connect([...cluster.endpoints]);
-    const program = join(resolve(checkout), 'src/cli/bin/keyval.js');
+    const program = join(root, 'src/cli/bin/keyval.js');
     const setting = { client, endpoint: cluster.endpoints.join(','), program };
     const random = new Prng(seed);
     const groups = new Map<string, { runs: number; failed: number; slowestMs: number }>();
