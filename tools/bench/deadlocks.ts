@@ -1,0 +1,97 @@
+/** `npm run deadlock-bench`: how long deadlock detection takes among many waits on three real nodes, and what it costs them. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { performance } from 'node:perf_hooks';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type Client, connect } from '../../src/index.ts';
+import { DEFAULT_DEADLOCK_PERIOD_MS as PERIOD_MS } from '../../src/node/settings.ts';
+import { digits, machineFacts, machineText, table } from '../figures.ts';
+import { runTool, someOf, whole, wholes } from '../options.ts';
+import { ServingCluster } from '../start/serving-cluster.ts';
+import { loadBetween, probeArguments } from './loop-probe.ts';
+import { type CrowdShape, crowdKey, crowdShapes, deadlockPair, formCrowd } from './wait-crowds.ts';
+
+const PERIODS_MAX = 3;
+/** The cost of searching is measured over this many periods without a deadlock. */
+const QUIET_PERIODS = 5;
+const GIVE_UP_MS = 30_000;
+const COLUMNS = [
+  'shape',
+  'waits',
+  'unrelated (periods)',
+  'through (periods)',
+  'CPU ms/period',
+  'stall ms',
+  'stall CPU ms',
+];
+
+await runTool(
+  {
+    name: 'deadlock-bench',
+    about: 'Measures deadlock detection next to and through many waits in one partition.',
+    options: {
+      shapes: someOf('how the waits are arranged', crowdShapes),
+      waits: wholes('numbers of waits', [10_000, 100_000], 130_000),
+      port: whole('the first port to try', 25_700, 1, 65_000),
+    },
+    notes: `CPU time is the sum over the main threads of the three nodes. A stall is the longest pause of an event loop on any node.
+The exit code is 1 if an unrelated deadlock lasts more than ${PERIODS_MAX} periods or a wait outside a deadlock fails.`,
+  },
+  async ({ shapes, waits, port }) => {
+    const rows: string[][] = [];
+    let isPassed = true;
+    for (const shape of shapes) {
+      for (const count of waits) {
+        const { figures, isRight } = await measure(shape, count, port);
+        rows.push([shape, `${count}`, ...figures.map(digits)]);
+        isPassed &&= isRight;
+      }
+    }
+    process.stdout.write(`${table(COLUMNS, rows)}\n${machineText(machineFacts())}\n`);
+    return isPassed ? 0 : 1;
+  },
+);
+
+async function measure(
+  shape: CrowdShape,
+  waits: number,
+  port: number,
+): Promise<{ figures: number[]; isRight: boolean }> {
+  await using stack = new AsyncDisposableStack();
+  const folder = stack.adopt(mkdtempSync(join(tmpdir(), 'keyval-probe-')), (path) => rmSync(path, { recursive: true }));
+  const cluster = stack.use(await ServingCluster.start({ port, execArgv: probeArguments(folder) }));
+  const open = async (name: string): Promise<Client> =>
+    stack.use(await connect(cluster.endpoints, { name, leaseMs: 60_000, timeoutMs: 60_000 }));
+  const client = await open('pair');
+  const untilWaiting = async (count: number): Promise<void> => {
+    while ((await waitsAt(client)) < count) await sleep(10);
+  };
+  const crowd = await cluster.whileServing(formCrowd({ connect: open, untilWaiting }, shape, waits));
+  await sleep(2 * PERIOD_MS);
+  const quietFromMs = Date.now();
+  await sleep(QUIET_PERIODS * PERIOD_MS);
+  const quietUntilMs = Date.now();
+  const unrelated = await periodsUntilDeadlock(
+    deadlockPair(client, [crowdKey('a'), crowdKey('b')]).then(([error]) => error),
+  );
+  const through = await periodsUntilDeadlock(crowd.blocker.waitFor(crowd.lastKey));
+  const { cpuMs } = loadBetween(folder, quietFromMs, quietUntilMs);
+  const { stallMs, stallCpuMs } = loadBetween(folder, quietFromMs, Date.now());
+  return {
+    figures: [unrelated, through, cpuMs / QUIET_PERIODS, stallMs, stallCpuMs],
+    isRight: unrelated <= PERIODS_MAX && Number.isFinite(through) && crowd.errors.length === 0,
+  };
+}
+
+async function waitsAt(client: Client): Promise<number> {
+  const { nodes } = await client.status();
+  return nodes.reduce((sum, node) => sum + (node.state === 'up' ? node.waiters : 0), 0);
+}
+
+/** Resolves with Infinity if the wait does not end with KV_DEADLOCK. */
+async function periodsUntilDeadlock(outcome: Promise<{ code: string } | null | undefined>): Promise<number> {
+  const startMs = performance.now();
+  const error = await Promise.race([outcome, sleep(GIVE_UP_MS, null, { ref: false })]);
+  return error?.code === 'KV_DEADLOCK' ? (performance.now() - startMs) / PERIOD_MS : Number.POSITIVE_INFINITY;
+}
