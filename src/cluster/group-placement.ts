@@ -4,6 +4,7 @@
  * version; all later placing is the commander's, which tells the others the outcome (placing.ts).
  */
 
+import { pushAll } from '../base/arrays.ts';
 import { compareRanks } from '../base/ranks.ts';
 import { balancePrimaries } from './balance.ts';
 import { primaryCaps } from './capacity.ts';
@@ -135,7 +136,7 @@ function rowOf(present: readonly Target[], keepers: readonly MapMember[], copies
   const whole = [...countsOfSets(present.filter((target) => target.length === copies)).values()];
   const row: number[] = [];
   for (const { target } of whole.sort((one, other) => other.count - one.count)) {
-    if (!target.some((slot) => row.includes(slot))) row.push(...target);
+    if (!target.some((slot) => row.includes(slot))) pushAll(row, target);
   }
   const others = keepers.filter(({ slot }) => !row.includes(slot));
   return [...row, ...dealt(others, copies)];

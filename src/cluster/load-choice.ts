@@ -1,5 +1,6 @@
 /** Which copy a partition without a primary is loaded from, or what stands in the way (S14 to S18). The commander's policy. */
 
+import { largestOf } from '../base/arrays.ts';
 import { describeWrongClock } from '../base/downtime.ts';
 import { compareRanks } from '../base/ranks.ts';
 import { compareRevisions, type Revision } from '../base/revision.ts';
@@ -109,7 +110,7 @@ export function chooseLoad(question: LoadQuestion): Load | Obstacle {
   const isSalvaged = best.isDamaged || (acceptsLoss && clusterMap.store?.kind === 'shared');
   const storedEpochs = candidates.map(({ mark, writerEpoch }) => Math.max(writerEpoch, mark?.epoch ?? 0));
   // L2: the cluster map and the stores may all have been restored. A load takes two epochs and serves in the second one.
-  const aboveEpoch = Math.max(...storedEpochs, epochAtClock(clusterMap, question.unixMs) - 1);
+  const aboveEpoch = largestOf(storedEpochs, epochAtClock(clusterMap, question.unixMs) - 1);
   return {
     partition,
     epoch: entry.epoch,

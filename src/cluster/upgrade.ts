@@ -3,6 +3,7 @@
  * in its present incarnation that it speaks it. So a cluster is upgraded node by node, and while one is older it can go back.
  * A member that is down is waited for as long as `replace-after`, or while it holds the last replica of a partition (H19).
  */
+import { smallestOf } from '../base/arrays.ts';
 import { HEALING_VERSION } from '../base/versions.ts';
 import type { Absentee } from './absence.ts';
 import type { ClusterMap, MapMember } from './cluster-map.ts';
@@ -28,7 +29,7 @@ export function upgradeOf(
       ? []
       : [{ ...nameOf(member), protocolVersion: versionOf(member, observation) }];
   });
-  const clusterVersion = Math.min(...members.map(({ protocolVersion }) => protocolVersion));
+  const clusterVersion = smallestOf(members.map(({ protocolVersion }) => protocolVersion));
   if (clusterVersion <= settings.clusterVersion) return [];
   const isUsual = own.min === null && settings.min === Math.min(USUAL_MIN, settings.replicas);
   const command: UpgradeCommand = {

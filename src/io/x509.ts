@@ -92,7 +92,7 @@ function buildExtensions({ role, hosts }: CertificateRequest, publicKey: Buffer,
   if (issuerKeyId !== null) {
     all.push(extension(Oid.authorityKeyIdentifier, sequence(encode(FieldTag.keyIdentifier, issuerKeyId))));
   }
-  if (hosts.length > 0) all.push(extension(Oid.subjectAltName, sequence(...hosts.map(encodeHost))));
+  if (hosts.length > 0) all.push(extension(Oid.subjectAltName, sequence(Buffer.concat(hosts.map(encodeHost)))));
   return all;
 }
 

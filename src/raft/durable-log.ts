@@ -10,6 +10,7 @@
  * holds everything, and a file that is gone is noticed.
  */
 
+import { pushAll } from '../base/arrays.ts';
 import { assert } from '../base/assert.ts';
 import { crc32 } from '../base/crc32.ts';
 import type { Disk, DiskStep } from '../base/ports.ts';
@@ -118,7 +119,7 @@ export class DurableLog implements RaftStorage {
     assert(place >= 0 && place <= this.#entries.length, 'entries must follow on the durable log');
     const isCut = place < this.#entries.length;
     this.#entries.length = place;
-    this.#entries.push(...entries);
+    pushAll(this.#entries, entries);
     return isCut ? first.index : 0;
   }
 

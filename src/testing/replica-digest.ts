@@ -2,6 +2,7 @@
  * One number for all that a replica holds: keys with values, revisions and deadlines, locks with holders, tokens and
  * waiters, losses of locks, sessions. Independent of where in memory and in which order it lies.
  */
+import { pushAll } from '../base/arrays.ts';
 import { absorb, finish } from '../base/mix.ts';
 import type { PartitionState } from '../node/partition/partition-state.ts';
 
@@ -37,12 +38,12 @@ function locksDigest({ locks }: PartitionState): number {
     const words: number[] = [];
     for (let held = locks.firstGranted(slot); held >= 0; held = locks.grantedAfter(held)) {
       const { mode = -1, sequence = -1 } = locks.conversionOf(held) ?? {};
-      words.push(...wordsOf(locks.requests, held), mode, sequence, locks.formerOf(held)?.operation ?? -1);
+      pushAll(words, [...wordsOf(locks.requests, held), mode, sequence, locks.formerOf(held)?.operation ?? -1]);
     }
     for (let held = locks.firstConverting(slot); held >= 0; held = locks.convertingAfter(held))
       words.push(locks.requests.attachment(held), locks.requests.sequence(held));
     for (let waiter = locks.firstWaiter(slot); waiter >= 0; waiter = locks.waiterAfter(waiter))
-      words.push(...wordsOf(locks.requests, waiter));
+      pushAll(words, wordsOf(locks.requests, waiter));
     sum = (sum + hashOf(bytes, words)) | 0;
   }
   return sum;

@@ -5,6 +5,7 @@
  * have grown over it.
  */
 
+import { pushAll } from '../base/arrays.ts';
 import type { StoreChoice } from '../cluster/map-store.ts';
 import { removalText } from '../node/control/removal-notices.ts';
 import { judgeHistory } from './checkers/index.ts';
@@ -244,10 +245,13 @@ class Scenario {
         least: 5,
         most: Math.max(6, Math.round((untilMs - beginMs) / FAULT_EVERY_MS)),
       };
-      faults.push(...planFaults(random, plan));
-      if (isOfLocks) faults.push(...planFaults(random, { ...plan, kinds: HOLDER_FAULTS, ...HOLDER_FAULTS_COUNT }));
+      pushAll(faults, planFaults(random, plan));
+      if (isOfLocks) pushAll(faults, planFaults(random, { ...plan, kinds: HOLDER_FAULTS, ...HOLDER_FAULTS_COUNT }));
       if (store === undefined || this.#drill !== null) continue;
-      faults.push(...planFaults(random, { ...plan, ...STORE_FAULTS }), ...planFaults(random, { ...plan, ...OUTAGES }));
+      pushAll(faults, [
+        ...planFaults(random, { ...plan, ...STORE_FAULTS }),
+        ...planFaults(random, { ...plan, ...OUTAGES }),
+      ]);
     }
     return faults;
   }

@@ -3,6 +3,7 @@
  * restarts them; it decides nothing by itself.
  */
 
+import { largestOf, smallestOf } from '../base/arrays.ts';
 import type { JoinSource } from '../base/join-source.ts';
 import type { Prng } from '../base/prng.ts';
 import { Turn } from '../base/turn.ts';
@@ -142,7 +143,7 @@ export class SimCluster {
   /** The largest error with which the wall clocks of any two nodes can have measured a duration. */
   get wallClockSpreadMs(): number {
     const errorsMs = this.#nodeClocks.flatMap((machine) => machine.errorsMs);
-    return Math.max(...errorsMs) - Math.min(...errorsMs);
+    return largestOf(errorsMs) - smallestOf(errorsMs);
   }
 
   #machine(): MachineClock {

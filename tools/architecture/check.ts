@@ -1,5 +1,5 @@
 /** All rules over the source tree, by the sentence that each of them holds. */
-import { lengthRule, openingCommentRule } from './form-rules.ts';
+import { lengthRule, openingCommentRule, spreadRule } from './form-rules.ts';
 import { clientEntryRule, cycleRule, layerRule, packageRule, roomRule } from './import-rules.ts';
 import type { Rule } from './source-tree.ts';
 import { coreWordRule, simulatedWordRule, timerRule } from './word-rules.ts';
@@ -17,5 +17,6 @@ export function rules(dependencies: readonly string[]): ReadonlyMap<string, Rule
     ['only io sets real timers', timerRule],
     ['every file opens with a comment', openingCommentRule],
     ['no file is too long', lengthRule],
+    ['no array is spread into the arguments of push, unshift, Math.min or Math.max', spreadRule],
   ]);
 }

@@ -18,6 +18,18 @@ export function lengthRule(tree: SourceTree): Violation[] {
     .map(({ file, lines }) => at(file, 0, `has ${lines} lines, at most ${linesMax} are allowed`));
 }
 
+/** Matches a spread among the arguments of these calls, up to the first argument that has brackets. */
+const spreadCall = /(?:Math\.(?:min|max)|\.(?:push|unshift))\([^()[\]{}]*\.\.\./g;
+
+/** A spread passes each element on the stack, which overflows for a large array. */
+export function spreadRule(tree: SourceTree): Violation[] {
+  return [...tree.values()].flatMap((file) =>
+    [...file.text.matchAll(spreadCall)].map(({ index }) =>
+      at(file, index, 'spreads an array into arguments; use base/arrays.ts'),
+    ),
+  );
+}
+
 const topLevel = new Set([
   'package.json',
   'package-lock.json',

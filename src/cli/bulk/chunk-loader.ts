@@ -2,6 +2,7 @@
  * Brings a chunk of lines into the cluster: what fails for a reason that may pass is loaded again, what is wrong with a
  * line is told under its number in the file. Storing a row twice does no harm.
  */
+import { pushAll } from '../../base/arrays.ts';
 import { parseRows } from '../../bulk/ndjson-rows.ts';
 import { RowReader } from '../../bulk/rows.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -51,7 +52,7 @@ export class ChunkLoader {
     const wrong = known.filter(({ code }) => !mayPass(code));
     if (wrong.length < first.failed) {
       const why = reasonOf(first.failures);
-      wrong.push(...(await this.#again(attempts, linesAgain(chunk, first, known), why)));
+      pushAll(wrong, await this.#again(attempts, linesAgain(chunk, first, known), why));
     }
     wrong.sort((a, b) => a.line - b.line);
     return { rows: first.rows + first.failed - wrong.length, failures: wrong };

@@ -1,4 +1,5 @@
 /** Which partitions accept writes, according to their primaries. `keyval status` and `keyval cluster` both report this. */
+import { largestOf } from '../../base/arrays.ts';
 import type { ClusterStatus, NodeStatus } from '../../client/admin/cluster-status.ts';
 
 export type UpNode = Extract<NodeStatus, { state: 'up' }>;
@@ -10,7 +11,10 @@ export function upNodes({ nodes }: ClusterStatus): UpNode[] {
 /** Counts all partitions, and those whose primary replies and accepts writes. If no node replies, none is serving. */
 export function countPartitions(found: ClusterStatus): { total: number; serving: number } {
   const up = upNodes(found);
-  const total = Math.max(1, ...up.map(({ partitions }) => partitions.total));
+  const total = largestOf(
+    up.map(({ partitions }) => partitions.total),
+    1,
+  );
   return { total, serving: up.reduce((sum, { partitions }) => sum + partitions.serving, 0) };
 }
 

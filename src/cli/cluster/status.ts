@@ -1,4 +1,5 @@
 /** `keyval cluster status`: is there a cluster, who commands it, what is amiss, and what it can stand. */
+import { largestOf } from '../../base/arrays.ts';
 import type { ClusterView } from '../../client/admin/cluster-admin.ts';
 import type { ClusterStatus } from '../../client/admin/cluster-status.ts';
 import { ExitCode } from '../../errors.ts';
@@ -120,7 +121,10 @@ function upgradeText(views: readonly ClusterView[]): string {
   const cluster = bestView(views)?.cluster;
   const clusterVersion = cluster?.clusterVersion ?? 1;
   const nodes = views.flatMap((view) => ('answer' in view ? [view.answer.node] : []));
-  const newest = Math.max(1, ...nodes.map(({ protocolVersion = 1 }) => protocolVersion));
+  const newest = largestOf(
+    nodes.map(({ protocolVersion = 1 }) => protocolVersion),
+    1,
+  );
   if (newest <= clusterVersion) return '';
   const older = nodes.filter(({ protocolVersion = 1 }) => protocolVersion < newest).map(({ address }) => address);
   const whom =

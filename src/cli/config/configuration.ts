@@ -4,6 +4,7 @@
  */
 
 import * as v from 'valibot';
+import { pushAll } from '../../base/arrays.ts';
 import { withoutSecret } from '../../base/secret.ts';
 import { requireUtf8Options } from '../shared/argument-bytes.ts';
 import { type RawValues, Values } from '../shared/values.ts';
@@ -57,7 +58,7 @@ export async function configurationOf(sources: Sources): Promise<Configuration> 
     (option) => option.environment as string,
     problems,
   );
-  problems.push(...file.problems);
+  pushAll(problems, file.problems);
   const found = new Map<string, Found>();
   for (const option of options) {
     const { name } = option;

@@ -1,4 +1,5 @@
 /** What operators ask about the cluster, and of it: any node answers from its copy of the cluster map. */
+import { pushAll } from '../../base/arrays.ts';
 import { anything, flag, OptionTable, text } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import type {
@@ -136,7 +137,7 @@ export class ClusterAdmin {
         ...options,
       });
       link = by;
-      found.push(...answer.partitions);
+      pushAll(found, answer.partitions);
       from = answer.next;
     }
     return found;

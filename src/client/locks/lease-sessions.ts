@@ -3,6 +3,7 @@
  * with its own connections, so their number is bounded: a few lengths get an exact session, and further lengths share a longer
  * one. A lease is never shortened. Sessions that are no longer used are closed.
  */
+import { smallestOf } from '../../base/arrays.ts';
 import type { TimerHandle, Timers } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import { LEASE_MS_MAX } from '../../protocol/limits.ts';
@@ -68,7 +69,10 @@ export class LeaseSessions<S extends LeaseSession> {
     const lengths = [...this.#entries.keys()];
     if (lengths.filter((ms) => !LEASE_STEPS_MS.includes(ms)).length < EXACT_SESSIONS_MAX) return leaseMs;
     const stepMs = LEASE_STEPS_MS.find((ms) => ms >= leaseMs) as number;
-    return Math.min(stepMs, ...[this.#own.sessionLeaseMs, ...lengths].filter((ms) => ms >= leaseMs));
+    return smallestOf(
+      [this.#own.sessionLeaseMs, ...lengths].filter((ms) => ms >= leaseMs),
+      stepMs,
+    );
   }
 
   #add(leaseMs: number): Entry<S> {

@@ -96,7 +96,7 @@ export class OrderedCalls {
       else if (!isNodeLost(result.reason)) fail(call, result.reason);
       else {
         this.#choice.lost(node);
-        this.#queue.unshift(...plain.slice(index));
+        this.#queue = [...plain.slice(index), ...this.#queue];
         throw result.reason;
       }
       this.#answeredAtMs = this.#ports.clock.monotonicMs();

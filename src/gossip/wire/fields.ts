@@ -105,7 +105,8 @@ export function text(bytesMax: number): Layout<string> {
     read(reader) {
       const read = raw.read(reader);
       // For short ASCII a call of the decoder costs several times as much.
-      if (read.every((byte) => byte < 0x80)) return Reflect.apply(String.fromCharCode, null, read);
+      if (read.length <= 255 && read.every((byte) => byte < 0x80))
+        return Reflect.apply(String.fromCharCode, null, read);
       try {
         return decoder.decode(read);
       } catch {

@@ -1,4 +1,5 @@
 /** The calls of a store as transactions, alike for both databases. It runs in the store's thread. */
+import { pushAll } from '../../base/arrays.ts';
 import { type Revision, revisionText } from '../../base/revision.ts';
 import {
   type BatchPart,
@@ -127,7 +128,7 @@ export class SqlStore {
       const taken = parts.filter(fits);
       const rescued: Rescue[] = [];
       for (const { partition, isWhole, rescueAbove } of taken) {
-        if (isWhole) rescued.push(...(await this.#rescue(copies.get(partition), rescueAbove)));
+        if (isWhole) pushAll(rescued, await this.#rescue(copies.get(partition), rescueAbove));
       }
       const write = new BatchWrite(database, taken);
       if (taken.length > 0 && (await write.run(next))) {

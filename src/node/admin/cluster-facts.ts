@@ -1,4 +1,5 @@
 /** The cluster map and the control plane as operators see them. Addresses stand for slots. */
+import { smallestOf } from '../../base/arrays.ts';
 import { type ClusterMap, type MapMember, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import {
   canLose,
@@ -110,7 +111,7 @@ function goesOnWithout(clusterMap: ClusterMap, voters: readonly string[]): numbe
     if (partition.primary === NO_MEMBER) return 0;
     return partition.isr.filter((slot) => isUpKeeper(clusterMap, slot)).length - minOf(clusterMap, partition);
   });
-  return Math.max(0, Math.min(spareVotes, ...new Set(spares)));
+  return Math.max(0, smallestOf(new Set(spares), spareVotes));
 }
 
 export function stateOf(clusterMap: ClusterMap, partition: MapPartition): PartitionState {

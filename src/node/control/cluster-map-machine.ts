@@ -1,5 +1,6 @@
 /** The state machine that Raft replicates: the cluster map, changed by commands. What this folder needs of cluster/. */
 
+import { smallestOf } from '../../base/arrays.ts';
 import { SETTINGS_VERSION } from '../../base/versions.ts';
 import { bootstrapMap } from '../../cluster/bootstrap-map.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
@@ -11,7 +12,7 @@ export { applyCommand, decodeCommand, decodeMap, encodeCommand, encodeMap };
 
 /** The first cluster map of a cluster: every founder makes the same one of the set it has promised. */
 export function firstMap({ clusterId, foundedAtSeconds, settings, founders }: BootstrapSet): ClusterMap {
-  const clusterVersion = Math.min(...founders.map(({ protocolVersion }) => protocolVersion));
+  const clusterVersion = smallestOf(founders.map(({ protocolVersion }) => protocolVersion));
   const members = founders.map(({ nodeId: id, incarnation, address, zone, role, protocolVersion }) => {
     return {
       id,

@@ -1,4 +1,5 @@
 /** S17: fills a partition from this node's store before its epoch begins here, or tells the cluster that it cannot. */
+import { largestOf, smallestOf } from '../../base/arrays.ts';
 import { compareRevisions, revisionText } from '../../base/revision.ts';
 import type { ClusterMap, MapPartition } from '../../cluster/cluster-map.ts';
 import { CHANGES_MAX, type Source } from '../../cluster/map-store.ts';
@@ -248,12 +249,12 @@ export class CopyLoader {
       store: this.#session.store.name,
       count: loaded.length,
       keys: sum(({ keys }) => keys),
-      completeUntil: Math.min(...loaded.map(({ source, mark }) => Math.max(source.untilUnixMs, mark.unixMs))),
+      completeUntil: smallestOf(loaded.map(({ source, mark }) => Math.max(source.untilUnixMs, mark.unixMs))),
       loss,
       operationsLostAtLeast: operationsLostAtLeast > 0 || isComplete ? operationsLostAtLeast : null,
       rowsLost,
       rescueFiles: [...new Set(loaded.flatMap(({ rescueFile }) => rescueFile ?? []))],
-      downtimeCountedMs: Math.max(...loaded.map(({ downtimeMs }) => downtimeMs)),
+      downtimeCountedMs: largestOf(loaded.map(({ downtimeMs }) => downtimeMs)),
       tookMs: Math.round(nowMs - this.#beganMs),
     });
   }

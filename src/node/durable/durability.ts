@@ -6,6 +6,7 @@
  *     store ─► reports ─► store-duties (commander) ─► cluster map ─► copy-loader ─► key table
  */
 
+import { largestOf } from '../../base/arrays.ts';
 import { RECOVERY_VERSION, STORE_VERSION } from '../../base/versions.ts';
 import { FIRST_VERSION } from '../../cluster/bootstrap-map.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
@@ -416,7 +417,12 @@ export class Durability implements OwnStoreHost {
     if (settings.isWitness || (own === null && clusterMap?.store === undefined)) return null;
     const lagOf = (isPrimary: boolean): number => {
       const some = this.kept.filter(({ primary }) => (primary !== null) === isPrimary);
-      return Math.round(Math.max(0, ...some.map((partition) => this.#used?.writer.lagMs(partition) ?? 0)));
+      return Math.round(
+        largestOf(
+          some.map((partition) => this.#used?.writer.lagMs(partition) ?? 0),
+          0,
+        ),
+      );
     };
     const refused = this.kept.flatMap((partition) => partition.refused);
     return {

@@ -6,6 +6,7 @@
  * one it has proposed, have stored. A member comes in only with the settled point, and with the barrier, behind all that a former
  * primary can ever answer. Taking members out is harmless.
  */
+import { smallestOf } from '../../base/arrays.ts';
 import { compareRevisions, NO_REVISION, type Revision } from '../../base/revision.ts';
 import type { ClusterMap, MapMember, NodeId } from '../../cluster/cluster-map.ts';
 import { memberOf, minOf } from '../../cluster/electorate.ts';
@@ -59,7 +60,7 @@ export class EpochMarks {
     if (clusterMap.store?.kind === 'shared') return this.#positionOf(clusterMap.members[entry.primary] ?? null);
     if (stored.durable.length < minOf(clusterMap, entry)) return 0;
     const needed = [...stored.durable, ...(this.#proposed?.members ?? [])];
-    return Math.min(...needed.map((id) => this.#positionOf(memberOf(clusterMap, id))));
+    return smallestOf(needed.map((id) => this.#positionOf(memberOf(clusterMap, id))));
   }
 
   /** Addresses of the members whose copies are waited for. */

@@ -1,4 +1,5 @@
 /** The store that this node was started with: what is done with it next, and what the node says of it. */
+import { largestOf } from '../../base/arrays.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import type { CopyReport } from '../../cluster/load-choice.ts';
 import type { Claim, Mark, Store } from '../../durable/store-port.ts';
@@ -210,7 +211,10 @@ export class OwnStore {
   get outOfReachMs(): number {
     const { failure, failingSinceMs } = this.session;
     if (failure !== null) return this.#context.nowMs - failingSinceMs;
-    const lagMs = Math.max(0, ...this.#host.kept.map((partition) => this.writer.lagMs(partition)));
+    const lagMs = largestOf(
+      this.#host.kept.map((partition) => this.writer.lagMs(partition)),
+      0,
+    );
     return Math.min(lagMs, this.#watch?.unansweredMs ?? 0);
   }
 

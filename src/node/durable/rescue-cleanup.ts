@@ -2,6 +2,7 @@
  * Removes a rescue file once the store is newer than all of it (S32). If a partition was loaded without the file, the rows that
  * the load lacked are first copied to a backup file, as in S19.
  */
+import { smallestOf } from '../../base/arrays.ts';
 import { compareRevisions, NO_REVISION, type Revision } from '../../base/revision.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { StoredPartition } from '../../cluster/map-store.ts';
@@ -90,7 +91,7 @@ export class RescueCleanup {
     counts: { rows: number },
   ): AsyncGenerator<Uint8Array> {
     const { cluster, partitions, version } = header;
-    const begunMs = Math.min(...header.parts.map(({ mark }) => mark.unixMs));
+    const begunMs = smallestOf(header.parts.map(({ mark }) => mark.unixMs));
     const chunks: Uint8Array[] = [];
     const writer = new BackupWriter({ cluster, partitions, prefix: '', begunMs, version }, (bytes) =>
       chunks.push(bytes),

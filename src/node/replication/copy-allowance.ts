@@ -5,6 +5,7 @@
  * recovery reserve. A node that takes over partitions of an absent member in addition to its share must not: above its limit it
  * would stop the writes to all of its partitions, only to add a copy of data that is being served anyway.
  */
+import { largestOf } from '../../base/arrays.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { dataMembers, electorateOf, minOf } from '../../cluster/electorate.ts';
 import type { NodeContext } from '../context.ts';
@@ -87,5 +88,5 @@ function largestShareOf({ members, partitions }: ClusterMap): number {
     for (const slot of target) assigned[slot] = (assigned[slot] ?? 0) + 1;
     for (const slot of isr) held[slot] = (held[slot] ?? 0) + 1;
   }
-  return Math.max(...assigned, ...held);
+  return largestOf([...assigned, ...held]);
 }

@@ -1,5 +1,6 @@
 /** A verdict in words: each broken key with the few operations that show it, then a table of what was judged. */
 
+import { largestOf } from '../../base/arrays.ts';
 import { describeAnswer, describeQuestion, show } from './describe.ts';
 import type { Operation } from './history/operation.ts';
 import type { Verdict, Violation } from './judge.ts';
@@ -82,7 +83,7 @@ function formatSummary(summary: Summary): string {
 
 /** Columns padded to their widest cell; those from `rightFrom` up to, not including, `rightTo` stand to the right. */
 function table(rows: readonly (readonly string[])[], rightFrom: number, rightTo: number): string[] {
-  const width = (column: number) => Math.max(...rows.map((row) => (row[column] ?? '').length));
+  const width = (column: number) => largestOf(rows.map((row) => (row[column] ?? '').length));
   const widths = (rows[0] ?? []).map((_, column) => width(column));
   const pad = (cell: string, column: number) => {
     const columns = widths[column] as number;

@@ -1,4 +1,5 @@
 /** Faults that take several nodes down in sequence: an orderly stop of all, a restore of all disks, and two failovers in a row. */
+import { largestOf } from '../../base/arrays.ts';
 import type { Prng } from '../../base/prng.ts';
 import type { Counters } from '../counters.ts';
 import type { Fault } from '../faults.ts';
@@ -133,7 +134,7 @@ export class Restarts {
       const [primary, successor] = this.#replicasOf(partition);
       return primary && successor ? primary.machine.rate - successor.machine.rate : Number.NEGATIVE_INFINITY;
     });
-    return leads.indexOf(Math.max(...leads));
+    return leads.indexOf(largestOf(leads));
   }
 
   /** Returns the primary of a partition, followed by its other replicas in order of preference. */

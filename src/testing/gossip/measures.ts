@@ -1,4 +1,5 @@
 /** What is measured of a simulated gossip: how a change spreads, traffic, false alarms, and how long healing takes. */
+import { largestOf } from '../../base/arrays.ts';
 import type { SimGossip } from './sim-gossip.ts';
 import type { SimMember, Watcher } from './sim-member.ts';
 
@@ -26,7 +27,7 @@ export async function spread(
   const isEverywhere = await sim.run(WITHIN_MS, () => hops.size === members.length);
   if (!isEverywhere) throw new Error(`${key} reached ${hops.size} of ${members.length} members`);
   sim.watchers.delete(watcher);
-  return { ms: world.nowMs - beganMs, hops: Math.max(...hops.values()) };
+  return { ms: world.nowMs - beganMs, hops: largestOf(hops.values()) };
 }
 
 /** The payload of UDP and TCP for each member and second while `work` lasts. */

@@ -2,6 +2,7 @@
  * Checks each load from a simulated store: it brings the rows that were read (S17), and all that was answered before the moment that
  * the log names (S21). It tells when a load may lack answered writes by the rules; of all others the judge of histories notices it.
  */
+import { largestOf } from '../../base/arrays.ts';
 import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../base/revision.ts';
 import type { Mark } from '../../durable/store-port.ts';
 import type { Node } from '../../node/node.ts';
@@ -110,7 +111,7 @@ export class LoadWatch {
       epoch,
       operation,
       isWrite,
-      unixMs: Math.max(...this.#cluster.seats.map(({ machine }) => machine.unixMs)),
+      unixMs: largestOf(this.#cluster.seats.map(({ machine }) => machine.unixMs)),
     });
     if (changes.length > 2 * CHANGES_KEPT) changes.splice(0, CHANGES_KEPT);
     history.isGivenUp = false;

@@ -1,4 +1,5 @@
 /** What a simulated store holds: the file of one machine, or the database of a cluster. It outlives nodes, and knows no time. */
+import { pushAll } from '../../base/arrays.ts';
 import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../base/revision.ts';
 import {
   type BatchPart,
@@ -99,7 +100,10 @@ export class SimDatabase {
   rescue(partition: number, above: Revision | null): Rescue[] {
     if (above === null) return [];
     const newer = [...this.copyOf(partition).rows].filter(([, row]) => compareRevisions(row, above) > 0);
-    this.rescued.push(...newer.map(([name]) => name));
+    pushAll(
+      this.rescued,
+      newer.map(([name]) => name),
+    );
     return newer.length === 0 ? [] : [{ partition, rows: newer.length, file: `rescued-${partition}` }];
   }
 

@@ -2,6 +2,7 @@
  * The store port of one incarnation of a simulated node. Every step takes time, so a node changes, pauses and dies in the middle of
  * a batch; a commit that is on its way happens whatever becomes of the node.
  */
+import { pushAll } from '../../base/arrays.ts';
 import type { Revision } from '../../base/revision.ts';
 import {
   type Batch,
@@ -106,7 +107,7 @@ class SimStore<Kind extends StoreKind> {
     );
     try {
       for (let page = batch.next(); page !== null; page = batch.next()) {
-        rows.push(...rowsOf(page.rows));
+        pushAll(rows, rowsOf(page.rows));
         await this.#step();
         for (const { isWhole, to } of page.isLast && this.#machine.comparedRowMs > 0 ? parts : []) {
           if (!lock.holds()) break;

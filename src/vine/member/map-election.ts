@@ -4,6 +4,7 @@
  * told when all living voters that it knows have nominated it. Two quorums share a voter, so two are told only after a voter
  * was taken for lost.
  */
+import { largestOf } from '../../base/arrays.ts';
 import type { Clock, TimerHandle, Timers } from '../../base/ports.ts';
 import type { ElectionListener, ElectionRules, OpenElection } from '../backend.ts';
 import { type Ballot, ballotKey, byKey, encodeBallot, winningBallots } from './ballots.ts';
@@ -155,7 +156,7 @@ export class MapElection implements OpenElection {
     const ballots = this.#site.ballots();
     const own = ballots.find(({ key }) => key === this.#ownKey);
     if (own === undefined || own.nominee === '') return this.#withdraw();
-    this.#write({ ...own, isClosed: true, endsMs: Math.max(...ballots.map(({ endsMs }) => endsMs)) });
+    this.#write({ ...own, isClosed: true, endsMs: largestOf(ballots.map(({ endsMs }) => endsMs)) });
     this.#finish();
   }
 
