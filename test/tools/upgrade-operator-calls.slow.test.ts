@@ -28,9 +28,10 @@ for (const commit of [RELEASED, RELEASED_VERSION_4]) {
     t.deepEqual(codec.decodeWelcome(body), others);
   });
 
-  for (const [name, newNodes] of [
-    ['released', 0],
-    ['mixed', 1],
+  // The first node bootstraps the cluster, so in the mixed cluster an older node bootstraps it with a newer one.
+  for (const [name, oldNodes] of [
+    ['released', 3],
+    ['mixed', 2],
   ] as const) {
     needs('git-history').serial(
       `both clients work with a ${name} cluster of ${commit} that has a secret`,
@@ -40,7 +41,7 @@ for (const commit of [RELEASED, RELEASED_VERSION_4]) {
         const peers = [1, 2, 3].map((host) => `127.0.0.${host}:29960`);
         const options = { logLevel: 'silent', data: 'none', new: true, partitions: 8, secret: SECRET, peers } as const;
         const nodes = await Promise.all(
-          peers.map((listen, index) => (index < newNodes ? startNode : old.startNode)({ ...options, listen })),
+          peers.map((listen, index) => (index < oldNodes ? old.startNode : startNode)({ ...options, listen })),
         );
         t.teardown(async () => void (await Promise.all(nodes.map((node) => node.close()))));
         await Promise.all(nodes.map((node) => node.ready()));
@@ -72,7 +73,7 @@ for (const commit of [RELEASED, RELEASED_VERSION_4]) {
         const naming = JSON.parse(ping.stdout).nodes.filter((node: object) => 'commander' in node);
         t.deepEqual(
           naming.map(({ node }: { node: string }) => node),
-          peers.slice(0, newNodes),
+          peers.slice(oldNodes),
         );
       },
     );

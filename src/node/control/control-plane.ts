@@ -169,8 +169,12 @@ export class ControlPlane implements BootstrapHost {
     const nowMs = ports.clock.monotonicMs();
     if (keeper.clusterId !== '' || nowMs - this.#introducedMs < INTRODUCE_AGAIN_MS) return;
     this.#introducedMs = nowMs;
-    for (const { address, clusterId } of peers.all) {
-      if (clusterId === this.#joins) this.send(address, op.JOIN, (frames) => codec.encodeFounder(frames, self));
+    for (const { address, clusterId, protocolVersion } of peers.all) {
+      if (clusterId !== this.#joins) continue;
+      // An older node that bootstraps the cluster proposes again without end if a member reports a version above that of its link.
+      const founder =
+        clusterId === '' ? { ...self, protocolVersion: Math.min(self.protocolVersion, protocolVersion) } : self;
+      this.send(address, op.JOIN, (frames) => codec.encodeFounder(frames, founder));
     }
   }
 
