@@ -5,6 +5,7 @@ import { systemClock } from '../../io/clock.ts';
 import { checkBackup, type RestoreJob, restoreBackup, sourceAt } from '../backup/restore-run.ts';
 import { Restorer } from '../backup/restorer.ts';
 import { RowExpiry } from '../backup/row-expiry.ts';
+import { adaptToSmallHeap } from '../backup/small-heap.ts';
 import { Pace } from '../bulk/pace.ts';
 import { DEFAULT_RETRY_FOR_MS } from '../bulk/passing.ts';
 import { countText, Progress } from '../bulk/progress.ts';
@@ -44,6 +45,7 @@ number of partitions.`,
   ],
   async run({ operands: [path = ''], values }) {
     const format = formatOf(values);
+    adaptToSmallHeap();
     const source = await sourceAt(path);
     const job: RestoreJob = {
       source,
