@@ -1,0 +1,47 @@
+/** Arguments and variables that Node.js has decoded with U+FFFD. */
+import test from 'ava';
+import { exactArguments } from '../../../src/cli/shared/argument-bytes.ts';
+import { decodeLosslessly, encodeLosslessly } from '../../../src/cli/shared/raw-bytes.ts';
+import { refusal } from '../../helpers/refusal.ts';
+
+const latin1 = (...texts: string[]): Buffer[] => texts.map((text) => Buffer.from(text, 'latin1'));
+const GENUINE = '\xef\xbf\xbd';
+
+test('any bytes survive decoding and encoding', (t) => {
+  for (const bytes of latin1('', 'a', '\xc3\xa9', '\xc3\xa9\xff', '\xed\xb3\xbc', '\xef\xbb\xbfa', '\0\x80', GENUINE))
+    t.deepEqual(encodeLosslessly(decodeLosslessly(bytes)), bytes);
+});
+
+test('invalid bytes are restored, and a genuine U+FFFD remains', (t) => {
+  const read = (): Buffer[] => latin1('node', '--no-warnings', 'keyval.js', 'm\xfc', '', GENUINE);
+  t.deepEqual(exactArguments(['m\ufffd', '', '\ufffd'], {}, read), ['m\udcfc', '', '\ufffd']);
+});
+
+test('U+FFFD is rejected if the original bytes are unavailable or npm may have replaced them', (t) => {
+  for (const originals of [[], latin1('another title')])
+    t.regex(
+      refusal(() => exactArguments(['get', '\ufffd'], {}, () => originals)),
+      /^KV_USAGE: argument 2 .* not available/,
+    );
+  const underNpx = { npm_lifecycle_event: 'npx' };
+  t.regex(
+    refusal(() => exactArguments(['\ufffd'], underNpx, () => latin1(GENUINE))),
+    /as npm and npx do/,
+  );
+  t.deepEqual(
+    exactArguments(['\ufffd'], underNpx, () => latin1('\xff')),
+    ['\udcff'],
+  );
+});
+
+test('an invalid KEYVAL_ variable is rejected without showing its value', (t) => {
+  const environment = { KEYVAL_PASSWORD: 'swordfish\ufffd', OTHER: '\ufffd' };
+  t.is(
+    refusal(() => exactArguments([], environment, () => latin1('KEYVAL_PASSWORD=swordfish\xe9'))),
+    'KV_USAGE: KEYVAL_PASSWORD is not valid UTF-8; convert its value to UTF-8',
+  );
+  t.deepEqual(
+    exactArguments([], environment, () => latin1(`KEYVAL_PASSWORD=swordfish${GENUINE}`, 'OTHER=\xff')),
+    [],
+  );
+});
