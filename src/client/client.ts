@@ -1,6 +1,7 @@
 /** The client: what a program calls. Requests go straight to the primary of their key. */
 
 import { type OptionTable, shown } from '../base/option-table.ts';
+import { printable } from '../base/printable.ts';
 import { KeyvalError } from '../errors.ts';
 import type { SharedVine } from '../vine/shared-vine.ts';
 import { ClusterAdmin } from './admin/cluster-admin.ts';
@@ -165,7 +166,8 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   }
 
   #warn(error: KeyvalError): void {
-    if (!this.emit('warning', error)) process.emitWarning(error.message, { type: 'KeyvalWarning', code: error.code });
+    if (!this.emit('warning', error))
+      process.emitWarning(printable(error.message), { type: 'KeyvalWarning', code: error.code });
   }
 
   #linkChanged(link: NodeLink, state: StatusEvent['state'], error: KeyvalError | null): void {

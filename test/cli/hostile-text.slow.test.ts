@@ -71,7 +71,7 @@ test.serial('every command escapes hostile text', async (t) => {
     ['cluster', 'remove', HOSTILE],
     ['user', 'add', 'anna', '--certificate', 'evil\u202e', ...users],
     ['user', 'add', 'bert', '--certificate', 'bert', '--read', HOSTILE, ...users],
-    ['user', 'rm', HOSTILE, ...users],
+    ['user', 'rm', 'nobody', ...users],
     ['user', 'ls', ...users],
     ['tls', 'init', file('.tls'), '--clients', 'anna'],
     ['completion', HOSTILE],

@@ -24,6 +24,8 @@ test('every call rejects a key with a lone surrogate, also while the lock of its
       lock: () => kv.lock(LONE, { waitMs: 0 }),
       lockSeveral: () => kv.lock([OTHER, LONE], { waitMs: 0 }),
       withLock: () => kv.withLock(LONE, () => undefined),
+      locate: () => kv.locate(LONE),
+      deleteMany: () => kv.deleteMany([LONE]),
       listLocks: () => kv.admin().locks({ prefix: LONE }),
       showLock: () => kv.admin().lock(LONE),
       breakLock: () => kv.admin().breakLock(LONE),
