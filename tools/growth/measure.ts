@@ -26,6 +26,8 @@ export interface Result {
 
 const WARM_UP_RUNS = 20;
 const IDLE_MS = 400;
+/** The least CPU time of a sample. A shorter one would depend on whether a garbage collection happens to fall into it. */
+const SAMPLE_MS = 250;
 const AGENT = new URL('../node-agent.ts', import.meta.url).href;
 
 /** A process that is measured. */
@@ -70,12 +72,15 @@ class Measurement {
     const usual = await this.#row.prepare(size, this.#endpoint);
     const large = await this.#row.prepare(FACTOR * size, this.#endpoint);
     await usual.run(noPeak);
-    await large.run(noPeak);
-    await settledUsage();
+    const { cpuMs } = await this.#timed(() => large.run(noPeak));
     const idle = await this.#idleRates();
+    const runs = Math.ceil(SAMPLE_MS / cpuMs.reduce((sum, ms) => sum + ms));
     const samples: { usual: number[]; large: number[] }[] = [];
     for (let round = 0; round < rounds; round += 1)
-      samples.push({ usual: await this.#cpuMs(usual, FACTOR, idle), large: await this.#cpuMs(large, 1, idle) });
+      samples.push({
+        usual: await this.#cpuMs(usual, FACTOR * runs, idle),
+        large: await this.#cpuMs(large, runs, idle),
+      });
     await Promise.all([usual.close?.(), large.close?.()]);
     const [usualShare, largeShare] = inProcess === 'member' ? [size, FACTOR * size] : [1, 1];
     return this.#meters.map((_, at) => {

@@ -3,11 +3,12 @@ import test from 'ava';
 import { connect, startNode } from '../../../src/index.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { number } from '../../../tools/fuzz/world/frames.ts';
+import { httpOf, until } from '../../helpers/http.ts';
 import { A, ATTACHMENT, ClientWorld, NOTHING_THERE } from '../support/world.ts';
 
 const LEASE_MS = 3000;
 
-test('L3: there is one session for each lease, and it ends with the client', async (t) => {
+test('L3: locks with the same lease share a session, which ends with the client', async (t) => {
   await using node = await startNode({ port: 0, logLevel: 'silent' });
   await node.ready();
   await using other = await connect(node.address);
@@ -89,4 +90,26 @@ test('without renewal a lock lasts for its lease from its grant on, however long
   t.true(lock.held);
   await pass(500);
   t.false(lock.held);
+});
+
+test('L16: many leases use a bounded number of connections, in the renewal thread and over HTTP too', async (t) => {
+  await using node = await startNode({ port: 0, logLevel: 'silent' });
+  await node.ready();
+  await using client = await connect(node.address);
+  const count = async (what: 'connections' | 'sessions'): Promise<number> => {
+    const [status] = (await client.status()).nodes;
+    return status?.state === 'up' ? status[what] : Number.NaN;
+  };
+  const leases = Array.from({ length: 50 }, (_, index) => 20_000 + index);
+  await Promise.all(leases.map((leaseMs) => client.lock(`{lease}${leaseMs}`, { leaseMs })));
+  t.is(await count('sessions'), 7, 'six exact leases and one step');
+  await until(async () => (await count('connections')) >= 15);
+  t.is(await count('connections'), 15, "two for each session, and the client's own");
+  const ask = httpOf(node.address);
+  for (const leaseMs of leases) {
+    const { session } = (await ask(`POST /lock/job?lease=${leaseMs}`)).json;
+    await ask(`DELETE /lock/job?session=${session}`);
+  }
+  t.is(await count('sessions'), 7);
+  t.true((await count('connections')) <= 17, 'HTTP adds at most its socket and one internal client');
 });
