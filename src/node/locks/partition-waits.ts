@@ -5,7 +5,6 @@ import { clientNumber, type OwnerFilter, ownerBucket } from '../../base/owner-fi
 import type { LockTable } from '../../lock/lock-table.ts';
 import type { ReportedGrant, ReportedLock, ReportedWait } from '../../lock/messages.ts';
 import { shown } from '../../protocol/deadlock-cycle.ts';
-import type { Attachment } from '../../replication/attachment.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 
 const NONE = -1;
@@ -15,7 +14,9 @@ const utf8 = new TextDecoder();
 
 /** What is derived from an attachment once, because many requests share it. */
 interface Client {
-  readonly attachment: Attachment;
+  readonly epoch: number;
+  readonly operation: number;
+  readonly session: string;
   readonly number: number;
   readonly name: string;
 }
@@ -94,11 +95,14 @@ export class PartitionWaits {
 
   #clientOf(request: number): Client {
     const slot = this.#locks.requests.attachment(request);
-    const attachment = this.partition.state.attachments.atSlot(slot);
-    assert(attachment !== null, 'wait reports: waiters and holders are attached');
+    const { attachments } = this.partition.state;
     const known = this.#clients.get(slot);
-    if (known?.attachment === attachment) return known;
-    const client = { attachment, number: clientNumber(attachment.session), name: shown(attachment.name) };
+    // Another session can take the slot between two pages.
+    if (known?.operation === attachments.operation(slot) && known.epoch === attachments.epoch(slot)) return known;
+    const attachment = attachments.atSlot(slot);
+    assert(attachment !== null, 'wait reports: waiters and holders are attached');
+    const { epoch, operation, session, name } = attachment;
+    const client = { epoch, operation, session, number: clientNumber(session), name: shown(name) };
     this.#clients.set(slot, client);
     return client;
   }
@@ -133,15 +137,15 @@ export class PartitionWaits {
 
   #wait(wait: number, hasOwner: boolean, isAhead: boolean): ReportedWait {
     const { requests } = this.#locks;
-    const { attachment, name } = this.#clientOf(wait);
+    const { epoch, operation, session, name } = this.#clientOf(wait);
     const flow = hasOwner ? requests.flow(wait) >>> 1 : 0;
     return {
-      epoch: attachment.epoch,
-      operation: attachment.operation,
+      epoch,
+      operation,
       sequence: this.#locks.waitSequence(wait),
       mode: this.#locks.wantedMode(wait),
       converts: isAhead ? { epoch: requests.tokenEpoch(wait), operation: requests.tokenOperation(wait) } : null,
-      session: flow > 0 ? attachment.session : NO_SESSION,
+      session: flow > 0 ? session : NO_SESSION,
       flow,
       name: flow > 0 ? name : '',
       waitsMs: this.#waitsMs(wait),
@@ -156,7 +160,7 @@ export class PartitionWaits {
       this.visited += 1;
       const mode = requests.mode(held);
       if (!this.#hasOwner(held) || !this.#isSelected(held) || modes.every((one) => isCompatible(one, mode))) continue;
-      const { session } = this.#clientOf(held).attachment;
+      const { session } = this.#clientOf(held);
       const flow = requests.flow(held) >>> 1;
       grants.push({ epoch: requests.tokenEpoch(held), operation: requests.tokenOperation(held), mode, session, flow });
     }

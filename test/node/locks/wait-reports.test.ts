@@ -20,6 +20,8 @@ const { exclusive, protectedRead, null: nullMode } = LockMode;
 /** A partition with three sessions, one flow each as the tests say. */
 class Scene {
   readonly locks: LockTable = new LockTable(new Arena());
+  /** How often an attachment was looked up. Each lookup returns a new object, as in a node. */
+  lookups = 0;
   leased = true;
   serving = true;
   nowMs = 10_000;
@@ -67,7 +69,12 @@ class Scene {
         locks: this.locks,
         attachments: {
           [Symbol.iterator]: () => attachments.values(),
-          atSlot: (slot: number) => attachments[slot] ?? null,
+          epoch: (slot: number) => attachments[slot]?.epoch,
+          operation: (slot: number) => attachments[slot]?.operation,
+          atSlot: (slot: number) => {
+            this.lookups += 1;
+            return { ...attachments[slot] };
+          },
         },
       },
     };
@@ -222,6 +229,7 @@ test('a long queue is reduced to the requested owner and one wait that represent
     pages.flatMap(({ locks }) => locks.flatMap(({ waits }) => waits.map(({ flow }) => flow))),
     [0, 4000],
   );
+  t.is(scene.lookups, 2, 'each session is decoded once, not once per request');
 });
 
 test('a lock that spans several pages is reassembled unchanged', (t) => {
