@@ -43,6 +43,8 @@ interface Ending {
   readonly askedUntil: number;
   /** Its locks are looked at when everything before this position is applied. */
   from: number;
+  /** The slots of the locks that the session waited for when it had `waits` waits. */
+  waited: { readonly slots: ReadonlySet<number>; readonly waits: number } | null;
 }
 
 export class SessionEnds {
@@ -68,7 +70,7 @@ export class SessionEnds {
   begin(slot: number, isLoss: boolean): void {
     if (this.#locks.heldOf(slot) <= LOCKS_AT_ONCE_MAX) return this.#detach(slot, isLoss);
     const { next } = this.#primary.replica.log;
-    this.#endings.push({ slot, isLoss, askedUntil: next, from: next });
+    this.#endings.push({ slot, isLoss, askedUntil: next, from: next, waited: null });
     this.#host.clearSoon();
   }
 
@@ -100,19 +102,27 @@ export class SessionEnds {
   }
 
   /** A lock-delay is for the end itself to begin, and a conversion would only be undone. */
-  #goesByItself({ slot, isLoss }: Ending, request: number): boolean {
+  #goesByItself(ending: Ending, request: number): boolean {
+    const { slot, isLoss } = ending;
     const locks = this.#locks;
     if (locks.formerOf(request) !== undefined || locks.conversionOf(request) !== undefined) return false;
     if (isLoss && locks.requests.delayMs(request) > 0) return false;
-    return locks.waitsOf(slot) === 0 || !this.#waitsFor(slot, locks.requests.lock(request));
+    return locks.waitsOf(slot) === 0 || !this.#waitedBy(ending).has(locks.requests.lock(request));
   }
 
-  /** L5: then the lock would pass to the session itself. */
-  #waitsFor(slot: number, lock: number): boolean {
+  /**
+   * Returns the slots of the locks that the session may wait for; such a lock would pass to the session itself (L5). An ending
+   * session starts no waits, so the set stays sufficient. It is rebuilt when half of the waits have ended.
+   */
+  #waitedBy(ending: Ending): ReadonlySet<number> {
     const locks = this.#locks;
-    let wait = locks.firstWait(slot);
-    while (wait !== NONE && locks.requests.lock(wait) !== lock) wait = locks.waitAfter(wait);
-    return wait !== NONE;
+    const waits = locks.waitsOf(ending.slot);
+    if (ending.waited !== null && 2 * waits > ending.waited.waits) return ending.waited.slots;
+    const slots: Set<number> = new Set();
+    for (let wait = locks.firstWait(ending.slot); wait !== NONE; wait = locks.waitAfter(wait))
+      slots.add(locks.requests.lock(wait));
+    ending.waited = { slots, waits };
+    return slots;
   }
 
   #takeBack(slot: number, request: number): void {

@@ -104,6 +104,27 @@ test('L5: who waits for its locks gets them in order, the session itself none', 
   t.is(world.primary.state.locks.waiting, 1);
 });
 
+test('L12: a session that holds many locks and has many waits ends without a pass over its waits for each lock', (t) => {
+  const world = new PartitionWorld({ backups: 1 });
+  const [session, other] = sessions(world, 'a', 'b') as [TestSession, TestSession];
+  holdMany(world, session);
+  other.lock('hot', 0);
+  for (let wait = 0; wait < 500; wait += 1) session.lock('hot', 60_000);
+  world.settle();
+  const { locks } = world.primary.state;
+  t.is(locks.waiting, 500);
+  const waitAfter = locks.waitAfter.bind(locks);
+  let visits = 0;
+  locks.waitAfter = (request): number => {
+    visits += 1;
+    return waitAfter(request);
+  };
+  world.primary.leave(session.id);
+  world.settle();
+  t.deepEqual([locks.size, locks.waiting], [1, 0]);
+  t.true(visits <= 1000, `${visits} visits`);
+});
+
 test('L13: locks with a delay are lost with the session, and stay locked', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
