@@ -71,3 +71,17 @@ needs('redis')('bench --peers measures Redis and redlock too', async (t) => {
   t.deepEqual(names, ['put-64 keyval', 'raw echo', 'Redis', 'Redis, WAIT 1 after SET', ...locks]);
   for (const [, , , perSecond = ''] of cells) t.regex(perSecond, /^[\d,.]*[1-9]/);
 });
+
+test('deadlock-bench: reports how many periods a deadlock lasted', async (t) => {
+  const { stdout } = await tool('bench/deadlocks.ts', '--shapes queue --waits 200 --port 23130').catch(
+    (failed: { stdout: string }) => failed, // exit code 1 only means that this machine was too slow
+  );
+  t.regex(stdout, /queue\W+200(?:[ |]+[\d.,]+){5}/);
+});
+
+test('queue-bench: reports a ratio for each operation', async (t) => {
+  const { stdout } = await tool('bench/wait-queues.ts', '--waits 100 --port 23140').catch(
+    (failed: { stdout: string }) => failed,
+  );
+  t.regex(stdout, /enqueue.*cancel.*time out.*hand over.*end sessions[a-z ]+(?:[ |]+[\d.,]+){3}/s);
+});

@@ -46,6 +46,7 @@ The exit code is 1 if an unrelated deadlock lasts more than ${PERIODS_MAX} perio
         const { figures, isRight } = await measure(shape, count, port);
         rows.push([shape, `${count}`, ...figures.map(digits)]);
         isPassed &&= isRight;
+        process.stderr.write(`measured: ${rows.at(-1)?.join(' ')}\n`);
       }
     }
     process.stdout.write(`${table(COLUMNS, rows)}\n${machineText(machineFacts())}\n`);

@@ -190,6 +190,20 @@ test.serial("a deadlock's text hides the keys of others, also when it is forward
   }
 });
 
+test.serial('a user can page through the waiters of its own locks only, and cannot list all waits', async (t) => {
+  const tenant = await connect(addresses, { user: 'tenant', password: PASSWORD, renewal: 'main' });
+  t.teardown(() => tenant.close());
+  await t.throwsAsync(tenant.admin().waitedLocks(), { code: 'KV_FORBIDDEN' });
+  const outcomes: string[] = [];
+  for (const address of addresses) {
+    const client = await as(t, 'tenant', address);
+    const page = (key: string): Buffer => clus('lock', { name: { key }, page: { list: 'waiters' } });
+    t.is(await answer(client, 'CLUS', page('classified')), 'KV_FORBIDDEN');
+    outcomes.push((await client.request('CLUS', nextMessageId(), page('own/paged'))).opcode);
+  }
+  t.true(outcomes.includes('CLUD'));
+});
+
 test.serial('a proof is good once, and never for a node', async (t) => {
   const attempt = async (hello: Buffer, prove: (challenge: Buffer) => Uint8Array): Promise<string> => {
     const client = await RawClient.connect(addresses[0] as string);

@@ -1,0 +1,100 @@
+/** `npm run queue-bench`: the CPU time that one real node spends on a long queue of waiters, at two lengths. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type Client, connect } from '../../src/index.ts';
+import { digits, machineFacts, machineText, table } from '../figures.ts';
+import { runTool, whole } from '../options.ts';
+import { ServingCluster } from '../start/serving-cluster.ts';
+
+const CLIENTS = 10;
+const BATCH = 1000;
+const RATIO_MAX = 15;
+const WAIT_MS = 2000;
+const KEY = '{queue}hot';
+const ignore = (): void => undefined;
+
+await runTool(
+  {
+    name: 'queue-bench',
+    about: "Measures a node's CPU time for N and for 10 × N waiters of one lock.",
+    options: {
+      waits: whole('N', 10_000, CLIENTS, 13_000),
+      port: whole('the first port to try', 25_750, 1, 65_000),
+    },
+    notes: `The exit code is 1 if ten times the waiters take more than ${RATIO_MAX} times the CPU time.`,
+  },
+  async ({ waits, port }) => {
+    await using cluster = await ServingCluster.start({ port, nodes: 1, args: ['--deadlock-period', '0'] });
+    const run = (count: number): Promise<Map<string, number>> =>
+      cluster.whileServing(measure(cluster.endpoints, count));
+    await run(waits); // warms up the node
+    const [small, large] = [await run(waits), await run(10 * waits)];
+    const rows = [...small].map(([phase, ms]) => ({ phase, ms, largeMs: large.get(phase) as number }));
+    const cells = rows.map(({ phase, ms, largeMs }) => [phase, ...[ms, largeMs, largeMs / ms].map(digits)]);
+    const columns = ['operation', `CPU ms for ${waits}`, `CPU ms for ${10 * waits}`, 'ratio'];
+    process.stdout.write(`${table(columns, cells)}\n${machineText(machineFacts())}\n`);
+    return rows.every(({ ms, largeMs }) => largeMs <= RATIO_MAX * ms) ? 0 : 1;
+  },
+);
+
+/** Returns the node's CPU time in milliseconds by operation. */
+async function measure(endpoints: readonly string[], count: number): Promise<Map<string, number>> {
+  const open = (): Promise<Client> => connect(endpoints, { leaseMs: 60_000, timeoutMs: 60_000, renewal: 'main' });
+  await using stack = new AsyncDisposableStack();
+  const holder = stack.use(await open());
+  const clients = (await Promise.all(Array.from({ length: CLIENTS }, open))).map((client) => stack.use(client));
+  const facts = async (): Promise<{ waiters: number; cpuMicros: number }> => {
+    const [node] = (await holder.status()).nodes;
+    if (node?.state !== 'up') throw new Error('the node does not reply');
+    return node;
+  };
+  const untilWaiting = async (waiters: number): Promise<void> => {
+    while ((await facts()).waiters !== waiters) await sleep(20);
+  };
+  /** Calls `act` for each waiter, and waits after each batch. */
+  const forAll = async (
+    act: (client: Client, index: number) => unknown,
+    after: (done: number) => unknown,
+  ): Promise<void> => {
+    for (let from = 0; from < count; from += BATCH) {
+      const length = Math.min(BATCH, count - from);
+      await Promise.all(Array.from({ length }, (_, at) => act(clients[(from + at) % CLIENTS] as Client, from + at)));
+      await after(from + length);
+    }
+  };
+  const costs: Map<string, number> = new Map();
+  const timed = async (name: string, work: () => Promise<unknown>): Promise<void> => {
+    const before = await facts();
+    await work();
+    costs.set(name, ((await facts()).cpuMicros - before.cpuMicros) / 1000);
+  };
+
+  const held = await holder.lock(KEY);
+  const aborts = Array.from({ length: count }, () => new AbortController());
+  await timed('enqueue', () =>
+    forAll(
+      (client, index) => void client.lock(KEY, { signal: (aborts[index] as AbortController).signal }).catch(ignore),
+      untilWaiting,
+    ),
+  );
+  await timed('cancel, last first', () =>
+    forAll(
+      () => aborts.pop()?.abort(),
+      (done) => untilWaiting(count - done),
+    ),
+  );
+  await timed('enqueue and time out', async () => {
+    const waits: Promise<unknown>[] = [];
+    await forAll((client) => waits.push(client.lock(KEY, { waitMs: WAIT_MS }).catch(ignore)), facts);
+    await Promise.all(waits);
+  });
+  await forAll((client) => void client.lock(KEY).then((lock) => lock.on('wanted', ignore).release()), untilWaiting);
+  await timed('hand over to listening holders', () => held.release().then(() => untilWaiting(0)));
+  await holder.lock(KEY);
+  await forAll((client, index) => client.lock(`{queue}${index}`), ignore);
+  await forAll((client) => void client.lock(KEY).catch(ignore), untilWaiting);
+  await timed('end sessions that hold and wait', async () => {
+    await Promise.all(clients.map((client) => client.close()));
+    await untilWaiting(0);
+  });
+  return costs;
+}
