@@ -1,5 +1,6 @@
 /** The command `keyval`: asks a cluster, from a shell. */
 import { rememberInheritedDescriptors } from '../io/inherited-descriptors.ts';
+import { keepTerminalSettings } from '../io/terminal.ts';
 import { reportFailure } from './shared/failure.ts';
 import { followStarter } from './shared/starter.ts';
 import { errorsWritten, surviveClosedPipes } from './shared/streams.ts';
@@ -12,5 +13,6 @@ process.on('uncaughtException', (error) => process.exit(reportFailure('keyval', 
 const { program } = await import('./program.ts');
 const exitCode = await program(process.argv.slice(2)).catch((error: unknown) => reportFailure('keyval', error));
 await errorsWritten();
+keepTerminalSettings();
 // Ends at once: connections that are still being made keep no command waiting.
 process.exit(exitCode);

@@ -1,7 +1,7 @@
 /**
- * Whether this process is to outlive a hang-up (SIGHUP), as under `nohup`. Node.js forgets at its start which signals were
- * ignored, so others are asked who remember: the shell's name for the command that it ran (`_`), the standard input that
- * `nohup` leaves in a terminal, and a parent that ignores the signal itself, a script under `nohup` for example.
+ * Guesses whether this process should survive a hang-up (SIGHUP), as under `nohup`. Node.js resets ignored signals at
+ * startup, so only indirect evidence is left: the shell's record of the command that it ran (`_`), the standard input and
+ * output that `nohup` sets up in a terminal, and a parent that ignores the signal itself.
  */
 import { readFileSync, readlinkSync } from 'node:fs';
 
@@ -13,6 +13,7 @@ const NOHUP_COMMAND = /(?:^|\/)nohup$/;
 /** `parents`: those whose lives this process shares (npm), nearest first; they may have been started so. */
 export function outlivesHangUp(parents: readonly number[]): boolean {
   if (NOHUP_COMMAND.test(process.env._ ?? '') || isInputUnreadable()) return true;
+  if (linkOf('/proc/self/fd/1').endsWith('/nohup.out')) return true;
   const above = [process.ppid, ...parents];
   return above.some(isIgnoringHangUp) || parents.some(isNohupCommand);
 }

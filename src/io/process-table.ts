@@ -1,6 +1,6 @@
 /** Lists the processes of this machine: from /proc on Linux, and from `ps` on other Unix systems. */
 import { execFileSync } from 'node:child_process';
-import { closeSync, constants, openSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
+import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 
 export interface ProcessInfo {
   readonly pid: number;
@@ -21,13 +21,51 @@ const STAT = { state: 0, parent: 1, group: 2, session: 3, threads: 17, started: 
 /** Returns all live processes that this user can see. Zombies are left out. Returns none on Windows. */
 export function listProcesses(): ProcessInfo[] {
   if (process.platform !== 'linux') return listProcessesWithPs();
-  return entriesOf('/proc').flatMap((name) => (/^\d+$/.test(name) ? (readProcess(Number(name)) ?? []) : []));
+  const all = entriesOf('/proc').flatMap((name) => (/^\d+$/.test(name) ? (readProcess(Number(name)) ?? []) : []));
+  return isProcForeign() ? inOwnNamespace(all) : all;
+}
+
+/** True in a PID namespace that still has the /proc of an outer namespace, as after `unshare --pid --fork`. */
+function isProcForeign(): boolean {
+  const self = attempt(() => readlinkSync('/proc/self'));
+  return self !== null && self !== `${process.pid}`;
+}
+
+/** The directory in a foreign /proc for each pid of this namespace, as of the last listing. */
+let outerPids: ReadonlyMap<number, number> = new Map();
+
+/** Keeps the processes of this PID namespace and translates their IDs. An ID outside the namespace becomes 0. */
+function inOwnNamespace(all: readonly ProcessInfo[]): ProcessInfo[] {
+  const namespaceOf = (name: number | string): string | null => attempt(() => readlinkSync(`/proc/${name}/ns/pid`));
+  const innermost = (outerPid: number, field: string): number => {
+    const status = attempt(() => readFileSync(`/proc/${outerPid}/status`, 'latin1')) ?? '';
+    return Number(new RegExp(`^${field}:.*\\s(\\d+)$`, 'm').exec(status)?.[1] ?? 0);
+  };
+  const own = namespaceOf('self');
+  const members = all.filter(({ pid }) => namespaceOf(pid) === own);
+  const inner = new Map(members.map(({ pid }) => [pid, innermost(pid, 'NSpid')]));
+  outerPids = new Map([...inner].map(([outer, pid]) => [pid, outer]));
+  const translated = members.map((info) => ({
+    ...info,
+    pid: inner.get(info.pid) ?? 0,
+    parent: inner.get(info.parent) ?? 0,
+    group: innermost(info.pid, 'NSpgid'),
+    session: innermost(info.pid, 'NSsid'),
+  }));
+  return translated.filter(({ pid }) => pid !== 0);
+}
+
+function directoryOf(pid: number): string {
+  if (pid === process.pid) return '/proc/self';
+  if (!isProcForeign()) return `/proc/${pid}`;
+  if (!outerPids.has(pid)) listProcesses();
+  return `/proc/${outerPids.get(pid) ?? 0}`;
 }
 
 /** Returns one live process, or null if it has exited. */
 export function findProcess(pid: number): ProcessInfo | null {
-  if (process.platform === 'linux') return readProcess(pid);
-  return listProcessesWithPs().find((info) => info.pid === pid) ?? null;
+  if (process.platform === 'linux' && !isProcForeign()) return readProcess(pid);
+  return listProcesses().find((info) => info.pid === pid) ?? null;
 }
 
 /** The implementation of `listProcesses` for systems without /proc. */
@@ -71,25 +109,19 @@ function readProcess(pid: number): ProcessInfo | null {
 
 /** Returns the `NAME=value` entries that a process was started with, one character per byte, or none if unreadable. */
 export function environmentOf(pid: number): string[] {
-  const text = attempt(() => readFileSync(`/proc/${pid}/environ`, 'latin1')) ?? '';
+  const text = attempt(() => readFileSync(`${directoryOf(pid)}/environ`, 'latin1')) ?? '';
   return text.split('\0').filter((entry) => entry !== '');
 }
 
 /** Maps each open descriptor of a process to its target, such as a path or `pipe:[4711]`. Empty if unreadable. */
 export function descriptorsOf(pid: number): Map<number, string> {
   const targets = new Map<number, string>();
-  for (const name of entriesOf(`/proc/${pid}/fd`)) {
-    const target = attempt(() => readlinkSync(`/proc/${pid}/fd/${name}`));
+  const directory = `${directoryOf(pid)}/fd`;
+  for (const name of entriesOf(directory)) {
+    const target = attempt(() => readlinkSync(`${directory}/${name}`));
     if (target !== null) targets.set(Number(name), target);
   }
   return targets;
-}
-
-/** Returns true if this process has a controlling terminal, whether or not its standard streams are connected to it. */
-export function hasControllingTerminal(): boolean {
-  const fd = attempt(() => openSync('/dev/tty', constants.O_RDONLY | constants.O_NONBLOCK));
-  if (fd !== null) closeSync(fd);
-  return fd !== null;
 }
 
 function entriesOf(directory: string): string[] {

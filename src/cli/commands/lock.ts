@@ -29,8 +29,8 @@ export const lock: Command = {
   details: [
     'The command receives the fencing token in KEYVAL_FENCE, and KEY as it was given in KEYVAL_LOCK_KEY. The job is the command and every process that it starts.',
     `${andMore(FORWARDED)} are passed on to the whole job. After a signal the lock is held until every process of the job has exited; --kill-after limits that time. While keyval waits for the lock, each of these signals except SIGWINCH ends the wait. If the command exits normally and there was no signal, the lock is released and background processes are left running.`,
-    'If the lock is lost, or keyval itself is killed, the whole job is ended within a second: first with SIGTERM, then with SIGKILL. keyval cannot end the job while keyval is stopped with SIGSTOP, and it cannot signal processes of another user, so the job may then overlap with the next holder. To be safe in those cases, pass KEYVAL_FENCE with every write (keyval put --fence).',
-    'As with flock(1), the command keeps the controlling terminal and the inherited file descriptors. Unlike flock(1), it does not inherit ignored signals, because Node.js resets them at startup. The exception is SIGHUP under nohup. Without /bin/sh that exception does not apply, the job outlives a killed keyval, and a command that a real-time signal kills is reported as exit code 0. On Windows only the command itself is ended.',
+    'If the lock is lost, the whole job is ended within a second: first with SIGTERM, then with SIGKILL. If keyval itself is killed, a guard process starts and does the same. keyval cannot end the job while keyval is stopped with SIGSTOP, and it cannot signal processes of another user, so the job may then overlap with the next holder. To be safe in those cases, pass KEYVAL_FENCE with every write (keyval put --fence).',
+    'As with flock(1), the command keeps the controlling terminal and the inherited file descriptors. Unlike flock(1), it does not inherit ignored signals or the soft limit on open files, because Node.js resets both at startup. keyval usually recognizes nohup and keeps SIGHUP ignored; to be certain, write: keyval lock KEY -- nohup COMMAND. Without /bin/sh nohup is not passed on, the job outlives a killed keyval, and a command that a real-time signal kills is reported as exit code 0. On Windows only the command itself is ended.',
     "Exit code: the command's own; 128 + n if signal n killed it; 127 if it was not found; 126 if it is not executable; --conflict-exit-code when others held the lock for the whole --wait, or it was lost; 1, 2, 5 for other failures of keyval (no node is reachable, invalid options, too few replicas).",
   ].join('\n\n'),
   options: {
@@ -43,13 +43,13 @@ export const lock: Command = {
       'time until the cluster frees the lock of a holder that is gone: milliseconds, or 100ms to 60s',
       '10s',
     ),
-    mode: valued('how it is held', 'exclusive', MODE_NAMES),
+    mode: valued(`the lock mode: ${MODE_NAMES.join(', ')}`, 'exclusive', MODE_NAMES),
     label: valued(
       `shown by \`keyval locks\`: what the lock is for, up to ${LABEL_BYTES_MAX} bytes`,
       'the name of the command',
     ),
     'at-least': valued(
-      'keep the lock for at least so long after it was had, also when the command ends before: a short job that cron starts on several hosts, whose clocks differ, runs once',
+      'minimum time to hold the lock, even if the command exits earlier, so that a short job which cron starts on several hosts runs only once',
       '0',
     ),
     delay: valued('time for which the lock stays locked when its holder is lost: milliseconds, or up to 1h', '0'),
@@ -74,10 +74,10 @@ export const lock: Command = {
     if (!invocation.command[0]) throw usage('no command: what to run is missing; write: keyval lock KEY -- COMMAND…');
     const signals = catchSignals();
     try {
-      return await holdAndRun(invocation, signals);
+      return signals.exitWith(await holdAndRun(invocation, signals));
     } catch (error) {
       const interrupted = signals.interruption;
-      if (interrupted !== null && codeOf(error) === 'KV_ABORTED') return signalExitCode(interrupted);
+      if (interrupted !== null && codeOf(error) === 'KV_ABORTED') return signals.exitWith(signalExitCode(interrupted));
       throw isConflict(error) ? new Failure(error, conflictExitCode) : error;
     }
   },

@@ -109,10 +109,10 @@ export function signalEach(processes: readonly ProcessInfo[], signal: NodeJS.Sig
   for (const { pid } of processes) send(pid, signal);
 }
 
-/** Where processes cannot be listed, as on Windows, the job consists of the process that keyval started. */
+/** Where processes cannot be listed, as on Windows, the job is the process that keyval started and its group. */
 function rootWithoutTable(pid: number): ProcessInfo[] {
   const root = { pid, parent: 0, group: pid, session: pid, started: 0, isStopped: false, ignoredSignals: 0 };
-  return send(pid, 0) ? [root] : [];
+  return send(pid, 0) || send(-pid, 0) ? [root] : [];
 }
 
 /** Returns false if the process has exited or belongs to another user. In the second case the next scan still lists it. */

@@ -7,7 +7,8 @@
  * - It keeps SIGHUP ignored under `nohup`. Node.js resets all signals for a child process.
  * - It restores environment variables that are not valid UTF-8.
  *
- * Where there is no /bin/sh, as in some container images and on Windows, the command is started directly.
+ * The command is started directly where there is no /bin/sh, as in some container images and on Windows, and where
+ * processes cannot be listed, because signals could then only be sent to the supervisor.
  */
 import { isUtf8 } from 'node:buffer';
 import { type ChildProcess, type IOType, spawn } from 'node:child_process';
@@ -15,7 +16,7 @@ import { constants } from 'node:os';
 import { KeyvalError } from '../../errors.ts';
 import { commandErrorCode } from '../../io/command-search.ts';
 import { inheritedDescriptors } from '../../io/inherited-descriptors.ts';
-import { environmentOf } from '../../io/process-table.ts';
+import { environmentOf, findProcess } from '../../io/process-table.ts';
 import { Failure } from '../shared/failure.ts';
 import { ignoresHangUp } from '../shared/starter.ts';
 
@@ -27,6 +28,7 @@ const NOT_EXECUTABLE = 126;
 
 /** A POSIX shell can only redirect descriptors up to 9. */
 const SHELL_DESCRIPTORS = [9, 8, 7, 6, 5, 4, 3];
+const RESET_BY_SHELLS = ['IFS', 'OPTIND', 'PPID'];
 /** The supervisor keeps the default action of these signals, so that job control works. */
 const JOB_CONTROL = ['SIGKILL', 'SIGSTOP', 'SIGTSTP', 'SIGTTIN', 'SIGTTOU', 'SIGCONT', 'SIGCHLD'] as const;
 export const SIGNAL_MAX: number = process.platform === 'linux' ? 64 : 31;
@@ -53,7 +55,7 @@ export function launch(command: readonly string[], variables: NodeJS.ProcessEnv,
   });
   const [file = '', ...args] = command;
   const env = { ...process.env, ...variables };
-  if (commandErrorCode(SHELL) !== null)
+  if (commandErrorCode(SHELL) !== null || findProcess(process.pid) === null)
     return { child: spawn(file, args, { stdio, detached, env }), markerFd, announcesStart: false };
 
   // The shell would report this too, but not in keyval's format.
@@ -89,7 +91,7 @@ function restoreEnvironment(env: NodeJS.ProcessEnv, file: string): string {
     .filter((entry) => !isUtf8(entry) && isUnchanged(entry.toString(), env));
   for (const entry of entries) delete env[nameOf(entry.toString())];
   for (const [name, value] of Object.entries(env)) {
-    if (/^[A-Za-z_]\w*$/.test(name)) continue;
+    if (/^[A-Za-z_]\w*$/.test(name) && !RESET_BY_SHELLS.includes(name)) continue;
     entries.push(Buffer.from(`${name}=${value}`));
     delete env[name];
   }

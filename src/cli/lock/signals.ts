@@ -2,6 +2,8 @@
  * Catches the signals that `keyval lock` receives. While keyval waits for the lock, a signal ends the wait. Afterwards it
  * is forwarded to the job. Ctrl-Z stops the job before keyval, because a stopped keyval cannot renew the lock.
  */
+import { hasControllingTerminal } from '../../io/terminal.ts';
+import { signalExitCode } from '../shared/signal-exit-code.ts';
 import { heeded } from '../shared/starter.ts';
 
 /** The signals that ask a job to exit. They start the --kill-after timer. */
@@ -22,6 +24,7 @@ export class Catcher {
   readonly #waiting: AbortController = new AbortController();
   #recipient: Recipient | null = null;
   #isStopRequested = false;
+  #hasReceivedSigint = false;
 
   /** Aborts when a signal arrives before `forwardTo` is called. */
   get stopWaiting(): AbortSignal {
@@ -34,10 +37,22 @@ export class Catcher {
   }
 
   onSignal(signal: NodeJS.Signals): void {
+    if (signal === 'SIGINT') this.#hasReceivedSigint = true;
     if (this.#recipient !== null) return this.#recipient.forward(signal);
     if (signal === 'SIGWINCH') return; // It does not end a process, so it does not end the wait either.
     this.interruption ??= signal;
     this.#waiting.abort(signal);
+  }
+
+  /**
+   * Returns `exitCode`. If Ctrl-C has ended the job or the wait, keyval will die from SIGINT instead of exiting with 130.
+   * A shell reports both as 130, but bash only aborts a script or a loop in the first case.
+   */
+  exitWith(exitCode: number): number {
+    if (this.#hasReceivedSigint && exitCode === signalExitCode('SIGINT') && hasControllingTerminal()) {
+      process.once('exit', () => process.removeAllListeners('SIGINT').kill(process.pid, 'SIGINT'));
+    }
+    return exitCode;
   }
 
   async onStop(): Promise<void> {

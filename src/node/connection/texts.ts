@@ -2,8 +2,7 @@
 import type { Code } from '../../errors.ts';
 
 export const NO_COMMANDER_TEXT = 'this node has heard no commander for 25 s; others may have gone on without it';
-export const BUSY_TEXT =
-  'the lock is held by another, or in the modes of others; `keyval locks show KEY` tells by whom';
+export const BUSY_TEXT = 'the lock is held in a conflicting mode; `keyval locks show KEY` lists its holders';
 export const CONVERSION_DEADLOCK_TEXT =
   'another holder waits to convert the same lock: each waits for the other to let go; release one of the two';
 export const FORGOTTEN_TEXT = 'the answer to this request was already received once and is no longer kept';

@@ -104,7 +104,7 @@ linux('SIGHUP stays ignored under nohup, and only there', async (t) => {
 linux('the environment arrives unchanged, including unusual names and invalid UTF-8', async (t) => {
   const script = String.raw`
     greet() { echo hello; }; export -f greet; ln -s /usr/bin/env ./a=b
-    run() { env app.mode='%s \n é' LATIN=$'caf\xe9\n' $'N\xe4ME=1' "$@"; }
+    run() { env IFS=: OPTIND=7 app.mode='%s \n é' LATIN=$'caf\xe9\n' $'N\xe4ME=1' "$@"; }
     list() { grep -azv -e ^_= -e ^KEYVAL_FENCE= -e ^KEYVAL_LOCK_KEY= -e ^KEYVAL_LOCK_JOB= -e ^SHLVL= | LC_ALL=C sort -z; }
     cmp <(run env -0 | list) <(run ${LOCK} k -- ./a=b -0 | list) && echo same
     ${LOCK} k -- bash -c greet`;
@@ -149,3 +149,29 @@ terminal('a signal for one job does not touch another job in the same process gr
     kill -TERM $first; wait $first; echo $?; touch done; wait $!; echo $?`;
   t.is(await bash(t, script, {}, true), '143\n0\n');
 });
+
+terminal('Ctrl-C stops the script that called keyval', async (t) => {
+  const loop = `for round in 1 2; do ${LOCK} k -- sh -c "echo round $round; kill -INT 0; sleep 60"; done`;
+  const script = `set -m; bash loop.sh </dev/null & set +m; wait $!; echo $?; ${LOCK} k --wait 0 -- echo free`;
+  t.is(await bash(t, script, { 'loop.sh': loop }, true), 'round 1\n130\nfree\n');
+});
+
+terminal('keyval does not undo terminal settings that were changed while it ran', async (t) => {
+  t.is(await bash(t, `${LOCK} k -- stty -icanon; stty -a | grep -o -e '-\\?icanon'`, {}, true), '-icanon\n');
+});
+
+terminal('nohup is recognized in a background command of sh', async (t) => {
+  const script = `sh background.sh 2>/dev/null; grep -x alive nohup.out`;
+  const background = `nohup ${LOCK} k -- sh -c 'kill -HUP $$; echo alive' & wait`;
+  t.is(await bash(t, script, { 'background.sh': background }, true), 'alive\n');
+});
+
+for (const inTerminal of [false, true]) {
+  const title = `signals reach the job in a PID namespace with a foreign /proc, ${inTerminal ? 'in' : 'without'} a terminal`;
+  needs('bash', 'script', 'root-namespaces').serial(title, async (t) => {
+    const job = `(setsid sh -c "trap 'sleep 0.3; echo cleaned; exit' TERM; touch ready; sleep 60 & wait" &); exec sleep 60`;
+    const inner = `${LOCK} k -- sh job.sh & until [ -e ready ]; do sleep 0.05; done; sleep 0.1; kill -TERM $!; wait $!; echo $?`;
+    const files = { 'job.sh': job, 'inner.sh': inner };
+    t.is(await bash(t, 'unshare --pid --fork sh inner.sh', files, inTerminal), 'cleaned\n143\n');
+  });
+}
