@@ -2,6 +2,7 @@
  * Requests sent on one connection and not yet answered, found by message id: a ring whose places are taken in order;
  * ids whose place is still taken by a long wait are passed over.
  */
+import { STGE } from '../../protocol/opcode.ts';
 import type { Operation } from '../requests/operation.ts';
 
 const SIZE_MIN = 256;
@@ -13,6 +14,8 @@ export class Pending {
   #mask: number = SIZE_MIN - 1;
   #lastId = 0;
   #count = 0;
+  /** No request needs a deadline check before this time. */
+  #dueMs: number = Number.POSITIVE_INFINITY;
 
   get size(): number {
     return this.#count;
@@ -27,6 +30,20 @@ export class Pending {
     operation.messageId = this.#lastId;
     this.#ring[this.#lastId & this.#mask] = operation;
     this.#count += 1;
+    this.#dueMs = Math.min(this.#dueMs, dueMsOf(operation));
+  }
+
+  /** Returns the requests whose deadline must be checked now. Until one is due it visits none, so parked lock waits cost nothing. */
+  due(nowMs: number): Operation[] {
+    const due: Operation[] = [];
+    if (nowMs < this.#dueMs) return due;
+    this.#dueMs = Number.POSITIVE_INFINITY;
+    for (const operation of this) {
+      const dueMs = dueMsOf(operation);
+      if (dueMs <= nowMs) due.push(operation);
+      this.#dueMs = Math.min(this.#dueMs, dueMs);
+    }
+    return due;
   }
 
   get(messageId: number): Operation | null {
@@ -66,4 +83,13 @@ export class Pending {
     if (this.#count === 0) return;
     for (const operation of this.#ring) if (operation !== null) yield operation;
   }
+}
+
+/**
+ * Returns the earliest time at which a request can expire. A lock request gets `queuedUntilMs` as its deadline when the node queues
+ * it. Streams move their deadlines freely and replica reads have a second one, so both are always due.
+ */
+function dueMsOf({ opcode, asked, sink, source, deadlineMs, queuedUntilMs }: Operation): number {
+  if (opcode === STGE || asked !== null || sink !== null || source !== null) return Number.NEGATIVE_INFINITY;
+  return Math.min(deadlineMs, queuedUntilMs);
 }

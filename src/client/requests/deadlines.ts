@@ -57,7 +57,8 @@ export class Deadlines {
     const now = clock.monotonicMs();
     for (const operation of waiting.all()) if (operation.deadlineMs <= now) this.#expire(operation);
     for (const link of links) {
-      for (const operation of link.pending) {
+      for (const operation of link.pending.due(now)) {
+        if (link.pending.get(operation.messageId) !== operation) continue; // an earlier expiry has ended it
         if (operation.deadlineMs <= now) this.#expireSent(link, operation);
         else if (operation.asked !== null && operation.sentAtMs + REPLICA_PATIENCE_MS <= now)
           this.#turnAway(link, operation);

@@ -110,3 +110,26 @@ test('finds what a map would', (t) => {
   });
   fc.assert(run, { numRuns: 40 });
 });
+
+test('requests are not visited until one of them is due', (t) => {
+  const pending = new Pending();
+  const [parked, short] = [newOperation(), newOperation()];
+  let visits = 0;
+  const get = (): number => {
+    visits += 1;
+    return Number.POSITIVE_INFINITY;
+  };
+  Object.defineProperty(parked, 'deadlineMs', { get });
+  short.deadlineMs = 500;
+  short.queuedUntilMs = 100;
+  pending.add(parked);
+  pending.add(short);
+  visits = 0;
+  t.deepEqual([pending.due(99), visits], [[], 0]);
+  t.deepEqual(pending.due(100), [short]);
+  t.deepEqual(pending.due(101), [short], 'it stays due until it is removed');
+  pending.remove(short);
+  t.deepEqual(pending.due(102), []);
+  visits = 0;
+  t.deepEqual([pending.due(10_000), visits], [[], 0]);
+});
