@@ -2,7 +2,7 @@
 import { Child } from '../child.ts';
 import { machineFacts, machineText, table } from '../figures.ts';
 import { settlingArgs } from '../micro/memory/gc-watch.ts';
-import { runTool, someOf, whole } from '../options.ts';
+import { flag, runTool, someOf, whole } from '../options.ts';
 import type { Question, Result } from './measure.ts';
 import { type Costs, cellOf, FACTOR, growsTooFast, RATIO_MAX, RESOLUTION } from './ratios.ts';
 import type { Row } from './row.ts';
@@ -18,6 +18,12 @@ const COLUMNS = [
   'node memory, KiB',
 ];
 
+/**
+ * With V8's default heap, a call of the usual size ends before its objects are collected, whereas those of a large call are copied
+ * and promoted. That is a one-time step in the cost per key. A small young generation makes both sizes pay for it.
+ */
+const SMALL_YOUNG_GENERATION = '--max-semi-space-size=1';
+
 function cellsOf(costs: Costs | null): string[] {
   if (costs === null) return ['', ''];
   return [cellOf(costs.cpuMs, RESOLUTION.cpuMs), cellOf(costs.kibibytes, RESOLUTION.kibibytes)];
@@ -30,18 +36,20 @@ await runTool(
     options: {
       rows: someOf('the rows to measure', Object.keys(rows)),
       rounds: whole('samples of CPU time per size, of which the median counts', 3),
+      defaultHeap: flag("keep V8's default young generation in the measuring process"),
       port: whole('the first port to try for the node', 27_400, 1024, 65_000),
     },
     notes: `Exits with 1 if a ratio is above ${RATIO_MAX}.`,
   },
-  async ({ rows: names, rounds, port }) => {
+  async ({ rows: names, rounds, defaultHeap, port }) => {
     console.log(machineText(machineFacts()));
+    const execArgv = defaultHeap ? settlingArgs : [...settlingArgs, SMALL_YOUNG_GENERATION];
     const lines: string[][] = [];
     const failed: string[] = [];
     for (const name of names) {
       const { about, size, inProcess } = rows[name] as Row;
       const startMs = performance.now();
-      await using child = new Child(new URL('measure.ts', import.meta.url), { execArgv: settlingArgs });
+      await using child = new Child(new URL('measure.ts', import.meta.url), { execArgv });
       const { client, node } = await child.ask<Result>({ name, port, rounds } satisfies Question);
       console.error(`${name}: measured in ${Math.round((performance.now() - startMs) / 1000)} s`);
       const input = inProcess === 'member' ? `${about}, per member` : about;
