@@ -46,6 +46,8 @@ interface Search {
   members: readonly number[];
   /** The round that is collecting pages, and what follows it. Null while the commander analyses. */
   collecting: { readonly round: ReportRound; readonly analyse: (round: ReportRound) => Steps<void> } | null;
+  /** The number of the confirmation round while the commander derives its verdicts. */
+  judging: number | null;
 }
 
 export class DeadlockRounds {
@@ -77,12 +79,13 @@ export class DeadlockRounds {
     }
     if (this.#search !== null) {
       this.#search.collecting?.round.dropSilent(nowMs);
+      this.#keepVerdictsValid(this.#search);
       this.#endRoundIfOver(this.#search);
     }
     if (this.#search !== null || nowMs < this.#nextAtMs) return;
     this.#nextAtMs = nowMs + settings.deadlockPeriodMs;
     this.searches += 1;
-    const search: Search = { gaps: new Set(), members: this.#inquiry.reachable(), collecting: null };
+    const search: Search = { gaps: new Set(), members: this.#inquiry.reachable(), collecting: null, judging: null };
     this.#search = search;
     this.#startRound(search, null, (round) => this.#afterHolders(search, round));
   }
@@ -182,6 +185,7 @@ export class DeadlockRounds {
   }
 
   *#afterConfirmation(search: Search, suspects: Suspects, { locks, reporters, number }: ReportRound): Steps<void> {
+    search.judging = number;
     const confirmed = yield* agreed(suspects.locks, locks);
     const { deadlocks, isComplete } = yield* deadlocksIn(confirmed, this.#context.settings.deadlockAfterMs);
     if (!isComplete) search.gaps.add('too-many-deadlocks');
@@ -193,6 +197,11 @@ export class DeadlockRounds {
       for (let step = 0; step < VERDICT_STEPS; step += 1) yield;
     }
     this.#finish(search);
+  }
+
+  /** A member ignores verdicts 2 s after the last request of a round, and the analysis of a large cycle can take longer. */
+  #keepVerdictsValid({ members, judging }: Search): void {
+    if (judging !== null) for (const slot of members) this.#inquiry.requestNextPage(slot, judging);
   }
 
   #finish(search: Search): void {

@@ -21,7 +21,7 @@ import { DeadlockRounds, type Inquiry } from './deadlock-rounds.ts';
 import { type SearchGap, SearchGaps } from './search-gaps.ts';
 import { holdersReport, type Report, singleReport, waitsReport } from './wait-reports.ts';
 
-/** A verdict or a request for the next page is ignored when the last page was sent longer ago than this. */
+/** A verdict or a request for the next page is ignored when the previous request of its round is older than this. */
 const ROUND_VALID_MS = 2000;
 const NEXT_PAGE: pages.SearchRequest = { kind: pages.SearchKind.next, afterMs: 0, owners: null };
 
@@ -133,9 +133,10 @@ export class Deadlocks implements Inquiry {
     if (kind !== pages.SearchKind.next)
       this.#replying.set(peer, { round, atMs: nowMs, report: this.report(afterMs, owners) });
     const replying = this.#replyingTo(peer, round);
-    if (replying === null || replying.report === null) return;
-    const page = replying.report.next().value as ReportPage;
+    if (replying === null) return;
     replying.atMs = nowMs;
+    if (replying.report === null) return;
+    const page = replying.report.next().value as ReportPage;
     if (page.isLast) replying.report = null;
     control.frames.begin(DLKP, round);
     pages.encodePage(control.frames, page);

@@ -2,6 +2,7 @@
 import type { ExecutionContext } from 'ava';
 import type { Client } from '../../../src/client/client.ts';
 import type { Deadlocks } from '../../../src/node/locks/deadlocks.ts';
+import type { Node } from '../../../src/node/node.ts';
 import { usualSettings } from '../../../src/node/settings.ts';
 import type { Seat } from '../../../src/testing/sim-cluster.ts';
 import { type Crowd, type CrowdShape, crowdKey, deadlockPair, formCrowd } from '../../../tools/bench/wait-crowds.ts';
@@ -152,6 +153,28 @@ scenario(
     t.like(await withinPeriods(t, cluster, 2, deadlockPair(cluster.client, keys)), [{ code: 'KV_DEADLOCK' }]);
   },
 );
+
+scenario('a verdict counts although the analysis took several periods', SETUP, async (t, cluster) => {
+  const crowd = await crowdIn(cluster, 'chain', 4000);
+  const primary = primaryOfCrowd(cluster);
+  const commander = commanderOf(cluster);
+  t.not(primary, commander);
+  const { timers } = (commander.node as Node).context.ports;
+  const after = timers.after.bind(timers);
+  const { rounds } = deadlocksOf(commander);
+  await cluster.sleep(PERIOD_MS);
+  // Each slice of the confirmation's analysis starts late, as on an overloaded machine.
+  rounds.onConfirming = (): void => {
+    timers.after = (ms, run) => after(ms === 0 ? PERIOD_MS : ms, run);
+  };
+  const startMs = cluster.sim.world.nowMs;
+  const ended = crowd.blocker.waitFor(crowd.lastKey);
+  await cluster.until(() => rounds.found > 0);
+  t.true(cluster.sim.world.nowMs - startMs > 4 * PERIOD_MS);
+  await cluster.sleep(100);
+  t.is(deadlocksOf(primary).ended, 1);
+  t.is((await ended)?.code, 'KV_DEADLOCK');
+});
 
 /** Returns two keys whose primary is `seat`. */
 async function keysAt({ client }: StoredCluster, { node }: Seat): Promise<[string, string]> {
