@@ -43,7 +43,7 @@ export class HeldLock<O extends LockOwner = LockOwner> {
   isDoubted = false;
   /** Without renewal: monotonic milliseconds at which the holder lets it go. */
   untilMs: number = Number.POSITIVE_INFINITY;
-  /** The lease that was requested, in milliseconds. The lease of the session may be longer (L16). */
+  /** The lease that was requested, in milliseconds. The lease of the session may be longer (L18). */
   leaseMs = 0;
   /** Its entry in `LockExpiries`, or -1. */
   expiryId = -1;

@@ -1,4 +1,4 @@
-// L16: the sessions for other lease lengths, and the cluster's lease limit, on a simulated cluster.
+// L18: the sessions for other lease lengths, and the cluster's lease limit, on a simulated cluster.
 import { outlasting } from '../../../src/base/clock-drift.ts';
 import type { Client } from '../../../src/client/client.ts';
 import type { ConnectOptions } from '../../../src/client/input/options.ts';

@@ -92,7 +92,7 @@ test('without renewal a lock lasts for its lease from its grant on, however long
   t.false(lock.held);
 });
 
-test('L16: many leases use a bounded number of connections, in the renewal thread and over HTTP too', async (t) => {
+test('L18: many leases use a bounded number of connections, in the renewal thread and over HTTP too', async (t) => {
   await using node = await startNode({ port: 0, logLevel: 'silent' });
   await node.ready();
   await using client = await connect(node.address);
