@@ -93,7 +93,8 @@ async function measure(endpoints: readonly string[], count: number): Promise<Map
   await forAll((client, index) => client.lock(`{queue}${index}`), ignore);
   await forAll((client) => void client.lock(KEY).catch(ignore), untilWaiting);
   await timed('end sessions that hold and wait', async () => {
-    await Promise.all(clients.map((client) => client.close()));
+    // One at a time: a client has 1 s to end its session, and all of them share this process.
+    for (const client of clients) await client.close();
     await untilWaiting(0);
   });
   return costs;
