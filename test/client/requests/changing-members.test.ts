@@ -192,16 +192,13 @@ test('before the bootstrap requests wait; the first table of the cluster wakes t
 test('a check of a partition without a primary says so', async (t) => {
   const world = await ClientWorld.connected(table);
   await world.end(A).push({ version: 2, primaries: [0xffff] });
-  for await (const { verdict, reason } of world.client.check()) {
-    t.is(verdict, 'unknown');
-    t.is(reason, 'the partition has no primary at present');
-  }
+  const { first } = await world.startCheck();
+  t.like((await first).value, { verdict: 'unknown', reason: 'the partition has no primary at present' });
 });
 
 test('a check begins again at the primary that it is sent to', async (t) => {
   const world = await ClientWorld.connected(table);
-  const check = world.client.check()[Symbol.asyncIterator]().next();
-  await world.rest();
+  const { first: check } = await world.startCheck();
   await world.end(A).moved(world.end(A).only(), 1);
   t.is(world.end(B).only().opcode, 'HASH');
   void check.catch((error: unknown) => t.true(error instanceof KeyvalError));

@@ -498,8 +498,7 @@ test('a large value on its way to the former primary goes to the new one', async
 
 test('a digest of one replica is not asked of another', async (t) => {
   const world = await ClientWorld.connected(primaryA);
-  const check = world.client.check()[Symbol.asyncIterator]().next();
-  await world.rest();
+  const { first: check } = await world.startCheck();
   const digest = [0, number(8, 5n), number(6, 1), new Uint8Array(32)];
   await world.end(A).say(op.HSHD, world.end(A).only().messageId, ...digest);
   const [ofB, ofC] = [world.end(B).only(), world.end(C).only()];

@@ -5,10 +5,12 @@
 import { formatAddress } from '../../../src/base/address.ts';
 import type { Channel, ChannelHandler } from '../../../src/base/ports.ts';
 import { Turn } from '../../../src/base/turn.ts';
+import type { PartitionCheck } from '../../../src/client/bulk/check.ts';
 import { Client } from '../../../src/client/client.ts';
 import type { StatusEvent } from '../../../src/client/events.ts';
 import { type ConnectOptions, clientSettings } from '../../../src/client/input/options.ts';
 import type { RenewalHost } from '../../../src/client/renewal/work.ts';
+import { codes } from '../../../src/errors.ts';
 import { systemCrypto } from '../../../src/io/random.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { RecordingChannel } from '../../../tools/fuzz/world/channel.ts';
@@ -183,6 +185,15 @@ export class ClientWorld {
     await world.end(A).welcome(table);
     for (const [self, endpoint] of [B, C].entries()) await world.end(endpoint).welcome({ ...table, self: self + 1 });
     return world;
+  }
+
+  /** Starts a check and returns its iterator's first result. A declines to send the cluster map, so all nodes are queried. */
+  async startCheck(): Promise<{ readonly first: Promise<IteratorResult<PartitionCheck>> }> {
+    const first = this.client.check()[Symbol.asyncIterator]().next();
+    await this.rest();
+    for (const query of this.end(A).asked()) await this.end(A).fail(query, codes.KV_FORBIDDEN.wire);
+    await this.rest();
+    return { first };
   }
 
   /** Attaches by a first write to `key` at its primary; all are answered. */
