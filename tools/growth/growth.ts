@@ -36,14 +36,14 @@ await runTool(
     options: {
       rows: someOf('the rows to measure', Object.keys(rows)),
       rounds: whole('samples of CPU time per size, of which the median counts', 3),
-      defaultHeap: flag("keep V8's default young generation in the measuring process"),
+      smallHeap: flag('use a young generation of 1 MiB, to see whether the garbage collector explains a high ratio'),
       port: whole('the first port to try for the node', 27_400, 1024, 65_000),
     },
     notes: `Exits with 1 if a ratio is above ${RATIO_MAX}.`,
   },
-  async ({ rows: names, rounds, defaultHeap, port }) => {
+  async ({ rows: names, rounds, smallHeap, port }) => {
     console.log(machineText(machineFacts()));
-    const execArgv = defaultHeap ? settlingArgs : [...settlingArgs, SMALL_YOUNG_GENERATION];
+    const execArgv = smallHeap ? [...settlingArgs, SMALL_YOUNG_GENERATION] : settlingArgs;
     const lines: string[][] = [];
     const failed: string[] = [];
     for (const name of names) {
