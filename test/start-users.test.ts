@@ -40,6 +40,8 @@ test.serial('name and password come from the URL or the options, before the secr
     await using kv = await connect(url, options);
     await kv.put('a/1', 'x');
     await t.throwsAsync(kv.put('b', 'x'), { code: 'KV_FORBIDDEN', message: /'anna' lacks the right 'write' for 'b'/ });
+    await t.throwsAsync(kv.check()[Symbol.asyncIterator]().next(), { code: 'KV_FORBIDDEN' });
+    await t.throwsAsync(kv.delete(['a/1'] as never), { code: 'KV_USAGE', message: /deleteMany/ });
     t.notRegex(inspect(kv, { depth: 9 }), /fish|password/);
   }
   for (const name of ['anna', 'nobody']) {

@@ -196,6 +196,8 @@ export interface PartitionsAnswer {
   readonly partitions: readonly PartitionFacts[];
   /** Where to go on; null: that was all. */
   readonly next: number | null;
+  /** Present if the node has no commander, so that its cluster map does not reflect recent failures. */
+  readonly stale?: true;
 }
 
 export interface TransferAnswer {

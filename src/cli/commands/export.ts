@@ -69,7 +69,13 @@ async function run(client: BytesClient, file: string | null, values: Values): Pr
   cluster.adopt(target.before.life);
   const figures: Figures = { rows: 0, failed: 0, done: 0, total: 0, unit: 'partitions' };
   const interruption = new Interruption();
-  const progress = new Progress('export', figures);
+  // A progress line would be mixed into rows that go to the terminal.
+  const showsLine = process.stderr.isTTY && !(file === null && process.stdout.isTTY);
+  const progress = new Progress(
+    'export',
+    figures,
+    showsLine ? process.stderr : { write: (text) => process.stderr.write(text) },
+  );
   const note = (line: string): void => progress.note(`keyval: ${line}`);
   const job = { client, target, prefix, pace, timeoutMs, retryForMs, figures, interruption, note };
   let whole = false;

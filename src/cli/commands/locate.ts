@@ -12,7 +12,7 @@ export const locate: Command = {
   operands: ['KEY'],
   summary: 'show the partition, primary and replicas of a key',
   details:
-    'The key does not have to exist. The replicas are the nodes that hold every committed write, including the primary. The exit code is 5 if the partition has no primary.',
+    'The key does not have to exist. The replicas are the nodes that hold every committed write, including the primary. The exit code is 5 if the partition has no primary, or if the result may be out of date because there is no commander.',
   options: keyOptions,
   examples: [
     ['keyval locate greeting', 'show which nodes store a key'],
@@ -23,14 +23,14 @@ export const locate: Command = {
     const key = keyOf(operand, values);
     const location = await withClient(values, (client) => client.locate(key));
     await printReport(format, { ...keyField(key), ...location }, locationText(location));
-    return location.primary === null ? ExitCode.noQuorum : ExitCode.ok;
+    return location.primary === null || location.stale ? ExitCode.noQuorum : ExitCode.ok;
   },
 };
 
-function locationText({ partition, state, primary, replicas, outOfSync }: KeyLocation): string {
+function locationText({ partition, state, primary, replicas, outOfSync, stale }: KeyLocation): string {
   return table([
     ['partition', `${partition}`],
-    ['state', state],
+    ['state', stale ? `unknown: there is no commander (last known: ${state})` : state],
     ['primary', primary ?? '-'],
     ['replicas', replicas.join(' ') || '-'],
     ...(outOfSync.length === 0 ? [] : [['out of sync', outOfSync.join(' ')]]),

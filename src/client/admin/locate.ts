@@ -19,6 +19,8 @@ export interface KeyLocation {
   readonly replicas: readonly string[];
   /** The nodes that are assigned to the partition but are down or still catching up. */
   readonly outOfSync: readonly string[];
+  /** Present if the reachable nodes have no commander. The other fields then describe the time before it was lost. */
+  readonly stale?: true;
 }
 
 /** @throws KeyvalError KV_BAD_KEY, KV_USAGE; KV_NO_QUORUM before the cluster is bootstrapped; KV_DEADLINE, KV_ABORTED */
@@ -29,10 +31,11 @@ export async function locateKey(dispatcher: Dispatcher, key: Key, bounds: Bounds
   // The number of partitions is unknown until a node that has the cluster map has replied.
   if (router.version === 0) await requestNewest(dispatcher, 0, bounds);
   const partition = router.partitionOf(buffer);
-  const [found] = (await requestNewest(dispatcher, partition, bounds)).partitions;
+  const reply = await requestNewest(dispatcher, partition, bounds);
+  const [found] = reply.partitions;
   if (found?.partition !== partition)
     throw new KeyvalError('KV_BAD_FRAME', `the reply to CLUS does not describe partition ${partition}`);
-  return locationOf(found);
+  return { ...locationOf(found), ...(reply.stale ? { stale: true } : {}) };
 }
 
 function locationOf({ partition, state, primary, inSync, target }: PartitionFacts): KeyLocation {
@@ -41,7 +44,7 @@ function locationOf({ partition, state, primary, inSync, target }: PartitionFact
 }
 
 /**
- * Queries one node, and all others if that one fails, is silent or has an older cluster map than this client has seen. Returns
+ * Queries one node, and all others if that one fails, is silent, has no commander or has an older cluster map than this client has seen. Returns
  * the first reply that is up to date, or else the newest one.
  */
 async function requestNewest(dispatcher: Dispatcher, partition: number, bounds: Bounds): Promise<PartitionsAnswer> {
@@ -56,7 +59,7 @@ async function requestNewest(dispatcher: Dispatcher, partition: number, bounds: 
   const outdated: PartitionsAnswer[] = [];
   const query = async (link: NodeLink): Promise<PartitionsAnswer> => {
     const reply = await requestCluster<PartitionsAnswer>(dispatcher, link, request, shared);
-    if (reply.bookVersion >= knownVersion) return reply;
+    if (reply.bookVersion >= knownVersion && !reply.stale) return reply;
     outdated.push(reply);
     throw new KeyvalError('KV_NO_QUORUM', `${link.endpoint} has an outdated cluster map`);
   };

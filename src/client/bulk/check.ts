@@ -133,7 +133,7 @@ export class PartitionChecker {
       if (digest.revision === 0n) throw new KeyvalError('KV_NO_QUORUM', NOTHING_TEXT);
       return { link, kind: 'digest', digest };
     } catch (error) {
-      if (!(error instanceof KeyvalError) || error.code === 'KV_ABORTED') throw error;
+      if (!(error instanceof KeyvalError) || error.code === 'KV_ABORTED' || error.code === 'KV_FORBIDDEN') throw error;
       if (error.code === 'KV_DEADLINE' && leftMs >= SILENT_MS) this.#silent.set(link, error);
       const isRequired = link === this.#primary || this.#scope.requires(link.endpoint, this.#partition);
       return error.code === 'KV_MOVED' || !isRequired ? { link, kind: 'none' } : { link, kind: 'failed', error };

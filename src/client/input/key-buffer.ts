@@ -65,7 +65,8 @@ function tooLong(): KeyvalError {
 
 /** What was given for a key is none. */
 export function noKey(given: unknown): KeyvalError {
-  return new KeyvalError('KV_USAGE', `a key is a string or a Uint8Array, not ${shown(given)}`);
+  const advice = Array.isArray(given) ? '; for several keys use getMany, deleteMany or batch' : '';
+  return new KeyvalError('KV_USAGE', `a key is a string or a Uint8Array, not ${shown(given)}${advice}`);
 }
 
 /** The bytes of a key as a text of their own, for maps: each character stands for one byte. @throws KeyvalError KV_USAGE, KV_BAD_KEY */

@@ -40,6 +40,8 @@ interface Wanted {
 /** L12: on top of the time for which no lock is granted; those who wait do not come back together. */
 const PAUSE_MS = 50;
 const PAUSE_MS_MAX = 200;
+/** A node ends expired waits at its next 100 ms tick. The client allows this long for that reply, even with a shorter `timeoutMs`. */
+const WAIT_END_MS = 500;
 /** Nobody stands in the way of a weaker mode. */
 const AT_ONCE: WaitSettings = { waitMs: 0, timeoutMs: 0, fetch: false, signal: undefined };
 
@@ -130,7 +132,7 @@ export class LockRequests {
     if (fetch) operation.flags |= WriteFlag.wantsValue;
     operation.span = Math.min(Math.ceil(waitMs), WAIT_FOREVER);
     operation.timeoutMs = timeoutMs;
-    operation.queuedUntilMs = this.#nowMs + waitMs + timeoutMs;
+    operation.queuedUntilMs = this.#nowMs + waitMs + Math.max(timeoutMs, WAIT_END_MS);
     if (signal !== undefined) this.#listen(operation, signal);
     this.#dispatcher.submit(operation);
   }

@@ -201,7 +201,7 @@ export function answerClusterRequest(host: ClusterHost, request: ClusterRequest)
       return { bookVersion: clusterMap.version, members: memberFacts(clusterMap, host.controlStatus()) };
     }
     case 'partitions':
-      return partitions(mapOf(host), request);
+      return { ...partitions(mapOf(host), request), ...(host.controlStatus().leader === '' ? { stale: true } : {}) };
     case 'transfer':
       return transfer(host, request.partition, request.to);
     case 'settings':

@@ -11,6 +11,18 @@ import type { Durability } from '../durable/durability.ts';
 /** An election takes less. */
 const NO_COMMANDER_MS = 3000;
 
+/** Returns true if this node has not heard from a commander for longer than an election takes. Its cluster map cannot change then. */
+function isWithoutCommander({ control, nowMs }: NodeContext): boolean {
+  return nowMs - control.commanderHeardMs > NO_COMMANDER_MS;
+}
+
+/** Returns true if writes to `partition` wait for an unreachable backup, which only a commander could remove from the in-sync set. */
+export function waitsForLostBackup(context: NodeContext, partition: number): boolean {
+  const { clusterMap, members } = context;
+  const isLost = (slot: number): boolean => slot !== members.self && members.anyPeerOf(slot)?.healthy !== true;
+  return isWithoutCommander(context) && clusterMap?.partitions[partition]?.isr.some(isLost) === true;
+}
+
 /** Reasons why not; none: it is. */
 export function readiness(context: NodeContext): string[] {
   const { clusterMap, members, primaries, control, nowMs } = context;
@@ -21,7 +33,7 @@ export function readiness(context: NodeContext): string[] {
   const behind = clusterMap.partitions.filter(isBehind).length;
   const reasons: string[] = [];
   const silentMs = Math.round(nowMs - control.commanderHeardMs);
-  if (silentMs > NO_COMMANDER_MS)
+  if (isWithoutCommander(context))
     reasons.push(`no commander was heard for ${silentMs} ms: is a majority of the voters gone?`);
   if (behind > 0) reasons.push(`${behind} partitions that this node is to keep are not in sync here yet`);
   const own = clusterMap.partitions.flatMap(({ primary }, partition) => (primary === self ? [partition] : []));

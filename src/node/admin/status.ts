@@ -3,7 +3,7 @@ import { hexOf } from '../../base/bytes.ts';
 import { ALL_KEYS, type User } from '../access/user.ts';
 import type { Node } from '../node.ts';
 import { hotFacts } from '../popular/hot-facts.ts';
-import { partitionWithoutPrimary } from './readiness.ts';
+import { partitionWithoutPrimary, waitsForLostBackup } from './readiness.ts';
 
 /** A `user` is told names of keys only where it may read them. */
 export function nodeStatus(node: Node, user: User | null = null): Record<string, unknown> {
@@ -58,7 +58,11 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
       primary: primaries.length,
       backup: backups.length,
       serving: primaries.filter(
-        (one) => one.writable && !one.kept.gate?.stall && memoryReport.writeObstacle(one) === null,
+        (one) =>
+          one.writable &&
+          !waitsForLostBackup(context, one.id) &&
+          !one.kept.gate?.stall &&
+          memoryReport.writeObstacle(one) === null,
       ).length,
     },
     obstacle:

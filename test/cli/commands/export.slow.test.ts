@@ -1,8 +1,12 @@
 /** `keyval export`, as a process: what it writes, what it does not write over, how an interrupted one goes on. */
+import { execFile } from 'node:child_process';
 import { appendFileSync, existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
 import { type Client, type RunningNode, startNode } from '../../../src/index.ts';
+import { needs } from '../../helpers/needs.ts';
 import { folderFor, noteWhere } from '../../helpers/notes.ts';
 import { type Ended, keyval, startKeyval } from '../../helpers/processes.ts';
 
@@ -107,4 +111,11 @@ test.serial('what was exported can be imported', async (t) => {
   t.is((await keyval(t, node.address, ['import', before])).code, 0);
   await run(t, [after]);
   t.deepEqual(sortedLines(readFileSync(after, 'utf8')), sortedLines(readFileSync(before, 'utf8')));
+});
+
+needs('linux', 'script').serial('rows on a terminal are not mixed with the progress line', async (t) => {
+  const entry = fileURLToPath(new URL('../../../src/cli/keyval.ts', import.meta.url));
+  const line = `'${process.execPath}' '${entry}' export --prefix key-2996 --timeout 30s --endpoints ${node.address}`;
+  const { stdout } = await promisify(execFile)('script', ['-qec', line, '/dev/null']);
+  t.is(stdout.split('\r\n')[0], '{"key":"key-2996","value":"value-2996"}');
 });

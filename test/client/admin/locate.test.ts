@@ -1,4 +1,4 @@
-/** `locate`, `check`, the key counts and the commander in WLCM while nodes fail, in the simulator. */
+/** `locate`, `check`, `status`, expiring waits and the commander in WLCM while nodes fail, in the simulator. */
 import test, { type ExecutionContext } from 'ava';
 import type { Client } from '../../../src/client/client.ts';
 import { usualSettings } from '../../../src/node/settings.ts';
@@ -126,4 +126,29 @@ test('every node names the current commander at the login', async (t) => {
   cluster.crashNode(seatAt(second), false);
   await pass(5000);
   t.deepEqual(await named(), ['']);
+});
+
+test('without a majority, locate is marked as stale and status counts no partition as writable', async (t) => {
+  const { cluster, kv, settle, pass, seatAt } = await start(t, 3);
+  await settle(kv.put('k', 'v'));
+  const before = await settle(kv.locate('k'));
+  t.is(before.stale, undefined);
+  for (const address of before.replicas.slice(1)) cluster.crashNode(seatAt(address), false);
+  await pass(10_000);
+  t.like(await settle(kv.locate('k')), { primary: before.primary, stale: true });
+  const survivors = (await settle(kv.status())).nodes.filter((node) => node.state === 'up');
+  t.deepEqual(
+    survivors.map(({ partitions }) => partitions.serving),
+    [0],
+  );
+  await t.throwsAsync(settle(kv.put('k', 'w')));
+});
+
+test('a wait that expires is reported as busy, also with a timeout shorter than the tick of the node', async (t) => {
+  const { kv, settle, pass } = await start(t, 3);
+  await settle(kv.lock('k'));
+  for (let round = 0; round < 10; round += 1) {
+    await t.throwsAsync(settle(kv.lock('k', { waitMs: 300, timeoutMs: 30 })), { code: 'KV_LOCK_BUSY' });
+    await pass(17);
+  }
 });
