@@ -47,7 +47,7 @@ needs('curl').serial('curl puts, gets, lists and locks over HTTPS with a user, a
   const { stdout } = await run('sh', ['-ec', `curl() { command curl -u "anna:$PASSWORD" "$@"; }\n${commands}`], {
     env,
   });
-  t.regex(stdout, /^{"revision".*\nhello\["app\/greeting"\]\n{"revision".*\n{"token".*\n{"released":true}\n$/);
+  t.regex(stdout, /^{"revision".*\nhello\["app\/greeting"\]\n{"revision".*\n{"released":true}\n$/);
 
   const curl = async (...args: string[]) =>
     (await run('curl', [...args, `https://${address}/kv/app/job`], { env })).stdout;

@@ -157,13 +157,13 @@ test('a peer that hands requests on, and whoever does not find primaries itself,
   t.deepEqual(heard(own), [`9.5 in ${exclusive}`], 'they have not taken its place');
 });
 
-test('L12: who asks while many wait is charged for the walk', (t) => {
+test('L12: a listener is notified once of many waiters, without a walk over them to be charged for', (t) => {
   const [anna, bert, , world] = three();
   anna.lock('l', 0);
   for (let wait = 0; wait < 4096; wait += 1) bert.lock('l', 1000);
   const listener = want(world, anna, FIRST);
   t.deepEqual(heard(listener), ['DONE', '9.5 in 5']);
-  t.true(listener.units >= 4096 / 16, `${listener.units}`);
+  t.is(listener.units, 0);
 });
 
 test('L12: one of many locks, or waits, is found without a search: so a node that hands requests on need not know what one costs', (t) => {
