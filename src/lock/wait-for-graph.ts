@@ -36,8 +36,8 @@ interface LockEdges {
   readonly lock: ReportedLock;
   /** By mode: the holders vertex. */
   readonly holders: (number | undefined)[];
-  /** By grant name: the modes, because one flow can be granted a lock several times under a token. Empty without conversions. */
-  readonly modes: Map<string, Set<number>>;
+  /** By grant name: the modes, because one flow can be granted a lock several times under a token. Null without conversions. */
+  readonly modes: Map<string, Set<number>> | null;
 }
 
 export class WaitForGraph {
@@ -46,21 +46,34 @@ export class WaitForGraph {
   readonly waits: (ReportedWait | null)[] = [];
   /** By vertex: the lock, or null for an owner. */
   readonly locks: (ReportedLock | null)[] = [];
-  /** The owners that hold a reported lock. Other owners cannot be reached and need no vertex. */
-  readonly #owners: Map<string, number> = new Map();
+  /** By client and flow: the owners that hold a reported lock. Other owners cannot be reached and need no vertex. */
+  readonly #owners: Map<string, Map<number, number>> = new Map();
+  /** The same inner maps by full session ID, so that a lookup does not have to build a string. */
+  readonly #flowsBySession: Map<string, Map<number, number>> = new Map();
 
   /** Builds the graph of the waits in `locks` that have lasted at least `afterMs`. */
   static *of(locks: readonly ReportedLock[], afterMs: number): Steps<WaitForGraph> {
     const graph = new WaitForGraph();
     for (const { grants } of locks) {
       for (const grant of grants) {
-        const name = ownerName(grant);
-        if (!graph.#owners.has(name)) graph.#owners.set(name, graph.#add(null, null));
+        const flows = graph.#flowsOf(grant.session);
+        if (!flows.has(grant.flow)) flows.set(grant.flow, graph.#add(null, null));
         yield;
       }
     }
     for (const lock of locks) yield* graph.#addLock(lock, afterMs);
     return graph;
+  }
+
+  #flowsOf(session: string): Map<number, number> {
+    let flows = this.#flowsBySession.get(session);
+    if (flows === undefined) {
+      const client = session.slice(0, OWNER_DIGITS);
+      flows = this.#owners.get(client) ?? new Map();
+      this.#owners.set(client, flows);
+      this.#flowsBySession.set(session, flows);
+    }
+    return flows;
   }
 
   #add(lock: ReportedLock | null, wait: ReportedWait | null): number {
@@ -71,11 +84,12 @@ export class WaitForGraph {
 
   *#addLock(lock: ReportedLock, afterMs: number): Steps<void> {
     const { edges } = this;
-    const state: LockEdges = { lock, holders: [], modes: new Map() };
-    if (lock.waits.some(({ converts }) => converts !== null)) {
+    const modes = lock.waits.some(({ converts }) => converts !== null) ? new Map<string, Set<number>>() : null;
+    const state: LockEdges = { lock, holders: [], modes };
+    if (modes !== null) {
       for (const grant of lock.grants) {
         const name = grantName(grant, grant);
-        state.modes.set(name, (state.modes.get(name) ?? new Set<number>()).add(grant.mode));
+        modes.set(name, (modes.get(name) ?? new Set<number>()).add(grant.mode));
         yield;
       }
     }
@@ -99,7 +113,7 @@ export class WaitForGraph {
     const vertex = this.#add(lock, wait);
     if (queue !== NONE) this.edges.addEdge(vertex, queue);
     this.edges.addEdge(vertex, holders);
-    const owner = this.#owners.get(ownerName(wait));
+    const owner = this.#flowsOf(wait.session).get(wait.flow);
     if (owner !== undefined) this.edges.addEdge(owner, vertex);
     return vertex;
   }
@@ -110,14 +124,14 @@ export class WaitForGraph {
    */
   *#holdersFor({ lock, holders, modes }: LockEdges, wait: ReportedWait): Steps<number> {
     const own = wait.converts === null ? '' : grantName(wait.converts, wait);
-    const isShared = [...(modes.get(own) ?? [])].every((mode) => isCompatible(wait.mode, mode));
+    const isShared = modes === null || [...(modes.get(own) ?? [])].every((mode) => isCompatible(wait.mode, mode));
     const known = holders[wait.mode];
     if (isShared && known !== undefined) return known;
     const vertex = this.#add(lock, null);
     if (isShared) holders[wait.mode] = vertex;
     for (const grant of lock.grants) {
       if (!isCompatible(wait.mode, grant.mode) && (isShared || grantName(grant, grant) !== own))
-        this.edges.addEdge(vertex, this.#owners.get(ownerName(grant)) as number);
+        this.edges.addEdge(vertex, this.#flowsOf(grant.session).get(grant.flow) as number);
       yield;
     }
     return vertex;

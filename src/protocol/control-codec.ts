@@ -258,12 +258,13 @@ export function readText(reader: ByteReader): string {
   return decoder.decode(reader.bytes(reader.u8()));
 }
 
+const textBytes: Uint8Array = new Uint8Array(NAME_BYTES_MAX);
+
 /** A text too long for its length byte is cut behind its last whole character. */
 export function writeText(fields: Fields, text: string): void {
-  const bytes = new Uint8Array(NAME_BYTES_MAX);
-  const { written } = encoder.encodeInto(text, bytes);
+  const { written } = encoder.encodeInto(text, textBytes);
   fields.u8(written);
-  fields.bytes(bytes, 0, written);
+  fields.bytes(textBytes, 0, written);
 }
 
 export function readHex(reader: ByteReader, count: number): string {
@@ -271,5 +272,11 @@ export function readHex(reader: ByteReader, count: number): string {
 }
 
 export function writeHex(fields: Fields, hex: string): void {
-  for (let at = 0; at < hex.length; at += 2) fields.u8(Number.parseInt(hex.slice(at, at + 2), 16));
+  for (let at = 0; at < hex.length; at += 2) fields.u8(16 * hexDigit(hex, at) + hexDigit(hex, at + 1));
+}
+
+/** The low four bits of a letter's character code are 9 less than its value, in both cases. */
+function hexDigit(hex: string, at: number): number {
+  const code = hex.charCodeAt(at);
+  return (code & 0xf) + (code > 0x39 ? 9 : 0);
 }

@@ -11,11 +11,12 @@
  * DLKV   partition u16 | attachment u64 | sequence u32 | cycle, the rest      that wait is to end; the cycle as in FAIL
  */
 import type { ByteReader } from '../base/byte-reader.ts';
+import { bytesEqual, hexOf } from '../base/bytes.ts';
 import { LOCK_MODES } from '../base/lock-mode.ts';
 import type { DeadlockStep } from '../errors.ts';
 import type { ReportedGrant, ReportedLock, ReportedWait } from '../lock/messages.ts';
 import { SESSION_BYTES } from './client-codec.ts';
-import { type Fields, readHex, readText, whole, writeHex, writeText } from './control-codec.ts';
+import { type Fields, readText, whole, writeHex, writeText } from './control-codec.ts';
 import { decodeCycle, encodeCycle } from './deadlock-cycle.ts';
 
 export const DEADLOCK_AFTER = 0;
@@ -25,6 +26,7 @@ const GRANT_BYTES = 29;
 /** With an empty name. */
 const WAIT_BYTES_MIN = 47;
 const FLAG_CONVERTS = 1;
+const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 /** A wait that is to end, and why. */
 export interface Condemned {
@@ -74,8 +76,9 @@ function encodeWait(fields: Fields, wait: ReportedWait): void {
 export function decodeReport(bytes: Uint8Array, start: number, end: number): ReportedLock[] | null {
   return whole(bytes, start, end, (reader) => {
     const locks: ReportedLock[] = [];
+    const texts = { sessions: new RepeatedText(hexOf), names: new RepeatedText((name) => utf8.decode(name)) };
     while (reader.left > 0 && !reader.isShort) {
-      const lock = readLock(reader);
+      const lock = readLock(reader, texts);
       if (lock === null) return null;
       locks.push(lock);
     }
@@ -83,38 +86,77 @@ export function decodeReport(bytes: Uint8Array, start: number, end: number): Rep
   });
 }
 
-function readLock(reader: ByteReader): ReportedLock | null {
+/** Decodes a field that usually has the same value as in the previous entry, and then returns the same string. */
+class RepeatedText {
+  readonly #decode: (bytes: Uint8Array) => string;
+  #bytes: Uint8Array = new Uint8Array(0);
+  #text = '';
+
+  constructor(decode: (bytes: Uint8Array) => string) {
+    this.#decode = decode;
+  }
+
+  of(bytes: Uint8Array): string {
+    if (bytes.length !== this.#bytes.length || !bytesEqual(bytes, 0, this.#bytes, 0, bytes.length)) {
+      this.#bytes = bytes;
+      this.#text = this.#decode(bytes);
+    }
+    return this.#text;
+  }
+}
+
+interface Texts {
+  readonly sessions: RepeatedText;
+  readonly names: RepeatedText;
+}
+
+function readLock(reader: ByteReader, texts: Texts): ReportedLock | null {
   const partition = reader.u16();
   const key = readText(reader);
   const grantCount = reader.u16();
   const waitCount = reader.u16();
   if (grantCount * GRANT_BYTES + waitCount * WAIT_BYTES_MIN > reader.left) return null;
-  const grants = Array.from({ length: grantCount }, () => readGrant(reader));
-  const waits = Array.from({ length: waitCount }, () => readWait(reader));
-  const isSound = [...grants, ...waits].every(({ mode }) => mode < LOCK_MODES);
-  return isSound ? { partition, key, grants, waits } : null;
+  const grants = new Array<ReportedGrant>(grantCount);
+  const waits = new Array<ReportedWait>(waitCount);
+  for (let index = 0; index < grantCount; index += 1) grants[index] = readGrant(reader, texts);
+  for (let index = 0; index < waitCount; index += 1) waits[index] = readWait(reader, texts);
+  return grants.every(hasValidMode) && waits.every(hasValidMode) ? { partition, key, grants, waits } : null;
 }
 
-function readGrant(reader: ByteReader): ReportedGrant {
+function hasValidMode({ mode }: ReportedGrant | ReportedWait): boolean {
+  return mode < LOCK_MODES;
+}
+
+function readGrant(reader: ByteReader, { sessions }: Texts): ReportedGrant {
   const epoch = reader.u32();
   const operation = reader.u32() | 0;
   const mode = reader.u8();
-  const session = readHex(reader, SESSION_BYTES);
+  const session = sessions.of(reader.bytes(SESSION_BYTES));
   return { epoch, operation, mode, session, flow: reader.u32() };
 }
 
-function readWait(reader: ByteReader): ReportedWait {
+function readWait(reader: ByteReader, { sessions, names }: Texts): ReportedWait {
   const epoch = reader.u32();
   const operation = reader.u32() | 0;
   const sequence = reader.u32() | 0;
   const mode = reader.u8();
   const isConversion = (reader.u8() & FLAG_CONVERTS) !== 0;
   const token = { epoch: reader.u32(), operation: reader.u32() | 0 };
-  const session = readHex(reader, SESSION_BYTES);
+  const session = sessions.of(reader.bytes(SESSION_BYTES));
   const flow = reader.u32();
   const waitsMs = reader.u32();
   const converts = isConversion ? token : null;
-  return { epoch, operation, sequence, mode, converts, session, flow, waitsMs, name: readText(reader) };
+  return {
+    epoch,
+    operation,
+    sequence,
+    mode,
+    converts,
+    session,
+    flow,
+    waitsMs,
+    name: names.of(reader.bytes(reader.u8())),
+  };
 }
 
 export function encodeCondemned(fields: Fields, { partition, epoch, operation, sequence, cycle }: Condemned): void {

@@ -35,7 +35,7 @@ await runTool(
     about: `Measures CPU time and memory for each input at its usual size and at ${FACTOR} times that.`,
     options: {
       rows: someOf('the rows to measure', Object.keys(rows)),
-      rounds: whole('samples of CPU time per size, of which the median counts', 3),
+      rounds: whole('samples of CPU time per size, of which the median counts', 7),
       smallHeap: flag('use a young generation of 1 MiB, to see whether the garbage collector explains a high ratio'),
       port: whole('the first port to try for the node', 27_400, 1024, 65_000),
     },

@@ -59,8 +59,10 @@ export class ReportRound {
     for (const bucket of page.holders?.buckets ?? []) this.holders.add(bucket);
     for (const [index, lock] of page.locks.entries()) {
       if (index > 0 || !page.continuesLock || pending.lastLock === null) {
-        pending.lastLock = { ...lock, grants: [...lock.grants], waits: [...lock.waits] };
-        this.locks.push(pending.lastLock);
+        // Only the last lock of a page can be continued, so only that one needs lists of its own.
+        const isLast = index === page.locks.length - 1;
+        pending.lastLock = isLast ? { ...lock, grants: [...lock.grants], waits: [...lock.waits] } : null;
+        this.locks.push(pending.lastLock ?? lock);
         this.reporters.set(lock.partition, slot);
       } else {
         for (const grant of lock.grants) pending.lastLock.grants.push(grant);
