@@ -92,7 +92,25 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
   async getMany(keys: readonly Key[], options?: ReadOptions): Promise<(V | null)[]> {
     mustFit(tables.getMany, options);
     validateKeys('getMany', keys);
-    return Promise.all(Array.from(keys, (key: Key) => this.get(key, options)));
+    // Tracing wraps `get` on the instance, and reports each read inside the call.
+    if (Object.hasOwn(this, 'get')) return Promise.all(keys.map((key: Key) => this.get(key, options)));
+    // One promise serves all keys, because the garbage collector would have to copy a promise per key.
+    const values = new Array<V | null>(keys.length).fill(null);
+    const { promise, resolve, reject } = Promise.withResolvers<(V | null)[]>();
+    const [deadlineMs, flags] = [this.deadline(options), this.readFlags(options)];
+    let left = keys.length;
+    keys.forEach((key, index) => {
+      const onValue = (value: unknown): void => {
+        values[index] = value as V | null;
+        left -= 1;
+        if (left === 0) resolve(values);
+      };
+      const operation = new Operation(op.GETK, key, null, deadlineMs, onValue, reject);
+      operation.shape = Shape.value;
+      operation.flags = flags;
+      this.submit(operation, options?.signal);
+    });
+    return keys.length === 0 ? values : promise;
   }
 
   #read<T>(key: Key, shape: number, options: ReadOptions | undefined, table: OptionTable<ReadOptions>): Promise<T> {
