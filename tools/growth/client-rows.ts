@@ -36,7 +36,18 @@ function row(about: string, size: number, run: (scene: Scene) => Promise<void>, 
 }
 
 async function releaseAll(locks: readonly Lock[]): Promise<void> {
-  await Promise.all(locks.map((lock) => lock.release({ confirm: true })));
+  await inWaves(locks, (lock) => lock.release({ confirm: true }));
+}
+
+/**
+ * Calls `call` for each item, with at most 1,000 calls in flight. Rows about held locks use it so that only the number of locks
+ * grows. The `signal` row measures a growing number of calls in flight.
+ */
+async function inWaves<T, R>(items: readonly T[], call: (item: T) => Promise<R>): Promise<R[]> {
+  const results: R[] = [];
+  for (let from = 0; from < items.length; from += 1000)
+    for (const result of await Promise.all(items.slice(from, from + 1000).map(call))) results.push(result);
+  return results;
 }
 
 /** Measures the memory while `call` is in flight. */
@@ -79,14 +90,14 @@ export const clientRows: Readonly<Record<string, Row>> = {
   ),
 
   held: row('locks held', 1000, async ({ kv, keys, peak }) => {
-    const locks = await Promise.all(keys.map((key) => kv.lock(key)));
+    const locks = await inWaves(keys, (key) => kv.lock(key));
     await peak();
     await releaseAll(locks);
   }),
 
   fenced: row('locks held, each fencing a write by token', 1000, async ({ kv, keys, peak }) => {
-    const locks = await Promise.all(keys.map((key) => kv.lock(key, { leaseMs: 50_000 })));
-    await Promise.all(locks.map(({ key, token }) => kv.put(key, 'value', { fence: { key, token } })));
+    const locks = await inWaves(keys, (key) => kv.lock(key, { leaseMs: 50_000 }));
+    await inWaves(locks, ({ key, token }) => kv.put(key, 'value', { fence: { key, token } }));
     await peak();
     await releaseAll(locks);
   }),
@@ -100,7 +111,7 @@ export const clientRows: Readonly<Record<string, Row>> = {
 
   close: row('locks released by `close`', 1000, async ({ other, keys, endpoint, peak }) => {
     const kv = await connect(endpoint, { ...PATIENT, renewal: 'main' });
-    await Promise.all(keys.map((key) => kv.lock(key)));
+    await inWaves(keys, (key) => kv.lock(key));
     await peak();
     await kv.close();
     await releaseAll([await other.lock(keys.at(-1) as string)]);
@@ -123,7 +134,7 @@ export const clientRows: Readonly<Record<string, Row>> = {
   }),
 
   listeners: row('locks with a `wanted` listener that fires', 500, async ({ kv, other, keys, peak }) => {
-    const locks = await Promise.all(keys.map((key) => kv.lock(key)));
+    const locks = await inWaves(keys, (key) => kv.lock(key));
     const { tick, done } = countdown(keys.length);
     for (const lock of locks) lock.on('wanted', tick);
     const next = Promise.all(keys.map((key) => other.lock(key)));
