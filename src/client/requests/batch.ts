@@ -69,50 +69,69 @@ export function runBatch<V>(
   options: RequestOptions | undefined,
 ): Promise<BatchResult<V>[]> {
   if (!Array.isArray(operations)) throw new KeyvalError('KV_USAGE', `batch takes a list, not ${shown(operations)}`);
-  return Promise.all(operations.map((operation) => runOne(client, operation, options)));
+  return Promise.all(
+    operations.map((operation) => {
+      try {
+        return start(client, operation, options);
+      } catch (error) {
+        return failed(error);
+      }
+    }),
+  );
 }
 
-async function runOne<V>(
+// Shared handlers instead of an async function per operation, whose frames the garbage collector would have to copy.
+const withValue = <V>(value: V | bigint | null): BatchResult<V> => ({ ok: true, value });
+const withRevision = (revision: bigint): BatchResult<never> => ({ ok: true, revision });
+const withFound = (found: boolean): BatchResult<never> => ({ ok: true, found });
+
+function failed(error: unknown): BatchResult<never> {
+  if (error instanceof KeyvalError) return { ok: false, error };
+  const text = `the codec takes no such value: ${error instanceof Error ? error.message : String(error)}`;
+  return { ok: false, error: new KeyvalError('KV_USAGE', text, { cause: error }) };
+}
+
+/** @throws KeyvalError KV_USAGE if the operation is malformed */
+function start<V>(
   client: KeyRequests<V>,
   operation: BatchOperation<V>,
   options: RequestOptions | undefined,
 ): Promise<BatchResult<V>> {
-  try {
-    if (typeof operation !== 'object' || operation === null)
-      throw new KeyvalError(
-        'KV_USAGE',
-        `a batch has objects with get, put, delete, incr or expire, not ${shown(operation)}`,
-      );
-    if ('get' in operation) {
-      mustFit(getTable, operation);
-      return { ok: true, value: await client.get(operation.get, options) };
-    }
-    const guarded = operation.fence === undefined ? options : { ...options, fence: operation.fence };
-    if ('put' in operation) {
-      mustFit(putTable, operation);
-      const ttl = operation.ttlMs === undefined ? {} : { ttlMs: operation.ttlMs };
-      return { ok: true, revision: await client.put(operation.put, operation.value, { ...guarded, ...ttl }) };
-    }
-    if ('delete' in operation) {
-      mustFit(deleteTable, operation);
-      return { ok: true, found: await client.delete(operation.delete, guarded) };
-    }
-    if ('incr' in operation) {
-      mustFit(incrTable, operation);
-      const ttl = operation.ttlMs === undefined ? {} : { ttlMs: operation.ttlMs };
-      return { ok: true, value: await client.incr(operation.incr, operation.by, { ...guarded, ...ttl }) };
-    }
-    if ('expire' in operation) {
-      mustFit(expireTable, operation);
-      return { ok: true, found: await client.expire(operation.expire, operation.ttlMs, guarded) };
-    }
+  if (typeof operation !== 'object' || operation === null)
     throw new KeyvalError(
       'KV_USAGE',
-      `a batch has get, put, delete, incr and expire, not ${Object.keys(operation).join(', ')}`,
+      `a batch has objects with get, put, delete, incr or expire, not ${shown(operation)}`,
     );
-  } catch (error) {
-    if (error instanceof KeyvalError) return { ok: false, error };
-    const text = `the codec takes no such value: ${error instanceof Error ? error.message : String(error)}`;
-    return { ok: false, error: new KeyvalError('KV_USAGE', text, { cause: error }) };
+  if ('get' in operation) {
+    mustFit(getTable, operation);
+    return client.get(operation.get, options).then(withValue, failed);
   }
+  const guarded = operation.fence === undefined ? options : { ...options, fence: operation.fence };
+  if ('put' in operation) {
+    mustFit(putTable, operation);
+    return client.put(operation.put, operation.value, withTtl(guarded, operation.ttlMs)).then(withRevision, failed);
+  }
+  if ('delete' in operation) {
+    mustFit(deleteTable, operation);
+    return client.delete(operation.delete, guarded).then(withFound, failed);
+  }
+  if ('incr' in operation) {
+    mustFit(incrTable, operation);
+    return client.incr(operation.incr, operation.by, withTtl(guarded, operation.ttlMs)).then(withValue, failed);
+  }
+  if ('expire' in operation) {
+    mustFit(expireTable, operation);
+    return client.expire(operation.expire, operation.ttlMs, guarded).then(withFound, failed);
+  }
+  throw new KeyvalError(
+    'KV_USAGE',
+    `a batch has get, put, delete, incr and expire, not ${Object.keys(operation).join(', ')}`,
+  );
+}
+
+function withTtl(
+  options: RequestOptions | undefined,
+  ttlMs: number | undefined,
+): (RequestOptions & { ttlMs?: number }) | undefined {
+  return ttlMs === undefined ? options : { ...options, ttlMs };
 }
