@@ -31,6 +31,7 @@ export type RequirementName =
   | 'ip'
   | 'lintian'
   | 'linux'
+  | 'nginx'
   | 'openssl'
   | 'pgrep'
   | 'postgres'
@@ -61,6 +62,7 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
   ip: { isMet: () => isOnPath('ip', PATH_WITH_SBIN), debianPackage: 'iproute2' },
   lintian: program('lintian', 'lintian'),
   linux: { isMet: () => process.platform === 'linux', advice: 'run the tests on Linux', isSystemFeature: true },
+  nginx: { isMet: () => isOnPath('nginx', PATH_WITH_SBIN), debianPackage: 'nginx-light' },
   openssl: program('openssl', 'openssl'),
   pgrep: program('pgrep', 'procps'),
   postgres: { isMet: () => postgresProgram('initdb') !== 'initdb' || isOnPath('initdb'), debianPackage: 'postgresql' },
