@@ -45,7 +45,7 @@ const BUSY_TURN = 4;
 export async function startNode(options: NodeOptions = {}): Promise<RunningNode> {
   const checked = limited(checkNodeOptions(await withOwnPeer(options), version), options.maxMemoryBytes);
   const log = createLog(checked.logLevel);
-  const tls = checked.tls && new NodeTls(checked.tls, checked.settings, log);
+  const tls = checked.tls && (await NodeTls.open(checked.tls, checked.settings, log));
   try {
     return await startWhenFree(checked, log, tls);
   } catch (error) {

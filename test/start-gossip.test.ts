@@ -78,7 +78,7 @@ needs('openssl').serial('a certificate need not name the IP address at which gos
 test.serial('where TLS is required, a connection without it does not reach gossip', async (t) => {
   const checked = checkNodeOptions(certificates.options, '');
   const ignore = (): void => undefined;
-  const tls = new NodeTls(checked.tls as NodeTlsFiles, checked.settings, { write: ignore });
+  const tls = await NodeTls.open(checked.tls as NodeTlsFiles, checked.settings, { write: ignore });
   const deaf = { received: ignore, drained: ignore, ended: ignore };
   const reached: unknown[] = [];
   const acceptor = await listen(

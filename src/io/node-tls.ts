@@ -1,11 +1,17 @@
 /** TLS of one node: the certificate in force, for those who call it and for its own calls, and what the log says of it. */
 import { formatAddress } from '../base/address.ts';
 import type { Log, NodeTlsFiles, TlsSettings, Transport } from '../base/ports.ts';
-import { KeyvalError } from '../errors.ts';
-import { type NodeCertificate, namedFilesOf, nodeCertificate, type Place, validityTimes } from './node-certificate.ts';
+import {
+  checkRenewal,
+  type NodeCertificate,
+  namedFilesOf,
+  nodeCertificate,
+  type Place,
+  validityTimes,
+} from './node-certificate.ts';
 import { tcpTransportOf } from './tcp-transport.ts';
 import { TlsServer } from './tls-server.ts';
-import { WatchedFiles } from './watched-file.ts';
+import { readNamedFile, WatchedFiles } from './watched-file.ts';
 
 const EXPIRY_LOOK_MS = 3_600_000;
 /** The log warns in this last part of a certificate's life. */
@@ -22,21 +28,26 @@ export class NodeTls {
   readonly #plainNodes: Set<string> = new Set();
   #calling: TlsSettings;
 
-  /** @throws KeyvalError KV_USAGE */
-  constructor(files: NodeTlsFiles, place: Place, log: Log) {
+  /** Reads and validates the files, and starts to watch them. @throws KeyvalError KV_USAGE */
+  static async open(files: NodeTlsFiles, place: Place, log: Log): Promise<NodeTls> {
+    const texts = namedFilesOf(files).map(readNamedFile);
+    return new NodeTls(files, place, log, texts, await nodeCertificate(files, texts, place));
+  }
+
+  private constructor(files: NodeTlsFiles, place: Place, log: Log, firstTexts: string[], first: NodeCertificate) {
     this.#files = files;
     this.#log = log;
-    let wasSound = false;
     this.#watched = new WatchedFiles({
       files: namedFilesOf(files),
-      parse: (texts) => {
-        const next = nodeCertificate(files, texts, place);
-        // Others may have joined a node that started alone.
-        if (wasSound && next.doubt !== null) throw new KeyvalError('KV_USAGE', next.doubt);
-        wasSound = next.doubt === null;
+      firstTexts,
+      parse: () => first,
+      parseAsync: async (texts) => {
+        const next = await nodeCertificate(files, texts, place);
+        checkRenewal(this.#watched.current, next);
         return next;
       },
-      retryTimes: validityTimes,
+      // OpenSSL reads a coarser clock, so it can still reject a certificate just after it has become valid.
+      retryTimes: (texts) => validityTimes(texts).flatMap((ms) => [ms, ms + 1000]),
       changed: ({ texts }) => {
         this.server.use(texts);
         this.#calling = { ...this.settings(), files: {} };

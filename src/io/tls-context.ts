@@ -8,8 +8,9 @@ import { KeyvalError } from '../errors.ts';
 /** How messages name each text: its option, its file. */
 export type TlsNames = Readonly<Record<keyof TlsTexts, string>>;
 
+/** Every certificate in `ca` is a trust anchor. By default OpenSSL would accept only self-signed ones. */
 export function contextOptions({ ca, cert, key }: TlsTexts): SecureContextOptions {
-  return { ca, cert, key, minVersion: 'TLSv1.2' };
+  return { ca, cert, key, minVersion: 'TLSv1.2', allowPartialTrustChain: ca !== undefined };
 }
 
 /** OpenSSL itself passes over authorities that it cannot read. @throws KeyvalError KV_USAGE */
@@ -56,9 +57,11 @@ export function nameFault(certificate: X509Certificate, host: string): string | 
 /** `code`: why OpenSSL does not verify a certificate. `authorities`: the option that names them. */
 export function certificateFault(code: string, authorities: string): string {
   if (code === 'CERT_HAS_EXPIRED') return 'has expired, or that of its authority has; renew it';
-  if (code === 'CERT_NOT_YET_VALID') return 'is not valid yet; check the clocks';
-  if (code === 'INVALID_PURPOSE') return 'is for another purpose: nodes need serverAuth, clients clientAuth';
-  if (/^UNABLE_TO_|SELF_SIGNED|SIGNATURE/.test(code)) return `is not signed by an authority in ${authorities}`;
+  if (code === 'CERT_NOT_YET_VALID') return 'is not valid yet, or that of its authority is not; check the clocks';
+  if (code === 'INVALID_PURPOSE')
+    return 'is for another purpose: nodes need serverAuth, clients clientAuth, and their issuers CA:TRUE';
+  if (/^UNABLE_TO_|SELF_SIGNED|SIGNATURE/.test(code))
+    return `is not signed by an authority in ${authorities}, or an intermediate certificate is missing or wrong`;
   return `is not valid (${code})`;
 }
 

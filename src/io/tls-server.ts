@@ -33,6 +33,7 @@ export class TlsServer {
       // A client needs no certificate, and one with a bad certificate is told why.
       rejectUnauthorized: false,
     });
+    trustIntermediates(this.#server, texts);
     this.#server.on('secureConnection', (secured) => this.#secured(secured));
     this.#server.on('tlsClientError', (error, secured) => {
       const channel = this.#handshakeOf(secured)?.channel;
@@ -44,6 +45,7 @@ export class TlsServer {
   /** For the handshakes from now on. */
   use(texts: TlsTexts): void {
     this.#server.setSecureContext(serverOptions(texts));
+    trustIntermediates(this.#server, texts);
   }
 
   /** Moves the channel to a TLS socket and calls `done`; or the channel ends, with a `tlsFault`. */
@@ -107,6 +109,15 @@ export class TlsServer {
 /** A resumed session is not verified again and brings a new ticket, so a client's certificate would never expire. */
 function serverOptions(texts: TlsTexts): SecureContextOptions {
   return { ...contextOptions(texts), ...(texts.ca !== undefined && { secureOptions: constants.SSL_OP_NO_TICKET }) };
+}
+
+interface ServerInternals {
+  readonly _sharedCreds: { readonly context: { setAllowPartialTrustChain(): void } };
+}
+
+/** `tls.Server` does not pass the option `allowPartialTrustChain` on to its context, so it is set there directly. */
+function trustIntermediates(server: Server, { ca }: TlsTexts): void {
+  if (ca !== undefined) (server as unknown as ServerInternals)._sharedCreds.context.setAllowPartialTrustChain();
 }
 
 function identify(secured: TLSSocket, channel: SocketChannel): void {

@@ -21,9 +21,11 @@ export interface NamedFile {
 export interface Watch<T> {
   /** They are taken together or not at all. */
   readonly files: readonly NamedFile[];
+  /** Replaces the first read, for a caller that has already read the files. */
+  readonly firstTexts?: readonly string[];
   /** Gets their texts in the same order, and throws what is wrong with them. It is not called again for unchanged texts. */
   readonly parse: (texts: readonly string[]) => T;
-  /** Used instead of `parse` after the first read, for files that take too long to parse synchronously. */
+  /** Used instead of `parse` after the first read, for files that cannot be parsed synchronously. */
   readonly parseAsync?: (texts: readonly string[]) => Promise<T>;
   /** Returns the times (ms since 1970) at which rejected texts may become valid. They are parsed again when the clock crosses one. */
   readonly retryTimes?: (texts: readonly string[]) => readonly number[];
@@ -55,7 +57,7 @@ export class WatchedFiles<T> {
   /** Keeps no process alive. @throws KeyvalError KV_USAGE when a file cannot be read; what `parse` throws */
   constructor(watch: Watch<T>) {
     this.#watch = watch;
-    this.#texts = watch.files.map(readNamedFile);
+    this.#texts = watch.firstTexts ?? watch.files.map(readNamedFile);
     this.current = watch.parse(this.#texts);
     const again = (): unknown => this.#timer?.refresh();
     this.#timer = setTimeout(() => void this.look().then(again), watch.everyMs ?? LOOK_MS).unref();

@@ -63,7 +63,8 @@ test('HTTP gets every byte in order, and the name of a verified certificate only
       isTls: true,
       certificateName: null,
       isPlainRefused: false,
-      tlsFault: "the client's certificate is not signed by an authority in the node's --tls-ca",
+      tlsFault:
+        "the client's certificate is not signed by an authority in the node's --tls-ca, or an intermediate certificate is missing or wrong",
     },
   ]);
   t.is(open.size, 0);

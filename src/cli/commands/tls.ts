@@ -1,4 +1,5 @@
 /** `keyval tls init|issue FOLDER`: an authority and certificates for a first cluster. It asks no node. */
+import { isIP } from 'node:net';
 import { parseAddress } from '../../base/address.ts';
 import { ExitCode } from '../../errors.ts';
 import { AUTHORITY_DAYS, CertificateAuthority, type Issued } from '../../io/certificate-authority.ts';
@@ -14,6 +15,8 @@ const DAYS = 730;
 const DAY_MS = 86_400_000;
 /** So that `keyval` and curl work on the node's own machine. */
 const LOOPBACK = ['localhost', '127.0.0.1', '::1'];
+/** OpenSSL matches a wildcard only if two or more labels of letters, digits and inner hyphens follow it. */
+const WILDCARD_DOMAIN = /^(?!-)[a-z\d-]+(?<!-)(?:\.(?!-)[a-z\d-]+(?<!-))+$/i;
 const CLIENT_FORM = /^[\w.@-]{1,64}$/;
 
 export const tls: Command = {
@@ -78,7 +81,13 @@ function hostsOf(values: Values, option: string): string[] {
   const hosts = (values.list(option) ?? []).map((text) => {
     const wildcard = /^\*\.[^:]+$/.test(text) ? '*.' : '';
     const address = parseAddress(text.slice(wildcard.length));
-    if (address === null) throw usage(`--${option}: '${text}' is no host; write a name, *.name or an IP address`);
+    if (address === null)
+      throw usage(`--${option}: '${text}' is no host; write a name, *.example.com or an IP address`);
+    if (wildcard !== '' && (!WILDCARD_DOMAIN.test(address.host) || isIP(address.host) !== 0)) {
+      throw usage(
+        `--${option}: no TLS client matches '${text}'; a wildcard needs a domain of two or more labels (letters, digits and hyphens), such as *.keyval.default.svc`,
+      );
+    }
     return wildcard + address.host.replace(/%.*/, '').toLowerCase();
   });
   return [...new Set(hosts)];

@@ -49,7 +49,7 @@ export async function nodeConfiguration(
   return {
     options,
     found: whole.checked === null ? [...found.values()] : withDerived(found, whole.checked),
-    problems: [...single, ...whole.problems, ...foreign, ...tlsProblems(whole.checked)],
+    problems: [...single, ...whole.problems, ...foreign, ...(await tlsProblems(whole.checked))],
     summary: whole.checked === null ? '' : summaryOf(whole.checked, found),
   };
 }

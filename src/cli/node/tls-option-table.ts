@@ -44,10 +44,10 @@ export const tlsOptionTable: readonly (ConfigOption & { field: keyof NodeTlsOpti
   },
 ];
 
-export function tlsProblems(checked: CheckedNodeOptions | null): readonly string[] {
+export async function tlsProblems(checked: CheckedNodeOptions | null): Promise<readonly string[]> {
   if (checked === null || checked.tls === null) return [];
   try {
-    nodeCertificate(checked.tls, namedFilesOf(checked.tls).map(readNamedFile), checked.settings);
+    await nodeCertificate(checked.tls, namedFilesOf(checked.tls).map(readNamedFile), checked.settings);
     return [];
   } catch (error) {
     if (error instanceof KeyvalError) return [error.message];
