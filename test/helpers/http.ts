@@ -22,7 +22,8 @@ export interface Answer {
 export type Ask = (line: string, body?: string | Buffer, headers?: Record<string, string>) => Promise<Answer>;
 
 export const description: Json = JSON.parse(JSON.stringify(openApi(routes, '')));
-const GENERAL_HEADERS = /^(content-|access-control-|cache-control|connection|x-content-type-options|www-authenticate)/;
+const GENERAL_HEADERS =
+  /^(content-|access-control-|cache-control|connection|date|server|x-content-type-options|www-authenticate)/;
 
 export function httpOf(address: string, options: RequestOptions = {}): Ask {
   return async (line, body = '', sent = {}) => {

@@ -1,0 +1,87 @@
+/** The HTTP API behind nginx with examples/nginx.conf. */
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { createServer as createHttpServer } from 'node:http';
+import { type AddressInfo, connect, createServer, type Server } from 'node:net';
+import type { ExecutionContext } from 'ava';
+import { httpOf, RawHttp, until } from '../helpers/http.ts';
+import { needs } from '../helpers/needs.ts';
+import { startNginx } from '../helpers/nginx.ts';
+import { readyNode } from '../helpers/node.ts';
+
+const test = needs('nginx').serial;
+
+async function listening(t: ExecutionContext, server: Server): Promise<string> {
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.teardown(() => void server.close());
+  return `127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+/** Forwards requests to the node and closes the connection instead of replying, like a node that dies after a write. */
+function replyDropper(t: ExecutionContext, address: string): Promise<string> {
+  const { hostname, port } = new URL(`http://${address}`);
+  const relay = createServer((caller) => {
+    const node = connect(Number(port), hostname);
+    caller.on('error', () => undefined).pipe(node);
+    node.once('data', () => {
+      caller.destroy();
+      node.destroy();
+    });
+  });
+  return listening(t, relay);
+}
+
+test('a write whose reply is lost is not repeated, and its outcome is reported as unknown', async (t) => {
+  const { address } = await readyNode(t);
+  const direct = httpOf(address);
+  const { etag = '' } = (await direct('PUT /kv/counter', '1')).headers;
+  const proxy = await startNginx(t, { upstreams: [await replyDropper(t, address), address] });
+  const reply = await httpOf(proxy.address)('PUT /kv/counter', '2', { 'if-match': etag });
+  t.like(reply, { status: 504, json: { code: 'KV_AMBIGUOUS', outcome: 'unknown' } });
+  t.is((await direct('GET /kv/counter')).text, '2');
+});
+
+test('a deletion whose reply is lost is not repeated', async (t) => {
+  const { address } = await readyNode(t);
+  await httpOf(address)('PUT /kv/page.html', '1');
+  const proxy = await startNginx(t, { upstreams: [await replyDropper(t, address), address] });
+  t.like(await httpOf(proxy.address)('DELETE /kv/page.html?strict'), { status: 504, json: { outcome: 'unknown' } });
+});
+
+test('a read whose reply is lost is repeated at the next node, with the same path', async (t) => {
+  const { address } = await readyNode(t);
+  await httpOf(address)('PUT /kv/a//b%2F', 'value');
+  const proxy = await startNginx(t, { upstreams: [await replyDropper(t, address), address] });
+  t.like(await httpOf(proxy.address)('GET /kv/a//b%2F'), { status: 200, text: 'value' });
+});
+
+test('the headers of a WebSocket handshake reach the upstream, and bytes then flow both ways', async (t) => {
+  const upstream = createHttpServer().on('upgrade', ({ headers }, socket) => {
+    socket.write(`HTTP/1.1 101 Switching Protocols\r\nUpgrade: ${headers.upgrade}\r\nConnection: upgrade\r\n\r\n`);
+    socket
+      .on('error', () => undefined)
+      .once('data', (bytes) => socket.end(`${bytes} ${headers.host} ${headers.origin}`));
+  });
+  const proxy = await startNginx(t, { upstreams: [await listening(t, upstream)] });
+  const head = 'Host: kv.example.com\r\nOrigin: https://app.example\r\nUpgrade: websocket\r\nConnection: Upgrade';
+  const raw = new RawHttp(proxy.address, `GET / HTTP/1.1\r\n${head}\r\n\r\n`);
+  await until(() => raw.heard.includes('\r\n\r\n'));
+  raw.socket.write('ping');
+  t.regex(await raw.closed, /^HTTP\/1.1 101.*\r\nping kv.example.com https:\/\/app.example$/s);
+});
+
+test('the largest value passes in both directions', async (t) => {
+  const { address } = await readyNode(t);
+  const ask = httpOf((await startNginx(t, { upstreams: [address] })).address);
+  const value = randomBytes(64 * 1024 * 1024);
+  t.is((await ask('PUT /kv/large', value)).status, 200);
+  t.true((await ask('GET /kv/large')).bytes.equals(value));
+});
+
+test('the node applies its rules for Host and Origin to the headers of the original caller', async (t) => {
+  const { address } = await readyNode(t, { httpHosts: ['kv.example.com'], httpOrigins: ['https://app.example'] });
+  const ask = httpOf((await startNginx(t, { upstreams: [address] })).address);
+  t.is((await ask('PUT /kv/k', 'v', { host: 'kv.example.com', origin: 'https://app.example' })).status, 200);
+  t.is((await ask('PUT /kv/k', 'v', { host: 'other.example' })).status, 403);
+  t.is((await ask('GET /kv/k', '', { host: 'kv.example.com', origin: 'https://other.example' })).status, 403);
+});
