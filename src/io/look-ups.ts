@@ -28,9 +28,21 @@ export function lookUpsOf(servers: readonly string[]): LookUps & { cancel(): voi
   return {
     cancel: () => resolver.cancel(),
     hosts: (name) => told(servers.length > 0 ? resolved(resolver, name) : lookedUp(name)),
-    services: (name) =>
-      told(resolver.resolveSrv(name).then((records) => records.map(({ name: host, port }) => ({ host, port })))),
+    services: async (name) => {
+      const targets = (await told(resolver.resolveSrv(name))).map(({ name: host, port }) => ({ host, port }));
+      if (servers.length === 0) return targets;
+      return (await Promise.all(targets.map((target) => resolveTarget(resolver, target)))).flat();
+    },
   };
+}
+
+/**
+ * Resolves the target of an SRV record at the servers that returned the record: only Consul knows `NODE.node.dc1.consul`.
+ * A target that they cannot resolve is returned unchanged, so that the system's resolver is tried when it is dialled.
+ */
+async function resolveTarget(resolver: dns.Resolver, target: Address): Promise<readonly Address[]> {
+  const hosts = await resolved(resolver, target.host).catch(() => []);
+  return hosts.length === 0 ? [target] : hosts.map((host) => ({ host, port: target.port, foundAs: target.host }));
 }
 
 async function lookedUp(name: string): Promise<readonly string[]> {

@@ -19,6 +19,15 @@ function interfacesFor(host: string): readonly string[] {
   return cards.filter(({ family, internal }) => family === 'IPv4' && !internal).map(({ address }) => address);
 }
 
+/** Membership is per interface, so joining through a second address of the same interface fails harmlessly with EADDRINUSE. */
+function joinGroup(socket: Socket, group: string, interfaceAddress: string): void {
+  try {
+    socket.addMembership(group, interfaceAddress);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'EADDRINUSE') throw error;
+  }
+}
+
 class Group implements MulticastGroup {
   readonly #group: Address;
   readonly #sockets: Socket[] = [];
@@ -36,7 +45,7 @@ class Group implements MulticastGroup {
       // Other nodes of this machine hear the same. Windows binds to no group.
       const host = process.platform === 'win32' ? '0.0.0.0' : address.host;
       const ears = await group.#bound({ host, port: address.port }, heard);
-      for (const one of interfaces) ears.addMembership(address.host, one);
+      for (const one of interfaces) joinGroup(ears, address.host, one);
       group.#askers = await Promise.all(interfaces.map((one) => group.#asker(one, heard)));
       group.#answerer = await group.#bound({ host: '0.0.0.0', port: 0 }, () => undefined);
       group.#answerer.setTTL(1);

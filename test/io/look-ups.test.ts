@@ -37,3 +37,15 @@ test('without a server of its own it asks the system, files included', async (t)
   const found = await lookUpsOf([]).hosts('localhost');
   t.true(found.length > 0 && found.every((address) => address === '127.0.0.1' || address === '::1'));
 });
+
+test('SRV targets are resolved at the given server, and unknown targets are left to the system', async (t) => {
+  const server = await DnsServer.start(t, {
+    'keyval.service.consul': { SRV: ['one.node.dc1.consul:7000', 'db2.example:7001'] },
+    'one.node.dc1.consul': { A: ['10.0.0.1'], AAAA: ['fd00:0:0:0:0:0:0:1'] },
+  });
+  t.deepEqual(await lookUpsOf([server.address]).services('keyval.service.consul'), [
+    { host: '10.0.0.1', port: 7000, foundAs: 'one.node.dc1.consul' },
+    { host: 'fd00::1', port: 7000, foundAs: 'one.node.dc1.consul' },
+    { host: 'db2.example', port: 7001 },
+  ]);
+});
