@@ -13,7 +13,7 @@ import { parseStoreUrl, STORE_MISTAKE, type StorePlace } from './durable/store-u
 import { KeyvalError } from './errors.ts';
 import { type GossipMode, type GossipOptions, gossipModeOf } from './gossip-options.ts';
 import { type HttpOptions, type HttpSettings, httpKinds, httpSettingsOf } from './http/http-options.ts';
-import { addressOf, placeOf } from './node/own-address.ts';
+import { addressOf, type Place, placeOf } from './node/own-address.ts';
 import { type HotOptions, hotKinds, hotSettingsOf } from './node/popular/hot-options.ts';
 import {
   DEADLOCK_MS_MAX,
@@ -54,7 +54,7 @@ export interface NodeOptions extends NodeTlsOptions, HttpOptions, HotOptions, Go
    * others can reach; 127.0.0.1 without both.
    */
   readonly listen?: string;
-  /** Own address as the other members know it. Default: as `listen`. */
+  /** The address that other nodes and clients dial. Default: as `listen`. A wildcard is replaced by the loopback address. */
   readonly advertise?: string;
   /** Port of all addresses that name none; default 6234. */
   readonly port?: number;
@@ -240,19 +240,24 @@ export function defaultDataDirectory(address: string): string {
  */
 export function optionsOfProcess(options: NodeOptions): NodeOptions {
   if (options.data !== undefined) return options;
-  const { settings } = checkNodeOptions(options, '');
-  const data = settings.address.endsWith(':0') ? NO_DATA : defaultDataDirectory(settings.address);
-  return { ...options, data };
+  checkNodeOptions(options, '');
+  const { configured } = addressesOf(options);
+  return { ...options, data: configured.endsWith(':0') ? NO_DATA : defaultDataDirectory(configured) };
+}
+
+/** `peerCount` is the length of `--peers`, whether or not this node is among them. */
+function addressesOf(options: NodeOptions): Place & { readonly joins: JoinSource[]; readonly peerCount: number } {
+  const port = whole('port', options.port ?? DEFAULT_PORT, 0, PORT_MAX);
+  const members = membersOf(options.peers ?? [], port);
+  const joins = joinsOf(options.join ?? [], port);
+  return { ...placeOf({ ...options, members, joins, port }), joins, peerCount: members.length };
 }
 
 /** @throws KeyvalError KV_USAGE */
 export function checkNodeOptions(options: NodeOptions, version: string): CheckedNodeOptions {
   const fault = startNodeTable.fault(options);
   if (fault !== null) throw usage(fault);
-  const port = whole('port', options.port ?? DEFAULT_PORT, 0, PORT_MAX);
-  const members = membersOf(options.peers ?? [], port);
-  const joins = joinsOf(options.join ?? [], port);
-  const { listen, address } = placeOf({ ...options, members, joins, port });
+  const { listen, address, configured, members, joins, peerCount } = addressesOf(options);
   const secret = secretOf(options.secret);
   const { users } = options;
   if (users !== undefined && secret === null)
@@ -264,13 +269,13 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
   }
   const isAlone = members.length <= 1 && joins.length === 0;
   const store = storeOf(options);
-  const data = dataOf(options, isAlone, address);
+  const data = dataOf(options, isAlone, configured);
   const onLoss = askedOnLoss(options);
   const replicas = whole('replicas', options.replicas ?? DEFAULT_REPLICAS, 1, REPLICAS_MAX);
   const isWitness = options.witness ?? false;
   const isNew = options.new ?? (isAlone && data === null);
   checkBeginning({ isAlone, isNew, isWitness, data });
-  const expect = expectOf(options.expect, { members, joins, data });
+  const expect = expectOf(options.expect, { peerCount, joins, data });
   if (isNew && expect === 0 && members.length === 0 && joins.length > 0) {
     throw usage('--new with --join alone: the cluster that is joined is there already; leave out --new');
   }
@@ -280,7 +285,7 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
     members: members.length === 0 && joins.length === 0 ? [address] : members,
     joins,
     expect,
-    partitions: partitionCount(options.partitions ?? usualPartitions(Math.max(members.length, expect))),
+    partitions: partitionCount(options.partitions ?? usualPartitions(Math.max(peerCount, expect))),
     replicas,
     minInSync: minOf(options.min, replicas),
     isNew,
@@ -434,15 +439,14 @@ function joinsOf(texts: readonly string[], port: number): JoinSource[] {
 function expectOf(
   expect: number | undefined,
   {
-    members,
+    peerCount,
     joins,
     data,
-  }: Pick<NodeSettings, 'members'> & { readonly joins: readonly JoinSource[]; readonly data: string | null },
+  }: { readonly peerCount: number; readonly joins: readonly JoinSource[]; readonly data: string | null },
 ): number {
   if (expect === undefined) return 0;
   whole('expect', expect, EXPECT_MIN, MEMBERS_MAX);
-  if (members.length > 0)
-    throw usage('--expect with --peers: these name the founders already; leave out one of the two');
+  if (peerCount > 0) throw usage('--expect with --peers: these name the founders already; leave out one of the two');
   if (joins.length === 0) throw usage('--expect without --join: say where the other nodes are to be found');
   if (data !== null) return expect;
   throw usage(

@@ -8,6 +8,7 @@ import type { KeyvalError } from './errors.ts';
 import { type Acceptor, listen } from './io/acceptor.ts';
 import { systemClock, systemTimers } from './io/clock.ts';
 import { HeldElsewhere } from './io/directory-lock.ts';
+import { warnOfFileMounts } from './io/file-mounts.ts';
 import { LivenessThread } from './io/liveness-thread.ts';
 import { createLog } from './io/log.ts';
 import { lookUpsOf } from './io/look-ups.ts';
@@ -99,6 +100,7 @@ async function start(asked: CheckedNodeOptions, log: Log, tls: NodeTls | null): 
     opened.directory = checked.data === null ? null : StateDirectory.open(resolve(checked.data));
     logBeginning(checked, opened.directory, log);
     logOpenFiles(files, checked.settings, log);
+    warnOfFileMounts([checked.users, checked.tls?.cert, checked.tls?.key, checked.tls?.ca], log);
     tls?.logCertificate();
     const { node, running } = run(checked, acceptor, opened.directory, log, tls);
     opened.users?.feed(node.context.access);
@@ -206,7 +208,8 @@ async function bulkWriter(node: RunningNode): Promise<BulkWriter> {
 
 /** Port 0 became a real one: a cluster of one is known by that. */
 function withRealPort(settings: NodeSettings, asked: Address, bound: Address): NodeSettings {
-  if (asked.port !== 0 || settings.address !== formatAddress(asked)) return settings;
-  const address = formatAddress(bound);
+  if (asked.port !== 0 || !settings.address.endsWith(':0')) return settings;
+  const isBoundHost = settings.address === formatAddress(asked);
+  const address = isBoundHost ? formatAddress(bound) : settings.address.replace(/0$/, `${bound.port}`);
   return { ...settings, address, members: settings.members.map(() => address) };
 }

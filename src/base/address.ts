@@ -86,9 +86,9 @@ function withoutZeros(groups: readonly string[]): string {
   return `${groups.slice(0, start).join(':')}::${groups.slice(start + length).join(':')}`;
 }
 
-/** All interfaces. */
+/** Returns true for `0.0.0.0` and `::` in any spelling. They mean all interfaces to a listener and are not a destination. */
 export function isWildcard(host: string): boolean {
-  return host === '0.0.0.0' || host === '::';
+  return /^(?:[0.:]+|::ffff:0\.0\.0\.0)$/i.test(host);
 }
 
 /** 127/8, ::1 or localhost. */

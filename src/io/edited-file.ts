@@ -25,6 +25,10 @@ export async function editFile(file: NamedFile, edit: (text: string | null) => s
   } catch (cause) {
     await rm(draft, { force: true });
     if (cause instanceof KeyvalError) throw cause;
+    if ((cause as NodeJS.ErrnoException).code === 'EBUSY') {
+      const text = `${path} cannot be replaced because it is mounted as a single file; mount its directory instead`;
+      throw new KeyvalError('KV_USAGE', `${file.option}: ${text}`, { cause });
+    }
     throw new KeyvalError('KV_USAGE', `${file.option}: ${fileTrouble(path, cause)}`, { cause });
   }
 }

@@ -4,7 +4,7 @@
  */
 import { lookup } from 'node:dns/promises';
 import { hostname, networkInterfaces } from 'node:os';
-import { formatAddress, isLoopback, parseAddress } from '../base/address.ts';
+import { formatAddress, isLoopback, isWildcard, parseAddress } from '../base/address.ts';
 import type { Address } from '../base/ports.ts';
 import { KeyvalError } from '../errors.ts';
 
@@ -81,10 +81,6 @@ function isIp(host: string): boolean {
 
 function isIpv6(host: string): boolean {
   return host.includes(':');
-}
-
-function isWildcard(host: string): boolean {
-  return host === '0.0.0.0' || host === '::';
 }
 
 function thisMachine(): Machine {

@@ -18,14 +18,40 @@ export interface PlaceOptions {
 
 export interface Place {
   readonly listen: Address;
+  /** The address that the node advertises. It is never a wildcard. */
   readonly address: string;
+  /** The node's address as its options spell it, which may be a wildcard. The default state directory is named after it. */
+  readonly configured: string;
+  /** The nodes with which this node may bootstrap a cluster, sorted. Empty without `--peers`, and if it is not one of them. */
+  readonly members: readonly string[];
 }
 
-/** @throws KeyvalError KV_USAGE when they do not follow */
+type ConfiguredPlace = Pick<Place, 'listen' | 'configured'>;
+
+/**
+ * Derives the addresses of a node from its options and from the addresses of its machine.
+ * @throws KeyvalError KV_USAGE if the options are contradictory or do not determine the addresses
+ */
 export function placeOf(options: PlaceOptions, machine: readonly string[] = addressesOfMachine()): Place {
-  if (options.members.length === 0 && options.joins.length > 0) return placeOfJoining(options, machine);
-  const listen = listenAddress(options, machine);
-  return { listen, address: ownAddress(options, listen) };
+  const isJoining = options.members.length === 0 && options.joins.length > 0;
+  const { listen, configured } = isJoining ? placeOfJoining(options, machine) : placeOfMember(options, machine);
+  const address = withoutWildcard(configured, listen.host, machine);
+  const peers = options.members.includes(configured) ? options.members : [];
+  const members = peers.map((peer) => (peer === configured ? address : withoutWildcard(peer, null, machine)));
+  return { listen, address, configured, members: [...new Set(members)].sort() };
+}
+
+/**
+ * Replaces a wildcard host with the host that the node listens on, if that is a specific one, and otherwise with loopback.
+ * Loopback is where a connection to a wildcard ends up, and unlike the address of a container it survives a restart.
+ */
+function withoutWildcard(address: string, listenHost: string | null, machine: readonly string[]): string {
+  const { host, port } = addressOf('advertise', address, 0);
+  if (!isWildcard(host)) return address;
+  if (listenHost !== null && !isWildcard(listenHost)) return formatAddress({ host: listenHost, port });
+  // A listener on :: also accepts IPv4, and many containers have no ::1.
+  const isIpv6 = !`${host}${listenHost}`.includes('.') && machine.includes('::1');
+  return formatAddress({ host: isIpv6 ? '::1' : '127.0.0.1', port });
 }
 
 /** @throws KeyvalError KV_USAGE */
@@ -46,6 +72,11 @@ function addressesOfMachine(): readonly string[] {
 
 // ── with --peers, or alone ──
 
+function placeOfMember(options: PlaceOptions, machine: readonly string[]): ConfiguredPlace {
+  const listen = listenAddress(options, machine);
+  return { listen, configured: ownAddress(options, listen) };
+}
+
 function listenAddress({ listen, members, port }: PlaceOptions, machine: readonly string[]): Address {
   if (listen !== undefined) return addressOf('listen', listen, port);
   if (members.length === 0) return { host: '127.0.0.1', port };
@@ -63,16 +94,19 @@ function listenAddress({ listen, members, port }: PlaceOptions, machine: readonl
   );
 }
 
-function ownAddress({ advertise, members, port }: PlaceOptions, listen: Address): string {
+function ownAddress({ advertise, members, joins, port }: PlaceOptions, listen: Address): string {
   const address = formatAddress(advertise === undefined ? listen : addressOf('advertise', advertise, port));
   if (members.length > 0 && advertise === undefined && isWildcard(listen.host)) {
     throw usage(
       `--listen ${listen.host} is no address that others could dial; say which of --peers this node is: --listen ${listen.host} --advertise ${members[0]}`,
     );
   }
-  if (members.length > 0 && !members.includes(address)) {
+  // With --join, a node outside --peers joins the cluster of those peers. All replicas of a StatefulSet can then share one command line.
+  if (members.length > 0 && joins.length === 0 && !members.includes(address)) {
     const option = advertise === undefined ? 'listen' : 'advertise';
-    throw usage(`--${option} ${address} is not among --peers ${members.join(',')}; list all nodes, this one included`);
+    throw usage(
+      `--${option} ${address} is not among --peers ${members.join(',')}; list all nodes, this one included, or add --join to join their cluster`,
+    );
   }
   return address;
 }
@@ -80,7 +114,7 @@ function ownAddress({ advertise, members, port }: PlaceOptions, listen: Address)
 // ── with --join alone ──
 
 /** Whoever looks for nodes on this machine alone is found there; all others under what leads to this machine. */
-function placeOfJoining(options: PlaceOptions, machine: readonly string[]): Place {
+function placeOfJoining(options: PlaceOptions, machine: readonly string[]): ConfiguredPlace {
   const { joins, port } = options;
   const advertise = options.advertise === undefined ? null : addressOf('advertise', options.advertise, port);
   const isLocal = joins.every((source) => source.kind === 'address' && isLoopback(source.address.host));
@@ -95,7 +129,7 @@ function placeOfJoining(options: PlaceOptions, machine: readonly string[]): Plac
       `--port 0 with --join: say by which address and port the others reach this node: --advertise HOST:PORT`,
     );
   }
-  return { listen, address: formatAddress(own) };
+  return { listen, configured: formatAddress(own) };
 }
 
 /** A name, or an address that something else hands on to this machine: then it listens on all there are. */

@@ -39,3 +39,34 @@ test('of several addresses somebody has to choose', (t) => {
   });
   t.throws(() => place({ listen: '0.0.0.0:0' }, CONTAINER), { message: /--advertise HOST:PORT$/ });
 });
+
+test('a wildcard is replaced by the specific address that the node listens on, or by loopback', (t) => {
+  const advertised = (options: Partial<PlaceOptions>, machine = CONTAINER): string =>
+    placeOf({ members: [], joins: [], port: 6234, ...options }, machine).address;
+  t.is(advertised({ listen: '0.0.0.0' }), '127.0.0.1:6234');
+  t.is(advertised({ listen: '[::]:7000' }), '[::1]:7000');
+  t.is(advertised({ listen: '0:0:0:0:0:0:0:0' }), '[::1]:6234');
+  t.is(advertised({ listen: '::' }, ['127.0.0.1', '172.18.0.5']), '127.0.0.1:6234');
+  t.is(advertised({ listen: '0.0.0.0', advertise: '::' }), '127.0.0.1:6234');
+  t.is(advertised({ listen: '0.0.0.0', advertise: '0.0.0.0:7000' }), '127.0.0.1:7000');
+  t.is(advertised({ listen: '172.18.0.5', advertise: '0.0.0.0' }), '172.18.0.5:6234');
+  t.is(place({ advertise: '0.0.0.0' }, [...LOCAL, '10.0.0.1', '10.0.0.2']), ':: 6234 as 127.0.0.1:6234');
+});
+
+test('wildcards in --peers are replaced too, so that all nodes still have the same list', (t) => {
+  const members = ['0.0.0.0:7001', '0.0.0.0:7002', '127.0.0.1:7000'];
+  for (const own of members) {
+    const found = placeOf({ members, joins: [], port: 6234, listen: own, advertise: own }, CONTAINER);
+    t.deepEqual(found.members, ['127.0.0.1:7000', '127.0.0.1:7001', '127.0.0.1:7002']);
+  }
+});
+
+test('a node outside --peers needs --join, and takes no part in the bootstrap', (t) => {
+  const options = { members: ['kv-0:6234', 'kv-1:6234'], port: 6234, listen: '0.0.0.0' };
+  const joins = [parseJoinSource('dns:kv') as JoinSource];
+  t.deepEqual(placeOf({ ...options, joins, advertise: 'kv-1' }, CONTAINER).members, options.members);
+  t.deepEqual(placeOf({ ...options, joins, advertise: 'kv-2' }, CONTAINER).members, []);
+  t.throws(() => placeOf({ ...options, joins: [], advertise: 'kv-2' }, CONTAINER), {
+    message: /^--advertise kv-2:6234 is not among --peers .*add --join/,
+  });
+});

@@ -39,7 +39,13 @@ export async function nodeConfiguration(
   { tryAddress }: { readonly tryAddress: boolean },
 ): Promise<NodeConfiguration> {
   const fileVariable = NODE_FILE_VARIABLE;
-  const { found, problems } = await configurationOf({ options: nodeOptionTable, raw, environment, fileVariable });
+  const { found: given, problems } = await configurationOf({
+    options: nodeOptionTable,
+    raw,
+    environment,
+    fileVariable,
+  });
+  const found = withoutInheritedStore(given);
   const secret = await secretOf(found);
   const options = { ...optionsOf(found), ...(secret.bytes === null ? {} : { secret: secret.bytes }) };
   const single = [...problems, ...secret.problems, ...usersProblems(options.users), ...tooLittleMemory(found)];
@@ -52,6 +58,18 @@ export async function nodeConfiguration(
     problems: [...single, ...whole.problems, ...foreign, ...(await tlsProblems(whole.checked))],
     summary: whole.checked === null ? '' : summaryOf(whole.checked, found),
   };
+}
+
+/** A witness has no store, so it ignores the store variables that an image or a shared environment sets for all nodes. */
+function withoutInheritedStore(found: FoundByName): FoundByName {
+  if (found.get('witness')?.value !== true) return found;
+  const result = new Map(found);
+  for (const name of ['store', 'store-mode', 'store-adopt']) {
+    const { option, source } = found.get(name) as Found;
+    if (source.from === 'environment')
+      result.set(name, { option, value: option.standard, source: { from: 'default' } });
+  }
+  return result;
 }
 
 /** Those that somebody gave; the defaults are for `checkNodeOptions`. */

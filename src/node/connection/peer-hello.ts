@@ -2,6 +2,7 @@
  * Two nodes join when they belong to one cluster; or when one of them does, and the other wants to join it; or when
  * neither does, and both were started with the same cluster in mind. Otherwise both print the difference.
  */
+import { isLoopback, parseAddress } from '../../base/address.ts';
 import { KeyvalError } from '../../errors.ts';
 import { areOfOneCluster } from '../../protocol/cluster-id.ts';
 import type { PeerHello } from '../../protocol/hello-codec.ts';
@@ -45,9 +46,14 @@ export function checkPeerHello(theirs: PeerHello, version: number, ours: PeerIde
 /** @throws KeyvalError KV_CONFIG_MISMATCH: a login for another node, that came astray or was handed on */
 export function checkCalled(called: string, ours: string): void {
   if (called === ours) return;
+  const isLocal = (address: string): boolean => isLoopback(parseAddress(address)?.host ?? '');
+  const fix =
+    isLocal(ours) && !isLocal(called)
+      ? `other machines cannot reach that loopback address, so restart that node with --advertise ${called}`
+      : 'check --peers there and --advertise here';
   throw new KeyvalError(
     'KV_CONFIG_MISMATCH',
-    `the caller wants ${called}, and at that address answers ${ours}; check --peers there and --advertise here`,
+    `the caller wants ${called}, and at that address answers ${ours}; ${fix}`,
   );
 }
 

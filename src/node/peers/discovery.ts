@@ -196,7 +196,8 @@ export class Discovery {
     }
     const own = parseAddress(address);
     if (own !== null && (isLoopback(at.address.host) || !isLoopback(own.host))) return true;
-    this.#troubles.set(at.text, `calls itself ${address}, which leads nowhere from here; start it with --advertise`);
+    const fix = `restart that node with --advertise ${at.text}`;
+    this.#troubles.set(at.text, `advertises ${address}, which other machines cannot reach; ${fix}`);
     return false;
   }
 

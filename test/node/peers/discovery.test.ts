@@ -173,8 +173,8 @@ test('addresses that lead nowhere from here, or to this one, are told', async (t
   await scene.run(100);
   t.is(scene.links.size, 0);
   t.deepEqual(scene.searchReport.split('; '), [
-    '10.0.0.1:6234: calls itself 127.0.0.1:6234, which leads nowhere from here',
-    'start it with --advertise',
+    '10.0.0.1:6234: advertises 127.0.0.1:6234, which other machines cannot reach',
+    'restart that node with --advertise 10.0.0.1:6234',
     '10.0.0.2:6234: calls itself 10.0.0.9:6234, as this node does',
     'give each its own --advertise',
   ]);

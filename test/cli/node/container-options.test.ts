@@ -1,0 +1,33 @@
+/** Options of `keyval-node` that matter in a container: inherited store variables and wildcard addresses. */
+import { resolve } from 'node:path';
+import test from 'ava';
+import { nodeConfiguration } from '../../../src/cli/node/node-configuration.ts';
+
+const PAIR = { peers: '127.0.0.1,127.0.0.2', listen: '127.0.0.1' };
+const IMAGE = { KEYVAL_STORE: 'sqlite:/data/keys.sqlite', KEYVAL_STORE_MODE: 'through' };
+
+function configure(flags: Record<string, unknown>, environment: Record<string, string> = {}) {
+  return nodeConfiguration({ _: [], ...flags }, environment, { tryAddress: false });
+}
+
+test('a witness ignores the store variables, and other nodes use them', async (t) => {
+  const byFlag = await configure({ ...PAIR, witness: true }, IMAGE);
+  const byVariable = await configure(PAIR, { ...IMAGE, KEYVAL_WITNESS: '1' });
+  for (const { problems, options } of [byFlag, byVariable]) {
+    t.deepEqual(problems, []);
+    t.deepEqual([options.witness, options.store, options.storeMode], [true, undefined, undefined]);
+  }
+  t.like((await configure(PAIR, IMAGE)).options, { store: IMAGE.KEYVAL_STORE, storeMode: 'through' });
+});
+
+test('--witness with --store is still a usage error', async (t) => {
+  const { problems } = await configure({ ...PAIR, witness: true, store: 'sqlite:keys.sqlite' }, IMAGE);
+  t.regex(problems.join('\n'), /^--witness keeps no keys/);
+});
+
+test('a node on a wildcard advertises loopback, and its default state directory is named after the wildcard', async (t) => {
+  const { found } = await configure({ listen: '0.0.0.0', insecure: true });
+  const value = (name: string): unknown => found.find(({ option }) => option.name === name)?.value;
+  t.is(value('advertise'), '127.0.0.1:6234');
+  t.is(value('data'), resolve('keyval-data/0.0.0.0-6234'));
+});
