@@ -2,6 +2,7 @@
 import type { OpenClient } from './http/clients.ts';
 import { Gateway } from './http/gateway.ts';
 import type { HttpSettings } from './http/http-options.ts';
+import { WebSocketGate } from './http/web-socket-gate.ts';
 import type { OnHttp } from './io/acceptor.ts';
 import { usualHttpLimits } from './io/http-connections.ts';
 import { HttpServer } from './io/http-server.ts';
@@ -21,7 +22,11 @@ export function startHttp(node: Node, settings: HttpSettings, openClient: OpenCl
   const connectionsMax = Math.min(usualHttpLimits.connectionsMax, Math.ceil(files / 4));
   const strangersMax = Math.min(usualHttpLimits.strangersMax, Math.ceil(files / 8));
   const gateway = new Gateway(node, settings, openClient);
-  const server = new HttpServer({ ...usualHttpLimits, connectionsMax, strangersMax }, gateway.serve.bind(gateway));
+  const server = new HttpServer(
+    { ...usualHttpLimits, connectionsMax, strangersMax },
+    gateway.serve.bind(gateway),
+    new WebSocketGate(node, settings),
+  );
   return {
     accept: server.accept.bind(server),
     close: () => server.close(CLOSE_GRACE_MS).then(() => gateway.close()),

@@ -108,6 +108,8 @@ export interface Address {
   readonly port: number;
   /** The name that was looked up to find `host`: a certificate may name either. */
   readonly foundAs?: string;
+  /** If set, the connection is upgraded to a WebSocket for this URL. The TLS settings decide on TLS, whatever its scheme. */
+  readonly webSocketUrl?: string;
 }
 
 /** What names lead to now. Both reject with an Error whose message says why. */

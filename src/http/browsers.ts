@@ -20,7 +20,7 @@ export class Browsers {
   }
 
   /** @throws KeyvalError KV_FORBIDDEN */
-  check({ headers, connection, answerHeaders }: HttpExchange): void {
+  check({ headers, connection, answerHeaders }: Pick<HttpExchange, 'headers' | 'connection' | 'answerHeaders'>): void {
     const { host, origin } = headers;
     // Over TLS the browser has compared the name with the node's certificate.
     if (host !== undefined && !connection.facts.isTls && !this.#isOwn(host))

@@ -171,11 +171,16 @@ export class HttpConnections {
     return null;
   }
 
-  #drop(connection: HttpConnection): void {
+  /** Stops counting and timing a connection, whose socket stays open. */
+  release(connection: HttpConnection): void {
     this.#bySocket.delete(connection.socket);
     this.#strangers.delete(connection);
     this.#admitted.delete(connection);
     if (this.#bySocket.size === 0) clearInterval(this.#timer);
+  }
+
+  #drop(connection: HttpConnection): void {
+    this.release(connection);
     connection.socket.destroy();
     connection.abort();
   }

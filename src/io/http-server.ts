@@ -6,6 +6,7 @@ import { KeyvalError } from '../errors.ts';
 import type { HttpFacts } from './acceptor.ts';
 import { type HttpConnection, HttpConnections, type HttpLimits } from './http-connections.ts';
 import { HttpExchange } from './http-exchange.ts';
+import { upgradingOnlyToWebSocket, type WebSocketOwner, WebSocketUpgrades } from './web-socket/server.ts';
 
 const HEAD_BYTES_MAX: number = 16 * 1024;
 const PIPELINED_MAX = 64;
@@ -14,9 +15,11 @@ const CLOSE_LOOK_MS = 5;
 export class HttpServer {
   readonly #connections: HttpConnections;
   readonly #serve: (exchange: HttpExchange) => void;
+  readonly #upgrades: WebSocketUpgrades;
   #server: Server | null = null;
 
-  constructor(limits: HttpLimits, serve: (exchange: HttpExchange) => void) {
+  constructor(limits: HttpLimits, serve: (exchange: HttpExchange) => void, webSockets: WebSocketOwner) {
+    this.#upgrades = new WebSocketUpgrades(webSockets);
     this.#connections = new HttpConnections(limits);
     this.#serve = serve;
   }
@@ -34,14 +37,21 @@ export class HttpServer {
   /** The server's own time limits run only where it listens itself: `HttpConnections` keeps them. */
   #create(): Server {
     // An import would load the module's WebSocket client as well, at every start of a node.
-    const { createServer } = process.getBuiltinModule('node:http');
+    const { createServer, IncomingMessage } = process.getBuiltinModule('node:http');
     const request = this.#request.bind(this);
     return createServer(
-      { maxHeaderSize: HEAD_BYTES_MAX, keepAliveTimeout: 0, requireHostHeader: false, insecureHTTPParser: false },
+      {
+        IncomingMessage: upgradingOnlyToWebSocket(IncomingMessage),
+        maxHeaderSize: HEAD_BYTES_MAX,
+        keepAliveTimeout: 0,
+        requireHostHeader: false,
+        insecureHTTPParser: false,
+      },
       request,
     )
       .on('checkContinue', request)
       .on('checkExpectation', request)
+      .on('upgrade', (upgrade, _, head) => this.#onUpgrade(upgrade, head))
       .on('clientError', (error, socket) => this.#unreadable(error, socket as Socket));
   }
 
@@ -52,6 +62,13 @@ export class HttpServer {
     if (connection.requests > PIPELINED_MAX) return void connection.socket.destroy();
     if (response.socket !== null) this.#begin(connection, request, response);
     else response.once('socket', () => setImmediate(() => this.#begin(connection, request, response)));
+  }
+
+  #onUpgrade(request: IncomingMessage, head: Buffer): void {
+    const connection = this.#connections.of(request.socket);
+    // The reply to an earlier, pipelined request would be written into the WebSocket.
+    if (connection?.requests !== 0 || this.#connections.isClosing) return void request.socket.destroy();
+    this.#upgrades.upgrade(connection, request, head);
   }
 
   #begin(connection: HttpConnection, request: IncomingMessage, response: ServerResponse): void {

@@ -32,12 +32,12 @@ export class SocketChannel implements Channel {
   /** During a TLS handshake nothing can be written, and there is no orderly end. */
   isInHandshake = false;
   handler: ChannelHandler;
+  /** The callback of all writes, so that none is allocated per write. */
+  protected readonly onWritten: () => void = () => this.#afterWrite();
+  protected failure: Error | null = null;
   #socket: Socket;
-  /** One for all writes: nothing is made per write. */
-  readonly #written: () => void = () => this.#afterWrite();
   #waiting = false;
   #burstBytes = 0;
-  #failure: Error | null = null;
   #isReleased = false;
 
   /** Whoever reads the socket calls `handler.received`. */
@@ -68,7 +68,7 @@ export class SocketChannel implements Channel {
   /** The channel ends, and its socket goes on for somebody else. */
   release(): void {
     this.#isReleased = true;
-    this.handler.ended(this.#failure);
+    this.handler.ended(this.failure);
   }
 
   #listenTo(socket: Socket): void {
@@ -77,7 +77,7 @@ export class SocketChannel implements Channel {
       if (this.#owns(socket)) paceHangUp(() => this.#finished(socket));
     });
     socket.on('error', (error) => {
-      this.#failure = error;
+      this.failure = error;
       socket.destroy(); // an error of TLS leaves it open
     });
     socket.on('close', () => {
@@ -100,12 +100,17 @@ export class SocketChannel implements Channel {
     // `ended` follows. A sender that was told to go on would work off all its backlog before it hears that.
     if (socket.destroyed) return false;
     if (socket.writableEnded || this.isInHandshake || this.#isReleased) return true;
-    socket.write(bytes, this.#written);
+    this.send(bytes);
     if (bytes.length >= LARGE_WRITE_BYTES) this.#countBurst(bytes.length);
     // Node tries at once; what the kernel took is no longer counted. With TLS it is counted until the end of the turn.
     if (this.#takesMore) return true;
     this.#waiting = true;
     return false;
+  }
+
+  /** Writes `bytes` to the socket. An override must pass `onWritten` as the callback of its last write. */
+  protected send(bytes: Uint8Array): void {
+    this.#socket.write(bytes, this.onWritten);
   }
 
   get #takesMore(): boolean {

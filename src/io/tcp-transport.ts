@@ -1,9 +1,10 @@
-/** Opens channels over TCP, with TLS or without. */
+/** Opens channels over TCP or WebSocket, with TLS or without. */
 import { connect as connectSocket } from 'node:net';
 import type { Address, Channel, ChannelHandler, TlsSettings, Transport } from '../base/ports.ts';
 import { systemTimers } from './clock.ts';
 import { readingFor, SocketChannel } from './socket-channel.ts';
 import { connectTls, handshakeError, NoTlsThere } from './tls-client.ts';
+import { upgradeToWebSocket } from './web-socket/client.ts';
 
 /** Machines number their own 127.x.y.z freely, so that several nodes on one may each have an address. */
 const LOOPBACK = /^127(?:\.\d{1,3}){3}$/;
@@ -51,12 +52,19 @@ function dial(
 ): Promise<Channel> {
   return new Promise((resolve, reject) => {
     const reader: { handler: ChannelHandler | null } = { handler: null };
-    const options = { ...address, noDelay: true, onread: readingFor(reader), ...from };
+    const { webSocketUrl, ...target } = address;
+    const reading = webSocketUrl === undefined ? { onread: readingFor(reader) } : {};
+    const options = { ...target, noDelay: true, ...reading, ...from };
+    let handshake = 'TLS handshake';
     const socket = tls === null ? connectSocket(options) : connectTls(options, tls);
-    const timer = systemTimers.after(timeoutMs, () => {
-      reject(new Error(`no ${socket.connecting ? 'connection' : 'TLS handshake'} within ${timeoutMs} ms`));
+    const fail = (error: Error): void => {
+      timer.cancel();
+      reject(error);
       socket.destroy();
-    });
+    };
+    const timer = systemTimers.after(timeoutMs, () =>
+      fail(new Error(`no ${socket.connecting ? 'connection' : handshake} within ${timeoutMs} ms`)),
+    );
     if (!keepsProcess) {
       timer.keepProcess?.(false);
       socket.unref().once('connect', () => socket.unref()); // of several addresses each has had a handle of its own
@@ -65,11 +73,15 @@ function dial(
       timer.cancel();
       reject(tls === null ? error : handshakeError(error, socket));
     });
-    socket.once(tls === null ? 'connect' : 'secureConnect', () => {
+    const onOpen = (channel: Channel): ChannelHandler => {
       timer.cancel();
-      const channel = new SocketChannel(socket, handlerOf);
-      reader.handler = channel.handler;
-      resolve(channel);
+      reader.handler = handlerOf(channel);
+      return reader.handler;
+    };
+    socket.once(tls === null ? 'connect' : 'secureConnect', () => {
+      if (webSocketUrl === undefined) return void resolve(new SocketChannel(socket, onOpen));
+      handshake = 'WebSocket handshake';
+      upgradeToWebSocket(socket, webSocketUrl, onOpen).then(resolve, fail);
     });
   });
 }

@@ -18,7 +18,7 @@ function put(announced: number, sent = announced): string {
 
 async function echo(t: ExecutionContext, limits: Partial<HttpLimits>) {
   const seen: HttpExchange[] = [];
-  const http = new HttpServer({ ...usualHttpLimits, ...limits }, async (exchange) => {
+  const serve = async (exchange: HttpExchange): Promise<void> => {
     seen.push(exchange);
     try {
       exchange.connection.all.admit(exchange.connection);
@@ -26,7 +26,9 @@ async function echo(t: ExecutionContext, limits: Partial<HttpLimits>) {
     } catch (error) {
       answerError(exchange, error as KeyvalError);
     }
-  });
+  };
+  const webSockets = { rejectionOf: () => null, accept: () => t.fail('no test opens a WebSocket') };
+  const http = new HttpServer({ ...usualHttpLimits, ...limits }, serve, webSockets);
   const facts = { isTls: false, certificateName: null, isPlainRefused: false };
   const server = createServer((socket) => http.accept(socket, facts)).listen(0, '127.0.0.1');
   await once(server, 'listening');

@@ -27,7 +27,8 @@ function judgeRelative(tree: SourceTree, layer: Layer, { target, isTypeOnly }: I
   return `${layer.files} may not import ${target}`;
 }
 
-function judgeModule(layer: Layer, { target }: Import): string | null {
+function judgeModule(layer: Layer, { target, isTypeOnly }: Import): string | null {
+  if (isTypeOnly && layer.mayTypes?.includes(target)) return null;
   if (!isBuiltin(target)) return layer.packages ? null : `${layer.files} may not use packages: ${target}`;
   if (!target.startsWith('node:')) return `write node:${target}`;
   const isIo = ioModules.includes(target.slice('node:'.length));

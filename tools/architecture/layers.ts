@@ -6,7 +6,7 @@ export interface Layer {
   readonly files: string;
   /** What it may import. */
   readonly may: readonly string[];
-  /** What it may import with `import type` only. */
+  /** The paths and packages that it may import with `import type` only. */
   readonly mayTypes?: readonly string[];
   /** Which modules of Node.js: none, all but the ones of `ioModules`, or all. */
   readonly builtins: 'none' | 'pure' | 'all';
@@ -22,6 +22,10 @@ export const clientEdges: readonly string[] = [
   'io/tcp-transport.ts',
   'io/hang-ups.ts',
   'io/socket-channel.ts',
+  'io/web-socket/channel.ts',
+  'io/web-socket/client.ts',
+  'io/web-socket/embedded-ws.ts',
+  'io/web-socket/library.ts',
   'io/tls-client.ts',
   'io/tls-context.ts',
   'io/watched-file.ts',
@@ -93,6 +97,7 @@ export const layers: readonly Layer[] = [
     (files): Layer => ({
       files,
       may: ['base/ports.ts', 'errors.ts', ...clientEdges],
+      mayTypes: ['ws'],
       builtins: 'all',
       packages: false,
     }),

@@ -4,16 +4,19 @@
  */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 
 interface Bundler {
   buildSync(options: Readonly<Record<string, unknown>>): { readonly outputFiles: readonly { readonly text: string }[] };
 }
 
+const require = createRequire(import.meta.url);
+
 /** `dist`: the compiled sources. */
 export function embedFiles(root: string, dist: string): void {
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { readonly version?: string };
   rewrite(dist, 'version', () => ({ version }));
+  embedWs(join(dist, 'io/web-socket/embedded-ws.js'));
   rewrite(dist, 'client/renewal/program', () => ({ program: programOf(join(dist, 'client/renewal/worker.js')) }));
 }
 
@@ -28,16 +31,28 @@ function rewrite(dist: string, module: string, constants: () => Readonly<Record<
 
 /** A worker's module and all that it imports, as the address of itself. */
 function programOf(entry: string): string {
-  const { buildSync } = createRequire(import.meta.url)('esbuild') as Bundler;
-  const { outputFiles } = buildSync({
+  return `data:text/javascript;base64,${Buffer.from(bundle(entry, { format: 'esm' })).toString('base64')}`;
+}
+
+/** Writes `ws` and its licence as one function. `require` is a parameter of that function, so other bundlers leave it alone. */
+function embedWs(file: string): void {
+  if (!existsSync(file)) return;
+  const entry = require.resolve('ws');
+  const licence = readFileSync(join(dirname(entry), 'LICENSE'), 'utf8');
+  const code = bundle(entry, { format: 'cjs', external: ['bufferutil', 'utf-8-validate'] });
+  const body = `/*! ws\n${licence}*/\nconst module = {};\n${code}return module.exports;`;
+  writeFileSync(file, `export function evaluateEmbeddedWs(require) {\n${body}\n}\n`);
+}
+
+function bundle(entry: string, options: Readonly<Record<string, unknown>>): string {
+  const { outputFiles } = (require('esbuild') as Bundler).buildSync({
     entryPoints: [entry],
     bundle: true,
     write: false,
     platform: 'node',
-    format: 'esm',
     minifyWhitespace: true,
     minifySyntax: true,
+    ...options,
   });
-  const text = outputFiles.map((file) => file.text).join('');
-  return `data:text/javascript;base64,${Buffer.from(text).toString('base64')}`;
+  return outputFiles.map((file) => file.text).join('');
 }

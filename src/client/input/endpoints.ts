@@ -1,9 +1,10 @@
 /**
  * The nodes to connect to, as people write them: `host`, `host:port`, `[v6]:port`, several with commas, `keyval://` before them
  * and a slash behind, a `URL`; with the secret, where it stands there: `keyval://:SECRET@host`, or with a user:
- * `keyval://NAME:PASSWORD@host`. No message shows these.
+ * `keyval://NAME:PASSWORD@host`. No message shows these. A `ws://` or `wss://` URL may also have a path.
  */
 import { DEFAULT_HOST, formatAddress, parseAddress } from '../../base/address.ts';
+import { isWebSocketEndpoint, parseEndpoint } from '../../base/endpoint.ts';
 import { shown } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 
@@ -18,7 +19,7 @@ export interface HostAndPort {
 export type Endpoint = string | { readonly href: string } | HostAndPort;
 
 export interface Endpoints {
-  /** As `host:port`, each once. */
+  /** As `host:port` or `ws[s]://host:port/path`, each once. */
   readonly addresses: readonly string[];
   /** Undefined: none is named. */
   readonly secret: string | undefined;
@@ -29,8 +30,9 @@ export interface Endpoints {
 type Login = Partial<Omit<Endpoints, 'addresses'>>;
 
 /** A comma between endpoints. One in a secret has an @ behind it, before any other URL begins. */
-const COMMA = /,(?!(?:(?!keyvals?:\/\/).)*@)/is;
+const COMMA = /,(?!(?:(?!(?:keyvals?|wss?):\/\/).)*@)/is;
 const ENDPOINT = /^\s*(keyvals?:\/\/)?(?:(.*)@)?(.*?)\/?\s*$/is;
+const WEB_SOCKET_ENDPOINT = /^\s*(wss?:\/\/)(?:(.*)@)?(.*)$/is;
 /** A zone of IPv6 as URLs write it (RFC 6874). */
 const ZONE = /%25(?=\w+\])/;
 
@@ -39,9 +41,12 @@ export function parseEndpoints(given: Endpoint | readonly Endpoint[]): Endpoints
   const texts = (Array.isArray(given) ? given : [given]).flatMap((one) => splitEndpoints(textOf(one)));
   if (texts.length === 0) throw usage('no endpoint is given; write host, host:port or [v6]:port');
   const logins: Login[] = [];
+  const isWebSocket = texts.some(isWebSocketEndpoint);
   const addresses = texts.map((text) => {
+    if (isWebSocket) return webSocketUrlIn(text, logins);
     const [, scheme, user, rest = ''] = ENDPOINT.exec(text) ?? [];
-    if (scheme === undefined && /^\w+:\//.test(user ?? '')) throw usage('a URL begins with keyval:// or keyvals://');
+    if (scheme === undefined && /^\w+:\//.test(user ?? ''))
+      throw usage('a URL begins with keyval://, keyvals://, ws:// or wss://');
     if (user !== undefined) logins.push(loginIn(user));
     const host = scheme === undefined ? rest : rest.replace(ZONE, '%');
     const address = parseAddress(host);
@@ -55,9 +60,23 @@ export function parseEndpoints(given: Endpoint | readonly Endpoint[]): Endpoints
   return { addresses: [...new Set(addresses)], secret: undefined, ...logins[0] };
 }
 
-/** Whether any of them begins with `keyvals://`: then all nodes are called with TLS. */
+/** Returns the URL in `text` without its credentials, which are added to `logins`. Errors omit `text`: it may hold a password. */
+function webSocketUrlIn(text: string, logins: Login[]): string {
+  const [, scheme, user, rest] = WEB_SOCKET_ENDPOINT.exec(text) ?? [];
+  // The second host of `wss://a,b` must not become a TCP endpoint.
+  if (scheme === undefined) throw usage('if one endpoint is a WebSocket URL, each must start with ws:// or wss://');
+  // Otherwise the text after an @ in the path would be taken for the host.
+  if (user !== undefined && /[/?]/.test(user))
+    throw usage('a WebSocket URL is ambiguous; write / and ? in a password as %2F and %3F, and @ in the path as %40');
+  if (user !== undefined) logins.push(loginIn(user));
+  const address = parseEndpoint(scheme + rest);
+  if (address?.webSocketUrl !== undefined && address.port > 0) return address.webSocketUrl;
+  throw usage(`a WebSocket URL is invalid; write ${scheme}host, ${scheme}host:port or ${scheme}host:port/path`);
+}
+
+/** Whether any of them begins with `keyvals://` or `wss://`: then all nodes are called with TLS. */
 export function asksForTls(given: Endpoint | readonly Endpoint[]): boolean {
-  return [given].flat().some((one) => /(?:^|,)\s*keyvals:\/\//i.test(textOf(one)));
+  return [given].flat().some((one) => /(?:^|,)\s*(?:keyvals|wss):\/\//i.test(textOf(one)));
 }
 
 /** The endpoints in a text with commas. */

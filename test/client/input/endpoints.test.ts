@@ -1,6 +1,6 @@
 /** Endpoints as people write them. */
 import test from 'ava';
-import { type Endpoint, parseEndpoints, splitEndpoints } from '../../../src/client/input/endpoints.ts';
+import { asksForTls, type Endpoint, parseEndpoints, splitEndpoints } from '../../../src/client/input/endpoints.ts';
 import { refusal } from '../../helpers/refusal.ts';
 
 const addresses = (given: Endpoint | readonly Endpoint[]): readonly string[] => parseEndpoints(given).addresses;
@@ -92,3 +92,42 @@ test('no refusal shows the secret', (t) => {
     t.notRegex(text, /swordfish/, bad);
   }
 });
+
+for (const [text, url] of [
+  ['ws://a', 'ws://a:80/'],
+  [' WSS://A/Path/ ', 'wss://a:443/Path/'],
+  ['ws://[0::1]:7000?route=kv', 'ws://[::1]:7000/?route=kv'],
+  ['wss://a:7000/kv%40b', 'wss://a:7000/kv%40b'],
+] as const) {
+  test(`${JSON.stringify(text)} is the WebSocket endpoint ${url}`, (t) => {
+    t.deepEqual(addresses(text), [url]);
+    t.deepEqual(addresses([url, new URL(url)]), [url]);
+    t.is(asksForTls(text), url.startsWith('wss'));
+  });
+}
+
+test('the credentials of WebSocket URLs are taken out of the endpoints', (t) => {
+  t.deepEqual(parseEndpoints('wss://a/kv,wss://anna:p,w@%2F@b/kv'), {
+    addresses: ['wss://a:443/kv', 'wss://b:443/kv'],
+    secret: undefined,
+    user: 'anna',
+    password: 'p,w@/',
+  });
+  t.is(parseEndpoints('ws://:swordfish@a').secret, 'swordfish');
+});
+
+for (const [text, message] of [
+  ['wss://a,b', /each must start with ws:\/\/ or wss:\/\//],
+  ['wss://a:443/swordfish@b', /ambiguous/],
+  ['ws://anna:swordfish', /invalid; write ws:\/\/host/],
+  ['ws://a:0', /invalid/],
+  ['ws://a/#swordfish', /invalid/],
+  ['ws://', /invalid/],
+] as const) {
+  test(`${text} is rejected without showing a password`, (t) => {
+    const error = refusal(() => addresses(text));
+    t.regex(error, /^KV_USAGE: /);
+    t.regex(error, message);
+    t.notRegex(error, /swordfish/);
+  });
+}

@@ -1,0 +1,40 @@
+/** Decides which WebSocket upgrades a node allows: the HTTP rules for TLS, `Host` and `Origin` apply. The login follows in frames. */
+import type { Channel, ChannelHandler } from '../base/ports.ts';
+import { KeyvalError } from '../errors.ts';
+import type { HttpConnection } from '../io/http-connections.ts';
+import type { HttpExchange } from '../io/http-exchange.ts';
+import type { Node } from '../node/node.ts';
+import { Browsers } from './browsers.ts';
+import type { HttpSettings } from './http-options.ts';
+
+type Headers = HttpExchange['headers'];
+
+export class WebSocketGate {
+  readonly #node: Node;
+  readonly #browsers: Browsers;
+
+  constructor(node: Node, settings: HttpSettings) {
+    this.#node = node;
+    this.#browsers = new Browsers(settings, node.context.settings.address);
+  }
+
+  /** Logs and returns the reason to reject the upgrade, or returns null to allow it. */
+  rejectionOf(connection: HttpConnection, headers: Headers): KeyvalError | null {
+    try {
+      if (connection.facts.isPlainRefused)
+        throw new KeyvalError('KV_TLS', 'this node accepts only TLS (--tls require); connect with wss://');
+      // Version 8 of the WebSocket protocol has another name for the header.
+      const origin = headers.origin ?? (headers['sec-websocket-origin'] as string | undefined);
+      this.#browsers.check({ headers: { ...headers, origin }, connection, answerHeaders: [] });
+      return null;
+    } catch (error) {
+      if (!(error instanceof KeyvalError)) throw error;
+      this.#node.refusedOverHttp(connection.remoteAddress, error);
+      return error;
+    }
+  }
+
+  accept(channel: Channel): ChannelHandler {
+    return this.#node.accept(channel);
+  }
+}
