@@ -171,7 +171,9 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   }
 
   #linkChanged(link: NodeLink, state: StatusEvent['state'], error: KeyvalError | null): void {
-    this.emit('status', { endpoint: link.endpoint, state, ...(error === null ? {} : { error }) });
+    const { endpoint, relayedBy } = link;
+    const relay = state === 'connected' && relayedBy !== null ? { relayedBy } : {};
+    this.emit('status', { endpoint, state, ...(error === null ? {} : { error }), ...relay });
   }
 
   /** @internal What `connect` waits on, and what tests look at. */

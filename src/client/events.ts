@@ -7,6 +7,8 @@ export interface StatusEvent {
   readonly endpoint: string;
   readonly state: 'connected' | 'disconnected' | 'refused';
   readonly error?: KeyvalError;
+  /** With `connected`: the node that relays the connection, because the client cannot reach `endpoint` directly. */
+  readonly relayedBy?: string;
 }
 
 export interface ClientEvents {

@@ -10,13 +10,15 @@
  *
  * HELO   versionOldest u16 | version u16 | role u8 | flags u8 | nonce 16 bytes | cluster text8 | name text8 |
  *        with role client: owner 8 bytes, with which the ids of its sessions begin (may be left out); with the flag: user text8
+ *        | from version 5, each with its flag: target text8 | onBehalfOf text8
  *        with role peer: incarnation 8 bytes | address text8 | partitions u16 | replicas u8 | count u16 |
  *        address text8 × count | nodeId u48 | clusterId text8 ('' none yet)
  * CHAL   nonce 16 bytes | between nodes that speak version 2: version u16 | to a user: salt 16 bytes
  * PROV   proof 32 bytes | between nodes that speak version 2: address text8 (of the node that is called)
  * WLCM   version u16 | incarnation 8 bytes | proof 32 bytes (zeros without secret) | table |
  *        nodeId u48 | clusterId text8 ('' none yet) | address text8 (of the node itself) |
- *        from version 5: commander text8 ('' none known) | maxLeaseMs u32 (0 none known)
+ *        from version 5: commander text8 ('' none known) | maxLeaseMs u32 (0 none known) |
+ *        on a relayed connection, whatever the version: those two fields, and relayedBy text8
  * table  version u32 | partitions u16 | self u16 | count u16 | address text8 × count | primary u16 × partitions
  *        (an empty address is a place without a member; 0xffff as self or primary: none)
  *        (text8: length u8, UTF-8 bytes)
@@ -35,6 +37,10 @@ export const HelloFlag = {
   routes: 1,
   /** A client logs in as the user named behind its owner. */
   user: 2,
+  /** The client names the member that it wants. Another node relays the connection there. */
+  target: 4,
+  /** A node relays a client, and names that client's user. */
+  relayed: 8,
 } as const;
 /** In place of a user's name: the client certificate says who it is. */
 export const BY_CERTIFICATE = '';
@@ -63,6 +69,10 @@ export interface Hello {
   readonly owner: Uint8Array | null;
   /** With role client and an owner: as whom it logs in; absent: by the secret. */
   readonly user?: string;
+  /** With role client and an owner: the advertised address of the member that the client wants to reach. */
+  readonly target?: string;
+  /** From a relaying node: the user that it has authenticated, or '' for a client without a user. */
+  readonly onBehalfOf?: string;
   /** With any role but client. */
   readonly peer: PeerHello | null;
 }
@@ -120,22 +130,33 @@ export interface Welcome {
   readonly commander?: string;
   /** The cluster's `--max-lease`, or 0 if the node belongs to no cluster yet. Absent on connections below version 5. */
   readonly maxLeaseMs?: number;
+  /** The address of the node that relays this connection. Absent on a direct connection. */
+  readonly relayedBy?: string;
 }
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 const lenient = new TextDecoder('utf-8', { ignoreBOM: true });
 
+/** The fields that may follow a client's owner, in order, each with the flag that announces it. */
+const OPTIONAL_TEXTS = [
+  ['user', HelloFlag.user],
+  ['target', HelloFlag.target],
+  ['onBehalfOf', HelloFlag.relayed],
+] as const;
+
 export function encodeHello(writer: FrameWriter, hello: Hello): void {
   writer.u16(hello.versionOldest);
   writer.u16(hello.version);
   writer.u8(hello.role);
-  writer.u8(hello.user === undefined ? hello.flags : hello.flags | HelloFlag.user);
+  writer.u8(
+    OPTIONAL_TEXTS.reduce((flags, [field, flag]) => (hello[field] === undefined ? flags : flags | flag), hello.flags),
+  );
   writer.bytes(hello.nonce, 0, NONCE_BYTES);
   writeText(writer, hello.cluster);
   writeText(writer, hello.name);
   if (hello.owner !== null) writer.bytes(hello.owner, 0, OWNER_BYTES);
-  if (hello.user !== undefined) writeText(writer, hello.user);
+  for (const [field] of OPTIONAL_TEXTS) if (hello[field] !== undefined) writeText(writer, hello[field]);
   if (hello.peer !== null) encodePeer(writer, hello.peer);
 }
 
@@ -162,8 +183,10 @@ export function decodeHello(bytes: Uint8Array): Hello {
   const peer = role === Role.client ? null : decodePeer(reader);
   const owner = peer !== null || reader.isAtEnd ? null : reader.bytes(OWNER_BYTES);
   const hello = { versionOldest, version, role, flags, nonce, cluster, name, owner, peer };
-  const namesUser = owner !== null && (flags & HelloFlag.user) !== 0;
-  return namesUser ? { ...hello, user: reader.text() } : hello;
+  // Callers below version 5 were free to set the flags that had no meaning yet.
+  const known = owner === null ? 0 : flags & (version >= RECOVERY_VERSION ? 0xff : HelloFlag.user);
+  const texts = OPTIONAL_TEXTS.flatMap(([field, flag]) => ((known & flag) === 0 ? [] : [[field, reader.text()]]));
+  return { ...hello, ...Object.fromEntries(texts) };
 }
 
 function decodePeer(reader: BodyReader): PeerHello {
@@ -215,13 +238,18 @@ export function encodeWelcome(writer: FrameWriter, welcome: Welcome): void {
   writer.u48(welcome.nodeId);
   writeText(writer, welcome.clusterId);
   writeText(writer, welcome.address);
+  if (welcome.relayedBy !== undefined) {
+    writeText(writer, welcome.commander ?? '');
+    writer.u32(welcome.maxLeaseMs ?? 0);
+    return writeText(writer, welcome.relayedBy);
+  }
   if (welcome.version < RECOVERY_VERSION || welcome.commander === undefined) return;
   writeText(writer, welcome.commander);
   if (welcome.maxLeaseMs !== undefined) writer.u32(welcome.maxLeaseMs);
 }
 
-/** @throws KeyvalError KV_BAD_REQUEST */
-export function decodeWelcome(bytes: Uint8Array): Welcome {
+/** `mayBeRelayed`: the HELO named a target. @throws KeyvalError KV_BAD_REQUEST */
+export function decodeWelcome(bytes: Uint8Array, mayBeRelayed = false): Welcome {
   const reader = new BodyReader(bytes, 'WLCM');
   const welcome = {
     version: reader.u16(),
@@ -232,9 +260,12 @@ export function decodeWelcome(bytes: Uint8Array): Welcome {
     clusterId: reader.isAtEnd ? '' : reader.text(),
     address: reader.isAtEnd ? '' : reader.text(),
   };
-  if (welcome.version < RECOVERY_VERSION || reader.isAtEnd) return welcome;
+  const isOld = welcome.version < RECOVERY_VERSION;
+  if ((isOld && !mayBeRelayed) || reader.isAtEnd) return welcome;
   const commander = reader.text();
-  return reader.isAtEnd ? { ...welcome, commander } : { ...welcome, commander, maxLeaseMs: reader.u32() };
+  const additions = reader.isAtEnd ? { commander } : { commander, maxLeaseMs: reader.u32() };
+  const relay = mayBeRelayed && !reader.isAtEnd ? { relayedBy: reader.text() } : {};
+  return { ...welcome, ...(isOld ? {} : additions), ...relay };
 }
 
 /** A node tells all its clients the same table: it is encoded once. */

@@ -117,7 +117,7 @@ export class Caller {
   }
 
   #welcome(body: Uint8Array): Welcome {
-    const welcome = decodeWelcome(body);
+    const welcome = decodeWelcome(body, this.#hello.target !== undefined);
     checkTable(welcome.table);
     if (this.#hello.peer !== null) checkPeerVersion(this.#callee, welcome.version, this.#clusterVersion);
     if (this.#secret === null) return welcome;

@@ -2,7 +2,7 @@
  * The network between simulated machines: who listens, connections and how they come about, links that are slow, cut in
  * one direction or both, machines that are gone.
  */
-import { formatAddress } from '../base/address.ts';
+import { formatAddress, parseAddress } from '../base/address.ts';
 import type { Address, Channel, ChannelHandler } from '../base/ports.ts';
 import type { Prng } from '../base/prng.ts';
 import { type ConnectionLimits, type ConnectionNet, SimEnd, systemError } from './sim-connection.ts';
@@ -48,6 +48,7 @@ export class SimNetwork implements ConnectionNet {
   readonly #random: Prng;
   readonly #links: Map<string, SimLink> = new Map();
   readonly #listeners: Map<string, Listener> = new Map();
+  readonly #balancers: Map<string, () => Address> = new Map();
   readonly #gone: Set<string> = new Set();
   /** Connection requests to these machines are refused. */
   readonly #refusing: Set<string> = new Set();
@@ -94,13 +95,24 @@ export class SimNetwork implements ConnectionNet {
     this.#listeners.set(address, { process, accept });
   }
 
+  /** Makes `address` a load balancer. Each connection to it goes to the next of `backends`, whether or not that node is up. */
+  balance(address: string, backends: () => readonly string[]): void {
+    let turn = 0;
+    this.#balancers.set(address, () => {
+      const addresses = backends();
+      turn += 1;
+      return parseAddress(addresses[turn % addresses.length] as string) as Address;
+    });
+  }
+
   connect(
     from: SimProcess,
-    address: Address,
+    dialled: Address,
     handlerOf: (channel: Channel) => ChannelHandler,
     timeoutMs: number,
   ): Promise<Channel> {
     return new Promise((resolve, reject) => {
+      const address = this.#balancers.get(formatAddress(dialled))?.() ?? dialled;
       const { host } = address;
       const attempt: Attempt = {
         from,

@@ -26,7 +26,7 @@ const anyHello: fc.Arbitrary<codec.Hello> = fc
   .record({
     versionOldest: u16,
     version: u16,
-    flags: u8.map((flags) => flags & ~2), // that of a user brings a field with it
+    flags: u8.map((flags) => flags & ~14), // These flags announce optional fields.
     nonce: bytes(codec.NONCE_BYTES),
     cluster: text,
     name: text,
@@ -230,4 +230,35 @@ test("WLCM has the cluster's lease limit after the commander", (t) => {
   const body = Buffer.from(encodedBody((writer) => codec.encodeWelcome(writer, fields)));
   t.is(body.subarray(welcomeBody.length).toString('hex'), '0000001388');
   t.is(codec.decodeWelcome(body).maxLeaseMs, 5000);
+});
+
+test('HELO carries a target or a relayed user from version 5, and earlier callers may set those flags freely', (t) => {
+  fc.assert(
+    fc.property(anyHello, text, text, (fields, target, onBehalfOf) => {
+      const client = { ...fields, version: 5, role: codec.Role.client, peer: null, owner: new Uint8Array(8) };
+      const roundTrip = (hello: codec.Hello) =>
+        codec.decodeHello(encodedBody((writer) => codec.encodeHello(writer, hello)));
+      t.like(roundTrip({ ...client, user: 'anna', target }), { user: 'anna', target, onBehalfOf: undefined });
+      t.like(roundTrip({ ...client, onBehalfOf }), { user: undefined, target: undefined, onBehalfOf });
+      t.like(roundTrip({ ...client, version: 4, flags: 0xfd }), { target: undefined, onBehalfOf: undefined });
+    }),
+  );
+});
+
+test('a relayed WLCM names the relay whatever the version of the target', (t) => {
+  fc.assert(
+    fc.property(anyWelcome, text, (fields, relayedBy) => {
+      for (const welcome of [
+        { ...fields, version: 4, relayedBy },
+        { ...fields, version: 5, commander: 'c', maxLeaseMs: 7, relayedBy },
+      ])
+        t.deepEqual(
+          codec.decodeWelcome(
+            encodedBody((writer) => codec.encodeWelcome(writer, welcome)),
+            true,
+          ),
+          welcome,
+        );
+    }),
+  );
 });

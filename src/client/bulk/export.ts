@@ -56,6 +56,7 @@ export async function* exportPartition(
   const check = createHash('sha256');
   let snapshot = 0;
   let begun = 0n;
+  dispatcher.openExports += 1;
   try {
     for (let last = false; !last; ) {
       if (options.signal?.aborted === true) {
@@ -83,6 +84,7 @@ export async function* exportPartition(
       }
     }
   } finally {
+    dispatcher.openExports -= 1;
     // A caller that stops early lets the node forget it at once; if that fails it forgets by itself.
     if (snapshot !== 0) forget(dispatcher, partition, snapshot, deadlineOf(options));
   }

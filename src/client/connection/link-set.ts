@@ -3,6 +3,8 @@
  * caller gave stay known, to come back to when no member can be reached.
  */
 
+import type { Random } from '../../base/ports.ts';
+import { RECOVERY_VERSION } from '../../base/versions.ts';
 import type { Operation } from '../requests/operation.ts';
 import type { NodeLink } from './node-link.ts';
 
@@ -11,11 +13,11 @@ const LEAVE_MS = 1000;
 
 export class LinkSet {
   readonly #links: Map<string, NodeLink> = new Map();
-  readonly #given: readonly string[];
+  readonly #given: ReadonlySet<string>;
   readonly #make: (endpoint: string) => NodeLink;
 
   constructor(given: readonly string[], make: (endpoint: string) => NodeLink) {
-    this.#given = given;
+    this.#given = new Set(given);
     this.#make = make;
   }
 
@@ -38,6 +40,32 @@ export class LinkSet {
     for (const endpoint of this.#given) this.to(endpoint).open();
   }
 
+  isGiven(endpoint: string): boolean {
+    return this.#given.has(endpoint);
+  }
+
+  /**
+   * Returns the endpoints that may be able to relay to `target`: first those that carry a connection now, starting at a random one,
+   * then the other given endpoints. A member's own address is left out if that member is down or too old to relay.
+   */
+  gatewaysFor(target: NodeLink, random: Random): string[] {
+    const inUse = [...this].flatMap((link) => {
+      const isTooOld = link.dialled === link.endpoint && link.version < RECOVERY_VERSION;
+      return link === target || isTooOld ? [] : (link.dialled ?? []);
+    });
+    const start = inUse.length > 1 ? random.u32() % inUse.length : 0;
+    const given = [...this.#given].filter(
+      (endpoint) => endpoint !== target.endpoint && this.#links.get(endpoint)?.routes.directEndpoint !== endpoint,
+    );
+    return [...new Set([...inUse.slice(start), ...inUse.slice(0, start), ...given])];
+  }
+
+  /** Removes a link that has no connection. */
+  remove(link: NodeLink): void {
+    this.#links.delete(link.endpoint);
+    void link.close(0);
+  }
+
   /** Whether any but `except` is connected. */
   anyUp(except: NodeLink | null = null): boolean {
     for (const link of this) if (link.up && link !== except) return true;
@@ -47,7 +75,15 @@ export class LinkSet {
   /** Closes what leads to none of the `members` and awaits no answer; gives those closed. None while no member is reached. */
   letGo(members: readonly NodeLink[]): NodeLink[] {
     if (this.#links.size <= members.length || !members.some((link) => link.up)) return [];
-    const gone = [...this].filter((link) => link.pending.size === 0 && !members.includes(link));
+    // A given endpoint may be the only direct route to a member, so its first attempt is allowed to finish.
+    const isOnFirstAttempt = (link: NodeLink): boolean =>
+      link.state === 'dialling' &&
+      link.lastError === null &&
+      this.#given.has(link.endpoint) &&
+      !members.every(isDirect);
+    const gone = [...this].filter(
+      (link) => link.pending.size === 0 && !members.includes(link) && !isOnFirstAttempt(link),
+    );
     for (const link of gone) {
       this.#links.delete(link.endpoint);
       void link.close(LEAVE_MS);
@@ -73,4 +109,8 @@ export class LinkSet {
   async close(flushMs: number): Promise<void> {
     await Promise.all([...this].map((link) => link.close(flushMs)));
   }
+}
+
+function isDirect(link: NodeLink): boolean {
+  return link.up && link.relayedBy === null;
 }

@@ -1,138 +1,95 @@
 /**
- * The client's connection to one node: dials, logs in, dials again with decorrelated jitter after a loss, and matches
- * replies to requests. It knows nothing of keys.
+ * The client's link to one node. It keeps one logged-in connection, searches for a route again after a loss, and matches replies
+ * to requests. It knows nothing about keys.
+ *
+ * A link is named by the address that the node advertises, which the node states when it logs in. The connection may have been
+ * opened at any endpoint, and another node may relay it (R25). A link to a given endpoint that is not a member is a seed: it
+ * accepts whichever node answers and hands its connection to the link of that node.
  */
-import { parseAddress } from '../../base/address.ts';
 import { hexOf } from '../../base/bytes.ts';
 import { Backoff } from '../../base/jitter.ts';
-import type {
-  Channel,
-  ChannelHandler,
-  Clock,
-  Crypto,
-  ProgramEnd,
-  Random,
-  TimerHandle,
-  Timers,
-  TlsSettings,
-  Transport,
-} from '../../base/ports.ts';
-import type { Turn } from '../../base/turn.ts';
+import type { TimerHandle } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import { isCopy } from '../../protocol/copy-codec.ts';
-import { DecodeStatus, FrameDecoder } from '../../protocol/frame-decoder.ts';
+import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
+import { decodeTable, type Welcome } from '../../protocol/hello-codec.ts';
+import { checkTable, decodeFail } from '../../protocol/login.ts';
+import { COPY, FAIL, LOST, opcodeName, PING, TABL, WNTD } from '../../protocol/opcode.ts';
+import type { WriterQueue } from '../../protocol/writer-queue.ts';
+import type { ClientPorts, LinkOptions } from './link-options.ts';
+import type { LinkOwner } from './link-owner.ts';
+import { MemberRoutes } from './member-routes.ts';
 import {
-  BY_CERTIFICATE,
-  decodeTable,
-  HelloFlag,
-  Role,
-  type RoutingTable,
-  type Welcome,
-} from '../../protocol/hello-codec.ts';
-import { Caller, checkTable, decodeFail } from '../../protocol/login.ts';
-import { CHAL, COPY, FAIL, LOST, opcodeName, PROV, TABL, WNTD } from '../../protocol/opcode.ts';
-import { WriterQueue } from '../../protocol/writer-queue.ts';
-import type { UserLogin } from '../input/user-login.ts';
-import type { RenewalHost } from '../renewal/work.ts';
-import type { Operation } from '../requests/operation.ts';
-import { PasswordLogin } from './password-login.ts';
+  brokenConnection,
+  type ConnectionParts,
+  type ConnectionReader,
+  type NodeConnection,
+  type Route,
+} from './node-connection.ts';
 import { Pending, UNASKED } from './pending.ts';
 import { isReplyTo } from './reply-check.ts';
+import { type FailedRoute, RouteSearch, type SearchPlan } from './route-search.ts';
+import { SilenceWatch } from './silence-watch.ts';
 
-const RETRY_BASE_MS = 20;
-const RETRY_CAP_MS = 500;
+export type { ClientPorts, LinkOptions } from './link-options.ts';
 
-export interface ClientPorts {
-  readonly transport: Transport;
-  readonly timers: Timers;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly crypto: Crypto;
-  readonly turn: Turn;
-  /** Renews leases off the main thread. */
-  readonly renewal?: RenewalHost;
-  readonly programEnd?: ProgramEnd;
-}
+const RETRY_PAUSE = { baseMs: 20, capMs: 500 } as const;
+/** The pauses between attempts to replace a relayed connection with a direct one. */
+const DIRECT_RETRY_PAUSE = { baseMs: 1000, capMs: 30_000 } as const;
 
-export interface LinkOptions {
-  readonly tls?: TlsSettings | null;
-  readonly cluster: string;
-  readonly name: string;
-  readonly secret: Uint8Array | null;
-  /** With a user there is no secret. */
-  readonly user?: UserLogin | null;
-  readonly connectTimeoutMs: number;
-  /** With which the ids of the client's sessions begin. */
-  readonly owner: Uint8Array;
-}
+type LinkState = 'idle' | 'dialling' | 'up' | 'closed';
 
-export interface LinkOwner {
-  /** @throws KeyvalError when this client does not speak to the node that says so. */
-  admit(welcome: Welcome): void;
-  linkUp(link: NodeLink, table: RoutingTable): void;
-  /** The connection broke, with these requests unanswered. */
-  linkDown(link: NodeLink, unanswered: readonly Operation[], error: KeyvalError): void;
-  /** It could not be dialled; it is tried again. */
-  linkFailed(link: NodeLink, error: KeyvalError): void;
-  /** The node does not want this client: `error` says why. */
-  linkRefused(link: NodeLink, error: KeyvalError): void;
-  /** The node tells of a newer table, unasked. */
-  tablePushed(link: NodeLink, table: RoutingTable): void;
-  /** WNTD lies in `bytes[start, end)`. */
-  wanted(bytes: Uint8Array, start: number, end: number): void;
-  /** LOST lies there. */
-  lost(bytes: Uint8Array, start: number, end: number): void;
-  /** The body of a COPY with the new value of a key that was lent. */
-  copyPushed(body: Uint8Array): void;
-  /** A reply to `operation`; its body lies in `frame`. */
-  reply(link: NodeLink, operation: Operation, frame: FrameDecoder): void;
-}
-
-type LinkState = 'idle' | 'dialling' | 'login' | 'up' | 'closed';
-
-export class NodeLink implements ChannelHandler {
+export class NodeLink implements ConnectionReader {
   readonly endpoint: string;
   readonly pending: Pending = new Pending();
+  readonly routes: MemberRoutes;
   state: LinkState = 'idle';
   lastError: KeyvalError | null = null;
-  /** Of the node, as it said when it let this client in last; null: it has not yet. */
+  /** The incarnation of the node at the last login, or null before the first. */
   incarnation: string | null = null;
-  /** Protocol version that it speaks, as far as this client does. */
+  /** The highest protocol version that both the node and this client speak. */
   version = 1;
-  /** As the node said last, also where this client then turned away; empty: it belonged to no cluster yet. */
+  /** The node's cluster at the last login, even if this client then rejected it. Empty if it belonged to none yet. */
   clusterId = '';
   /** The commander that the node named at the last login: '' if it knew of none, undefined if it is too old to report it. */
   commanderAtLogin: string | undefined = undefined;
-  readonly #ports: ClientPorts;
-  readonly #options: LinkOptions;
-  readonly #owner: LinkOwner;
-  readonly #backoff: Backoff;
-  readonly #password: PasswordLogin | null;
-  #channel: Channel | null = null;
-  #queue: WriterQueue | null = null;
-  #decoder: FrameDecoder = new FrameDecoder();
-  #caller: Caller | null = null;
-  #flushTimer: TimerHandle | null = null;
-  #loginTimer: TimerHandle | null = null;
-  /** When the node was heard last, monotonic milliseconds. */
+  /** The node that relays the current connection, or null if it is direct. */
+  relayedBy: string | null = null;
+  /** When data last arrived, in monotonic milliseconds. */
   heardAtMs = 0;
+  readonly #parts: ConnectionParts;
+  readonly #owner: LinkOwner;
+  readonly #retryPauses: Backoff;
+  readonly #directPauses: Backoff;
+  readonly #silence: SilenceWatch;
+  #connection: NodeConnection | null = null;
+  #queue: WriterQueue | null = null;
+  #search: RouteSearch | null = null;
+  /** Starts the next search. */
+  #timer: TimerHandle | null = null;
+  #isPaused = false;
 
   constructor(endpoint: string, ports: ClientPorts, options: LinkOptions, owner: LinkOwner) {
     this.endpoint = endpoint;
-    this.#ports = ports;
-    this.#options = options;
+    this.#parts = { ports, options, refusals: { last: null } };
     this.#owner = owner;
-    this.#password = options.user ? new PasswordLogin(options.user, ports) : null;
     const random = (): number => ports.random.u32() / 2 ** 32;
-    this.#backoff = new Backoff({ baseMs: RETRY_BASE_MS, capMs: RETRY_CAP_MS, random });
+    this.#retryPauses = new Backoff({ ...RETRY_PAUSE, random });
+    this.#directPauses = new Backoff({ ...DIRECT_RETRY_PAUSE, random });
+    this.#silence = new SilenceWatch(options.silenceMs);
+    this.routes = new MemberRoutes(endpoint, ports, {
+      mayDialAdvertised: () => options.directRouting !== false || owner.isGiven(endpoint),
+      gateways: () => owner.gatewaysFor(this),
+      isNeeded: () => owner.isNeeded(this),
+    });
   }
 
   get up(): boolean {
     return this.state === 'up';
   }
 
-  /** Where requests are encoded; only while it is up. */
+  /** Where requests are encoded. Valid only while the link is up. */
   get frames(): FrameWriter {
     return (this.#queue as WriterQueue).frames;
   }
@@ -141,83 +98,183 @@ export class NodeLink implements ChannelHandler {
     return this.#queue as WriterQueue;
   }
 
-  /** Dials, unless it is connected or about to be. */
+  /** The endpoint at which the current connection was opened, or null if the link is not up. */
+  get dialled(): string | null {
+    return this.#connection?.route.endpoint ?? null;
+  }
+
+  // ---- connecting
+
+  /** Starts to connect, unless the link is connected or connecting. */
   open(): void {
     if (this.state !== 'idle') return;
     this.state = 'dialling';
-    void this.#dial();
+    this.#connect();
   }
 
-  async #dial(): Promise<void> {
-    const address = parseAddress(this.endpoint);
-    try {
-      if (address === null) throw new Error('not an address');
-      const { connectTimeoutMs, tls } = this.#options;
-      await this.#ports.transport.connect(address, (channel) => this.#begin(channel), connectTimeoutMs, tls);
-    } catch (cause) {
-      if (this.state === 'closed') return;
-      const text = cause instanceof Error ? cause.message : String(cause);
-      const isRefused = cause instanceof KeyvalError && cause.code === 'KV_TLS';
-      this.lastError = new KeyvalError(isRefused ? 'KV_TLS' : 'KV_UNREACHABLE', `${this.endpoint}: ${text}`, { cause });
-      this.#again();
-      if (isRefused) this.#owner.linkRefused(this, this.lastError);
-      else this.#owner.linkFailed(this, this.lastError);
-    }
-  }
-
-  #begin(channel: Channel): ChannelHandler {
-    this.#channel = channel;
-    this.#queue = new WriterQueue(channel, this.#ports.turn);
-    this.#decoder = new FrameDecoder();
-    if (this.state === 'closed') {
-      channel.destroy();
-      return this;
-    }
-    this.state = 'login';
-    const { cluster, name, secret, owner } = this.#options;
-    const user = userNameOf(this.#options);
-    const hello = { role: Role.client, flags: HelloFlag.routes, cluster, name, owner, peer: null };
-    this.#caller = new Caller(
-      user === undefined ? hello : { ...hello, user },
-      secret,
-      this.#ports.crypto,
-      this.#ports.random,
-    );
-    this.#caller.start(this.#queue.frames);
-    // A node that does not answer, though it can be reached, is given up: what it said may be lost for good.
-    this.#loginTimer = this.#ports.timers.after(this.#options.connectTimeoutMs, () => channel.destroy());
-    this.#loginTimer.keepProcess?.(false);
-    return this;
-  }
-
-  #again(): void {
-    this.state = 'dialling';
-    const timer = this.#ports.timers.after(this.#backoff.next(), () => {
-      if (this.state === 'dialling') void this.#dial();
+  #connect(): void {
+    const isSeed = !this.#owner.isMember(this);
+    this.#startSearch({
+      nextRoute: isSeed ? oneByOne([this.endpoint]) : this.routes.round(),
+      check: (route, welcome) => this.#check(route, welcome, isSeed),
+      onFound: (connection, welcome) => this.#onConnected(connection, welcome),
+      onFailed: (failures) => this.#onUnreachable(failures),
     });
-    timer.keepProcess?.(false);
   }
 
-  received(chunk: Uint8Array): void {
-    const decoder = this.#decoder;
-    this.heardAtMs = this.#ports.clock.monotonicMs();
-    decoder.push(chunk);
-    for (let status = decoder.next(); status !== DecodeStatus.needMore; status = decoder.next()) {
-      if (status === DecodeStatus.badLength) return this.#broken(`announced a frame of ${decoder.badLength} bytes`);
-      if (this.state === 'up') {
-        if (!this.#frame(decoder)) return;
-      } else if (this.state === 'login') this.#login(decoder);
-      else return;
+  #startSearch(plan: SearchPlan): void {
+    this.#stopSearch();
+    this.#search = new RouteSearch(this.#parts, plan);
+    this.#search.advance();
+  }
+
+  #stopSearch(): void {
+    this.#timer?.cancel();
+    this.#search?.cancel();
+    this.#search = null;
+  }
+
+  #after(ms: number, run: () => void): void {
+    this.#stopSearch();
+    this.#timer = this.#parts.ports.timers.after(ms, run);
+    this.#timer.keepProcess?.(false);
+  }
+
+  /** @throws KeyvalError if another cluster has answered, or another node than this link's */
+  #check({ endpoint, target }: Route, welcome: Welcome, isSeed = false): void {
+    this.#owner.admit(welcome, this.#owner.isGiven(endpoint) || endpoint === this.routes.directEndpoint);
+    if (isSeed || welcome.address === '' || welcome.address === this.endpoint) return;
+    const advice = target === undefined ? '' : ', which is too old to relay; upgrade it';
+    throw new KeyvalError('KV_UNREACHABLE', `${endpoint} leads to the node ${welcome.address}${advice}`);
+  }
+
+  #onConnected(connection: NodeConnection, welcome: Welcome): void {
+    const { address, table } = welcome;
+    if (address === this.endpoint || !table.members.includes(address) || address === '')
+      return this.#use(connection, welcome);
+    this.#stopSearch();
+    this.state = 'idle';
+    this.#owner.seedResolved(this, address, (member) => member.#offer(connection, welcome));
+  }
+
+  /** Takes a direct connection to this link's node, unless the current connection is as good or cannot be replaced now. */
+  #offer(connection: NodeConnection, welcome: Welcome): void {
+    if (!this.up || (this.relayedBy !== null && this.#owner.canSwitch(this))) return this.#use(connection, welcome);
+    connection.abandon();
+    if (this.relayedBy === null) return;
+    this.routes.directEndpoint = connection.route.endpoint;
+    this.#directPauses.reset();
+    this.#tryDirectLater();
+  }
+
+  #use(connection: NodeConnection, welcome: Welcome): void {
+    const previous = this.#connection;
+    this.#stopSearch();
+    previous?.abandon();
+    connection.reader = this;
+    this.#connection = connection;
+    this.#queue = connection.queue;
+    this.#isPaused = false;
+    this.state = 'up';
+    this.lastError = null;
+    this.incarnation = hexOf(welcome.incarnation);
+    this.version = welcome.version;
+    this.clusterId = welcome.clusterId;
+    this.commanderAtLogin = welcome.commander;
+    this.relayedBy = welcome.relayedBy ?? null;
+    this.routes.onLogin(connection.route.endpoint, this.relayedBy !== null);
+    this.#retryPauses.reset();
+    this.#directPauses.reset();
+    this.onData();
+    this.#tryDirectLater();
+    if (previous !== null) this.#owner.linkReplaced(this, this.pending.drain());
+    this.#owner.linkUp(this, welcome.table);
+  }
+
+  #onUnreachable(failures: readonly FailedRoute[]): void {
+    this.#after(this.#retryPauses.next(), () => this.#connect());
+    // A rejection says more than an unreachable address, which is normal for a node behind a port mapping.
+    const failure = failures.find(({ kind }) => kind === 'refused') ?? failures[0];
+    if (failure === undefined) return;
+    const { error, kind, clusterId = this.clusterId } = failure;
+    this.clusterId = clusterId;
+    if (kind === 'dropped') this.lastError ??= error;
+    else this.lastError = error;
+    if (kind === 'refused') this.#owner.linkRefused(this, error);
+    else if (kind === 'unreachable') this.#owner.linkFailed(this, error);
+  }
+
+  // ---- replacing a connection that is up
+
+  #tryDirectLater(): void {
+    if (this.relayedBy === null || this.routes.directEndpoints().length === 0) return this.#stopSearch();
+    this.#after(this.#directPauses.next(), () =>
+      this.#startSearch({
+        nextRoute: oneByOne(this.routes.directEndpoints()),
+        check: (route, welcome) => this.#check(route, welcome),
+        onFound: (connection, welcome) => this.#offer(connection, welcome),
+        onFailed: () => this.#tryDirectLater(),
+      }),
+    );
+  }
+
+  /** Whether requests have been waiting for data from the node for longer than is normal. */
+  isStalled(nowMs: number): boolean {
+    return this.up && this.pending.size > 0 && !this.#isPaused && this.#silence.isLong(nowMs, this.heardAtMs);
+  }
+
+  /**
+   * Probes a silent connection, and replaces it if the node can be reached anew while it stays silent. That happens when a NAT
+   * has dropped the connection or the relaying node is frozen. Call this regularly while a reply is expected.
+   */
+  watchSilence(nowMs: number): void {
+    if (!this.up || this.#isPaused) return;
+    const step = this.#silence.nextStep(nowMs, this.heardAtMs);
+    if (step === 'probe') {
+      this.frames.begin(PING, UNASKED);
+      this.frames.end();
+    } else if (step === 'replace') {
+      const { heardAtMs } = this;
+      const nextRoute = this.routes.round();
+      const isSilent = (): boolean => this.heardAtMs === heardAtMs;
+      this.#startSearch({
+        nextRoute: (failures) => (isSilent() ? nextRoute(failures) : null),
+        check: (route, welcome) => this.#check(route, welcome),
+        onFound: (connection, welcome) => this.#replaceIfSilent(connection, welcome, isSilent()),
+        onFailed: () => {
+          this.#silence.onSearchEnded();
+          this.#tryDirectLater();
+        },
+      });
     }
+  }
+
+  #replaceIfSilent(connection: NodeConnection, welcome: Welcome, isSilent: boolean): void {
+    const nowMs = this.#parts.ports.clock.monotonicMs();
+    if (isSilent && this.#silence.claimReplacement(nowMs, this.heardAtMs, this.pending))
+      return this.#use(connection, welcome);
+    connection.abandon();
+    this.#silence.onSearchEnded();
+    this.#tryDirectLater();
+  }
+
+  // ---- reading
+
+  onData(): void {
+    this.heardAtMs = this.#parts.ports.clock.monotonicMs();
+  }
+
+  onBadLength(length: number): void {
+    this.#broken(`announced a frame of ${length} bytes`);
   }
 
   #broken(what: string): void {
     this.lastError = new KeyvalError('KV_BAD_FRAME', `${this.endpoint} ${what}`);
-    this.#channel?.destroy();
+    this.#connection?.channel.destroy();
   }
 
-  /** False: the node cannot be followed, and the connection is given up. */
-  #frame(decoder: FrameDecoder): boolean {
+  onFrame(decoder: FrameDecoder): boolean {
+    if (this.state !== 'up') return false;
     if (decoder.messageId === UNASKED) return this.#unasked(decoder);
     const operation = this.pending.get(decoder.messageId);
     if (operation === null) return true;
@@ -248,107 +305,54 @@ export class NodeLink implements ChannelHandler {
     }
   }
 
-  #login(decoder: FrameDecoder): void {
-    let welcome: Welcome | null;
-    try {
-      if (decoder.opcode === CHAL && this.#password !== null) return this.#prove(this.#password, decoder);
-      welcome = (this.#caller as Caller).received(decoder, this.frames);
-      if (welcome !== null) {
-        this.#password?.checkNode(welcome.proof);
-        this.clusterId = welcome.clusterId;
-        this.#owner.admit(welcome);
-      }
-    } catch (error) {
-      if (!(error instanceof KeyvalError)) throw error;
-      this.lastError = error;
-      this.#password?.refused(error);
-      this.#channel?.destroy();
-      this.#owner.linkRefused(this, error);
-      return;
-    }
-    if (welcome === null) return;
-    this.#loginTimer?.cancel();
-    this.state = 'up';
-    this.lastError = null;
-    this.incarnation = hexOf(welcome.incarnation);
-    this.version = welcome.version;
-    this.commanderAtLogin = welcome.commander;
-    this.#backoff.reset();
-    this.#owner.linkUp(this, welcome.table);
-  }
-
-  /** Answers CHAL once the password is stretched. @throws KeyvalError */
-  #prove(password: PasswordLogin, { buffer, bodyStart, bodyEnd }: FrameDecoder): void {
-    const channel = this.#channel;
-    password.answer([(this.#caller as Caller).helloBody, Uint8Array.from(buffer.subarray(bodyStart, bodyEnd))]).then(
-      (proof) => {
-        if (proof === null || channel !== this.#channel || this.state !== 'login') return;
-        this.frames.begin(PROV, 0);
-        this.frames.bytes(proof, 0, proof.length);
-        this.frames.end();
-      },
-      (cause) => {
-        this.lastError = new KeyvalError('KV_INTERNAL', `the password could not be hashed: ${cause}`, { cause });
-        channel?.destroy();
-      },
-    );
-  }
-
-  /** Holds up every reply on the present connection. */
+  /** Holds back every reply on the current connection. */
   stopReading(): void {
-    this.#channel?.pause();
+    this.#isPaused = true;
+    this.#connection?.channel.pause();
   }
 
   readOn(): void {
-    this.#channel?.resume();
+    this.#isPaused = false;
+    this.onData();
+    this.#connection?.channel.resume();
   }
 
-  drained(): void {
-    this.#queue?.drained();
-  }
+  // ---- closing
 
-  ended(cause: Error | null): void {
-    this.#loginTimer?.cancel();
-    this.#queue?.close();
-    this.#password?.ended();
-    this.#channel = null;
-    const wasUp = this.state === 'up';
+  onEnded(cause: Error | null): void {
+    const { endpoint } = (this.#connection as NodeConnection).route;
+    this.#connection = null;
     if (this.state === 'closed') return;
-    const text = `${this.endpoint}: the connection broke${cause === null ? '' : `: ${cause.message}`}`;
-    this.lastError ??= new KeyvalError('KV_UNREACHABLE', text, { cause });
-    this.#again();
-    if (wasUp) this.#owner.linkDown(this, this.pending.drain(), this.lastError);
+    this.state = 'dialling';
+    this.lastError ??= brokenConnection(this.endpoint, cause);
+    this.routes.onLost(endpoint, this.relayedBy !== null);
+    this.#after(this.#retryPauses.next(), () => this.#connect());
+    this.#owner.linkDown(this, this.pending.drain(), this.lastError);
   }
 
-  #pause(ms: number): Promise<void> {
-    return new Promise((resolve) => {
-      this.#flushTimer = this.#ports.timers.after(ms, resolve);
-    });
-  }
-
-  /** Nothing has come for too long although something is awaited: the connection is given up and dialled anew. */
+  /** Closes the connection and connects again, because the node has been silent for too long. */
   reset(): void {
     this.lastError = new KeyvalError('KV_UNREACHABLE', `${this.endpoint} has been silent for too long`);
-    this.#channel?.destroy();
+    this.#connection?.channel.destroy();
   }
 
-  /** Sends what is queued, for at most `flushMs`, then closes; dials no more. */
+  /** Sends what is queued, for at most `flushMs`, and then closes the link permanently. */
   async close(flushMs: number): Promise<void> {
-    const channel = this.#channel;
-    const queue = this.#queue;
-    const wasUp = this.state === 'up';
+    const connection = this.#connection;
     this.state = 'closed';
-    if (channel === null || queue === null) return;
-    if (wasUp) await Promise.race([queue.whenEmpty(), this.#pause(flushMs)]);
-    this.#flushTimer?.cancel();
-    channel.end();
-    channel.destroy();
+    this.#stopSearch();
+    if (connection === null) return;
+    const timeout = Promise.withResolvers<void>();
+    const timer = this.#parts.ports.timers.after(flushMs, timeout.resolve);
+    await Promise.race([connection.queue.whenEmpty(), timeout.promise]);
+    timer.cancel();
+    connection.channel.end();
+    connection.channel.destroy();
   }
 }
 
-/** As whom HELO asks to log in; undefined: by the secret, if there is one. */
-function userNameOf({ user, secret, tls }: LinkOptions): string | undefined {
-  if (user) return user.name;
-  const hasCertificate = (tls?.texts.cert ?? tls?.files.cert) !== undefined;
-  return secret === null && hasCertificate ? BY_CERTIFICATE : undefined;
+/** Returns a source of routes that tries each endpoint once, without a relay. */
+function oneByOne(endpoints: readonly string[]): () => Route | null {
+  const routes = endpoints.map((endpoint) => ({ endpoint }));
+  return () => routes.shift() ?? null;
 }

@@ -1,5 +1,5 @@
 /**
- * The logins of a user at one node (protocol/password-proofs.ts). A password that the node has refused is not tried again for a
+ * The login of a user on one connection (protocol/password-proofs.ts). A password that the node has refused is not tried again for a
  * while unless the salt changes: a program with an outdated password would use up the guesses of all others on its machine.
  */
 import { hexOf } from '../../base/bytes.ts';
@@ -22,14 +22,24 @@ interface Attempt {
   expected: Uint8Array | null;
 }
 
+/** The last rejection of the password. The connections of one link share it. */
+export interface RefusalMemory {
+  last: { readonly salt: string; readonly error: KeyvalError; readonly untilMs: number } | null;
+}
+
 export class PasswordLogin {
   readonly #user: UserLogin;
   readonly #crypto: Crypto;
   readonly #clock: Clock;
   #attempt: Attempt | null = null;
-  #refusal: { readonly salt: string; readonly error: KeyvalError; readonly untilMs: number } | null = null;
+  readonly #refusals: RefusalMemory;
 
-  constructor(user: UserLogin, { crypto, clock }: { readonly crypto: Crypto; readonly clock: Clock }) {
+  constructor(
+    user: UserLogin,
+    { crypto, clock }: { readonly crypto: Crypto; readonly clock: Clock },
+    refusals: RefusalMemory,
+  ) {
+    this.#refusals = refusals;
     this.#user = user;
     this.#crypto = crypto;
     this.#clock = clock;
@@ -44,7 +54,7 @@ export class PasswordLogin {
     }
     const salt = challenge.slice(NONCE_BYTES);
     const attempt: Attempt = { salt: hexOf(salt), expected: null };
-    const refusal = this.#refusal;
+    const refusal = this.#refusals.last;
     if (refusal?.salt === attempt.salt && this.#clock.monotonicMs() < refusal.untilMs) throw refusal.error;
     this.#attempt = attempt;
     const prove = (): Promise<Uint8Array | null> => this.#prove(attempt, salt, said);
@@ -74,7 +84,7 @@ export class PasswordLogin {
 
   refused(error: KeyvalError): void {
     if (this.#attempt === null || error.code !== 'KV_UNAUTHORIZED') return;
-    this.#refusal = { salt: this.#attempt.salt, error, untilMs: this.#clock.monotonicMs() + REFUSAL_KEPT_MS };
+    this.#refusals.last = { salt: this.#attempt.salt, error, untilMs: this.#clock.monotonicMs() + REFUSAL_KEPT_MS };
   }
 
   /** The connection is gone. */

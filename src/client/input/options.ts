@@ -59,6 +59,11 @@ export interface ConnectOptions<V = string> {
   readonly nearCache?: boolean | NearCacheOptions;
   /** TLS to all nodes, whose certificates are always verified. Default: true with `keyvals://`. */
   readonly tls?: boolean | TlsOptions;
+  /**
+   * Whether the client also dials the addresses that the nodes advertise; default true. With `false` it only dials the given
+   * endpoints, and the nodes there relay its connections to the other nodes.
+   */
+  readonly directRouting?: boolean;
   /** Name of the cluster; default `keyval`. */
   readonly cluster?: string;
   /** Shared secret, when the nodes have one (--secret-file); before one that stands in a URL. */
@@ -96,6 +101,7 @@ const connectTable: OptionTable<ConnectOptions<never>> = new OptionTable('connec
   reads: text,
   nearCache: anything,
   tls: anything,
+  directRouting: flag,
   cluster: text,
   secret: bytes,
   user: text,
@@ -120,6 +126,7 @@ export interface ClientSettings<V> {
   readonly readFlags: number;
   readonly nearCache: NearCacheSettings | null;
   readonly tls: TlsSettings | null;
+  readonly directRouting: boolean;
   readonly cluster: string;
   readonly secret: Uint8Array | null;
   readonly user: UserLogin | null;
@@ -156,6 +163,7 @@ export function clientSettings<V>(
     readFlags: readFlagsOf(options.reads, nearCache === null ? ReadsFlag.byNode : CACHED_READ),
     nearCache,
     tls: tlsSettingsOf(options.tls, asksForTls(endpoints)),
+    directRouting: options.directRouting ?? true,
     cluster: options.cluster ?? 'keyval',
     secret: user === null ? secretOf(options.secret ?? secret) : null,
     user,

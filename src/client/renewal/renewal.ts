@@ -74,7 +74,8 @@ export class Renewal {
     const board = LeaseBoard.of(router.partitions, host.originMs);
     session.share(board);
     const { cluster, name, secret, connectTimeoutMs, owner } = login;
-    const members = router.links.map((link) => link.endpoint);
+    // An advertised address that has never worked may belong to another cluster, so the thread must not start from it.
+    const members = router.links.flatMap((link) => link.routes.directEndpoint ?? []);
     const work = {
       endpoints: [...new Set([...members, ...endpoints])],
       // Of a view the whole memory behind it would be copied, whatever else is in it.
@@ -83,6 +84,7 @@ export class Renewal {
         cluster,
         name,
         connectTimeoutMs,
+        directRouting: login.directRouting ?? true,
         secret: secret === null ? null : Uint8Array.from(secret),
         user: login.user ?? null,
         owner: Uint8Array.from(owner),

@@ -16,8 +16,9 @@ import { ATCH, KEEP, PING } from '../../protocol/opcode.ts';
 import type { CachedReads } from '../cache/cached-reads.ts';
 import { Shape } from '../connection/answers.ts';
 import { FragmentedReplies } from '../connection/fragmented-replies.ts';
+import type { LinkOwner } from '../connection/link-owner.ts';
 import { LinkSet } from '../connection/link-set.ts';
-import { type ClientPorts, type LinkOptions, type LinkOwner, NodeLink } from '../connection/node-link.ts';
+import { type ClientPorts, type LinkOptions, NodeLink } from '../connection/node-link.ts';
 import { Router } from '../connection/router.ts';
 import { TableRollback } from '../connection/table-rollback.ts';
 import type { Codec } from '../input/codecs.ts';
@@ -28,7 +29,7 @@ import { Replies } from './replies.ts';
 import { Retries } from './retries.ts';
 import { Sender } from './sender.ts';
 import { NO_SEQUENCE, Session } from './session.ts';
-import { ambiguous, isHarmless } from './verdict.ts';
+import { ambiguous, isHarmless, survivesNewConnection } from './verdict.ts';
 import { Waiting } from './waiting.ts';
 
 /** Probes overlap, so a reply is awaited without interruption until the keep-alive resets a silent link. */
@@ -57,6 +58,8 @@ export class Dispatcher implements LinkOwner {
   closed = false;
   /** False: a member is dialled only when a request has to go there. */
   dialsAll = true;
+  /** The number of exports in progress. A node keeps an export only for the connection that started it. */
+  openExports = 0;
   /** Of the cluster whose table counts; empty: not known yet. */
   #clusterId = '';
   readonly #links: LinkSet;
@@ -122,7 +125,7 @@ export class Dispatcher implements LinkOwner {
       links,
       waiting,
       endings,
-      swept: () => this.#letGo(),
+      swept: () => this.#afterSweep(),
       askElsewhere,
     });
     this.#rollback = new TableRollback(timers, router, links, {
@@ -199,17 +202,73 @@ export class Dispatcher implements LinkOwner {
 
   // ---- the cluster
 
-  /** A node of another bootstrap is refused while one of the known cluster is reached. */
-  admit({ clusterId, maxLeaseMs }: Welcome): void {
-    this.#checkCluster(clusterId);
+  isMember(link: NodeLink): boolean {
+    return this.router.links.includes(link);
+  }
+
+  isGiven(endpoint: string): boolean {
+    return this.#links.isGiven(endpoint);
+  }
+
+  isNeeded(link: NodeLink): boolean {
+    const { router } = this;
+    for (let partition = 0; partition < router.partitions; partition += 1)
+      if (router.linkOf(partition) === link) return true;
+    return this.#waiting.all().some((operation) => operation.link === link);
+  }
+
+  gatewaysFor(link: NodeLink): readonly string[] {
+    return this.#links.gatewaysFor(link, this.ports.random);
+  }
+
+  canSwitch(link: NodeLink): boolean {
+    return this.openExports === 0 && [...link.pending].every(survivesNewConnection);
+  }
+
+  admit({ clusterId, maxLeaseMs }: Welcome, isTrusted: boolean): void {
+    this.#checkCluster(clusterId, isTrusted);
     this.session.leaseLimitMs = maxLeaseMs || Number.POSITIVE_INFINITY;
   }
 
-  #checkCluster(clusterId: string): void {
+  /**
+   * Rejects a node of another cluster while a node of the known cluster is connected. It is always rejected at an advertised
+   * address that has never worked: on the client's side of a port mapping, that address may belong to an unrelated node.
+   */
+  #checkCluster(clusterId: string, isTrusted: boolean): void {
     if (clusterId === '' || this.#clusterId === '' || clusterId === this.#clusterId) return;
-    // One that belonged to none yet when it let this client in says nothing of the known cluster.
-    if (!this.links.some((link) => link.up && link.clusterId === this.#clusterId)) return;
+    // A node that belonged to no cluster at its login does not count as a node of the known cluster.
+    if (isTrusted && !this.links.some((link) => link.up && link.clusterId === this.#clusterId)) return;
     throw new KeyvalError('KV_WRONG_CLUSTER', `the node belongs to cluster ${clusterId}, others to ${this.#clusterId}`);
+  }
+
+  seedResolved(seed: NodeLink, address: string, handOver: (member: NodeLink) => void): void {
+    const member = this.#links.to(address);
+    for (const operation of this.#waiting.all()) if (operation.link === seed) operation.link = member;
+    // The seed is removed first, or it would be reported as a node that has left. The table adds it again if it is a member.
+    if (!this.isMember(seed)) this.#links.remove(seed);
+    handOver(member);
+    if (this.dialsAll) seed.open();
+  }
+
+  linkReplaced(link: NodeLink, unanswered: readonly Operation[]): void {
+    this.#fragments.dropLink(link);
+    const error = new KeyvalError(
+      'KV_UNREACHABLE',
+      `${link.endpoint}: the connection was replaced before the reply arrived`,
+    );
+    for (const operation of unanswered) {
+      if (operation.link !== null && !operation.done && survivesNewConnection(operation)) this.#waiting.add(operation);
+      else this.#retries.interrupted(operation, error);
+    }
+  }
+
+  #afterSweep(): void {
+    this.#letGo();
+    const nowMs = this.ports.clock.monotonicMs();
+    const { links } = this.router;
+    if (!links.some((link) => link.isStalled(nowMs))) return;
+    // A frozen node also blocks the connections that it relays, which would otherwise bring the next routing table.
+    for (const link of links) if (link.pending.size > 0 || link.relayedBy !== null) link.watchSilence(nowMs);
   }
 
   /** Versions count within one bootstrap. When nobody of the known cluster is reached, it may have been founded anew. */

@@ -1,6 +1,7 @@
 /** What an error says about a request (R24): whether it may be sent again, and whether it can have taken effect. */
 import { type Code, KeyvalError } from '../../errors.ts';
 import * as op from '../../protocol/opcode.ts';
+import { VINE_COMMAND, VineCommand } from '../../protocol/vine-codec.ts';
 import type { Operation } from './operation.ts';
 
 /** Nobody can say whether it took effect. */
@@ -58,4 +59,11 @@ export function isHarmless(opcode: number): boolean {
     default:
       return true;
   }
+}
+
+/** Whether a request that is in flight can be sent again on a new connection to the same node, without its caller noticing. */
+export function survivesNewConnection({ opcode, link, body, sink, source }: Operation): boolean {
+  if (link === null) return sink === null && source === null && opcode !== op.STGE && opcode !== op.LOAD;
+  if (opcode === op.VINE) return body?.[VINE_COMMAND] !== VineCommand.set;
+  return opcode === op.KEEP || opcode === op.PING || opcode === op.STAT || opcode === op.HASH;
 }

@@ -129,6 +129,13 @@ export class Access {
     throw new KeyvalError('KV_UNAUTHORIZED', `${why}; give a user and a password, or the secret`);
   }
 
+  /** Returns a user that another node has authenticated. @throws KeyvalError KV_UNAUTHORIZED */
+  byName(name: string): User {
+    const user = this.#accounts.get(name)?.user;
+    if (user !== undefined) return user;
+    throw new KeyvalError('KV_UNAUTHORIZED', `this node has no user '${name}'; give all nodes the same --users file`);
+  }
+
   saltOf(name: string): Uint8Array {
     return this.#hashOf(name).salt;
   }

@@ -65,6 +65,8 @@ export class Connection implements ChannelHandler, Sharer {
   sessions: Map<string, NumberSet> | null = null;
   /** Its requests that were handed on to other nodes and are not answered yet. */
   forwards = 0;
+  /** The other connection of a relay. The frames that arrive here are written there. */
+  partner: Connection | null = null;
   /** Bounds the replaced values that it keeps alive; null: it is no client. */
   lentValues: LentValues | null = null;
   /** Closes it unless the login is done by then. */
@@ -121,7 +123,7 @@ export class Connection implements ChannelHandler, Sharer {
     this.queue = new WriterQueue(channel, turn);
     this.queue.onTaken = (): void => {
       this.#tookSomething();
-      this.#readOn();
+      this.#onRoom();
     };
     this.handler = handler;
     this.#now = now;
@@ -213,7 +215,8 @@ export class Connection implements ChannelHandler, Sharer {
    */
   get full(): boolean {
     if (this.peer >= 0) return false;
-    return this.queue.queuedBytes > this.pauseBytes || this.queue.rows >= LARGE_REPLIES_MAX;
+    const { queue } = this.partner ?? this;
+    return queue.queuedBytes > this.pauseBytes || queue.rows >= LARGE_REPLIES_MAX;
   }
 
   #pause(): void {
@@ -232,7 +235,12 @@ export class Connection implements ChannelHandler, Sharer {
     this.#tookSomething();
     this.queue.drained();
     this.onDrained?.();
-    this.#readOn();
+    this.#onRoom();
+  }
+
+  /** The writer queue has room again, so the connection whose frames fill it may be read. */
+  #onRoom(): void {
+    (this.partner ?? this).#readOn();
   }
 
   /** There may be room again: handles what was kept, then reads on. */

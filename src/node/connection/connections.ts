@@ -40,6 +40,8 @@ export class Connections {
   readonly #touch: () => number;
   readonly #clients: ClientCount = new ClientCount();
   #clientConnections = 0;
+  /** Two for each client that this node relays. The target counts the client. */
+  #relayedConnections = 0;
   #lastId = 0;
   #lastSweepMs = 0;
   #crowded = false;
@@ -77,10 +79,18 @@ export class Connections {
 
   /** Why `client` gets no further connection; null: it does. A client that is null has not said whose it is. */
   fullFor(client: string | null): string | null {
-    const { connectionsMax, connectionsFit = Number.POSITIVE_INFINITY } = this.#context.settings;
-    if (this.#clientConnections >= connectionsFit) return 'as many connections as it may open files for (ulimit -n)';
+    const { connectionsMax } = this.#context.settings;
+    const withoutFiles = this.lacksFiles(1);
+    if (withoutFiles !== null) return withoutFiles;
     if (this.clients < connectionsMax || !this.#clients.countsAgain(client)) return null;
     return `its ${connectionsMax} clients (--max-connections; the two connections of one count once)`;
+  }
+
+  /** Returns the reason why `count` more connections do not fit the limit on open files, or null if they do. */
+  lacksFiles(count: number): string | null {
+    const { connectionsFit = Number.POSITIVE_INFINITY } = this.#context.settings;
+    const fits = this.#clientConnections + this.#relayedConnections + count <= connectionsFit;
+    return fits ? null : 'as many connections as it may open files for (ulimit -n)';
   }
 
   /** All are to come anew: clients get what was written to them, links nothing more. */
@@ -133,6 +143,17 @@ export class Connections {
   keepLink(connection: Connection): void {
     this.#strangers.delete(connection.id);
     this.#all.set(connection.id, connection);
+  }
+
+  /** Registers one of the two connections of a relay. */
+  addRelayed(connection: Connection): void {
+    this.keepLink(connection);
+    this.#relayedConnections += 1;
+  }
+
+  relayedClosed(connection: Connection): void {
+    this.#all.delete(connection.id);
+    this.#relayedConnections -= 1;
   }
 
   strangerClosed(connection: Connection): void {

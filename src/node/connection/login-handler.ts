@@ -6,9 +6,10 @@
 import { assert } from '../../base/assert.ts';
 import { hexOf } from '../../base/bytes.ts';
 import { IN_PROCESS } from '../../base/ports.ts';
+import { RECOVERY_VERSION } from '../../base/versions.ts';
 import { type Code, codes, KeyvalError } from '../../errors.ts';
 import { writeFail } from '../../protocol/client-codec.ts';
-import { decodeHello, type Hello, HelloFlag, Role } from '../../protocol/hello-codec.ts';
+import { decodeHello, type Hello, HelloFlag, Role, type Welcome } from '../../protocol/hello-codec.ts';
 import {
   CLIENT_FRAME_LENGTH_MAX,
   LOGIN_FRAME_LENGTH_MAX,
@@ -27,6 +28,7 @@ import { type Connection, type FrameHandler, NOBODY } from './connection.ts';
 import type { Connections } from './connections.ts';
 import { checkCalled, checkPeerHello } from './peer-hello.ts';
 import { RefusalLog } from './refusal-log.ts';
+import { Relay } from './relay.ts';
 import { UserCallee } from './user-callee.ts';
 
 /** Who handles the requests of clients. */
@@ -45,7 +47,7 @@ export class LoginHandler implements FrameHandler {
   readonly #context: NodeContext;
   readonly #connections: Connections;
   readonly #requests: ClientHandlers;
-  readonly #links: Pick<Links, 'accepted'>;
+  readonly #links: Pick<Links, 'accepted' | 'get'>;
   readonly #pending: Map<number, Pending> = new Map();
   readonly #guesses: SecretGuesses;
   /** Apart, so that strangers cannot hide what the log says of those who have proven the secret. */
@@ -58,7 +60,7 @@ export class LoginHandler implements FrameHandler {
     context: NodeContext,
     connections: Connections,
     requests: ClientHandlers,
-    links: Pick<Links, 'accepted'>,
+    links: Pick<Links, 'accepted' | 'get'>,
   ) {
     this.#context = context;
     this.#connections = connections;
@@ -132,7 +134,8 @@ export class LoginHandler implements FrameHandler {
   #welcome(connection: Connection, callee: Callee | UserCallee, hello: Hello): void {
     const { settings, identity, incarnation, table, control } = this.#context;
     checkCluster(hello, settings);
-    const user = callee instanceof UserCallee ? callee.user : null;
+    const user = callee instanceof UserCallee ? callee.user : this.#relayedUser(hello);
+    if (this.#wantsRelay(hello)) return this.#relay(connection, callee, hello, user);
     const owner = user === null ? hello.owner : this.#bind(connection, user, hello.owner as Uint8Array);
     const client = owner === null ? null : hexOf(owner);
     if (hello.peer !== null) checkPeerHello(hello.peer, hello.version, identity);
@@ -141,7 +144,7 @@ export class LoginHandler implements FrameHandler {
       if (full !== null) throw new KeyvalError('KV_OVERLOADED', `${settings.address} has ${full}`);
     }
     connection.loggedIn();
-    connection.name = user === null ? hello.name : `${user.name}@${hello.name}`;
+    connection.name = nameOf(hello, user);
     connection.client = client;
     connection.owner = client ?? NOBODY;
     connection.routes = (hello.flags & HelloFlag.routes) !== 0;
@@ -157,6 +160,32 @@ export class LoginHandler implements FrameHandler {
     if (hello.peer === null) this.#welcomeClient(connection);
     else this.#welcomePeer(connection, hello);
     this.#pending.delete(connection.id);
+  }
+
+  /** Returns the user for whom a node has opened this connection. That node has proven the secret, so naming a user only restricts it. */
+  #relayedUser({ onBehalfOf }: Hello): User | null {
+    return onBehalfOf ? this.#context.access.byName(onBehalfOf) : null;
+  }
+
+  /** A relayed connection is never relayed again. */
+  #wantsRelay({ target, onBehalfOf }: Hello): boolean {
+    const { address, own } = this.#context.settings;
+    return (
+      target !== undefined && target !== address && onBehalfOf === undefined && own.protocolVersion >= RECOVERY_VERSION
+    );
+  }
+
+  #relay(client: Connection, callee: Callee | UserCallee, hello: Hello, user: User | null): void {
+    const full = this.#connections.lacksFiles(2);
+    if (full !== null) throw new KeyvalError('KV_OVERLOADED', `${this.#context.settings.address} has ${full}`);
+    const target = hello.target as string;
+    this.#pending.delete(client.id);
+    client.loggedIn();
+    client.user = user;
+    client.name = nameOf(hello, user);
+    const sendWelcome = (welcome: Welcome): void => callee.welcome(welcome, client.frames);
+    const peer = this.#context.table.members.includes(target) ? this.#links.get(target) : null;
+    new Relay(this.#context, this.#connections, { client, hello, target, sendWelcome }).start(peer);
   }
 
   /** The connection is that of `user`; gives the owner of its sessions. */
@@ -228,6 +257,10 @@ export class LoginHandler implements FrameHandler {
     this.#pending.delete(connection.id);
     this.#connections.strangerClosed(connection);
   }
+}
+
+function nameOf({ name }: Hello, user: User | null): string {
+  return user === null ? name : `${user.name}@${name}`;
 }
 
 /** `isOpen`: there is no secret, and strangers may know which versions this node speaks. */

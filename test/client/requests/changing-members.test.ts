@@ -78,6 +78,7 @@ test('an address that was given and is no member: let go while members are reach
   t.false(world.end(given).channel.closed, 'no member is reached yet');
   await world.end(A).welcome(table);
   t.true(world.end(given).channel.closed);
+  for (const endpoint of [B, C]) await world.end(endpoint).welcome(table);
   for (const endpoint of [A, B, C]) world.unreachable.add(endpoint);
   for (const endpoint of [A, B, C]) await world.end(endpoint).break();
   t.is(world.dialled.filter((one) => one === given).length, 2);

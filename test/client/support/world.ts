@@ -22,6 +22,8 @@ export const A = '127.0.0.1:6234';
 export const B = '127.0.0.2:6234';
 export const C = '127.0.0.3:6234';
 export const TIMEOUT_MS = 3000;
+/** A scripted node stays silent for as long as a test needs, so the client must not probe it or connect again. */
+const NEVER_PROBED = { silenceMs: Number.POSITIVE_INFINITY };
 
 export interface TableParts {
   readonly version: number;
@@ -130,17 +132,20 @@ export class ClientWorld {
 
   constructor(endpoints: readonly string[], options: ConnectOptions = {}, renewal: RenewalHost | null = null) {
     const settings = clientSettings(endpoints, { timeoutMs: TIMEOUT_MS, ...options }, 'test');
-    this.client = new Client(settings, {
-      transport: { connect: (address, handlerOf) => this.#connect(formatAddress(address), handlerOf) },
-      timers: this.time,
-      clock: this.time,
-      random: new CountingRandom(),
-      crypto: systemCrypto,
-      ...(renewal === null ? {} : { renewal }),
-      turn: new Turn((run) => {
-        this.#endTurn = run;
-      }),
-    });
+    this.client = new Client(
+      { ...settings, ...NEVER_PROBED },
+      {
+        transport: { connect: (address, handlerOf) => this.#connect(formatAddress(address), handlerOf) },
+        timers: this.time,
+        clock: this.time,
+        random: new CountingRandom(),
+        crypto: systemCrypto,
+        ...(renewal === null ? {} : { renewal }),
+        turn: new Turn((run) => {
+          this.#endTurn = run;
+        }),
+      },
+    );
     this.client.on('status', ({ endpoint, state }: StatusEvent) => this.told.push(`${endpoint} ${state}`));
   }
 

@@ -1,0 +1,111 @@
+/**
+ * Decides which routes to one member a client tries, and when (R25). In order of preference:
+ *
+ * 1. The endpoint at which the member last answered itself, such as a published port.
+ * 2. Its advertised address, unless direct routing is off.
+ * 3. Other endpoints, with a request to relay the connection.
+ *
+ * When a node dies, all its clients lose their connections together. Relaying cannot help them and would load the other nodes
+ * with logins during the failover, so if the advertised address used to work, relaying starts late and only for a member that a
+ * request needs.
+ */
+import { Backoff } from '../../base/jitter.ts';
+import type { Clock } from '../../base/ports.ts';
+import type { ClientPorts } from './link-options.ts';
+import type { Route } from './node-connection.ts';
+import type { FailedRoute } from './route-search.ts';
+
+/** A failover takes less time than this. */
+const RELAY_DELAY_MS = 1500;
+const RELAY_ATTEMPTS_PER_ROUND = 3;
+/** The pauses between rounds that try to relay to a member which no request needs. */
+const IDLE_RELAY_PAUSE = { baseMs: 1000, capMs: 5000 } as const;
+
+export interface RouteContext {
+  /** Whether the client may dial the member's advertised address. */
+  mayDialAdvertised(): boolean;
+  /** Returns the endpoints that may be able to relay, the most promising first. */
+  gateways(): readonly string[];
+  /** Whether the member is a primary, or a request is waiting for it. */
+  isNeeded(): boolean;
+}
+
+type NextRoute = (failures: readonly FailedRoute[]) => Route | null;
+
+export class MemberRoutes {
+  /** The endpoint at which the member itself last answered, or null. */
+  directEndpoint: string | null = null;
+  readonly #address: string;
+  readonly #clock: Clock;
+  readonly #context: RouteContext;
+  readonly #idlePauses: Backoff;
+  #relayFromMs: number = Number.NEGATIVE_INFINITY;
+  #idleRelayFromMs: number = Number.NEGATIVE_INFINITY;
+
+  constructor(address: string, { clock, random }: ClientPorts, context: RouteContext) {
+    this.#address = address;
+    this.#clock = clock;
+    this.#context = context;
+    this.#idlePauses = new Backoff({ ...IDLE_RELAY_PAUSE, random: () => random.u32() / 2 ** 32 });
+  }
+
+  onLogin(endpoint: string, isRelayed: boolean): void {
+    if (!isRelayed) this.directEndpoint = endpoint;
+    else if (this.directEndpoint === endpoint) this.directEndpoint = null; // It is a load balancer.
+    this.#relayFromMs = Number.NEGATIVE_INFINITY;
+    this.#idleRelayFromMs = Number.NEGATIVE_INFINITY;
+    this.#idlePauses.reset();
+  }
+
+  /** The connection that was opened at `endpoint` has broken. */
+  onLost(endpoint: string, isRelayed: boolean): void {
+    if (isRelayed || endpoint !== this.#address) return;
+    this.#relayFromMs = this.#clock.monotonicMs() + RELAY_DELAY_MS;
+    this.#idleRelayFromMs = Number.POSITIVE_INFINITY;
+  }
+
+  /** Returns the endpoints that may lead to the member without a relay. */
+  directEndpoints(): string[] {
+    const advertised = this.#context.mayDialAdvertised() ? [this.#address] : [];
+    return [...new Set([...(this.directEndpoint === null ? [] : [this.directEndpoint]), ...advertised])];
+  }
+
+  /** Returns the source of routes for one round. */
+  round(): NextRoute {
+    const direct = this.directEndpoints();
+    let gateways: readonly string[] | null = null;
+    let relayAttempts = 0;
+    return (failures) => {
+      const endpoint = direct.shift();
+      if (endpoint !== undefined)
+        return endpoint === this.#address ? { endpoint } : { endpoint, target: this.#address };
+      if (relayAttempts === RELAY_ATTEMPTS_PER_ROUND || failures.some((failure) => this.#isFinal(failure))) return null;
+      if (gateways === null && !this.#claimRelayRound()) return null;
+      gateways ??= this.#context.gateways();
+      const [gateway, ...others] = gateways.filter((one) => !failures.some((failure) => rulesOut(failure, one)));
+      if (gateway === undefined) return null;
+      // The same endpoint may be tried again, because a load balancer chooses another node each time.
+      gateways = [...others, gateway];
+      relayAttempts += 1;
+      return { endpoint: gateway, target: this.#address };
+    };
+  }
+
+  /** A member that rejects the client at its own address would reject it through a relay too. */
+  #isFinal({ kind, route }: FailedRoute): boolean {
+    return kind === 'refused' && route.target === undefined && route.endpoint === this.directEndpoint;
+  }
+
+  /** Returns true if this round may try relays. */
+  #claimRelayRound(): boolean {
+    const nowMs = this.#clock.monotonicMs();
+    if (nowMs < this.#relayFromMs || (nowMs < this.#idleRelayFromMs && !this.#context.isNeeded())) return false;
+    this.#idleRelayFromMs = Math.max(this.#idleRelayFromMs, nowMs + this.#idlePauses.next());
+    return true;
+  }
+}
+
+/** A dropped login and a stopping node say nothing about the other nodes behind a load balancer. */
+function rulesOut({ route, kind, error }: FailedRoute, gateway: string): boolean {
+  return route.endpoint === gateway && route.target !== undefined && kind !== 'dropped' && error.code !== 'KV_STOPPING';
+}

@@ -1,0 +1,214 @@
+/** One connection of a client: dials an endpoint, logs in, and then passes each frame to its reader. It is never reused. */
+import { parseAddress } from '../../base/address.ts';
+import type { Channel, ChannelHandler, TimerHandle } from '../../base/ports.ts';
+import { KeyvalError } from '../../errors.ts';
+import { DecodeStatus, FrameDecoder } from '../../protocol/frame-decoder.ts';
+import { BY_CERTIFICATE, HelloFlag, Role, type Welcome } from '../../protocol/hello-codec.ts';
+import { Caller } from '../../protocol/login.ts';
+import { CHAL, PROV } from '../../protocol/opcode.ts';
+import { WriterQueue } from '../../protocol/writer-queue.ts';
+import type { ClientPorts, LinkOptions } from './link-options.ts';
+import { PasswordLogin, type RefusalMemory } from './password-login.ts';
+
+/** One way to reach a node. */
+export interface Route {
+  readonly endpoint: string;
+  /** The member to relay the connection to, if another node answers at `endpoint`. */
+  readonly target?: string;
+}
+
+export interface LoginFailure {
+  readonly error: KeyvalError;
+  /** `unreachable`: there is no path. `refused`: a node rejected this client. `dropped`: the connection ended during the login. */
+  readonly kind: 'unreachable' | 'refused' | 'dropped';
+  /** The cluster of the node that answered, if the login got that far. */
+  readonly clusterId?: string;
+}
+
+export interface LoginEvents {
+  /** The transport is connected, and the login has started. */
+  onConnected(connection: NodeConnection): void;
+  /** The receiver must give the connection a reader or abandon it. @throws KeyvalError to reject the node */
+  onWelcome(connection: NodeConnection, welcome: Welcome): void;
+  onFailure(connection: NodeConnection, failure: LoginFailure): void;
+}
+
+export interface ConnectionReader {
+  /** Called once for each chunk, before its frames. */
+  onData(): void;
+  /** Returns false if the frame was invalid and the connection is being closed. */
+  onFrame(frame: FrameDecoder): boolean;
+  onBadLength(length: number): void;
+  onEnded(cause: Error | null): void;
+}
+
+export interface ConnectionParts {
+  readonly ports: ClientPorts;
+  readonly options: LinkOptions;
+  readonly refusals: RefusalMemory;
+}
+
+export class NodeConnection implements ChannelHandler {
+  readonly route: Route;
+  /** Set after the login. */
+  reader: ConnectionReader | null = null;
+  readonly #parts: ConnectionParts;
+  readonly #decoder: FrameDecoder = new FrameDecoder();
+  readonly #password: PasswordLogin | null;
+  /** Null once the login has succeeded, failed or been abandoned. */
+  #events: LoginEvents | null;
+  #channel: Channel | null = null;
+  #queue: WriterQueue | null = null;
+  #caller: Caller | null = null;
+  #loginTimer: TimerHandle | null = null;
+
+  constructor(route: Route, parts: ConnectionParts, events: LoginEvents) {
+    const { ports, options, refusals } = parts;
+    this.route = route;
+    this.#parts = parts;
+    this.#events = events;
+    this.#password = options.user ? new PasswordLogin(options.user, ports, refusals) : null;
+  }
+
+  /** Available once the transport is connected. */
+  get channel(): Channel {
+    return this.#channel as Channel;
+  }
+
+  get queue(): WriterQueue {
+    return this.#queue as WriterQueue;
+  }
+
+  async dial(): Promise<void> {
+    const { endpoint } = this.route;
+    const { ports, options } = this.#parts;
+    const address = parseAddress(endpoint);
+    try {
+      if (address === null) throw new Error('not an address');
+      await ports.transport.connect(address, (channel) => this.#begin(channel), options.connectTimeoutMs, options.tls);
+    } catch (cause) {
+      const text = cause instanceof Error ? cause.message : String(cause);
+      const isRefused = cause instanceof KeyvalError && cause.code === 'KV_TLS';
+      const error = new KeyvalError(isRefused ? 'KV_TLS' : 'KV_UNREACHABLE', `${endpoint}: ${text}`, { cause });
+      this.#fail({ error, kind: isRefused ? 'refused' : 'unreachable' });
+    }
+  }
+
+  #begin(channel: Channel): ChannelHandler {
+    const { ports, options } = this.#parts;
+    this.#channel = channel;
+    this.#queue = new WriterQueue(channel, ports.turn);
+    if (this.#events === null) {
+      channel.destroy();
+      return this;
+    }
+    const { cluster, name, secret, owner } = options;
+    const user = userNameOf(options);
+    const { target } = this.route;
+    const hello = {
+      ...{ role: Role.client, flags: HelloFlag.routes, cluster, name, owner, peer: null },
+      ...(user === undefined ? {} : { user }),
+      ...(target === undefined ? {} : { target }),
+    };
+    this.#caller = new Caller(hello, secret, ports.crypto, ports.random);
+    this.#caller.start(this.#queue.frames);
+    this.#loginTimer = ports.timers.after(options.connectTimeoutMs, () => channel.destroy());
+    this.#loginTimer.keepProcess?.(false);
+    this.#events.onConnected(this);
+    return this;
+  }
+
+  received(chunk: Uint8Array): void {
+    const decoder = this.#decoder;
+    this.reader?.onData();
+    decoder.push(chunk);
+    for (let status = decoder.next(); status !== DecodeStatus.needMore; status = decoder.next()) {
+      if (status === DecodeStatus.badLength) return this.#badLength(decoder.badLength);
+      if (this.reader !== null) {
+        if (!this.reader.onFrame(decoder)) return;
+      } else if (this.#events !== null) this.#logIn(decoder, this.#events);
+      else return;
+    }
+  }
+
+  #badLength(length: number): void {
+    if (this.reader !== null) return this.reader.onBadLength(length);
+    const error = new KeyvalError('KV_BAD_FRAME', `${this.route.endpoint} announced a frame of ${length} bytes`);
+    this.#fail({ error, kind: 'dropped' });
+  }
+
+  #logIn(decoder: FrameDecoder, events: LoginEvents): void {
+    let welcome: Welcome | null = null;
+    try {
+      if (decoder.opcode === CHAL && this.#password !== null) return this.#prove(this.#password, decoder);
+      welcome = (this.#caller as Caller).received(decoder, this.queue.frames);
+      if (welcome === null) return;
+      this.#password?.checkNode(welcome.proof);
+      events.onWelcome(this, welcome);
+    } catch (error) {
+      if (!(error instanceof KeyvalError)) throw error;
+      this.#password?.refused(error);
+      const kind = error.code === 'KV_UNREACHABLE' ? 'unreachable' : 'refused';
+      return this.#fail({ error, kind, ...(welcome === null ? {} : { clusterId: welcome.clusterId }) });
+    }
+    this.#endLogin();
+  }
+
+  /** Replies to CHAL once the password is stretched. @throws KeyvalError */
+  #prove(password: PasswordLogin, { buffer, bodyStart, bodyEnd }: FrameDecoder): void {
+    password.answer([(this.#caller as Caller).helloBody, Uint8Array.from(buffer.subarray(bodyStart, bodyEnd))]).then(
+      (proof) => {
+        if (proof === null || this.#events === null) return;
+        const { frames } = this.queue;
+        frames.begin(PROV, 0);
+        frames.bytes(proof, 0, proof.length);
+        frames.end();
+      },
+      (cause) => {
+        const error = new KeyvalError('KV_INTERNAL', `the password could not be hashed: ${cause}`, { cause });
+        this.#fail({ error, kind: 'dropped' });
+      },
+    );
+  }
+
+  #endLogin(): void {
+    this.#events = null;
+    this.#loginTimer?.cancel();
+    this.#password?.ended();
+  }
+
+  #fail(failure: LoginFailure): void {
+    const events = this.#events;
+    this.abandon();
+    events?.onFailure(this, failure);
+  }
+
+  /** Closes the connection without any further event. */
+  abandon(): void {
+    this.#endLogin();
+    this.reader = null;
+    this.#channel?.destroy();
+  }
+
+  drained(): void {
+    this.#queue?.drained();
+  }
+
+  ended(cause: Error | null): void {
+    this.#queue?.close();
+    if (this.reader !== null) return this.reader.onEnded(cause);
+    if (this.#events !== null) this.#fail({ error: brokenConnection(this.route.endpoint, cause), kind: 'dropped' });
+  }
+}
+
+export function brokenConnection(endpoint: string, cause: Error | null): KeyvalError {
+  const text = `${endpoint}: the connection broke${cause === null ? '' : `: ${cause.message}`}`;
+  return new KeyvalError('KV_UNREACHABLE', text, { cause });
+}
+
+/** Returns the user that HELO names, or undefined for a login with the secret. */
+function userNameOf({ user, secret, tls }: LinkOptions): string | undefined {
+  if (user) return user.name;
+  const hasCertificate = (tls?.texts.cert ?? tls?.files.cert) !== undefined;
+  return secret === null && hasCertificate ? BY_CERTIFICATE : undefined;
+}
