@@ -15,6 +15,8 @@ const HAND_OVER_MS = 250;
 
 export interface NodeGossip {
   readonly vine: SharedVine<false>;
+  /** The node's copy of the map, with encoded values. */
+  readonly map: MemberMap;
   /** Null: the connection is not wanted. */
   accept(channel: Channel): ChannelHandler | null;
   /** Never rejects. */
@@ -42,6 +44,7 @@ export function startGossip(
   const elections = new ClusterElections({ name: node.address, clock, timers }, openClient);
   return {
     vine: new SharedVine<false>({ map, elections, timers, unixMs: () => clock.unixMs() }),
+    map,
     accept: (channel) => member.accept(channel),
     async close(nodeStopped) {
       map.close(new KeyvalError('KV_CLOSED', 'the node was closed'));

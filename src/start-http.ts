@@ -7,6 +7,7 @@ import type { OnHttp } from './io/acceptor.ts';
 import { usualHttpLimits } from './io/http-connections.ts';
 import { HttpServer } from './io/http-server.ts';
 import type { Node } from './node/node.ts';
+import type { MemberMap } from './vine/member/member-map.ts';
 
 /** Requests under way get this long when the node closes. */
 const CLOSE_GRACE_MS = 2000;
@@ -16,12 +17,17 @@ export interface NodeHttp {
   close(): Promise<void>;
 }
 
-export function startHttp(node: Node, settings: HttpSettings, openClient: OpenClient): NodeHttp {
+export function startHttp(
+  node: Node,
+  settings: HttpSettings,
+  openClient: OpenClient,
+  gossipMap: MemberMap | null,
+): NodeHttp {
   // Most open files stay for clients and other nodes.
   const files = node.context.settings.connectionsFit ?? Number.POSITIVE_INFINITY;
   const connectionsMax = Math.min(usualHttpLimits.connectionsMax, Math.ceil(files / 4));
   const strangersMax = Math.min(usualHttpLimits.strangersMax, Math.ceil(files / 8));
-  const gateway = new Gateway(node, settings, openClient);
+  const gateway = new Gateway(node, settings, openClient, gossipMap);
   const server = new HttpServer(
     { ...usualHttpLimits, connectionsMax, strangersMax },
     gateway.serve.bind(gateway),

@@ -106,10 +106,15 @@ async function start(asked: CheckedNodeOptions, log: Log, tls: NodeTls | null): 
     opened.users?.feed(node.context.access);
     running.users = opened.users;
     early.node = node;
-    early.http = startHttp(node, checked.http, (options, owner) => running.connecting(options, owner));
-    running.http = early.http;
     early.gossip = startGossip(node, checked, acceptor.address, () => running.connecting({}, null));
     running.gossip = early.gossip;
+    early.http = startHttp(
+      node,
+      checked.http,
+      (options, owner) => running.connecting(options, owner),
+      early.gossip?.map ?? null,
+    );
+    running.http = early.http;
     return running;
   } catch (error) {
     acceptor.close();

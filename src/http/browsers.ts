@@ -7,7 +7,7 @@ import type { HttpSettings } from './http-options.ts';
 
 /** Nobody can make an IP address mean another machine. */
 const IP_ADDRESS = /^(?:\d+\.\d+\.\d+\.\d+|\[[0-9a-f:.]+\])(?::\d+)?$/i;
-const EXPOSED = 'ETag, X-TTL, X-Age-Ms, Link, Location, Retry-After';
+const EXPOSED = 'ETag, X-TTL, X-Age-Ms, X-Value-Type, Link, Location, Retry-After';
 const ALLOWED = 'Authorization, Content-Type, If-Match, If-None-Match, X-TTL, Fencing-Token, Fencing-Key, Lock-Session';
 
 export class Browsers {

@@ -3,17 +3,22 @@ import { KeyvalError } from '../errors.ts';
 import type { HttpExchange } from '../io/http-exchange.ts';
 import { forbiddenText, type Right, type User } from '../node/access/user.ts';
 import type { Node } from '../node/node.ts';
+import type { MemberMap } from '../vine/member/member-map.ts';
 import type { Clients } from './clients.ts';
+import type { HttpSettings } from './http-options.ts';
 import type { Parameters } from './parameters.ts';
 
 export interface Call {
   readonly exchange: HttpExchange;
   readonly caller: User;
-  /** The key or the prefix in the path; empty where it has none. */
+  /** The key or the prefix that the path or the query names; empty if the route takes none. */
   readonly key: Buffer;
   readonly query: Parameters;
   readonly node: Node;
   readonly clients: Clients;
+  readonly settings: HttpSettings;
+  /** Null if the node runs with gossip off. */
+  readonly gossipMap: MemberMap | null;
 }
 
 /** The node's own clients may do everything, so this is the only check. @throws KeyvalError KV_FORBIDDEN */

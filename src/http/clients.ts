@@ -61,12 +61,16 @@ export class Clients {
   }
 
   /** @throws KeyvalError KV_OVERLOADED */
-  async walking<T>(walk: () => Promise<T>): Promise<T> {
+  walking<T>(walk: () => Promise<T>): Promise<T> {
+    return this.walkingLocally(() => this.routed(this.keys).then(walk));
+  }
+
+  /** Applies the limit on concurrent walks without waiting for the cluster. @throws KeyvalError KV_OVERLOADED */
+  async walkingLocally<T>(walk: () => Promise<T>): Promise<T> {
     if (this.#walks >= WALKS_MAX)
       throw new KeyvalError('KV_OVERLOADED', `${WALKS_MAX} prefixes are being listed or deleted here; try again`);
     this.#walks += 1;
     try {
-      await this.routed(this.keys);
       return await walk();
     } finally {
       this.#walks -= 1;

@@ -3,6 +3,7 @@ import { KeyvalError } from '../errors.ts';
 import type { HttpExchange } from '../io/http-exchange.ts';
 import type { User } from '../node/access/user.ts';
 import type { Node } from '../node/node.ts';
+import type { MemberMap } from '../vine/member/member-map.ts';
 import { answerError, statusOf, usage } from './answers.ts';
 import { answerPreflight, Browsers } from './browsers.ts';
 import { mustHave } from './call.ts';
@@ -11,23 +12,30 @@ import type { HttpSettings } from './http-options.ts';
 import { Logins } from './logins.ts';
 import { Parameters, percentDecoded } from './parameters.ts';
 import { answerProbe } from './probes.ts';
-import { type Methods, routeOf } from './routes.ts';
+import { hostOf, parseTarget, type RequestTarget } from './request-target.ts';
+import { type Methods, routeOf, routes } from './routes.ts';
 
 const NO_QUERY = new Parameters('', []);
-const PATHS_TEXT = 'there are /kv/KEY, /kv/PREFIX/, /lock/KEY, /metrics, /openapi.json, /livez and /readyz';
+const PATHS_TEXT = 'there are /kv/KEY, /kv/PREFIX/, /lock/KEY, /vine/KEY, /metrics, /openapi.json, /livez and /readyz';
 const HINTS: Readonly<Record<string, string>> = {
-  '/kv': '; GET /kv/ lists the keys',
+  '/kv': '; GET /kv/ lists the keys, and /kv?key=KEY names one',
   '/kv/': '; a value goes to /kv/KEY, a form to /kv',
+  '/vine/': '; name one key, as in /vine/KEY',
 };
 
 export class Gateway {
+  readonly #gossipMap: MemberMap | null;
+  readonly #settings: HttpSettings;
   readonly #node: Node;
   readonly #clients: Clients;
   readonly #browsers: Browsers;
   readonly #logins: Logins;
 
-  constructor(node: Node, settings: HttpSettings, openClient: OpenClient) {
+  /** `gossipMap` is null if the node runs with gossip off. */
+  constructor(node: Node, settings: HttpSettings, openClient: OpenClient, gossipMap: MemberMap | null) {
+    this.#gossipMap = gossipMap;
     this.#node = node;
+    this.#settings = settings;
     this.#clients = new Clients(node.context, openClient);
     this.#browsers = new Browsers(settings, node.context.settings.address);
     this.#logins = new Logins(node.context.access);
@@ -36,18 +44,19 @@ export class Gateway {
   /** Answers, whatever happens. */
   async serve(exchange: HttpExchange): Promise<void> {
     const { url, method, headers, connection } = exchange;
-    const pathEnd = url.search(/[?#]|$/);
-    const path = url.slice(0, pathEnd);
+    const target = parseTarget(url);
+    const { path } = target;
     let caller: User | null = null;
     try {
       if (path === '/livez' || path === '/readyz') return answerProbe(exchange, path, this.#node);
       if (connection.facts.isPlainRefused)
         throw new KeyvalError('KV_FORBIDDEN', 'this node takes only TLS (--tls require); use https://');
+      headers.host = hostOf(exchange, target);
       this.#browsers.check(exchange);
       if (method === 'OPTIONS' && headers.origin !== undefined) return answerPreflight(exchange);
       caller = this.#logins.known(exchange) ?? (await this.#logins.logIn(exchange));
       if (url.includes('#')) throw usage('a # in a key is written %23');
-      const working = this.#route(exchange, caller, path, url.slice(pathEnd + 1));
+      const working = this.#route(exchange, caller, target);
       if (working !== undefined) await working;
     } catch (error) {
       this.#fail(exchange, error instanceof KeyvalError ? error : this.#unexpected(error), caller !== null);
@@ -63,15 +72,27 @@ export class Gateway {
     answerError(exchange, error);
   }
 
-  #route(exchange: HttpExchange, caller: User, path: string, search: string): Promise<void> | void {
-    const [methods, encoded] = routeOf(path);
+  #route(exchange: HttpExchange, caller: User, { path, search }: RequestTarget): Promise<void> | void {
+    const [methods, encoded, selector] = routeOf(path, search);
+    if (methods === undefined && routes.has(`${path}?key`)) throw usage(`name a key: ${path}/KEY or ${path}?key=KEY`);
     if (methods === undefined) throw new KeyvalError('KV_NOT_FOUND', PATHS_TEXT);
     const route = methods[exchange.method === 'HEAD' ? 'GET' : exchange.method];
     if (route === undefined) return refuseMethod(exchange, methods, path);
-    const key = percentDecoded(encoded);
-    if (route.right !== null) mustHave(caller, route.right, key);
     const query = search === '' ? NO_QUERY : new Parameters(search, route.query ?? []);
-    return route.serve({ exchange, caller, key, query, node: this.#node, clients: this.#clients });
+    const key = selector === undefined ? percentDecoded(encoded) : (query.bytes(selector) as Buffer);
+    if (selector === 'key' && key.length === 0)
+      throw new KeyvalError('KV_BAD_KEY', 'the parameter key must not be empty');
+    if (route.right !== null) mustHave(caller, route.right, key);
+    return route.serve({
+      exchange,
+      caller,
+      key,
+      query,
+      node: this.#node,
+      clients: this.#clients,
+      settings: this.#settings,
+      gossipMap: this.#gossipMap,
+    });
   }
 
   #unexpected(error: unknown): KeyvalError {
@@ -93,7 +114,7 @@ function isWorthLogging({ headers, connection: { facts } }: HttpExchange, { code
 
 function refuseMethod(exchange: HttpExchange, methods: Methods, path: string): void {
   const allowed = Object.keys(methods).join(', ').replace('GET', 'GET, HEAD');
-  const hint = HINTS[path] ?? (path.endsWith('/') ? '; the last slash of a key is written %2F' : '');
+  const hint = HINTS[path] ?? (path.endsWith('/') ? '; for a key that ends in a slash, use the parameter key' : '');
   exchange.answerHeaders.push('Allow', allowed);
   answerError(exchange, usage(`this path takes ${allowed}, not ${exchange.method}${hint}`), 405);
 }

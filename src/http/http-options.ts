@@ -1,25 +1,37 @@
 /** The options of a node that concern HTTP. */
-import { type Kinds, texts } from '../base/option-table.ts';
+import { type Kinds, shown, text, texts } from '../base/option-table.ts';
 import { withoutSecret } from '../base/secret.ts';
 import { KeyvalError } from '../errors.ts';
+
+export const prefixDeleteModes = ['path', 'explicit'] as const;
+export type PrefixDeleteMode = (typeof prefixDeleteModes)[number];
 
 export interface HttpOptions {
   /** Names under which plain HTTP is answered, beside IP addresses, `localhost` and the node's own. */
   readonly httpHosts?: readonly string[];
   /** Origins whose pages may use HTTP from a browser, like `https://app.example.com`; default: none. */
   readonly httpOrigins?: readonly string[];
+  /**
+   * With `path`, the default, `DELETE /kv/PREFIX/` deletes a prefix. With `explicit`, the request must have the parameter
+   * `all` or `prefix`, so that a proxy that rewrites paths cannot turn the deletion of a key into that of a prefix.
+   */
+  readonly httpPrefixDelete?: PrefixDeleteMode;
 }
 
 export interface HttpSettings {
   readonly hosts: readonly string[];
   readonly origins: readonly string[];
+  readonly prefixDelete: PrefixDeleteMode;
 }
 
-export const httpKinds: Kinds<HttpOptions> = { httpHosts: texts, httpOrigins: texts };
+export const httpKinds: Kinds<HttpOptions> = { httpHosts: texts, httpOrigins: texts, httpPrefixDelete: text };
 
 /** @throws KeyvalError KV_USAGE */
-export function httpSettingsOf({ httpHosts = [], httpOrigins = [] }: HttpOptions): HttpSettings {
-  return { hosts: httpHosts.map(hostOf), origins: httpOrigins.map(originOf) };
+export function httpSettingsOf(options: HttpOptions): HttpSettings {
+  const { httpHosts = [], httpOrigins = [], httpPrefixDelete: prefixDelete = 'path' } = options;
+  if (!prefixDeleteModes.includes(prefixDelete))
+    throw new KeyvalError('KV_USAGE', `--http-prefix-delete must be path or explicit, got ${shown(prefixDelete)}`);
+  return { hosts: httpHosts.map(hostOf), origins: httpOrigins.map(originOf), prefixDelete };
 }
 
 function hostOf(text: string): string {

@@ -3,14 +3,14 @@ import { KeyvalError } from '../errors.ts';
 import type { PartitionReplica } from '../node/partition/partition-replica.ts';
 import { AGE_UNKNOWN } from '../protocol/client-codec.ts';
 import { type Call, yieldTurn } from './call.ts';
-import type { FirstKeys } from './first-keys.ts';
+import type { KeySink } from './paging.ts';
 
 const SLOTS_PER_TURN = 2048;
 const SETTLE_LOOK_MS = 5;
 const SETTLE_MS_MAX = 5000;
 
 /** Adds those with the call's prefix. Gives the age of the oldest copy. */
-export async function addLocalKeys(call: Call, found: FirstKeys): Promise<number> {
+export async function addLocalKeys(call: Call, found: KeySink): Promise<number> {
   const { context, dataPlane } = call.node;
   let ageMs = -1;
   for (let partition = 0; partition < context.partitionCount; partition += 1) {
@@ -23,7 +23,7 @@ export async function addLocalKeys(call: Call, found: FirstKeys): Promise<number
   return ageMs < 0 ? AGE_UNKNOWN : ageMs;
 }
 
-async function walk(call: Call, kept: PartitionReplica, found: FirstKeys): Promise<void> {
+async function walk(call: Call, kept: PartitionReplica, found: KeySink): Promise<void> {
   const { keys } = kept.state;
   for (let first = 0; first < keys.capacity; first += SLOTS_PER_TURN) {
     const end = Math.min(keys.capacity, first + SLOTS_PER_TURN);

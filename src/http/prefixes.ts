@@ -5,36 +5,30 @@ import { OmitFlag } from '../protocol/client-codec.ts';
 import { answerJson, usage } from './answers.ts';
 import { type Call, mustHave, yieldTurn } from './call.ts';
 import { type Found, readOutline, readWhole } from './entries.ts';
-import { FirstKeys } from './first-keys.ts';
 import { addLocalKeys } from './local-keys.ts';
-import { percentEncoded } from './parameters.ts';
+import { findPage, linkNextPage } from './paging.ts';
 import { notFound, tellAge } from './reads.ts';
 
-export const USUAL_LIMIT = 1000;
-export const LIMIT_MAX = 10_000;
 const KEYS_PER_TURN = 256;
 /** Few: a primary stops reading a connection that has 16 large replies under way, and all HTTP callers share it. */
 const READS_AT_ONCE = 4;
 /** A page ends once it has so many bytes of values; of a larger value it tells the size. */
-const VALUES_BYTES_MAX: number = 1024 * 1024;
+export const VALUES_BYTES_MAX: number = 1024 * 1024;
 const CONDITIONS = ['if-match', 'if-none-match', 'fencing-token', 'fencing-key'];
 
 export function listPrefix(call: Call): Promise<void> {
   const { exchange, query, clients } = call;
-  const limit = query.whole('limit', LIMIT_MAX) ?? USUAL_LIMIT;
   const [isLocal, withValues] = [query.flag('local'), query.flag('values')];
   return clients.walking(async () => {
-    const found = new FirstKeys(limit, query.bytes('after'));
-    if (isLocal) tellAge(call, await addLocalKeys(call, found));
-    else for await (const keys of batchesOf(call)) for (const key of keys) found.add(key);
-    const { keys, hasMore } = found.page();
+    let ageMs = 0;
+    const { keys, hasMore } = await findPage(call, async (sink) => {
+      if (isLocal) ageMs = await addLocalKeys(call, sink);
+      else for await (const batch of batchesOf(call)) for (const key of batch) sink.add(key);
+    });
+    if (isLocal) tellAge(call, ageMs);
     const rows = withValues ? await rowsOf(call, keys) : keys.map(nameIn);
     mustHave(call.caller, 'read', call.key); // a walk may take long
-    if (hasMore || rows.length < keys.length) {
-      const after = percentEncoded(keys[rows.length - 1] as Buffer);
-      const flags = `${withValues ? '&values' : ''}${isLocal ? '&local' : ''}`;
-      exchange.answerHeaders.push('Link', `<?after=${after}&limit=${limit}${flags}>; rel="next"`);
-    }
+    if (hasMore || rows.length < keys.length) linkNextPage(call, keys[rows.length - 1] as Buffer);
     const present = rows.filter((row) => row !== null);
     answerJson(exchange, 200, present);
   });
@@ -84,7 +78,7 @@ function nameIn(key: Buffer): string | object {
 }
 
 /** As in exports: text, or base64 under another name. */
-function field(name: string, bytes: Buffer): object {
+export function field(name: string, bytes: Buffer): object {
   return isUtf8(bytes) ? { [name]: bytes.toString() } : { [`${name}64`]: bytes.toString('base64') };
 }
 
@@ -92,6 +86,10 @@ export async function deletePrefix(call: Call): Promise<void> {
   const { exchange, query, key, clients } = call;
   const isStrict = query.flag('strict');
   if (!query.flag('all') && key.length === 0) throw usage('this would delete every key; add ?all if that is meant');
+  if (call.settings.prefixDelete === 'explicit' && !query.flag('all') && query.bytes('prefix') === undefined)
+    throw usage(
+      'this node runs with --http-prefix-delete explicit; use /kv?prefix=PREFIX to delete a prefix, or /kv?key=KEY for one key',
+    );
   const condition = CONDITIONS.find((name) => exchange.header(name) !== undefined);
   if (condition !== undefined) throw usage(`${condition} guards one key, not a prefix; delete the keys one by one`);
   const deleted = await clients.walking(() => deleteAll(call));

@@ -40,10 +40,11 @@ function answer(call: Call, found: Found, sendLarge: SendLarge = sendStored): Pr
   const { exchange, key } = call;
   const { revision, value, size } = found;
   const { 'if-match': match, 'if-none-match': noneMatch } = exchange.headers;
-  if (match !== undefined && !names(match, revision))
+  if (match !== undefined && !matchesStrongly(match, revision))
     throw new KeyvalError('KV_CONFLICT', `the key ${nameOf(key)} has revision ${revision}`, { revision });
-  if (noneMatch !== undefined && names(noneMatch, revision)) {
+  if (noneMatch !== undefined && matchesWeakly(noneMatch, revision)) {
     tellRevision(call, found);
+    exchange.answerHeaders.push('Cache-Control', 'no-store');
     return exchange.answer(304, null);
   }
   if (value === null && exchange.method !== 'HEAD') return sendLarge(call, found);
@@ -97,7 +98,12 @@ function tellRevision({ exchange }: Call, { revision, ttlMs }: Outline<Buffer>):
   if (ttlMs !== null) exchange.answerHeaders.push('X-TTL', `${Math.ceil(ttlMs / 1000)}`);
 }
 
-function names(condition: string, revision: bigint): boolean {
+/** A weak tag, such as `W/"7"`, does not satisfy If-Match (RFC 9110, section 13.1.1). */
+function matchesStrongly(condition: string, revision: bigint): boolean {
+  return condition === '*' || condition.split(',').some((tag) => tag.trim() === `"${revision}"`);
+}
+
+function matchesWeakly(condition: string, revision: bigint): boolean {
   return condition === '*' || condition.includes(`"${revision}"`);
 }
 

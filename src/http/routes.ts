@@ -8,10 +8,11 @@ import { releaseLock, renewLock, takeLock } from './locks.ts';
 import { type Described, openApi } from './openapi.ts';
 import { deletePrefix, listPrefix } from './prefixes.ts';
 import { getKey } from './reads.ts';
+import { deleteVineKey, getVineKey, listVine, putVineKey } from './vine.ts';
 import { deleteKey, postForm, postKey, putKey } from './writes.ts';
 
 export interface Route extends Described {
-  /** Needed for the key or prefix in the path; null: there is none. */
+  /** Needed for the key or prefix that the request names; null: there is none. */
   readonly right: Right | null;
   serve(call: Call): Promise<void> | void;
 }
@@ -64,7 +65,7 @@ const prefix: Methods = {
     summary: 'List keys in the order of their bytes',
     right: 'read',
     serve: listPrefix,
-    query: ['limit', 'after', 'values', 'local'],
+    query: ['limit', 'after', 'afterHash', 'values', 'local'],
     answers: { 200: 'Listing' },
   },
   DELETE: {
@@ -91,15 +92,76 @@ const lock: Methods = {
   DELETE: { ...held, summary: 'Release a lock', serve: releaseLock, answers: { 200: 'Released', 409: 'Error' } },
 };
 
+const vineKey: Methods = {
+  GET: {
+    summary: "Read a value from this node's copy of the gossiped map",
+    right: 'read',
+    serve: getVineKey,
+    answers: { 200: 'gossiped', 404: 'Error' },
+  },
+  PUT: {
+    summary: 'Store a value in the gossiped map without waiting for other nodes',
+    right: 'write',
+    serve: putVineKey,
+    body: 'gossiped',
+    answers: { 200: 'Accepted', 413: 'Error' },
+  },
+  DELETE: {
+    summary: 'Delete a key of the gossiped map without waiting for other nodes',
+    right: 'write',
+    serve: deleteVineKey,
+    answers: { 200: 'Accepted' },
+  },
+};
+
+const vinePrefix: Methods = {
+  GET: {
+    summary: "List keys in this node's copy of the gossiped map",
+    right: 'read',
+    serve: listVine,
+    query: ['limit', 'after', 'values'],
+    answers: { 200: 'Listing' },
+  },
+};
+
+const form: Methods = {
+  POST: {
+    summary: 'Create or overwrite a key from a form',
+    right: null,
+    serve: postForm,
+    query: ['ttlMs', 'overwrite'],
+    headers: ['X-TTL', ...CONDITION, ...FENCE],
+    body: 'form',
+    answers: { 200: 'Stored', 201: 'Stored', 409: 'Error', 412: 'Error', 413: 'Error' },
+  },
+};
+
+/** The query parameter that names a key or a prefix in place of the path. Proxies do not rewrite the query. */
+export type Selector = 'key' | 'prefix';
+
+function selectedBy(selector: Selector, methods: Methods): Methods {
+  const entries = Object.entries(methods);
+  return Object.fromEntries(
+    entries.map(([name, route]) => [name, { ...route, query: [selector, ...(route.query ?? [])] }]),
+  );
+}
+
+/** An entry such as `/kv?key` applies to requests that have this parameter. */
 export const routes: ReadonlyMap<string, Methods> = new Map(
   Object.entries<Methods>({
     '/kv/{key}': key,
     '/kv/{prefix}/': prefix,
     '/kv/': prefix,
-    '/kv': {
-      POST: { ...(key.POST as Route), summary: 'Create a key from a form', right: null, serve: postForm, body: 'form' },
-    },
+    '/kv': form,
+    '/kv?key': selectedBy('key', key),
+    '/kv?prefix': selectedBy('prefix', prefix),
     '/lock/{key}': lock,
+    '/lock?key': selectedBy('key', lock),
+    '/vine/{key}': vineKey,
+    '/vine/{prefix}/': vinePrefix,
+    '/vine/': vinePrefix,
+    '/vine?key': selectedBy('key', vineKey),
+    '/vine?prefix': selectedBy('prefix', vinePrefix),
     '/metrics': { GET: { summary: 'Metrics for Prometheus', right: null, serve: metrics, answers: { 200: 'text' } } },
     '/openapi.json': {
       GET: { summary: 'This description', right: null, serve: describe, answers: { 200: 'Description' } },
@@ -107,11 +169,20 @@ export const routes: ReadonlyMap<string, Methods> = new Map(
   }),
 );
 
-/** The methods of a path, and its key or prefix, still encoded: only a slash that is written as one ends a prefix. */
-export function routeOf(path: string): readonly [methods: Methods | undefined, key: string] {
+/**
+ * Returns the methods of a request's target, the key or prefix in its path, still encoded, and the parameter that
+ * names it instead, if any. Only a literal slash at the end of the path denotes a prefix; `%2F` does not.
+ */
+export function routeOf(
+  path: string,
+  search: string,
+): readonly [methods: Methods | undefined, key: string, selector?: Selector] {
   if (path.startsWith('/kv/')) return [path.endsWith('/') ? prefix : key, path.slice('/kv/'.length)];
   if (path.startsWith('/lock/') && path !== '/lock/') return [lock, path.slice('/lock/'.length)];
-  return [routes.get(path), ''];
+  if (path.startsWith('/vine/')) return [path.endsWith('/') ? vinePrefix : vineKey, path.slice('/vine/'.length)];
+  const selector = /(?:^|&)(key|prefix)(?:[=&]|$)/.exec(search)?.[1] as Selector | undefined;
+  const selected = selector && routes.get(`${path}?${selector}`);
+  return selected ? [selected, '', selector] : [routes.get(path), ''];
 }
 
 function metrics({ exchange, node }: Call): void {

@@ -7,7 +7,8 @@ import { VALUE_BYTES_MAX } from '../protocol/limits.ts';
 import { answerError, answerJson, usage } from './answers.ts';
 import { type Call, mustHave } from './call.ts';
 import { WHOLE_BYTES_MAX } from './clients.ts';
-import { Parameters, percentDecoded, percentEncoded, revisionIn } from './parameters.ts';
+import { parseForm } from './forms.ts';
+import { percentDecoded, percentEncoded, revisionIn } from './parameters.ts';
 import { notFound } from './reads.ts';
 
 const TTL_MS_MAX: number = 2 ** 47;
@@ -16,6 +17,8 @@ const FORM_BYTES_MAX: number = 256 * 1024;
 /** For `If-Match: *`: any revision will do but 0, which means absent. */
 const FIRST_GUESS = 1n;
 const ATTEMPTS_MAX = 16;
+/** RFC 9110, section 4.1, recommends that every client and proxy supports URLs of this length. */
+const LOCATION_LENGTH_MAX = 8000;
 
 /** The revision that the key must have, 0n for absent; null: no condition. */
 type Condition = bigint | '*' | null;
@@ -54,26 +57,15 @@ async function streamBody(call: Call, length: number, options: StreamedOptions):
   );
 }
 
+/** Creates the key that the form names. With `?overwrite`, it stores the value as PUT does. */
 export async function postForm(call: Call): Promise<void> {
-  const [key, value] = await fieldsOf(call.exchange.header('content-type') ?? '', await bodyOf(call, FORM_BYTES_MAX));
-  if (key === undefined || value === undefined) throw usage('the form needs the fields key and value');
-  return create(call, key, (options) => call.clients.keys.put(key, value, { ...options, ifAbsent: true }));
-}
-
-async function fieldsOf(type: string, body: Buffer): Promise<(Buffer | undefined)[]> {
-  const names = ['key', 'value'];
-  if (/^application\/x-www-form-urlencoded\b/i.test(type)) {
-    const form = new Parameters(body.toString('latin1'), names);
-    return names.map((name) => form.bytes(name));
-  }
-  const form = await new Response(new Uint8Array(body), { headers: { 'content-type': type } }).formData().catch(() => {
-    throw usage('POST /kv takes a form, URL-encoded or multipart; send other bodies to /kv/KEY');
-  });
-  if (`${[...form.keys()].sort()}` !== `${names}`) throw usage('the form has the fields key and value, and no others');
-  // Parts that are no files come decoded, with this character for each byte that is no UTF-8.
-  if ([...form.values()].some((field) => typeof field === 'string' && field.includes('\ufffd')))
-    throw usage('a field of the form is no UTF-8 text; send bytes as a file, as curl -F value=@FILE does');
-  return Promise.all(names.map(async (name) => Buffer.from(await new Blob(form.getAll(name)).arrayBuffer())));
+  const { exchange, query, clients } = call;
+  const { key, value } = parseForm(exchange.header('content-type') ?? '', await bodyOf(call, FORM_BYTES_MAX));
+  if (!query.flag('overwrite'))
+    return create(call, key, (options) => clients.keys.put(key, value, { ...options, ifAbsent: true }));
+  mustHave(call.caller, 'write', key);
+  const options = { ...ttlOf(call), ...fenceOf(call, key) };
+  stored(call, 200, await under(conditionOf(call), (only) => clients.keys.put(key, value, { ...options, ...only })));
 }
 
 async function create(call: Call, key: Buffer, putIfAbsent: (options: SwapOptions) => Promise<bigint>): Promise<void> {
@@ -82,13 +74,25 @@ async function create(call: Call, key: Buffer, putIfAbsent: (options: SwapOption
   if (conditionOf(call)) throw usage('POST creates a key, so If-Match cannot hold; use PUT');
   try {
     const revision = await putIfAbsent({ ...ttlOf(call), ...fenceOf(call, key) });
-    exchange.answerHeaders.push('Location', `/kv/${percentEncoded(key)}`);
+    const location = locationOf(key);
+    if (location.length <= LOCATION_LENGTH_MAX) exchange.answerHeaders.push('Location', location);
     stored(call, 201, revision);
   } catch (error) {
     const { code, revision } = error as KeyvalError;
     if (code !== 'KV_CONFLICT' || !revision) throw error;
-    answerError(exchange, new KeyvalError(code, `the key ${nameOf(key)} exists; PUT replaces it`, { revision }), 409);
+    answerError(
+      exchange,
+      new KeyvalError(code, `the key ${nameOf(key)} exists; PUT or POST /kv?overwrite replaces it`, { revision }),
+      409,
+    );
   }
+}
+
+/** Uses the query if a client or proxy might normalize the path, or reject it because of a NUL byte. */
+function locationOf(key: Buffer): string {
+  const segments = key.toString('latin1').split('/');
+  const isPathSafe = !key.includes(0) && !segments.some((segment) => /^\.{0,2}$/.test(segment));
+  return `${isPathSafe ? '/kv/' : '/kv?key='}${percentEncoded(key)}`;
 }
 
 export async function deleteKey(call: Call): Promise<void> {
@@ -104,7 +108,7 @@ function stored({ exchange }: Call, status: number, revision: bigint): void {
   answerJson(exchange, status, { revision: `${revision}` });
 }
 
-function bodyOf(call: Call, bytesMax: number): Promise<Buffer> {
+export function bodyOf(call: Call, bytesMax: number): Promise<Buffer> {
   mustBePlain(call);
   return call.exchange.body(bytesMax);
 }

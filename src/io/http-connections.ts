@@ -105,7 +105,7 @@ export class HttpConnection {
     if (this.isOver) return;
     const body = `${JSON.stringify({ code, message, outcome: 'not-done' })}\n`;
     const head = `Content-Type: application/json\r\nContent-Length: ${Buffer.byteLength(body)}\r\nConnection: close`;
-    this.socket.write(`HTTP/1.1 ${status}\r\n${head}\r\n\r\n${body}`);
+    this.socket.write(`HTTP/1.1 ${status}\r\nDate: ${new Date().toUTCString()}\r\n${head}\r\n\r\n${body}`);
     this.end();
   }
 

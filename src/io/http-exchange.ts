@@ -38,6 +38,21 @@ export class HttpExchange {
     return this.headers[name] as string | undefined;
   }
 
+  /** Returns how often the request contains the header `name`, which is in lower case. */
+  countHeader(name: string): number {
+    const { rawHeaders } = this.#request;
+    let count = 0;
+    for (let index = 0; index < rawHeaders.length; index += 2) {
+      const found = rawHeaders[index] as string;
+      if (found.length === name.length && found.toLowerCase() === name) count += 1;
+    }
+    return count;
+  }
+
+  get isHttp10(): boolean {
+    return this.#request.httpVersion === '1.0';
+  }
+
   /** Takes so many bytes in all from the budget, until the answer has left. @throws KeyvalError KV_OVERLOADED */
   reserve(bytes: number): void {
     if (bytes <= SMALL_BYTES || bytes <= this.#reservedBytes || this.#isOver) return;
@@ -147,7 +162,6 @@ export class HttpExchange {
     if (this.#reservedBytes > 0 || (length ?? 0) > SMALL_BYTES) response.once('close', () => this.#giveBack());
     else this.#isOver = true;
     connection.enter('answer');
-    response.sendDate = false;
     response.writeHead(status, answerHeaders);
     return true;
   }

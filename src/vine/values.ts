@@ -6,6 +6,20 @@ import { VALUE_BYTES_MAX, VALUE_TAG_BYTES } from '../gossip/limits.ts';
 
 const Tag = { string: 0, buffer: 1, json: 2, bytes: 3 } as const;
 
+/** The type of a value for callers that handle its encoded body, which is UTF-8 for `string` and `json`. */
+export type ValueType = 'string' | 'json' | 'bytes';
+
+/** Returns the stored form of a body that the caller has already encoded and validated. */
+export function joinValue(type: ValueType, body: Uint8Array): Uint8Array {
+  return withTag(type === 'bytes' ? Tag.buffer : Tag[type], body);
+}
+
+/** Reverses `joinValue`. The body shares its memory with `bytes`. */
+export function splitValue(bytes: Uint8Array): { readonly type: ValueType; readonly body: Buffer } {
+  const type = bytes[0] === Tag.string ? 'string' : bytes[0] === Tag.json ? 'json' : 'bytes';
+  return { type, body: Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).subarray(VALUE_TAG_BYTES) };
+}
+
 /** `subject` is the key or topic, for messages. @throws KeyvalError KV_USAGE, KV_TOO_LARGE */
 export function encodeValue(value: unknown, subject: string, bytesMax: number = VALUE_BYTES_MAX): Uint8Array {
   const [tag, body] = tagged(value, subject);
@@ -14,6 +28,10 @@ export function encodeValue(value: unknown, subject: string, bytesMax: number = 
       'KV_TOO_LARGE',
       `the value for ${shown(subject)} has ${body.length} bytes; a vine takes ${bytesMax}`,
     );
+  return withTag(tag, body);
+}
+
+function withTag(tag: number, body: Uint8Array): Uint8Array {
   const bytes = new Uint8Array(VALUE_TAG_BYTES + body.length);
   bytes[0] = tag;
   bytes.set(body, VALUE_TAG_BYTES);

@@ -102,10 +102,8 @@ test('forms', async (t) => {
   t.deepEqual(await client.getMany(['a form', 'parts']), ['é=é', 'file']);
   const part = (name: string) => `--b\r\nContent-Disposition: form-data; name="${name}"\r\n\r\n\xff\r\n`;
   const binary = Buffer.from(`${part('key')}${part('value')}--b--\r\n`, 'latin1');
-  t.regex(
-    (await ask('POST /kv', binary, { 'content-type': 'multipart/form-data; boundary=b' })).json.message,
-    /no UTF-8/,
-  );
+  t.is((await ask('POST /kv', binary, { 'content-type': 'multipart/form-data; boundary=b' })).status, 201);
+  t.deepEqual([...(await ask('GET /kv/%FF')).bytes], [0xff]);
   for (const form of ['key=x', 'key=&value=1', 'key=x&value=1&ttl=1'])
     t.like(await ask('POST /kv', form, FORM), { status: 400 });
   t.like(await ask('POST /kv', '{}'), { status: 400 });
@@ -191,8 +189,9 @@ test('?local is served as the first request of a node', async (t) => {
 
 test('pipelined requests take effect in their order', async (t) => {
   const { address } = await started;
-  const put = (value: string): string => `PUT /kv/piped HTTP/1.1\r\nContent-Length: 3\r\n\r\n${value}`;
-  const get = 'GET /kv/piped HTTP/1.1\r\n';
+  const put = (value: string): string =>
+    `PUT /kv/piped HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\n${value}`;
+  const get = 'GET /kv/piped HTTP/1.1\r\nHost: localhost\r\n';
   const { closed } = new RawHttp(address, `${put('one')}${get}\r\n${put('two')}${get}Connection: close\r\n\r\n`);
   t.regex(await closed, /\noneHTTP.*\ntwo$/s);
 });

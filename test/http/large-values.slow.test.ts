@@ -79,7 +79,10 @@ for (const [index, node] of nodes.entries()) {
       );
     for (const rest of ['', 'more than announced']) {
       const begin = () =>
-        new RawHttp(address, `PUT /kv/cut HTTP/1.1\r\nContent-Length: ${size}\r\n\r\n${'x'.repeat(size - 1)}`);
+        new RawHttp(
+          address,
+          `PUT /kv/cut HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${size}\r\n\r\n${'x'.repeat(size - 1)}`,
+        );
       let raw = begin();
       await until(() => {
         if (raw.heard.startsWith('HTTP/1.1 503 ')) raw = begin();

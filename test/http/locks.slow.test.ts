@@ -58,7 +58,7 @@ test.serial('L3: only the caller renews a lease; a wait may be longer than it', 
 test.serial('L5: a waiter that hangs up leaves the line; a node that stops tells its waiters', async (t) => {
   const { ask, node, inLine } = await lone(t);
   await ask('POST /lock/job?lease=1m');
-  const { socket } = new RawHttp(node.address, 'POST /lock/job?wait=1h&lease=1m HTTP/1.1\r\n\r\n');
+  const { socket } = new RawHttp(node.address, 'POST /lock/job?wait=1h&lease=1m HTTP/1.1\r\nHost: localhost\r\n\r\n');
   await inLine(1);
   socket.destroy();
   await inLine(0);

@@ -1,5 +1,6 @@
 /** The options of `keyval-node` that concern HTTP. */
-import { list } from '../config/kinds.ts';
+import { prefixDeleteModes } from '../../http/http-options.ts';
+import { choice, list } from '../config/kinds.ts';
 import type { NodeOption } from './node-option-table.ts';
 
 export const httpOptionTable: readonly NodeOption[] = [
@@ -18,5 +19,13 @@ export const httpOptionTable: readonly NodeOption[] = [
     kind: list('like https://app.example.com, with commas'),
     standard: null,
     describe: 'origins whose pages may use HTTP from a browser',
+  },
+  {
+    name: 'http-prefix-delete',
+    field: 'httpPrefixDelete',
+    environment: 'KEYVAL_HTTP_PREFIX_DELETE',
+    kind: choice(prefixDeleteModes),
+    standard: 'path',
+    describe: 'whether a trailing slash deletes a prefix, or only ?all and ?prefix=',
   },
 ];

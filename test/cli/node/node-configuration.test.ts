@@ -105,6 +105,7 @@ const samples: Readonly<Record<string, readonly (readonly [unknown, Setting])[]>
   'worker-threads': [['0', 0], ['2', 2], same(3)],
   'http-hosts': [['a,b', ['a', 'b']], ['c', ['c']], same(['d'])],
   'http-origins': [['http://a,http://b', ['http://a', 'http://b']], ['http://c', ['http://c']], same(['http://d'])],
+  'http-prefix-delete': [same('explicit'), same('path'), same('explicit')],
   gossip: [same('off'), same('on'), same('tcp')],
   cluster: [same('a'), same('b'), same('c')],
   'tls-cert': [['a.pem', resolve('a.pem')], same('/b.pem'), same('/c.pem')],

@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { RawHttp } from '../../../test/helpers/http.ts';
 import { type Attack, onEach, patience, pause, sourceAddress, type Tally, untilOver } from '../attack.ts';
 
-const PUT = 'PUT /kv/hostile-http HTTP/1.1\r\n';
-const LAST = 'HTTP/1.1\r\nConnection: close\r\n\r\n';
+const PUT = 'PUT /kv/hostile-http HTTP/1.1\r\nHost: localhost\r\n';
+const LAST = 'HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n';
 const MALFORMED = /^HTTP\/1.1 400 .*KV_BAD_REQUEST[^\n]*\n$/s;
 /** The longest that a node waits for a head or a body that drips. */
 const SLOW_MS = 11_000;
@@ -28,7 +28,7 @@ const cases: readonly Case[] = [
   ['a long head', `${PUT}X: ${'x'.repeat(20_000)}\r\n\r\n`, /^HTTP\/1.1 431 .*KV_TOO_LARGE/s],
   ['a control character in a key', `GET /kv/a\x01b ${LAST}`, MALFORMED],
   ['line ends in a key', `GET /kv/a%0D%0AEvil:%20x ${LAST}`, /^HTTP\/1.1 404 (?!.*\nEvil)/s],
-  ['a foreign host', `${PUT}Host: rebound.example\r\n\r\n`, /^HTTP\/1.1 403 /],
+  ['a foreign host', `${PUT.replace('localhost', 'rebound.example')}\r\n`, /^HTTP\/1.1 403 /],
   ['a foreign origin', `${PUT}Origin: null\r\n\r\n`, /^HTTP\/1.1 403 /],
 ];
 
@@ -80,7 +80,7 @@ const idle: Attack = {
     const startMs = performance.now();
     await onEach(Array(connections).keys(), 16, async (number) => {
       await pause(startMs + number - performance.now());
-      const raw = new RawHttp(node, 'GET /kv/hostile-http HTTP/1.1\r\n\r\n', sourceAddress(number));
+      const raw = new RawHttp(node, 'GET /kv/hostile-http HTTP/1.1\r\nHost: localhost\r\n\r\n', sourceAddress(number));
       held.push(raw);
       tally.attempts += 1;
       await once(raw.socket, 'data', { signal: AbortSignal.timeout(patience.hangMs) }).catch(() => undefined);

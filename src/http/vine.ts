@@ -1,0 +1,113 @@
+/** Serves the gossiped map from this node's own copy. No request waits for another node or needs a quorum. */
+import { isUtf8 } from 'node:buffer';
+import { nameOf } from '../client/input/naming.ts';
+import { KeyvalError } from '../errors.ts';
+import { VALUE_BYTES_MAX } from '../gossip/limits.ts';
+import { checkedKey, isReserved } from '../vine/keys.ts';
+import type { Member } from '../vine/member/member-map.ts';
+import { joinValue, splitValue, type ValueType } from '../vine/values.ts';
+import { answerBytes, answerJson, usage } from './answers.ts';
+import { type Call, mustHave, yieldTurn } from './call.ts';
+import { findPage, type KeySink, linkNextPage } from './paging.ts';
+import { field, VALUES_BYTES_MAX } from './prefixes.ts';
+import { notFound } from './reads.ts';
+import { bodyOf } from './writes.ts';
+
+const KEYS_PER_TURN = 2048;
+/** Ignoring one of these headers would give the caller a guarantee that the gossiped map does not have. */
+const UNSUPPORTED_HEADERS = ['If-Match', 'If-None-Match', 'X-TTL', 'Fencing-Token', 'Fencing-Key'];
+
+export function getVineKey(call: Call): void {
+  const stored = memberOf(call).get(keyOf(call))?.value;
+  if (!stored) return notFound(call, `this node's copy of the gossiped map has no key ${nameOf(call.key)}`);
+  const { type, body } = splitValue(stored);
+  call.exchange.answerHeaders.push('X-Value-Type', type);
+  answerBytes(call.exchange, 200, 'application/octet-stream', body);
+}
+
+export async function putVineKey(call: Call): Promise<void> {
+  const key = keyOf(call);
+  rejectUnsupportedHeaders(call);
+  const body = await bodyOf(call, VALUE_BYTES_MAX);
+  mustHave(call.caller, 'write', call.key); // The permission may have been revoked while the body arrived.
+  memberOf(call).set(key, joinValue(typeOf(call.exchange.header('content-type') ?? '', body), body));
+  answerJson(call.exchange, 200, { accepted: true });
+}
+
+/** The deletion is gossiped even if this node lacks the key, because an older write may still be on its way here. */
+export function deleteVineKey(call: Call): void {
+  rejectUnsupportedHeaders(call);
+  memberOf(call).set(keyOf(call), null);
+  answerJson(call.exchange, 200, { accepted: true });
+}
+
+export function listVine(call: Call): Promise<void> {
+  const member = memberOf(call);
+  const withValues = call.query.flag('values');
+  return call.clients.walkingLocally(async () => {
+    const { keys, hasMore } = await findPage(call, (sink) => walk(call, member, sink));
+    mustHave(call.caller, 'read', call.key); // The permission may have been revoked during the walk.
+    const rows = withValues ? rowsOf(member, keys) : keys.map(String);
+    if (hasMore || rows.length < keys.length) linkNextPage(call, keys[rows.length - 1] as Buffer);
+    const present = rows.filter((row) => row !== null);
+    answerJson(call.exchange, 200, present);
+  });
+}
+
+async function walk(call: Call, member: Member, sink: KeySink): Promise<void> {
+  let count = 0;
+  for (const { key } of [...member.values()]) {
+    const bytes = Buffer.from(key);
+    if (!isReserved(key) && call.key.equals(bytes.subarray(0, call.key.length))) sink.add(bytes);
+    count += 1;
+    if (count % KEYS_PER_TURN === 0) await yieldTurn(call);
+  }
+}
+
+/** Returns a row for each key until the page is full, and null for a key that was deleted during the walk. */
+function rowsOf(member: Member, keys: readonly Buffer[]): (object | null)[] {
+  const rows: (object | null)[] = [];
+  let bytes = 0;
+  for (const key of keys.map(String)) {
+    const stored = member.get(key)?.value;
+    const value = stored ? splitValue(stored) : null;
+    rows.push(value && { key, ...field('value', value.body), type: value.type });
+    bytes += value?.body.length ?? 0;
+    if (bytes >= VALUES_BYTES_MAX) break;
+  }
+  return rows;
+}
+
+function memberOf({ gossipMap, node }: Call): Member {
+  const { address } = node.context.settings;
+  if (gossipMap === null) throw usage(`${address} runs with --gossip off; start it without that option to use /vine`);
+  if (gossipMap.member !== null) return gossipMap.member;
+  throw new KeyvalError('KV_NO_QUORUM', `${address} has not joined a cluster yet; \`keyval status\` shows why`);
+}
+
+function keyOf({ key }: Call): string {
+  if (isUtf8(key)) return checkedKey(key.toString());
+  throw new KeyvalError('KV_BAD_KEY', `a key of the gossiped map must be valid UTF-8, got ${nameOf(key)}`);
+}
+
+function rejectUnsupportedHeaders({ exchange }: Call): void {
+  const name = UNSUPPORTED_HEADERS.find((header) => exchange.header(header.toLowerCase()) !== undefined);
+  if (name !== undefined) throw usage(`the gossiped map does not support ${name}; omit the header, or use /kv`);
+}
+
+/** Chooses the type with which JavaScript callers receive the value. */
+function typeOf(contentType: string, body: Buffer): ValueType {
+  if (!/^application\/(?:[\w.-]+\+)?json[ \t]*(?:;|$)/i.test(contentType))
+    return isUtf8(body) && !/^application\/octet-stream\b/i.test(contentType) ? 'string' : 'bytes';
+  if (isJson(body)) return 'json';
+  throw usage('the body is not valid JSON; correct it, or send another Content-Type');
+}
+
+function isJson(body: Buffer): boolean {
+  try {
+    JSON.parse(body.toString());
+    return isUtf8(body);
+  } catch {
+    return false;
+  }
+}
