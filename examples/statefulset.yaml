@@ -2,6 +2,8 @@
 #
 #   kubectl create secret generic keyval --from-literal=secret="$(head -c 32 /dev/urandom | base64)"
 #   kubectl apply --filename examples/statefulset.yaml
+#
+# Clients in any namespace connect to keyval.NAMESPACE.svc. docs/deployment.md covers scaling and TLS.
 apiVersion: v1
 kind: Service
 metadata: { name: keyval }
@@ -48,11 +50,16 @@ spec:
         - name: keyval
           image: registry.example/keyval
           args:
-            - --peers=keyval-0.keyval,keyval-1.keyval,keyval-2.keyval
-            - --advertise=$(POD_NAME).keyval
+            # Only these three pods can bootstrap a cluster. Leave the list as it is when you add replicas.
+            - --peers=keyval-0.keyval.$(POD_NAMESPACE).svc,keyval-1.keyval.$(POD_NAMESPACE).svc,keyval-2.keyval.$(POD_NAMESPACE).svc
+            # Further replicas find the cluster through the service.
+            - --join=dns:keyval.$(POD_NAMESPACE).svc
+            # A name without the namespace would not resolve for clients in other namespaces.
+            - --advertise=$(POD_NAME).keyval.$(POD_NAMESPACE).svc
             - --listen=0.0.0.0
           env:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+            - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
             # As a variable, so that `kubectl exec keyval-0 -- keyval status` has it too.
             - { name: KEYVAL_SECRET_FILE, value: /secret/secret }
           ports: [{ name: keyval, containerPort: 6234 }, { name: gossip, containerPort: 6234, protocol: UDP }]

@@ -1,0 +1,44 @@
+# Three nodes on one machine, from the image of the Containerfile. docs/deployment.md shows how to create the secret and start them.
+name: keyval
+
+x-node: &node
+  image: keyval
+  pull_policy: never
+  restart: unless-stopped
+  # Handing over and storing the last writes may take 40 s. The rest is for a rescue file.
+  stop_grace_period: 120s
+  # By default a node uses up to half of its container's memory for keys.
+  mem_limit: 1g
+  environment:
+    KEYVAL_PEERS: keyval-1,keyval-2,keyval-3
+    KEYVAL_LISTEN: 0.0.0.0
+    KEYVAL_SECRET_FILE: /secrets/secret
+  healthcheck:
+    # The image has no curl.
+    test: [CMD, node, -e, "fetch('http://127.0.0.1:6234/readyz').then((reply) => process.exit(reply.ok ? 0 : 1))"]
+    interval: 5s
+    timeout: 5s
+    start_period: 60s
+
+# Each node mounts the directory ./secrets rather than the file in it, so that it sees files that are replaced.
+services:
+  keyval-1:
+    <<: *node
+    command: [--advertise=keyval-1]
+    ports: ['127.0.0.1:6234:6234']
+    volumes: ['data-1:/data', './secrets:/secrets:ro']
+  keyval-2:
+    <<: *node
+    command: [--advertise=keyval-2]
+    ports: ['127.0.0.1:6235:6234']
+    volumes: ['data-2:/data', './secrets:/secrets:ro']
+  keyval-3:
+    <<: *node
+    command: [--advertise=keyval-3]
+    ports: ['127.0.0.1:6236:6234']
+    volumes: ['data-3:/data', './secrets:/secrets:ro']
+
+volumes:
+  data-1:
+  data-2:
+  data-3:
