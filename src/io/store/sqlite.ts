@@ -6,6 +6,7 @@ import { fileTrouble } from '../file-trouble.ts';
 import type { Database, Locked, Row, Value } from './database.ts';
 import { type Changes, type KeyRow, piecesOf } from './key-rows.ts';
 import type { SqliteFile } from './sqlite-file.ts';
+import { SqliteSnapshot } from './sqlite-snapshot.ts';
 import {
   copyOf,
   type Dialect,
@@ -57,6 +58,8 @@ export class Sqlite implements Database {
   readonly #warn: (message: string) => void;
   readonly #statements: Map<string, StatementSync> = new Map();
   #connection: DatabaseSync | null = null;
+  /** Set while the file is open as immutable. */
+  #snapshot: SqliteSnapshot | null = null;
   #hasPieces = true;
   #isWalTold = false;
   /** Found between calls; the next one tells it. */
@@ -70,7 +73,18 @@ export class Sqlite implements Database {
 
   async #connect(): Promise<void> {
     if (!this.#isReadOnly) this.#file.hold();
-    this.#connection = new DatabaseSync(this.#file.path, { readOnly: this.#isReadOnly, timeout: 1000 });
+    try {
+      await this.#open(this.#file.path);
+    } catch (cause) {
+      const code = ((cause as { errcode?: number }).errcode ?? 0) & 0xff;
+      if (!this.#isReadOnly || (code !== Code.cannotOpen && code !== Code.readOnly)) throw cause;
+      this.#snapshot = new SqliteSnapshot(this.#file.path);
+      await this.#open(this.#snapshot.uri);
+    }
+  }
+
+  async #open(location: string): Promise<void> {
+    this.#connection = new DatabaseSync(location, { readOnly: this.#isReadOnly, timeout: 1000 });
     try {
       const [[other] = []] = this.#all("SELECT name FROM sqlite_schema WHERE type = 'table'");
       if (other !== undefined && (await this.tables()).length === 0)
@@ -101,7 +115,10 @@ export class Sqlite implements Database {
   }
 
   async query(text: string, ...values: Value[]): Promise<Row[]> {
-    return this.#all(text, ...values);
+    const rows = this.#all(text, ...values);
+    const change = this.#snapshot?.findChange();
+    if (change) throw change;
+    return rows;
   }
 
   async begin(access: 'read' | 'write'): Promise<void> {
@@ -180,8 +197,10 @@ export class Sqlite implements Database {
 
   /** Closing rolls back whatever is open and frees the WAL's space; the next connection sees permissions that were mended. */
   failed(cause: unknown): StoreError {
+    // A file that changes under an immutable connection can look damaged.
+    const change = this.#snapshot?.findChange();
     this.#disconnect();
-    return this.#errorOf(cause);
+    return change ?? this.#errorOf(cause);
   }
 
   #errorOf(cause: unknown): StoreError {
@@ -212,6 +231,7 @@ export class Sqlite implements Database {
   #disconnect(): void {
     const connection = this.#connection;
     this.#connection = null;
+    this.#snapshot = null;
     this.#statements.clear();
     connection?.close();
   }
