@@ -21,6 +21,7 @@ export class PostgresServer implements AsyncDisposable {
   readonly #atExit = (): void => void this.#process?.kill('SIGQUIT');
   #process: ChildProcess | null = null;
   #databases = 0;
+  #socketFolder = '';
 
   private constructor(port: number, syncs: boolean) {
     this.port = port;
@@ -51,7 +52,18 @@ export class PostgresServer implements AsyncDisposable {
 
   /** Again after `stop`, with the same port and data. */
   async start(): Promise<void> {
-    const args = ['-D', 'data', '-h', '127.0.0.1', '-p', String(this.port), '-k', '', '-c', `fsync=${this.#syncs}`];
+    const args = [
+      '-D',
+      'data',
+      '-h',
+      '127.0.0.1',
+      '-p',
+      String(this.port),
+      '-k',
+      this.#socketFolder,
+      '-c',
+      `fsync=${this.#syncs}`,
+    ];
     const child = spawn(postgresProgram('postgres'), args, {
       cwd: this.#folder,
       stdio: ['ignore', 'ignore', 'pipe'],
@@ -76,6 +88,23 @@ export class PostgresServer implements AsyncDisposable {
     if (this.#process === null) return;
     this.#process.kill(how === 'clean' ? 'SIGINT' : 'SIGQUIT');
     await once(this.#process, 'close');
+  }
+
+  /** The data directory. */
+  get dataFolder(): string {
+    return join(this.#folder, 'data');
+  }
+
+  /** Writes files such as `pg_hba.conf` into the data directory, and restarts the server with a Unix socket there. */
+  async reconfigure(files: Readonly<Record<string, string>>): Promise<void> {
+    await this.stop();
+    for (const [name, text] of Object.entries(files)) {
+      const path = join(this.dataFolder, name);
+      writeFileSync(path, text, { mode: 0o600 });
+      if (account !== null) chownSync(path, account.uid, account.gid);
+    }
+    this.#socketFolder = this.dataFolder;
+    await this.start();
   }
 
   /** With the password. */

@@ -1,5 +1,5 @@
 /** What `--store` names. A text that names nothing is never repeated in a message: a password may be anywhere in it. */
-import { withoutSecret } from '../base/secret.ts';
+import { parsePostgresUrl, redactPostgresUrl } from './postgres-url.ts';
 
 export type StorePlace =
   | { readonly kind: 'local'; readonly path: string }
@@ -14,11 +14,9 @@ export function parseStoreUrl(text: string): StorePlace | null {
   if (/\p{Cc}/u.test(text)) return null;
   const path = /^sqlite:(?:\/\/)?(.*)$/.exec(text)?.[1];
   if (path !== undefined) return /^$|^:memory:$|\/$|\?/.test(path) ? null : { kind: 'local', path };
-  // An @ behind the host means that a part of the password would pass for the host.
-  if (!/^postgres(?:ql)?:\/\/[^/?#]*(?:[/?][^@#]*)?$/.test(text)) return null;
-  return URL.canParse(text.replace('@/', '@localhost/')) ? { kind: 'shared', url: text } : null;
+  return parsePostgresUrl(text) === null ? null : { kind: 'shared', url: text };
 }
 
 export function storeName(place: StorePlace): string {
-  return place.kind === 'local' ? `sqlite:${place.path}` : withoutSecret(place.url);
+  return place.kind === 'local' ? `sqlite:${place.path}` : redactPostgresUrl(place.url);
 }

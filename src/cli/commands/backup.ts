@@ -91,7 +91,7 @@ function fromCluster(job: BackupJob, values: Values): Promise<boolean> {
 async function fromStore(url: string, job: BackupJob, values: Values): Promise<boolean> {
   const { openStoreReader } = await import('../../io/store/store-reader.ts');
   try {
-    const store = await openStoreReader(url);
+    const store = await openStoreReader(url, (message) => job.note(`--store: ${message}`));
     return await backUpStore(store, { ...job, skipsDamaged: values.flag('skip-damaged') }).finally(() => store.close());
   } catch (error) {
     throw error instanceof StoreError ? new KeyvalError('KV_STORE', error.message, { cause: error }) : error;

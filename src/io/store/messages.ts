@@ -69,12 +69,16 @@ export type Outcome =
   | { readonly kind: 'done'; readonly result: unknown }
   | { readonly kind: 'failed'; readonly trouble: StoreTrouble; readonly message: string };
 
+/** The log event under which a node reports a warning of its store. */
+export type WarningEvent = 'store is held up' | 'store settings need attention';
+export type WarningHandler = (message: string, event: WarningEvent) => void;
+
 /** `id` names the call. */
 export type ToThread = (Call | Flow) & { readonly id: number };
 export type FromThread =
   | ((Outcome | Flow) & { readonly id: number })
   | { readonly kind: 'alive' }
-  | { readonly kind: 'warning'; readonly message: string };
+  | { readonly kind: 'warning'; readonly event: WarningEvent; readonly message: string };
 
 /** The buffer that changes threads with a message. */
 export function transferOf(message: ToThread | FromThread): ArrayBuffer[] {

@@ -4,7 +4,7 @@ import type { Log } from '../../base/ports.ts';
 import type { RescueFolder } from '../../durable/rescue-port.ts';
 import type { ProgressFile, Store } from '../../durable/store-port.ts';
 import { DiskRescueFolder } from './disk-rescue-folder.ts';
-import { type StoreSettings, usualLimits } from './messages.ts';
+import { type StoreSettings, usualLimits, type WarningHandler } from './messages.ts';
 import { checkedPlace } from './place-check.ts';
 import { DiskProgressFile } from './progress-file.ts';
 import { StoreProxy } from './store-proxy.ts';
@@ -20,10 +20,11 @@ export function nodeStore(
   directory: string | null,
   log: Log,
 ): NodeStore {
-  const place = checkedPlace(asked.place, 'write');
+  const warn: WarningHandler = (message, event) => log.write('warn', event, { message });
+  const place = checkedPlace(asked.place, 'write', warn);
   const rescueFolder = directory ?? (place.kind === 'local' ? dirname(place.path) : resolve());
   const settings = { ...asked, place, rescueFolder, isReadOnly: false, limits: usualLimits };
-  const store = new StoreProxy(settings, (message) => log.write('warn', 'store is held up', { message }));
+  const store = new StoreProxy(settings, warn);
   const progressFile = directory === null ? null : new DiskProgressFile(directory);
   return {
     ports: { store, rescueFolder: new DiskRescueFolder(rescueFolder), ...(progressFile && { progressFile }) },

@@ -5,11 +5,14 @@ import { type StorePlace, storeName } from '../../durable/store-url.ts';
 import { KeyvalError } from '../../errors.ts';
 import { fileTrouble } from '../file-trouble.ts';
 import { programOf } from '../threads.ts';
+import { resolveSettings } from './libpq/settings.ts';
+import type { WarningHandler } from './messages.ts';
 
-/** Gives it with an absolute path. @throws KeyvalError KV_USAGE */
-export function checkedPlace(asked: StorePlace, access: 'read' | 'write'): StorePlace {
+/** Returns the place with an absolute path, and reports doubtful settings to `warn`. @throws KeyvalError KV_USAGE */
+export function checkedPlace(asked: StorePlace, access: 'read' | 'write', warn: WarningHandler): StorePlace {
   const place = asked.kind === 'local' ? { ...asked, path: resolve(asked.path) } : asked;
-  const fault = place.kind === 'local' ? fileFault(place.path, access) : packageFault();
+  const fault =
+    place.kind === 'local' ? fileFault(place.path, access) : (packageFault() ?? settingsFault(place.url, warn));
   if (fault !== null) throw new KeyvalError('KV_USAGE', `--store ${storeName(place)}: ${fault}`);
   return place;
 }
@@ -27,6 +30,15 @@ function fileFault(path: string, access: 'read' | 'write'): string | null {
     return null;
   } catch (cause) {
     return fileTrouble(path, cause);
+  }
+}
+
+function settingsFault(url: string, warn: WarningHandler): string | null {
+  try {
+    for (const message of resolveSettings(url, process.env).warnings) warn(message, 'store settings need attention');
+    return null;
+  } catch (cause) {
+    return (cause as Error).message;
   }
 }
 

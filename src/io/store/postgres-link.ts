@@ -1,7 +1,10 @@
 /** S23: one connection to PostgreSQL, made when it is needed. Statements that are sent together cost one round trip. */
 import pg from 'pg';
-import { StoreError } from '../../durable/store-port.ts';
+import type { StoreError } from '../../durable/store-port.ts';
 import type { Row, Value } from './database.ts';
+import { connect } from './libpq/connect.ts';
+import { describeFailure } from './libpq/failures.ts';
+import type { ConnectionSettings } from './libpq/settings.ts';
 import type { StoreLimits } from './messages.ts';
 
 /** `?` stands for the next value. */
@@ -17,46 +20,26 @@ const BEGIN = {
   write: 'BEGIN ISOLATION LEVEL READ COMMITTED',
 };
 
-const READ_ONLY = '25006';
-
-const advice: Readonly<Record<string, string>> = {
-  [READ_ONLY]: '; name the server that takes writes',
-  '28P01': '; give the password in the URL, in PGPASSWORD or in ~/.pgpass',
-  '3D000': '; create the database first',
-  '42501': '; this user must be able to create and change the tables keyval_*',
-  '53100': "; free some space on the database's disk",
-};
-
-/** The SQLSTATE; '' if it is not the database that has failed a statement. */
-export function stateOf(cause: unknown): string {
-  return cause instanceof pg.DatabaseError ? (cause.code ?? '') : '';
-}
-
 export class PostgresLink {
-  readonly #url: string;
+  readonly #connectionSettings: () => ConnectionSettings;
   readonly #limits: StoreLimits;
   #client: pg.Client | null = null;
+  #connecting: AbortController | null = null;
   /** Why there is no client. */
   #loss: Error = new Error('not connected');
   /** Behind each BEGIN. */
   #settings = '';
 
-  constructor(url: string, limits: StoreLimits) {
-    this.#url = url;
+  constructor(connectionSettings: () => ConnectionSettings, limits: StoreLimits) {
+    this.#connectionSettings = connectionSettings;
     this.#limits = limits;
   }
 
   async #connect(): Promise<void> {
-    const client = new pg.Client({
-      connectionString: this.#url,
-      connectionTimeoutMillis: this.#limits.answerMs,
-      fallback_application_name: 'keyval',
-      keepAlive: true,
-      pipeline: true,
-    });
+    this.#connecting = new AbortController();
+    const client = await connect(this.#connectionSettings(), this.#limits.answerMs, this.#connecting.signal);
     client.on('error', (error) => this.#client === client && this.#cut(error));
     this.#client = client;
-    await client.connect();
     const wanted: Record<string, string | number> = {
       statement_timeout: this.#limits.statementMs,
       idle_in_transaction_session_timeout: this.#limits.idleMs,
@@ -109,20 +92,14 @@ export class PostgresLink {
     const client = this.#client;
     this.#client = null;
     this.#loss = why;
+    this.#connecting?.abort(why);
     client?.connection.stream.destroy(why);
   }
 
   /** The end of the connection rolls back, and the next one finds the server that takes writes by then. */
   failed(cause: unknown): StoreError {
     this.close();
-    if (cause instanceof StoreError) return cause;
-    const { message } = cause instanceof AggregateError ? (cause.errors[0] as Error) : (cause as Error);
-    const state = stateOf(cause);
-    const trouble = state === READ_ONLY ? 'read-only' : 'passing';
-    if (state !== '') return new StoreError(trouble, `${message} (SQLSTATE ${state})${advice[state] ?? ''}`);
-    if (message.includes('password must be'))
-      return new StoreError('passing', `the database asks for a password${advice['28P01']}`);
-    return new StoreError('passing', `the database cannot be reached: ${message}`);
+    return describeFailure(cause);
   }
 
   /** Says goodbye, and waits for nothing. */

@@ -2,9 +2,12 @@
 import type { NodeRow, RefusedRow, StoreError, StoreUser } from '../../durable/store-port.ts';
 import type { Database, Locked, Row, Value } from './database.ts';
 import { type Changes, type KeyRow, PIECE_BYTES, type Put, piecesOf, type RowKey } from './key-rows.ts';
+import { stateOf } from './libpq/failures.ts';
+import { type ConnectionSettings, resolveSettings } from './libpq/settings.ts';
 import type { StoreLimits } from './messages.ts';
 import { bytesArray, numberArray } from './postgres-arrays.ts';
-import { PostgresLink, type Statement, stateOf } from './postgres-link.ts';
+import { PostgresLink, type Statement } from './postgres-link.ts';
+import { PostgresTables } from './postgres-tables.ts';
 import {
   copyOf,
   type Dialect,
@@ -59,12 +62,17 @@ export class Postgres implements Database {
   readonly #link: PostgresLink;
   /** Beats do not wait for batches. */
   readonly #beatLink: PostgresLink;
+  readonly #tables: PostgresTables;
   #hasPieces = true;
   #hasPruned = false;
 
-  constructor(url: string, limits: StoreLimits) {
-    this.#link = new PostgresLink(url, limits);
-    this.#beatLink = new PostgresLink(url, { ...limits, statementMs: limits.answerMs });
+  constructor(url: string, limits: StoreLimits, isReadOnly: boolean, warn: (message: string) => void) {
+    let resolved: ConnectionSettings | undefined;
+    // Resolved once, so that a root certificate that disappears later fails connections instead of ending verification.
+    const settings = (): ConnectionSettings => (resolved ??= resolveSettings(url, process.env));
+    this.#link = new PostgresLink(settings, limits);
+    this.#beatLink = new PostgresLink(settings, { ...limits, statementMs: limits.answerMs });
+    this.#tables = new PostgresTables(isReadOnly, warn);
   }
 
   async query(text: string, ...values: Value[]): Promise<Row[]> {
@@ -84,10 +92,8 @@ export class Postgres implements Database {
     return { owner: ownerOf(owner), copies: copies.map(copyOf) };
   }
 
-  async tables(): Promise<string[]> {
-    const text =
-      "SELECT tablename FROM pg_tables WHERE tablename LIKE 'keyval%' AND schemaname = ANY (current_schemas(false))";
-    return (await this.query(text)).map(([name]) => name as string);
+  tables(): Promise<string[]> {
+    return this.#tables.list(this);
   }
 
   /** The database looks for the next rows while these are checked. */

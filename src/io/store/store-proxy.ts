@@ -15,7 +15,7 @@ import type {
   StoreUser,
 } from '../../durable/store-port.ts';
 import { storeName } from '../../durable/store-url.ts';
-import { type Contents, type StoreSettings, WINDOW_BYTES } from './messages.ts';
+import { type Contents, type StoreSettings, type WarningHandler, WINDOW_BYTES } from './messages.ts';
 import { StoreThread } from './store-thread.ts';
 
 /** Packed for each that was taken, until the window is full: the main thread has other work between them. */
@@ -27,7 +27,7 @@ export class StoreProxy implements StorePort {
   readonly mayAdopt: boolean;
   readonly #thread: StoreThread;
 
-  constructor(settings: StoreSettings, warn: (message: string) => void) {
+  constructor(settings: StoreSettings, warn: WarningHandler) {
     this.kind = settings.place.kind;
     this.name = storeName(settings.place);
     this.mayAdopt = settings.adopt !== null;

@@ -16,15 +16,12 @@ export interface StoreReader extends Contents {
 const IDLE_MS = 600_000;
 
 /** @throws KeyvalError KV_USAGE, KV_STORE */
-export async function openStoreReader(url: string): Promise<StoreReader> {
+export async function openStoreReader(url: string, warn: (message: string) => void = () => {}): Promise<StoreReader> {
   const asked = parseStoreUrl(url);
   if (asked === null) throw new KeyvalError('KV_USAGE', `--store${STORE_MISTAKE}`);
-  const place = checkedPlace(asked, 'read');
+  const place = checkedPlace(asked, 'read', warn);
   const limits = { ...usualLimits, idleMs: IDLE_MS };
-  const store = new StoreProxy(
-    { place, limits, isReadOnly: true, adopt: null, rescueFolder: '', version: '' },
-    () => {},
-  );
+  const store = new StoreProxy({ place, limits, isReadOnly: true, adopt: null, rescueFolder: '', version: '' }, warn);
   try {
     return {
       ...(await store.contents()),

@@ -10,6 +10,7 @@ import {
   type StoreWork,
   type ToThread,
   transferOf,
+  type WarningHandler,
 } from './messages.ts';
 
 export type FlowHandler = (flow: Flow, reply: (flow: Flow) => void) => void;
@@ -23,7 +24,7 @@ interface Pending {
 export class StoreThread {
   /** What the next thread begins with. */
   work: StoreWork;
-  readonly #warn: (message: string) => void;
+  readonly #warn: WarningHandler;
   readonly #pending: Map<number, Pending> = new Map();
   #worker: Worker | null = null;
   #watch: NodeJS.Timeout | undefined;
@@ -33,7 +34,7 @@ export class StoreThread {
   #ended: Promise<unknown> = Promise.resolve();
   #closing: Promise<void> | null = null;
 
-  constructor(work: StoreWork, warn: (message: string) => void) {
+  constructor(work: StoreWork, warn: WarningHandler) {
     this.work = work;
     this.#warn = warn;
   }
@@ -73,7 +74,7 @@ export class StoreThread {
   #hear(message: FromThread): void {
     this.#silentMs = 0;
     if (message.kind === 'alive') return;
-    if (message.kind === 'warning') return this.#warn(message.message);
+    if (message.kind === 'warning') return this.#warn(message.message, message.event);
     const { id } = message;
     const pending = this.#pending.get(id) as Pending;
     if (message.kind === 'page' || message.kind === 'taken') {

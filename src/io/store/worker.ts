@@ -62,10 +62,15 @@ class Pages {
 
 async function loadDatabase(): Promise<Sqlite | Postgres> {
   const { place, limits, isReadOnly } = settings;
-  if (place.kind === 'shared') return new (await import('./postgres.ts')).Postgres(place.url, limits);
+  if (place.kind === 'shared') {
+    const { Postgres } = await import('./postgres.ts');
+    return new Postgres(place.url, limits, isReadOnly, (message) =>
+      post({ kind: 'warning', event: 'store settings need attention', message }),
+    );
+  }
   const { Sqlite } = await import('./sqlite.ts');
   return new Sqlite(new SqliteFile(place.path, limits.holderMs), isReadOnly, (message) =>
-    post({ kind: 'warning', message }),
+    post({ kind: 'warning', event: 'store is held up', message }),
   );
 }
 

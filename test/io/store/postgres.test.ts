@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import ava, { type ExecutionContext } from 'ava';
 import pg from 'pg';
+import { openStoreReader } from '../../../src/io/store/store-reader.ts';
 import { PostgresServer, queryPostgres } from '../../../tools/postgres.ts';
 import { needs } from '../../helpers/needs.ts';
 import { A, B, C, compliance } from './support/compliance.ts';
@@ -180,6 +181,57 @@ test('S23: the password may be in PGPASSWORD or a password file, and is not show
   await fails(t, opened(t, bare), 'passing', /asks for a password/);
   writeFileSync(process.env.PGPASSFILE, `127.0.0.1:*:*:keyval:${server.password}\n`, { mode: 0o600 });
   await opened(t, bare);
+});
+
+/** Creates a role whose search path is a schema of its own, followed by the schema of `site`. */
+async function roleAfter(site: Site, grant: string | null): Promise<Site & { readonly role: string }> {
+  const role = `r${schemas}`;
+  await site.sql(`CREATE ROLE ${role} LOGIN PASSWORD '${server.password}'; CREATE SCHEMA AUTHORIZATION ${role};
+    GRANT USAGE ON SCHEMA s${schemas} TO ${role}`);
+  if (grant !== null) await site.sql(`GRANT ${grant} ON ALL TABLES IN SCHEMA s${schemas} TO ${role}`);
+  return { ...site, role, url: site.url.replace('//keyval:', `//${role}:`).replace('%3D', '%3D$user,') };
+}
+
+const tablesOf = (site: Site, schema: string): Promise<string[]> =>
+  site.sql(`SELECT tablename FROM pg_tables WHERE schemaname = '${schema}'`);
+
+for (const grant of [null, 'SELECT'])
+  test(`S23: a role with its own schema and ${grant ?? 'no'} access to a later store gets its own store`, async (t) => {
+    const site = await siteOf(t);
+    const other = await opened(t, site, { cluster: 'bb' });
+    await other.write(batchOf(step(0, [A])));
+    const own = await roleAfter(site, grant);
+    const store = await opened(t, own);
+    await store.write(batchOf(step(0, [B])));
+    await holds(t, store, [B]);
+    t.is((await tablesOf(site, own.role)).length, 5);
+    // The table of the other store does not replace a dropped one, even if the role may write it.
+    await site.sql(`GRANT ALL ON keyval_keys TO ${own.role}; DROP TABLE ${own.role}.keyval_keys`);
+    await (await opened(t, own)).write(batchOf(step(0, [C], { isWhole: true })));
+    t.is((await tablesOf(site, own.role)).length, 5);
+    await holds(t, other, [A]);
+  });
+
+test('S23: existing tables further down the search path stay in use, also while access is revoked', async (t) => {
+  const site = await siteOf(t);
+  await (await opened(t, site)).write(batchOf(step(0, [A])));
+  const later = await roleAfter(site, 'ALL');
+  const store = await opened(t, later);
+  await holds(t, store, [A]);
+  await site.sql(`REVOKE ALL ON ALL TABLES IN SCHEMA s${schemas} FROM ${later.role}`);
+  await fails(t, store.open(USER), 'passing', /42501/);
+  t.deepEqual(await tablesOf(site, later.role), []);
+});
+
+test('S23: a backup finds tables further down the search path with SELECT alone, and reports warnings', async (t) => {
+  const site = await siteOf(t);
+  await opened(t, site);
+  const warnings: string[] = [];
+  const { url } = await roleAfter(site, 'SELECT');
+  const reader = await openStoreReader(`${url}&sslmode=allow`, (message) => warnings.push(message));
+  await reader.close();
+  t.is(reader.cluster, USER.cluster);
+  t.regex(warnings.join(), /^with sslmode=allow the connection may be unencrypted/);
 });
 
 test('S7: calls to a database that hangs end, and so does closing', async (t) => {

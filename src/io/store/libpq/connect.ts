@@ -1,0 +1,197 @@
+/** S23: opens a connection the way libpq does: host by host, with and without TLS, until a server suits the target. */
+import pg from 'pg';
+import { StoreError } from '../../../durable/store-port.ts';
+import { describeFailure, PASSWORD_ADVICE, stateOf } from './failures.ts';
+import { invalidSetting } from './parameters.ts';
+import { findPassword } from './password-file.ts';
+import type { AuthMethod, ConnectionSettings, Server, Target } from './settings.ts';
+import { tlsOptions } from './tls-settings.ts';
+
+/** The server is starting, stopping or recovering. After any other rejection libpq tries no further host. */
+const CANNOT_CONNECT_NOW = '57P03';
+/** How pg reports that the server has declined TLS. */
+const NO_TLS = 'The server does not support SSL connections';
+const SESSION_STATE = "SELECT current_setting('transaction_read_only') = 'on', pg_catalog.pg_is_in_recovery()";
+
+interface Failure {
+  readonly server: Server;
+  readonly cause: unknown;
+}
+
+/**
+ * Returns a client that is connected to the first suitable server. `defaultTimeoutMs` limits each attempt unless the
+ * settings have a limit of their own.
+ * @throws StoreError with the reason for each server, or the reason of `signal` once it is aborted.
+ */
+export async function connect(
+  settings: ConnectionSettings,
+  defaultTimeoutMs: number,
+  signal: AbortSignal,
+): Promise<pg.Client> {
+  const servers = settings.shufflesServers ? shuffled(settings.servers) : settings.servers;
+  const targets: Target[] = settings.target === 'prefer-standby' ? ['standby', 'any'] : [settings.target];
+  let failures: Failure[] = [];
+  for (const target of targets) {
+    failures = [];
+    for (const server of servers) {
+      for (const usesTls of server.isSocket ? [false] : settings.tls.attempts) {
+        const attempt = new Attempt(settings, server, usesTls);
+        try {
+          return await attempt.run(target, settings.connectTimeoutMs ?? defaultTimeoutMs, signal);
+        } catch (cause) {
+          signal.throwIfAborted();
+          failures.push({ server, cause });
+          if (!attempt.mayTryOtherTransport(cause)) break;
+        }
+      }
+      const isRejected = failures.some(
+        (failure) => failure.server === server && !['', CANNOT_CONNECT_NOW].includes(stateOf(failure.cause)),
+      );
+      if (isRejected && !server.isDefaultSocket) throw summarize(settings, failures);
+    }
+  }
+  throw summarize(settings, failures);
+}
+
+/** One connection to one server, with or without TLS. */
+class Attempt {
+  readonly #settings: ConnectionSettings;
+  readonly #server: Server;
+  readonly #usesTls: boolean;
+  /** The server has accepted the socket and has not yet accepted the login. */
+  #isNegotiating = false;
+  #authMethod: AuthMethod = 'none';
+  #offersBinding = false;
+  /** The server has started SCRAM and has not yet proved that it knows the password. */
+  #owesProof = false;
+
+  constructor(settings: ConnectionSettings, server: Server, usesTls: boolean) {
+    this.#settings = settings;
+    this.#server = server;
+    this.#usesTls = usesTls;
+  }
+
+  async run(target: Target, timeoutMs: number, signal: AbortSignal): Promise<pg.Client> {
+    const client = this.#createClient();
+    const abort = (reason: Error): void => {
+      this.#isNegotiating = false;
+      client.connection.stream.destroy(reason);
+    };
+    const onAbort = (): void => abort(signal.reason);
+    const timer = setTimeout(() => abort(new Error(`timeout expired after ${timeoutMs} ms`)), timeoutMs);
+    signal.addEventListener('abort', onAbort);
+    try {
+      await client.connect();
+      if (this.#owesProof) throw invalidSetting('the server did not complete the SCRAM authentication');
+      this.#checkAuthMethod();
+      await checkTarget(client, target);
+      return client;
+    } catch (cause) {
+      client.connection.stream.destroy();
+      throw cause;
+    } finally {
+      clearTimeout(timer);
+      signal.removeEventListener('abort', onAbort);
+    }
+  }
+
+  /** Returns whether `allow` and `prefer` try again after this failure: only if the handshake or the login failed. */
+  mayTryOtherTransport(cause: unknown): boolean {
+    if (cause instanceof StoreError) return false;
+    return this.#isNegotiating && stateOf(cause) !== CANNOT_CONNECT_NOW;
+  }
+
+  #createClient(): pg.Client {
+    const settings = this.#settings;
+    const config = {
+      ...settings.timeouts,
+      host: this.#server.address,
+      port: this.#server.port,
+      user: settings.user,
+      database: settings.database,
+      password: () => this.#password(),
+      ssl: this.#usesTls && tlsOptions(settings.tls, this.#server.name),
+      sslnegotiation: this.#usesTls ? settings.tls.negotiation : 'postgres',
+      enableChannelBinding: this.#usesTls && settings.channelBinding !== 'disable',
+      // pg would replace an empty string with PGOPTIONS.
+      options: settings.options === '' ? ' ' : settings.options,
+      application_name: settings.applicationName,
+      keepAlive: settings.keepAlive,
+      keepAliveInitialDelayMillis: settings.keepAliveIdleMs,
+      pipeline: true,
+    } as const;
+    const client = new pg.Client(config);
+    // Errors also reject the pending call, which is where they are handled.
+    client.on('error', () => {});
+    // These listeners run before those of pg, which adds its own in `connect`.
+    client.connection
+      .on('connect', () => {
+        this.#isNegotiating = true;
+      })
+      .on('authenticationCleartextPassword', () => {
+        this.#authMethod = 'password';
+      })
+      .on('authenticationMD5Password', () => {
+        this.#authMethod = 'md5';
+      })
+      .on('authenticationSASL', ({ mechanisms }: { mechanisms: string[] }) => {
+        this.#authMethod = 'scram-sha-256';
+        this.#offersBinding = this.#usesTls && mechanisms.includes('SCRAM-SHA-256-PLUS');
+        this.#owesProof = true;
+      })
+      .on('authenticationSASLFinal', () => {
+        this.#owesProof = false;
+      })
+      .on('authenticationOk', () => {
+        this.#isNegotiating = false;
+      });
+    return client;
+  }
+
+  /** pg calls this when the server requests a password, so a forbidden method never gets to see it. */
+  #password(): string {
+    this.#checkAuthMethod();
+    const { password, passwordFile, database, user } = this.#settings;
+    if (password !== undefined) return password;
+    const { name, port, isDefaultSocket } = this.#server;
+    const hosts = isDefaultSocket || name === '/var/run/postgresql' ? [name, 'localhost'] : [name];
+    const found = passwordFile && findPassword(passwordFile, { hosts, port, database, user });
+    if (!found) throw invalidSetting(`the database asks for a password${PASSWORD_ADVICE}`);
+    return found;
+  }
+
+  #checkAuthMethod(): void {
+    const { authMethods, channelBinding } = this.#settings;
+    const method = this.#authMethod;
+    if (!authMethods.includes(method))
+      throw invalidSetting(`the server uses the authentication method ${method}, which require_auth does not allow`);
+    if (channelBinding === 'require' && !(method === 'scram-sha-256' && this.#offersBinding))
+      throw invalidSetting('channel_binding=require needs TLS and a server that authenticates with scram-sha-256');
+  }
+}
+
+async function checkTarget(client: pg.Client, target: Target): Promise<void> {
+  if (target === 'any') return;
+  const [isReadOnly, isStandby] = (await client.query({ text: SESSION_STATE, rowMode: 'array' })).rows[0] as boolean[];
+  const access = isReadOnly ? 'read-only' : 'read-write';
+  const role = isStandby ? 'standby' : 'primary';
+  if (target !== access && target !== role)
+    throw invalidSetting(`the server is a ${access} ${role}, but target_session_attrs is ${target}`);
+}
+
+function summarize({ servers, tls }: ConnectionSettings, failures: readonly Failure[]): StoreError {
+  const reasons = failures
+    .filter(({ cause }) => tls.attempts.length === 1 || (cause as Error).message !== NO_TLS)
+    .map(({ server, cause }) => {
+      const reason = describeFailure(cause).message;
+      return servers.length === 1 ? reason : `${server.address} port ${server.port}: ${reason}`;
+    });
+  return new StoreError('passing', [...new Set(reasons)].join('. Then: '));
+}
+
+function shuffled<T>(items: readonly T[]): T[] {
+  return items
+    .map((item) => ({ item, rank: Math.random() }))
+    .sort((one, other) => one.rank - other.rank)
+    .map(({ item }) => item);
+}

@@ -1,0 +1,32 @@
+/** Turns the errors of the package pg into store errors that tell the operator what to do. */
+import pg from 'pg';
+import { StoreError } from '../../../durable/store-port.ts';
+
+const READ_ONLY = '25006';
+
+export const PASSWORD_ADVICE = '; give the password in the URL, in PGPASSWORD or in ~/.pgpass';
+
+const ADVICE_BY_STATE: Readonly<Record<string, string>> = {
+  [READ_ONLY]: '; name the server that takes writes, or list all servers with target_session_attrs=read-write',
+  '28P01': PASSWORD_ADVICE,
+  '3D000': '; create the database first',
+  '3F000': '; create a schema of the search path first',
+  '42501': '; this user must be able to create and change the tables keyval_*',
+  '53100': "; free some space on the database's disk",
+};
+const UNKNOWN_AUTHORITY = /SELF_SIGNED|UNABLE_TO_(?:VERIFY_LEAF|GET_ISSUER)/;
+
+/** Returns the SQLSTATE, or '' if the error does not come from the database. */
+export function stateOf(cause: unknown): string {
+  return cause instanceof pg.DatabaseError ? (cause.code ?? '') : '';
+}
+
+export function describeFailure(cause: unknown): StoreError {
+  if (cause instanceof StoreError) return cause;
+  const { message, code } = (cause instanceof AggregateError ? cause.errors[0] : cause) as NodeJS.ErrnoException;
+  const state = stateOf(cause);
+  const trouble = state === READ_ONLY ? 'read-only' : 'passing';
+  if (state !== '') return new StoreError(trouble, `${message} (SQLSTATE ${state})${ADVICE_BY_STATE[state] ?? ''}`);
+  const advice = UNKNOWN_AUTHORITY.test(code ?? '') ? "; name the server's certificate authority in sslrootcert" : '';
+  return new StoreError('passing', `the database cannot be reached: ${message}${advice}`);
+}

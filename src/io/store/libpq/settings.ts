@@ -1,0 +1,172 @@
+/**
+ * S23: works out what a `postgres://` URL means to psql in a given environment. The package pg reads URLs differently, so
+ * it only ever gets explicit options. This file does not load pg, which lets the main thread validate a URL at the start.
+ */
+import { existsSync } from 'node:fs';
+import { isIP } from 'node:net';
+import type { PostgresParameter } from '../../../durable/postgres-url.ts';
+import { currentAccount, invalidSetting, Parameters } from './parameters.ts';
+import { resolveTls, type TlsSettings } from './tls-settings.ts';
+
+const DEFAULT_PORT = 5432;
+/** libpq has its socket directory compiled in: this one in Linux distributions, /tmp elsewhere. */
+const PACKAGED_SOCKET_FOLDER = '/var/run/postgresql';
+const TIMEOUT_MS_MAX = 2 ** 31 - 1;
+
+const TARGETS = ['any', 'read-write', 'read-only', 'primary', 'standby', 'prefer-standby'] as const;
+const AUTH_METHODS = ['none', 'password', 'md5', 'scram-sha-256', 'gss', 'sspi', 'oauth'] as const;
+const PG_TIMEOUTS = [
+  'statement_timeout',
+  'lock_timeout',
+  'idle_in_transaction_session_timeout',
+  'query_timeout',
+] as const;
+export type Target = (typeof TARGETS)[number];
+export type AuthMethod = (typeof AUTH_METHODS)[number];
+
+/** Parameters that keyval cannot honour, unless the value matches `unless`. Ignoring a `fatal` one would be unsafe. */
+const UNSUPPORTED: readonly { name: PostgresParameter; unless?: RegExp; fatal?: true; reason: string }[] = [
+  { name: 'gssencmode', unless: /^(?:disable|prefer)$/, fatal: true, reason: 'keyval has no GSSAPI' },
+  { name: 'requirepeer', fatal: true, reason: 'Node.js cannot identify the owner of a socket' },
+  { name: 'sslcertmode', unless: /^(?!require$)/, fatal: true, reason: 'Node.js does not report certificate requests' },
+  { name: 'replication', unless: /^(?:0|false|off|no)$/, fatal: true, reason: 'keyval needs an ordinary session' },
+  { name: 'min_protocol_version', unless: /^3\.0$/, fatal: true, reason: 'keyval uses protocol 3.0' },
+  { name: 'max_protocol_version', unless: /^3\.0$/, reason: 'keyval uses protocol 3.0' },
+  { name: 'gsslib', reason: 'keyval has no GSSAPI' },
+  { name: 'gssdelegation', unless: /^0$/, reason: 'keyval has no GSSAPI' },
+  { name: 'krbsrvname', reason: 'keyval has no GSSAPI' },
+  { name: 'sslsni', unless: /^1$/, reason: 'keyval always sends the server name' },
+  { name: 'sslcompression', unless: /^0$/, reason: 'Node.js has no TLS compression' },
+  { name: 'client_encoding', unless: /^(?:utf-?8|unicode|auto)$/i, reason: 'keyval always uses UTF-8' },
+  { name: 'keepalives_interval', reason: 'keyval sets its own time limits' },
+  { name: 'keepalives_count', reason: 'keyval sets its own time limits' },
+  { name: 'tcp_user_timeout', reason: 'keyval sets its own time limits' },
+];
+
+export interface Server {
+  /** What to connect to: a host name, an IP address, or the directory of a Unix socket. */
+  readonly address: string;
+  readonly port: number;
+  /** The name that the certificate must have. It differs from `address` if `hostaddr` is set. */
+  readonly name: string;
+  readonly isSocket: boolean;
+  /** The socket that stands in for an omitted host. It counts as `localhost` in the password file. */
+  readonly isDefaultSocket: boolean;
+}
+
+export interface ConnectionSettings {
+  readonly servers: readonly Server[];
+  readonly shufflesServers: boolean;
+  readonly target: Target;
+  readonly user: string;
+  readonly database: string;
+  readonly password: string | undefined;
+  readonly passwordFile: string | undefined;
+  readonly authMethods: readonly AuthMethod[];
+  readonly channelBinding: 'disable' | 'prefer' | 'require';
+  readonly tls: TlsSettings;
+  /** For each server. Undefined if the store's own limit applies. */
+  readonly connectTimeoutMs: number | undefined;
+  readonly keepAlive: boolean;
+  readonly keepAliveIdleMs: number;
+  readonly options: string | undefined;
+  readonly applicationName: string;
+  readonly timeouts: Partial<Record<(typeof PG_TIMEOUTS)[number], number>>;
+  /** Messages for the operator. They contain no secret. */
+  readonly warnings: readonly string[];
+}
+
+/** @throws StoreError if a parameter is invalid, or demands something that keyval cannot provide. */
+export function resolveSettings(url: string, env: NodeJS.ProcessEnv): ConnectionSettings {
+  const parameters = new Parameters(url, env);
+  checkSupport(parameters);
+  const servers = serversOf(parameters);
+  const user = parameters.get('user') ?? defaultUser(parameters);
+  const timeoutSeconds = parameters.integer('connect_timeout') ?? 0;
+  const timeouts = PG_TIMEOUTS.map((name) => [name, Number.parseInt(parameters.get(name) ?? '', 10)] as const);
+  return {
+    servers,
+    shufflesServers: parameters.choice('load_balance_hosts', ['disable', 'random']) === 'random',
+    target: parameters.choice('target_session_attrs', TARGETS) ?? 'any',
+    user,
+    database: parameters.get('dbname') ?? user,
+    password: parameters.get('password'),
+    passwordFile: parameters.get('passfile') ?? parameters.userFile('.pgpass', 'pgpass.conf'),
+    authMethods: authMethodsOf(parameters),
+    // Off unless it is requested: pg cannot bind to every kind of certificate, and `prefer` guarantees nothing.
+    channelBinding: parameters.choice('channel_binding', ['disable', 'prefer', 'require']) ?? 'disable',
+    tls: resolveTls(
+      parameters,
+      servers.some((server) => !server.isSocket),
+    ),
+    connectTimeoutMs: timeoutSeconds > 0 ? Math.min(timeoutSeconds * 1000, TIMEOUT_MS_MAX) : undefined,
+    keepAlive: parameters.integer('keepalives') !== 0,
+    keepAliveIdleMs: Math.max(0, parameters.integer('keepalives_idle') ?? 0) * 1000,
+    options: parameters.get('options'),
+    applicationName: parameters.get('application_name') ?? parameters.get('fallback_application_name') ?? 'keyval',
+    timeouts: Object.fromEntries(timeouts.filter(([, ms]) => ms > 0)),
+    warnings: parameters.warnings,
+  };
+}
+
+function checkSupport(parameters: Parameters): void {
+  for (const { name, unless, fatal, reason } of UNSUPPORTED) {
+    const value = parameters.get(name);
+    if (value === undefined || unless?.test(value)) continue;
+    if (fatal) throw invalidSetting(`${parameters.label(name)} cannot be honoured, because ${reason}; remove it`);
+    parameters.warnings.push(`${parameters.label(name)} has no effect, because ${reason}`);
+  }
+}
+
+function serversOf(parameters: Parameters): Server[] {
+  const [hosts, addresses, ports] = [
+    parameters.get('host')?.split(','),
+    parameters.get('hostaddr')?.split(','),
+    parameters.get('port')?.split(',') ?? [''],
+  ];
+  const count = (addresses ?? hosts)?.length ?? 1;
+  if (hosts !== undefined && hosts.length !== count)
+    throw parameters.invalid('hostaddr', `a list of ${hosts.length} addresses, one for each host`);
+  if (ports.length !== 1 && ports.length !== count)
+    throw parameters.invalid('port', `one port, or one for each of the ${count} hosts`);
+  return Array.from({ length: count }).flatMap((_, index): Server[] => {
+    const portText = ports[ports.length === 1 ? 0 : index] || String(DEFAULT_PORT);
+    const port = Number(portText);
+    if (!/^\s*\d+\s*$/.test(portText) || port < 1 || port > 65_535)
+      throw parameters.invalid('port', 'a number from 1 to 65535');
+    const [host = '', address = ''] = [hosts?.[index], addresses?.[index]];
+    if (address !== '' && isIP(address) === 0) throw parameters.invalid('hostaddr', 'an IP address');
+    if (/^@|password=/i.test(host)) throw parameters.invalid('host', 'a host name, an IP address or a directory');
+    const server = (target: string, isDefaultSocket = false): Server => ({
+      address: target,
+      port,
+      name: host || target,
+      isSocket: target.startsWith('/'),
+      isDefaultSocket,
+    });
+    if (address !== '' || host !== '') return [server(address || host)];
+    // Without a host psql uses the socket, and released versions used localhost. Both keep working.
+    const folder = existsSync(PACKAGED_SOCKET_FOLDER) ? PACKAGED_SOCKET_FOLDER : '/tmp';
+    return [server(folder, true), server('localhost')];
+  });
+}
+
+function defaultUser({ env, warnings }: Parameters): string {
+  const user = currentAccount()?.username ?? env.USER;
+  if (!user) throw invalidSetting('the account of this process has no name; put a user in the URL, or set PGUSER');
+  if (env.USER && env.USER !== user)
+    warnings.push(
+      `the user is ${user}, the account of this process, but keyval 0.1.0 used $USER (${env.USER}); put the user in the URL`,
+    );
+  return user;
+}
+
+/** `require_auth` lists either the allowed methods, or the forbidden ones, each with a leading `!`. */
+function authMethodsOf(parameters: Parameters): readonly AuthMethod[] {
+  const entries = parameters.get('require_auth')?.split(',');
+  if (entries === undefined) return AUTH_METHODS;
+  const prefix = entries[0]?.startsWith('!') ? '!' : '';
+  if (!entries.every((entry) => AUTH_METHODS.some((method) => prefix + method === entry)))
+    throw parameters.invalid('require_auth', `a list of ${AUTH_METHODS.join(', ')}, with a ! before all or none`);
+  return AUTH_METHODS.filter((method) => entries.includes(prefix + method) === (prefix === ''));
+}

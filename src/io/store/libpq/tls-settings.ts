@@ -1,0 +1,195 @@
+/** Interprets `sslmode` and the other TLS parameters as libpq does, and turns them into options for `node:tls`. */
+import { existsSync, readdirSync } from 'node:fs';
+import { isIP } from 'node:net';
+import { join } from 'node:path';
+import tls, { type ConnectionOptions, type PeerCertificate, type SecureVersion } from 'node:tls';
+import { StoreError } from '../../../durable/store-port.ts';
+import { invalidSetting, type Parameters, readSettingFile } from './parameters.ts';
+
+const MODES = ['disable', 'allow', 'prefer', 'require', 'verify-ca', 'verify-full', 'no-verify'] as const;
+const VERSIONS = ['TLSv1', 'TLSv1.1', 'TLSv1.2', 'TLSv1.3'] as const;
+type Mode = (typeof MODES)[number];
+
+/** What the values of pg's `ssl` parameter mean. libpq reads `ssl=true` as `require`, which would be weaker. */
+const MODE_OF_SSL = {
+  true: 'verify-full',
+  1: 'verify-full',
+  false: 'disable',
+  0: 'disable',
+  'no-verify': 'no-verify',
+} as const;
+
+/** What a connection is guaranteed to have, in ascending order. */
+const Protection = { none: 0, encryption: 1, authority: 2, hostName: 3 } as const;
+const SHORTCOMINGS = [
+  'may be unencrypted',
+  "does not verify the server's certificate",
+  "does not verify the host name in the server's certificate",
+];
+
+export interface TlsSettings {
+  /** Whether each attempt to connect to a host uses TLS, in order. */
+  readonly attempts: readonly boolean[];
+  readonly negotiation: 'postgres' | 'direct';
+  readonly verifies: 'nothing' | 'authority' | 'host name';
+  /** A path, `system`, or undefined for the authorities that Node.js trusts. */
+  readonly rootCert: string | undefined;
+  readonly crl: string | undefined;
+  readonly crlFolder: string | undefined;
+  readonly client: { readonly cert: string; readonly key: string; readonly passphrase: string | undefined } | null;
+  readonly minVersion: SecureVersion | undefined;
+  readonly maxVersion: SecureVersion | undefined;
+}
+
+/** `usesTcp` is false if all hosts are Unix sockets, which never use TLS. @throws StoreError */
+export function resolveTls(parameters: Parameters, usesTcp: boolean): TlsSettings {
+  const negotiation = parameters.choice('sslnegotiation', ['postgres', 'direct']) ?? 'postgres';
+  const isSystem = parameters.get('sslrootcert') === 'system';
+  const mode = modeOf(parameters) ?? (isSystem || negotiation === 'direct' ? 'verify-full' : 'prefer');
+  const attempts = { disable: [false], allow: [false, true], prefer: [true, false] }[mode as string] ?? [true];
+  if (isSystem && mode !== 'verify-full')
+    throw invalidSetting(`${parameters.label('sslrootcert')}=system requires sslmode=verify-full, got ${mode}`);
+  if (negotiation === 'direct' && attempts.includes(false))
+    throw invalidSetting(`sslnegotiation=direct requires sslmode=require or stronger, got ${mode}`);
+
+  const mustVerify = mode === 'verify-ca' || mode === 'verify-full';
+  const file = (name: 'sslrootcert' | 'sslcrl' | 'sslcert', defaultName: string): string | undefined => {
+    if (mode === 'disable' || !usesTcp) return undefined;
+    const named = parameters.get(name);
+    const path = named ?? parameters.userFile(`.postgresql/${defaultName}`, defaultName);
+    if (path !== undefined && existsSync(path)) return path;
+    // libpq skips most missing files. Here a connection fails instead if it was clearly meant to use the file.
+    if (named === undefined || parameters.inUrl.has(name) || (mustVerify && name !== 'sslcert')) return named;
+    parameters.warnings.push(`${parameters.label(name)} has no effect, because ${named} does not exist`);
+    return undefined;
+  };
+  const rootCert = isSystem ? 'system' : mode === 'no-verify' ? undefined : file('sslrootcert', 'root.crt');
+  // Anyone can get a certificate from a public authority, so without a root certificate verify-ca checks the name too.
+  const checksName = mode === 'verify-full' || (mode === 'verify-ca' && rootCert === undefined);
+  const verifies = checksName ? 'host name' : rootCert === undefined ? 'nothing' : 'authority';
+  if (verifies === 'nothing' && (parameters.get('sslcrl') ?? parameters.get('sslcrldir')) !== undefined)
+    parameters.warnings.push('sslcrl and sslcrldir have no effect, because the server is not verified');
+
+  const sendsCert = parameters.choice('sslcertmode', ['allow', 'disable']) !== 'disable';
+  const cert = sendsCert ? file('sslcert', 'postgresql.crt') : undefined;
+  const key = parameters.get('sslkey') ?? parameters.userFile('.postgresql/postgresql.key', 'postgresql.key') ?? '';
+  const crlFolder = verifies === 'nothing' ? undefined : parameters.get('sslcrldir');
+  const hasCrl = verifies !== 'nothing' && (crlFolder === undefined || parameters.get('sslcrl') !== undefined);
+  const settings: TlsSettings = {
+    attempts,
+    negotiation,
+    verifies,
+    rootCert,
+    crl: hasCrl ? file('sslcrl', 'root.crl') : undefined,
+    crlFolder,
+    client: cert === undefined ? null : { cert, key, passphrase: parameters.get('sslpassword') },
+    minVersion: parameters.choice('ssl_min_protocol_version', VERSIONS),
+    maxVersion: parameters.choice('ssl_max_protocol_version', VERSIONS),
+  };
+  if (usesTcp) warnIfWeaker(parameters, mode, settings);
+  return settings;
+}
+
+function modeOf(parameters: Parameters): Mode | undefined {
+  const ssl = parameters.choice('ssl', ['true', '1', 'false', '0', 'no-verify']);
+  if (!parameters.inUrl.has('sslmode')) {
+    if (ssl !== undefined) return MODE_OF_SSL[ssl];
+    if (parameters.inUrl.get('requiressl') === '1') return 'require';
+  }
+  return parameters.choice('sslmode', MODES) ?? (parameters.get('requiressl') === '1' ? 'require' : undefined);
+}
+
+function warnIfWeaker(parameters: Parameters, mode: Mode, { attempts, verifies }: TlsSettings): void {
+  const encrypted = {
+    nothing: Protection.encryption,
+    authority: Protection.authority,
+    'host name': Protection.hostName,
+  };
+  const current = attempts.includes(false) ? Protection.none : encrypted[verifies];
+  const released = releasedProtection(parameters);
+  if (current >= released) return;
+  const before = released === Protection.encryption ? 'required TLS' : 'verified the server';
+  parameters.warnings.push(
+    `with sslmode=${mode} the connection ${SHORTCOMINGS[current]}, as in psql, but keyval 0.1.0 ${before} with these settings; set sslmode=verify-full to verify the server`,
+  );
+}
+
+/** Returns the protection that the same settings had in released versions, which left the URL to the package pg. */
+function releasedProtection({ inUrl, env }: Parameters): number {
+  const mode = inUrl.get('sslmode');
+  if (mode === 'disable') return Protection.none;
+  if (inUrl.get('uselibpqcompat') === 'true') {
+    if (mode === 'prefer' || (mode === 'require' && !inUrl.has('sslrootcert'))) return Protection.encryption;
+    if (mode === 'require' || mode === 'verify-ca') return Protection.authority;
+  }
+  if (mode === 'no-verify') return Protection.encryption;
+  if (mode !== undefined || inUrl.has('sslrootcert') || inUrl.has('sslcert') || inUrl.has('sslkey'))
+    return Protection.hostName;
+  // The meaning of `ssl` has not changed.
+  if (inUrl.has('ssl')) return Protection.none;
+  if (inUrl.get('sslnegotiation') === 'direct') return Protection.hostName;
+  if (env.PGSSLMODE === 'no-verify') return Protection.encryption;
+  return /^(?:prefer|require|verify-ca|verify-full)$/.test(env.PGSSLMODE ?? '') ? Protection.hostName : Protection.none;
+}
+
+/**
+ * Returns the options for one connection to `hostName`. The files are read each time, so renewed ones need no restart.
+ * @throws StoreError if a file cannot be read or used.
+ */
+export function tlsOptions(settings: TlsSettings, hostName: string): ConnectionOptions {
+  const { verifies, rootCert, client, minVersion, maxVersion } = settings;
+  let secureContext: tls.SecureContext;
+  try {
+    secureContext = tls.createSecureContext({
+      ...(rootCert !== undefined && { ca: readAuthorities(rootCert) }),
+      ...(client !== null && {
+        cert: readSettingFile('sslcert', client.cert),
+        key: readSettingFile('sslkey', client.key),
+        passphrase: client.passphrase,
+      }),
+      crl: readRevocationLists(settings),
+      minVersion,
+      maxVersion,
+    });
+  } catch (cause) {
+    if (cause instanceof StoreError) throw cause;
+    throw invalidSetting(
+      `TLS cannot be set up (${(cause as Error).message}); check sslcert, sslkey, sslpassword and sslcrl`,
+    );
+  }
+  return {
+    secureContext,
+    rejectUnauthorized: verifies !== 'nothing',
+    ...(isIP(hostName) === 0 && { servername: hostName }),
+    checkServerIdentity: (_, certificate) => (verifies === 'host name' ? checkName(hostName, certificate) : undefined),
+  };
+}
+
+function readAuthorities(rootCert: string): string[] {
+  if (rootCert !== 'system') return [readSettingFile('sslrootcert', rootCert)];
+  const system = tls.getCACertificates('system');
+  // Minimal container images have no trust store.
+  return system.length > 0 ? system : tls.getCACertificates('default');
+}
+
+/** Returns one string per list, because Node.js reads only the first list of a string. */
+function readRevocationLists({ crl, crlFolder }: TlsSettings): string[] {
+  const paths = crl === undefined ? [] : [crl];
+  if (crlFolder !== undefined) {
+    const names = readdirSync(crlFolder).filter((name) => /\.r\d+$/.test(name));
+    if (names.length === 0)
+      throw invalidSetting(`sslcrldir: ${crlFolder} has no hashed lists; run openssl rehash on it`);
+    paths.push(...names.map((name) => join(crlFolder, name)));
+  }
+  return paths.flatMap((path) => readSettingFile('sslcrl', path).split(/(?<=-----END X509 CRL-----)\s*(?=-----BEGIN)/));
+}
+
+/** Like libpq, also accepts an IP address that the certificate has as a DNS name, or as its only name. */
+function checkName(hostName: string, certificate: PeerCertificate): Error | undefined {
+  if (isIP(hostName) !== 0) {
+    const names = certificate.subjectaltname?.split(', ') ?? [];
+    const hasAddresses = names.some((name) => name.startsWith('IP Address:'));
+    if (names.includes(`DNS:${hostName}`) || (!hasAddresses && certificate.subject?.CN === hostName)) return undefined;
+  }
+  return tls.checkServerIdentity(hostName, certificate);
+}

@@ -1,0 +1,99 @@
+/** S23: the errors and warnings for PostgreSQL URLs. psql.slow.test.ts compares the connections with those of psql. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import test from 'ava';
+import { storeName } from '../../../../src/durable/store-url.ts';
+import { resolveSettings } from '../../../../src/io/store/libpq/settings.ts';
+import { nodeStore } from '../../../../src/io/store/node-store.ts';
+import { folderOf } from '../support/stores.ts';
+
+const BASE = 'postgres://u@db.test/d?';
+
+test('settings that protect less than in released versions cause a warning, and others do not', (t) => {
+  const HOME = folderOf(t);
+  const root = `sslrootcert=${join(HOME, 'ca.crt')}`;
+  writeFileSync(join(HOME, 'ca.crt'), '');
+  const cases: readonly (readonly [query: string, warning: RegExp, env?: NodeJS.ProcessEnv])[] = [
+    ['sslmode=allow', /may be unencrypted.*verified the server/],
+    ['sslmode=prefer', /may be unencrypted.*verified the server/],
+    [root, /sslmode=prefer .* may be unencrypted/],
+    [root, /sslmode=disable .* may be unencrypted/, { PGSSLMODE: 'disable' }],
+    ['sslmode=prefer&uselibpqcompat=true', /may be unencrypted.*required TLS/],
+    ['sslmode=require', /does not verify the server's certificate.*sslmode=verify-full/],
+    ['ssl=true&sslmode=require', /does not verify the server's certificate/],
+    ['', /does not verify the server's certificate/, { PGSSLMODE: 'require' }],
+    [`sslmode=require&${root}`, /does not verify the host name/],
+    [`sslmode=verify-ca&${root}`, /does not verify the host name/],
+    ...[
+      '',
+      'sslmode=disable',
+      'sslmode=verify-ca',
+      'sslmode=verify-full',
+      'sslmode=no-verify',
+      'ssl=true',
+      'sslrootcert=system',
+      'sslmode=require&uselibpqcompat=true',
+      `sslmode=verify-ca&${root}&uselibpqcompat=true`,
+      'sslmode=require&host=/run/db',
+    ].map((query) => [query, /^$/] as const),
+  ];
+  for (const [query, warning, env] of cases)
+    t.regex(resolveSettings(BASE + query, { HOME, ...env }).warnings.join(), warning, query);
+});
+
+test('without a root certificate, verify-ca and ssl=true still verify the host name', (t) => {
+  for (const query of ['sslmode=verify-ca', 'sslmode=verify-full', 'ssl=true', 'sslnegotiation=direct'])
+    t.like(resolveSettings(BASE + query, { HOME: folderOf(t) }).tls, { attempts: [true], verifies: 'host name' });
+});
+
+test('a parameter that cannot be honoured causes a warning, or an error if it is about security', (t) => {
+  const HOME = folderOf(t);
+  const warningsOf = (query: string, env = {}) => resolveSettings(BASE + query, { HOME, ...env }).warnings.join();
+  t.regex(warningsOf('schema=app'), /^the parameter schema is unknown/);
+  t.regex(warningsOf('keepalives_count=3'), /^keepalives_count has no effect/);
+  t.regex(warningsOf('dbname=other'), /^dbname selects the database/);
+  t.regex(warningsOf('', { PGSSLROOTCERT: join(HOME, 'missing') }), /^PGSSLROOTCERT has no effect/);
+  t.is(warningsOf('gssencmode=disable&client_encoding=UTF8&sslsni=1'), '');
+  t.throws(() => warningsOf('', { PGGSSENCMODE: 'require' }), { message: /^PGGSSENCMODE cannot be honoured/ });
+  t.throws(() => warningsOf('requirepeer=postgres'), { message: /^requirepeer cannot be honoured/ });
+  t.throws(() => warningsOf('sslrootcert=system&sslmode=require'), { message: /requires sslmode=verify-full/ });
+  t.throws(() => warningsOf('connect_timeout=5s'), { message: 'connect_timeout must be an integer, got 5s' });
+});
+
+test('hosts have their own ports, and an omitted host means the socket, then localhost', (t) => {
+  const serversOf = (url: string) =>
+    resolveSettings(url, { HOME: folderOf(t), PGPORT: '7' }).servers.map(({ address, port }) => `${address} ${port}`);
+  t.deepEqual(serversOf('postgresql://u@a:1,[::1]:2,b/d'), ['a 1', '::1 2', 'b 5432']);
+  t.regex(serversOf('postgres://u@/d').join(), /^\/(?:tmp|var\/run\/postgresql) 7,localhost 7$/);
+});
+
+test('no name, warning or error contains a password, even if the URL is mistyped', (t) => {
+  const queries = [
+    'pass%77ord=hunter2',
+    'PASSWORD=hunter2',
+    'sslpassword=a+hunter2',
+    'password=a&hunter2=b',
+    'pwd=hunter2',
+    'sslmode=require?password=hunter2',
+    'host=h;password=hunter2',
+  ];
+  for (const url of queries.map((query) => BASE + query)) {
+    t.is(storeName({ kind: 'shared', url }), 'postgres://u@db.test/d');
+    try {
+      t.notRegex(resolveSettings(url, { HOME: folderOf(t) }).warnings.join(), /hunter2/);
+    } catch (error) {
+      t.regex((error as Error).message, /^(?!.*hunter2)\w+ must be/);
+    }
+  }
+});
+
+test('a node logs the warnings and rejects invalid settings before it connects', async (t) => {
+  const lines: string[] = [];
+  const create = (query: string) =>
+    nodeStore({ place: { kind: 'shared', url: BASE + query }, adopt: null, version: '1' }, null, {
+      write: (level, event, fields) => void lines.push(`${level} ${event}: ${fields?.message}`),
+    });
+  await create('sslmode=prefer').close();
+  t.regex(lines.join(), /^warn store settings need attention: with sslmode=prefer/);
+  t.throws(() => create('sslmode=on'), { code: 'KV_USAGE', message: /sslmode must be one of/ });
+});
