@@ -179,7 +179,7 @@ function readRevocationLists({ crl, crlFolder }: TlsSettings): string[] {
     const names = readdirSync(crlFolder).filter((name) => /\.r\d+$/.test(name));
     if (names.length === 0)
       throw invalidSetting(`sslcrldir: ${crlFolder} has no hashed lists; run openssl rehash on it`);
-    paths.push(...names.map((name) => join(crlFolder, name)));
+    for (const name of names) paths.push(join(crlFolder, name));
   }
   return paths.flatMap((path) => readSettingFile('sslcrl', path).split(/(?<=-----END X509 CRL-----)\s*(?=-----BEGIN)/));
 }
