@@ -85,3 +85,51 @@ test('the node applies its rules for Host and Origin to the headers of the origi
   t.is((await ask('PUT /kv/k', 'v', { host: 'other.example' })).status, 403);
   t.is((await ask('GET /kv/k', '', { host: 'kv.example.com', origin: 'https://other.example' })).status, 403);
 });
+
+test('keys in the query survive a proxy that rewrites paths, and an explicit node loses no prefix', async (t) => {
+  const { address } = await readyNode(t, { httpPrefixDelete: 'explicit' });
+  const rewriting = 'location /keyval/ { proxy_pass http://keyval/; }\nlocation / {';
+  const proxy = await startNginx(t, { upstreams: [address], edits: [['location / {', rewriting]] });
+  const ask = httpOf(proxy.address);
+  const proxied = async (line: string): Promise<number> => {
+    const reply = await new RawHttp(proxy.address, `${line} HTTP/1.0\r\nHost: localhost\r\n\r\n`).closed;
+    return Number(reply.split(' ')[1]);
+  };
+  const keys = ['.', 'a/', 'a/../b', 'a//b', 'a/1'];
+  for (const key of keys) t.is(await proxied(`PUT /keyval/kv?key=${key}`), 200);
+  t.is(await proxied('DELETE /keyval/kv/a%2F'), 400);
+  t.deepEqual((await ask('GET /kv/')).json, keys);
+  t.is(await proxied('DELETE /keyval/kv?key=a/'), 200);
+  t.deepEqual((await ask('GET /kv/')).json, keys.toSpliced(1, 1));
+});
+
+test('keys close to the limit for a request head pass, and so do long Location and Link headers', async (t) => {
+  const { address } = await readyNode(t);
+  const ask = httpOf((await startNginx(t, { upstreams: [address] })).address);
+  const [long, longer] = ['a'.repeat(7990), '%ff'.repeat(5300)];
+  t.is((await ask(`POST /kv/${long}`)).headers.location, `/kv/${long}`);
+  for (const end of ['1', '2']) t.is((await ask(`PUT /kv?key=${longer}${end}`)).status, 200);
+  const next = /<(.*)>/.exec(`${(await ask('GET /kv/?limit=2')).headers.link}`)?.[1];
+  const rest = (await ask(`GET /kv/${next}`)).json.map(({ key64 }: { key64: string }) => atob(key64).at(-1));
+  t.deepEqual(rest, ['2']);
+});
+
+test('a lock request waits across a reload, and leaves the queue when its caller disconnects', async (t) => {
+  const node = await readyNode(t);
+  const client = await node.client();
+  t.teardown(() => client.close());
+  const queued = (count: number): Promise<void> =>
+    until(async () => (await client.admin().lock('job')).lock?.waiters.length === count);
+  const proxy = await startNginx(t, { upstreams: [node.address] });
+  const ask = httpOf(proxy.address, { agent: false });
+  const { session } = (await ask('POST /lock/job?lease=1m')).json;
+  const leaving = new RawHttp(proxy.address, 'POST /lock/job?wait=1h HTTP/1.1\r\nHost: localhost\r\n\r\n');
+  await queued(1);
+  const waiting = ask('POST /lock/job?wait=1h');
+  await queued(2);
+  proxy.reload();
+  leaving.socket.destroy();
+  await queued(1);
+  t.is((await ask('DELETE /lock/job', '', { 'lock-session': session })).status, 200);
+  t.is((await waiting).status, 200);
+});
