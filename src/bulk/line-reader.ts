@@ -175,6 +175,7 @@ export class LineReader {
     const start = this.#at;
     while (this.#at < this.#end && !endsNumber(this.#bytes[this.#at] as number)) this.#at += 1;
     const token = text.decode(this.#bytes.subarray(start, Math.min(this.#at, start + NUMBER_CHARACTERS_MAX)));
+    if (token === 'null') return true;
     const ttlMs = this.#at - start <= NUMBER_CHARACTERS_MAX && JSON_NUMBER.test(token) ? Number(token) : Number.NaN;
     if (!(Number.isInteger(ttlMs) && ttlMs > 0 && ttlMs < TTL_MS_LIMIT)) {
       return this.wrong(`'ttlMs' is a whole number of milliseconds above 0 and below 2^47, not ${token}`);

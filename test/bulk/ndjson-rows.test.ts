@@ -138,7 +138,7 @@ const wrong: readonly (readonly [line: string | Uint8Array, code: string, text: 
     'KV_BAD_REQUEST',
     /not valid UTF-8/,
   ],
-  ...['0', '-1', '1.5', '140737488355328', '01', '+1', '"5"', 'null', '', '1e400', '0x10', `1${'0'.repeat(40)}`].map(
+  ...['0', '-1', '1.5', '140737488355328', '01', '+1', '"5"', '', '1e400', '0x10', `1${'0'.repeat(40)}`].map(
     (ttlMs) => [`{"key":"a","value":"","ttlMs":${ttlMs}}`, 'KV_BAD_REQUEST', /'ttlMs' is a whole number/] as const,
   ),
 ];

@@ -19,6 +19,8 @@ export interface ImportNote {
   readonly failed: number;
   /** Null until the cluster is known. */
   readonly life: Life | null;
+  /** The SHA-256 of the NDJSON that the file was converted to. `offset` and `lines` then refer to that text. */
+  readonly conversion?: string;
 }
 
 const PERIOD_MS = 200;
@@ -59,6 +61,17 @@ export class ImportNotes {
       throw usage(`${path} has changed since it was interrupted; import it from the start, without --resume`);
     }
     return new ImportNotes(path, note, true, trouble);
+  }
+
+  /**
+   * Records that the file was converted to the NDJSON with this SHA-256; null means that it was not converted.
+   * @throws KeyvalError KV_USAGE if the interrupted import read the file differently
+   */
+  setConversion(digest: string | null): void {
+    if (this.#isThere && digest !== (this.#note.conversion ?? null)) {
+      throw usage(`the interrupted import read ${this.#path} differently; repeat its options, or leave out --resume`);
+    }
+    if (digest !== null) this.#note = { ...this.#note, conversion: digest };
   }
 
   /** What is to be stored from now on lives in this life of the cluster. @throws KeyvalError KV_USAGE when the rest does not */
@@ -126,7 +139,8 @@ function parseNote(text: string, path: string): ImportNote {
     const numbers = [note.size, note.mtimeMs, note.offset, note.lines, note.rows, note.failed];
     const isNumbers = numbers.every((number) => typeof number === 'number' && number >= 0);
     // It counts in UTF-8, which may take half as much again as UTF-16.
-    if (isNumbers && note.offset <= 2 * note.size && isLife(note.life)) return note;
+    const isInFile = typeof note.conversion === 'string' || note.offset <= 2 * note.size;
+    if (isNumbers && isInFile && isLife(note.life)) return note;
   } catch {
     // told below
   }

@@ -1,4 +1,4 @@
-/** `keyval import`: rows of NDJSON into the cluster. */
+/** `keyval import`: stores the keys of a file or of standard input in the cluster. */
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { fileFacts, readPieces } from '../../io/long-files.ts';
 import type { LoadFailure } from '../../protocol/load-codec.ts';
@@ -12,12 +12,13 @@ import { OrderedLoader } from '../bulk/ordered-loader.ts';
 import { Pace } from '../bulk/pace.ts';
 import { DEFAULT_RETRY_FOR_MS } from '../bulk/passing.ts';
 import { countText, type Figures, Progress, summaryText } from '../bulk/progress.ts';
-import { RowLines } from '../bulk/row-lines.ts';
+import { type InputFormat, inputOptionTable, readInputOptions } from '../import/options.ts';
+import { CONVERTED_BYTES_MAX, ImportSource } from '../import/source.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valued } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { formatOf, printResult } from '../shared/output.ts';
-import { unlessReaderGone } from '../shared/streams.ts';
+import { note, unlessReaderGone } from '../shared/streams.ts';
 import { usage, type Values } from '../shared/values.ts';
 
 /** A chunk of thousands of rows takes longer than one request. */
@@ -34,17 +35,29 @@ const CUT_SHORT = {
   message: 'the array has no closing ]: the file is cut short, and what stood behind is not there',
 } as const;
 
+/** Without this hint, users delete the member that the error names and then store base64 text. */
+const FOREIGN_MEMBER = /^there is no member '(flags|header|kvs|create_revision|mod_revision|revision)'/i;
+const FOREIGN_MEMBER_HINT =
+  'this row seems to be in another format, whose values may be base64; import it with --format consul, etcd or listing';
+
 export const importCommand: Command = {
   name: 'import',
   operands: ['FILE'],
-  summary: 'store the rows of an NDJSON file, or with - of standard input',
-  details: `A line a key: {"key":"seat-1","value":"ada","ttlMs":60000}; key64, value64 hold base64 where there is no text. A JSON array of
-such rows is taken as well. Keys that are there are overwritten. Where a key stands in several lines any of them may win; with
---concurrency 1 the last one does. A line that is wrong is told on standard error by its number, and the others go on.
-FILE.import-progress tells how far an interrupted import came, and --resume goes on there; where that cannot be written the import
-says so and goes on without. When nodes are restarted meanwhile, which empties them, it ends with KV_RESTARTED. Exit code 0 only when
-every line is stored.`,
+  summary: 'store keys from NDJSON, CSV, .env, Consul or etcd; FILE - is standard input',
+  details: `The format is detected, and --format overrides it. Existing keys are overwritten.
+
+ndjson: one key per line, {"key":"seat-1","value":"ada","ttlMs":60000}, or a JSON array of such rows; key64 and value64 hold base64. An invalid line is reported on standard error, and the other lines are stored. If a key appears twice, either line may win; with --concurrency 1 the last one does.
+listing: keyval scan --output json or ndjson, and GET /kv/?values.
+consul: consul kv export.
+etcd: etcdctl get -w json.
+csv, tsv: a table with the columns key and value, and optionally ttlMs.
+env: NAME=VALUE lines.
+
+Every format except ndjson is limited to ${CONVERTED_BYTES_MAX / 1024 / 1024} MiB and validated first: if it is malformed or ambiguous, nothing is stored. Standard error lists what was left out.
+
+FILE.import-progress records how far an interrupted import got, and --resume continues from there. If nodes restart during the import, it ends with KV_RESTARTED. The exit code is 0 only if every row is stored.`,
   options: {
+    ...inputOptionTable,
     rate: valued('at most so many rows a second'),
     concurrency: valued('chunks under way at a time; 1 keeps the order of lines', `${DEFAULT_CONCURRENCY}`),
     'max-errors': valued('wrong lines before it gives up', `${DEFAULT_ERRORS_MAX}`),
@@ -56,6 +69,8 @@ every line is stored.`,
     ['keyval import backup.ndjson', 'everything in the file'],
     ['keyval import --resume backup.ndjson', 'go on with what was interrupted'],
     ['set -o pipefail; gunzip -c users.ndjson.gz | keyval import --rate 20000 -', 'from a pipe, gently'],
+    ['set -o pipefail; consul kv export | keyval import -', 'copy the keys of Consul'],
+    ['keyval import --key-column sku --value-column price prices.csv', 'two columns of a spreadsheet'],
     ['keyval import --dry-run backup.ndjson', 'what is wrong with it'],
   ],
   run: ({ operands: [path = ''], values }) => run(path, values),
@@ -68,23 +83,33 @@ async function run(path: string, values: Values): Promise<number> {
   const file = facts?.regular === true ? facts : null;
   if (values.flag('resume') && file === null) throw usage(`--resume needs a file; ${path} cannot be gone on with`);
   const dryRun = values.flag('dry-run');
-  const figures: Figures = { rows: 0, failed: 0, done: 0, total: file?.size ?? 0, unit: 'bytes' };
   const trouble = (message: string): void =>
     progress.note(`keyval: ${message}; the import goes on, but --resume will not know how far it came`);
   const notes = file === null || dryRun ? null : await ImportNotes.open(path, file, values.flag('resume'), trouble);
   const before = notes?.note ?? { offset: 0, lines: 0, rows: 0, failed: 0 };
-  Object.assign(figures, { rows: before.rows, failed: before.failed, done: before.offset });
+  const inputOptions = readInputOptions(values);
+  // An import that was started as NDJSON is resumed as NDJSON, whatever the file looks like.
+  const resumesNdjson = notes?.isThere === true && notes.note.conversion === undefined;
+  const open = (start: number): AsyncIterable<Uint8Array> => (stream ? process.stdin : readPieces(path, start));
+  const source = new ImportSource(
+    { path, size: file?.size ?? null, open },
+    { ...inputOptions, format: inputOptions.format ?? (resumesNdjson ? 'ndjson' : undefined) },
+    (message) => (file === null ? progress.note(`keyval: ${message}`) : note(message)),
+  );
+  // A pipe is first read after connecting, so that a silent writer does not delay an error about the cluster.
+  if (file !== null) await source.prepare();
+  const converted = source.measureConversion();
+  notes?.setConversion(converted?.digest ?? null);
+  const total = converted?.bytes ?? file?.size ?? 0;
+  const figures: Figures = { rows: before.rows, failed: before.failed, done: before.offset, total, unit: 'bytes' };
   const interruption = new Interruption();
   if (stream) interruption.signal.addEventListener('abort', () => process.stdin.destroy());
   const pace = new Pace(values.whole('rate', 1));
-  const lines = new RowLines();
-  const text = stream
-    ? lines.of(process.stdin as AsyncIterable<Uint8Array>)
-    : lines.behind(before.offset, (start) => readPieces(path, start));
+  const text = source.read(before.offset);
   const chunks = lineChunks(text, { linesMax: pace.portion, offset: before.offset, firstLine: before.lines + 1 });
   const concurrency = values.whole('concurrency', 1, CONCURRENCY_MAX) ?? DEFAULT_CONCURRENCY;
   const progress = new Progress(dryRun ? 'check' : 'import', figures);
-  const { tell } = new LineErrors(values.whole('max-errors') ?? DEFAULT_ERRORS_MAX, figures, progress, lines);
+  const { tell } = new LineErrors(values.whole('max-errors') ?? DEFAULT_ERRORS_MAX, figures, progress, source);
   const begin = (load: (chunk: LineChunk) => Promise<ChunkOutcome>): Promise<boolean> =>
     new ImportRun({ chunks, load, tell, notes, pace, concurrency, figures, interruption }).run();
   let whole = false;
@@ -110,11 +135,11 @@ async function run(path: string, values: Values): Promise<number> {
   } finally {
     progress[Symbol.dispose]();
     if (whole) await notes?.remove();
-    else if (notes?.isThere === true && !lost) progress.note(goOnText(path, notes));
+    else if (notes?.isThere === true && !lost) progress.note(goOnText(path, notes, values));
   }
-  if (whole && lines.isCutShort) tell({ line: figures.rows + figures.failed + 1, ...CUT_SHORT });
+  if (whole && source.isCutShort) tell({ line: figures.rows + figures.failed + 1, ...CUT_SHORT });
   if (stream) process.stdin.destroy();
-  await unlessReaderGone(printSummary(values, dryRun, whole, figures, before, progress));
+  await unlessReaderGone(printSummary(values, source.format, dryRun, whole, figures, before, progress));
   if (!whole && interruption.exitCode !== null) return interruption.exitCode;
   return whole && figures.failed === 0 ? ExitCode.ok : ExitCode.error;
 }
@@ -124,32 +149,41 @@ class LineErrors {
   readonly #max: number;
   readonly #figures: Figures;
   readonly #progress: Progress;
-  readonly #lines: RowLines;
+  readonly #source: ImportSource;
+  #hasHinted = false;
   #reported = 0;
 
-  constructor(max: number, figures: Figures, progress: Progress, lines: RowLines) {
+  constructor(max: number, figures: Figures, progress: Progress, source: ImportSource) {
     this.#max = max;
     this.#figures = figures;
     this.#progress = progress;
-    this.#lines = lines;
+    this.#source = source;
   }
 
   readonly tell = ({ line, code, message }: LoadFailure): boolean => {
     this.#reported += 1;
     this.#figures.failed += 1;
-    this.#progress.note(`${this.#lines.unit} ${line}: ${code}: ${message}`);
+    this.#progress.note(`${this.#source.locate(line)}: ${code}: ${message}`);
+    if (!this.#hasHinted && FOREIGN_MEMBER.test(message)) {
+      this.#hasHinted = true;
+      this.#progress.note(`keyval: ${FOREIGN_MEMBER_HINT}`);
+    }
     if (this.#reported <= this.#max) return true;
     this.#progress.note(`keyval: more than ${this.#max} wrong lines: given up; --max-errors allows more`);
     return false;
   };
 }
 
-function goOnText(path: string, { note }: ImportNotes): string {
-  return `keyval: ${countText(note.lines)} lines of ${path} are done, ${importNoteOf(path)} tells; go on with: keyval import --resume ${path}`;
+function goOnText(path: string, { note: { lines, conversion } }: ImportNotes, values: Values): string {
+  const given = Object.keys(inputOptionTable).filter((name) => values.isGiven(name));
+  const repeat = given.length === 0 ? '' : `, with the same --${given.join(', --')}`;
+  const done = `${countText(lines)} ${conversion === undefined ? 'lines' : 'rows'}`;
+  return `keyval: ${done} of ${path} are done, ${importNoteOf(path)} tells; go on with: keyval import --resume ${path}${repeat}`;
 }
 
 async function printSummary(
   values: Values,
+  format: InputFormat,
   dryRun: boolean,
   whole: boolean,
   { rows, failed }: Figures,
@@ -162,5 +196,5 @@ async function printSummary(
   const text = `${verb} ${summaryText(rows - before.rows, elapsedMs)}, ${failedText}${whole ? '' : ', not complete'}`;
   const seconds = elapsedMs / 1000;
   const rowsPerSecond = Math.round((rows - before.rows) / seconds);
-  await printResult(formatOf(values), { rows, failed, seconds, rowsPerSecond, complete: whole }, text);
+  await printResult(formatOf(values), { rows, failed, seconds, rowsPerSecond, complete: whole, format }, text);
 }

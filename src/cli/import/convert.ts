@@ -1,0 +1,54 @@
+/** Converts a complete input in any format other than NDJSON, so that nothing is stored unless all of it is valid. */
+import { KeyvalError } from '../../errors.ts';
+import { readConsul } from './consul.ts';
+import { readEnv } from './env.ts';
+import { readEtcd } from './etcd.ts';
+import { InputError } from './input-error.ts';
+import { readListing } from './listing.ts';
+import type { InputFormat, InputOptions } from './options.ts';
+import { RowSet } from './row-set.ts';
+import { decodeText, encodingOf } from './text.ts';
+
+export type ConvertedFormat = Exclude<InputFormat, 'ndjson'>;
+
+export interface Conversion {
+  readonly format: ConvertedFormat;
+  /** The format, encoding and separator, for the user. */
+  readonly description: string;
+  readonly rows: RowSet;
+}
+
+export const formatNames: Readonly<Record<ConvertedFormat, string>> = {
+  listing: 'a keyval listing',
+  consul: 'a Consul export',
+  etcd: 'etcd JSON',
+  csv: 'CSV',
+  tsv: 'TSV',
+  env: 'a .env file',
+};
+
+/** @throws KeyvalError KV_BAD_REQUEST with the line and the cause if the input is malformed or ambiguous */
+export async function convert(bytes: Uint8Array, format: ConvertedFormat, options: InputOptions): Promise<Conversion> {
+  const rows = new RowSet(options.force === true);
+  const encoding = encodingOf(bytes, options.encoding);
+  const details = [encoding.toUpperCase()];
+  let found = format;
+  try {
+    const text = decodeText(bytes, encoding);
+    if (format === 'listing') readListing(text, rows);
+    else if (format === 'consul') readConsul(text, rows, options.format === undefined);
+    else if (format === 'etcd') readEtcd(text, rows);
+    else if (format === 'env') readEnv(text, rows);
+    else {
+      const separator = (await import('./table.ts')).readTable(text, rows, options);
+      found = separator === '\t' ? 'tsv' : 'csv';
+      if (found === 'csv') details.push(`separated by '${separator}'`);
+    }
+  } catch (cause) {
+    if (!(cause instanceof InputError)) throw cause;
+    const text = `cannot read the input as ${formatNames[format]}, so nothing was stored: ${cause.message}`;
+    throw new KeyvalError('KV_BAD_REQUEST', text, { cause });
+  }
+  if (format === 'consul' || format === 'etcd') details.push('base64 decoded');
+  return { format: found, description: `${formatNames[found]} (${details.join(', ')})`, rows };
+}

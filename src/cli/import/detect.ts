@@ -1,0 +1,101 @@
+/**
+ * Detects the format of an input from its start. In JSON the first entry decides, so the result does not depend on how a pipe
+ * delivers the bytes. Anything that is not recognised is NDJSON, whose reader reports each invalid line.
+ */
+import { basename } from 'node:path';
+import { isAssignment } from './env.ts';
+import { InputError } from './input-error.ts';
+import { JsonCursor } from './json-cursor.ts';
+import type { InputFormat } from './options.ts';
+import { hasSeparator, isHeader, SEPARATOR_LINE } from './table-layout.ts';
+
+/** Text that does not start with JSON is classified by this many characters. */
+export const SAMPLE_LENGTH = 65_536;
+
+const JSON_START = /\s*(?:\[\s*)?\{\s*"|\s*\[\s*["\]]/y;
+const FORMAT_BY_MEMBER: ReadonlyMap<string, InputFormat> = new Map([
+  ['flags', 'consul'],
+  ['modifyindex', 'consul'],
+  ['createrevision', 'etcd'],
+  ['modrevision', 'etcd'],
+  ['revision', 'listing'],
+  ['keybase64', 'listing'],
+  ['valuebase64', 'listing'],
+]);
+
+/**
+ * Returns the format of the input that starts with `head`, or null if more text is needed.
+ * `isFinal` means that no more text will be supplied; the result is then never null.
+ */
+export function detectFormat(head: string, path: string, isFinal: boolean): InputFormat | null {
+  if (startsJson(head, 0)) return detectJson(head, 0, isFinal);
+  const sample = head.slice(0, SAMPLE_LENGTH);
+  const named = formatOfName(basename(path));
+  const start = named === null ? findJsonBelowTitle(sample) : -1;
+  if (start >= 0) return detectJson(head, start, isFinal);
+  if (!isFinal && head.length < SAMPLE_LENGTH) return null;
+  const lines = sample.split(/[\r\n]+/).filter((line) => !/^\s*(#\s|#?$)/.test(line));
+  const first = lines.find((line) => !line.trimStart().startsWith('#')) ?? '';
+  if (SEPARATOR_LINE.test(first) && !isAssignment(lines[lines.indexOf(first) + 1] ?? first)) return 'csv';
+  if (named !== null) return named;
+  if (isAssignment(first)) return 'env';
+  if (lines.some(isHeader)) return 'csv';
+  if (/^\s*[[{]/.test(first)) return 'ndjson';
+  if (lines.some(isAssignment)) return 'env';
+  return hasSeparator(first) ? 'csv' : 'ndjson';
+}
+
+function formatOfName(name: string): InputFormat | null {
+  // Spreadsheets save any separator under either extension, so the header row decides which one it is.
+  if (/\.[ct]sv$/i.test(name)) return 'csv';
+  return /^\.env\.|\.env$/i.test(name) ? 'env' : null;
+}
+
+function startsJson(text: string, offset: number): boolean {
+  JSON_START.lastIndex = offset;
+  return JSON_START.test(text);
+}
+
+/** Returns the offset of the first line that starts JSON, or -1 if there is none or it may be part of a quoted field or value. */
+function findJsonBelowTitle(sample: string): number {
+  for (const { 0: line, index } of sample.matchAll(/[^\r\n]+/g)) {
+    if (/^\s*[[{]/.test(line) && startsJson(sample, index)) return index;
+    if (isHeader(line) || (isAssignment(line) && /=\s*(?:'[^']*|"[^"]*)$/.test(line))) return -1;
+  }
+  return -1;
+}
+
+function detectJson(text: string, start: number, isFinal: boolean): InputFormat | null {
+  const json = new JsonCursor(text, start);
+  const names: string[] = [];
+  let hasStrings = false;
+  try {
+    for (const _ of json.entries()) {
+      if (json.peek() === '"') {
+        hasStrings = true;
+        json.skip();
+        continue;
+      }
+      for (const name of json.names()) {
+        if (name === 'kvs') return 'etcd';
+        if (name !== 'header' || json.peek() !== '{') json.skip();
+        else if (json.object().members.has('clusterid')) return 'etcd';
+        names.push(name);
+      }
+      return formatOfEntry(names);
+    }
+    if (!isFinal) return null;
+  } catch (error) {
+    if (!(error instanceof InputError)) throw error;
+    if (!isFinal && json.peek() === '') return null;
+  }
+  // An HTTP listing without `?values` is an array of strings.
+  return hasStrings && names.length === 0 ? 'listing' : formatOfEntry(names);
+}
+
+function formatOfEntry(names: readonly string[]): InputFormat {
+  if (!names.some((name) => name.startsWith('key'))) return 'ndjson';
+  // An HTTP listing has the size in place of a large value.
+  if (names.includes('bytes') && names.length === 2) return 'listing';
+  return names.map((name) => FORMAT_BY_MEMBER.get(name)).find(Boolean) ?? 'ndjson';
+}

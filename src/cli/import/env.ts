@@ -1,0 +1,78 @@
+/**
+ * Reads `.env` files. Shells, Docker Compose and the dotenv libraries disagree on the details. This reader follows Compose for
+ * quotes and comments, but never expands a variable or runs a command. `util.parseEnv` is not used because it skips invalid lines.
+ */
+import { InputError, quoted } from './input-error.ts';
+import type { RowSet } from './row-set.ts';
+import { LineCounter } from './text.ts';
+
+const ASSIGNMENT = /(?:export[ \t]+)?([\p{L}\p{N}_][\p{L}\p{N}_./:-]{0,65534})[ \t]*=/uy;
+const NOT_SPACE = /\S/g;
+const SUBSTITUTION = /\$[{(A-Za-z_]/;
+const ESCAPES: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', '\\': '\\', '"': '"', $: '$' };
+
+/** Returns whether `line` starts with `NAME=`. */
+export function isAssignment(line: string): boolean {
+  ASSIGNMENT.lastIndex = 0;
+  return ASSIGNMENT.test(line.trimStart());
+}
+
+/** @throws InputError */
+export function readEnv(source: string, rows: RowSet): void {
+  const text = `${source.replace(/\r\n?/g, '\n')}\n`;
+  const lines = new LineCounter(text);
+  for (let at = skipSpace(text, 0); at < text.length; at = skipSpace(text, text.indexOf('\n', at))) {
+    if (text[at] === '#') continue;
+    const line = lines.lineAt(at);
+    ASSIGNMENT.lastIndex = at;
+    const key = ASSIGNMENT.exec(text)?.[1];
+    if (key === undefined) throw new InputError(line, 'expected NAME=VALUE; start a title or a comment with #');
+    const { value, end } = readValue(text, ASSIGNMENT.lastIndex, { line, key, rows });
+    rows.add({ line, key, value }, 'replace');
+    at = end;
+  }
+}
+
+function skipSpace(text: string, from: number): number {
+  NOT_SPACE.lastIndex = from;
+  return NOT_SPACE.exec(text)?.index ?? text.length;
+}
+
+interface Assignment {
+  readonly line: number;
+  readonly key: string;
+  readonly rows: RowSet;
+}
+
+/** Returns the value that starts at `start`, and an offset on its last line. */
+function readValue(text: string, start: number, assignment: Assignment): { value: string; end: number } {
+  const { line, key, rows } = assignment;
+  const rest = text.slice(start, text.indexOf('\n', start));
+  const open = start + rest.length - rest.trimStart().length;
+  const quote = text[open];
+  if (quote !== '"' && quote !== "'") return { value: readUnquoted(rest, assignment), end: start };
+  let close = open + 1;
+  while (close < text.length && text[close] !== quote) close += quote === '"' && text[close] === '\\' ? 2 : 1;
+  if (close >= text.length) throw new InputError(line, `the value of ${quoted(key)} has no closing ${quote}`);
+  if (!/^\s*(#|$)/.test(text.slice(close + 1, text.indexOf('\n', close)))) {
+    throw new InputError(line, `text follows the closing ${quote} of ${quoted(key)}; check the quotes of this value`);
+  }
+  const content = text.slice(open + 1, close);
+  if (quote === "'") return { value: content, end: close };
+  if (SUBSTITUTION.test(content.replace(/\\./gs, ' '))) reportSubstitution(line, rows);
+  return { value: content.replace(/\\(.)/gs, (whole, letter: string) => ESCAPES[letter] ?? whole), end: close };
+}
+
+function readUnquoted(rest: string, { line, rows }: Assignment): string {
+  const comment = rest.search(/[ \t]#/);
+  const value = (comment < 0 ? rest : rest.slice(0, comment)).trim();
+  if (SUBSTITUTION.test(value) || value.startsWith('`')) reportSubstitution(line, rows);
+  if (comment >= 0) rows.remark(line, "left out: comments after unquoted values, from ' #' to the end of the line");
+  if (value.includes('#')) rows.remark(line, "a '#' with no space before it is stored as part of the value");
+  return value;
+}
+
+function reportSubstitution(line: number, rows: RowSet): void {
+  const problem = 'a value refers to a variable or a command, which keyval does not expand';
+  rows.suspect(line, problem, 'write the final value in single quotes');
+}

@@ -1,0 +1,13 @@
+/** A reason why an input cannot be imported. `convert` adds the format and turns it into a KeyvalError. */
+export class InputError extends Error {
+  constructor(line: number, problem: string) {
+    super(`line ${line}: ${problem}`);
+  }
+}
+
+const QUOTED_LENGTH_MAX = 60;
+
+/** Returns a name from the input in quotes, shortened for a message. Messages never contain values, which may be secrets. */
+export function quoted(name: string): string {
+  return `'${name.length > QUOTED_LENGTH_MAX ? `${name.slice(0, QUOTED_LENGTH_MAX)}…` : name}'`;
+}

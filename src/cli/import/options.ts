@@ -1,0 +1,60 @@
+/** The options of `keyval import` that specify how its input is read. */
+import { flag, type OptionTable, valued } from '../shared/command-line.ts';
+import { usage, type Values } from '../shared/values.ts';
+
+export const inputFormats = ['ndjson', 'listing', 'consul', 'etcd', 'csv', 'tsv', 'env'] as const;
+export type InputFormat = (typeof inputFormats)[number];
+
+export interface InputOptions {
+  readonly format?: InputFormat | undefined;
+  /** A label that `TextDecoder` accepts. */
+  readonly encoding?: string | undefined;
+  readonly separator?: string | undefined;
+  /** The column names of a table that has no header row. */
+  readonly columns?: readonly string[] | undefined;
+  readonly keyColumn?: string | undefined;
+  readonly valueColumn?: string | undefined;
+  /** Accept input that is well-formed but looks incomplete or encoded. */
+  readonly force?: boolean | undefined;
+}
+
+export const inputOptionTable: OptionTable = {
+  format: valued(`format of the input: ${inputFormats.join(', ')}`, 'detected', inputFormats),
+  encoding: valued('character encoding of the input', 'UTF-8 or UTF-16', ['utf-8', 'utf-16le', 'windows-1252']),
+  separator: valued('CSV: the character between fields, or tab', 'detected'),
+  'key-column': valued('CSV: header of the column with the keys', 'key'),
+  'value-column': valued('CSV: header of the column with the values', 'value'),
+  columns: valued('CSV without a header row: the column names, such as key,value'),
+  force: flag('store input as it is, even if it looks incomplete or encoded'),
+};
+
+/** @throws KeyvalError KV_USAGE if a value is invalid */
+export function readInputOptions(values: Values): InputOptions {
+  return {
+    format: values.oneOf('format', inputFormats),
+    encoding: parseEncoding(values.text('encoding')),
+    separator: parseSeparator(values.text('separator')),
+    columns: values.list('columns'),
+    keyColumn: values.text('key-column'),
+    valueColumn: values.text('value-column'),
+    force: values.flag('force'),
+  };
+}
+
+export function hasTableOptions({ separator, columns, keyColumn, valueColumn }: InputOptions): boolean {
+  return (separator ?? columns ?? keyColumn ?? valueColumn) !== undefined;
+}
+
+function parseEncoding(label: string | undefined): string | undefined {
+  try {
+    return label === undefined ? undefined : new TextDecoder(label).encoding;
+  } catch {
+    throw usage(`--encoding must be an encoding such as windows-1252, utf-16le or shift_jis, got '${label}'`);
+  }
+}
+
+function parseSeparator(text: string | undefined): string | undefined {
+  if (text === 'tab' || text === '\\t') return '\t';
+  if (text === undefined || /^[^"\r\n]$/.test(text)) return text;
+  throw usage(`--separator must be one character other than a quote, or the word tab, got '${text}'`);
+}

@@ -1,0 +1,151 @@
+/** Reads CSV and TSV. `convert` loads this module, and with it csv-parse, on first use. */
+import { CsvError, parse } from 'csv-parse/sync';
+import { Base64Evidence, decodeBase64 } from './base64-text.ts';
+import { InputError, quoted } from './input-error.ts';
+import { normalizeName } from './json-cursor.ts';
+import type { InputOptions } from './options.ts';
+import type { RowSet } from './row-set.ts';
+import { type Columns, findColumns, findLayout, splitLine, type TableLayout } from './table-layout.ts';
+import { LineCounter } from './text.ts';
+
+/** Returns the separator that it found. @throws InputError */
+export function readTable(text: string, rows: RowSet, options: InputOptions): string {
+  if (text.trim() === '') return options.separator ?? ',';
+  const layout = findLayout(text, options);
+  for (const { line, text: title } of layout.titles) {
+    if (!title.startsWith('#') && splitLine(title, layout.separator).filter(Boolean).length > 1) {
+      const problem = `a row above the header on line ${layout.line} has several fields, so it may be data or a title`;
+      throw new InputError(line, `${problem}; remove it, or move it below the header`);
+    }
+    rows.remark(line, 'left out: title rows above the header');
+  }
+  const body = text.slice(layout.offset);
+  // Spaces around the fields are padding only if the header row has them too.
+  const firstLine = /^[^\r\n]*/.exec(body)?.[0] ?? '';
+  const trim = options.columns === undefined && firstLine.split(layout.separator).some((cell) => cell !== cell.trim());
+  if (trim) rows.remark(layout.line, 'left out: spaces around unquoted fields, because the header has them too');
+  let table = options.columns === undefined ? null : new Table(options.columns, layout.line, rows, options);
+  parseRecords(body, layout, trim, (record, line) => {
+    if (table === null) table = new Table(record, line, rows, options);
+    else if (record.some((field) => field.trim() !== '')) table.add(record, line);
+  });
+  table?.finish();
+  return layout.separator;
+}
+
+function parseRecords(
+  body: string,
+  { separator, line: firstLine }: TableLayout,
+  trim: boolean,
+  onRecord: (record: string[], line: number) => void,
+): void {
+  const bytes = Buffer.from(body);
+  // csv-parse reports the line on which a record ends, and counts a quoted CRLF twice.
+  const lines = new LineCounter(bytes);
+  let start = 0;
+  const currentLine = (): number => {
+    while (bytes[start] === 0x0a || bytes[start] === 0x0d) start += 1;
+    return firstLine - 1 + lines.lineAt(start);
+  };
+  // If no field starts with a quote, the writer did not use quoting, as is common in TSV, and quotes are data.
+  const hasQuoting = new RegExp(
+    `(?:^|\\u{${separator.charCodeAt(0).toString(16)}})${trim ? '[ \\t]{0,256}' : ''}"`,
+    'mu',
+  );
+  try {
+    parse(bytes, {
+      delimiter: separator,
+      record_delimiter: ['\r\n', '\n', '\r'],
+      quote: hasQuoting.test(body) ? '"' : false,
+      relax_column_count: true,
+      skip_empty_lines: true,
+      trim,
+      on_record: (record: string[], { bytes: end }) => {
+        onRecord(record, currentLine());
+        start = end;
+        return null;
+      },
+    });
+  } catch (error) {
+    if (!(error instanceof CsvError)) throw error;
+    const problem =
+      error.code === 'CSV_QUOTE_NOT_CLOSED' ? 'a quoted field has no closing quote' : 'a field has a stray quote';
+    throw new InputError(currentLine(), `${problem}; enclose the field in quotes and double each quote inside it`);
+  }
+}
+
+/** Turns the records below one header into rows. */
+class Table {
+  readonly #header: readonly string[];
+  readonly #columns: Columns;
+  readonly #rows: RowSet;
+  readonly #base64: Base64Evidence = new Base64Evidence();
+  /** Indexes of the columns that have no header and no meaning. */
+  readonly #unnamed: readonly number[];
+
+  constructor(header: readonly string[], line: number, rows: RowSet, options: InputOptions) {
+    this.#header = header;
+    this.#columns = findColumns(header, line, options);
+    this.#rows = rows;
+    const { key, value, ttl } = this.#columns;
+    const unused = [...header.keys()].filter((index) => ![key.index, value.index, ttl?.index].includes(index));
+    this.#unnamed = unused.filter((index) => header[index] === '');
+    const names = unused.flatMap((index) => (header[index] ? [quoted(header[index])] : []));
+    if (names.length > 0) rows.remark(line, `left out: the column${names.length > 1 ? 's' : ''} ${names.join(', ')}`);
+  }
+
+  add(record: readonly string[], line: number): void {
+    this.#validateShape(record, line);
+    const { key, value } = this.#columns;
+    const keyText = record[key.index] as string;
+    const valueText = record[value.index] as string;
+    const rows = this.#rows;
+    if (this.#isHeaderCell(record, key.index) && this.#isHeaderCell(record, value.index)) {
+      rows.suspect(line, 'the row repeats the column names', 'remove it');
+    }
+    if (keyText !== keyText.trim()) rows.suspect(line, 'a key starts or ends with white space', 'remove the space');
+    if (keyText.startsWith('#')) rows.suspect(line, 'a key starts with #, so the row may be a comment', 'remove it');
+    if (valueText !== valueText.trim()) rows.remark(line, 'white space at the start or end of a value is stored');
+    if (!value.isBase64) this.#base64.add(valueText);
+    rows.add({
+      line,
+      key: key.isBase64 ? decodeBase64(keyText, 'the key', line) : keyText,
+      value: value.isBase64 ? decodeBase64(valueText, `the value of ${quoted(keyText)}`, line) : valueText,
+      ttlMs: this.#readTtl(record, line),
+    });
+  }
+
+  finish(): void {
+    if (!this.#base64.isConvincing) return;
+    const fix = 'name the column value64 to decode them';
+    this.#rows.suspect(this.#rows.sourceLine(1), 'every value looks like base64', fix);
+  }
+
+  #validateShape(record: readonly string[], line: number): void {
+    const expected = this.#header.length;
+    if (record.length !== expected) {
+      const fix = record.length > expected ? 'quote fields that contain the separator' : 'complete or remove the row';
+      throw new InputError(line, `expected ${expected} fields, got ${record.length}; ${fix}`);
+    }
+    for (const index of this.#unnamed) {
+      if (record[index] === '') continue;
+      if (index === this.#columns.value.index + 1) {
+        const problem = 'the column after the value has no header, so it may hold the rest of an unquoted value';
+        this.#rows.suspect(line, problem, 'quote the value or name the column');
+      }
+      this.#rows.remark(line, 'left out: fields in columns that have no header');
+    }
+  }
+
+  #isHeaderCell(record: readonly string[], index: number): boolean {
+    return normalizeName(record[index] as string) === normalizeName(this.#header[index] as string);
+  }
+
+  #readTtl(record: readonly string[], line: number): number | undefined {
+    const { ttl } = this.#columns;
+    const text = ttl === null ? '' : (record[ttl.index] as string).trim();
+    if (ttl === null || text === '') return undefined;
+    if (/^\d+$/.test(text)) return Number(text) * ttl.unitMs;
+    throw new InputError(line, `a TTL must be empty or consist of digits only, got ${quoted(text)}`);
+  }
+}

@@ -1,0 +1,205 @@
+/** Every input format yields the right rows however the file was saved, or an error that names the line and the cause. */
+import test from 'ava';
+import fc from 'fast-check';
+import { type ReadOptions, read, type StoredRow } from './support.ts';
+
+const base64 = (text: string): string => Buffer.from(text).toString('base64');
+
+const ROWS: StoredRow[] = [
+  ['pool', '25'],
+  ['café', '5 € “net”'],
+  ['empty', ''],
+];
+const table = (separator: string, header = ['key', 'value']): string =>
+  [header, ...ROWS].map((row) => `${row.join(separator)}\n`).join('');
+const listed = ROWS.map(([key, value]) => ({ key, value, revision: '7', ttlMs: null }));
+const kvs = ROWS.map(([key, value]) => ({
+  key: base64(key),
+  create_revision: 2,
+  mod_revision: 2,
+  version: 1,
+  value: base64(value) || undefined,
+}));
+const response = (members: object): string => `${JSON.stringify({ header: { cluster_id: 1 }, ...members })}\n`;
+const consulApi = ROWS.map(([Key, value]) => ({ Key, Flags: 0, Value: base64(value) || null, ModifyIndex: 3 }));
+
+/** The same rows in every format. */
+const samples: readonly (readonly [name: string, format: string, text: string])[] = [
+  ['CSV', 'csv', table(',')],
+  ['CSV with semicolons', 'csv', table(';')],
+  ['CSV with bars', 'csv', table('|')],
+  ['TSV', 'tsv', table('\t')],
+  ['CSV with a sep= line', 'csv', `sep=:\n${table(':')}`],
+  ['CSV with an upper-case header', 'csv', table(',', ['KEY', 'Value'])],
+  ['CSV with a name column', 'csv', table(',', ['Name', 'Value'])],
+  ['CSV with titles', 'csv', `Shop settings,\n# by ada, today\n,\n\n${table(',')}`],
+  ['CSV with blank rows', 'csv', table(';').replaceAll('\n', '\n;\n \n\n')],
+  ['CSV with padding', 'csv', table(' , ')],
+  ['CSV with trailing separators', 'csv', table(',').replaceAll('\n', ',\n')],
+  ['CSV with quotes', 'csv', table('","').replace(/.+/g, '"$&"')],
+  ['CSV with other columns', 'csv', `value,note,key\n${ROWS.map(([key, value]) => `${value},x,${key}\n`).join('')}`],
+  ['.env', 'env', `# key,value\n${ROWS.map((row) => `${row.join('=')}\n`).join('\n')}`],
+  ['.env with export', 'env', ROWS.map(([key, value]) => `  export ${key} = "${value}" # why\n`).join('')],
+  [
+    'consul kv export',
+    'consul',
+    JSON.stringify(
+      ROWS.map(([key, value]) => ({ key, flags: 0, value: base64(value) })),
+      null,
+      '\t',
+    ),
+  ],
+  ["Consul's HTTP API", 'consul', JSON.stringify(consulApi)],
+  ['etcdctl', 'etcd', response({ kvs, count: 3 })],
+  ['etcdctl, indented', 'etcd', JSON.stringify({ count: 3, kvs }, null, 2)],
+  ['etcdctl in pages', 'etcd', response({ kvs: kvs.slice(0, 2), more: true }) + response({ kvs: kvs.slice(2) })],
+  ['the kvs of etcdctl', 'etcd', JSON.stringify(kvs)],
+  ['scan as JSON', 'listing', JSON.stringify(listed, null, 2)],
+  ['scan as NDJSON', 'listing', listed.map((row) => `${JSON.stringify(row)}\n`).join('')],
+  ['HTTP pages', 'listing', JSON.stringify(listed.slice(0, 1)) + JSON.stringify(listed.slice(1))],
+];
+
+const WINDOWS_1252: Readonly<Record<string, string>> = { '€': '\x80', '“': '\x93', '”': '\x94' };
+const windows1252 = (text: string): Buffer =>
+  Buffer.from(
+    text.replace(/[€“”]/g, (one) => WINDOWS_1252[one] as string),
+    'latin1',
+  );
+
+const savings: Readonly<Record<string, (text: string) => string | Buffer>> = {
+  'UTF-8': (text) => text,
+  'no final line end': (text) => text.trimEnd() + (text.endsWith('\t\n') ? '\t' : ''),
+  'blank lines first': (text) => `\n \n${text}`,
+  CRLF: (text) => text.replaceAll('\n', '\r\n'),
+  CR: (text) => text.replaceAll('\n', '\r'),
+  'mixed line ends': (text) => text.replace('\n', '\r\n'),
+  'UTF-8 with BOM': (text) => `\ufeff${text}`,
+  'UTF-16LE': (text) => Buffer.from(`\ufeff${text}`, 'utf16le'),
+  'UTF-16LE without BOM': (text) => Buffer.from(text, 'utf16le'),
+  'UTF-16BE': (text) => Buffer.from(`\ufeff${text}`, 'utf16le').swap16(),
+};
+
+for (const [name, format, text] of samples) {
+  test(`${name} yields the same rows in every encoding, from a file and from a pipe`, async (t) => {
+    for (const [saving, save] of Object.entries(savings)) {
+      for (const options of [{}, { chunkBytes: 1 }, { chunkBytes: 13 }]) {
+        t.like(await read(save(text), options), { format, rows: ROWS, invalidLines: [] }, saving);
+      }
+    }
+    t.deepEqual((await read(windows1252(text), { encoding: 'windows-1252' })).rows, ROWS);
+    const line = text.split('\n').findIndex((one) => one.includes('é')) + 1;
+    if (line === 0) return;
+    const message = new RegExp(`line ${line}: the text is not valid UTF-8.* --encoding windows-1252`);
+    await t.throwsAsync(read(windows1252(text)), { message });
+  });
+}
+
+type Accepted = readonly [name: string, input: string, rows: StoredRow[], report: RegExp, options?: ReadOptions];
+
+// biome-ignore format: one case per line
+const accepted: readonly Accepted[] = [
+  ['Consul folders and flags', '[{"key":"a/","flags":0,"value":""},\n{"key":"b/","flags":42,"value":"/w=="}]', [['b/', '0xff']], /left out: folders.*\(line 1\)\nleft out: the member 'flags' \(line 2\)$/],
+  ['Consul without flags', '[{"key":"a","value":"MjU="}]', [['a', '25']], /^read a Consul export/, { format: 'consul' }],
+  ['etcd leases', '{"kvs":[{"key":"/w==","value":"MQ==","lease":7587818290816322434},{"key":"Yg==","lease":"5"}]}', [['0xff', '1'], ['b', '']], /leases, so these keys do not expire \(2 times/],
+  ['an empty etcd response', response({}), [], /^detected etcd JSON .* with 0 keys$/],
+  ['a partial etcd response', response({ kvs: kvs.slice(0, 1), more: true }), [['pool', '25']], /accepted with --force: .*"more"/, { force: true }],
+  ['bytes and TTLs in a listing', '{"keyBase64":"/w==","valueBase64":"gA==","revision":"1","ttlMs":5}\n{"key64":"/g==","value":"MjU=","ttlMs":0}', [['0xff', '0x80', 5], ['0xfe', 'MjU=', 1]], /left out: revisions/],
+  ['quoted CSV fields', 'key,value\r\n"a,b","x\r\n""y"""\r\n007,1.50\r\n', [['a,b', 'x\r\n"y"'], ['007', '1.50']], /separated by ','/],
+  ['commas in a file with semicolons', 'key;value\na;1,5\n', [['a', '1,5']], /separated by ';'/, { path: 'a.csv' }],
+  ['quotes in TSV without quoting', 'key\tvalue\na\t{"b":"c"}\n', [['a', '{"b":"c"}']], /^detected TSV/],
+  ['a JSON row inside a CSV field', 'key,value\na,"\n[""x""]"\n', [['a', '\n["x"]']], /^detected CSV/],
+  ['TTL and extra columns', 'key,value,TTL (ms),owner\na,1,500,ada\nb, 2,,bob\n', [['a', '1', 500], ['b', ' 2']], /the column 'owner' \(line 1\)\nwhite space .* \(line 3\)$/],
+  ['TTLs in seconds', 'key,value,ttl_seconds\na,1,60\n', [['a', '1', 60_000]], /1 key$/],
+  ['a base64 column', 'key,value64\na,MjU=\n', [['a', '25']], /1 key$/],
+  ['base64 that is meant as text', 'key,value\na,MjU=\n', [['a', 'MjU=']], /accepted with --force/, { force: true }],
+  ['words that are valid base64', 'key,value\na,true\nb,test\nc,1234\n', [['a', 'true'], ['b', 'test'], ['c', '1234']], /3 keys$/],
+  ['other headers', 'SKU;Price\na;1\n', [['a', '1']], /1 key$/, { keyColumn: 'sku', valueColumn: 'price' }],
+  ['no header', '1\ta\n', [['a', '1']], /^detected TSV/, { columns: ['value', 'key'] }],
+  ['identical repeated rows', 'key,value\na,1\na,1\n', [['a', '1']], /repeated keys \(line 3\)/],
+  ['.env quoting', `A="x\\ny \\"z\\" \\$B \\d"\nB='$A\\n\n{"key":"k","value":"v"}'\n`, [['A', 'x\ny "z" $B \\d'], ['B', '$A\\n\n{"key":"k","value":"v"}']], /2 keys$/],
+  ['.env comments', 'A=1 # one\nB=x#y\nC=MjU=\n', [['A', '1'], ['B', 'x#y'], ['C', 'MjU=']], /comments after.*line 1.*\n.*part of the value \(line 2\)/],
+  ['.env overrides', 'A=1\nA=2\n', [['A', '2']], /repeated keys/],
+  ['.env variables', 'A=$HOME/x\n', [['A', '$HOME/x']], /accepted with --force/, { force: true }],
+];
+
+for (const [name, input, rows, report, options] of accepted) {
+  test(`accepted: ${name}`, async (t) => {
+    const result = await read(input, options);
+    t.deepEqual(result.rows, rows);
+    t.regex(result.report.join('\n'), report);
+  });
+}
+
+const consulEntry = '{"key":"a","flags":0,"value":"MQ=="}';
+
+// biome-ignore format: one case per line
+const rejected: readonly (readonly [input: string | Buffer, message: RegExp, options?: ReadOptions])[] = [
+  [`[${consulEntry},\n{"key":"b","flags":0,"value":"plain text"}]`, /Consul.* line 2: the value of 'b' is not valid base64/],
+  [`[${consulEntry},\n{"key":"b","value":"MQ=="}]`, /line 2: the entry 'b' has no 'flags'/],
+  [`[${consulEntry},\n{"key":"b","flags":0}]`, /line 2: the entry 'b' has no 'value'/],
+  [`[${consulEntry},\n{"key":"a","flags":0,"value":"Mg==","namespace":"n"}]`, /line 2: the key 'a' has another value or TTL on line 1/],
+  [`[${consulEntry},\r\n{"key":"b","fl`, /line 2: the JSON ends too early/],
+  [`[${consulEntry}\n${consulEntry}]`, /line 2: expected ',' or ']'/],
+  [`Export\n[${consulEntry}]`, /Consul.* line 1: expected '\{', got 'E'/],
+  ['{"key":"a","flags":0,"value":"","Value":"MQ=="}', /line 1: the member 'value' appears twice/],
+  [response({ kvs, more: true, count: 9 }), /etcd.* line 1: .* without --limit/],
+  [response({ kvs: kvs.slice(2), count: 1 }), /without --keys-only/],
+  [response({ count: 4 }), /without --count-only/],
+  [response({ members: [] }), /has no member 'members'/],
+  ['{"kvs":[{"key":"pool/a","value":"25"}]}', /the key is not valid base64/],
+  ['["a","b"]', /listing.* line 1: .* with \?values/],
+  ['{"key":"a","revision":"1","ttlMs":null}', /'a' has no value; .* --keys-only/],
+  ['[{"key":"a","bytes":2000000}]', /omit values above 1 MiB/],
+  ['{"key":"a","value":"MjU=","revision":4}', /every value looks like base64/],
+  ['{"key":"a","value":"1","revision":"1","encoding":"hex"}', /no member 'encoding'/],
+  ['{"key":"a","value":"\\ud800","revision":"1"}', /surrogate pair/],
+  ['{"key":"a","value":"1","revision":"1","ttlMs":1.5}', /a TTL must be an integer/],
+  ['pool,25\nsize,3\n', /CSV.* line 1: no header row .* --columns key,value/],
+  ['pool\t25\n', /for keyval scan, use --output ndjson/],
+  ['key,value\na,1\n', /no header row .* separated by '\t'/, { format: 'tsv' }],
+  ['a,1;2\n', /may be ',' or ';'/, { columns: ['key', 'value'] }],
+  ['Title\na,1\n', /line 1: the first row does not have the 2 fields/, { columns: ['key', 'value'] }],
+  ['a,1\nkey,value\nb,2\n', /line 1: a row above the header on line 2/],
+  ['key,value\r\n"a","1\r\n2"\r\n\r\nb,1,5\r\n', /line 5: expected 2 fields, got 3/],
+  ['Title\n\nkey,value\na\n', /line 4: expected 2 fields, got 1/],
+  ['key,value,\na,1,5\n', /line 2: the column after the value has no header/],
+  ['key,value\na,"1\nb,2\n', /line 2: a quoted field has no closing quote/],
+  ['key,value\na,"1"\nb,"5" disk\n', /line 3: a field has a stray quote/],
+  ['key,value\n,1\n', /line 2: a key must have 1 to 65,535 bytes, got 0/],
+  ['key,value\na,1\na,2\n', /line 3: the key 'a' has another value or TTL on line 2/],
+  ['key,value\na,1\nKey,Value\n', /line 3: the row repeats the column names/],
+  ['key,value\na ,1\n', /line 2: a key starts or ends with white space/],
+  ['key,value\n# a,1\n', /line 2: .* may be a comment/],
+  ['key,value,Value\na,1,2\n', /columns 2 and 3 may both hold the value/],
+  ['key,value,ttl\na,1,60\n', /'ttl' has no unit/],
+  ['key;value;ttlMs\na;1;60.000\n', /line 2: a TTL must be empty or consist of digits only/],
+  ['key,flags,value\na,0,MjU=\n', /every value looks like base64; name the column value64/],
+  ['key,value\na,\0\n', /line 2: the text contains a NUL/],
+  [Buffer.from(`key,value\n${'a,é\n'.repeat(3000)}`).subarray(0, -2), /line 3001: the text is not valid UTF-8/],
+  ['Settings\nA=1\n', /\.env.* line 1: expected NAME=VALUE/],
+  ['A=1\n[section]\n', /line 2: expected NAME=VALUE/],
+  ['A: 1\n', /line 1: expected NAME=VALUE/, { path: 'app/.env.local' }],
+  ['A=1\rB="x\rC=2\r', /line 2: the value of 'B' has no closing "/],
+  ['A="x\nB="y"\n', /line 1: text follows the closing "/],
+  ['A=1\nB="$A/x"\n', /line 2: a value refers to a variable/],
+  ['A=`date`\n', /line 1: a value refers to a variable or a command/],
+  [Buffer.from('1f8b0800', 'hex'), /compressed with gzip/],
+  [Buffer.from('504b0304', 'hex'), /save the sheet as CSV/],
+];
+
+for (const [index, [input, message, options]] of rejected.entries()) {
+  test(`rejected ${index}: ${message.source}`, async (t) => {
+    await t.throwsAsync(read(input, options), { code: 'KV_BAD_REQUEST', message });
+  });
+}
+
+test('any value survives quoted CSV', async (t) => {
+  const unit = fc.constantFrom('"', ',', ';', '\t', '\r', '\n', ' ', 'é', '=', '{', '[', '\\', 'key');
+  const values = fc.array(fc.string({ unit }), { maxLength: 5 });
+  const property = fc.asyncProperty(values, fc.constantFrom(',', ';', '\t'), async (list, separator) => {
+    const rows = list.map((value, index): StoredRow => [`k${index}`, value]);
+    const lines = rows.map(([key, value]) => `${key}${separator}"${value.replaceAll('"', '""')}"\r\n`);
+    t.deepEqual((await read(`key${separator}value\r\n${lines.join('')}`)).rows, rows);
+  });
+  await fc.assert(property, { numRuns: 300, seed: 8 });
+});

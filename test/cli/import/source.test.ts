@@ -1,0 +1,86 @@
+/** NDJSON streams through with its errors per line; converted input has a size limit and can be read from an offset. */
+import test from 'ava';
+import { CONVERTED_BYTES_MAX, ImportSource } from '../../../src/cli/import/source.ts';
+import { read, readText, sourceOf } from './support.ts';
+
+const ROW = '{"key":"a","value":"1"}';
+
+const ndjsonInputs: readonly (readonly [input: string, rows: number, invalidLines: number[]])[] = [
+  ['', 0, []],
+  ['[]', 0, []],
+  ['wrong\n', 0, [1]],
+  [`Seats, by row\n${ROW}\n`, 1, [1]],
+  [`level=info\n${ROW}\n`, 1, [1]],
+  [`{"header":"seats"}\n${ROW}\n`, 1, [1]],
+  [`{"key":"a","value":"1\n${ROW}\n`, 1, [1]],
+  [`["title",${ROW}]`, 1, [1]],
+  [`${ROW}\n{"key":"b","flags":0,"value":"MQ=="}\n`, 1, [2]],
+  [`${ROW}\n{"key":"b","value":"2","ttlMs":null}\n`, 2, []],
+];
+
+for (const [input, rows, invalidLines] of ndjsonInputs) {
+  test(`NDJSON keeps its errors per line: ${JSON.stringify(input)}`, async (t) => {
+    for (const options of [{}, { chunkBytes: 1 }]) {
+      const result = await read(input, options);
+      t.deepEqual([result.format, result.rows.length, result.invalidLines], ['ndjson', rows, invalidLines]);
+      t.deepEqual(result.report, []);
+    }
+  });
+}
+
+test('NDJSON values that look like base64 are stored unchanged, with a warning', async (t) => {
+  const input = '[{"key":"a","value":"MjU="}]';
+  const { rows, report } = await read(input);
+  t.deepEqual(rows, [['a', 'MjU=']]);
+  t.regex(report.join(), /look like base64/);
+  t.deepEqual((await read(input, { format: 'ndjson' })).report, []);
+});
+
+test('the first NDJSON row is returned before the pipe delivers more', async (t) => {
+  async function* open(): AsyncGenerator<Uint8Array> {
+    yield Buffer.from(`${ROW}\n`);
+    throw new Error('the source waited for more input');
+  }
+  const first = await new ImportSource({ path: '-', size: null, open }, {}, () => undefined).read(0).next();
+  t.is(Buffer.from(first.value).toString(), `${ROW}\n`);
+});
+
+test('a member after a long first value still identifies the format', async (t) => {
+  const value = 'x'.repeat(600_000);
+  const result = await read(JSON.stringify({ key: 'a', value, revision: '1' }), { chunkBytes: 4096 });
+  t.like(result, { format: 'listing', rows: [['a', value]] });
+});
+
+for (const [kind, size, chunksExpected] of [
+  ['file is rejected after its first chunk', CONVERTED_BYTES_MAX + 1, 1],
+  ['pipe is closed at the limit', null, 129],
+] as const) {
+  test(`an oversized ${kind}`, async (t) => {
+    const chunk = Buffer.alloc(1024 * 1024, 'A=1\n');
+    const seen = { chunks: 0, isClosed: false };
+    async function* open(): AsyncGenerator<Uint8Array> {
+      try {
+        for (seen.chunks = 1; ; seen.chunks += 1) yield chunk;
+      } finally {
+        seen.isClosed = true;
+      }
+    }
+    const source = new ImportSource({ path: '-', size, open }, {}, () => undefined);
+    await t.throwsAsync(source.prepare(), { code: 'KV_TOO_LARGE', message: /larger than 128 MiB/ });
+    t.deepEqual(seen, { chunks: chunksExpected, isClosed: true });
+  });
+}
+
+test('converted rows can be read from an offset and traced to their line', async (t) => {
+  const source = sourceOf(`Title\nkey,value\n${Array.from({ length: 20_000 }, (_, at) => `k${at},${at}\n`).join('')}`);
+  const text = await readText(source);
+  const offset = text.indexOf('{"key":"k15000"');
+  t.true((await readText(source, offset)).equals(text.subarray(offset)));
+  t.is(source.locate(15_001), 'line 15003');
+  t.is(source.measureConversion()?.bytes, text.length);
+});
+
+test('options that do not apply to the format are usage errors', async (t) => {
+  await t.throwsAsync(read('A=1', { format: 'env', separator: ';' }), { code: 'KV_USAGE' });
+  await t.throwsAsync(read(ROW, { encoding: 'windows-1252' }), { code: 'KV_USAGE' });
+});
