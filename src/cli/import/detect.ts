@@ -42,7 +42,7 @@ export function detectFormat(head: string, path: string, isFinal: boolean): Inpu
   if (lines.some(isHeader)) return 'csv';
   if (/^\s*[[{]/.test(first)) return 'ndjson';
   if (lines.some(isAssignment)) return 'env';
-  return hasSeparator(first) ? 'csv' : 'ndjson';
+  return lines.some(hasSeparator) ? 'csv' : 'ndjson';
 }
 
 function formatOfName(name: string): InputFormat | null {
@@ -78,8 +78,8 @@ function detectJson(text: string, start: number, isFinal: boolean): InputFormat 
       }
       for (const name of json.names()) {
         if (name === 'kvs') return 'etcd';
-        if (name !== 'header' || json.peek() !== '{') json.skip();
-        else if (json.object().members.has('clusterid')) return 'etcd';
+        const valueStart = json.skip();
+        if (name === 'header' && /^\{\s*"cluster_id"/.test(text.slice(valueStart, valueStart + 64))) return 'etcd';
         names.push(name);
       }
       return formatOfEntry(names);

@@ -8,6 +8,10 @@ import type { RowSet } from './row-set.ts';
 import { type Columns, findColumns, findLayout, splitLine, type TableLayout } from './table-layout.ts';
 import { LineCounter } from './text.ts';
 
+const TOTAL = /^((grand |sub)?total|sum):?$/i;
+/** PostgreSQL, MySQL and `keyval scan` write these in tab-separated text, but CSV has no escapes. */
+const BACKSLASH_ESCAPE = /\\[\\nNrtx]/;
+
 /** Returns the separator that it found. @throws InputError */
 export function readTable(text: string, rows: RowSet, options: InputOptions): string {
   if (text.trim() === '') return options.separator ?? ',';
@@ -82,6 +86,8 @@ class Table {
   readonly #base64: Base64Evidence = new Base64Evidence();
   /** Indexes of the columns that have no header and no meaning. */
   readonly #unnamed: readonly number[];
+  /** The sum of the values so far, or NaN if one of them is not a number. */
+  #sum = 0;
 
   constructor(header: readonly string[], line: number, rows: RowSet, options: InputOptions) {
     this.#header = header;
@@ -105,6 +111,11 @@ class Table {
     }
     if (keyText !== keyText.trim()) rows.suspect(line, 'a key starts or ends with white space', 'remove the space');
     if (keyText.startsWith('#')) rows.suspect(line, 'a key starts with #, so the row may be a comment', 'remove it');
+    if (TOTAL.test(keyText) && (valueText === '' || Math.abs(Number(valueText) - this.#sum) < 0.005)) {
+      rows.suspect(line, 'the row looks like the total of a spreadsheet', 'remove it');
+    }
+    this.#sum += Number(valueText);
+    if (BACKSLASH_ESCAPE.test(valueText)) rows.remark(line, 'backslash sequences such as \\n are stored as they are');
     if (valueText !== valueText.trim()) rows.remark(line, 'white space at the start or end of a value is stored');
     if (!value.isBase64) this.#base64.add(valueText);
     rows.add({
@@ -145,7 +156,8 @@ class Table {
     const { ttl } = this.#columns;
     const text = ttl === null ? '' : (record[ttl.index] as string).trim();
     if (ttl === null || text === '') return undefined;
-    if (/^\d+$/.test(text)) return Number(text) * ttl.unitMs;
+    // pandas writes 60000.0 in a column that has empty cells. Three zeros may follow a thousands separator.
+    if (/^\d+(\.00?)?$/.test(text)) return Number(text) * ttl.unitMs;
     throw new InputError(line, `a TTL must be empty or consist of digits only, got ${quoted(text)}`);
   }
 }

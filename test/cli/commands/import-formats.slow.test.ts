@@ -25,7 +25,8 @@ function run(t: ExecutionContext, args: readonly string[], options: RunOptions =
 }
 
 async function storedAt(key: string | Uint8Array): Promise<string | undefined> {
-  return (await client.get(key))?.toString('latin1');
+  const value = await client.get(key);
+  return value === null ? undefined : Buffer.from(value).toString('latin1');
 }
 
 test.serial('a Consul export is decoded, and what was left out is reported', async (t) => {
