@@ -69,6 +69,8 @@ export interface RunOptions {
   readonly store?: StoreChoice | null;
   /** Makes it a combined run, in which the seed chooses from these ingredients (combined/ingredients.ts). Not with `drill`. */
   readonly ingredients?: readonly Ingredient[];
+  /** Clients dial only one round-robin load balancer, so that nodes relay their connections. Not with `drill`. */
+  readonly viaBalancer?: boolean;
   /** Keep the whole trace. */
   readonly trace?: boolean;
 }
@@ -159,7 +161,9 @@ class Scenario {
     this.#ingredients = allowed === undefined ? null : chooseIngredients(this.#world.random('ingredients'), allowed);
     const load = LOADS[options.load ?? 'all'](this.#world.random('load'));
     this.#loadSettings = this.#ingredients === null ? load : combinedLoad(load);
-    const chosen = { ...this.#settings(options.nodes), hot: this.#loadSettings.hot };
+    // Nodes of the oldest version cannot relay.
+    const balancing = options.viaBalancer ? { viaBalancer: true, isUpgraded: false } : {};
+    const chosen = { ...this.#settings(options.nodes), hot: this.#loadSettings.hot, ...balancing };
     const store = this.#storeChoice(options);
     const settings = store === null ? chosen : withStore(chosen, store);
     const kinds = options.kinds ?? this.#drill?.kinds ?? triedKinds;

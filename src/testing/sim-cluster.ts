@@ -29,6 +29,8 @@ import type { ClusterSettings } from './swarm.ts';
 import type { World } from './world.ts';
 
 const PORT = 7001;
+/** A round-robin load balancer in front of all nodes. */
+export const BALANCER: string = `balancer:${PORT}`;
 /** A name that leads to all machines. */
 const EVERYBODY: JoinSource = { kind: 'dns', text: 'dns:everybody', name: 'everybody', port: PORT };
 /** Wall clocks are wrong by up to this much at the start. */
@@ -132,6 +134,7 @@ export class SimCluster {
     const { nodes, zones = [''] } = settings;
     this.seats = Array.from({ length: nodes }, (_, index) => this.#seat(zones[index % zones.length] as string));
     this.#founders = this.addresses.sort();
+    this.network.balance(BALANCER, () => this.addresses);
   }
 
   #seat(zone: string): Seat {
@@ -325,14 +328,18 @@ export class SimCluster {
   // ---- clients
 
   /** A client on a machine of its own, which dials the nodes from now on. It takes the place of client `index`, if any. */
-  addClient(options: ConnectOptions<string> = {}, index: number = this.clients.length): SimClient {
+  addClient(
+    options: ConnectOptions<string> = {},
+    index: number = this.clients.length,
+    endpoints: readonly string[] = this.settings.viaBalancer ? [BALANCER] : this.addresses,
+  ): SimClient {
     this.#clientsMade += 1;
     const name = `c${this.#clientsMade}`;
     const process = this.#process(name, name, this.#machine());
     const { cluster, secret, busyTurn } = this.settings;
     const settings = clientSettings<string>(
-      this.addresses,
-      { cluster, ...(secret === null ? {} : { secret }), name, ...options },
+      endpoints,
+      { cluster, ...(secret === null ? {} : { secret }), name, directRouting: !this.settings.viaBalancer, ...options },
       name,
     );
     const { timers, clock, random, transport } = process;

@@ -27,6 +27,8 @@ export interface ClusterSettings {
   readonly diskStepMs: number;
   /** Each node begins as one of the oldest protocol version, and is upgraded when it is started again. */
   readonly isUpgraded: boolean;
+  /** Clients dial only a round-robin load balancer. */
+  readonly viaBalancer?: boolean;
   /** Lost partitions wait for an operator, whatever single nodes were started with (sim-operator.ts). */
   readonly isCareful: boolean;
   /** No node is told who the others are: they find each other by a name, and so many found the cluster. 0: all are named. */

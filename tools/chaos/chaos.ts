@@ -9,7 +9,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Certificates } from '../certificates.ts';
 import { runTool } from '../options.ts';
-import { hostsOf } from './hosts.ts';
+import { BALANCER_VARIABLE } from './client.ts';
+import { BALANCER_HOST, hostsOf } from './hosts.ts';
 import { type ChaosOptions, chaosTool, type ScenarioName } from './options.ts';
 import type { Outcome } from './report.ts';
 import { runFaults } from './scenarios/faults.ts';
@@ -62,6 +63,7 @@ await runTool(chaosTool, async (options) => {
   using certificates = options.tls ? certificatesFor(options) : null;
   // Nodes, threads and programs of the run inherit them.
   Object.assign(process.env, certificates?.variables);
+  if (options.balancer) process.env[BALANCER_VARIABLE] = `${BALANCER_HOST}:${options.port}`;
   let failed = false;
   for (const name of options.scenario) {
     if (!stop.signal.aborted) failed = !(await passes(name, options, stop.signal)) || failed;

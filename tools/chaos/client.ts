@@ -4,6 +4,7 @@ import { firstConnection } from '../../src/client/first-connection.ts';
 import { systemPorts } from '../../src/client/index.ts';
 import { clientSettings } from '../../src/client/input/options.ts';
 import { tcpTransportOf } from '../../src/io/tcp-transport.ts';
+import { TOOL_HOST } from './hosts.ts';
 
 /** Longest wait for the first node. */
 const CONNECT_TIMEOUT_MS = 30_000;
@@ -20,6 +21,13 @@ interface Choices {
   readonly caFile?: string | undefined;
 }
 
+/** With `--balancer`, this variable holds the only address that clients dial. Threads and programs of the run inherit it. */
+export const BALANCER_VARIABLE = 'CHAOS_BALANCER';
+
+export function balancerOfRun(): string | undefined {
+  return process.env[BALANCER_VARIABLE];
+}
+
 /** @throws KeyvalError as `connect` */
 export async function connectFrom(
   host: string,
@@ -28,7 +36,10 @@ export async function connectFrom(
   { leaseMs = LEASE_MS, timeoutMs = DEADLINE_MS, caFile = process.env.KEYVAL_TLS_CA }: Choices = {},
 ): Promise<Client> {
   const renewal = 'main' as const; // the thread would call from another address, past the faults
+  // The tool's own client observes the cluster, so it always connects directly.
+  const balancer = host === TOOL_HOST ? undefined : balancerOfRun();
   const options = {
+    directRouting: balancer === undefined,
     tls: caFile ? { caFile } : false,
     leaseMs,
     timeoutMs,
@@ -36,7 +47,7 @@ export async function connectFrom(
     name,
     renewal,
   };
-  const settings = clientSettings<string>(endpoints, options, name);
+  const settings = clientSettings<string>(balancer ?? endpoints, options, name);
   const client = new Client<string>(settings, { ...systemPorts(), transport: tcpTransportOf(host) });
   await firstConnection(client, settings.connectTimeoutMs, undefined);
   return client;

@@ -5,9 +5,12 @@
  *     127.0.1.11 …   their relays: what members and clients know a node by
  *     127.0.2.11 …   clients of the load
  *     127.0.3.11     the tool itself, which nothing is done to
+ *     127.0.4.11     with --balancer: the load balancer in front of all nodes
  */
 
 const FIRST = 11;
+export const TOOL_HOST: string = `127.0.3.${FIRST}`;
+export const BALANCER_HOST: string = `127.0.4.${FIRST}`;
 
 export interface NodeHosts {
   /** Where it listens and calls from. */
@@ -41,7 +44,7 @@ export function hostsOf(nodes: number, clients: number, port: number, spares = 0
     nodes: all.slice(0, nodes),
     spares: all.slice(nodes),
     clients: range(clients).map((index) => `127.0.2.${FIRST + index}`),
-    tool: `127.0.3.${FIRST}`,
+    tool: TOOL_HOST,
   };
 }
 

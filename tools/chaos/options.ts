@@ -20,6 +20,7 @@ export interface ChaosOptions extends FaultCounts {
   /** Null: as long as nothing is wrong with them, histories are not kept. */
   readonly history: string | null;
   readonly tls: boolean;
+  readonly balancer: boolean;
   readonly verbose: boolean;
 }
 
@@ -54,6 +55,7 @@ export const chaosTool: Tool<ChaosOptions> = {
     port: whole('of nodes and relays, on addresses of their own', 27_360, 1024, 65_535),
     history: text('keep the histories as FILE-1, FILE-2, …, that of locks as FILE-locks, for `npm run judge`', null),
     tls: flag('nodes require TLS, of each other and of clients'),
+    balancer: flag('clients dial only one round-robin load balancer, and nodes relay their connections'),
     verbose: flag('a line for every fault'),
   },
 };

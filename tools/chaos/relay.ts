@@ -44,8 +44,8 @@ const WAITING_BYTES_MAX: number = 4 * 1024 * 1024;
 export interface RelayAddress {
   /** Where the relay listens, as `host:port`. */
   readonly listen: string;
-  /** Where its node listens. */
-  readonly target: string;
+  /** Where its node listens. With several addresses the relay is a load balancer, and each connection goes to the next one. */
+  readonly target: string | readonly string[];
 }
 
 /** The relays of a cluster and the lanes through them. Hosts are named by their addresses without a port. */
@@ -63,7 +63,9 @@ export class RelayNetwork {
 
   /** @throws Error when an address is in use */
   static async start(relays: readonly RelayAddress[], tampers = false): Promise<RelayNetwork> {
-    const network = new RelayNetwork(tampers ? relays.map(({ target }) => parse(target).host) : []);
+    const network = new RelayNetwork(
+      tampers ? relays.flatMap(({ target }) => target).map((target) => parse(target).host) : [],
+    );
     try {
       for (const relay of relays) await network.#listen(relay);
     } catch (error) {
@@ -74,7 +76,12 @@ export class RelayNetwork {
   }
 
   #listen({ listen, target }: RelayAddress): Promise<void> {
-    const server = createServer({ noDelay: true, allowHalfOpen: true }, (caller) => this.#accept(caller, target));
+    const targets = [target].flat();
+    let turn = 0;
+    const server = createServer({ noDelay: true, allowHalfOpen: true }, (caller) => {
+      turn += 1;
+      this.#accept(caller, targets[turn % targets.length] as string);
+    });
     this.#servers.push(server);
     return new Promise((resolve, reject) => {
       server.once('error', reject);

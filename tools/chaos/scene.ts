@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from '../../src/index.ts';
 import { startThread, type Thread } from '../thread.ts';
-import { connectFrom } from './client.ts';
+import { balancerOfRun, connectFrom } from './client.ts';
 import { type Hosts, hostsOf } from './hosts.ts';
 import { Load } from './load.ts';
 import { ChaosNodes, type ChaosNodesOptions } from './nodes.ts';
@@ -83,7 +83,10 @@ export class Scene implements AsyncDisposable {
       listen: address,
       target: listen,
     }));
-    const relaying = { addresses, tampers };
+    const balancer = balancerOfRun();
+    const balancing =
+      balancer === undefined ? [] : [{ listen: balancer, target: addresses.map(({ target }) => target) }];
+    const relaying = { addresses: [...addresses, ...balancing], tampers };
     const relays = started.use(await startThread<RelayNetwork>(new URL('relay-thread.ts', import.meta.url), relaying));
     const args = ['--partitions', `${PARTITIONS}`, '--log-level', 'info', ...nodeArgs];
     const place = { hosts: hosts.nodes, folder: join(folder, 'nodes'), args, ownArgs, isNew, entry };

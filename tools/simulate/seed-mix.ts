@@ -34,6 +34,7 @@ export interface Mix {
   readonly store: StoreName | 'some' | 'all' | 'none';
   /** `some`, `all`, `none`, or a comma-separated list of ingredients. */
   readonly combine: string;
+  readonly routing: 'direct' | 'balancer';
 }
 
 export const DEFAULT_MIX: Mix = {
@@ -43,10 +44,16 @@ export const DEFAULT_MIX: Mix = {
   drill: 'some',
   store: 'some',
   combine: 'some',
+  routing: 'direct',
 };
 
 /** Returns the run that `seed` stands for. @throws KeyvalError KV_USAGE when the options contradict each other */
 export function runOptions(seed: number, mix: Mix): RunOptions {
+  if (mix.routing === 'direct') return directRun(seed, mix);
+  return { ...directRun(seed, { ...mix, drill: 'none' }), viaBalancer: true };
+}
+
+function directRun(seed: number, mix: Mix): RunOptions {
   const { seconds, nodes, load } = mix;
   const allowed = ingredientsOf(seed, mix);
   if (allowed !== null) {

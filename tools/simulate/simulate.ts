@@ -118,6 +118,11 @@ await runTool<Options>(
         `combined runs: some (four seeds in ten), all, none, or all seeds with a list of ${ingredients.join(',')}`,
         DEFAULT_MIX.combine,
       ),
+      routing: oneOf(
+        'clients dial every node, or only one load balancer (without drills)',
+        ['direct', 'balancer'],
+        'direct',
+      ),
       once: flag('run each seed once instead of twice'),
       keepGoing: flag('go on after a seed that fails'),
       jobs: whole('processes', availableParallelism()),

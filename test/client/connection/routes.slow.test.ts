@@ -1,0 +1,163 @@
+/** R25 in the simulator: a client reaches every node through one address, and returns to direct routes. */
+import test, { type ExecutionContext } from 'ava';
+import type { Client } from '../../../src/client/client.ts';
+import type { ConnectOptions } from '../../../src/client/input/options.ts';
+import { usualSettings } from '../../../src/node/settings.ts';
+import { runScenario } from '../../../src/testing/scenario.ts';
+import { BALANCER, type Seat, SimCluster } from '../../../src/testing/sim-cluster.ts';
+import { clusterSettings } from '../../../src/testing/swarm.ts';
+import { World } from '../../../src/testing/world.ts';
+
+const NETWORK = { delayMs: 0.5, jitterMs: 0.1, bytesPerMs: 100_000, tears: 0.1 };
+
+async function start(t: ExecutionContext) {
+  const world = new World(1, {});
+  const chosen = clusterSettings(world.random('cluster'));
+  const fixed = {
+    nodes: 3,
+    partitions: 4,
+    replicas: 3,
+    memoryBytesMax: 0,
+    isUpgraded: false,
+    clusterMap: usualSettings,
+  };
+  const cluster = new SimCluster(
+    world,
+    {
+      ...chosen,
+      ...fixed,
+      secret: Uint8Array.of(1, 2, 3),
+      network: { ...chosen.network, quality: NETWORK },
+    },
+    { started: () => undefined, ended: () => undefined, nodeError: (_, event) => t.fail(event) },
+  );
+  cluster.startAll();
+  await world.run(30_000, () => cluster.serving);
+  const pass = (ms: number) => world.run(ms, () => false);
+  const settle = async <T>(promise: Promise<T>): Promise<T> => {
+    let isSettled = false;
+    void Promise.allSettled([promise]).then(() => {
+      isSettled = true;
+    });
+    await world.run(120_000, () => isSettled);
+    return promise;
+  };
+  const add = (endpoints: string[], options: ConnectOptions = {}) =>
+    cluster.addClient(options, cluster.clients.length, endpoints);
+  const observer = cluster.addClient({}).client;
+  await pass(3000);
+  const { primary, replicas } = await settle(observer.locate('k'));
+  const seatAt = (address: string | null | undefined) => cluster.seats[cluster.addresses.indexOf(`${address}`)] as Seat;
+  const [first, second] = replicas.slice(1).map(seatAt) as [Seat, Seat];
+  return { cluster, observer, add, pass, settle, primary: seatAt(primary), backups: [first, second] as const };
+}
+
+/** Returns the node that relays the client's connection to `seat`: null for a direct one, undefined if there is none. */
+function relayTo(kv: Client, { address }: Seat): string | null | undefined {
+  return kv.dispatcher.links.find(({ endpoint, up }) => endpoint === address && up)?.relayedBy;
+}
+
+test('a client goes through the node it can reach, and returns to the direct route without losing a write', async (t) => {
+  const { cluster, add, pass, settle, primary, backups } = await start(t);
+  const { client: kv, process } = add([backups[0].address]);
+  cluster.network.cut(process.host, primary.host);
+  const lock = await settle(kv.lock('k'));
+  t.is(relayTo(kv, primary), backups[0].address);
+
+  let count = 0n;
+  let isRunning = true;
+  const loop = async (): Promise<void> => {
+    for (; isRunning; count += 1n) await kv.incr('{k}count', 1, { fence: lock });
+  };
+  const loops = Promise.all([loop(), loop()]);
+  cluster.network.heal(process.host, primary.host);
+  await pass(4000);
+  isRunning = false;
+  await settle(loops);
+  t.is(relayTo(kv, primary), null);
+  t.is(await settle(kv.get('{k}count')), `${count}`);
+  t.true(lock.held);
+});
+
+test('without direct routing a client never dials an advertised address', async (t) => {
+  const { add, pass, settle, primary, backups } = await start(t);
+  const { client: kv } = add([backups[0].address], { directRouting: false });
+  await settle(kv.put('k', 'v'));
+  await pass(40_000);
+  t.deepEqual(new Set(kv.dispatcher.links.map(({ dialled }) => dialled)), new Set([backups[0].address]));
+  t.deepEqual(
+    [primary, ...backups].map((seat) => relayTo(kv, seat)),
+    [backups[0].address, null, backups[0].address],
+  );
+  t.deepEqual(
+    (await settle(kv.status())).nodes.map(({ state }) => state),
+    ['up', 'up', 'up'],
+  );
+});
+
+for (const fault of ['killed', 'frozen'] as const) {
+  for (const victim of ['primary', 'first backup', 'second backup'] as const) {
+    for (const earlier of [0, 1, 2]) {
+      test(`behind a balancer a lock survives when the ${victim} is ${fault} (rotation ${earlier})`, async (t) => {
+        const { cluster, observer, add, pass, settle, primary, backups } = await start(t);
+        // Each earlier connection turns the balancer, so the client's links get other relays.
+        for (let turn = 0; turn < earlier; turn += 1) await add([BALANCER]).client.close();
+        const { client: kv } = add([BALANCER], { directRouting: false });
+        const lock = await settle(kv.lock('k'));
+        await pass(1000);
+        const seat = { primary, 'first backup': backups[0], 'second backup': backups[1] }[victim];
+        if (fault === 'frozen') seat.process?.pause();
+        else cluster.crashNode(seat, false);
+        t.is(await settle(kv.incr('{k}count', 1, { fence: lock })), 1n);
+        await pass(15_000);
+        t.true(lock.held);
+        t.is(await settle(observer.tryLock('k')), null);
+        t.is(await settle(observer.get('{k}count')), '1');
+      });
+    }
+  }
+}
+
+test('clients do not log in at other nodes to reach a primary that has died', async (t) => {
+  const { cluster, add, pass, settle, primary, backups } = await start(t);
+  const { client: kv } = add(cluster.addresses);
+  await settle(kv.put('k', 'before'));
+  const accepted = (): number[] => backups.map(({ node }) => node?.connections.nextId() ?? 0);
+  const before = accepted();
+  cluster.crashNode(primary, false);
+  await settle(kv.put('k', 'after'));
+  await pass(20_000);
+  t.deepEqual(
+    accepted(),
+    before.map((id) => id + 1),
+  );
+});
+
+test('a long wait for a lock does not replace the connection', async (t) => {
+  const { cluster, observer, add, pass, settle } = await start(t);
+  const held = await settle(observer.lock('k'));
+  const { client: kv } = add(cluster.addresses);
+  await pass(1000);
+  const { connections } = cluster.network.counters;
+  const waiting = kv.lock('k');
+  await pass(20_000);
+  t.is(cluster.network.counters.connections, connections);
+  await settle(held.release());
+  t.true((await settle(waiting)).held);
+});
+
+test('writes that keep a slow network silent for seconds still get through', async (t) => {
+  const { cluster, add, settle, primary } = await start(t);
+  const { client: kv, process } = add(cluster.addresses, { timeoutMs: 100_000, leaseMs: 60_000 });
+  await settle(kv.put('k', ''));
+  const link = cluster.network.link(process.host, primary.host);
+  Object.assign(link.quality, { bytesPerMs: 100 });
+  await settle(kv.put('k', 'x'.repeat(600_000)));
+  t.is((await settle(kv.get('k')))?.length, 600_000);
+});
+
+for (const seed of [2, 4]) {
+  test(`a run with faults behind a balancer passes every checker (seed ${seed})`, async (t) => {
+    t.is((await runScenario({ seed, seconds: 10, nodes: 3, viaBalancer: true })).breach, null);
+  });
+}
