@@ -34,6 +34,14 @@ export const clientOptionTable: readonly ConfigOption[] = [
     standard: null,
     describe: 'file with the secret of the cluster',
   },
+  {
+    name: 'direct-routing',
+    environment: 'KEYVAL_DIRECT_ROUTING',
+    kind: choice(['on', 'off']),
+    standard: null,
+    standardText: 'on',
+    describe: 'off: dial only --endpoints, and let those nodes relay to the others',
+  },
   ...clientTlsOptions,
   ...userOptions,
   {

@@ -23,6 +23,7 @@ export async function openClient(values: Values, extras: Extras = {}): Promise<B
   const endpoints = values.list('endpoints')?.join(',') ?? DEFAULT_ENDPOINT;
   const timeoutMs = values.durationMs('timeout');
   const cluster = values.text('cluster');
+  const directRouting = values.oneOf('direct-routing', ['on', 'off']);
   const secretFile = values.text('secret-file');
   const secret = secretFile === undefined ? null : await readSecretFile(secretFile);
   // Scripts are not to find a new line in what they read.
@@ -33,6 +34,7 @@ export async function openClient(values: Values, extras: Extras = {}): Promise<B
     connectTimeoutMs: timeoutMs ?? CONNECT_TIMEOUT_MS,
     ...(timeoutMs === undefined ? {} : { timeoutMs }),
     ...(cluster === undefined ? {} : { cluster }),
+    ...(directRouting === undefined ? {} : { directRouting: directRouting === 'on' }),
     ...(secret === null ? {} : { secret }),
     ...(await userOptionsOf(values)),
     ...extras,

@@ -46,7 +46,8 @@ export class LinkSet {
 
   /**
    * Returns the endpoints that may be able to relay to `target`: first those that carry a connection now, starting at a random one,
-   * then the other given endpoints. A member's own address is left out if that member is down or too old to relay.
+   * then the other given endpoints. The address of a member that is down or too old to relay is left out,
+   * unless the target has no other route, in which case the failure there is the one to report.
    */
   gatewaysFor(target: NodeLink, random: Random): string[] {
     const inUse = [...this].flatMap((link) => {
@@ -54,8 +55,11 @@ export class LinkSet {
       return link === target || isTooOld ? [] : (link.dialled ?? []);
     });
     const start = inUse.length > 1 ? random.u32() % inUse.length : 0;
+    const dependsOnRelay = target.relayedBy !== null || target.routes.directEndpoints().length === 0;
+    const isMemberAddress = (endpoint: string): boolean =>
+      this.#links.get(endpoint)?.routes.directEndpoint === endpoint;
     const given = [...this.#given].filter(
-      (endpoint) => endpoint !== target.endpoint && this.#links.get(endpoint)?.routes.directEndpoint !== endpoint,
+      (endpoint) => endpoint !== target.endpoint && (dependsOnRelay || !isMemberAddress(endpoint)),
     );
     return [...new Set([...inUse.slice(start), ...inUse.slice(0, start), ...given])];
   }
