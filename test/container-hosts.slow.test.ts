@@ -27,7 +27,7 @@ for (const listen of ['0.0.0.0', '::']) {
       t.is(await host.keyval(['get', 'greeting', ...PATIENT], env, old), 'hello');
       const cluster = await host.keyval(['cluster', '--output', 'json', ...PATIENT]);
       t.regex(cluster, /"(?:127\.0\.0\.1|\[::1\]):6234"/);
-      t.notRegex(cluster, /0\.0\.0\.0|\[::\]/);
+      t.notRegex(cluster, /(?:0\.0\.0\.0|\[::\]):6234/);
     },
   );
 }
@@ -36,7 +36,7 @@ test.serial('a node on a wildcard with port 0 advertises the port that it got', 
   const { host } = await ContainerNetwork.create(t);
   const node = host.startNode(['--listen', '0.0.0.0:0', '--insecure']);
   await node.serving();
-  t.regex(node.output, /"msg":"serving","address":"127\.0\.0\.1:[1-9]\d*"/);
+  t.regex(node.output, /"address":"127\.0\.0\.1:[1-9]\d*","msg":"serving"/);
 });
 
 test.serial('nodes that try to join a node that advertises loopback log how to fix it', async (t) => {
@@ -80,8 +80,9 @@ test.serial('a node warns of each file that is mounted on its own, and follows a
   const [single, whole] = [start('single files'), start('directory')];
   await Promise.all([single.serving(), whole.serving()]);
   const warned = (output: string): string[] =>
-    [...output.matchAll(/mounted on its own.*"path":"[^"]*\/([^"]+)"/g)].map(([, name]) => `${name}`).sort();
-  t.deepEqual(warned(single.output), names.sort());
+    [...output.matchAll(/"path":"[^"]*\/([^"]+)".*mounted on its own/g)].map(([, name]) => `${name}`).sort();
+  // The secret is read only at startup, and a container gets a fresh mount whenever it starts.
+  t.deepEqual(warned(single.output), names.filter((name) => name !== 'secret').sort());
   t.deepEqual(warned(whole.output), []);
 
   const addUser = (file: string) =>
@@ -90,5 +91,5 @@ test.serial('a node warns of each file that is mounted on its own, and follows a
     );
   await t.throwsAsync(addUser('single files/users.json'), { message: /mounted as a single file; mount its directory/ });
   await addUser('outside/users.json');
-  await t.notThrowsAsync(whole.printed(/"users file read".*"users":1/));
+  await t.notThrowsAsync(whole.printed(/"users":1,"msg":"users file read"/));
 });

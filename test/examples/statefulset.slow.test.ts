@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { copyFileSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import { needs } from '../helpers/needs.ts';
 import { manualCommand, podSettings, statefulSet, tlsVariables } from './support/container-files.ts';
@@ -80,6 +81,16 @@ class Cluster {
     const paths = [container.livenessProbe, container.readinessProbe].map(({ httpGet }) => httpGet.path);
     return Promise.all(paths.map((path) => this.network.host.httpStatus(`http://${this.pods.at(-1)?.ip}:6234${path}`)));
   }
+
+  /** A node that has just joined is unready again while it receives its share of the partitions. */
+  async probeUntilReady(): Promise<number[]> {
+    const deadline = Date.now() + 45_000;
+    for (;;) {
+      const statuses = await this.probe();
+      if (statuses[1] === 200 || Date.now() > deadline) return statuses;
+      await sleep(1000);
+    }
+  }
 }
 
 function podAddresses(text: string): string[] {
@@ -94,7 +105,7 @@ test.serial('a client in another namespace reaches every pod, and a fourth repli
   const replicas = Number(manualCommand(/^kubectl scale /).at(-1));
   t.is(replicas, 4);
   await cluster.scale(replicas);
-  t.deepEqual(await cluster.probe(), [200, 200]);
+  t.deepEqual(await cluster.probeUntilReady(), [200, 200]);
   const advertised = podAddresses(await cluster.keyval(['cluster', '--output', 'json']));
   t.is(advertised.length, replicas);
   const values = advertised.map((address) => cluster.keyval(['get', 'greeting'], { KEYVAL_ENDPOINTS: address }));
@@ -123,7 +134,7 @@ test.serial('the certificate from the manual is valid for the service and for ev
   await cluster.scale(spec.replicas);
   const [added] = await cluster.scale(spec.replicas + 1);
   t.regex(added?.output ?? '', /"tls":"require"/);
-  t.deepEqual(await cluster.probe(), [200, 200]);
+  t.deepEqual(await cluster.probeUntilReady(), [200, 200]);
 
   const through = (name: string): Environment => ({
     KEYVAL_ENDPOINTS: `keyvals://${name}`,

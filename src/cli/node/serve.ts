@@ -56,7 +56,10 @@ function logStart(node: RunningNode, options: NodeOptions): void {
     log.write('info', 'keys live in memory: stopping all nodes loses them', { keptIn: 'memory' });
   else log.write('info', 'keys live in memory and are written to a store', { keptIn: withoutSecret(store), mode });
   if (options.insecure)
-    log.write('warn', 'insecure: every host that reaches this address reads and writes every key', { address });
+    log.write('warn', 'insecure: every host that reaches this address reads and writes every key', {
+      address,
+      listen: options.listen,
+    });
   const { maxMemoryBytes = 0 } = options;
   if (maxMemoryBytes > machineMemoryBytes()) {
     const text = '--max-memory is more than this machine has: the system may end the node before the limit is reached';

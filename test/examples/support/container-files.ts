@@ -99,7 +99,7 @@ export function dockerRun(): { publish: string; volume: string; args: string[] }
     volume: text,
     'stop-timeout': text,
   } as const;
-  const image = words.findLastIndex((word) => word === 'keyval');
+  const image = words.lastIndexOf('keyval');
   const { publish = '', volume = '' } = parseArgs({ args: words.slice(0, image), options }).values;
   return { publish, volume, args: words.slice(image + 1) };
 }
