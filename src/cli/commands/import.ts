@@ -46,12 +46,9 @@ export const importCommand: Command = {
   summary: 'store keys from NDJSON, CSV, .env, Consul or etcd; FILE - is standard input',
   details: `The format is detected, and --format overrides it. Existing keys are overwritten.
 
-ndjson: one key per line, {"key":"seat-1","value":"ada","ttlMs":60000}, or a JSON array of such rows; key64 and value64 hold base64. An invalid line is reported on standard error, and the other lines are stored. If a key appears twice, either line may win; with --concurrency 1 the last one does.
-listing: keyval scan --output json or ndjson, and GET /kv/?values.
-consul: consul kv export.
-etcd: etcdctl get -w json.
-csv, tsv: a table with the columns key and value, and optionally ttlMs.
-env: NAME=VALUE lines.
+The format ndjson has one key per line, {"key":"seat-1","value":"ada","ttlMs":60000}, or a JSON array of such rows; key64 and value64 hold base64. An invalid line is reported on standard error, and the other lines are stored. If a key appears twice, either line may win; with --concurrency 1 the last one does.
+
+The other formats are listing (keyval scan --output json or ndjson, and GET /kv/?values), consul (consul kv export), etcd (etcdctl get -w json), csv and tsv (the columns key and value, and optionally ttlMs), and env (NAME=VALUE lines).
 
 Every format except ndjson is limited to ${CONVERTED_BYTES_MAX / 1024 / 1024} MiB and validated first: if it is malformed or ambiguous, nothing is stored. Standard error lists what was left out.
 
