@@ -12,7 +12,7 @@ import { connect, type NodeOptions } from '../../src/index.ts';
 import type { HttpExchange } from '../../src/io/http-exchange.ts';
 import { type Access, SUPERUSER } from '../../src/node/access/access.ts';
 import { Certificates } from '../../tools/certificates.ts';
-import { httpOf, until } from '../helpers/http.ts';
+import { type Answer, httpOf, until } from '../helpers/http.ts';
 import { needs } from '../helpers/needs.ts';
 import { readyNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';
@@ -72,7 +72,8 @@ test.serial('each request needs its own credentials, for as long as they are val
     ask('GET /kv/app/', Buffer.alloc(0), { authorization: `Bearer ${Buffer.from(token).toString('latin1')}` });
   for (const token of ['swordfish', ':swordfish', `anna:${PASSWORD}`]) t.like(await bearer(token), { status: 200 });
   t.like(await bearer('sardine'), { status: 401 });
-  t.deepEqual(await bearer('anna:wrong'), await nobody('GET /kv/app/'));
+  const undated = (reply: Answer): Answer => ({ ...reply, headers: { ...reply.headers, date: undefined } });
+  t.deepEqual(undated(await bearer('anna:wrong')), undated(await nobody('GET /kv/app/')));
   t.like(await anna('GET /metrics'), { status: 200 });
   writeFileSync(users, usersText(USERS.slice(1)));
   await until(async () => (await anna('GET /metrics')).status === 401);
