@@ -28,7 +28,7 @@ export class TableRollback {
   readonly #router: Router;
   readonly #links: Iterable<NodeLink>;
   readonly #events: RollbackEvents;
-  #reported: WeakMap<NodeLink, Reported> = new WeakMap();
+  readonly #reported: WeakMap<NodeLink, Reported> = new WeakMap();
   #timer: TimerHandle | null = null;
 
   constructor(timers: Timers, router: Router, links: Iterable<NodeLink>, events: RollbackEvents) {
@@ -62,8 +62,13 @@ export class TableRollback {
       for (const link of this.#links) if (link.up) this.#events.probe(link);
       return this.#checkLater();
     }
-    this.#reported = new WeakMap();
+    for (const link of this.#links) {
+      const reported = this.#reported.get(link);
+      if (reported !== undefined) this.#reported.set(link, { ...reported, highestVersion: newest.version });
+    }
     this.#events.rolledBack(newest);
+    // That table may have come from a node that is gone too, in which case the client has to go back further.
+    if (connected.some(({ latest }) => latest.version < newest.version)) this.#checkLater();
   }
 
   stop(): void {

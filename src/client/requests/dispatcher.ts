@@ -266,9 +266,14 @@ export class Dispatcher implements LinkOwner {
     this.#letGo();
     const nowMs = this.ports.clock.monotonicMs();
     const { links } = this.router;
-    if (!links.some((link) => link.isStalled(nowMs))) return;
+    // A request for a partition without a primary sends nothing, so only a probe shows that no new table can arrive.
+    const awaitsTable = this.#waiting
+      .all()
+      .some(({ partition }) => partition >= 0 && this.router.linkOf(partition) === null);
+    if (!awaitsTable && !links.some((link) => link.isStalled(nowMs))) return;
     // A frozen node also blocks the connections that it relays, which would otherwise bring the next routing table.
-    for (const link of links) if (link.pending.size > 0 || link.relayedBy !== null) link.watchSilence(nowMs);
+    for (const link of links)
+      if (awaitsTable || link.pending.size > 0 || link.relayedBy !== null) link.watchSilence(nowMs);
   }
 
   /** Versions count within one bootstrap. When nobody of the known cluster is reached, it may have been founded anew. */

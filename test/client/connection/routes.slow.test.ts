@@ -7,6 +7,7 @@ import { runScenario } from '../../../src/testing/scenario.ts';
 import { BALANCER, type Seat, SimCluster } from '../../../src/testing/sim-cluster.ts';
 import { clusterSettings } from '../../../src/testing/swarm.ts';
 import { World } from '../../../src/testing/world.ts';
+import { DEFAULT_MIX, runOptions } from '../../../tools/simulate/seed-mix.ts';
 
 const NETWORK = { delayMs: 0.5, jitterMs: 0.1, bytesPerMs: 100_000, tears: 0.1 };
 
@@ -159,5 +160,14 @@ test('writes that keep a slow network silent for seconds still get through', asy
 for (const seed of [2, 4]) {
   test(`a run with faults behind a balancer passes every checker (seed ${seed})`, async (t) => {
     t.is((await runScenario({ seed, seconds: 10, nodes: 3, viaBalancer: true })).breach, null);
+  });
+}
+
+for (const [seed, what] of [
+  [31, 'the table of a node that is gone'],
+  [47, 'an idle connection that died while a partition had no primary'],
+] as const) {
+  test(`after disks are restored, a client does not stay with ${what} (seed ${seed})`, async (t) => {
+    t.is((await runScenario(runOptions(seed, { ...DEFAULT_MIX, routing: 'balancer' }))).breach, null);
   });
 }
