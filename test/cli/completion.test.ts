@@ -155,3 +155,7 @@ test('a shell that it does not know', async (t) => {
   ] as const)
     await t.throwsAsync(program(['completion', shell]), { instanceOf: KeyvalError, code: 'KV_USAGE', message });
 });
+
+test('bash completes the input formats of import', async (t) => {
+  t.deepEqual(await offered([['keyval', 'import', '--format', 'c']]), [['consul', 'csv']]);
+});
