@@ -14,6 +14,9 @@ export interface Terminal {
   write(text: string): unknown;
 }
 
+/** Standard error without the progress line, even on a terminal. */
+export const NOTES_ONLY: Terminal = { write: (text) => process.stderr.write(text) };
+
 const PERIOD_MS = 250;
 const ERASE = '\r\u001b[K';
 const BAR_LENGTH = 12;

@@ -7,7 +7,7 @@ import { type ExportTarget, FileTarget, noteOf, OutputTarget, partialOf } from '
 import { Interruption } from '../bulk/interruption.ts';
 import { Pace } from '../bulk/pace.ts';
 import { DEFAULT_RETRY_FOR_MS } from '../bulk/passing.ts';
-import { type Figures, Progress, summaryText } from '../bulk/progress.ts';
+import { type Figures, NOTES_ONLY, Progress, summaryText } from '../bulk/progress.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valued } from '../shared/command-line.ts';
 import { type BytesClient, withClient } from '../shared/connection.ts';
@@ -70,12 +70,7 @@ async function run(client: BytesClient, file: string | null, values: Values): Pr
   const figures: Figures = { rows: 0, failed: 0, done: 0, total: 0, unit: 'partitions' };
   const interruption = new Interruption();
   // A progress line would be mixed into rows that go to the terminal.
-  const showsLine = process.stderr.isTTY && !(file === null && process.stdout.isTTY);
-  const progress = new Progress(
-    'export',
-    figures,
-    showsLine ? process.stderr : { write: (text) => process.stderr.write(text) },
-  );
+  const progress = new Progress('export', figures, file === null && process.stdout.isTTY ? NOTES_ONLY : undefined);
   const note = (line: string): void => progress.note(`keyval: ${line}`);
   const job = { client, target, prefix, pace, timeoutMs, retryForMs, figures, interruption, note };
   let whole = false;
