@@ -1,4 +1,5 @@
 /** What `--store` names. A text that names nothing is never repeated in a message: a password may be anywhere in it. */
+import { withoutSecret } from '../base/secret.ts';
 import { parsePostgresUrl, redactPostgresUrl } from './postgres-url.ts';
 
 export type StorePlace =
@@ -15,6 +16,11 @@ export function parseStoreUrl(text: string): StorePlace | null {
   const path = /^sqlite:(?:\/\/)?(.*)$/.exec(text)?.[1];
   if (path !== undefined) return /^$|^:memory:$|\/$|\?/.test(path) ? null : { kind: 'local', path };
   return parsePostgresUrl(text) === null ? null : { kind: 'shared', url: text };
+}
+
+/** Returns the value of `--store` for use in output, without its secrets. */
+export function redactStoreUrl(text: string): string {
+  return parsePostgresUrl(text) === null ? withoutSecret(text) : redactPostgresUrl(text);
 }
 
 export function storeName(place: StorePlace): string {

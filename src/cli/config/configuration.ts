@@ -5,7 +5,7 @@
 
 import * as v from 'valibot';
 import { pushAll } from '../../base/arrays.ts';
-import { withoutSecret } from '../../base/secret.ts';
+import { redactStoreUrl } from '../../durable/store-url.ts';
 import { requireUtf8Options } from '../shared/argument-bytes.ts';
 import { type RawValues, Values } from '../shared/values.ts';
 import { readConfigFile } from './config-file.ts';
@@ -131,6 +131,6 @@ export function printedConfiguration(found: Iterable<Found>): string {
   const all = [...found];
   const values = Object.fromEntries(all.map(({ option, value }) => [option.name, value]));
   const from = Object.fromEntries(all.map((one) => [one.option.name, sourceText(one)]));
-  const shown = (_: string, value: unknown): unknown => (typeof value === 'string' ? withoutSecret(value) : value);
+  const shown = (_: string, value: unknown): unknown => (typeof value === 'string' ? redactStoreUrl(value) : value);
   return `${JSON.stringify({ ...values, $from: from }, shown, 2)}\n`;
 }

@@ -8,7 +8,7 @@ import { variablesOf } from '../config/option.ts';
 import { jsonSchemaOf } from '../config/schema.ts';
 import { commandLine, examplesText, explainMistake, splitAtDashes } from '../shared/command-line.ts';
 import { reportFailure } from '../shared/failure.ts';
-import { print } from '../shared/streams.ts';
+import { print, printErrorLine } from '../shared/streams.ts';
 import { type RawValues, usage, Values } from '../shared/values.ts';
 import { type NodeConfiguration, nodeConfiguration } from './node-configuration.ts';
 import { NODE_FILE_VARIABLE, NODE_PROGRAM, nodeCommandOptions, nodeOptionTable } from './node-option-table.ts';
@@ -77,7 +77,8 @@ function jsonText(document: unknown): string {
 }
 
 /** One line on standard output, or each problem on one of standard error. */
-function checked({ problems, summary }: NodeConfiguration): Promise<number> {
+function checked({ problems, warnings, summary }: NodeConfiguration): Promise<number> {
+  for (const warning of warnings) printErrorLine(`${NODE_PROGRAM}: warning: ${warning}`);
   if (problems.length === 0) return printed(`the configuration is in order: ${summary}\n`);
   for (const problem of problems) reportFailure(NODE_PROGRAM, usage(problem));
   return Promise.resolve(ExitCode.usage);

@@ -17,6 +17,7 @@ import { configurationOf, type Found, placeText, sourceText } from '../config/co
 import type { Setting } from '../config/kinds.ts';
 import type { RawValues } from '../shared/values.ts';
 import { NODE_FILE_VARIABLE, nodeOptionTable } from './node-option-table.ts';
+import { checkStoreSettings } from './store-option.ts';
 import { tlsProblems } from './tls-option-table.ts';
 import { usersProblems } from './users-option.ts';
 
@@ -26,6 +27,8 @@ export interface NodeConfiguration {
   /** Every option; what nobody says as it follows from the others, where it does. */
   readonly found: readonly Found[];
   readonly problems: readonly string[];
+  /** Settings that work, but perhaps not as intended. A node that starts logs them itself. */
+  readonly warnings: readonly string[];
   /** One line about a configuration without problems. */
   readonly summary: string;
 }
@@ -52,10 +55,12 @@ export async function nodeConfiguration(
   // What options mean together cannot be said of options that are wrong by themselves.
   const whole = problems.length > 0 ? { checked: null, problems: [] } : await checkTogether(options, found);
   const foreign = whole.checked === null || !tryAddress ? [] : await foreignAddress(whole.checked.listen, found);
+  const store = checkStoreSettings(whole.checked, environment);
   return {
     options,
     found: whole.checked === null ? [...found.values()] : withDerived(found, whole.checked),
-    problems: [...single, ...whole.problems, ...foreign, ...(await tlsProblems(whole.checked))],
+    problems: [...single, ...whole.problems, ...foreign, ...store.problems, ...(await tlsProblems(whole.checked))],
+    warnings: store.warnings,
     summary: whole.checked === null ? '' : summaryOf(whole.checked, found),
   };
 }

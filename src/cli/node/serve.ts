@@ -1,5 +1,5 @@
 /** The life of a `keyval-node` process: start, tell the log and the launcher, serve until asked to stop, stop. */
-import { withoutSecret } from '../../base/secret.ts';
+import { redactStoreUrl } from '../../durable/store-url.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { type NodeOptions, type RunningNode, startNode, version } from '../../index.ts';
 import { machineMemoryBytes } from '../../io/machine-memory.ts';
@@ -54,7 +54,7 @@ function logStart(node: RunningNode, options: NodeOptions): void {
   const { store, storeMode: mode = 'behind' } = options;
   if (store === undefined)
     log.write('info', 'keys live in memory: stopping all nodes loses them', { keptIn: 'memory' });
-  else log.write('info', 'keys live in memory and are written to a store', { keptIn: withoutSecret(store), mode });
+  else log.write('info', 'keys live in memory and are written to a store', { keptIn: redactStoreUrl(store), mode });
   if (options.insecure)
     log.write('warn', 'insecure: every host that reaches this address reads and writes every key', {
       address,

@@ -41,12 +41,22 @@ test('options that do not go together are named', (t) => {
 });
 
 test('S23: no password is in what is said of a configuration', async (t) => {
-  const good = ['u:hunter2@h/d', 'u:x@hunter2@h/d', 'u@h/d?password=hunter2'].map((rest) => `postgres://${rest}`);
+  const good = ['u:hunter2@h/d', 'u:x@hunter2@h/d', 'u@h/d?password=hunter2', 'u@h/d?password=x&hunter2'].map(
+    (rest) => `postgres://${rest}`,
+  );
   for (const url of [...good, 'postgres://u:1/hunter2@h/d', 'postgres:u:hunter2@h', 'host=h password=hunter2']) {
     const { found, problems, summary } = await configured({ KEYVAL_STORE: url });
     t.notRegex([printedConfiguration(found), summary, ...problems].join(), /hunter2/);
     t.is(summary.endsWith('store postgres://u@h/d (behind)'), good.includes(url));
   }
+});
+
+test('S23: checking a configuration reports invalid and weakened PostgreSQL settings', async (t) => {
+  const check = (PGSSLMODE: string) => configured({ KEYVAL_STORE: 'postgres://u@h/d', HOME: folderOf(t), PGSSLMODE });
+  t.regex((await check('on')).problems.join(), /^--store postgres:\/\/u@h\/d: PGSSLMODE must be one of/);
+  const { problems, warnings } = await check('require');
+  t.deepEqual(problems, []);
+  t.regex(warnings.join(), /^--store: with sslmode=require the connection does not verify/);
 });
 
 test('a path in a configuration file is relative to its folder', async (t) => {
