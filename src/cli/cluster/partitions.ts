@@ -4,6 +4,7 @@ import type { PartitionFacts } from '../../protocol/cluster-facts.ts';
 import { printResults } from '../shared/output.ts';
 import { fittedTable } from '../shared/table.ts';
 import type { Action } from './action.ts';
+import { toMemberAddress } from './member-address.ts';
 import { momentText, orDash } from './text.ts';
 
 export const partitionsAction: Action = {
@@ -15,7 +16,9 @@ export const partitionsAction: Action = {
   async run({ client, values, format }) {
     const of = values.text('of');
     const isLost = values.flag('lost');
-    const partitions = await client.admin().partitions({ ...(of === undefined ? {} : { of }), lost: isLost });
+    const partitions = await client
+      .admin()
+      .partitions({ ...(of === undefined ? {} : { of: toMemberAddress(of) }), lost: isLost });
     const lines = partitions.map((partition) => ({ ...partition }));
     await printResults(format, { document: { partitions }, lines, text: partitionsText(partitions) });
     return ExitCode.ok;

@@ -5,6 +5,7 @@ import type { NodeInCluster } from '../../protocol/cluster-facts.ts';
 import { printReport } from '../shared/output.ts';
 import { usage } from '../shared/values.ts';
 import type { Action } from './action.ts';
+import { toMemberAddress } from './member-address.ts';
 
 export const recoverAction: Action = {
   name: 'recover',
@@ -16,7 +17,7 @@ export const recoverAction: Action = {
   takesOperand: true,
   async run({ client, values, format, operand }) {
     const admin = client.admin();
-    const chosen = operand === '' ? longestLog(await admin.views()) : operand;
+    const chosen = operand === '' ? longestLog(await admin.views()) : toMemberAddress(operand);
     const isTrial = !values.flag('yes');
     const { steps, obstacle, isBegun } = await admin.recover(chosen, isTrial);
     const trial = `Nothing was done. ${obstacle === null ? 'To do it, add --yes.' : `It cannot be done now: ${obstacle}.`}`;

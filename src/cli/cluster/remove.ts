@@ -7,6 +7,7 @@ import { pause } from '../bulk/pace.ts';
 import { printResult } from '../shared/output.ts';
 import { usage, type Values } from '../shared/values.ts';
 import type { Action, ActionContext } from './action.ts';
+import { toMemberAddress } from './member-address.ts';
 import { counted } from './text.ts';
 
 const LOOK_AGAIN_MS = 200;
@@ -36,7 +37,7 @@ export const replaceAction: Action = {
   check(_, operand, second) {
     if (operand === '' || second === '') throw usage('name both nodes; write: keyval cluster replace OLD NEW');
   },
-  run: (context) => remove(context, { to: context.second ?? '' }),
+  run: (context) => remove(context, { to: toMemberAddress(context.second ?? '') }),
 };
 
 function removalOf(values: Values): RemovalOptions {
@@ -44,11 +45,9 @@ function removalOf(values: Values): RemovalOptions {
   return values.flag('lost') ? { isLost: true, mayLose: values.flag('yes') } : {};
 }
 
-async function remove(
-  { client, values, format, operand: address }: ActionContext,
-  options: RemovalOptions,
-): Promise<number> {
+async function remove({ client, values, format, operand }: ActionContext, options: RemovalOptions): Promise<number> {
   const admin = client.admin();
+  const address = toMemberAddress(operand);
   await admin.removeMember(address, options);
   if (options.stays) return await end(true, `${address} stays`, 0);
   const left = await leaving(admin, address, values.durationMs('timeout') ?? Number.POSITIVE_INFINITY);

@@ -4,6 +4,7 @@ import { printResults } from '../shared/output.ts';
 import { usage, type Values } from '../shared/values.ts';
 import type { Action } from './action.ts';
 import { handOver, handOversText, type Transfer } from './hand-overs.ts';
+import { toMemberAddress } from './member-address.ts';
 
 /** Without --timeout: a hand-over takes milliseconds, unless the node that takes over is behind. */
 const WAIT_MS = 10_000;
@@ -28,7 +29,7 @@ export const transferAction: Action = {
 };
 
 function transferOf(values: Values, operand: string): Transfer {
-  const [allFrom, to] = [values.text('all-from'), values.text('to')];
+  const [allFrom, to] = [values.text('all-from'), values.text('to')].map((text) => text && toMemberAddress(text));
   if (operand === '' && allFrom !== undefined) return { what: { allFrom }, to };
   if (operand === '' || allFrom !== undefined) {
     const line = 'keyval cluster transfer PARTITION [--to ADDRESS]';

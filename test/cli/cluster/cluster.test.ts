@@ -351,3 +351,20 @@ test('remove and replace: the cluster takes note, the command waits until the no
   t.is(isUp.code, 2);
   t.regex(isUp.stderr, /only a member that is down can be lost/);
 });
+
+test('a member can be named without the default port and in any letter case', async (t) => {
+  const entry = '127.0.0.1:21957';
+  const addresses = [entry, '127.0.0.2:21957', '127.77.0.3:6234', 'localhost:21958'];
+  const node = await MapNode.on(t, entry, mapOf({ addresses }));
+  const cluster = (...args: string[]) => keyval(t, entry, ['cluster', ...args]);
+  const partitions = await cluster('partitions', '--of', '127.77.0.3');
+  t.is(partitions.code, 0, partitions.stderr);
+  t.is(partitions.stdout, (await cluster('partitions', '--of', '127.77.0.3:6234')).stdout);
+  const transfer = await cluster('transfer', '--all-from', '127.77.0.3', '--to', '127.77.0.3');
+  t.regex(transfer.stderr, /--to is the same node as --all-from/);
+  const replace = await cluster('replace', '127.77.0.3', 'LocalHost:21958', '--timeout', '300ms');
+  t.regex(replace.stdout, /^127\.77\.0\.3:6234 is being removed/);
+  t.is(node.clusterMap?.members[2]?.drainTo, 3);
+  t.is((await cluster('remove', '127.77.0.3', '--keep')).stdout, '127.77.0.3:6234 stays\n');
+  t.is(node.clusterMap?.members[2]?.drainTo, null);
+});
