@@ -9,6 +9,9 @@ import { LineCounter } from './text.ts';
 const ASSIGNMENT = /(?:export[ \t]+)?([\p{L}\p{N}_][\p{L}\p{N}_./:-]{0,65534})[ \t]*=/uy;
 const NOT_SPACE = /\S/g;
 const SUBSTITUTION = /\$[{(A-Za-z_]/;
+/** A semicolon or a second assignment, either of which ends the value in a shell. */
+const SHELL_SEPARATOR = /;|[ \t][A-Za-z_]\w*=/;
+const WINDOWS_PATH = /^[A-Za-z]:\\/;
 const ESCAPES: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', '\\': '\\', '"': '"', $: '$' };
 
 /** Returns whether `line` starts with `NAME=`. */
@@ -27,7 +30,8 @@ export function readEnv(source: string, rows: RowSet): void {
     ASSIGNMENT.lastIndex = at;
     const key = ASSIGNMENT.exec(text)?.[1];
     if (key === undefined) throw new InputError(line, 'expected NAME=VALUE; start a title or a comment with #');
-    const { value, end } = readValue(text, ASSIGNMENT.lastIndex, { line, key, rows });
+    const isExport = /^export[ \t]/.test(text.slice(at, at + 7));
+    const { value, end } = readValue(text, ASSIGNMENT.lastIndex, { line, key, rows, isExport });
     rows.add({ line, key, value }, 'replace');
     at = end;
   }
@@ -42,6 +46,8 @@ interface Assignment {
   readonly line: number;
   readonly key: string;
   readonly rows: RowSet;
+  /** The line starts with `export`, so it was probably written for a shell. */
+  readonly isExport: boolean;
 }
 
 /** Returns the value that starts at `start`, and an offset on its last line. */
@@ -60,13 +66,28 @@ function readValue(text: string, start: number, assignment: Assignment): { value
   const content = text.slice(open + 1, close);
   if (quote === "'") return { value: content, end: close };
   if (SUBSTITUTION.test(content.replace(/\\./gs, ' '))) reportSubstitution(line, rows);
+  if (WINDOWS_PATH.test(content) && /\\[nrt]/.test(content.replaceAll('\\\\', ''))) {
+    const problem = `the Windows path in ${quoted(key)} contains \\n, \\r or \\t, which double quotes turn into a control character`;
+    throw new InputError(line, `${problem}; write the path in single quotes`);
+  }
   return { value: content.replace(/\\(.)/gs, (whole, letter: string) => ESCAPES[letter] ?? whole), end: close };
 }
 
-function readUnquoted(rest: string, { line, rows }: Assignment): string {
+function readUnquoted(rest: string, { line, rows, isExport }: Assignment): string {
   const comment = rest.search(/[ \t]#/);
   const value = (comment < 0 ? rest : rest.slice(0, comment)).trim();
   if (SUBSTITUTION.test(value) || value.startsWith('`')) reportSubstitution(line, rows);
+  if (value.endsWith('\\') && !WINDOWS_PATH.test(value)) {
+    rows.suspect(
+      line,
+      'a value ends with a backslash, so it may continue on the next line',
+      'quote the complete value',
+    );
+  }
+  if (isExport && SHELL_SEPARATOR.test(value)) {
+    const problem = 'an exported value contains a semicolon or another assignment, where a shell would end it';
+    rows.suspect(line, problem, 'write one assignment per line and quote the value');
+  }
   if (comment >= 0) rows.remark(line, "left out: comments after unquoted values, from ' #' to the end of the line");
   if (value.includes('#')) rows.remark(line, "a '#' with no space before it is stored as part of the value");
   return value;

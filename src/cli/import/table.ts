@@ -9,6 +9,8 @@ import { type Columns, findColumns, findLayout, splitLine, type TableLayout } fr
 import { LineCounter } from './text.ts';
 
 const TOTAL = /^((grand |sub)?total|sum):?$/i;
+/** The line below the header in Markdown and in the output of sqlcmd or sqlite3. */
+const RULE = /^\s*:?[-=]{3,}:?\s*$/;
 /** PostgreSQL, MySQL and `keyval scan` write these in tab-separated text, but CSV has no escapes. */
 const BACKSLASH_ESCAPE = /\\[\\nNrtx]/;
 
@@ -82,6 +84,8 @@ function parseRecords(
 class Table {
   readonly #header: readonly string[];
   readonly #columns: Columns;
+  /** The normalized names of the key column and the value column. */
+  readonly #headerNames: readonly string[];
   readonly #rows: RowSet;
   readonly #base64: Base64Evidence = new Base64Evidence();
   /** Indexes of the columns that have no header and no meaning. */
@@ -94,6 +98,7 @@ class Table {
     this.#columns = findColumns(header, line, options);
     this.#rows = rows;
     const { key, value, ttl } = this.#columns;
+    this.#headerNames = [key, value].map(({ index }) => normalizeName(header[index] as string));
     const unused = [...header.keys()].filter((index) => ![key.index, value.index, ttl?.index].includes(index));
     this.#unnamed = unused.filter((index) => header[index] === '');
     const names = unused.flatMap((index) => (header[index] ? [quoted(header[index])] : []));
@@ -106,8 +111,10 @@ class Table {
     const keyText = record[key.index] as string;
     const valueText = record[value.index] as string;
     const rows = this.#rows;
-    if (this.#isHeaderCell(record, key.index) && this.#isHeaderCell(record, value.index)) {
-      rows.suspect(line, 'the row repeats the column names', 'remove it');
+    if (this.#isHeader(record)) rows.suspect(line, 'the row repeats the column names', 'remove it');
+    if (RULE.test(keyText) && RULE.test(valueText)) rows.suspect(line, 'the row is a horizontal rule', 'remove it');
+    if (/^'.*'$/s.test(keyText)) {
+      rows.suspect(line, 'a key is in single quotes, which CSV treats as data', 'use double quotes');
     }
     if (keyText !== keyText.trim()) rows.suspect(line, 'a key starts or ends with white space', 'remove the space');
     if (keyText.startsWith('#')) rows.suspect(line, 'a key starts with #, so the row may be a comment', 'remove it');
@@ -148,8 +155,9 @@ class Table {
     }
   }
 
-  #isHeaderCell(record: readonly string[], index: number): boolean {
-    return normalizeName(record[index] as string) === normalizeName(this.#header[index] as string);
+  /** Concatenated files can have their columns in different orders, so the two names may be in any field. */
+  #isHeader(record: readonly string[]): boolean {
+    return this.#headerNames.every((name) => record.some((field) => normalizeName(field) === name));
   }
 
   #readTtl(record: readonly string[], line: number): number | undefined {
