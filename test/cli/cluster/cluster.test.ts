@@ -356,7 +356,8 @@ test('a member can be named without the default port and in any letter case', as
   const entry = '127.0.0.1:21957';
   const addresses = [entry, '127.0.0.2:21957', '127.77.0.3:6234', 'localhost:21958'];
   const node = await MapNode.on(t, entry, mapOf({ addresses }));
-  const cluster = (...args: string[]) => keyval(t, entry, ['cluster', ...args]);
+  // Without direct routing, the command cannot reach a developer's node that listens on port 6234.
+  const cluster = (...args: string[]) => keyval(t, entry, ['cluster', ...args, '--direct-routing', 'off']);
   const partitions = await cluster('partitions', '--of', '127.77.0.3');
   t.is(partitions.code, 0, partitions.stderr);
   t.is(partitions.stdout, (await cluster('partitions', '--of', '127.77.0.3:6234')).stdout);
