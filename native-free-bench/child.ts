@@ -6,6 +6,7 @@ import { answerQuestions } from '../tools/child.ts';
 import { pathGroups, pathsOf } from '../tools/micro/paths/groups.ts';
 import { measurePath } from '../tools/micro/paths/path.ts';
 import { loadedAddons } from './addons.ts';
+import { openKeyvalTraffic } from './keyval-traffic.ts';
 import { framesPerCall, masking, openEcho, payloadOf, unmasking } from './web-socket.ts';
 
 export interface ModeQuestion {
@@ -34,7 +35,7 @@ const WARM_UP_BYTES = 256;
 const DIGEST_BYTES: number = 1024 * 1024;
 
 answerQuestions(async (question: ModeQuestion): Promise<ModeAnswer> => {
-  const figures = [...(await webSocket(question)), ...(await ownPaths(question)), await workerTask(question)];
+  const figures = [...(await webSocket(question)), ...(await keyvalOverWebSocket(question)), ...(await ownPaths(question)), await workerTask(question)];
   return { addons: loadedAddons(), execArgv: process.execArgv, figures };
 });
 
@@ -52,6 +53,21 @@ async function webSocket({ sizes, seconds }: ModeQuestion): Promise<ModeFigure[]
     const { nanos: unmask } = await measurePath(unmasking(payloadBytes), seconds);
     const nanosOf = { mask, unmask, echo: await echoNanos(payloadBytes, seconds) };
     figures.push(...Object.entries(nanosOf).map(([path, nanos]) => ({ path, payloadBytes, nanos })));
+  }
+  return figures;
+}
+
+async function keyvalOverWebSocket({ sizes, seconds }: ModeQuestion): Promise<ModeFigure[]> {
+  const figures: ModeFigure[] = [];
+  await using traffic = await openKeyvalTraffic();
+  const warmUp = traffic.workloadOf(WARM_UP_BYTES);
+  await cpuNanosOf(4 * seconds, 1, () => warmUp.put().then(warmUp.get));
+  for (const payloadBytes of sizes) {
+    const workload = traffic.workloadOf(payloadBytes);
+    for (const request of ['put', 'get'] as const) {
+      const nanos = await cpuNanosOf(seconds, workload.requests, workload[request]);
+      figures.push({ path: `keyval ${request}`, payloadBytes, nanos });
+    }
   }
   return figures;
 }

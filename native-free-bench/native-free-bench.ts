@@ -1,6 +1,6 @@
 /**
- * `npm run native-free-bench`: what native add-ons are worth. The frame path of a WebSocket library that has one, and
- * keyval's own paths, which have none, in three modes of the same Node.js. With `--suite` the tests run without add-ons.
+ * `npm run native-free-bench`: what native add-ons are worth. It measures the frames of ws, keyval requests over WebSocket
+ * and keyval's own paths, which use no add-on, in three modes of the same Node.js. With `--suite` the tests run without add-ons.
  */
 import { machineFacts } from '../tools/figures.ts';
 import { decimal, flag, runTool, usage, whole, wholes } from '../tools/options.ts';
@@ -17,7 +17,7 @@ await runTool(
     name: 'native-free-bench',
     about: 'What native add-ons are worth to WebSocket frames, and to keyval itself.',
     options: {
-      sizes: wholes('bytes of payload of a WebSocket frame', SIZES, 64 * KIB * KIB),
+      sizes: wholes('bytes of a WebSocket payload or a keyval value', SIZES, 64 * KIB * KIB),
       keys: whole("keys in the tables of keyval's own paths", 100_000, 1, 1_000_000),
       seconds: decimal('measured time of each path, size and round', 0.15),
       rounds: whole('processes of each mode, in turn', 5),

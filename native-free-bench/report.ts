@@ -20,6 +20,8 @@ interface Comparison {
 const others = modes.filter((mode) => mode !== native).map(({ name }) => name);
 /** Savings below this are not worth an add-on. */
 const WORTH_PERCENT = 10;
+/** The paths that get a conclusion, and their names in it. A get is left out because only a client masks its frames. */
+const CONCLUDED: Readonly<Record<string, string>> = { echo: 'a WebSocket echo', 'keyval put': 'a keyval put over WebSocket' };
 
 export function toMarkdown(answers: Answers, machine: Machine): string {
   const comparisons = compare(answers);
@@ -37,8 +39,8 @@ export function toMarkdown(answers: Answers, machine: Machine): string {
     machineText(machine),
     table(['mode', 'processes', '`.node` files in their process reports'], proofs),
     table(columns, rows),
-    'Medians (least–greatest) of the rounds; of an echo and of a task in a thread, processor time.',
-    ...others.map((mode, at) => conclusion(comparisons, mode, at)),
+    'Medians (least–greatest) of the rounds; of an echo, a keyval request over WebSocket and a task in a thread, CPU time.',
+    ...Object.keys(CONCLUDED).flatMap((path) => others.map((mode, at) => conclusion(comparisons, path, mode, at))),
   ].join('\n\n')}\n`;
 }
 
@@ -52,14 +54,14 @@ function compare(answers: Answers): Comparison[] {
   });
 }
 
-function conclusion(comparisons: readonly Comparison[], mode: string, at: number): string {
-  const echoes = comparisons
-    .filter(({ path }) => path === 'echo')
+function conclusion(comparisons: readonly Comparison[], path: string, mode: string, at: number): string {
+  const savings = comparisons
+    .filter((comparison) => comparison.path === path)
     .map(({ payloadBytes, ratios }) => ({ payloadBytes, saved: 100 * (1 - 1 / (ratios[at] as Spread).median) }));
-  const first = echoes[echoes.findLastIndex(({ saved }) => saved <= WORTH_PERCENT) + 1];
-  const least = `${WORTH_PERCENT} % of the processor time of a WebSocket echo`;
+  const first = savings[savings.findLastIndex(({ saved }) => saved <= WORTH_PERCENT) + 1];
+  const least = `${WORTH_PERCENT} % of the processor time of ${CONCLUDED[path]}`;
   if (first === undefined) return `Against ${mode} the add-on does not save ${least} at the largest size.`;
-  const most = `${Math.round(echoes.at(-1)?.saved ?? 0)} % at the largest`;
+  const most = `${Math.round(savings.at(-1)?.saved ?? 0)} % at the largest`;
   return `Against ${mode} the add-on saves more than ${least} from ${sizeText(first.payloadBytes)} on (${most}).`;
 }
 

@@ -8,6 +8,7 @@ import { type ClusterMap, NO_MEMBER } from '../../src/cluster/cluster-map.ts';
 import type { Command } from '../../src/cluster/commands.ts';
 import { routingOf } from '../../src/cluster/electorate.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
+import { webSocketServer } from './web-sockets.ts';
 import { listen } from '../../src/io/acceptor.ts';
 import { TlsServer } from '../../src/io/tls-server.ts';
 import { answerClusterFrame, type ClusterHost } from '../../src/node/admin/cluster-requests.ts';
@@ -49,10 +50,11 @@ export class MapNode implements ClusterHost {
     const files = tlsFilesOf({}); // there are some under `npm run test:tls`
     const tls =
       files && new TlsServer({ cert: readFileSync(files.cert, 'utf8'), key: readFileSync(files.key, 'utf8') }, true);
+    const http = webSocketServer((channel) => node.#accept(channel));
     const acceptor = await listen(
       parseAddress(address) as Address,
       (channel) => node.#accept(channel),
-      null,
+      http.accept.bind(http),
       null,
       tls,
     );

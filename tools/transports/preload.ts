@@ -1,0 +1,33 @@
+/** Replaces the modules that read options with ones that have other defaults, so that the product needs no switch for tests. */
+import { registerHooks } from 'node:module';
+
+const urlOf = (path: string): string => new URL(path, import.meta.url).href;
+
+interface Replacement {
+  readonly url: string;
+  /** The only module that gets the replacement; default: all. */
+  readonly importer?: string;
+}
+
+const replacements = new Map<string, Replacement>(
+  process.env.TEST_TRANSPORT === 'tls'
+    ? [
+        [urlOf('../../src/tls-options.ts'), { url: urlOf('tls-node-defaults.ts') }],
+        [urlOf('../../src/client/input/tls-options.ts'), { url: urlOf('tls-client-defaults.ts') }],
+      ]
+    : [
+        // Only `connect` dials real sockets. Simulated clients and clients inside a node keep their endpoints.
+        [
+          urlOf('../../src/client/input/options.ts'),
+          { url: urlOf('rerouted-settings.ts'), importer: urlOf('../../src/client/index.ts') },
+        ],
+      ],
+);
+
+registerHooks({
+  resolve(specifier, context, next) {
+    const found = next(specifier, context);
+    const { url, importer = context.parentURL } = replacements.get(found.url) ?? {};
+    return url === undefined || url === context.parentURL || importer !== context.parentURL ? found : { ...found, url };
+  },
+});

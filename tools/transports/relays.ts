@@ -1,0 +1,70 @@
+/**
+ * Round-robin TCP relays for a test run, one for each list of endpoints. They run in the runner's process, because tests block and
+ * stop their own. A client's settings are computed synchronously, so a test requests a relay through files in a shared folder.
+ */
+import { createHash, randomUUID } from 'node:crypto';
+import { existsSync, type FSWatcher, mkdtempSync, readFileSync, renameSync, rmSync, watch, writeFileSync } from 'node:fs';
+import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { parseAddress } from '../../src/base/address.ts';
+import type { Address } from '../../src/base/ports.ts';
+
+const REQUEST = '.endpoints';
+const REPLY = '.relay';
+const POLLS_MAX = 10_000;
+
+/** Blocks until the relay in front of `endpoints` listens, and returns its address. @throws Error if the runner does not reply */
+export function requestRelay(folder: string, endpoints: readonly string[]): string {
+  const list = endpoints.join(',');
+  const stem = join(folder, createHash('sha256').update(list).digest('hex'));
+  if (!existsSync(stem + REPLY)) writeAtomically(stem + REQUEST, list);
+  const sleeper = new Int32Array(new SharedArrayBuffer(4));
+  for (let polls = 0; polls < POLLS_MAX && !existsSync(stem + REPLY); polls += 1) Atomics.wait(sleeper, 0, 0, 1);
+  return readFileSync(stem + REPLY, 'utf8');
+}
+
+export class Relays implements Disposable {
+  readonly folder: string = mkdtempSync(join(tmpdir(), 'keyval-relays-'));
+  /** The number of connections that were relayed. */
+  connections = 0;
+  readonly #servers: Map<string, Server> = new Map();
+  readonly #watcher: FSWatcher = watch(this.folder, (_, name) => {
+    if (name?.endsWith(REQUEST)) this.#start(join(this.folder, name.slice(0, -REQUEST.length)));
+  });
+
+  #start(stem: string): void {
+    if (this.#servers.has(stem)) return;
+    const endpoints = readFileSync(stem + REQUEST, 'utf8').split(',');
+    let turn = 0;
+    const server = createServer({ noDelay: true, allowHalfOpen: true }, (client) => {
+      const target = parseAddress(endpoints[turn % endpoints.length] as string) as Address;
+      turn += 1;
+      this.connections += 1;
+      const node = connect({ ...target, noDelay: true, allowHalfOpen: true });
+      forward(client, node);
+      forward(node, client);
+    });
+    this.#servers.set(stem, server);
+    server.listen(0, '127.0.0.1', () => {
+      writeAtomically(stem + REPLY, `127.0.0.1:${(server.address() as AddressInfo).port}`);
+    });
+  }
+
+  [Symbol.dispose](): void {
+    this.#watcher.close();
+    for (const server of this.#servers.values()) server.close();
+    rmSync(this.folder, { recursive: true });
+  }
+}
+
+function forward(from: Socket, to: Socket): void {
+  from.unref().pipe(to);
+  from.on('error', () => to.destroy());
+}
+
+function writeAtomically(path: string, text: string): void {
+  const temporary = `${path}.${randomUUID()}`;
+  writeFileSync(temporary, text);
+  renameSync(temporary, path);
+}

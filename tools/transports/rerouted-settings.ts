@@ -1,0 +1,14 @@
+/** Sends a client over WebSocket or through a relay, unless its test has chosen a route itself. */
+import { isWebSocketEndpoint } from '../../src/base/endpoint.ts';
+import { clientSettings as asGiven } from '../../src/client/input/options.ts';
+import { requestRelay } from './relays.ts';
+
+export const clientSettings: typeof asGiven = (given, options, defaultName) => {
+  const settings = asGiven(given, options, defaultName);
+  if (options.directRouting !== undefined || settings.endpoints.some(isWebSocketEndpoint)) return settings;
+  const endpoints =
+    process.env.TEST_TRANSPORT === 'relay'
+      ? [requestRelay(process.env.TEST_RELAY_FOLDER as string, settings.endpoints)]
+      : settings.endpoints.map((address) => `ws://${address}/`);
+  return { ...settings, endpoints, directRouting: false };
+};
