@@ -35,7 +35,12 @@ const WARM_UP_BYTES = 256;
 const DIGEST_BYTES: number = 1024 * 1024;
 
 answerQuestions(async (question: ModeQuestion): Promise<ModeAnswer> => {
-  const figures = [...(await webSocket(question)), ...(await keyvalOverWebSocket(question)), ...(await ownPaths(question)), await workerTask(question)];
+  const figures = [
+    ...(await webSocket(question)),
+    ...(await keyvalOverWebSocket(question)),
+    ...(await ownPaths(question)),
+    await workerTask(question),
+  ];
   return { addons: loadedAddons(), execArgv: process.execArgv, figures };
 });
 

@@ -21,7 +21,10 @@ const others = modes.filter((mode) => mode !== native).map(({ name }) => name);
 /** Savings below this are not worth an add-on. */
 const WORTH_PERCENT = 10;
 /** The paths that get a conclusion, and their names in it. A get is left out because only a client masks its frames. */
-const CONCLUDED: Readonly<Record<string, string>> = { echo: 'a WebSocket echo', 'keyval put': 'a keyval put over WebSocket' };
+const CONCLUDED: Readonly<Record<string, string>> = {
+  echo: 'a WebSocket echo',
+  'keyval put': 'a keyval put over WebSocket',
+};
 
 export function toMarkdown(answers: Answers, machine: Machine): string {
   const comparisons = compare(answers);

@@ -19,7 +19,7 @@ import { RenewalThread } from './renewal/thread.ts';
 /**
  * Connects to a cluster through any of its nodes: `keyval://host,host:port`, a `URL`, `{ host, port }`, or a list of these.
  * Without endpoints it uses the environment variable KEYVAL_ENDPOINTS, or else the local node at 127.0.0.1:6234. The URL may
- * contain the secret (`keyval://:SECRET@host`), and `keyvals://` selects TLS.
+ * contain the secret (`keyval://:SECRET@host`), and `keyvals://` selects TLS. `ws://host:port` and `wss://host/path` use WebSocket.
  * @throws KeyvalError KV_UNREACHABLE, KV_UNAUTHORIZED, KV_WRONG_CLUSTER, KV_TLS, KV_USAGE
  * @example
  * const kv = await connect();

@@ -8,7 +8,6 @@ import { type ClusterMap, NO_MEMBER } from '../../src/cluster/cluster-map.ts';
 import type { Command } from '../../src/cluster/commands.ts';
 import { routingOf } from '../../src/cluster/electorate.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
-import { webSocketServer } from './web-sockets.ts';
 import { listen } from '../../src/io/acceptor.ts';
 import { TlsServer } from '../../src/io/tls-server.ts';
 import { answerClusterFrame, type ClusterHost } from '../../src/node/admin/cluster-requests.ts';
@@ -21,6 +20,7 @@ import { tlsFilesOf } from '../../src/tls-options.ts';
 import { bytes, frame, number, type PlainFrame, readStream } from '../../tools/fuzz/world/frames.ts';
 import { controlOf } from './cluster-maps.ts';
 import { encoded, encodedBody } from './encode.ts';
+import { webSocketServer } from './web-sockets.ts';
 
 const INCARNATION = new Uint8Array(8).fill(7);
 

@@ -34,7 +34,15 @@ test('with --no-addons nothing is loaded, and everything works, worker threads t
   t.deepEqual(addons, []);
   t.deepEqual(execArgv, ['--no-addons']);
   const named = figures.map(({ path, payloadBytes }) => (payloadBytes === 0 ? path : `${path} ${payloadBytes}`));
-  for (const path of ['mask 20', 'unmask 200', 'echo 200', 'decode a frame', 'digest of 1 MiB in a worker thread']) {
+  for (const path of [
+    'mask 20',
+    'unmask 200',
+    'echo 200',
+    'keyval put 200',
+    'keyval get 20',
+    'decode a frame',
+    'digest of 1 MiB in a worker thread',
+  ]) {
     t.true(named.includes(path), path);
   }
   for (const { path, nanos } of figures) t.true(nanos > 0, path);

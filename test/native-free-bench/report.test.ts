@@ -9,7 +9,8 @@ const sizes = [64, 1024, 4096];
 /** Echoes that take so many times 1.5 µs, by size. */
 function answer(addons: readonly string[], times: readonly number[]): ModeAnswer {
   const echoes = sizes.map((payloadBytes, at) => ({ path: 'echo', payloadBytes, nanos: 1500 * (times[at] ?? 1) }));
-  return { addons, execArgv: [], figures: [...echoes, { path: 'decode a frame', payloadBytes: 0, nanos: 20 }] };
+  const put = { path: 'keyval put', payloadBytes: 4096, nanos: addons.length > 0 ? 1000 : 1250 };
+  return { addons, execArgv: [], figures: [...echoes, put, { path: 'decode a frame', payloadBytes: 0, nanos: 20 }] };
 }
 
 const text = toMarkdown(
@@ -32,4 +33,5 @@ test('the tables say what was loaded, and have a row for each path and size', (t
 test('the conclusion names the size from which on all savings are worth it', (t) => {
   t.regex(text, /Against WS_NO_BUFFER_UTIL=1 .* more than 10 % .* from 4 KiB on \(75 % at the largest\)\./);
   t.regex(text, /Against --no-addons the add-on does not save 10 % .* at the largest size\./);
+  t.regex(text, /of a keyval put over WebSocket from 4 KiB on \(20 % at the largest\)\./);
 });

@@ -3,7 +3,16 @@
  * stop their own. A client's settings are computed synchronously, so a test requests a relay through files in a shared folder.
  */
 import { createHash, randomUUID } from 'node:crypto';
-import { existsSync, type FSWatcher, mkdtempSync, readFileSync, renameSync, rmSync, watch, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  type FSWatcher,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  watch,
+  writeFileSync,
+} from 'node:fs';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

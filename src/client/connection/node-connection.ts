@@ -1,5 +1,5 @@
 /** One connection of a client: dials an endpoint, logs in, and then passes each frame to its reader. It is never reused. */
-import { parseAddress } from '../../base/address.ts';
+import { parseEndpoint } from '../../base/endpoint.ts';
 import type { Channel, ChannelHandler, TimerHandle } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import { DecodeStatus, FrameDecoder } from '../../protocol/frame-decoder.ts';
@@ -82,14 +82,14 @@ export class NodeConnection implements ChannelHandler {
   async dial(): Promise<void> {
     const { endpoint } = this.route;
     const { ports, options } = this.#parts;
-    const address = parseAddress(endpoint);
+    const address = parseEndpoint(endpoint);
     try {
       if (address === null) throw new Error('not an address');
       await ports.transport.connect(address, (channel) => this.#begin(channel), options.connectTimeoutMs, options.tls);
     } catch (cause) {
       const text = cause instanceof Error ? cause.message : String(cause);
-      const isRefused = cause instanceof KeyvalError && cause.code === 'KV_TLS';
-      const error = new KeyvalError(isRefused ? 'KV_TLS' : 'KV_UNREACHABLE', `${endpoint}: ${text}`, { cause });
+      const isRefused = cause instanceof KeyvalError && (cause.code === 'KV_TLS' || cause.code === 'KV_FORBIDDEN');
+      const error = new KeyvalError(isRefused ? cause.code : 'KV_UNREACHABLE', `${endpoint}: ${text}`, { cause });
       this.#fail({ error, kind: isRefused ? 'refused' : 'unreachable' });
     }
   }

@@ -1,4 +1,5 @@
 /** What `connect` takes, checked and with its defaults. */
+import { isWebSocketEndpoint } from '../../base/endpoint.ts';
 import { anything, bytes, flag, type Kind, number, OptionTable, signal, text } from '../../base/option-table.ts';
 import type { TlsSettings } from '../../base/ports.ts';
 import { bareSecret } from '../../base/secret.ts';
@@ -57,11 +58,11 @@ export interface ConnectOptions<V = string> {
   readonly reads?: ReadMode;
   /** Keeps copies of keys that are read again and again in this process, for `cached` reads; default false. */
   readonly nearCache?: boolean | NearCacheOptions;
-  /** TLS to all nodes, whose certificates are always verified. Default: true with `keyvals://`. */
+  /** TLS to all nodes, whose certificates are always verified. Default: true with `keyvals://` or `wss://`. */
   readonly tls?: boolean | TlsOptions;
   /**
-   * Whether the client also dials the addresses that the nodes advertise; default true. With `false` it only dials the given
-   * endpoints, and the nodes there relay its connections to the other nodes.
+   * Whether the client also dials the addresses that the nodes advertise; default true, or false with WebSocket endpoints.
+   * With `false` it only dials the given endpoints, and the nodes there relay its connections to the other nodes.
    */
   readonly directRouting?: boolean;
   /** Name of the cluster; default `keyval`. */
@@ -163,7 +164,7 @@ export function clientSettings<V>(
     readFlags: readFlagsOf(options.reads, nearCache === null ? ReadsFlag.byNode : CACHED_READ),
     nearCache,
     tls: tlsSettingsOf(options.tls, asksForTls(endpoints)),
-    directRouting: options.directRouting ?? true,
+    directRouting: options.directRouting ?? !addresses.some(isWebSocketEndpoint),
     cluster: options.cluster ?? 'keyval',
     secret: user === null ? secretOf(options.secret ?? secret) : null,
     user,

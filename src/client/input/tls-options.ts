@@ -26,10 +26,11 @@ const table: OptionTable<TlsOptions> = new OptionTable('connect: tls', {
   keyFile: text,
 });
 
-/** `isAsked`: an endpoint begins with `keyvals://`. Null: no TLS. @throws KeyvalError KV_USAGE */
+/** `isAsked`: an endpoint begins with `keyvals://` or `wss://`. Null: no TLS. @throws KeyvalError KV_USAGE */
 export function tlsSettingsOf(given: boolean | TlsOptions | undefined, isAsked: boolean): TlsSettings | null {
   const tls = given === undefined ? isAsked : given;
-  if (tls === false && isAsked) throw usage('keyvals:// asks for TLS, and tls is false; leave out one of the two');
+  if (tls === false && isAsked)
+    throw usage('wss:// or keyvals:// asks for TLS, and tls is false; leave out one of the two');
   if (tls === false) return null;
   const options = tls === true ? {} : tls;
   if (typeof options !== 'object') throw usage('connect: tls is true, false or an object such as { caFile }');

@@ -1,0 +1,68 @@
+/** A client that reaches a cluster only through nginx with TLS, configured by examples/nginx.conf. */
+import { setTimeout as delay } from 'node:timers/promises';
+import type { ExecutionContext } from 'ava';
+import { connect } from '../../src/index.ts';
+import { PING_INTERVAL_MS } from '../../src/io/web-socket/server.ts';
+import { Certificates } from '../../tools/certificates.ts';
+import { HolderProcess } from '../helpers/holder-process.ts';
+import { until } from '../helpers/http.ts';
+import { LocalCluster } from '../helpers/local-cluster.ts';
+import { needs } from '../helpers/needs.ts';
+import { type NginxOptions, startNginx } from '../helpers/nginx.ts';
+
+const PROXY_TIMEOUT_MS = PING_INTERVAL_MS + 3000;
+/** Old workers close their connections after this time. Without it, a reload would not affect an open WebSocket. */
+const SHUTDOWN_TIMEOUT = [/^events \{/m, 'worker_shutdown_timeout 500ms;\nevents {'] as const;
+
+async function proxiedCluster(t: ExecutionContext, port: number, edits: NonNullable<NginxOptions['edits']>) {
+  const certificates = new Certificates();
+  t.teardown(() => certificates[Symbol.dispose]());
+  const { tlsCert: cert, tlsKey: key, tlsCa: caFile } = certificates.options;
+  const cluster = await LocalCluster.on(port);
+  t.teardown(() => cluster.close());
+  const nginx = await startNginx(t, { upstreams: cluster.addresses, tls: { cert, key }, edits });
+  const rival = await connect(cluster.addresses);
+  t.teardown(() => rival.close());
+  return { nginx, rival, url: `wss://${nginx.address}/keyval`, tls: { caFile } };
+}
+
+needs('nginx')('a lock and its connections outlast an idle period longer than the timeout of the proxy', async (t) => {
+  const { rival, url, tls } = await proxiedCluster(t, 17_432, [['61m', `${PROXY_TIMEOUT_MS}ms`]]);
+  // With this lease the client sends no renewal during the test.
+  await using kv = await connect(url, { tls, leaseMs: 60_000, renewal: 'main' });
+  const lock = await kv.lock('job');
+  await kv.connections();
+  const lost: unknown[] = [];
+  kv.on('status', (event) => event.state !== 'connected' && lost.push(event));
+  await delay(2 * PROXY_TIMEOUT_MS);
+  t.deepEqual(lost, []);
+  t.is(await rival.tryLock('job'), null);
+  await t.notThrowsAsync(kv.put('job', 'done', { fence: lock }));
+});
+
+needs('nginx')('a lock is kept across a reload that closes every connection', async (t) => {
+  const { nginx, rival, url, tls } = await proxiedCluster(t, 17_433, [SHUTDOWN_TIMEOUT]);
+  const leaseMs = 5000;
+  await using kv = await connect(url, { tls, leaseMs });
+  const lock = await kv.lock('job');
+  let wasCut = false;
+  kv.on('status', ({ state }) => {
+    wasCut ||= state !== 'connected';
+  });
+  nginx.reload();
+  await until(() => wasCut);
+  await delay(2 * leaseMs);
+  t.true(lock.held);
+  t.is(await rival.tryLock('job'), null);
+  await t.notThrowsAsync(kv.put('job', 'done', { fence: lock }));
+});
+
+needs('nginx')('the renewal thread reconnects after a reload while the main thread is blocked', async (t) => {
+  const { nginx, rival, url, tls } = await proxiedCluster(t, 17_434, [SHUTDOWN_TIMEOUT]);
+  const options = { tls, leaseMs: 5000, hangBudgetMs: 60_000 };
+  const holder = new HolderProcess(t, { endpoints: [url], key: 'job', connect: options, blockMs: 12_000, waits: true });
+  await holder.tells('blocking');
+  nginx.reload();
+  t.true(await holder.keepsFrom(rival, 'job'));
+  t.like(await holder.tells('back'), { wrote: 'ok', held: true });
+});
