@@ -17,7 +17,8 @@ import type { FailedRoute } from './route-search.ts';
 
 /** A failover takes less time than this. */
 const RELAY_DELAY_MS = 1500;
-const RELAY_ATTEMPTS_PER_ROUND = 3;
+const ATTEMPTS_PER_ROUND = 3;
+const SEED_PATIENCE_MS = 900;
 /** The pauses between rounds that try to relay to a member which no request needs. */
 const IDLE_RELAY_PAUSE = { baseMs: 1000, capMs: 5000 } as const;
 
@@ -79,7 +80,7 @@ export class MemberRoutes {
       const endpoint = direct.shift();
       if (endpoint !== undefined)
         return endpoint === this.#address ? { endpoint } : { endpoint, target: this.#address };
-      if (relayAttempts === RELAY_ATTEMPTS_PER_ROUND || failures.some((failure) => this.#isFinal(failure))) return null;
+      if (relayAttempts === ATTEMPTS_PER_ROUND || failures.some((failure) => this.#isFinal(failure))) return null;
       if (gateways === null && !this.#claimRelayRound()) return null;
       gateways ??= this.#context.gateways();
       const [gateway, ...others] = gateways.filter((one) => !failures.some((failure) => rulesOut(failure, one)));
@@ -88,6 +89,22 @@ export class MemberRoutes {
       gateways = [...others, gateway];
       relayAttempts += 1;
       return { endpoint: gateway, target: this.#address };
+    };
+  }
+
+  /**
+   * Returns the routes of one round for a given endpoint whose node is not known yet. An attempt that hangs is joined by another,
+   * because a load balancer may have chosen a frozen node.
+   */
+  seedRound(): NextRoute {
+    let attempts = 0;
+    let nextAtMs = Number.NEGATIVE_INFINITY;
+    return (failures) => {
+      const nowMs = this.#clock.monotonicMs();
+      if (failures.length > 0 || attempts === ATTEMPTS_PER_ROUND || nowMs < nextAtMs) return null;
+      attempts += 1;
+      nextAtMs = nowMs + SEED_PATIENCE_MS;
+      return { endpoint: this.#address };
     };
   }
 

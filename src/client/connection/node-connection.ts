@@ -10,6 +10,9 @@ import { WriterQueue } from '../../protocol/writer-queue.ts';
 import type { ClientPorts, LinkOptions } from './link-options.ts';
 import { PasswordLogin, type RefusalMemory } from './password-login.ts';
 
+/** The first four bytes of an HTTP response, read as the length of a frame. */
+const HTTP_AS_LENGTH = 0x48545450;
+
 /** One way to reach a node. */
 export interface Route {
   readonly endpoint: string;
@@ -133,7 +136,11 @@ export class NodeConnection implements ChannelHandler {
 
   #badLength(length: number): void {
     if (this.reader !== null) return this.reader.onBadLength(length);
-    const error = new KeyvalError('KV_BAD_FRAME', `${this.route.endpoint} announced a frame of ${length} bytes`);
+    const what =
+      length === HTTP_AS_LENGTH
+        ? 'is an HTTP server; to connect through an HTTP proxy, use a ws:// or wss:// URL'
+        : `announced a frame of ${length} bytes`;
+    const error = new KeyvalError('KV_BAD_FRAME', `${this.route.endpoint} ${what}`);
     this.#fail({ error, kind: 'dropped' });
   }
 

@@ -115,7 +115,7 @@ export class NodeLink implements ConnectionReader {
   #connect(): void {
     const isSeed = !this.#owner.isMember(this);
     this.#startSearch({
-      nextRoute: isSeed ? oneByOne([this.endpoint]) : this.routes.round(),
+      nextRoute: isSeed ? this.routes.seedRound() : this.routes.round(),
       check: (route, welcome) => this.#check(route, welcome, isSeed),
       onFound: (connection, welcome) => this.#onConnected(connection, welcome),
       onFailed: (failures) => this.#onUnreachable(failures),

@@ -109,7 +109,7 @@ export class Relay implements FrameHandler {
       if (welcome === null || client.closed || this.#hasFailed) return;
       // An older node ignores the user's name and would grant every permission.
       if (client.user !== null && welcome.version < RECOVERY_VERSION)
-        throw new KeyvalError('KV_VERSION', `${target} is too old to accept a relayed user; upgrade it`);
+        throw new KeyvalError('KV_VERSION', 'this node is too old to accept a relayed user; upgrade it');
       client.loggedIn();
       client.decoder.lengthMax = CLIENT_FRAME_LENGTH_MAX;
       client.partner = upstream;
@@ -117,7 +117,7 @@ export class Relay implements FrameHandler {
       this.#request.sendWelcome({ ...welcome, relayedBy: this.#context.settings.address });
     } catch (error) {
       if (!(error instanceof KeyvalError)) throw error;
-      this.#fail(error);
+      this.#fail(new KeyvalError(error.code, `${target}: ${error.message}`));
     }
   }
 

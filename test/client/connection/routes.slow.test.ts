@@ -119,6 +119,16 @@ for (const fault of ['killed', 'frozen'] as const) {
   }
 }
 
+for (const index of [0, 1, 2]) {
+  test(`a new client connects within 2 s although node ${index} behind the balancer is frozen`, async (t) => {
+    const { cluster, add, pass } = await start(t);
+    cluster.seats[index]?.process?.pause();
+    const { client: kv } = add([BALANCER], { directRouting: false });
+    await pass(1900);
+    t.true(kv.dispatcher.router.known);
+  });
+}
+
 test('clients do not log in at other nodes to reach a primary that has died', async (t) => {
   const { cluster, add, pass, settle, primary, backups } = await start(t);
   const { client: kv } = add(cluster.addresses);

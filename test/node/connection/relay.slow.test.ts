@@ -1,7 +1,9 @@
 /** R25 over real sockets: what works through a relaying node, and what a relay must not allow. Ports 21750 to 21753. */
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { type Client, connect, type NodeOptions, startNode } from '../../../src/index.ts';
@@ -146,6 +148,18 @@ test.serial('a client never switches to another cluster that has the advertised 
   await hidden.close();
   await t.throwsAsync(kv.put('k', 'lost', { timeoutMs: 2000 }));
   t.like(unrelated.status(), { keys: 0, sessions: 0 });
+});
+
+test.serial('a client that reaches an HTTP server is told to use WebSocket', async (t) => {
+  const server = createServer((socket) =>
+    socket
+      .on('error', () => undefined)
+      .resume()
+      .end('HTTP/1.1 400 Bad Request\r\n\r\n'),
+  );
+  await once(server.listen(21_751, '127.0.0.1'), 'listening');
+  t.teardown(() => void server.close());
+  await t.throwsAsync(connect('127.0.0.1:21751', { connectTimeoutMs: 2000 }), { message: /is an HTTP server; .* ws:/ });
 });
 
 needs('git-history').serial(
