@@ -73,6 +73,10 @@ for (const [title, bundle, format, source] of [
     const secured = await readyNode(t, certificates.options);
     const args = [join(folder, file as string), secured.address, title, certificates.options.tlsCa];
     t.is((await run(process.execPath, args)).stdout, 'hello true\n', 'over TLS');
+    // Without the installed package, which a webpack bundle would find on the machine that built it.
+    rmSync(join(app, 'node_modules'), { recursive: true });
+    args[1] = `wss://${secured.address}`;
+    t.deepEqual({ ...(await run(process.execPath, args)) }, { stdout: 'hello true\n', stderr: '' }, 'over WebSocket');
   });
 }
 

@@ -12,11 +12,15 @@ export const PROGRAM_DIRECTORY = 'usr/lib/keyval';
 
 /** Of a library: dot-files, tests, documents, types, its own commands, and its libraries, which are copied by themselves. */
 const NOT_LOADED =
-  /(^|\/)\.|^(node_modules|tests?|docs?|examples?|bench(marks?)?|fixtures|scripts)\/|^bin\.js$|\.([cm]?ts|map|html|png|ico|sh)$|^(?!licen[cs]e|readme).*\.md$/i;
+  /(^|\/)\.|^(node_modules|tests?|docs?|examples?|bench(marks?)?|fixtures|scripts)\/|^(bin|build-test|optional)\.js$|^binding\.gyp$|\.c$|\.([cm]?ts|map|html|png|ico|sh)$|^(?!licen[cs]e|readme).*\.md$/i;
+
+const OTHER_PLATFORMS = `^prebuilds/(?!${process.platform}-${process.arch}/)`;
+const LEFT_OUT = new RegExp(`${NOT_LOADED.source}|${OTHER_PLATFORMS}`, 'i');
 
 interface Manifest {
   readonly version: string;
   readonly dependencies?: Readonly<Record<string, string>>;
+  readonly optionalDependencies?: Readonly<Record<string, string>>;
   readonly peerDependencies?: Readonly<Record<string, string>>;
 }
 
@@ -31,7 +35,7 @@ export function addProgram(tree: Tree, root: string): void {
   for (const path of ['.dist', 'src/entry', 'src/cli/bin']) {
     tree.copyDirectory(join(root, path), inside(path), /\.c?ts$/);
   }
-  for (const library of libraries(root)) tree.copyDirectory(library, inside(relative(root, library)), NOT_LOADED);
+  for (const library of libraries(root)) tree.copyDirectory(library, inside(relative(root, library)), LEFT_OUT);
 
   const waitReady = readFileSync(join(import.meta.dirname, 'wait-ready.ts'), 'utf8');
   tree.write(inside('wait-ready.js'), transformSync(waitReady, { loader: 'ts' }).code);
@@ -43,10 +47,14 @@ export function addProgram(tree: Tree, root: string): void {
   }
 }
 
-/** The directories of keyval's dependencies and peers (`pg`), and of all that these cannot do without. */
+/** The directories of keyval's dependencies, its peers (`pg`), its installed optional ones (`bufferutil`), and all that these need. */
 function libraries(root: string): Set<string> {
-  const { dependencies, peerDependencies } = manifestOf(root);
+  const { dependencies, peerDependencies, optionalDependencies = {} } = manifestOf(root);
   const found = new Set(Object.keys({ ...dependencies, ...peerDependencies }).map((name) => locate(name, root, root)));
+  for (const name of Object.keys(optionalDependencies)) {
+    const library = join(root, 'node_modules', name);
+    if (existsSync(library)) found.add(library);
+  }
   for (const library of found) {
     for (const name of Object.keys(manifestOf(library).dependencies ?? {})) found.add(locate(name, library, root));
   }

@@ -65,6 +65,20 @@ needs('dpkg').serial('every relative link in the packaged manual resolves', asyn
   for (const page of manualPages()) t.deepEqual(brokenLinks(join(unpacked, 'usr/share/doc/keyval'), page), [], page);
 });
 
+needs('dpkg').serial('the packaged program connects over WebSocket and loads bufferutil', async (t) => {
+  const cwd = join(packages, 'unpacked/usr/lib/keyval');
+  const program = `
+    import { connect, startNode } from './.dist/index.js';
+    const node = await startNode({ port: 0, logLevel: 'silent', data: 'none', new: true });
+    const kv = await connect('ws://' + node.address);
+    await kv.put('greeting', 'hello');
+    console.log(await kv.get('greeting'), process.report.getReport().sharedObjects.some((path) => /bufferutil/.test(path)));
+    await kv.close();
+    await node.close();`;
+  const { stdout } = await run(join(cwd, 'node'), ['--input-type=module', '--eval', program], { cwd });
+  t.is(stdout, 'hello true\n');
+});
+
 needs('dpkg', 'lintian').serial('lintian finds no error and no warning', async (t) => {
   t.timeout(PATIENCE_MS);
   // The packages of these tests are not compressed, to save time.
