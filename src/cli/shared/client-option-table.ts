@@ -16,7 +16,7 @@ export const clientOptionTable: readonly ConfigOption[] = [
   {
     name: 'endpoints',
     environment: 'KEYVAL_ENDPOINTS',
-    kind: list('host, host:port or [v6]:port, with commas'),
+    kind: list('host, host:port, [v6]:port or ws[s]://host/path, with commas'),
     standard: [DEFAULT_ENDPOINT],
     describe: 'nodes to ask',
   },
