@@ -203,6 +203,13 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     this.#dispatcher.submit(operation);
   }
 
+  /** @internal */
+  protected override pausedMs(): number {
+    const { pauses } = this.#dispatcher.session;
+    pauses.observe(this.#ports.clock);
+    return pauses.pausedMs;
+  }
+
   /** @throws KeyvalError KV_FENCED */
   #mustStand(fence: Fence): void {
     const held = heldUnder(fence, this.#sessions);

@@ -24,7 +24,7 @@ import { mustNotHaveFired } from '../requests/aborts.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import type { Operation } from '../requests/operation.ts';
 import { ambiguous } from '../requests/verdict.ts';
-import { within } from '../requests/within.ts';
+import { type Patience, within } from '../requests/within.ts';
 import type { HeldLock } from './held-lock.ts';
 import type { HeldLocks } from './held-locks.ts';
 import type { Granted, LockRequests } from './lock-requests.ts';
@@ -84,12 +84,16 @@ export class Conversions {
     }
   }
 
+  get #timeouts(): Patience['timers'] {
+    return this.#dispatcher.session.pauses.timeouts(this.#dispatcher.ports);
+  }
+
   /** @throws KeyvalError KV_DEADLINE, KV_ABORTED, KV_LOCK_LOST */
   async #settledBefore(held: HeldLock, unsettled: Promise<void>, settings: WaitSettings): Promise<void> {
     const { timeoutMs: ms, signal } = settings;
     const text = `the conversion of the lock on ${held.name} before this one has not been answered yet`;
     const late = (): KeyvalError => new KeyvalError('KV_DEADLINE', text);
-    await within(unsettled, { timers: this.#dispatcher.ports.timers, ms, late, signal });
+    await within(unsettled, { timers: this.#timeouts, ms, late, signal });
     mustBeHeld(held);
   }
 
@@ -130,7 +134,7 @@ export class Conversions {
     try {
       const late = (): KeyvalError =>
         ambiguous(operation, 'no answer came before the deadline; it is repeated until one comes');
-      await within(answered, { timers: this.#dispatcher.ports.timers, ms, late, signal });
+      await within(answered, { timers: this.#timeouts, ms, late, signal });
     } catch (error) {
       if (!operation.done) this.#settleLater(held, answered);
       throw error;

@@ -409,7 +409,8 @@ export class Locks<V> implements LockHost<V> {
 
   #within(ms: number, committed: Promise<void>): Promise<void> {
     const late = (): KeyvalError => new KeyvalError('KV_AMBIGUOUS', `the release was not answered for ${ms} ms`);
-    return within(committed, { timers: this.#dispatcher.ports.timers, ms, late });
+    const { session, ports } = this.#dispatcher;
+    return within(committed, { timers: session.pauses.timeouts(ports), ms, late });
   }
 
   /** Nobody waits for a lock any more, and nobody begins to: what came back behind the good-bye would outlive the client. */

@@ -9,8 +9,9 @@
  */
 
 import type { TimerHandle } from '../../base/ports.ts';
-import { CLOS, KEEP } from '../../protocol/opcode.ts';
+import { CLOS, KEEP, PING } from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
+import { NO_PARTITION, requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { ask, type Kept, LOOKS_PER_LEASE } from './keep.ts';
 
@@ -20,6 +21,8 @@ const SILENCE_MS = 5000;
 const DUE = 7 / 24;
 /** Between two attempts at a primary that was found and does not serve yet. */
 const FOUND_RETRY_MS = 100;
+/** How long the probe of a connection stays pending after a pause. It is enough to replace a connection that stays silent. */
+const PROBE_MS = 5000;
 
 export class KeepAlive {
   readonly #dispatcher: Dispatcher;
@@ -31,8 +34,37 @@ export class KeepAlive {
   #keepsProcess = false;
 
   constructor(dispatcher: Dispatcher) {
+    const { session, ports } = dispatcher;
     this.#dispatcher = dispatcher;
+    session.verify = (partition): void => {
+      if (!this.#found.has(partition)) this.renewSoon([partition]);
+    };
+    session.pauses.onLongPause(() => this.#onLongPause());
+    ports.turn.onEnd(this.#beforeFlush);
     this.#later();
+  }
+
+  /** Detects a pause between a call and the end of its turn, while the request can still be withdrawn. */
+  readonly #beforeFlush = (): void => {
+    const { session, ports } = this.#dispatcher;
+    if (session.hasWritten) session.pauses.observe(ports.clock);
+    session.hasWritten = false;
+  };
+
+  /**
+   * Finds out what the pause has cost: renews every attachment, and probes the connections that carry no renewal. If the primary
+   * has failed meanwhile, only those can bring the new routing table.
+   */
+  #onLongPause(): void {
+    if (this.#isLeaving) return;
+    const { session, router } = this.#dispatcher;
+    this.renewSoon(session.attached());
+    const deadlineMs = session.pauses.resumedAtMs + PROBE_MS;
+    for (const link of router.links) {
+      if (!link.up || link.pending.size > 0) continue;
+      const probe = { opcode: PING, body: new Uint8Array(0), partition: NO_PARTITION, link, deadlineMs };
+      requestBody(this.#dispatcher, probe).catch(() => undefined);
+    }
   }
 
   #later(): void {
@@ -59,11 +91,12 @@ export class KeepAlive {
 
   #look(): void {
     const { router, session, ports } = this.#dispatcher;
+    const nowMs = session.pauses.observe(ports.clock);
     const attached = session.attached();
     if (attached.length === 0) return;
-    const nowMs = ports.clock.monotonicMs();
     for (const link of router.links) {
-      if (link.up && link.pending.size > 0 && nowMs - link.heardAtMs > session.leaseMs + SILENCE_MS) link.reset();
+      const silentMs = nowMs - Math.max(link.heardAtMs, session.pauses.resumedAtMs);
+      if (link.up && link.pending.size > 0 && silentMs > session.leaseMs + SILENCE_MS) link.reset();
       const owned = router.ownedBy(link, attached);
       if (owned.some((partition) => this.#isDue(partition, nowMs))) this.#renew(link, owned);
     }
@@ -114,7 +147,7 @@ export class KeepAlive {
   #renew(link: NodeLink, partitions: readonly number[]): void {
     if (partitions.length === 0 || !link.up) return;
     const { session, ports } = this.#dispatcher;
-    const sentAtMs = ports.clock.monotonicMs();
+    const sentAtMs = session.pauses.observe(ports.clock);
     const asked = partitions.map((partition) => ({
       partition,
       epoch: session.at(partition).epoch,
@@ -122,12 +155,14 @@ export class KeepAlive {
     }));
     const request = { opcode: KEEP, link, partitions, timeoutMs: session.leaseMs };
     ask(this.#dispatcher, request, (kept) => {
+      const nowMs = session.pauses.observe(ports.clock);
       for (const { partition, epoch, operation } of asked) {
         const attachment = session.at(partition);
         if (!attachment.is(epoch, operation)) continue;
         if (kept?.renewed.has(partition) === true) {
           attachment.renewed(sentAtMs + session.leaseMs);
           if (this.#found.get(partition) === link) this.#found.delete(partition);
+          session.confirm(partition, sentAtMs, nowMs);
         } else if (kept === null || !this.#isLost(partition, link, kept)) this.#askAgain(partition, link);
         else this.#dispatcher.attachmentLost(partition, `${link.endpoint} no longer knows the session`);
       }
@@ -151,7 +186,11 @@ export class KeepAlive {
     this.#isLeaving = true;
     this.#timer?.cancel();
     this.#foundTimer?.cancel();
-    const { router, session } = this.#dispatcher;
+    const { router, session, ports } = this.#dispatcher;
+    ports.turn.removeHook(this.#beforeFlush);
+    // A pause that is detected later would hold writes back again, and the end of the session would overtake them.
+    session.pauses.observe(ports.clock);
+    session.trustAll();
     const attached = session.attached();
     const goodbyes = router.links.map((link) => {
       const partitions = router.ownedBy(link, attached);

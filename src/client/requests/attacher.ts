@@ -43,7 +43,9 @@ export class Attacher {
     const attached = (answer: unknown): void => {
       const { epoch, operation } = halves(answer as bigint);
       if (attachment.isGivenUp(epoch, operation)) return listener.leave(this.#leaving(partition, link, ended));
+      const nowMs = this.#session.pauses.observe(this.#clock);
       attachment.attachedAt(epoch, operation, request.sentAtMs + leaseMs);
+      this.#session.confirm(partition, request.sentAtMs, nowMs);
       listener.attached();
     };
     const ended = (): void => {
@@ -67,6 +69,7 @@ export class Attacher {
       failed,
     );
     request.partition = partition;
+    request.pausedMs = this.#session.pauses.pausedMs;
     request.shape = Shape.revision;
     request.link = link;
     request.body = attachBody(this.#session.id, partition, leaseMs, this.#name);

@@ -1,4 +1,4 @@
-/** Ends requests whose deadline has passed, wherever they are. */
+/** Ends requests whose deadline has passed, wherever they are. Time in which the process was paused does not count. */
 import type { Clock, TimerHandle, Timers } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { LinkSet } from '../connection/link-set.ts';
@@ -6,12 +6,11 @@ import type { NodeLink } from '../connection/node-link.ts';
 import type { Router } from '../connection/router.ts';
 import type { Endings } from './endings.ts';
 import type { Operation } from './operation.ts';
+import { SWEEP_MS } from './pause-detector.ts';
 import type { Session } from './session.ts';
 import { isHarmless } from './verdict.ts';
 import type { Waiting } from './waiting.ts';
 
-/** Deadlines are checked this often. */
-const SWEEP_MS = 50;
 /** A read that others may answer, too, waits so long for the one that was asked. */
 const REPLICA_PATIENCE_MS = 300;
 
@@ -35,10 +34,16 @@ export class Deadlines {
   readonly #look: () => void;
   #timer: TimerHandle | null = null;
   #stopped = false;
+  /** The client's total pause time at the previous sweep. */
+  #pausedMs = 0;
 
   constructor(parts: DeadlineParts) {
     this.#parts = parts;
-    this.#look = (): void => this.#sweep();
+    // Timers run before sockets are read. The sweep waits for the end of the turn, so that replies that have arrived count.
+    this.#look = (): void => {
+      const nowMs = parts.session.pauses.observe(parts.clock);
+      parts.timers.atTurnEnd(() => this.#sweep(nowMs));
+    };
   }
 
   /** Looks from now on, for as long as requests are under way. */
@@ -51,10 +56,20 @@ export class Deadlines {
     this.#timer?.cancel();
   }
 
-  #sweep(): void {
+  #extendAfterPause(): void {
+    const { session, links, waiting } = this.#parts;
+    const { pauses } = session;
+    if (pauses.pausedMs === this.#pausedMs) return;
+    this.#pausedMs = pauses.pausedMs;
+    for (const operation of waiting.all()) pauses.extendDeadlines(operation);
+    for (const link of links) for (const operation of link.pending) pauses.extendDeadlines(operation);
+  }
+
+  #sweep(now: number): void {
     this.#timer = null;
-    const { clock, links, waiting, endings } = this.#parts;
-    const now = clock.monotonicMs();
+    if (this.#stopped) return;
+    const { links, waiting, endings } = this.#parts;
+    this.#extendAfterPause();
     for (const operation of waiting.all()) if (operation.deadlineMs <= now) this.#expire(operation);
     for (const link of links) {
       for (const operation of link.pending.due(now)) {
@@ -101,6 +116,10 @@ export class Deadlines {
       );
     if (link?.up && placed && this.#parts.session.at(partition).attaching) {
       const text = `${link.endpoint} did not let the session into partition ${partition} in time: too few of its copies may be in reach; 'keyval cluster status' tells`;
+      return new KeyvalError('KV_NO_QUORUM', text);
+    }
+    if (link?.up && placed && this.#parts.session.at(partition).isVerifying) {
+      const text = `${link.endpoint} did not renew the session in partition ${partition} before the deadline, so the request was not sent; check 'keyval cluster status'`;
       return new KeyvalError('KV_NO_QUORUM', text);
     }
     if (link === null || link.up)

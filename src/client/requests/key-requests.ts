@@ -50,6 +50,9 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
   /** @internal Sends a request, until `signal` fires. @throws KeyvalError KV_FENCED */
   protected abstract submit(operation: Operation, signal: AbortSignal | undefined): void;
 
+  /** @internal Returns the total time for which this process has been paused. Deadlines do not count it. */
+  protected abstract pausedMs(): number;
+
   /** @internal @throws KeyvalError KV_USAGE */
   protected deadline(options: RequestOptions | undefined): number {
     const timeoutMs = options?.timeoutMs ?? this.#timeoutMs;
@@ -212,14 +215,14 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
    */
   async getAndDelete(key: Key, options?: WriteOptions): Promise<V | null> {
     mustFit(tables.getAndDelete, options);
-    const deadlineMs = this.deadline(options);
+    const deadlineMs = this.deadline(options) - this.pausedMs();
     const { fence, ...asked } = options ?? {};
     return getAndDelete({
       key,
       isFenced: fence !== undefined,
       get: (bounds) => this.getEntry(key, { ...this.#fresh, ...asked, ...bounds }),
       delete: (condition) => this.delete(key, { ...options, ...condition }),
-      timeLeftMs: () => deadlineMs - this.#clock.monotonicMs(),
+      timeLeftMs: () => deadlineMs + this.pausedMs() - this.#clock.monotonicMs(),
     });
   }
 

@@ -39,6 +39,7 @@ export function uploadValue(
   };
   const request = new Operation(STGE, '', null, write.deadlineMs, uploaded, failed);
   request.partition = write.partition;
+  request.pausedMs = write.pausedMs;
   link.pending.add(request);
   const stop = (): boolean => settled || listener.givenUp();
   const sending =

@@ -85,6 +85,10 @@ export class Operation {
   queuedUntilMs: number = Number.POSITIVE_INFINITY;
   /** Monotonic time at which the last attempt was handed to the link. */
   sentAtMs = 0;
+  /** The client's total pause time when the deadlines were last extended; -1 before the first attempt. */
+  pausedMs = -1;
+  /** The attachment's count of confirmations when this write first had to wait for one; -1 if it never had to. */
+  heldAtConfirmation = -1;
   attempts = 0;
   lastError: KeyvalError | null = null;
   /** The node it must go to; null: wherever its partition's primary is. */

@@ -1,7 +1,6 @@
 /** Requests as frames: the key, the time left, and the fixed part of writes. Nothing is made per request. */
 
 import { readU48, writeU32, writeU48 } from '../../base/bytes.ts';
-import type { Clock } from '../../base/ports.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { LCKK, LOAD } from '../../protocol/opcode.ts';
@@ -16,16 +15,13 @@ export class RequestEncoder {
   readonly key: KeyBuffer = new KeyBuffer();
   /** The key of the lock that guards it. */
   readonly lockKey: KeyBuffer = new KeyBuffer();
-  readonly #clock: Clock;
-
-  constructor(clock: Clock) {
-    this.#clock = clock;
-  }
+  /** The monotonic time of the current attempt; set before any request is encoded. */
+  nowMs = 0;
 
   /** At least 1: what is late already is for the deadline sweep to end. */
   #timeLeft(operation: Operation): number {
     if (operation.deadlineMs === Number.POSITIVE_INFINITY) return NO_LIMIT_MS;
-    return toTimeLeft(operation.deadlineMs - this.#clock.monotonicMs());
+    return toTimeLeft(operation.deadlineMs - this.nowMs);
   }
 
   get(frames: FrameWriter, operation: Operation): void {
@@ -58,7 +54,7 @@ export class RequestEncoder {
     if (operation.opcode === LOAD) writeU32(body, 0, this.#timeLeft(operation));
     if (operation.opcode === LCKK) {
       // A new primary counts the wait anew: it is told what is left of it.
-      const leftMs = Math.ceil(operation.queuedUntilMs - operation.timeoutMs - this.#clock.monotonicMs());
+      const leftMs = Math.ceil(operation.queuedUntilMs - operation.timeoutMs - this.nowMs);
       writeU48(body, WRITE_SPAN, Math.min(readU48(body, WRITE_SPAN), Math.max(1, leftMs)));
     }
     frames.begin(operation.opcode, operation.messageId);

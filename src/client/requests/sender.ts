@@ -19,9 +19,13 @@ import { uploadValue } from './large-values.ts';
 import type { Operation, ValueSource } from './operation.ts';
 import { RequestEncoder } from './request-encoder.ts';
 import type { Retries } from './retries.ts';
-import { NO_SEQUENCE, type Session } from './session.ts';
+import { type Attachment, NO_SEQUENCE, type Session } from './session.ts';
+import { withdrawUnsentWrites } from './unsent-writes.ts';
 import { isHarmless } from './verdict.ts';
 import type { Waiting } from './waiting.ts';
+
+/** A write waits for at most this many renewals. In a process that pauses during each round trip, none would restore trust. */
+const VERIFICATIONS_MAX = 3;
 
 export interface SenderParts {
   readonly clock: Clock;
@@ -72,15 +76,31 @@ export class Sender {
     this.#retries = retries;
     this.#clock = clock;
     this.#random = random;
-    this.#encoder = new RequestEncoder(clock);
+    this.#encoder = new RequestEncoder();
     this.#attacher = new Attacher(session, name, clock);
     this.#attached = attached;
     this.#leaseLowered = leaseLowered;
     session.hasRoom = (partition): void => this.#goOn(partition);
+    session.onVerified = (partition): void => waiting.wakeAt(partition);
+    session.pauses.onLongPause(() => this.#reconsiderUnsentWrites());
+  }
+
+  /** Writes that were encoded before a pause and have not left yet are treated like writes issued after it. */
+  #reconsiderUnsentWrites(): void {
+    const writes = this.#router.links.flatMap((link) => (link.up ? withdrawUnsentWrites(link) : []));
+    for (const write of writes) this.attempt(write);
+  }
+
+  /** Reads the clock once for an attempt. This can start other attempts, so it precedes any use of the encoder. */
+  #startAttempt(operation: Operation): void {
+    const { pauses } = this.#session;
+    this.#encoder.nowMs = pauses.observe(this.#clock);
+    pauses.extendDeadlines(operation);
   }
 
   attempt(operation: Operation): void {
     if (operation.done) return;
+    this.#startAttempt(operation);
     if (operation.retry !== null) operation.cancelRetry();
     if (operation.source?.isUsed) return this.#retries.cannotRepeat(operation);
     if (!this.#router.known) return this.#waiting.add(operation);
@@ -158,7 +178,7 @@ export class Sender {
   #sendGet(operation: Operation, link: NodeLink): void {
     if (operation.isStale) {
       operation.asked = link;
-      operation.sentAtMs = this.#clock.monotonicMs();
+      operation.sentAtMs = this.#encoder.nowMs;
     }
     if (operation.cached !== null) {
       operation.sentAtMs = operation.cached.askedMs;
@@ -170,7 +190,7 @@ export class Sender {
 
   #sendBody(operation: Operation, link: NodeLink): void {
     this.#sent(operation, link);
-    operation.sentAtMs = this.#clock.monotonicMs();
+    operation.sentAtMs = this.#encoder.nowMs;
     this.#encoder.body(link.frames, operation);
   }
 
@@ -187,6 +207,7 @@ export class Sender {
     if (operation.minLeaseMs > leaseMs)
       return this.#endings.reject(operation, leaseAboveLimit(operation.minLeaseMs, leaseMs));
     if (!attachment.attached) return this.#attachFirst(operation, link);
+    if (this.#encoder.nowMs >= attachment.trustedUntilMs && this.#holdUntilVerified(operation, attachment)) return;
     if (operation.sequence === NO_SEQUENCE) {
       if (attachment.isFull) return this.#holdBack(operation);
       operation.sequence = attachment.takeSequence();
@@ -196,6 +217,25 @@ export class Sender {
     if (operation.source !== null) return this.#sendLarge(operation, link, operation.source);
     if (payload !== null && payload.length > INLINE_VALUE_BYTES_MAX) return this.#sendLarge(operation, link, payload);
     this.#writeFrame(operation, link, attachment.lowestUnanswered, payload);
+  }
+
+  /**
+   * R22: after a long pause or a lease without a renewal, the attachment may have expired and the connection may be dead. A write
+   * that is lost on that connection could not be repeated under a new attachment, so it waits until a renewal has tested both.
+   * Returns false if the write is to be sent now: waiting cannot help one whose outcome is already unknown.
+   */
+  #holdUntilVerified(operation: Operation, attachment: Attachment): boolean {
+    if (operation.unknown) return false;
+    // The release of a lock that is already lost has no outcome to protect. It only must not overtake earlier writes.
+    if (operation.opcode === op.ULKK && (operation.flags & WriteFlag.givenBack) !== 0 && !attachment.isVerifying)
+      return false;
+    if (operation.heldAtConfirmation < 0) operation.heldAtConfirmation = attachment.confirmations;
+    if (attachment.confirmations - operation.heldAtConfirmation >= VERIFICATIONS_MAX) return false;
+    this.#waiting.add(operation);
+    if (attachment.isVerifying) return true;
+    attachment.isVerifying = true;
+    this.#session.verify(operation.partition);
+    return true;
   }
 
   /** R22: the node keeps outcomes of so many writes in a partition; the next ones go when the first have been answered. */
@@ -223,6 +263,7 @@ export class Sender {
 
   #writeFrame(operation: Operation, link: NodeLink, lowestUnanswered: number, payload: Uint8Array | null): void {
     this.#sent(operation, link);
+    this.#session.hasWritten = true;
     if (allowsFastRejection(operation, link)) operation.flags |= WriteFlag.onlyAttempt;
     else operation.flags &= ~WriteFlag.onlyAttempt;
     this.#encoder.write(link.frames, operation, lowestUnanswered, payload);
@@ -245,6 +286,7 @@ export class Sender {
 
   /** False when the value that the node now holds is of no use. */
   #sendUploadedWrite(operation: Operation, link: NodeLink, reference: Uint8Array): boolean {
+    this.#startAttempt(operation);
     operation.link = null;
     this.#waiting.delete(operation);
     const attachment = this.#session.at(operation.partition);

@@ -7,9 +7,12 @@ import type { Random } from '../../base/ports.ts';
 import { SESSION_BYTES } from '../../protocol/client-codec.ts';
 import { UNANSWERED_WRITES_MAX } from '../../protocol/limits.ts';
 import type { LeaseBoard } from '../renewal/lease-board.ts';
+import { PauseDetector } from './pause-detector.ts';
 
 /** Sequences go round the 32-bit integers and leave this one out. */
 export const NO_SEQUENCE = 0;
+
+type PartitionListener = (partition: number) => void;
 
 /** What the session is in one partition. */
 export class Attachment {
@@ -27,15 +30,27 @@ export class Attachment {
   /** It was taken for lost, and none has taken its place. */
   #givenUp = false;
   readonly #partition: number;
-  readonly #hasRoom: (partition: number) => void;
+  readonly #hasRoom: PartitionListener;
+  readonly #onVerified: PartitionListener;
   /** Writes are held back until there is room for them. */
   holds = false;
+  /** Until this monotonic time, writes are sent without verifying first that the attachment still exists. */
+  trustedUntilMs = 0;
+  /** The number of replies in which the primary has confirmed an attachment. */
+  confirmations = 0;
+  /** Writes are waiting for the primary to confirm the attachment or to report it as lost. */
+  isVerifying = false;
   #leaseUntilMs = 0;
   /** Where another thread counts the lease, too; null: none does. */
   #board: LeaseBoard | null = null;
 
   /** `hasRoom` is called while `holds` is set, with the partition, when a sequence may be taken again. */
-  constructor(partition = 0, hasRoom: (partition: number) => void = () => undefined) {
+  constructor(
+    partition = 0,
+    hasRoom: PartitionListener = () => undefined,
+    onVerified: PartitionListener = () => undefined,
+  ) {
+    this.#onVerified = onVerified;
     this.#partition = partition;
     this.#hasRoom = hasRoom;
   }
@@ -111,6 +126,15 @@ export class Attachment {
     this.#leaseUntilMs = 0;
     this.#board?.end(this.#partition);
     this.#givenUp = true;
+    this.trustedUntilMs = 0;
+    this.endVerification();
+  }
+
+  /** Resumes the writes that wait for a verification. If the attachment is lost, they attach again. */
+  endVerification(): void {
+    if (!this.isVerifying) return;
+    this.isVerifying = false;
+    this.#onVerified(this.#partition);
   }
 
   /**
@@ -136,7 +160,14 @@ export class Session {
   leaseLimitMs: number = Number.POSITIVE_INFINITY;
   #attachments: (Attachment | null)[] = [];
   /** See Attachment. */
-  hasRoom: (partition: number) => void = () => undefined;
+  hasRoom: PartitionListener = () => undefined;
+  readonly pauses: PauseDetector = new PauseDetector(this);
+  /** A write was encoded in the current event-loop turn. */
+  hasWritten = false;
+  /** Requests a renewal in `partition`. The keep-alive sets it. */
+  verify: PartitionListener = () => undefined;
+  /** Resumes the writes that wait for the verification of `partition`. The sender sets it. */
+  onVerified: PartitionListener = () => undefined;
   #board: LeaseBoard | null = null;
 
   /** `owner`: with which the ids of all sessions of the client begin. */
@@ -144,12 +175,38 @@ export class Session {
     random.fill(this.id);
     this.id.set(owner);
     this.leaseMs = leaseMs;
+    this.pauses.onLongPause(() => {
+      for (const attachment of this.#attachments) if (attachment) attachment.trustedUntilMs = 0;
+    });
+  }
+
+  /**
+   * Records that the primary of `partition` has confirmed the attachment, in reply to a request sent at `sentAtMs`. The reply to a
+   * request from before a long pause may have been in the socket throughout, so it does not restore trust.
+   */
+  confirm(partition: number, sentAtMs: number, nowMs: number): void {
+    const attachment = this.at(partition);
+    attachment.confirmations += 1;
+    if (sentAtMs >= this.pauses.resumedAtMs) attachment.trustedUntilMs = nowMs + this.leaseMs;
+    attachment.endVerification();
+  }
+
+  /** Sends the writes that wait for a verification now, so that they precede the end of the session. */
+  trustAll(): void {
+    for (const partition of this.attached()) {
+      this.at(partition).trustedUntilMs = Number.POSITIVE_INFINITY;
+      this.at(partition).endVerification();
+    }
   }
 
   at(partition: number): Attachment {
     let found = this.#attachments[partition] ?? null;
     if (found === null) {
-      found = new Attachment(partition, (at) => this.hasRoom(at));
+      found = new Attachment(
+        partition,
+        (at) => this.hasRoom(at),
+        (at) => this.onVerified(at),
+      );
       if (this.#board !== null) found.share(this.#board);
       this.#attachments[partition] = found;
     }

@@ -4,7 +4,7 @@ import { KeyvalError } from '../../errors.ts';
 import { onAbort } from './abort-listeners.ts';
 
 export interface Patience {
-  readonly timers: Timers;
+  readonly timers: Pick<Timers, 'after'>;
   readonly ms: number;
   /** What is told when no answer has come in that time. */
   readonly late: () => KeyvalError;

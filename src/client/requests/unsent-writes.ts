@@ -1,0 +1,36 @@
+/** Takes writes back that were encoded for a connection but not yet handed to it. No node can have received them. */
+import { readU32 } from '../../base/bytes.ts';
+import { WriteFlag } from '../../protocol/write.ts';
+import type { NodeLink } from '../connection/node-link.ts';
+import type { Operation } from './operation.ts';
+import { isHarmless } from './verdict.ts';
+
+const LENGTH_BYTES = 4;
+const MESSAGE_ID_OFFSET = 8;
+
+/** Removes the unsent writes from the buffer and the pending requests of `link`, and returns them in their order. */
+export function withdrawUnsentWrites(link: NodeLink): Operation[] {
+  const { frames, pending } = link;
+  const { buffer, length } = frames;
+  const withdrawn: Operation[] = [];
+  let retained = 0;
+  for (let start = 0, end = 0; start < length; start = end) {
+    end = start + LENGTH_BYTES + readU32(buffer, start);
+    const operation = pending.get(readU32(buffer, start + MESSAGE_ID_OFFSET));
+    if (operation !== null && isWithdrawable(operation)) {
+      pending.remove(operation);
+      operation.attempts -= 1;
+      withdrawn.push(operation);
+    } else {
+      buffer.copyWithin(retained, start, end);
+      retained += end - start;
+    }
+  }
+  frames.length = retained;
+  return withdrawn;
+}
+
+/** A write that names an uploaded value stays, because that value exists only on this connection. */
+function isWithdrawable({ opcode, body, flags }: Operation): boolean {
+  return body === null && !isHarmless(opcode) && (flags & WriteFlag.uploaded) === 0;
+}
