@@ -39,7 +39,7 @@ export class PausedClient {
 
   static async start(t: ExecutionContext, seed: number): Promise<PausedClient> {
     const world = new World(seed, {});
-    const fixed = { nodes: 3, partitions: 4, replicas: 3, clusterMap: usualSettings, isCareful: false };
+    const fixed = { nodes: 3, partitions: 4, replicas: 3, clusterMap: usualSettings, isCareful: false, expect: 0 };
     const cluster = new SimCluster(
       world,
       { ...clusterSettings(world.random('cluster')), ...fixed },
@@ -50,7 +50,7 @@ export class PausedClient {
       },
     );
     cluster.startAll();
-    await world.run(30_000, () => cluster.serving);
+    if (!(await world.run(30_000, () => cluster.serving))) throw new Error('the cluster did not start');
     const scene = new PausedClient(world, cluster);
     await scene.pass(3000);
     return scene;
