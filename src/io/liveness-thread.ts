@@ -15,7 +15,7 @@ export interface LivenessOptions {
   readonly tls?: TlsSettings | null;
   /** Told once: the thread has ended by itself. */
   readonly onFailure: (message: string) => void;
-  /** The file that the thread runs; for tests. */
+  /** The URL of the file that the thread runs; for tests. */
   readonly filename?: string;
 }
 
@@ -53,7 +53,8 @@ export class LivenessThread {
       tls,
       secret: secret === null ? null : Uint8Array.from(secret),
     };
-    const worker = new Worker(new URL(filename, import.meta.url), {
+    // `filename` is a complete URL. With `import.meta.url` as its base, webpack would try to bundle every file of this folder.
+    const worker = new Worker(new URL(filename), {
       name: 'keyval liveness',
       ...ownStart(),
       workerData: work,

@@ -168,7 +168,7 @@ test('who is no peer any more is told no more, nor is anybody after the end', as
 });
 
 test('a thread that fails is told once, and does not take the node along', async (t) => {
-  const { thread, failures, failed } = threaded(t, '../../test/helpers/no-such-worker.ts');
+  const { thread, failures, failed } = threaded(t, new URL('../helpers/no-such-worker.ts', import.meta.url).href);
   thread.peers(['127.0.0.1:1'], hello);
   t.regex(await failed, /no-such-worker/);
   thread.ticked();

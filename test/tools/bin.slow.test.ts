@@ -82,19 +82,23 @@ for (const command of commands) {
     t.is(runBin(folder, command).stdout, 'build a --b\n');
   });
 
-  test(`${command} says when Node.js is too old`, (t) => {
+  test(`${command} says when Node.js is too old for a checkout`, (t) => {
     const folder = makeFolder(t);
     writeProgram(folder, source, 'source');
-    const { status, stderr } = runBin(folder, command, pretend('22.19.9'));
+    const { status, stderr } = runBin(folder, command, pretend('22.20.0'));
     t.is(status, 1);
-    t.regex(stderr, new RegExp(`^${command}: needs Node\\.js 22\\.20 or newer, this is 22\\.19\\.9\\.`));
+    t.true(stderr.startsWith(`${command}: needs Node.js 24 or newer to run from a checkout, this is 22.20.0.`), stderr);
   });
 }
 
-test('the oldest Node.js is that of `engines`', (t) => {
+test('a package runs on exactly the Node.js versions of `engines`', (t) => {
   const folder = makeFolder(t);
-  writeProgram(folder, 'src/cli/keyval.ts', 'source');
-  t.is(engines.node, '>=22.20');
-  t.is(runBin(folder, 'keyval', pretend('22.20.0')).stdout, 'source a --b\n');
-  t.is(runBin(folder, 'keyval', pretend('23.0.0')).stdout, 'source a --b\n');
+  writeProgram(folder, '.dist/cli/keyval.js', 'build');
+  t.is(engines.node, '^22.20 || >=24');
+  for (const version of ['22.20.0', '24.0.0', '25.1.0'])
+    t.is(runBin(folder, 'keyval', pretend(version)).stdout, 'build a --b\n');
+  for (const version of ['20.20.0', '22.19.9', '23.11.1']) {
+    const stderr = `keyval: needs Node.js 22 (22.20 or later), or 24 or newer, this is ${version}.\n`;
+    t.like(runBin(folder, 'keyval', pretend(version)), { status: 1, stderr });
+  }
 });

@@ -97,13 +97,15 @@ for (const [title, bundle, format, source] of [
   });
 }
 
-test('what brings the whole of keyval, as require() does, runs as well', async (t) => {
-  const app = installed(t, files);
-  writeFileSync(join(app, 'program.cjs'), `const { connect } = require('keyval');${main}`);
-  const folder = mkdtempSync(join(tmpdir(), 'keyval-'));
-  t.teardown(() => rmSync(folder, { recursive: true }));
-  await esbuild(join(app, 'program.cjs'), folder, 'cjs');
-  const { address } = await server.node();
-  const { stdout } = await run(process.execPath, [join(folder, 'program.cjs'), address, 'whole']);
-  t.is(stdout, 'hello true\n');
-});
+for (const [title, bundle] of Object.entries({ esbuild, webpack })) {
+  test(`${title}: require('keyval'), which includes the server, builds and runs`, async (t) => {
+    const app = installed(t, files);
+    writeFileSync(join(app, 'program.cjs'), `const { connect } = require('keyval');${main}`);
+    const folder = mkdtempSync(join(tmpdir(), 'keyval-'));
+    t.teardown(() => rmSync(folder, { recursive: true }));
+    await bundle(join(app, 'program.cjs'), folder, 'cjs');
+    const { address } = await server.node();
+    const { stdout } = await run(process.execPath, [join(folder, 'program.cjs'), address, `${title}, complete`]);
+    t.is(stdout, 'hello true\n');
+  });
+}

@@ -9,14 +9,14 @@ import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { missingBuild } from '../../entry/built.js';
 
-/** The same as `engines` in package.json: types can be stripped, `await using` works. */
-const oldestNode = [22, 20];
+/** The source uses `await using`, which the build translates for Node.js 22. */
+const SOURCE_MAJOR_MIN = 24;
 
 /** Loads `src/cli/NAME.ts` or `.dist/cli/NAME.js`; the command line is left in `process.argv` for it. */
 export async function launch(name) {
   const source = new URL(`../${name}.ts`, import.meta.url);
   const isCheckout = existsSync(source);
-  if (isTooOld(process.versions.node)) return refuse(name, isCheckout);
+  if (!isSupported(process.versions.node, isCheckout)) return refuse(name, isCheckout);
   const missing = isCheckout ? null : missingBuild();
   if (missing !== null) return fail(missing);
   keepCompiled();
@@ -41,14 +41,19 @@ function cacheFolder() {
   }
 }
 
-function isTooOld(version) {
+/** For the build, this is `engines` in package.json. Node.js 23 lacks parts of `node:sqlite` that 22.20 and 24 have. */
+function isSupported(version, isCheckout) {
   const [major, minor] = version.split('.').map(Number);
-  return major < oldestNode[0] || (major === oldestNode[0] && minor < oldestNode[1]);
+  if (isCheckout) return major >= SOURCE_MAJOR_MIN;
+  return major >= 24 || (major === 22 && minor >= 20);
 }
 
 function refuse(name, isCheckout) {
-  const hint = isCheckout ? ' `npm start` or `npm ci` in the checkout installs one that npx uses.' : '';
-  fail(`${name}: needs Node.js ${oldestNode.join('.')} or newer, this is ${process.versions.node}.${hint}`);
+  const needed = isCheckout
+    ? `${SOURCE_MAJOR_MIN} or newer to run from a checkout`
+    : '22 (22.20 or later), or 24 or newer';
+  const hint = isCheckout ? ` Run \`npm ci\` in the checkout, which installs one, and then \`npx ${name}\`.` : '';
+  fail(`${name}: needs Node.js ${needed}, this is ${process.versions.node}.${hint}`);
 }
 
 function fail(message) {
