@@ -44,7 +44,8 @@ test('the renewal thread speaks TLS, with the former file where that is half wri
 
 test('plain text is refused where TLS is required, in a code that the caller knows; the probes answer', async (t) => {
   const { address } = await readyNode(t, options);
-  await t.throwsAsync(client(address), { code: 'KV_TLS', message: /takes TLS only.*keyvals:/ });
+  const message = process.env.TEST_TRANSPORT === 'websocket' ? /takes TLS only.*wss:/ : /takes TLS only.*keyvals:/;
+  await t.throwsAsync(client(address), { code: 'KV_TLS', message });
   const old = await Wire.connect(address);
   t.is(codeIn(await old.request('HELO', 0, hello({ version: 1, owner: null }), 30_000)), 'KV_UNAUTHORIZED');
   old.destroy();

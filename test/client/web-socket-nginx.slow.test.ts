@@ -66,3 +66,8 @@ needs('nginx')('the renewal thread reconnects after a reload while the main thre
   t.true(await holder.keepsFrom(rival, 'job'));
   t.like(await holder.tells('back'), { wrote: 'ok', held: true });
 });
+
+needs('nginx')('connect names the fix if the nodes do not know the host name of the proxy', async (t) => {
+  const { url, tls } = await proxiedCluster(t, 17_435, [['Host $host', 'Host kv.example']]);
+  await t.throwsAsync(connect(url, { tls }), { code: 'KV_FORBIDDEN', message: /kv\.example.*--http-hosts/ });
+});
