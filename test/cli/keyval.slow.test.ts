@@ -108,7 +108,8 @@ test.serial('a mistake is one line, with exit code 2', async (t) => {
 test.serial('no node there: its address, and the command that starts one', async (t) => {
   const { code, stdout, stderr } = await run(t, 'get', 'k', '--timeout', '100');
   t.deepEqual([code, stdout], [1, '']);
-  t.regex(stderr, /^keyval: KV_UNREACHABLE: .*127\.0\.0\.1:21001.*keyval-node.*\n$/);
+  const port = process.env.TEST_TRANSPORT === 'relay' ? '\\d+' : '21001';
+  t.regex(stderr, new RegExp(`^keyval: KV_UNREACHABLE: .*127\\.0\\.0\\.1:${port}.*keyval-node.*\n$`));
 });
 
 test.serial('one of several endpoints is enough; the option beats the environment', async (t) => {

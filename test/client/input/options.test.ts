@@ -13,6 +13,7 @@ test('defaults', (t) => {
     codec: stringCodec,
     timeoutMs: 5000,
     connectTimeoutMs: 5000,
+    directRouting: true,
     leaseMs: 10_000,
     renewal: 'thread',
     hangBudgetMs: 5000,
@@ -47,6 +48,7 @@ test('what is given is taken', (t) => {
   t.deepEqual(taken, {
     ...given,
     isNamed: true,
+    directRouting: true,
     isLeaseFlexible: false,
     readFlags: 0,
     nearCache: null,
