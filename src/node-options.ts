@@ -32,9 +32,10 @@ import {
   usualPartitions,
   usualSettings,
 } from './node/settings.ts';
+import { type RotationOptions, rotationKinds, rotationSettingsOf } from './rotation-options.ts';
 import { type NodeTlsOptions, tlsFilesOf, tlsKinds } from './tls-options.ts';
 
-export interface NodeOptions extends NodeTlsOptions, HttpOptions, HotOptions, GossipOptions {
+export interface NodeOptions extends RotationOptions, NodeTlsOptions, HttpOptions, HotOptions, GossipOptions {
   /** All members, own address included: `host`, `host:port`, `[v6]:port`. None: a cluster of one. */
   readonly peers?: readonly string[];
   /**
@@ -150,6 +151,7 @@ const startNodeTable: OptionTable<NodeOptions> = new OptionTable('startNode', {
   secret: bytes,
   users: text,
   insecure: flag,
+  ...rotationKinds,
   ...tlsKinds,
   ...httpKinds,
   gossip: text,
@@ -304,6 +306,7 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
     deadlockAfterMs: whole('deadlock-after', options.deadlockAfterMs ?? DEFAULT_DEADLOCK_AFTER_MS, 0, DEADLOCK_MS_MAX),
     ...hotSettingsOf(options),
     secret,
+    ...rotationSettingsOf(options, secret),
     memoryBytesMax: whole('max-memory', options.maxMemoryBytes ?? 0, 0, Number.MAX_SAFE_INTEGER),
     connectionsMax: whole('max-connections', options.maxConnections ?? DEFAULT_CONNECTIONS_MAX, 1, CONNECTIONS_MAX),
     own: {

@@ -188,6 +188,8 @@ function logBeginning({ settings }: CheckedNodeOptions, directory: StateDirector
   const limit = memoryBytesMax === 0 ? 'none: the system may end the node' : memoryBytesMax;
   log.write('info', 'memory limit', { bytes: limit, machineBytes: machineMemoryBytes() });
   if (secret !== null && isWeakSecret(secret)) log.write('warn', WEAK_SECRET, {});
+  if (settings.acceptSecret !== undefined)
+    log.write('warn', 'a second secret is accepted: remove --accept-secret-file when the rotation is complete', {});
   if (directory !== null) log.write('info', 'state directory', { path: directory.path });
   if (directory !== null && directory.weakness !== '') {
     const text = 'the state directory cannot be locked: a node in another container would not be refused';

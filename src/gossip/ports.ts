@@ -7,6 +7,8 @@ export interface GossipSettings {
   /** Only members with the same cluster name and secret hear each other (V10). */
   readonly cluster: string;
   readonly secret: Uint8Array | null;
+  /** A second secret with which other members may call this one during a rotation. */
+  readonly acceptSecret?: Uint8Array | undefined;
   /** Where this member takes datagrams and connections, the likeliest first. */
   readonly addresses: readonly string[];
   /** Where open files are scarce: fewer connections that have not named their purpose. */

@@ -46,13 +46,14 @@ export class NodeMember implements GossipService {
 
   /** V10: after a forced recovery the node is a member of another gossip, to which it brings its values. */
   #begin(cluster: string, addresses: readonly string[]): void {
-    const { address: name, secret, connectionsFit = Number.POSITIVE_INFINITY } = this.#context.settings;
+    const { address: name, secret, acceptSecret, connectionsFit = Number.POSITIVE_INFINITY } = this.#context.settings;
     const values = [...(this.#gossip?.values() ?? [])];
     this.#gossip?.stop();
     const settings = {
       name: name.slice(0, NAME_BYTES_MAX),
       cluster,
       secret: secret && bareSecret(secret),
+      acceptSecret,
       addresses,
       strangersMax: Math.min(STRANGERS_MAX, Math.ceil(connectionsFit / 8)),
     };

@@ -6,6 +6,7 @@ import { Arena } from '../base/arena.ts';
 import type { Log, Random } from '../base/ports.ts';
 import type { ClusterMap } from '../cluster/cluster-map.ts';
 import { NO_MEMBER, type RoutingTable } from '../protocol/hello-codec.ts';
+import { AcceptedSecretLog } from './access/accepted-secret-log.ts';
 import { Access } from './access/access.ts';
 import type { PeerIdentity } from './connection/peer-hello.ts';
 import type { ControlPlane } from './control/control-plane.ts';
@@ -73,7 +74,9 @@ export class NodeContext {
     this.control = control;
     this.arena = new Arena({ low: ports.random.u32(), high: ports.random.u32() });
     this.memory = new NodeMemory(this.arena, settings.memoryBytesMax);
-    this.access = new Access(settings.secret, ports);
+    this.access = new Access(settings.secret, ports, settings);
+    const acceptedSecretLog = new AcceptedSecretLog(ports.log);
+    this.access.onAcceptedSecret = (from, client): void => acceptedSecretLog.onLogin(from, client);
     this.startedAtMs = ports.clock.monotonicMs();
     this.nowMs = this.startedAtMs;
     this.#tickedAtMs = this.startedAtMs;

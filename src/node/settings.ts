@@ -11,7 +11,14 @@ export type OnLoss = LossPolicy;
 /** How reads are served that do not say it: confirmed by a majority, or under the primary's lease. */
 export type Reads = 'strict' | 'lease';
 
-export interface NodeSettings extends Required<HotOptions> {
+export interface RotationSettings {
+  /** A second secret that callers may prove. The node itself always calls with `secret`. */
+  readonly acceptSecret?: Uint8Array;
+  /** The key from which the owners of users' sessions are derived. Default: `secret`. */
+  readonly sessionKey?: Uint8Array;
+}
+
+export interface NodeSettings extends Required<HotOptions>, RotationSettings {
   readonly cluster: string;
   /** Own address, as the others know it: `host:port`. */
   readonly address: string;

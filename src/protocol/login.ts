@@ -145,13 +145,18 @@ export function checkTable({ partitions, self, members, primaries }: RoutingTabl
 
 /** The node's side of the proof. Without a secret everybody is let in. */
 export class Callee {
+  /** True once the caller has proven the second secret instead of the node's own. */
+  usedAcceptSecret = false;
   readonly #crypto: Crypto;
   /** As this node was given it, and once the caller has proven it, as that was. */
   #secret: Uint8Array | null;
+  readonly #acceptSecret: Uint8Array | undefined;
   readonly #random: Random;
   #said: Said | null = null;
 
-  constructor(secret: Uint8Array | null, crypto: Crypto, random: Random) {
+  /** The caller may prove `acceptSecret` instead of `secret`. The node then proves the same one in return. */
+  constructor(secret: Uint8Array | null, crypto: Crypto, random: Random, acceptSecret?: Uint8Array) {
+    this.#acceptSecret = acceptSecret;
     this.#crypto = crypto;
     this.#secret = secret;
     this.#random = random;
@@ -185,7 +190,14 @@ export class Callee {
     const said = { ...(this.#said as Said), called };
     const isNamed = called !== '';
     if (isNamed === isPlain(said.challenge)) return false;
-    for (const secret of secretSpellings(this.#secret as Uint8Array)) {
+    if (this.#selectSpelling(this.#secret as Uint8Array, proof, said)) return true;
+    this.usedAcceptSecret = this.#acceptSecret !== undefined && this.#selectSpelling(this.#acceptSecret, proof, said);
+    return this.usedAcceptSecret;
+  }
+
+  /** Continues the login with the spelling of `known` that produces `proof`. Returns false if there is none. */
+  #selectSpelling(known: Uint8Array, proof: Uint8Array, said: Said): boolean {
+    for (const secret of secretSpellings(known)) {
       if (!this.#crypto.equal(proof, callerProof(this.#crypto, secret, said))) continue;
       this.#secret = secret;
       return true;

@@ -1,5 +1,4 @@
 /** `keyval tls init|issue FOLDER`: an authority and certificates for a first cluster. It asks no node. */
-import { isIP } from 'node:net';
 import { parseAddress } from '../../base/address.ts';
 import { ExitCode } from '../../errors.ts';
 import { AUTHORITY_DAYS, CertificateAuthority, type Issued } from '../../io/certificate-authority.ts';
@@ -83,7 +82,7 @@ function hostsOf(values: Values, option: string): string[] {
     const address = parseAddress(text.slice(wildcard.length));
     if (address === null)
       throw usage(`--${option}: '${text}' is no host; write a name, *.example.com or an IP address`);
-    if (wildcard !== '' && (!WILDCARD_DOMAIN.test(address.host) || isIP(address.host) !== 0)) {
+    if (wildcard !== '' && (!WILDCARD_DOMAIN.test(address.host) || /^[\d.]+$/.test(address.host))) {
       throw usage(
         `--${option}: no TLS client matches '${text}'; a wildcard needs a domain of two or more labels (letters, digits and hyphens), such as *.keyval.default.svc`,
       );

@@ -49,9 +49,9 @@ export async function nodeConfiguration(
     fileVariable,
   });
   const found = withoutInheritedStore(given);
-  const secret = await secretOf(found);
-  const options = { ...optionsOf(found), ...(secret.bytes === null ? {} : { secret: secret.bytes }) };
-  const single = [...problems, ...secret.problems, ...usersProblems(options.users), ...tooLittleMemory(found)];
+  const secrets = await readSecrets(found);
+  const options = { ...optionsOf(found), ...secrets.options };
+  const single = [...problems, ...secrets.problems, ...usersProblems(options.users), ...tooLittleMemory(found)];
   // What options mean together cannot be said of options that are wrong by themselves.
   const whole = problems.length > 0 ? { checked: null, problems: [] } : await checkTogether(options, found);
   const foreign = whole.checked === null || !tryAddress ? [] : await foreignAddress(whole.checked.listen, found);
@@ -89,14 +89,23 @@ function optionsOf(found: FoundByName): NodeOptions {
 /** What stands for a secret that cannot be read, so that one mistake is not reported as two. */
 const UNREAD = Uint8Array.of(0);
 
-async function secretOf(found: FoundByName): Promise<{ bytes: Uint8Array | null; problems: readonly string[] }> {
-  const file = found.get('secret-file');
-  if (file === undefined || file.value === null) return { bytes: null, problems: [] };
-  try {
-    return { bytes: await readSecretFile(file.value as string, placeText(file)), problems: [] };
-  } catch (error) {
-    return { bytes: UNREAD, problems: [messageOf(error)] };
+/** The options whose files hold a secret, by the member of NodeOptions that receives it. */
+const SECRET_FILES = { secret: 'secret-file', acceptSecret: 'accept-secret-file', sessionKey: 'session-key-file' };
+
+async function readSecrets(found: FoundByName): Promise<{ options: NodeOptions; problems: readonly string[] }> {
+  const options: Record<string, Uint8Array> = {};
+  const problems: string[] = [];
+  for (const [field, name] of Object.entries(SECRET_FILES)) {
+    const file = found.get(name);
+    if (file === undefined || file.value === null) continue;
+    try {
+      options[field] = await readSecretFile(file.value as string, placeText(file));
+    } catch (error) {
+      options[field] = UNREAD;
+      problems.push(messageOf(error));
+    }
   }
+  return { options, problems };
 }
 
 /** Keys and all around them: a node without any needs a part of it. Programs that start nodes may know better. */

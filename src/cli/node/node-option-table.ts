@@ -53,9 +53,9 @@ import { httpOptionTable } from './http-option-table.ts';
 import { tlsOptionTable } from './tls-option-table.ts';
 import { usersOption } from './users-option.ts';
 
-/** An option and the member of NodeOptions that it gives. The secret has none: it is read from its file. */
+/** An option and the member of NodeOptions that it gives. Secrets have none: they are read from their files. */
 export interface NodeOption extends ConfigOption {
-  readonly field: Exclude<keyof NodeOptions, 'secret'> | null;
+  readonly field: Exclude<keyof NodeOptions, 'secret' | 'acceptSecret' | 'sessionKey'> | null;
   readonly environment: string;
 }
 
@@ -334,6 +334,23 @@ export const nodeOptionTable: readonly NodeOption[] = [
     kind: path(),
     standard: null,
     describe: 'file with the secret that nodes and clients share',
+  },
+  {
+    name: 'accept-secret-file',
+    field: null,
+    environment: 'KEYVAL_ACCEPT_SECRET_FILE',
+    kind: path(),
+    standard: null,
+    describe: 'file with a second secret to accept during a rotation',
+  },
+  {
+    name: 'session-key-file',
+    field: null,
+    environment: 'KEYVAL_SESSION_KEY_FILE',
+    kind: path(),
+    standard: null,
+    standardText: 'the secret',
+    describe: "file with the key from which users' session IDs are derived",
   },
   usersOption,
   {

@@ -8,7 +8,15 @@ import { type GossipContext, randomId } from '../context.ts';
 import { DATAGRAM_BYTES_MAX, GOSSIP_FIRST_BYTE, MEMBERS_MAX } from '../limits.ts';
 import type { Member } from '../members/member.ts';
 import { decode, encode, joined, struct, u8, u48, u53 } from './fields.ts';
-import { COOKIE_PERIOD_MS, type Greeting, type Handshake, Kind, plainView, TAG_BYTES } from './handshake.ts';
+import {
+  COOKIE_PERIOD_MS,
+  type Greeting,
+  type Handshake,
+  Kind,
+  plainView,
+  TAG_BYTES,
+  type VerifiedGreeting,
+} from './handshake.ts';
 import { Link } from './link.ts';
 import { MESSAGE, type Message, readMessages } from './messages.ts';
 
@@ -117,12 +125,9 @@ export class Datagrams {
     }
     const greeting = this.#handshake.read(datagram, kind === Kind.challenge ? kind : Kind.hello, from);
     if (greeting === null) return;
-    if (kind === Kind.challenge) this.#challenged(greeting);
-    else
-      this.#emit(
-        this.#handshake.greeting(Kind.challenge, greeting.nonce, this.#handshake.cookie(greeting, from, 0)),
-        from,
-      );
+    if (kind === Kind.challenge) return this.#challenged(greeting);
+    const cookie = this.#handshake.cookie(greeting, from, 0);
+    this.#emit(this.#handshake.greeting(Kind.challenge, greeting.nonce, cookie, greeting.secretIndex), from);
   }
 
   #sayHello(call: Call): void {
@@ -131,7 +136,7 @@ export class Datagrams {
       this.#emit(this.#handshake.greeting(Kind.hello, call.nonce + at), address);
   }
 
-  #challenged(greeting: Greeting): void {
+  #challenged(greeting: VerifiedGreeting): void {
     for (const [member, call] of this.#calls) {
       const at = greeting.nonce - call.nonce;
       if (at < 0 || at >= call.addresses.length) continue;
@@ -165,11 +170,11 @@ export class Datagrams {
       ?.find(({ nonce, cookie }) => nonce === header.nonce && cookie === header.cookie);
     if (known !== undefined) return known.isCaller === isCaller ? known : null;
     if (isCaller || this.#linkCount >= LINKS_MAX) return null;
-    const isGenuine = [0, 1].some((periodsAgo) => this.#handshake.cookie(header, from, periodsAgo) === header.cookie);
-    return isGenuine ? this.#newLink(header, from, false) : null;
+    const greeting = this.#handshake.verifyCookie(header, from);
+    return greeting && this.#newLink(greeting, from, false);
   }
 
-  #newLink(greeting: Greeting, address: string, isCaller: boolean): Link {
+  #newLink(greeting: VerifiedGreeting, address: string, isCaller: boolean): Link {
     const link = new Link(greeting, address, isCaller, this.#handshake.keys(greeting, isCaller));
     // Above every counter that this process has used, under whichever key.
     link.counter = this.#context.counts.datagramsSent;

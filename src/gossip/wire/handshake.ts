@@ -4,6 +4,7 @@
  *     0xD6 · kind · highest version · incarnation u53 · nonce u53 · cookie u53 · 8 zeros · HMAC-SHA256 of all that
  *
  * Without a secret the HMAC's key follows from the cluster's name alone: it keeps clusters apart, and nobody out.
+ * During a rotation a member calls with its own secret, and replies with whichever of its two secrets the caller used.
  */
 import { readU48 } from '../../base/bytes.ts';
 import { bareSecret } from '../../base/secret.ts';
@@ -30,6 +31,17 @@ export interface Greeting {
   readonly cookie: number;
 }
 
+export interface VerifiedGreeting extends Greeting {
+  /** Which secret signed it: 0 is this member's own, 1 is `acceptSecret`. */
+  readonly secretIndex: number;
+}
+
+/** The keys derived from one secret. `root` is null if there is no secret. */
+interface SecretKeys {
+  readonly greeting: Uint8Array;
+  readonly root: Uint8Array | null;
+}
+
 /** Of one link or connection. Null: there is no secret. */
 export type Keys = { readonly sending: Uint8Array; readonly receiving: Uint8Array } | null;
 
@@ -38,22 +50,26 @@ const NUMBERS = list(u53, 8);
 
 export class Handshake {
   readonly #context: GossipContext;
-  readonly #greetingKey: Uint8Array;
-  readonly #rootKey: Uint8Array | null;
+  readonly #secrets: readonly SecretKeys[];
   readonly #cookieKey = new Uint8Array(32);
 
   constructor(context: GossipContext) {
     const { secret, cluster } = context.settings;
     const { crypto, random } = context.ports;
-    const bare = secret === null ? new Uint8Array(0) : bareSecret(secret);
+    const { acceptSecret } = context.settings;
     this.#context = context;
-    this.#greetingKey = crypto.hmac(bare, [utf8(`keyval gossip greetings ${cluster}`)]);
-    this.#rootKey = secret === null ? null : crypto.hmac(bare, [utf8(`keyval gossip links ${cluster}`)]);
+    this.#secrets = (acceptSecret === undefined ? [secret] : [secret, acceptSecret]).map((one) => {
+      const bare = one === null ? new Uint8Array(0) : bareSecret(one);
+      return {
+        greeting: crypto.hmac(bare, [utf8(`keyval gossip greetings ${cluster}`)]),
+        root: one === null ? null : crypto.hmac(bare, [utf8(`keyval gossip links ${cluster}`)]),
+      };
+    });
     random.fill(this.#cookieKey);
   }
 
   talksTo(address: string): boolean {
-    return this.#rootKey !== null || isPrivateAddress(address);
+    return this.#context.settings.secret !== null || isPrivateAddress(address);
   }
 
   /** The same for a sender, which is counted and logged when it is refused. */
@@ -63,35 +79,50 @@ export class Handshake {
     return false;
   }
 
-  greeting(kind: number, nonce: number, cookie = 0): Uint8Array {
+  greeting(kind: number, nonce: number, cookie = 0, secretIndex = 0): Uint8Array {
+    const { greeting: key } = this.#secrets[secretIndex] as SecretKeys;
     const { id, ports } = this.#context;
     const signed = new Uint8Array(SIGNED_BYTES);
     signed.set(encode(GREETING, { first: GOSSIP_FIRST_BYTE, kind, version: VERSION, id, nonce, cookie }));
-    return joined([signed, ports.crypto.hmac(this.#greetingKey, [signed])]);
+    return joined([signed, ports.crypto.hmac(key, [signed])]);
   }
 
   /** Null: refused. */
-  read(bytes: Uint8Array, kind: number, from: string): Greeting | null {
+  read(bytes: Uint8Array, kind: number, from: string): VerifiedGreeting | null {
     const { crypto } = this.#context.ports;
     const greeting = bytes.length === GREETING_BYTES ? decode(GREETING, bytes.subarray(0, FIELD_BYTES)) : null;
     if (greeting?.first !== GOSSIP_FIRST_BYTE || greeting.kind !== kind) {
       this.#context.refuse('these bytes are not gossip', from);
       return null;
     }
-    const proof = crypto.hmac(this.#greetingKey, [bytes.subarray(0, SIGNED_BYTES)]);
-    if (crypto.equal(proof, bytes.subarray(SIGNED_BYTES))) return greeting;
+    const [signed, proof] = [bytes.subarray(0, SIGNED_BYTES), bytes.subarray(SIGNED_BYTES)];
+    const secretIndex = this.#secrets.findIndex((keys) => crypto.equal(crypto.hmac(keys.greeting, [signed]), proof));
+    if (secretIndex >= 0) return { ...greeting, secretIndex };
     this.#context.refuse('the sender has another cluster name or secret', from);
     return null;
   }
 
-  cookie({ id, nonce }: Greeting, from: string, periodsAgo: number): number {
+  /** The cookie depends on the caller's secret, so the callee needs no state to remember which one it was. */
+  cookie({ id, nonce, secretIndex }: VerifiedGreeting, from: string, periodsAgo: number): number {
     const period = Math.floor(this.#context.nowMs / COOKIE_PERIOD_MS) - periodsAgo;
-    return readU48(this.#context.ports.crypto.hmac(this.#cookieKey, [utf8(`${period} ${id} ${nonce} ${from}`)]), 0);
+    return readU48(
+      this.#context.ports.crypto.hmac(this.#cookieKey, [utf8(`${secretIndex} ${period} ${id} ${nonce} ${from}`)]),
+      0,
+    );
+  }
+
+  /** Returns the greeting for which this member issued the cookie in `header`, or null if it is forged or expired. */
+  verifyCookie(header: Greeting, from: string): VerifiedGreeting | null {
+    for (const secretIndex of this.#secrets.keys()) {
+      const greeting = { ...header, secretIndex };
+      if ([0, 1].some((periodsAgo) => this.cookie(greeting, from, periodsAgo) === header.cookie)) return greeting;
+    }
+    return null;
   }
 
   /** For talking to the incarnation `id`. */
-  keys({ id, nonce, cookie }: Greeting, isCaller: boolean): Keys {
-    const root = this.#rootKey;
+  keys({ id, nonce, cookie, secretIndex }: VerifiedGreeting, isCaller: boolean): Keys {
+    const { root } = this.#secrets[secretIndex] as SecretKeys;
     if (root === null) return null;
     const { id: own, ports } = this.#context;
     const keyOf = (from: number, to: number, isFromCaller: boolean): Uint8Array =>

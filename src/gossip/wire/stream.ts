@@ -3,7 +3,7 @@ import { readU32 } from '../../base/bytes.ts';
 import type { Channel, ChannelHandler } from '../../base/ports.ts';
 import { type GossipContext, randomId } from '../context.ts';
 import { decode, encode, joined, type Layout, u32 } from './fields.ts';
-import { GREETING_BYTES, type Greeting, type Handshake, type Keys, Kind } from './handshake.ts';
+import { GREETING_BYTES, type Handshake, type Keys, Kind, type VerifiedGreeting } from './handshake.ts';
 
 /** Reading pauses when so much has come that nobody has asked for. */
 const UNREAD_BYTES_MAX = 64 * 1024;
@@ -62,7 +62,7 @@ export class Stream implements ChannelHandler {
     const hello = await this.#greeting(Kind.hello);
     const cookie = randomId(this.#context.ports.random);
     this.#keys = this.#handshake.keys({ ...hello, cookie }, false);
-    this.#write(this.#handshake.greeting(Kind.challenge, hello.nonce, cookie));
+    this.#write(this.#handshake.greeting(Kind.challenge, hello.nonce, cookie, hello.secretIndex));
   }
 
   send<T>(layout: Layout<T>, message: T): void {
@@ -126,7 +126,7 @@ export class Stream implements ChannelHandler {
     this.#wake();
   }
 
-  async #greeting(kind: number): Promise<Greeting> {
+  async #greeting(kind: number): Promise<VerifiedGreeting> {
     const greeting = this.#handshake.read(await this.#read(GREETING_BYTES), kind, this.#channel.remoteAddress);
     if (greeting === null) throw this.#fail('no member of this cluster answers');
     this.id = greeting.id;

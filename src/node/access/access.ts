@@ -17,6 +17,7 @@ import {
   type Transcript,
   USER_NAME_FORM,
 } from '../../protocol/password-proofs.ts';
+import type { RotationSettings } from '../settings.ts';
 import { Guesses, sourceOf } from './guesses.ts';
 import { HashQueue } from './hash-queue.ts';
 import { parseHash } from './hash-text.ts';
@@ -50,7 +51,11 @@ export class Access {
   hasUsers = false;
   /** Told of the users that have lost a right or their login. */
   onCurtailed: ((users: ReadonlySet<User>) => void) | null = null;
+  /** Called when a client has logged in with the second secret. `from` is `host:port`. */
+  onAcceptedSecret: ((from: string, client: string) => void) | null = null;
   readonly #secret: Uint8Array;
+  readonly #acceptSecret: Uint8Array | null;
+  readonly #sessionKey: Uint8Array;
   readonly #crypto: Crypto;
   readonly #guesses: Guesses;
   readonly #queue: HashQueue = new HashQueue();
@@ -60,9 +65,15 @@ export class Access {
   #byCertificate: ReadonlyMap<string, User> = new Map();
   #seed: Uint8Array = NO_PROOF;
 
-  constructor(secret: Uint8Array | null, { crypto, clock }: { readonly crypto: Crypto; readonly clock: Clock }) {
+  constructor(
+    secret: Uint8Array | null,
+    { crypto, clock }: { readonly crypto: Crypto; readonly clock: Clock },
+    { acceptSecret, sessionKey }: RotationSettings = {},
+  ) {
     this.isOpen = secret === null;
     this.#secret = bareSecret(secret ?? NO_PROOF);
+    this.#acceptSecret = acceptSecret === undefined ? null : bareSecret(acceptSecret);
+    this.#sessionKey = sessionKey === undefined ? this.#secret : bareSecret(sessionKey);
     this.#crypto = crypto;
     this.#guesses = new Guesses(clock);
   }
@@ -117,7 +128,7 @@ export class Access {
   async authenticate(credentials: Credentials, from: string): Promise<User> {
     if (this.isOpen) return SUPERUSER;
     if ('certificateName' in credentials) return this.byCertificate(credentials.certificateName);
-    if ('secret' in credentials) return this.#bySecret(credentials.secret, sourceOf(from));
+    if ('secret' in credentials) return this.#bySecret(credentials.secret, from);
     return await this.#byPassword(credentials.name, credentials.password, sourceOf(from));
   }
 
@@ -152,18 +163,22 @@ export class Access {
   }
 
   /**
-   * With what the ids of a user's sessions begin in the cluster, where its client calls them `claimed`. Every node comes to the
-   * same bytes, and no user can choose them: so none can name the session of another.
+   * Returns the prefix of a user's session IDs in the cluster, given the prefix that its client claims. A user cannot choose
+   * the result, so it cannot name another user's session. All nodes must compute the same result for as long as a session
+   * lives, which is why the session key stays the same while the secret is rotated.
    */
   ownerOf({ name }: User, claimed: Uint8Array): Uint8Array {
-    return this.#digest(`owner ${name} `, claimed).slice(0, OWNER_BYTES);
+    return this.#crypto.hmac(this.#sessionKey, [utf8.encode(`owner ${name} `), claimed]).slice(0, OWNER_BYTES);
   }
 
-  #bySecret(secret: string, source: string): User {
-    const refund = this.#guesses.charge(source, SUPERUSER.name);
+  #bySecret(secret: string, from: string): User {
+    const refund = this.#guesses.charge(sourceOf(from), SUPERUSER.name);
     const given = this.#digest('secret', bareSecret(utf8.encode(secret)));
-    if (!this.#crypto.equal(given, this.#digest('secret', this.#secret))) {
-      throw new KeyvalError('KV_UNAUTHORIZED', 'the secret is wrong');
+    const matches = (known: Uint8Array | null): boolean =>
+      known !== null && this.#crypto.equal(given, this.#digest('secret', known));
+    if (!matches(this.#secret)) {
+      if (!matches(this.#acceptSecret)) throw new KeyvalError('KV_UNAUTHORIZED', 'the secret is wrong');
+      this.onAcceptedSecret?.(from, 'HTTP');
     }
     refund();
     return SUPERUSER;

@@ -109,7 +109,10 @@ export class LoginHandler implements FrameHandler {
   #proof({ channel }: Connection, { callee, hello }: Pending, body: Uint8Array): string {
     if (callee instanceof UserCallee) return callee.proof(body);
     const { clusterId } = this.#context.identity;
-    return this.#guesses.attempt(channel.remoteAddress, hello, clusterId, () => callee.proof(body));
+    const called = this.#guesses.attempt(channel.remoteAddress, hello, clusterId, () => callee.proof(body));
+    const isClient = hello.peer === null && hello.onBehalfOf === undefined;
+    if (callee.usedAcceptSecret && isClient) this.#context.access.onAcceptedSecret?.(channel.remoteAddress, hello.name);
+    return called;
   }
 
   #hello(connection: Connection, body: Uint8Array): void {
@@ -124,7 +127,7 @@ export class LoginHandler implements FrameHandler {
     const callee =
       hello.user !== undefined && access.hasUsers
         ? new UserCallee(hello.user, connection.channel, access, ports.random)
-        : new Callee(secret, ports.crypto, ports.random);
+        : new Callee(secret, ports.crypto, ports.random, settings.acceptSecret);
     // Another node has to prove that it means this one; one of version 1 and clients cannot.
     const version = hello.peer === null ? 1 : Math.min(hello.version, settings.own.protocolVersion);
     this.#pending.set(connection.id, { callee, hello, isProven: false });

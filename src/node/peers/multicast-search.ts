@@ -19,7 +19,12 @@ const ANSWERS_PER_SECOND = 10;
 
 /** A node, or a vine without one. */
 interface Searcher {
-  readonly settings: { readonly cluster: string; readonly secret: Uint8Array | null; readonly address: string };
+  readonly settings: {
+    readonly cluster: string;
+    readonly secret: Uint8Array | null;
+    readonly acceptSecret?: Uint8Array;
+    readonly address: string;
+  };
   readonly ports: { readonly clock: Clock; readonly crypto: Crypto; readonly multicast?: Multicast };
   readonly random: Random;
   pause(ms: number): Promise<void>;
@@ -92,7 +97,10 @@ export class MulticastSearch {
 
   #heard(bytes: Uint8Array, from: Address): void {
     const { settings, ports } = this.#context;
-    const datagram = decodeDatagram(bytes, settings.secret, ports.crypto);
+    const { secret, acceptSecret } = settings;
+    const datagram =
+      decodeDatagram(bytes, secret, ports.crypto) ??
+      (acceptSecret === undefined ? null : decodeDatagram(bytes, acceptSecret, ports.crypto));
     if (this.#isStopped || datagram === null || datagram.cluster !== settings.cluster) return;
     const isOwn = datagram.nonce.every((byte, at) => byte === this.#nonce[at]);
     if (datagram.address === null) {

@@ -14,6 +14,7 @@ export interface MemberOptions {
   readonly host: string;
   readonly cluster: string;
   readonly secret: string | null;
+  readonly acceptSecret?: string;
   /** Addresses, or names of `Surroundings.names`. */
   readonly join: readonly string[];
   /** What it advertises, if not its one true address. */
@@ -86,7 +87,13 @@ export class SimMember {
       timersLateMs: 1,
     };
     this.process = new SimProcess(world, network, number, running);
-    const settings = { name, cluster, secret: bytesOf(options.secret), addresses: options.addresses ?? [this.address] };
+    const settings = {
+      name,
+      cluster,
+      secret: bytesOf(options.secret),
+      acceptSecret: bytesOf(options.acceptSecret ?? null) ?? undefined,
+      addresses: options.addresses ?? [this.address],
+    };
     this.gossip = new Gossip(settings, this.#ports(), this.#listener());
     this.incarnation = (this.gossip.members()[0] as MemberInfo).incarnation;
     network.machineUp(host);

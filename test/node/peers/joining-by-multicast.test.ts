@@ -46,6 +46,22 @@ test('nodes that know nothing but a number and a secret found one cluster; anoth
   );
 });
 
+test('a node finds a cluster that is at an adjacent step of a secret rotation', async (t) => {
+  const join = ['multicast:239.255.62.49:26949'];
+  const first = {
+    join,
+    secret: 'old',
+    acceptSecret: 'new',
+    new: true,
+    peers: ['127.0.0.1:26949'],
+    listen: '127.0.0.1:26949',
+  };
+  await (await started(t, first)).ready();
+  const second = await started(t, { join, secret: 'new', acceptSecret: 'old', listen: '127.0.0.2:26949' });
+  await until('both are members', () => membersOf(second).length === 2);
+  t.deepEqual(membersOf(second), ['127.0.0.1:26949', '127.0.0.2:26949']);
+});
+
 test('H16: garbage is ignored, strangers get no answer, and everybody together ten a second', async (t) => {
   const secret = new TextEncoder().encode('a secret of some length');
   const port = 26942;

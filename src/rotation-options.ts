@@ -1,0 +1,44 @@
+/** A node's options for rotating the cluster secret (docs/rotating-the-secret.md). */
+import { bytes, type Kinds } from './base/option-table.ts';
+import { bareSecret } from './base/secret.ts';
+import { KeyvalError } from './errors.ts';
+import type { RotationSettings } from './node/settings.ts';
+
+export interface RotationOptions {
+  /** A second secret that the node accepts from clients and other nodes during a rotation. It logs in with `secret` only. */
+  readonly acceptSecret?: string | Uint8Array;
+  /**
+   * The key from which the session IDs of users are derived. It must be the same on all nodes, and users lose their locks
+   * if it changes. Default: `secret`. It is not accepted for logins.
+   */
+  readonly sessionKey?: string | Uint8Array;
+}
+
+export const rotationKinds: Kinds<RotationOptions> = { acceptSecret: bytes, sessionKey: bytes };
+
+/** @throws KeyvalError KV_USAGE */
+export function rotationSettingsOf(
+  { acceptSecret, sessionKey, users }: RotationOptions & { readonly users?: string },
+  secret: Uint8Array | null,
+): RotationSettings {
+  if (acceptSecret !== undefined && users !== undefined && sessionKey === undefined) {
+    throw usage(
+      '--accept-secret-file with --users needs --session-key-file, or users would lose their locks when the secret changes; give it a copy of the old secret, and keep that option after the rotation',
+    );
+  }
+  return {
+    ...(acceptSecret !== undefined && { acceptSecret: bytesOf('--accept-secret-file', acceptSecret, secret) }),
+    ...(sessionKey !== undefined && { sessionKey: bytesOf('--session-key-file', sessionKey, secret) }),
+  };
+}
+
+function bytesOf(option: string, given: string | Uint8Array, secret: Uint8Array | null): Uint8Array {
+  if (secret === null) throw usage(`${option} needs --secret-file FILE`);
+  const value = typeof given === 'string' ? new TextEncoder().encode(given) : given;
+  if (bareSecret(value).length === 0) throw usage(`${option} is empty`);
+  return value;
+}
+
+function usage(message: string): KeyvalError {
+  return new KeyvalError('KV_USAGE', message);
+}

@@ -1,0 +1,28 @@
+/** The options for rotating the secret. */
+import test from 'ava';
+import { nodeConfiguration } from '../src/cli/node/node-configuration.ts';
+import { checkNodeOptions, type NodeOptions } from '../src/node-options.ts';
+import { secretFile } from './helpers/secret-file.ts';
+
+test('keyval-node reads each secret from its own file', async (t) => {
+  const raw = {
+    _: [],
+    'secret-file': secretFile(t, 'a\n'),
+    'accept-secret-file': secretFile(t, 'b\nc\n'),
+    'session-key-file': secretFile(t, 'd'),
+  };
+  const { options } = await nodeConfiguration(raw, {}, { tryAddress: false });
+  const texts = [options.secret, options.acceptSecret, options.sessionKey].map((one) => `${Buffer.from(one ?? '')}`);
+  t.deepEqual(texts, ['a', 'b\nc', 'd']);
+});
+
+test('combinations that would lock clients out or lose locks are rejected', (t) => {
+  const invalid: readonly (readonly [NodeOptions, RegExp])[] = [
+    [{ acceptSecret: 'new' }, /^--accept-secret-file needs --secret-file/],
+    [{ sessionKey: 'old' }, /^--session-key-file needs --secret-file/],
+    [{ secret: 'old', acceptSecret: '\n' }, /^--accept-secret-file is empty/],
+    [{ secret: 'old', acceptSecret: 'new', users: 'users.json' }, /needs --session-key-file/],
+  ];
+  for (const [options, message] of invalid)
+    t.throws(() => checkNodeOptions(options, ''), { code: 'KV_USAGE', message });
+});

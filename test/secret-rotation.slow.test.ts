@@ -1,0 +1,118 @@
+/**
+ * Rotates the secret of three real nodes as docs/rotating-the-secret.md describes, under `loadgen --verify` and while users
+ * hold locks. Port 26790.
+ */
+import { spawn } from 'node:child_process';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { json } from 'node:stream/consumers';
+import type { ExecutionContext } from 'ava';
+import { connect, type NodeOptions, type RunningNode } from '../src/index.ts';
+import type { Report } from '../tools/loadgen/report.ts';
+import { library, present, RELEASED_VERSION_4, released, type Version } from '../tools/upgrade/versions.ts';
+import { needs } from './helpers/needs.ts';
+import { startedNode } from './helpers/node.ts';
+import { keyval } from './helpers/processes.ts';
+import { eventually } from './helpers/tls.ts';
+
+const PEERS = ['127.0.0.1:26790', '127.0.0.2:26790', '127.0.0.3:26790'] as const;
+const OLD = 'the old secret\nhas two lines 7Hq2mXv9';
+const NEW = 'the new secret 4Zr8pLw3Kd6TyB1c';
+const ALICE = { user: 'alice', password: 'a password of alice 9Xk2', timeoutMs: 30_000, connectTimeoutMs: 30_000 };
+
+/** Starts `loadgen --verify`, and returns a function that stops it and checks its report. */
+function startLoad(t: ExecutionContext, { root }: Version, secretFile: string): () => Promise<void> {
+  const load = ['--verify', '--seconds', 'Infinity', '--rate', '300', '--loops', '8', '--keys', '10'];
+  const args = ['--endpoints', PEERS.join(), '--secret-file', secretFile, '--output', 'json', ...load];
+  const child = spawn(process.execPath, [join(root, 'tools/loadgen/loadgen.ts'), ...args], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
+  t.teardown(() => void child.kill('SIGKILL'));
+  const report = json(child.stdout) as Promise<Report>;
+  return async () => {
+    child.kill('SIGTERM');
+    const { operations, errors, increments } = await report;
+    t.log({ operations, errors, increments });
+    t.true(operations > 0);
+    t.deepEqual(errors, []);
+    t.is(increments?.lost, 0);
+  };
+}
+
+/** Waits until the load has written one of its keys three times, so that every restart happens under load. */
+async function untilLoadWrites(secret: string): Promise<void> {
+  await using client = await connect(PEERS, { secret, codec: 'buffer', timeoutMs: 30_000, connectTimeoutMs: 30_000 });
+  for (let round = 0; round < 3; round += 1) {
+    await client.delete('loadgen:key:0');
+    await eventually(async () => (await client.get('loadgen:key:0')) !== null);
+  }
+}
+
+async function httpStatus(address: string, path: string, secret?: string): Promise<number> {
+  const headers = secret === undefined ? {} : { authorization: `Basic ${btoa(`:${secret}`)}` };
+  const response = await fetch(`http://${address}${path}`, { headers }).catch(() => null);
+  await response?.arrayBuffer();
+  return response?.status ?? 0;
+}
+
+needs('git-history')('a rotation fails no request, loses no lock and ends with the old secret rejected', async (t) => {
+  t.timeout(180_000);
+  await using version4 = await released(RELEASED_VERSION_4);
+  const folder = mkdtempSync(join(tmpdir(), 'keyval-rotation-'));
+  t.teardown(() => rmSync(folder, { recursive: true }));
+  const [oldFile, newFile, users] = [join(folder, 'old'), join(folder, 'new'), join(folder, 'users.json')];
+  writeFileSync(oldFile, `${OLD}\n`);
+  writeFileSync(newFile, `${NEW}\n`);
+  writeFileSync(join(folder, 'password'), ALICE.password);
+  const addAlice = ['user', 'add', 'alice', '--users', users, '--password-file', join(folder, 'password')];
+  t.like(await keyval(t, '', [...addAlice, '--lock', 'jobs/']), { code: 0 });
+
+  const start = (index: number, secrets: NodeOptions): Promise<RunningNode> => {
+    const place = { peers: PEERS, listen: PEERS[index] as string, data: join(folder, `${index}`), new: false };
+    return startedNode(t, { ...place, partitions: 4, users, ...secrets });
+  };
+  const ready = (address: string): Promise<void> =>
+    eventually(async () => (await httpStatus(address, '/readyz')) === 200);
+  const nodes = await Promise.all(PEERS.map((_, index) => start(index, { secret: OLD })));
+  const restartAll = async (secrets: NodeOptions): Promise<void> => {
+    for (const [index, address] of PEERS.entries()) {
+      await nodes[index]?.close();
+      nodes[index] = await start(index, { ...secrets, sessionKey: OLD });
+      await ready(address);
+      await untilLoadWrites(secrets.secret as string);
+    }
+  };
+  const statuses = (secret: string): Promise<number[]> =>
+    Promise.all(PEERS.map((address) => httpStatus(address, '/kv/absent', secret)));
+  await Promise.all(PEERS.map(ready));
+
+  await using alice = await connect(PEERS, ALICE);
+  await using releasedAlice = await (await library(version4)).connect(PEERS, ALICE);
+  const keys = Array.from({ length: 8 }, (_, index) => `jobs/${index}`);
+  const locks = await Promise.all(keys.map((key, index) => (index % 2 === 0 ? alice : releasedAlice).lock(key)));
+
+  const stopOldLoad = startLoad(t, version4, oldFile);
+  await untilLoadWrites(OLD);
+  await restartAll({ secret: OLD, acceptSecret: NEW });
+  t.deepEqual([await statuses(OLD), await statuses(NEW)].flat(), Array(6).fill(404));
+  await restartAll({ secret: NEW, acceptSecret: OLD });
+  t.deepEqual([await statuses(OLD), await statuses(NEW)].flat(), Array(6).fill(404));
+  await stopOldLoad();
+  const stopNewLoad = startLoad(t, present, newFile);
+  await untilLoadWrites(NEW);
+  await restartAll({ secret: NEW });
+  await stopNewLoad();
+
+  await using operator = await connect(PEERS, { secret: NEW });
+  for (const key of keys) t.is(await operator.tryLock(key), null);
+  t.deepEqual(
+    locks.filter(({ signal }) => signal.aborted),
+    [],
+  );
+  // Only the session that holds a lock can release it, so the nodes still attribute these sessions to their clients.
+  for (const lock of locks) await lock.release({ confirm: true });
+  for (const key of keys) t.not(await operator.tryLock(key), null);
+  t.deepEqual([await statuses(OLD), await statuses(NEW)].flat(), [401, 401, 401, 404, 404, 404]);
+  for (const address of PEERS) await t.throwsAsync(connect(address, { secret: OLD }), { code: 'KV_UNAUTHORIZED' });
+});
