@@ -24,6 +24,9 @@ const NOT_OVER_TLS = [
   '!**/node-configuration.test.ts',
 ];
 
+/** A process requests its relay by writing a file, which these tests forbid with `ulimit -f 0`. */
+const NOT_THROUGH_RELAY = ['!**/full-disk.slow.test.ts'];
+
 const [mode = '', ...given] = process.argv.slice(2);
 
 async function runAva(defaultArgs: readonly string[], variables: NodeJS.ProcessEnv): Promise<number> {
@@ -49,7 +52,7 @@ if (mode === 'tls') {
   process.exitCode = await runAva([SUITES], {});
 } else if (mode === 'relay') {
   using relays = new Relays();
-  process.exitCode = await runAva([SUITES], { TEST_RELAY_FOLDER: relays.folder });
+  process.exitCode = await runAva([SUITES, ...NOT_THROUGH_RELAY], { TEST_RELAY_FOLDER: relays.folder });
   console.log(`  ${relays.connections} connections went through a relay`);
 } else {
   console.error(`the mode must be tls, websocket or relay, got '${mode}'`);
