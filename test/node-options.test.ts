@@ -59,7 +59,7 @@ test('alone, with nothing said: a cluster of one on this machine', (t) => {
     gossip: 'on',
     listen: { host: '127.0.0.1', port: 6234 },
     data: null,
-    http: { hosts: [], origins: [] },
+    http: { hosts: [], origins: [], prefixDelete: 'path' },
     tls: null,
     users: undefined,
     workerThreads: defaultWorkerThreads(),

@@ -156,6 +156,6 @@ test('a shell that it does not know', async (t) => {
     await t.throwsAsync(program(['completion', shell]), { instanceOf: KeyvalError, code: 'KV_USAGE', message });
 });
 
-test('bash completes the input formats of import', async (t) => {
+needs('bash')('bash completes the input formats of import', async (t) => {
   t.deepEqual(await offered([['keyval', 'import', '--format', 'c']]), [['consul', 'csv']]);
 });

@@ -112,15 +112,17 @@ const samples: Readonly<Record<string, readonly (readonly [unknown, Setting])[]>
   'tls-key': [['a.pem', resolve('a.pem')], same('/b.pem'), same('/c.pem')],
   'tls-ca': [['a.pem', resolve('a.pem')], same('/b.pem'), same('/c.pem')],
   tls: [same('allow'), same('require'), same('allow')],
-  'secret-file': [
-    ['package.json', resolve('package.json')],
-    ['tsconfig.json', resolve('tsconfig.json')],
-    [resolve('README.md'), resolve('README.md')],
-  ],
+  'secret-file': existingFiles(),
+  'accept-secret-file': existingFiles(),
+  'session-key-file': existingFiles(),
   users: [['a.json', resolve('a.json')], same('/b.json'), same('/c.json')],
   insecure: [same(true), ['false', false], same(true)],
   'log-level': [same('fatal'), same('error'), same('warn')],
 };
+
+function existingFiles(): readonly (readonly [string, Setting])[] {
+  return ['package.json', 'tsconfig.json', resolve('README.md')].map((path) => [path, resolve(path)]);
+}
 
 function same(value: Setting): readonly [Setting, Setting] {
   return [value, value];

@@ -15,7 +15,7 @@ test('without the shells on the PATH, ava passes, the skips are listed, and CI f
     env: { ...process.env, PATH: '' },
   });
   const text = describeSkips(findSkips(stdout));
-  t.regex(text, /^5 tests were skipped/);
+  t.regex(text, /^6 tests were skipped/);
   t.true(text.includes('  Missing zsh:\n    zsh takes the script\n'));
   t.true(text.endsWith('sudo apt-get install --no-install-recommends bash fish zsh'));
   t.is(tallyTests(stdout, 0).failed, 5);
