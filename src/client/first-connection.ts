@@ -39,5 +39,7 @@ export async function firstConnection<V>(
 
 function unreachable<V>(client: Client<V>): KeyvalError {
   const reasons = client.dispatcher.links.map((link) => link.lastError?.message ?? `${link.endpoint}: no answer`);
-  return new KeyvalError('KV_UNREACHABLE', `no node answers: ${reasons.join('; ')}. Start one with: keyval-node`);
+  // If an HTTP server has replied, the reason already says what to do.
+  const advice = reasons.some((reason) => /HTTP server|WebSocket/.test(reason)) ? '' : '. Start one with: keyval-node';
+  return new KeyvalError('KV_UNREACHABLE', `no node answers: ${reasons.join('; ')}${advice}`);
 }

@@ -47,6 +47,8 @@ export function parseEndpoints(given: Endpoint | readonly Endpoint[]): Endpoints
     const [, scheme, user, rest = ''] = ENDPOINT.exec(text) ?? [];
     if (scheme === undefined && /^\w+:\//.test(user ?? ''))
       throw usage('a URL begins with keyval://, keyvals://, ws:// or wss://');
+    if (/^https?:\/\//i.test(rest))
+      throw usage('an HTTP URL is no endpoint; write ws:// or wss:// to connect through an HTTP proxy');
     if (user !== undefined) logins.push(loginIn(user));
     const host = scheme === undefined ? rest : rest.replace(ZONE, '%');
     const address = parseAddress(host);

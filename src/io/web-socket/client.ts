@@ -51,6 +51,6 @@ function unexpectedStatus({ statusCode = 0 }: IncomingMessage): Error {
   const fix =
     statusCode >= 500
       ? 'check that the proxy can reach a node'
-      : 'check the path, that the proxy forwards the Upgrade and Connection headers, and that the node supports WebSocket';
+      : 'check the path, that the proxy forwards the Upgrade and Connection headers, that the node supports WebSocket, and that the URL starts with wss:// if the port uses TLS';
   return new Error(`expected HTTP status 101 for the WebSocket handshake, got ${statusCode}; ${fix}`);
 }

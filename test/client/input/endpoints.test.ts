@@ -55,7 +55,8 @@ test('a secret in the URL, written out or with percent signs', (t) => {
 });
 
 test('a bad one is refused, and the message says which', (t) => {
-  for (const bad of ['', '127.0.0.256', 'a b', 'a:70000', 'a:0', '[::1', 'http://a', 'a:x', '1.2.3', '-a']) {
+  t.throws(() => parseEndpoints('https://kv.example.com'), { message: /write ws:\/\/ or wss:/ });
+  for (const bad of ['', '127.0.0.256', 'a b', 'a:70000', 'a:0', '[::1', 'ftp://a', 'a:x', '1.2.3', '-a']) {
     t.is(
       refusal(() => parseEndpoints(['ok', bad])),
       `KV_USAGE: '${bad}' is no endpoint; write host, host:port or [v6]:port`,

@@ -8,7 +8,7 @@ export const PASSWORD_ADVICE = '; give the password in the URL, in PGPASSWORD or
 
 const ADVICE_BY_STATE: Readonly<Record<string, string>> = {
   [READ_ONLY]: '; name the server that takes writes, or list all servers with target_session_attrs=read-write',
-  '28P01': PASSWORD_ADVICE,
+  '28P01': '; check the password in the URL, in PGPASSWORD or in ~/.pgpass',
   '3D000': '; create the database first',
   '3F000': '; create a schema of the search path first',
   '42501': '; this user must be able to create and change the tables keyval_*',
