@@ -18,7 +18,7 @@ test('without the shells on the PATH, ava passes, the skips are listed, and CI f
   t.regex(text, /^6 tests were skipped/);
   t.true(text.includes('  Missing zsh:\n    zsh takes the script\n'));
   t.true(text.endsWith('sudo apt-get install --no-install-recommends bash fish zsh'));
-  t.is(tallyTests(stdout, 0).failed, 5);
+  t.is(tallyTests(stdout, 0).failed, 6);
 });
 
 test('CI tolerates a missing kernel feature, but not a missing git history', (t) => {
