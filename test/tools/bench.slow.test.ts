@@ -80,7 +80,7 @@ test('deadlock-bench: reports how many periods a deadlock lasted', async (t) => 
 });
 
 test('queue-bench: reports a ratio for each operation', async (t) => {
-  const { stdout } = await tool('bench/wait-queues.ts', '--waits 100 --port 23140').catch(
+  const { stdout } = await tool('bench/wait-queues.ts', '--waits 100 --port 23180').catch(
     (failed: { stdout: string }) => failed,
   );
   t.regex(stdout, /enqueue.*cancel.*time out.*hand over.*end sessions[a-z ]+(?:[ |]+[\d.,]+){3}/s);
