@@ -49,6 +49,12 @@ test('fairness: says how often each loop had the lock, and how long it waited', 
   );
 });
 
+test('fairness: measures every loop even if the run is shorter than one section', async (t) => {
+  const { stdout } = await tool('bench/fairness.ts', '--loops 8 --seconds 0.0001 --warm-up 0.0001 --port 23130');
+  t.regex(stdout, /\nsections of a loop: [1-9]\d* to /);
+  t.notRegex(stdout, /^sections of a loop.*NaN/m);
+});
+
 /** Returns the cells of the result table, and the case and contender of each row. */
 async function benchWithPeers(port: number, env = process.env): Promise<{ cells: string[][]; names: string[] }> {
   const args = `--peers --seconds 0.05 --warm-up 0.05 --pairs 1 --keys 100 --port ${port} --cases put-64,lock-one-key-64`;

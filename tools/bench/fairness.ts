@@ -36,15 +36,19 @@ await runTool(
     let stolenMs = machineTime().stolenMs;
     const loopThatWants = async (loop: number): Promise<void> => {
       const client = all[loop % clients] as (typeof all)[number];
-      for (let now = performance.now(); now < endMs; now = performance.now()) {
+      // A stall can outlast a short run, so every loop continues until it has one measured section.
+      let isMeasured = false;
+      for (let now = performance.now(); now < endMs || !isMeasured; now = performance.now()) {
+        isMeasured = now >= beginMs;
         const before = taken;
         const lock = await client.lock('the one lock', { fetch: false });
-        if (now >= beginMs) sections.push({ loop, waitedMs: performance.now() - now, others: taken - before });
+        if (isMeasured) sections.push({ loop, waitedMs: performance.now() - now, others: taken - before });
         taken += 1;
         await lock.release();
       }
     };
     await cluster.whileServing(Promise.all(Array.from({ length: loops }, (_, loop) => loopThatWants(loop))));
+    const measuredSeconds = (performance.now() - beginMs) / 1000;
     stolenMs = machineTime().stolenMs - stolenMs;
     await Promise.all(all.map((client) => client.close()));
     const counts = Array.from(
@@ -52,8 +56,8 @@ await runTool(
       (_, loop) => sections.filter((section) => section.loop === loop).length,
     );
     const [least, most] = [Math.min(...counts), Math.max(...counts)];
-    const stolen = stolenMs / ((warmUp + seconds) * 1000 * cpus().length);
-    process.stdout.write(`${loops} loops, one lock: ${sections.length} sections, ${Math.round(sections.length / seconds)} a second
+    const stolen = stolenMs / ((warmUp + measuredSeconds) * 1000 * cpus().length);
+    process.stdout.write(`${loops} loops, one lock: ${sections.length} sections, ${Math.round(sections.length / measuredSeconds)} a second
 sections of a loop: ${least} to ${most}, ratio ${(most / least).toFixed(2)}
 sections of others in a wait: ${waitsText(sections.map(({ others }) => others))}
 wait in ms: ${waitsText(sections.map(({ waitedMs }) => waitedMs))}
