@@ -1,7 +1,9 @@
 /**
- * Which life of which cluster a long command works with. Keys live in memory, and a node that was restarted has another
- * incarnation: what was stored before may be gone, and what is read after belongs to another history. No answer comes over
- * a new connection before the node has said its incarnation, so a change is seen before anything of the new life is.
+ * Detects node restarts and failures that may have lost data while a long command runs.
+ *
+ * Every acknowledged write is on at least `min` nodes, so the command continues while fewer than `min` nodes have restarted or
+ * stopped. A restarted node has a new incarnation, which it reports at login, so the client sees a restart before it receives any
+ * reply from the new process.
  */
 import type { ClusterStatus } from '../../client/admin/cluster-status.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -22,17 +24,20 @@ export interface Life {
 /** How long the first look and the last one wait for a node. */
 const LOOK_MS = 2000;
 
-type LifeClient = Pick<BytesClient, 'incarnations' | 'status' | 'ping' | 'on' | 'off'>;
+type LifeClient = Pick<BytesClient, 'admin' | 'incarnations' | 'status' | 'ping' | 'on' | 'off'>;
 
 export class ClusterLife {
   /** What a node says that was restarted alone: its partitions take nothing; null: none says so. */
   readonly obstacle: string | null;
   readonly #client: LifeClient;
   readonly #cluster: string;
+  /** The least number of nodes that hold an acknowledged write. */
+  readonly #copiesMin: number;
   readonly #known: Map<string, string>;
   readonly #restarted: Set<string> = new Set();
 
-  private constructor(client: LifeClient, cluster: string, obstacle: string | null) {
+  private constructor(client: LifeClient, cluster: string, obstacle: string | null, copiesMin: number) {
+    this.#copiesMin = copiesMin;
     this.#client = client;
     this.#cluster = cluster;
     this.#known = new Map(client.incarnations);
@@ -41,8 +46,11 @@ export class ClusterLife {
 
   /** The life that the nodes which can be reached live now. */
   static async of(client: LifeClient, timeoutMs: number): Promise<ClusterLife> {
-    const status = await client.status({ timeoutMs: Math.min(timeoutMs, LOOK_MS) });
-    return new ClusterLife(client, status.cluster, obstacleOf(status));
+    const options = { timeoutMs: Math.min(timeoutMs, LOOK_MS) };
+    const [status, views] = await Promise.all([client.status(options), client.admin(options).views()]);
+    const minimums = views.flatMap((view) => ('answer' in view ? (view.answer.cluster?.settings.min ?? []) : []));
+    const copiesMin = minimums.length === 0 ? 1 : Math.min(...minimums);
+    return new ClusterLife(client, status.cluster, obstacleOf(status), copiesMin);
   }
 
   get life(): Life {
@@ -54,8 +62,9 @@ export class ClusterLife {
     for (const [node, incarnation] of Object.entries(before.nodes)) this.#known.set(node, incarnation);
   }
 
+  /** Whether enough nodes have restarted that acknowledged writes may be lost. */
   get restarted(): boolean {
-    return this.#restarted.size > 0;
+    return this.#restarted.size >= this.#copiesMin;
   }
 
   /**
@@ -101,7 +110,8 @@ export class ClusterLife {
     for (;;) {
       const silent = await this.#silent();
       this.#look();
-      if (this.restarted || silent.length === 0 || forMs === null || signal.aborted) return;
+      const isSafe = new Set([...this.#restarted, ...silent]).size < this.#copiesMin;
+      if (this.restarted || isSafe || forMs === null || signal.aborted) return;
       if (patience.over) {
         const text = `${silent.join(', ')} does not answer any more: whether it lost what was stored is not known until it is back`;
         throw new KeyvalError('KV_UNREACHABLE', text);

@@ -22,6 +22,12 @@ class Cluster extends EventEmitter {
     return Promise.resolve({ cluster: 'keyval', nodes } as unknown as ClusterStatus);
   }
 
+  min = 1;
+
+  admin() {
+    return { views: async () => [{ endpoint: 'a:1', answer: { cluster: { settings: { min: this.min } } } }] };
+  }
+
   ping(node?: string): Promise<never[]> {
     this.pinged();
     return this.away.has(node ?? '') ? Promise.reject(new KeyvalError('KV_UNREACHABLE', 'away')) : Promise.resolve([]);
@@ -87,4 +93,26 @@ test('a node that is away at the end: nobody can say, unless it does not matter'
   });
   const failed = async (): Promise<boolean> => Promise.reject(new KeyvalError('KV_NO_QUORUM', 'its own failure'));
   await t.throwsAsync(life.during(failed, new Interruption(), WHY, 0), { code: 'KV_NO_QUORUM' });
+});
+
+test('fewer failed nodes than the minimum number of copies do not end the work', async (t) => {
+  const run = async (fail: (cluster: Cluster) => void): Promise<boolean> => {
+    const cluster = new Cluster();
+    cluster.min = 2;
+    const interruption = new Interruption();
+    const work = async (): Promise<boolean> => {
+      fail(cluster);
+      return !interruption.signal.aborted;
+    };
+    return (await lifeOf(cluster)).during(work, interruption, WHY, 0);
+  };
+  t.true(await run((cluster) => cluster.restart('b:1')));
+  t.true(await run((cluster) => cluster.away.add('b:1')));
+  const restartBoth = (cluster: Cluster): void => ['a:1', 'b:1'].forEach(cluster.restart, cluster);
+  await t.throwsAsync(run(restartBoth), { code: 'KV_RESTARTED' });
+  const restartAndStop = (cluster: Cluster): void => {
+    cluster.restart('a:1');
+    cluster.away.add('b:1');
+  };
+  await t.throwsAsync(run(restartAndStop), { code: 'KV_UNREACHABLE' });
 });
