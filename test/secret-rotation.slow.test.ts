@@ -1,14 +1,15 @@
 /**
  * Rotates the secret of three real nodes as docs/rotating-the-secret.md describes, under `loadgen --verify` and while users
- * hold locks. Port 26790.
+ * hold locks. Ports 26790 and 26791.
  */
 import { spawn } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
-import type { ExecutionContext } from 'ava';
+import test, { type ExecutionContext } from 'ava';
 import { connect, type NodeOptions, type RunningNode } from '../src/index.ts';
+import { Certificates } from '../tools/certificates.ts';
 import type { Report } from '../tools/loadgen/report.ts';
 import { library, present, RELEASED_VERSION_4, released, type Version } from '../tools/upgrade/versions.ts';
 import { needs } from './helpers/needs.ts';
@@ -115,4 +116,45 @@ needs('git-history')('a rotation fails no request, loses no lock and ends with t
   for (const key of keys) t.not(await operator.tryLock(key), null);
   t.deepEqual([await statuses(OLD), await statuses(NEW)].flat(), [401, 401, 401, 404, 404, 404]);
   for (const address of PEERS) await t.throwsAsync(connect(address, { secret: OLD }), { code: 'KV_UNAUTHORIZED' });
+});
+
+test('a rotation over TLS fails no request of a client whose connections are relayed', async (t) => {
+  t.timeout(180_000);
+  using certificates = new Certificates();
+  const peers = PEERS.map((address) => address.replace('26790', '26791'));
+  const start = (index: number, secrets: NodeOptions): Promise<RunningNode> => {
+    const place = { peers, listen: peers[index] as string, data: join(certificates.folder, `${index}`), new: false };
+    return startedNode(t, { ...place, ...certificates.options, partitions: 4, sessionKey: OLD, ...secrets });
+  };
+  const nodes = await Promise.all(peers.map((_, index) => start(index, { secret: OLD })));
+  await Promise.all(nodes.map((node) => node.ready()));
+  const options = { tls: { caFile: certificates.options.tlsCa }, timeoutMs: 30_000, connectTimeoutMs: 30_000 };
+  // Neither endpoint is the third node, so its connection is always relayed.
+  await using kv = await connect(peers.slice(0, 2), { ...options, secret: OLD, directRouting: false });
+  const keys = Array.from({ length: 8 }, (_, index) => `jobs/${index}`);
+  const locks = await Promise.all(keys.map((key) => kv.lock(key, { leaseMs: 30_000 })));
+  let rounds = 0;
+  let isRunning = true;
+  const load = (async () => {
+    for (; isRunning; rounds += 1) await Promise.all(locks.map((lock) => kv.incr(lock.key, 1, { fence: lock })));
+  })();
+  for (const secrets of [
+    { secret: OLD, acceptSecret: NEW },
+    { secret: NEW, acceptSecret: OLD },
+  ]) {
+    for (const index of peers.keys()) {
+      await nodes[index]?.close();
+      nodes[index] = await start(index, secrets);
+      await nodes[index].ready();
+      await eventually(async () =>
+        (await kv.admin().views()).every((view) => 'answer' in view && view.answer.cluster?.partitions.ok === 4),
+      );
+    }
+  }
+  isRunning = false;
+  await load;
+  t.true(rounds > 0);
+  t.is(typeof kv.dispatcher.links.find(({ endpoint }) => endpoint === peers[2])?.relayedBy, 'string');
+  await using operator = await connect(peers, { ...options, secret: NEW });
+  t.deepEqual(await operator.getMany(keys), Array(8).fill(`${rounds}`));
 });

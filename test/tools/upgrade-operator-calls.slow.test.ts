@@ -1,4 +1,4 @@
-/** The commander in WLCM, `locate` and `deleteMany` with the code of both releases. Port 29960. */
+/** The commander in WLCM, WebSocket, `locate` and `deleteMany` with the code of both releases. Port 29960. */
 import { join } from 'node:path';
 import { connect, startNode } from '../../src/index.ts';
 import { decodeWelcome } from '../../src/protocol/hello-codec.ts';
@@ -26,6 +26,27 @@ for (const commit of [RELEASED, RELEASED_VERSION_4]) {
     const { commander, maxLeaseMs, ...others } = decodeWelcome(body);
     t.deepEqual([commander, maxLeaseMs], [address, 60_000]);
     t.deepEqual(codec.decodeWelcome(body), others);
+  });
+
+  needs('git-history').serial(`a WebSocket client reaches the nodes of ${commit} through a newer node`, async (t) => {
+    await using version = await released(commit);
+    const old = await library(version);
+    const peers = [1, 2, 3].map((host) => `127.0.0.${host}:29960`);
+    const options = { logLevel: 'silent', data: 'none', new: true, partitions: 8, secret: SECRET, peers } as const;
+    const nodes = await Promise.all(
+      peers.map((listen, index) => (index < 2 ? old.startNode : startNode)({ ...options, listen })),
+    );
+    t.teardown(async () => void (await Promise.all(nodes.map((node) => node.close()))));
+    await Promise.all(nodes.map((node) => node.ready()));
+    await using oldClient = await old.connect(peers, { ...PATIENT, secret: SECRET });
+    await using kv = await connect(`ws://${peers[2]}`, { ...PATIENT, secret: SECRET });
+    for (let index = 0; index < 24; index += 1) {
+      const lock = await kv.lock(`key/${index}`);
+      await kv.put(lock.key, 'v', { fence: lock });
+      t.is(await oldClient.tryLock(lock.key), null);
+      t.is(await oldClient.get(lock.key), 'v');
+    }
+    t.true((await kv.status()).nodes.every((node) => node.state === 'up'));
   });
 
   // The first node bootstraps the cluster, so in the mixed cluster an older node bootstraps it with a newer one.
