@@ -14,7 +14,7 @@ await runTool(
   {
     name: 'relay-bench',
     about:
-      'Runs 80 % gets and 20 % puts against three nodes, in alternating slices: directly, through a TCP relay to the primary, and through a round-robin relay to the two other nodes, which then relay the connection to the primary.',
+      'Runs 80 % gets and 20 % puts against three nodes, in alternating slices: directly, through a round-robin TCP relay to all nodes, and through one that leads only to the two other nodes, which then relay the connection to the primary.',
     options: {
       loops: wholes('numbers of concurrent requests', [1, 64, 512], 10_000),
       rounds: whole('slices per route, of which the median counts', 15),
@@ -26,15 +26,15 @@ await runTool(
     await using direct = await connect([...cluster.endpoints]);
     const primary = (await direct.locate('key-0')).primary as string;
     const addresses = [
-      { listen: `127.0.4.1:${port}`, target: primary },
+      { listen: `127.0.4.1:${port}`, target: [...cluster.endpoints] },
       { listen: `127.0.4.2:${port}`, target: cluster.endpoints.filter((address) => address !== primary) },
     ];
     await using _relays = await startThread<RelayNetwork>(new URL('../chaos/relay-thread.ts', import.meta.url), {
       addresses,
     });
-    await using toPrimary = await connect(`127.0.4.1:${port}`, { directRouting: false });
+    await using toAll = await connect(`127.0.4.1:${port}`, { directRouting: false });
     await using toOthers = await connect(`127.0.4.2:${port}`, { directRouting: false });
-    const clients = [direct, toPrimary, toOthers];
+    const clients = [direct, toAll, toOthers];
     const rows: string[][] = [];
     for (const count of loops) {
       const samples: number[][] = [];

@@ -80,11 +80,9 @@ export class LinkSet {
   letGo(members: readonly NodeLink[]): NodeLink[] {
     if (this.#links.size <= members.length || !members.some((link) => link.up)) return [];
     // A given endpoint may be the only direct route to a member, so its first attempt is allowed to finish.
+    const lacksDirectRoute = !members.every(isDirect);
     const isOnFirstAttempt = (link: NodeLink): boolean =>
-      link.state === 'dialling' &&
-      link.lastError === null &&
-      this.#given.has(link.endpoint) &&
-      !members.every(isDirect);
+      lacksDirectRoute && link.state === 'dialling' && link.lastError === null && this.#given.has(link.endpoint);
     const gone = [...this].filter(
       (link) => link.pending.size === 0 && !members.includes(link) && !isOnFirstAttempt(link),
     );

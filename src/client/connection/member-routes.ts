@@ -21,6 +21,8 @@ const ATTEMPTS_PER_ROUND = 3;
 const SEED_PATIENCE_MS = 900;
 /** The pauses between rounds that try to relay to a member which no request needs. */
 const IDLE_RELAY_PAUSE = { baseMs: 1000, capMs: 5000 } as const;
+/** How often a relayed link dials its gateway again, in case it is a load balancer that picks the member this time. */
+const REDIALS_MAX = 12;
 
 export interface RouteContext {
   /** Whether the client may dial the member's advertised address. */
@@ -42,6 +44,7 @@ export class MemberRoutes {
   readonly #idlePauses: Backoff;
   #relayFromMs: number = Number.NEGATIVE_INFINITY;
   #idleRelayFromMs: number = Number.NEGATIVE_INFINITY;
+  #redialsLeft = 0;
 
   constructor(address: string, { clock, random }: ClientPorts, context: RouteContext) {
     this.#address = address;
@@ -56,6 +59,7 @@ export class MemberRoutes {
     this.#relayFromMs = Number.NEGATIVE_INFINITY;
     this.#idleRelayFromMs = Number.NEGATIVE_INFINITY;
     this.#idlePauses.reset();
+    this.#redialsLeft = isRelayed ? REDIALS_MAX : 0;
   }
 
   /** The connection that was opened at `endpoint` has broken. */
@@ -69,6 +73,29 @@ export class MemberRoutes {
   directEndpoints(): string[] {
     const advertised = this.#context.mayDialAdvertised() ? [this.#address] : [];
     return [...new Set([...(this.directEndpoint === null ? [] : [this.directEndpoint]), ...advertised])];
+  }
+
+  /** Whether any route is left that could replace a relayed connection. */
+  get mayBecomeDirect(): boolean {
+    return this.#redialsLeft > 0 || this.directEndpoints().length > 0;
+  }
+
+  /**
+   * Returns the routes of one round that tries to replace a relayed connection, which was opened at `gateway`. The gateway is
+   * dialled again only for a member that requests need, and a limited number of times, because it may always lead to one node.
+   */
+  directRound(gateway: string): NextRoute {
+    const direct = this.directEndpoints();
+    let redials = 0;
+    return (failures) => {
+      const endpoint = direct.shift();
+      if (endpoint !== undefined) return { endpoint };
+      if (redials === ATTEMPTS_PER_ROUND || this.#redialsLeft === 0 || !this.#context.isNeeded()) return null;
+      if (failures.some(({ kind, route }) => kind === 'unreachable' && route.endpoint === gateway)) return null;
+      redials += 1;
+      this.#redialsLeft -= 1;
+      return { endpoint: gateway };
+    };
   }
 
   /** Returns the source of routes for one round. */

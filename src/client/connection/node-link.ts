@@ -207,10 +207,11 @@ export class NodeLink implements ConnectionReader {
   // ---- replacing a connection that is up
 
   #tryDirectLater(): void {
-    if (this.relayedBy === null || this.routes.directEndpoints().length === 0) return this.#stopSearch();
+    const gateway = this.dialled;
+    if (gateway === null || this.relayedBy === null || !this.routes.mayBecomeDirect) return this.#stopSearch();
     this.#after(this.#directPauses.next(), () =>
       this.#startSearch({
-        nextRoute: oneByOne(this.routes.directEndpoints()),
+        nextRoute: this.routes.directRound(gateway),
         check: (route, welcome) => this.#check(route, welcome),
         onFound: (connection, welcome) => this.#offer(connection, welcome),
         onFailed: () => this.#tryDirectLater(),
@@ -349,10 +350,4 @@ export class NodeLink implements ConnectionReader {
     connection.channel.end();
     connection.channel.destroy();
   }
-}
-
-/** Returns a source of routes that tries each endpoint once, without a relay. */
-function oneByOne(endpoints: readonly string[]): () => Route | null {
-  const routes = endpoints.map((endpoint) => ({ endpoint }));
-  return () => routes.shift() ?? null;
 }

@@ -96,6 +96,29 @@ test('without direct routing a client never dials an advertised address', async 
   );
 });
 
+for (const earlier of [0, 1, 2]) {
+  test(`behind a balancer a client finds a connection to the primary that needs no relay (rotation ${earlier})`, async (t) => {
+    const { add, pass, settle, primary } = await start(t);
+    for (let turn = 0; turn < earlier; turn += 1) await add([BALANCER]).client.close();
+    const { client: kv } = add([BALANCER], { directRouting: false });
+    const lock = await settle(kv.lock('k'));
+    await pass(20_000);
+    t.is(relayTo(kv, primary), null);
+    t.deepEqual(new Set(kv.dispatcher.links.map(({ dialled }) => dialled)), new Set([BALANCER]));
+    t.is(await settle(kv.incr('{k}count', 1, { fence: lock })), 1n);
+  });
+}
+
+test('a client stops dialling an address that always leads to the same node', async (t) => {
+  const { add, pass, settle, backups } = await start(t);
+  const { client: kv } = add([backups[0].address], { directRouting: false });
+  await settle(kv.put('k', 'v'));
+  await pass(150_000);
+  const before = backups[0].node?.connections.nextId() ?? 0;
+  await pass(120_000);
+  t.is(backups[0].node?.connections.nextId(), before + 1);
+});
+
 for (const fault of ['killed', 'frozen'] as const) {
   for (const victim of ['primary', 'first backup', 'second backup'] as const) {
     for (const earlier of [0, 1, 2]) {
