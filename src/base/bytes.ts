@@ -42,9 +42,26 @@ export function readU48(bytes: Uint8Array, at: number): number {
   return readU16(bytes, at) * TWO_TO_32 + readU32(bytes, at + 2);
 }
 
+/** Converts between a bigint and its halves. Shifting and masking would allocate a bigint for each step. */
+const halves = new DataView(new ArrayBuffer(8));
+
 /** Unsigned 64-bit number at `at`. Allocates: for the client's edge, not for the server's data path. */
 export function readBigU64(bytes: Uint8Array, at: number): bigint {
-  return (BigInt(readU32(bytes, at)) << 32n) | BigInt(readU32(bytes, at + 4));
+  halves.setUint32(0, readU32(bytes, at));
+  halves.setUint32(4, readU32(bytes, at + 4));
+  return halves.getBigUint64(0);
+}
+
+/** Returns the upper 32 bits of an unsigned 64-bit number. */
+export function highU32(value: bigint): number {
+  halves.setBigUint64(0, value);
+  return halves.getUint32(0);
+}
+
+/** Returns the lower 32 bits of an unsigned 64-bit number. */
+export function lowU32(value: bigint): number {
+  halves.setBigUint64(0, value);
+  return halves.getUint32(4);
 }
 
 export function writeU16(target: Uint8Array, at: number, value: number): void {

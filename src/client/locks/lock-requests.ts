@@ -1,7 +1,7 @@
 /** LCKK, ULKK, CNCL and WANT as requests of the client. */
 
 import { Bag } from '../../base/bag.ts';
-import { writeU32 } from '../../base/bytes.ts';
+import { highU32, lowU32, writeU32 } from '../../base/bytes.ts';
 import { nextDelayMs } from '../../base/jitter.ts';
 import { LockMode } from '../../base/lock-mode.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -84,7 +84,7 @@ export class LockRequests {
     const operation = new Operation(op.LCKK, key, payload, nowMs + settings.timeoutMs, granted, fail);
     operation.minLeaseMs = settings.minLeaseMs;
     this.#waiting.add(operation);
-    this.#ask(operation, settings, waitMs);
+    this.#ask(operation, settings, waitMs, nowMs);
   }
 
   /** R9: while no lock is granted at all, one is waited for as if somebody held it; any other error ends the wait. */
@@ -124,15 +124,15 @@ export class LockRequests {
     const payload = conversionPayload(mode, held.sequence);
     const operation = new Operation(op.LCKK, held.key, payload, deadlineMs, take, reject);
     nameToken(operation, held.token);
-    this.#ask(operation, settings, settings.waitMs);
+    this.#ask(operation, settings, settings.waitMs, this.#nowMs);
     return { operation, granted };
   }
 
-  #ask(operation: Operation, { timeoutMs, fetch, signal }: WaitSettings, waitMs: number): void {
+  #ask(operation: Operation, { timeoutMs, fetch, signal }: WaitSettings, waitMs: number, nowMs: number): void {
     if (fetch) operation.flags |= WriteFlag.wantsValue;
     operation.span = Math.min(Math.ceil(waitMs), WAIT_FOREVER);
     operation.timeoutMs = timeoutMs;
-    operation.queuedUntilMs = this.#nowMs + waitMs + Math.max(timeoutMs, WAIT_END_MS);
+    operation.queuedUntilMs = nowMs + waitMs + Math.max(timeoutMs, WAIT_END_MS);
     if (signal !== undefined) this.#listen(operation, signal);
     this.#dispatcher.submit(operation);
   }
@@ -241,6 +241,6 @@ function sequenceBytes(sequence: number): Uint8Array {
 }
 
 function nameToken(operation: Operation, token: bigint): void {
-  operation.epoch = Number(token >> 32n);
-  operation.operation = Number(token & 0xffff_ffffn);
+  operation.epoch = highU32(token);
+  operation.operation = lowU32(token);
 }

@@ -153,14 +153,15 @@ export class Locks<V> implements LockHost<V> {
   #register(held: HeldLock): void {
     this.endHung(); // what was held before; this one comes afterwards
     this.#renewal?.hold();
-    if (this.#leaseUntilMs(held) <= this.#nowMs) {
+    const leaseUntilMs = this.#leaseUntilMs(held);
+    if (leaseUntilMs <= this.#nowMs) {
       void this.#releases.silent(held);
       throw tooLate(held, this.#dispatcher.session.leaseMs);
     }
     this.#held.add(held);
     if (held.untilMs !== Number.POSITIVE_INFINITY) this.#expiries.add(held);
     held.flow?.add(held);
-    this.#wakeBy(this.#leaseUntilMs(held));
+    this.#wakeBy(leaseUntilMs);
     if (this.#held.size === 1) this.#leaseTimer?.keepProcess?.(true); // for as long as locks are held
   }
 

@@ -78,8 +78,8 @@ export class Operation {
   queued = false;
   /** KV_NO_QUORUM is the answer wanted, not a reason to ask again. */
   once = false;
-  /** Monotonic time from which a rejection by a stalled store (S12) ends the request instead of causing a retry. */
-  storeWaitUntilMs: number = Number.POSITIVE_INFINITY;
+  /** Monotonic time from which a rejection by a stalled store (S12) ends the request instead of causing a retry. Null for no limit, because Infinity would be allocated for every request. */
+  storeWaitUntilMs: number | null = null;
   /** While out of touch with the node: how long to go on trying; while queued: until when to wait. */
   timeoutMs = 0;
   queuedUntilMs: number = Number.POSITIVE_INFINITY;

@@ -21,7 +21,7 @@ const WALL_CLOCK_EVERY_MS = 1;
 const WALL_CLOCK_RATE_MAX = 1.1;
 
 export class PauseDetector {
-  /** The sum of all pauses on the monotonic clock. */
+  /** The sum of all pauses on the monotonic clock. It is an integer, so that requests can copy it without an allocation. */
   pausedMs = 0;
   /** The monotonic time at which the last long pause was detected. */
   resumedAtMs: number = Number.NEGATIVE_INFINITY;
@@ -55,7 +55,7 @@ export class PauseDetector {
     this.#observedUnixMs = unixMs;
     if (fromMs === Number.NEGATIVE_INFINITY) return;
     // One interval of each gap still counts, so that deadlines also pass in a process that blocks again and again.
-    if (gapMs >= PAUSE_MS_MIN) this.pausedMs += gapMs - SWEEP_MS;
+    if (gapMs >= PAUSE_MS_MIN) this.pausedMs += Math.round(gapMs - SWEEP_MS);
     if (Math.max(gapMs, wallGapMs) < Math.max(LONG_PAUSE_MS_MIN, this.#lease.leaseMs * LONG_PAUSE_SHARE)) return;
     this.#longPauseFromMs = fromMs;
     this.resumedAtMs = nowMs;
@@ -70,7 +70,7 @@ export class PauseDetector {
     if (byMs === 0) return;
     operation.deadlineMs += byMs;
     operation.queuedUntilMs += byMs;
-    operation.storeWaitUntilMs += byMs;
+    if (operation.storeWaitUntilMs !== null) operation.storeWaitUntilMs += byMs;
   }
 
   /** A new request whose deadline passed during the last long pause was created before that pause. */

@@ -45,7 +45,7 @@ export class Retries {
     if (tooEarlyMs(error) !== null) return endings.reject(operation, error); // the caller that waits for the lock asks again
     // Gossip takes a deadline that has passed for the loss of its node: a node that is merely full must say so.
     if (operation.opcode === op.VINE && error.code === 'KV_OVERLOADED') return endings.reject(operation, error);
-    if (isStoreStall(error) && this.#parts.clock.monotonicMs() >= operation.storeWaitUntilMs)
+    if (isStoreStall(error) && this.#parts.clock.monotonicMs() >= (operation.storeWaitUntilMs ?? Infinity))
       return endings.reject(operation, error);
     if (retried(error.code) && !(operation.once && error.code === 'KV_NO_QUORUM')) return this.#later(operation);
     if (operation.unknown && certain && !speaksOfTheWrite(error.code))
