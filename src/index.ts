@@ -1,10 +1,10 @@
 /** The public interface of keyval: the client, and a node, whose code is loaded when the first one is started. */
-import type { NodeOptions } from './node-options.ts';
-import type { RunningNode } from './running-node.ts';
+import type { NodeOptions } from './server/node-options.ts';
+import type { RunningNode } from './server/running-node.ts';
 
 export * from './client.ts';
-export type { NodeOptions } from './node-options.ts';
-export { RunningNode } from './running-node.ts';
+export type { NodeOptions } from './server/node-options.ts';
+export { RunningNode } from './server/running-node.ts';
 export { version } from './version.ts';
 
 /**
@@ -12,6 +12,6 @@ export { version } from './version.ts';
  * @throws KeyvalError KV_USAGE, KV_ADDRESS_IN_USE
  */
 export async function startNode(options?: NodeOptions): Promise<RunningNode> {
-  const server = await import('./start-node.ts');
+  const server = await import('./server/start-node.ts');
   return server.startNode(options);
 }

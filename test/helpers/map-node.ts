@@ -16,7 +16,7 @@ import type { ControlStatus } from '../../src/node/control/host.ts';
 import { encodeTable } from '../../src/protocol/hello-codec.ts';
 import { FRAME_LENGTH_MAX, PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 import * as op from '../../src/protocol/opcode.ts';
-import { tlsFilesOf } from '../../src/tls-options.ts';
+import { tlsFilesOf } from '../../src/server/tls-options.ts';
 import { bytes, frame, number, type PlainFrame, readStream } from '../../tools/fuzz/world/frames.ts';
 import { controlOf } from './cluster-maps.ts';
 import { encoded, encodedBody } from './encode.ts';

@@ -1,5 +1,5 @@
 /** A node in a process of its own, whose main thread its parent may block: it stands in a loop and comes round to nothing. */
-import { startNode } from '../../src/start-node.ts';
+import { startNode } from '../../src/server/start-node.ts';
 
 export interface StallableOptions {
   readonly listen: string;

@@ -12,7 +12,7 @@ interface Replacement {
 const replacements = new Map<string, Replacement>(
   process.env.TEST_TRANSPORT === 'tls'
     ? [
-        [urlOf('../../src/tls-options.ts'), { url: urlOf('tls-node-defaults.ts') }],
+        [urlOf('../../src/server/tls-options.ts'), { url: urlOf('tls-node-defaults.ts') }],
         [urlOf('../../src/client/input/tls-options.ts'), { url: urlOf('tls-client-defaults.ts') }],
       ]
     : [

@@ -11,7 +11,7 @@ import type { NodeOptions } from '../../index.ts';
 import { isOwnAddress } from '../../io/acceptor.ts';
 import { readSecretFile } from '../../io/files.ts';
 import { withOwnPeer } from '../../io/own-peer.ts';
-import { type CheckedNodeOptions, checkNodeOptions, NO_DATA, optionsOfProcess } from '../../node-options.ts';
+import { type CheckedNodeOptions, checkNodeOptions, NO_DATA, optionsOfProcess } from '../../server/node-options.ts';
 import { version } from '../../version.ts';
 import { configurationOf, type Found, placeText, sourceText } from '../config/configuration.ts';
 import type { Setting } from '../config/kinds.ts';

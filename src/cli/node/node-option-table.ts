@@ -2,7 +2,6 @@
 
 import { DEFAULT_PORT } from '../../base/address.ts';
 import { SLOTS } from '../../base/hash-slot.ts';
-import { gossipModes } from '../../gossip-options.ts';
 import type { NodeOptions } from '../../index.ts';
 import { HOT_READS_MAX, usualHotSettings } from '../../node/popular/hot-options.ts';
 import {
@@ -13,6 +12,7 @@ import {
   DEFAULT_MAX_LEASE_MS,
   DEFAULT_REPLICAS,
 } from '../../node/settings.ts';
+import { gossipModes } from '../../server/gossip-options.ts';
 import {
   CLUSTER_FORM,
   CLUSTER_ID_FORM,
@@ -31,7 +31,7 @@ import {
   WORKER_THREADS_MAX,
   ZONE_FORM,
   ZONE_RULE,
-} from '../../node-options.ts';
+} from '../../server/node-options.ts';
 import {
   address,
   addresses,

@@ -5,7 +5,7 @@ import { type NodeOptions, type RunningNode, startNode, version } from '../../in
 import { machineMemoryBytes } from '../../io/machine-memory.ts';
 import { withOwnPeer } from '../../io/own-peer.ts';
 import { PROCESS_BYTES_PER_LIMIT } from '../../node/memory-limits.ts';
-import { optionsOfProcess } from '../../node-options.ts';
+import { optionsOfProcess } from '../../server/node-options.ts';
 import { tuneCollector } from './collector-flags.ts';
 import type { Launcher } from './launcher.ts';
 import { StopRequest } from './stop-request.ts';

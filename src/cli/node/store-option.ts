@@ -1,7 +1,7 @@
 /** Validates the connection settings of `--store` without connecting, so that `--check-config` can report them. */
 import { storeName } from '../../durable/store-url.ts';
 import { resolveSettings } from '../../io/store/libpq/settings.ts';
-import type { CheckedNodeOptions } from '../../node-options.ts';
+import type { CheckedNodeOptions } from '../../server/node-options.ts';
 
 export function checkStoreSettings(
   checked: CheckedNodeOptions | null,

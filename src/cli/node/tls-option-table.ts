@@ -2,8 +2,8 @@
 import { KeyvalError } from '../../errors.ts';
 import { namedFilesOf, nodeCertificate } from '../../io/node-certificate.ts';
 import { readNamedFile } from '../../io/watched-file.ts';
-import type { CheckedNodeOptions } from '../../node-options.ts';
-import { type NodeTlsOptions, tlsModes } from '../../tls-options.ts';
+import type { CheckedNodeOptions } from '../../server/node-options.ts';
+import { type NodeTlsOptions, tlsModes } from '../../server/tls-options.ts';
 import { choice, path } from '../config/kinds.ts';
 import type { ConfigOption } from '../config/option.ts';
 

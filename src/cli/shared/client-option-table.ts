@@ -2,7 +2,7 @@
 
 import { DEFAULT_ENDPOINT } from '../../base/address.ts';
 import { DEFAULT_CLUSTER } from '../../node/settings.ts';
-import { CLUSTER_FORM, CLUSTER_RULE } from '../../node-options.ts';
+import { CLUSTER_FORM, CLUSTER_RULE } from '../../server/node-options.ts';
 import { choice, list, path, text, time } from '../config/kinds.ts';
 import type { ConfigOption } from '../config/option.ts';
 import { clientTlsOptions } from './client-tls.ts';

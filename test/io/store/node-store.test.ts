@@ -6,9 +6,9 @@ import { printedConfiguration } from '../../../src/cli/config/configuration.ts';
 import { nodeConfiguration } from '../../../src/cli/node/node-configuration.ts';
 import { StateDirectory } from '../../../src/io/state-directory.ts';
 import { DiskProgressFile } from '../../../src/io/store/progress-file.ts';
-import { checkNodeOptions, type NodeOptions } from '../../../src/node-options.ts';
 import { readIdentity } from '../../../src/raft/identity.ts';
-import { startNode } from '../../../src/start-node.ts';
+import { checkNodeOptions, type NodeOptions } from '../../../src/server/node-options.ts';
+import { startNode } from '../../../src/server/start-node.ts';
 import { folderOf } from './support/stores.ts';
 
 const store = 'sqlite:keys.db';

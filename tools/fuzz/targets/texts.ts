@@ -6,7 +6,7 @@ import { Values } from '../../../src/cli/shared/values.ts';
 import { parseEndpoints } from '../../../src/client/input/endpoints.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { isInt64, parseDecimal, writeDecimal } from '../../../src/node/partition/decimal.ts';
-import { checkNodeOptions } from '../../../src/node-options.ts';
+import { checkNodeOptions } from '../../../src/server/node-options.ts';
 import { mustHold, type Target } from '../target.ts';
 
 const readers: readonly ((text: string, raw: Uint8Array) => void)[] = [
@@ -28,7 +28,7 @@ export function textsTarget(): Target {
       'src/base/address.ts',
       'src/cli/shared/values.ts',
       'src/client/input/endpoints.ts',
-      'src/node-options.ts',
+      'src/server/node-options.ts',
       'src/node/partition/decimal.ts',
     ],
     framesFrom: null,

@@ -3,9 +3,9 @@ import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { KeyvalError, startNode } from '../src/index.ts';
-import { startedNode } from './helpers/node.ts';
-import { startKeyvalNode } from './helpers/processes.ts';
+import { KeyvalError, startNode } from '../../src/index.ts';
+import { startedNode } from '../helpers/node.ts';
+import { startKeyvalNode } from '../helpers/processes.ts';
 
 function folder(t: ExecutionContext): string {
   const path = mkdtempSync(join(tmpdir(), 'keyval-'));

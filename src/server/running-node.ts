@@ -1,24 +1,24 @@
 /** `RunningNode`: what a program holds of a node that it has started. It loads the client, and nothing of the server. */
-import { formatAddress } from './base/address.ts';
-import type { Address, Channel, ChannelHandler, Log, Transport } from './base/ports.ts';
-import type { Turn } from './base/turn.ts';
-import { Client } from './client/client.ts';
-import type { ClientPorts } from './client/connection/node-link.ts';
-import { firstConnection } from './client/first-connection.ts';
-import { systemPorts } from './client/index.ts';
-import { type ClientSettings, type ConnectOptions, clientSettings, USUAL_LEASE_MS } from './client/input/options.ts';
-import { Flows } from './client/locks/flows.ts';
-import { KeyvalError } from './errors.ts';
-import type { Acceptor } from './io/acceptor.ts';
-import { connectInMemory } from './io/memory-channel.ts';
-import type { NodeTls } from './io/node-tls.ts';
-import type { StateDirectory } from './io/state-directory.ts';
-import type { NodeStore } from './io/store/node-store.ts';
-import { tcpTransport } from './io/tcp-transport.ts';
-import { loadTls } from './io/tls-client.ts';
-import type { Node } from './node/node.ts';
+import { formatAddress } from '../base/address.ts';
+import type { Address, Channel, ChannelHandler, Log, Transport } from '../base/ports.ts';
+import type { Turn } from '../base/turn.ts';
+import { Client } from '../client/client.ts';
+import type { ClientPorts } from '../client/connection/node-link.ts';
+import { firstConnection } from '../client/first-connection.ts';
+import { systemPorts } from '../client/index.ts';
+import { type ClientSettings, type ConnectOptions, clientSettings, USUAL_LEASE_MS } from '../client/input/options.ts';
+import { Flows } from '../client/locks/flows.ts';
+import { KeyvalError } from '../errors.ts';
+import type { Acceptor } from '../io/acceptor.ts';
+import { connectInMemory } from '../io/memory-channel.ts';
+import type { NodeTls } from '../io/node-tls.ts';
+import type { StateDirectory } from '../io/state-directory.ts';
+import type { NodeStore } from '../io/store/node-store.ts';
+import { tcpTransport } from '../io/tcp-transport.ts';
+import { loadTls } from '../io/tls-client.ts';
+import type { Node } from '../node/node.ts';
+import type { SharedVine } from '../vine/shared-vine.ts';
 import type { NodeGossip } from './start-gossip.ts';
-import type { SharedVine } from './vine/shared-vine.ts';
 
 /** Requests under way get this long when a node closes. */
 const CLOSE_GRACE_MS = 5000;

@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import test, { type ExecutionContext } from 'ava';
-import type { NodeOptions } from '../src/index.ts';
-import { startedNode } from './helpers/node.ts';
+import type { NodeOptions } from '../../src/index.ts';
+import { startedNode } from '../helpers/node.ts';
 
 const LARGE = 'v'.repeat(3_000_000);
 

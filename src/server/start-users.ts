@@ -1,10 +1,10 @@
 /** `--users`: the file is read when the node starts, and again whenever it changes. */
 import { resolve } from 'node:path';
-import type { Log } from './base/ports.ts';
-import { inSlices } from './io/slices.ts';
-import { WatchedFiles } from './io/watched-file.ts';
-import type { Access } from './node/access/access.ts';
-import { parseUsers, parseUsersInSteps, type UsersDocument } from './node/access/users-document.ts';
+import type { Log } from '../base/ports.ts';
+import { inSlices } from '../io/slices.ts';
+import { WatchedFiles } from '../io/watched-file.ts';
+import type { Access } from '../node/access/access.ts';
+import { parseUsers, parseUsersInSteps, type UsersDocument } from '../node/access/users-document.ts';
 
 export class WatchedUsers {
   readonly #path: string;

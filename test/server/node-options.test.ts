@@ -1,14 +1,14 @@
 import { networkInterfaces } from 'node:os';
 import test from 'ava';
-import type { KeyvalError } from '../src/errors.ts';
+import type { KeyvalError } from '../../src/errors.ts';
+import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 import {
   type CheckedNodeOptions,
   checkNodeOptions,
   defaultWorkerThreads,
   type NodeOptions,
   optionsOfProcess,
-} from '../src/node-options.ts';
-import { PROTOCOL_VERSION } from '../src/protocol/limits.ts';
+} from '../../src/server/node-options.ts';
 
 function check(options: NodeOptions = {}): CheckedNodeOptions {
   return checkNodeOptions(options, '1.2.3');

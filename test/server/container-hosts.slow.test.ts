@@ -2,9 +2,9 @@
 import { randomBytes } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { RELEASED_VERSION_4, released } from '../tools/upgrade/versions.ts';
-import { ContainerNetwork } from './examples/support/container-network.ts';
-import { needs } from './helpers/needs.ts';
+import { RELEASED_VERSION_4, released } from '../../tools/upgrade/versions.ts';
+import { ContainerNetwork } from '../examples/support/container-network.ts';
+import { needs } from '../helpers/needs.ts';
 
 const test = needs('ip', 'veth');
 const PATIENT = ['--timeout', '30s'];
@@ -87,7 +87,7 @@ test.serial('a node warns of each file that is mounted on its own, and follows a
 
   const addUser = (file: string) =>
     host.sh(
-      `echo a-long-password-1 | ${process.execPath} ${import.meta.dirname}/../src/cli/keyval.ts user add shop --users '${file}' --read '*'`,
+      `echo a-long-password-1 | ${process.execPath} ${import.meta.dirname}/../../src/cli/keyval.ts user add shop --users '${file}' --read '*'`,
     );
   await t.throwsAsync(addUser('single files/users.json'), { message: /mounted as a single file; mount its directory/ });
   await addUser('outside/users.json');

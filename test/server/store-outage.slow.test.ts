@@ -1,11 +1,11 @@
 /** A real node whose PostgreSQL is down or read-only. The rules are tested in detail in node/durable/. */
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
-import type { StoreFacts } from '../src/protocol/node-facts.ts';
-import { PostgresServer, queryPostgres } from '../tools/postgres.ts';
-import { needs } from './helpers/needs.ts';
-import { readyNode } from './helpers/node.ts';
-import { folderFor } from './helpers/notes.ts';
+import type { StoreFacts } from '../../src/protocol/node-facts.ts';
+import { PostgresServer, queryPostgres } from '../../tools/postgres.ts';
+import { needs } from '../helpers/needs.ts';
+import { readyNode } from '../helpers/node.ts';
+import { folderFor } from '../helpers/notes.ts';
 
 const test = needs('postgres');
 

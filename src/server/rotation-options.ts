@@ -1,8 +1,8 @@
 /** A node's options for rotating the cluster secret (docs/rotating-the-secret.md). */
-import { bytes, type Kinds } from './base/option-table.ts';
-import { bareSecret } from './base/secret.ts';
-import { KeyvalError } from './errors.ts';
-import type { RotationSettings } from './node/settings.ts';
+import { bytes, type Kinds } from '../base/option-table.ts';
+import { bareSecret } from '../base/secret.ts';
+import { KeyvalError } from '../errors.ts';
+import type { RotationSettings } from '../node/settings.ts';
 
 export interface RotationOptions {
   /** A second secret that the node accepts from clients and other nodes during a rotation. It logs in with `secret` only. */

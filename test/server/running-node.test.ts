@@ -1,6 +1,6 @@
 /** The clients inside a node. */
 import test from 'ava';
-import { readyNode } from './helpers/node.ts';
+import { readyNode } from '../helpers/node.ts';
 
 test('they fit a --max-lease below the usual lease, so that node.vine can vote', async (t) => {
   const { vine } = await readyNode(t, { maxLeaseMs: 9000 });

@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { setTimeout } from 'node:timers/promises';
 import test from 'ava';
-import type { StoreFacts } from '../src/protocol/node-facts.ts';
-import { startedNode } from './helpers/node.ts';
-import { folderFor } from './helpers/notes.ts';
+import type { StoreFacts } from '../../src/protocol/node-facts.ts';
+import { startedNode } from '../helpers/node.ts';
+import { folderFor } from '../helpers/notes.ts';
 
 for (const storeMode of ['behind', 'through'] as const) {
   test(`a file that is deleted under an idle node is written again before the node stops (${storeMode})`, async (t) => {

@@ -1,20 +1,19 @@
 /** What `startNode` and `keyval-node` take, checked and with its defaults. Every mistake is KV_USAGE and names the option. */
 
 import { availableParallelism } from 'node:os';
-import { DEFAULT_PORT, formatAddress, isLoopback, parseAddress } from './base/address.ts';
-import { CLUSTER_FORM, CLUSTER_RULE } from './base/cluster-name.ts';
-import { isPartitionCount } from './base/hash-slot.ts';
-import { JOIN_RULE, type JoinSource, parseJoinSource } from './base/join-source.ts';
-import { anything, bytes, flag, OptionTable, text, texts } from './base/option-table.ts';
-import type { Address, LogLevel } from './base/ports.ts';
-import { REPLICAS_MAX } from './base/replicas.ts';
-import { bareSecret, withoutSecret } from './base/secret.ts';
-import { parseStoreUrl, STORE_MISTAKE, type StorePlace } from './durable/store-url.ts';
-import { KeyvalError } from './errors.ts';
-import { type GossipMode, type GossipOptions, gossipModeOf } from './gossip-options.ts';
-import { type HttpOptions, type HttpSettings, httpKinds, httpSettingsOf } from './http/http-options.ts';
-import { addressOf, type Place, placeOf } from './node/own-address.ts';
-import { type HotOptions, hotKinds, hotSettingsOf } from './node/popular/hot-options.ts';
+import { DEFAULT_PORT, formatAddress, isLoopback, parseAddress } from '../base/address.ts';
+import { CLUSTER_FORM, CLUSTER_RULE } from '../base/cluster-name.ts';
+import { isPartitionCount } from '../base/hash-slot.ts';
+import { JOIN_RULE, type JoinSource, parseJoinSource } from '../base/join-source.ts';
+import { anything, bytes, flag, OptionTable, text, texts } from '../base/option-table.ts';
+import type { Address, LogLevel } from '../base/ports.ts';
+import { REPLICAS_MAX } from '../base/replicas.ts';
+import { bareSecret, withoutSecret } from '../base/secret.ts';
+import { parseStoreUrl, STORE_MISTAKE, type StorePlace } from '../durable/store-url.ts';
+import { KeyvalError } from '../errors.ts';
+import { type HttpOptions, type HttpSettings, httpKinds, httpSettingsOf } from '../http/http-options.ts';
+import { addressOf, type Place, placeOf } from '../node/own-address.ts';
+import { type HotOptions, hotKinds, hotSettingsOf } from '../node/popular/hot-options.ts';
 import {
   DEADLOCK_MS_MAX,
   DEFAULT_CLUSTER,
@@ -31,7 +30,8 @@ import {
   type Reads,
   usualPartitions,
   usualSettings,
-} from './node/settings.ts';
+} from '../node/settings.ts';
+import { type GossipMode, type GossipOptions, gossipModeOf } from './gossip-options.ts';
 import { type RotationOptions, rotationKinds, rotationSettingsOf } from './rotation-options.ts';
 import { type NodeTlsOptions, tlsFilesOf, tlsKinds } from './tls-options.ts';
 

@@ -1,7 +1,7 @@
 /** A node's options for TLS, and what they mean together. */
-import { type Kinds, text } from './base/option-table.ts';
-import type { NodeTlsFiles } from './base/ports.ts';
-import { KeyvalError } from './errors.ts';
+import { type Kinds, text } from '../base/option-table.ts';
+import type { NodeTlsFiles } from '../base/ports.ts';
+import { KeyvalError } from '../errors.ts';
 
 export interface NodeTlsOptions {
   /** PEM file with the node's certificate and those of intermediate authorities. All three files are read again when they change. */

@@ -1,5 +1,5 @@
 /** The option of a node that concerns gossip. */
-import { KeyvalError } from './errors.ts';
+import { KeyvalError } from '../errors.ts';
 
 export type GossipMode = 'on' | 'tcp' | 'off';
 

@@ -5,14 +5,14 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { setTimeout } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import type { Client, NodeOptions, RunningNode } from '../src/index.ts';
-import type { StoreFacts } from '../src/protocol/node-facts.ts';
-import { PostgresServer, queryPostgres } from '../tools/postgres.ts';
-import { needs } from './helpers/needs.ts';
-import { startedNode } from './helpers/node.ts';
-import { folderFor } from './helpers/notes.ts';
-import { keyval } from './helpers/processes.ts';
-import { rawUser, usersText } from './helpers/users.ts';
+import type { Client, NodeOptions, RunningNode } from '../../src/index.ts';
+import type { StoreFacts } from '../../src/protocol/node-facts.ts';
+import { PostgresServer, queryPostgres } from '../../tools/postgres.ts';
+import { needs } from '../helpers/needs.ts';
+import { startedNode } from '../helpers/node.ts';
+import { folderFor } from '../helpers/notes.ts';
+import { keyval } from '../helpers/processes.ts';
+import { rawUser, usersText } from '../helpers/users.ts';
 
 function machine(t: ExecutionContext, options: NodeOptions = {}) {
   t.timeout(180_000);
