@@ -15,7 +15,7 @@ export interface Layer {
 }
 
 /** Pure and synchronous: the simulator runs them by seed. */
-export const cores = ['store', 'lock', 'replication', 'cluster', 'raft'] as const;
+export const cores = ['keyspace', 'lock', 'replication', 'cluster', 'raft'] as const;
 
 /** The edges a client runs on: real sockets, clocks and randomness. They are all of io/ that its entry point loads. */
 export const clientEdges: readonly string[] = [

@@ -1,7 +1,7 @@
 /** What holds keys in this process: the tables of a node, or a Map to compare with. */
 import { Arena } from '../../src/base/arena.ts';
 import { hashSlot, partitionShift } from '../../src/base/hash-slot.ts';
-import { KeyTable } from '../../src/store/key-table.ts';
+import { KeyTable } from '../../src/keyspace/key-table.ts';
 import { KEY_BYTES, VALUE_BYTES } from './data.ts';
 
 export interface Store {

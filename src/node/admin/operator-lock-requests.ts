@@ -16,10 +16,10 @@ import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts'
 import { replyDocument } from '../connection/reply-document.ts';
 import { refusalText } from '../connection/texts.ts';
 import type { NodeContext } from '../context.ts';
-import { isBackedUp } from '../locks/admission.ts';
 import { keyBytesOf, keyNameOf, lockFacts, lossFacts, tokenText, WHOLE } from '../locks/lock-facts.ts';
 import { lockPage } from '../locks/lock-pages.ts';
 import { answersForLocks, surveyLocks } from '../locks/lock-survey.ts';
+import { isBackedUp } from '../partition/admission.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 
 /** The caller; `name`: of its connection. */

@@ -7,11 +7,11 @@
 import { readU16, readU32 } from '../../base/bytes.ts';
 import type { TimerHandle } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
+import { SlicedDigest } from '../../keyspace/sliced-digest.ts';
+import { SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
 import * as codec from '../../protocol/export-codec.ts';
 import { DIGESTS_MAX } from '../../protocol/limits.ts';
 import { HSHD } from '../../protocol/opcode.ts';
-import { SlicedDigest } from '../../store/sliced-digest.ts';
-import { SnapshotState, TableSnapshot } from '../../store/table-snapshot.ts';
 import type { Connection } from '../connection/connection.ts';
 import { unitsOfBulk } from '../connection/fair-share.ts';
 import { replyFail } from '../connection/reply.ts';

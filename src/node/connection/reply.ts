@@ -1,10 +1,10 @@
 /** Replies that several parts of a node write. A reply to a connection that has gone is dropped. */
 import { writeU32, writeU48 } from '../../base/bytes.ts';
 import { type Code, codes } from '../../errors.ts';
+import type { KeyTable } from '../../keyspace/key-table.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { DONE, FAIL, GOTK, LKDK, MOVD, WAIT } from '../../protocol/opcode.ts';
-import type { KeyTable } from '../../store/key-table.ts';
 import { deadlockTextFor } from '../access/deadlock-text.ts';
 import type { User } from '../access/user.ts';
 import type { StoredValue } from './lent-values.ts';

@@ -3,11 +3,11 @@
 import type { MapPartition } from '../../cluster/cluster-map.ts';
 import type { StoredPartition } from '../../cluster/map-store.ts';
 import type { Mark, RefusedRow } from '../../durable/store-port.ts';
+import { ChangeNotes } from '../../keyspace/change-notes.ts';
 import { AGE_UNKNOWN } from '../../protocol/client-codec.ts';
 import { shown } from '../../protocol/deadlock-cycle.ts';
 import { hasFlag, keyEndOf, WRITE_KEY, WriteFlag } from '../../protocol/write.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
-import { ChangeNotes } from '../../store/change-notes.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';

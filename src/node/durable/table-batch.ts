@@ -1,9 +1,9 @@
 /** S1: a batch of the states that some partitions have now, handed out page by page while they go on changing. */
 import type { Batch, BatchPart, Page } from '../../durable/store-port.ts';
 import { RowWriter } from '../../durable/stored-rows.ts';
-import { REMOVAL_KEY, removalEnd } from '../../store/change-notes.ts';
-import type { KeyTable } from '../../store/key-table.ts';
-import { SnapshotState, TableSnapshot } from '../../store/table-snapshot.ts';
+import { REMOVAL_KEY, removalEnd } from '../../keyspace/change-notes.ts';
+import type { KeyTable } from '../../keyspace/key-table.ts';
+import { SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
 
 const NO_REMOVALS: Uint8Array = new Uint8Array(0);
 

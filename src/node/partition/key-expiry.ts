@@ -4,10 +4,10 @@
  */
 import { writeU16, writeU32 } from '../../base/bytes.ts';
 import { FixedQueue } from '../../base/fixed-queue.ts';
+import type { KeyTable } from '../../keyspace/key-table.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import { EXPIRE_KEY, EXPIRE_KEY_LENGTH } from '../../replication/entry-layout.ts';
 import type { Primary } from '../../replication/primary.ts';
-import type { KeyTable } from '../../store/key-table.ts';
 
 /** Expiries under way of one partition, besides those that requests wait for. */
 export const UNDER_WAY_MAX = 1024;

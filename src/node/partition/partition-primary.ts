@@ -32,9 +32,9 @@ import { attachmentIn, refusedAsForeign } from '../connection/session-ownership.
 import { NO_COMMANDER_TEXT, NO_SESSION_TEXT, refusalText, sessionsText } from '../connection/texts.ts';
 import type { NodeContext } from '../context.ts';
 import { type DurablePartition, writesKey } from '../durable/durable-partition.ts';
-import { addsDeadline, bytesKept, isBackedUp, waitsTooMuch } from '../locks/admission.ts';
 import { fetchesAt } from '../locks/grant-replies.ts';
 import { PrimaryLocks } from '../locks/primary-locks.ts';
+import { addsDeadline, bytesKept, isBackedUp, waitsTooMuch } from './admission.ts';
 import { EpochLease } from './epoch-lease.ts';
 import { refusedAtOnce } from './instant-refusal.ts';
 import { KeyExpiry } from './key-expiry.ts';

@@ -10,6 +10,7 @@
 import type { Arena } from '../../base/arena.ts';
 import { readI32, readU16, readU32 } from '../../base/bytes.ts';
 import { mayWrite } from '../../base/lock-mode.ts';
+import { KeyTable } from '../../keyspace/key-table.ts';
 import { LockTable } from '../../lock/lock-table.ts';
 import { Losses } from '../../lock/losses.ts';
 import { ATTACH_LEASE, ATTACH_NAME, ATTACH_NAME_LENGTH, ATTACH_SESSION } from '../../protocol/client-codec.ts';
@@ -28,7 +29,6 @@ import { EntryKind } from '../../replication/entry-kind.ts';
 import * as layout from '../../replication/entry-layout.ts';
 import { isBeyondWindow, type Outcomes, RECORDS_MAX, RecordStatus } from '../../replication/outcomes.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
-import { KeyTable } from '../../store/key-table.ts';
 import { LockEntries } from '../locks/lock-entries.ts';
 import { DECIMAL_BYTES_MAX, isInt64, parseDecimal, writeDecimal } from './decimal.ts';
 import { EntryView } from './entry-view.ts';

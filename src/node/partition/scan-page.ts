@@ -1,10 +1,10 @@
 /** One page of a scan: committed entries of one partition, from a cursor on, in the order of their slots. */
 import { readU16, readU32, writeU32 } from '../../base/bytes.ts';
 import { absorb, finish } from '../../base/mix.ts';
+import type { KeyTable } from '../../keyspace/key-table.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import { SCAN_PAGE_BYTES_MAX, SCAN_PAGE_ENTRIES_MAX, SCAN_PAGE_SLOTS_MAX } from '../../protocol/limits.ts';
 import { SCND } from '../../protocol/opcode.ts';
-import type { KeyTable } from '../../store/key-table.ts';
 import { unitsOfSlots } from '../connection/fair-share.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 

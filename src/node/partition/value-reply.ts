@@ -1,8 +1,9 @@
 /** The answer to a read of one key: in one frame or in pieces, now or when the store has what it shows. */
+
+import type { KeyTable } from '../../keyspace/key-table.ts';
 import { GotFlag, OmitFlag } from '../../protocol/client-codec.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { GOTK } from '../../protocol/opcode.ts';
-import type { KeyTable } from '../../store/key-table.ts';
 import { type ReplyTarget, replyGot, replyStale } from '../connection/reply.ts';
 import type { DurablePartition } from '../durable/durable-partition.ts';
 

@@ -1,7 +1,7 @@
 /** What this node knows of the members that follow the partitions it is primary of: whether they can be counted on, and have room. */
 import { type Follower, FollowerState } from '../../replication/follower.ts';
 import type { NodeContext } from '../context.ts';
-import { PENDING_BYTES_MAX } from '../locks/admission.ts';
+import { PENDING_BYTES_MAX } from '../partition/admission.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Peer } from '../peers/peer.ts';
 

@@ -1,7 +1,7 @@
 /** Puts keys back from the parts of a snapshot (layout.ts): most come whole, a value that was cut piece by piece. */
 import { readU16, readU32 } from '../../base/bytes.ts';
+import type { KeyTable } from '../../keyspace/key-table.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
-import type { KeyTable } from '../../store/key-table.ts';
 import { ENTRY_BYTES } from './layout.ts';
 import { expect } from './malformed.ts';
 

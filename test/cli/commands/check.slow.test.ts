@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import test, { type ExecutionContext } from 'ava';
 import { checkText } from '../../../src/cli/commands/check.ts';
 import type { Client, RunningNode } from '../../../src/index.ts';
-import { KeyTable } from '../../../src/store/key-table.ts';
+import { KeyTable } from '../../../src/keyspace/key-table.ts';
 import { LocalCluster } from '../../helpers/local-cluster.ts';
 import { type Ended, keyval } from '../../helpers/processes.ts';
 

@@ -7,9 +7,9 @@ import { Prng } from '../../../src/base/prng.ts';
 import { type Page, pagesOf } from '../../../src/client/requests/scan-pages.ts';
 import { SeenKeys } from '../../../src/client/requests/seen-keys.ts';
 import { codeOfWire, KeyvalError } from '../../../src/errors.ts';
+import { KeyTable } from '../../../src/keyspace/key-table.ts';
 import { writeScanPage } from '../../../src/node/partition/scan-page.ts';
 import * as codec from '../../../src/protocol/client-codec.ts';
-import { KeyTable } from '../../../src/store/key-table.ts';
 import * as bodies from '../../helpers/bodies.ts';
 import { Caller } from '../../node/support/caller.ts';
 

@@ -1,7 +1,7 @@
 /** Modes, conversions and lock-delay at a partition's primary: L5, L6, L7, L13. */
 import test from 'ava';
 import { LockMode, mayWrite } from '../../../src/base/lock-mode.ts';
-import { WAITS_PER_SESSION_MAX } from '../../../src/node/locks/admission.ts';
+import { WAITS_PER_SESSION_MAX } from '../../../src/node/partition/admission.ts';
 import { FENCED, fence, GIVEN_BACK, NAMES_GRANT, STORE, u32 } from '../../helpers/bodies.ts';
 import { revisionOf } from '../support/caller.ts';
 import { PartitionWorld } from '../support/partition.ts';

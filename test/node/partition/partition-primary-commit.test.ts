@@ -1,7 +1,7 @@
 /** What is answered when, at a primary with backups. */
 import test from 'ava';
 import { codes } from '../../../src/errors.ts';
-import { PENDING_ENTRIES_MAX } from '../../../src/node/locks/admission.ts';
+import { PENDING_ENTRIES_MAX } from '../../../src/node/partition/admission.ts';
 import { ReadsFlag } from '../../../src/protocol/client-codec.ts';
 import { RECORDS_MAX } from '../../../src/replication/outcomes.ts';
 import { PartitionWorld } from '../support/partition.ts';

@@ -120,7 +120,7 @@ export function peerTarget(seeds: readonly Uint8Array[]): Target {
       'src/cluster/',
       'src/raft/',
       'src/protocol/',
-      'src/store/',
+      'src/keyspace/',
       'src/lock/',
       'src/replication/',
       'src/base/',

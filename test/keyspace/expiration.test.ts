@@ -1,6 +1,6 @@
 import test from 'ava';
 import fc from 'fast-check';
-import { Expiration } from '../../src/store/expiration.ts';
+import { Expiration } from '../../src/keyspace/expiration.ts';
 
 const CAPACITY = 64;
 

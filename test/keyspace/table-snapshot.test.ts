@@ -1,10 +1,10 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { Arena } from '../../src/base/arena.ts';
-import { contentDigest } from '../../src/store/content-digest.ts';
-import { KeyTable } from '../../src/store/key-table.ts';
-import { SlicedDigest } from '../../src/store/sliced-digest.ts';
-import { type EntrySink, SnapshotState, TableSnapshot } from '../../src/store/table-snapshot.ts';
+import { contentDigest } from '../../src/keyspace/content-digest.ts';
+import { KeyTable } from '../../src/keyspace/key-table.ts';
+import { SlicedDigest } from '../../src/keyspace/sliced-digest.ts';
+import { type EntrySink, SnapshotState, TableSnapshot } from '../../src/keyspace/table-snapshot.ts';
 
 const anyRoom = (): boolean => true;
 

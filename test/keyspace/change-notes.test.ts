@@ -3,9 +3,9 @@ import test from 'ava';
 import fc from 'fast-check';
 import { Arena } from '../../src/base/arena.ts';
 import { RowReader } from '../../src/durable/stored-rows.ts';
+import { ChangeNotes } from '../../src/keyspace/change-notes.ts';
+import { KeyTable } from '../../src/keyspace/key-table.ts';
 import { TableBatch } from '../../src/node/durable/table-batch.ts';
-import { ChangeNotes } from '../../src/store/change-notes.ts';
-import { KeyTable } from '../../src/store/key-table.ts';
 
 type Change = { kind: 'put' | 'remove' | 'deadline'; key: number; bytes: number };
 

@@ -7,7 +7,7 @@ import {
   readValueLength,
   valueFitsBlock,
   writeEntryHeader,
-} from '../../src/store/entry.ts';
+} from '../../src/keyspace/entry.ts';
 
 /** What key-index.ts puts before a key. */
 const KEY_LENGTH_BYTES = 2;

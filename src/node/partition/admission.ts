@@ -1,11 +1,11 @@
 /** Bounds of one partition: what a primary refuses before it appends anything (R7, L12). */
 import { readU48 } from '../../base/bytes.ts';
+import { bytesNeeded, type KeyTable } from '../../keyspace/key-table.ts';
 import type { LockTable } from '../../lock/lock-table.ts';
 import { LOCK_BYTES } from '../../lock/lock-view.ts';
 import { keyEndOf, SPAN_AS_IT_IS, WRITE_KEY, WRITE_SPAN } from '../../protocol/write.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
-import { bytesNeeded, type KeyTable } from '../../store/key-table.ts';
 
 /** Entries appended and not yet committed; one more is refused with KV_OVERLOADED. */
 export const PENDING_ENTRIES_MAX = 65_536;
