@@ -53,6 +53,18 @@ export { LOCK_LOST_CHANNEL, type LockLoss, type LossCause } from './client/locks
 export type { BatchOperation, BatchResult } from './client/requests/batch.ts';
 export type { ScannedEntry, ScanOptions } from './client/requests/scan.ts';
 export { type Code, type CodeInfo, codes, type DeadlockStep, ExitCode, KeyvalError, type Outcome } from './errors.ts';
+export type { SharedVine } from './gossip/vine/shared-vine.ts';
+export type {
+  ElectionOptions,
+  ElectionResult,
+  KeyListener,
+  KeyValues,
+  QuorumOptions,
+  VineChange,
+  VineEvents,
+  VineMember,
+  VineReadyOptions,
+} from './gossip/vine/types.ts';
 export type {
   ClusterSummary,
   MemberFacts,
@@ -67,15 +79,3 @@ export type {
   TransferAnswer,
 } from './protocol/cluster-facts.ts';
 export type { ConnectionFacts, GossipFacts, HotKeyFacts, SpreadMs, WorkerFacts } from './protocol/node-facts.ts';
-export type { SharedVine } from './vine/shared-vine.ts';
-export type {
-  ElectionOptions,
-  ElectionResult,
-  KeyListener,
-  KeyValues,
-  QuorumOptions,
-  VineChange,
-  VineEvents,
-  VineMember,
-  VineReadyOptions,
-} from './vine/types.ts';

@@ -1,11 +1,11 @@
 /** The public interface of gossip without a cluster, `keyval/vine`. It loads no package. */
-import type { VineOptions } from './vine/standalone/options.ts';
-import { StandaloneVine } from './vine/standalone/standalone-vine.ts';
+import type { VineOptions } from './gossip/vine/standalone/options.ts';
+import { StandaloneVine } from './gossip/vine/standalone/standalone-vine.ts';
 
 export { KeyvalError } from './errors.ts';
-export type { SharedVine } from './vine/shared-vine.ts';
-export type { VineLog, VineLogLevel } from './vine/standalone/log.ts';
-export type { PlaceArgument, PlaceOptions } from './vine/standalone/places.ts';
+export type { SharedVine } from './gossip/vine/shared-vine.ts';
+export type { VineLog, VineLogLevel } from './gossip/vine/standalone/log.ts';
+export type { PlaceArgument, PlaceOptions } from './gossip/vine/standalone/places.ts';
 export type {
   ElectionOptions,
   ElectionResult,
@@ -16,7 +16,7 @@ export type {
   VineEvents,
   VineMember,
   VineReadyOptions,
-} from './vine/types.ts';
+} from './gossip/vine/types.ts';
 export type { VineOptions };
 
 export type Vine = StandaloneVine;

@@ -3,7 +3,7 @@
 import { type OptionTable, shown } from '../base/option-table.ts';
 import { printable } from '../base/printable.ts';
 import { KeyvalError } from '../errors.ts';
-import type { SharedVine } from '../vine/shared-vine.ts';
+import type { SharedVine } from '../gossip/vine/shared-vine.ts';
 import { ClusterAdmin } from './admin/cluster-admin.ts';
 import {
   type ClusterStatus,

@@ -1,9 +1,9 @@
 /** The way of every HTTP request: probe, or else TLS, host and origin, login, route, right. */
 import { KeyvalError } from '../errors.ts';
+import type { MemberMap } from '../gossip/vine/member/member-map.ts';
 import type { HttpExchange } from '../io/http-exchange.ts';
 import type { User } from '../node/access/user.ts';
 import type { Node } from '../node/node.ts';
-import type { MemberMap } from '../vine/member/member-map.ts';
 import { answerError, statusOf, usage } from './answers.ts';
 import { answerPreflight, Browsers } from './browsers.ts';
 import { mustHave } from './call.ts';

@@ -2,10 +2,10 @@
 import { isUtf8 } from 'node:buffer';
 import { nameOf } from '../client/input/naming.ts';
 import { KeyvalError } from '../errors.ts';
-import { VALUE_BYTES_MAX } from '../gossip/limits.ts';
-import { checkedKey, isReserved } from '../vine/keys.ts';
-import type { Member } from '../vine/member/member-map.ts';
-import { joinValue, splitValue, type ValueType } from '../vine/values.ts';
+import { VALUE_BYTES_MAX } from '../gossip/core/limits.ts';
+import { checkedKey, isReserved } from '../gossip/vine/keys.ts';
+import type { Member } from '../gossip/vine/member/member-map.ts';
+import { joinValue, splitValue, type ValueType } from '../gossip/vine/values.ts';
 import { answerBytes, answerJson, usage } from './answers.ts';
 import { type Call, mustHave, yieldTurn } from './call.ts';
 import { findPage, type KeySink, linkNextPage } from './paging.ts';

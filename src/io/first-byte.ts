@@ -4,7 +4,7 @@
  */
 import { Socket } from 'node:net';
 import type { Channel, ChannelHandler } from '../base/ports.ts';
-import { GOSSIP_FIRST_BYTE } from '../gossip/limits.ts';
+import { GOSSIP_FIRST_BYTE } from '../gossip/core/limits.ts';
 import { chunksTo, readingFor, SocketChannel, type SocketParts } from './socket-channel.ts';
 import type { TlsServer } from './tls-server.ts';
 

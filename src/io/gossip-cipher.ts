@@ -1,6 +1,6 @@
 /** AES-256-GCM of the system, with a counter as its nonce (V4). */
 import { createCipheriv, createDecipheriv } from 'node:crypto';
-import type { Cipher } from '../gossip/ports.ts';
+import type { Cipher } from '../gossip/core/ports.ts';
 
 const ALGORITHM = 'aes-256-gcm';
 const NONCE_BYTES = 12;

@@ -9,6 +9,7 @@ import { systemPorts } from '../client/index.ts';
 import { type ClientSettings, type ConnectOptions, clientSettings, USUAL_LEASE_MS } from '../client/input/options.ts';
 import { Flows } from '../client/locks/flows.ts';
 import { KeyvalError } from '../errors.ts';
+import type { SharedVine } from '../gossip/vine/shared-vine.ts';
 import type { Acceptor } from '../io/acceptor.ts';
 import { connectInMemory } from '../io/memory-channel.ts';
 import type { NodeTls } from '../io/node-tls.ts';
@@ -17,7 +18,6 @@ import type { NodeStore } from '../io/store/node-store.ts';
 import { tcpTransport } from '../io/tcp-transport.ts';
 import { loadTls } from '../io/tls-client.ts';
 import type { Node } from '../node/node.ts';
-import type { SharedVine } from '../vine/shared-vine.ts';
 import type { NodeGossip } from './start-gossip.ts';
 
 /** Requests under way get this long when a node closes. */

@@ -3,11 +3,11 @@ import type { Address, Channel, ChannelHandler } from '../base/ports.ts';
 import type { Client } from '../client/client.ts';
 import { ClusterElections } from '../client/vine/cluster-elections.ts';
 import { KeyvalError } from '../errors.ts';
+import { NodeMember } from '../gossip/node/node-member.ts';
+import { RealEdges } from '../gossip/node/real-edges.ts';
+import { MemberMap } from '../gossip/vine/member/member-map.ts';
+import { SharedVine } from '../gossip/vine/shared-vine.ts';
 import type { Node } from '../node/node.ts';
-import { NodeMember } from '../node-gossip/node-member.ts';
-import { RealEdges } from '../node-gossip/real-edges.ts';
-import { MemberMap } from '../vine/member/member-map.ts';
-import { SharedVine } from '../vine/shared-vine.ts';
 import type { CheckedNodeOptions } from './node-options.ts';
 
 /** The hand-over of the last writes runs while the node stops, and gets at least this long. */

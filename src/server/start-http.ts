@@ -1,4 +1,6 @@
 /** Puts the HTTP server of a node and its routes together. */
+
+import type { MemberMap } from '../gossip/vine/member/member-map.ts';
 import type { OpenClient } from '../http/clients.ts';
 import { Gateway } from '../http/gateway.ts';
 import type { HttpSettings } from '../http/http-options.ts';
@@ -7,7 +9,6 @@ import type { OnHttp } from '../io/acceptor.ts';
 import { usualHttpLimits } from '../io/http-connections.ts';
 import { HttpServer } from '../io/http-server.ts';
 import type { Node } from '../node/node.ts';
-import type { MemberMap } from '../vine/member/member-map.ts';
 
 /** Requests under way get this long when the node closes. */
 const CLOSE_GRACE_MS = 2000;

@@ -6,7 +6,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import type { NodeTlsFiles } from '../../src/base/ports.ts';
-import { GOSSIP_FIRST_BYTE } from '../../src/gossip/limits.ts';
+import { GOSSIP_FIRST_BYTE } from '../../src/gossip/core/limits.ts';
 import { connect, type GossipFacts, type NodeOptions, type RunningNode, type SharedVine } from '../../src/index.ts';
 import { listen } from '../../src/io/acceptor.ts';
 import { NodeTls } from '../../src/io/node-tls.ts';

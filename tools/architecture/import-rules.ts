@@ -52,7 +52,15 @@ function packageName(target: string): string {
 }
 
 const clientEntries = ['client.ts', 'client/index.ts'];
-const clientMayLoad = ['client/', 'vine/', 'gossip/limits.ts', 'base/', 'protocol/', 'errors.ts', ...clientEdges];
+const clientMayLoad = [
+  'client/',
+  'gossip/vine/',
+  'gossip/core/limits.ts',
+  'base/',
+  'protocol/',
+  'errors.ts',
+  ...clientEdges,
+];
 
 /** What the client's entry point loads, step by step, is no server code and no package. */
 export function clientEntryRule(tree: SourceTree): Violation[] {

@@ -1,5 +1,5 @@
 /** `npm run simulate:gossip`: figures of large simulated clusters, or many small ones under random faults. */
-import { MEMBERS_MAX } from '../../src/gossip/limits.ts';
+import { MEMBERS_MAX } from '../../src/gossip/core/limits.ts';
 import { runFaults } from '../../src/testing/gossip/fault-run.ts';
 import { digits } from '../figures.ts';
 import { decimal, runTool, someOf, usage, whole, wholes } from '../options.ts';

@@ -1,6 +1,6 @@
 /** What the key of an election holds, as JSON, and how a vote changes it (V23). */
 import { KeyvalError } from '../../errors.ts';
-import type { ElectionRules } from '../../vine/backend.ts';
+import type { ElectionRules } from '../../gossip/vine/backend.ts';
 
 export const ELECTION_PREFIX = 'vine/elections/';
 

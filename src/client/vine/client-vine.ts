@@ -1,5 +1,5 @@
 /** Puts `kv.vine` together. */
-import { SharedVine } from '../../vine/shared-vine.ts';
+import { SharedVine } from '../../gossip/vine/shared-vine.ts';
 import type { Client } from '../client.ts';
 import type { ClientSettings } from '../input/options.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';

@@ -11,8 +11,8 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Clock, Timers } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
+import type { ElectionListener, ElectionRules, OpenElection } from '../../gossip/vine/backend.ts';
 import { fromBase64, toBase64 } from '../../protocol/vine-codec.ts';
-import type { ElectionListener, ElectionRules, OpenElection } from '../../vine/backend.ts';
 import type { Client } from '../client.ts';
 import type { Lock } from '../locks/lock.ts';
 import { type BallotBox, type Choice, ELECTION_PREFIX, nextBox, parseBox, withVote } from './ballot-box.ts';

@@ -1,5 +1,5 @@
 /** The elections of `kv.vine` and `node.vine`. They have a client of their own, which is made for the first one. */
-import type { ElectionBackend, ElectionListener, ElectionRules, OpenElection } from '../../vine/backend.ts';
+import type { ElectionBackend, ElectionListener, ElectionRules, OpenElection } from '../../gossip/vine/backend.ts';
 import type { Client } from '../client.ts';
 import { outside } from '../locks/flows.ts';
 import { ClusterElection, type Voter } from './cluster-election.ts';

@@ -1,7 +1,8 @@
 /** The gossiped map for a client: it is no member, and asks a node over the connection that it has. */
 import type { Timers } from '../../base/ports.ts';
 import type { KeyvalError } from '../../errors.ts';
-import type { Change, MemberInfo, Quorum } from '../../gossip/ports.ts';
+import type { Change, MemberInfo, Quorum } from '../../gossip/core/ports.ts';
+import type { MapBackend, Unwatch } from '../../gossip/vine/backend.ts';
 import {
   type ChangePage,
   fromBase64,
@@ -10,7 +11,6 @@ import {
   VineCommand,
   type WireChange,
 } from '../../protocol/vine-codec.ts';
-import type { MapBackend, Unwatch } from '../../vine/backend.ts';
 import { outside } from '../locks/flows.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { NodeChoice } from './node-choice.ts';

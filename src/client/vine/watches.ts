@@ -1,7 +1,7 @@
 /** What listeners of `kv.vine` hear: changes by long polls, members by comparing lists. Both go on at any other node. */
 import type { Timers } from '../../base/ports.ts';
 import type { KeyvalError } from '../../errors.ts';
-import type { MemberInfo } from '../../gossip/ports.ts';
+import type { MemberInfo } from '../../gossip/core/ports.ts';
 import {
   type ChangePage,
   VINE_WAIT_MS_MAX,

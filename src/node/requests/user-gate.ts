@@ -116,7 +116,7 @@ function admitsRead(from: Connection, offset: number): boolean {
   return bodyStart + offset > bodyEnd ? refusedAsCut(from) : needs(from, 'read', bodyStart + offset, bodyEnd);
 }
 
-/** Without a key nothing is written, and node-gossip/change-pages.ts leaves out what the user may not read. */
+/** Without a key nothing is written, and gossip/node/change-pages.ts leaves out what the user may not read. */
 function admitsGossip(from: Connection): boolean {
   const { buffer, bodyStart, bodyEnd } = from.decoder;
   const start = bodyStart + VINE_KEY;

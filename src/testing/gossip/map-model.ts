@@ -1,5 +1,5 @@
 /** What a last-writer-wins map may show, judged by the writes made and the changes told. Every value is written once. */
-import type { Change } from '../../gossip/ports.ts';
+import type { Change } from '../../gossip/core/ports.ts';
 import type { World } from '../world.ts';
 import { type SimMember, textOf, type Watcher } from './sim-member.ts';
 

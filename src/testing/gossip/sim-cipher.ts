@@ -1,7 +1,7 @@
 /** Stands in for AES-GCM: as long, as sensitive to key, counter and bytes, and not secret. A nonce that comes twice is a breach (V4). */
 import { hashBytes, readI32, writeU32 } from '../../base/bytes.ts';
 import { absorb, finish } from '../../base/mix.ts';
-import type { Cipher } from '../../gossip/ports.ts';
+import type { Cipher } from '../../gossip/core/ports.ts';
 import type { World } from '../world.ts';
 
 const TAG_BYTES = 16;

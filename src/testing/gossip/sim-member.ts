@@ -1,8 +1,8 @@
 /** One incarnation of a member: the real core on the ports of a simulated process, with texts for values. */
 import type { Channel, ChannelHandler, LogLevel } from '../../base/ports.ts';
-import { Gossip } from '../../gossip/gossip.ts';
-import { DATAGRAM_BYTES_MAX, QUORUM_TIMEOUT_MS } from '../../gossip/limits.ts';
-import type { Change, Cipher, GossipListener, GossipPorts, MemberInfo } from '../../gossip/ports.ts';
+import { Gossip } from '../../gossip/core/gossip.ts';
+import { DATAGRAM_BYTES_MAX, QUORUM_TIMEOUT_MS } from '../../gossip/core/limits.ts';
+import type { Change, Cipher, GossipListener, GossipPorts, MemberInfo } from '../../gossip/core/ports.ts';
 import { MachineClock } from '../sim-clock.ts';
 import { SimProcess } from '../sim-process.ts';
 import { simCrypto } from '../sim-random.ts';

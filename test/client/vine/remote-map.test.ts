@@ -1,6 +1,6 @@
 /** `kv.vine` in a simulated cluster whose nodes fail, freeze and lag. */
-import { DELETIONS_KEPT } from '../../../src/node-gossip/change-feed.ts';
-import { gossiping } from '../../node-gossip/support/gossiping-cluster.ts';
+import { DELETIONS_KEPT } from '../../../src/gossip/node/change-feed.ts';
+import { gossiping } from '../../gossip/node/support/gossiping-cluster.ts';
 
 gossiping('calls keep their order, and listings go over several pages', {}, async (t, { client: { vine } }) => {
   const keys = Array.from({ length: 600 }, (_, index) => `k${index}`).sort();

@@ -1,0 +1,171 @@
+/** One member of the gossip, without I/O of its own: all that the rest of keyval sees of it. Rules: docs/design/gossip.md. */
+
+import type { Channel, ChannelHandler } from '../../base/ports.ts';
+import { KeyvalError } from '../../errors.ts';
+import { GossipContext } from './context.ts';
+import { handOver } from './hand-over.ts';
+import { NAME_BYTES_MAX } from './limits.ts';
+import { checkWrite, type Entry, shownKey } from './map/entry.ts';
+import type { Member } from './members/member.ts';
+import { Parts } from './parts.ts';
+import type { Change, GossipCounts, GossipListener, GossipPorts, GossipSettings, MemberInfo, Quorum } from './ports.ts';
+import { QuorumCall } from './quorum-call.ts';
+import { utf8 } from './wire/fields.ts';
+import { serveRequests } from './wire/requests.ts';
+
+const GOOD_BYE_MS = 300;
+const GOOD_BYES = 3;
+
+export class Gossip {
+  readonly name: string;
+  readonly counts: GossipCounts;
+  readonly #parts: Parts;
+  #ending: Promise<void> | null = null;
+
+  /** @throws KeyvalError KV_USAGE */
+  constructor(settings: GossipSettings, ports: GossipPorts, listener: GossipListener) {
+    const { name, secret } = settings;
+    if (name === '' || !name.isWellFormed() || utf8(name).length > NAME_BYTES_MAX) {
+      throw new KeyvalError(
+        'KV_USAGE',
+        `name: a member's name is a text of 1 to ${NAME_BYTES_MAX} bytes, not ${shownKey(name)}`,
+      );
+    }
+    this.#parts = new Parts(new GossipContext(settings, ports, listener));
+    this.name = name;
+    this.counts = this.#parts.context.counts;
+    if (secret === null)
+      ports.log.write('warn', 'gossip has no secret: only private and loopback addresses are heard', {});
+  }
+
+  /** It has had a whole exchange, or has nobody to join. */
+  get isSynced(): boolean {
+    return this.#parts.isSynced;
+  }
+
+  get size(): { readonly keys: number; readonly bytes: number } {
+    return { keys: this.#parts.map.valueCount, bytes: this.#parts.map.bytes };
+  }
+
+  /** The cluster's time. */
+  nowMs(): number {
+    return this.#parts.time.nowMs;
+  }
+
+  /** Any bytes, from anybody. */
+  received(datagram: Uint8Array, from: string): void {
+    if (!this.#parts.context.isStopped) this.#parts.datagrams.received(datagram, from);
+  }
+
+  accept(channel: Channel): ChannelHandler {
+    const parts = this.#parts;
+    return parts.streams.accept(channel, async (stream, purpose) => {
+      if (purpose === 'exchange') await parts.exchanges.run(stream).then(() => stream.end());
+      else if (parts.time.isSettled) await serveRequests(stream, (request) => parts.answer(request, stream.id));
+    });
+  }
+
+  /** `source` is resolved by the port, again and again. */
+  join(source: string): void {
+    if (!this.#parts.context.isStopped) this.#parts.joiner.join(source);
+  }
+
+  unjoin(source: string): void {
+    this.#parts.joiner.unjoin(source);
+  }
+
+  get(key: string): Change | undefined {
+    return valueIn(this.#parts.map.get(key));
+  }
+
+  /** A deletion too, while it is kept. */
+  last(key: string): Change | undefined {
+    return this.#parts.map.get(key) ?? undefined;
+  }
+
+  /** A write that was seen and is not here has been overwritten or deleted. */
+  hasSeen(writer: number, number: number): boolean {
+    return number <= this.#parts.map.vector.upTo(writer);
+  }
+
+  values(): Iterable<Change> {
+    return this.#parts.map.values();
+  }
+
+  /**
+   * Null deletes. The bytes are kept.
+   * @throws KeyvalError KV_BAD_KEY, KV_TOO_LARGE, KV_OUT_OF_MEMORY, KV_CLOSED
+   */
+  set(key: string, value: Uint8Array | null): void {
+    this.#check(key, value);
+    this.#parts.write(key, value);
+  }
+
+  /** @throws KeyvalError KV_NO_QUORUM */
+  async quorumGet(key: string, quorum: Quorum): Promise<Change | undefined> {
+    this.#check(key, null);
+    return valueIn(await new QuorumCall(this.#parts, key, quorum).get());
+  }
+
+  /** @throws KeyvalError KV_NO_QUORUM, KV_AMBIGUOUS, and as `set` */
+  async quorumSet(key: string, value: Uint8Array | null, quorum: Quorum): Promise<void> {
+    this.#check(key, value);
+    await new QuorumCall(this.#parts, key, quorum).set(value);
+  }
+
+  placesOf(key: string, n: number): MemberInfo[] {
+    return this.#infos(this.#parts.places.of(key, n));
+  }
+
+  /** This one first; also those that died or left within a day. */
+  members(): MemberInfo[] {
+    return this.#infos(this.#parts.members.all());
+  }
+
+  /** Hands its writes to another member, says good-bye and stops, within 2 s (V11). */
+  end(): Promise<void> {
+    this.#ending ??= this.#end();
+    return this.#ending;
+  }
+
+  /** At once, with a good-bye by datagram. */
+  stop(): void {
+    const { context, members, datagrams, news, streams } = this.#parts;
+    if (context.isStopped) return;
+    members.self.state = 'left';
+    members.self.sinceMs = context.nowMs;
+    news.flush();
+    const linked = members.live.filter((member) => datagrams.linkTo(member) !== null);
+    const record = members.self.record(context.nowMs);
+    for (const member of context.sample(linked, GOOD_BYES)) datagrams.tell(member, { kind: 'member', record });
+    context.stop();
+    streams.close();
+  }
+
+  async #end(): Promise<void> {
+    const { context, members, requests, map } = this.#parts;
+    this.#parts.isEnding = true;
+    if (map.bytes > 0) await handOver(this.#parts);
+    members.self.state = 'left';
+    members.self.sinceMs = context.nowMs;
+    const told = context
+      .sample(members.live, GOOD_BYES)
+      .map((member) => requests.ask(member, { kind: 'ping', sequence: 0, records: members.recordsFor(member.id) }));
+    await context.within(GOOD_BYE_MS, Promise.all(told));
+    this.stop();
+  }
+
+  #check(key: string, value: Uint8Array | null): void {
+    if (this.#ending !== null || this.#parts.context.isStopped)
+      throw new KeyvalError('KV_CLOSED', 'this member of the gossip has ended');
+    checkWrite(key, value);
+  }
+
+  #infos(members: readonly Member[]): MemberInfo[] {
+    return members.map((member) => member.info(member === this.#parts.members.self));
+  }
+}
+
+function valueIn(entry: Entry | null): Change | undefined {
+  return entry === null || entry.value === null ? undefined : entry;
+}

@@ -1,0 +1,241 @@
+/** This member's replica of the last-writer-wins map, with deletions that are kept only as long as needed (V12 to V15, V18). */
+import { KeyvalError } from '../../../errors.ts';
+import { hashOf, plus } from '../checksum.ts';
+import { type GossipContext, randomId } from '../context.ts';
+import { KEYS_MAX, MAP_BYTES_MAX } from '../limits.ts';
+import type { ClusterTime } from './cluster-time.ts';
+import {
+  BEATEN_MAX,
+  compareStamps,
+  type Entry,
+  NONE_BEATEN,
+  newestOf,
+  type Stamp,
+  shownKey,
+  sizeOf,
+  stampAbove,
+  type Write,
+} from './entry.ts';
+import { type Slot, Snapshot } from './snapshot.ts';
+import { VersionVector, type WriterProgress } from './version-vector.ts';
+
+const HOUR_MS = 3_600_000;
+const DAY_MS = 24 * HOUR_MS;
+/** Beyond this, deletions make room after their hour. */
+const CROWDED_KEYS = 0.8 * KEYS_MAX;
+
+export class GossipMap {
+  readonly vector: VersionVector = new VersionVector();
+  /** Over the keys and stamps of values (V17). */
+  sum = 0;
+  bytes = 0;
+  readonly #context: GossipContext;
+  readonly #time: ClusterTime;
+  readonly #slots = new Map<string, Slot>();
+  readonly #deletions = new Set<Slot>();
+  #writer: number;
+
+  constructor(context: GossipContext, time: ClusterTime) {
+    this.#context = context;
+    this.#time = time;
+    this.#writer = context.id;
+  }
+
+  get valueCount(): number {
+    return this.#slots.size - this.#deletions.size;
+  }
+
+  /** Deletions too. */
+  get(key: string): Entry | null {
+    const slot = this.#slots.get(key);
+    return slot === undefined ? null : this.entryOf(slot);
+  }
+
+  /** As it is sent. */
+  entryOf(slot: Slot): Entry {
+    const { entry, keptSinceMs } = slot;
+    const ageMs = entry.value === null ? Math.min(DAY_MS, Math.ceil(this.#context.nowMs - keptSinceMs)) : 0;
+    return { ...entry, ageMs, beaten: this.#uncovered(slot.beaten) };
+  }
+
+  *values(): Generator<Entry> {
+    for (const { entry } of this.#slots.values()) if (entry.value !== null) yield entry;
+  }
+
+  snapshot(): Snapshot {
+    return new Snapshot(this.#slots.values(), this.vector.progress());
+  }
+
+  /**
+   * A write of this member, later than `above` and than what is here.
+   * @throws KeyvalError KV_OUT_OF_MEMORY
+   */
+  write(key: string, value: Uint8Array | null, above: Stamp | null = null): Entry {
+    if (!this.#hasRoom({ key, value }, 1)) {
+      const held = `${this.valueCount} values, ${this.#deletions.size} deletions (kept for an hour) and ${this.bytes} bytes`;
+      throw new KeyvalError(
+        'KV_OUT_OF_MEMORY',
+        `${shownKey(key)} does not fit: the gossiped map takes ${KEYS_MAX} keys and 64 MiB, and holds ${held}; delete keys, or use fewer`,
+      );
+    }
+    const { timeMs, counter, writer } = stampAbove(newestOf([this.get(key), above]), this.#time.nowMs, this.#writer);
+    const number = this.vector.upTo(writer) + 1;
+    const entry = {
+      key,
+      timeMs,
+      counter,
+      writer,
+      number,
+      origin: this.#context.settings.name,
+      value,
+      ageMs: 0,
+      beaten: NONE_BEATEN,
+    };
+    this.vector.saw(writer, number, timeMs, this.#context.nowMs);
+    this.#replace(entry);
+    return this.get(key) as Entry;
+  }
+
+  /** Whether this write would become the key's last. */
+  lacks(write: Write): boolean {
+    return write.number > this.vector.upTo(write.writer) && !this.#holds(write);
+  }
+
+  /** This write, or a later one. */
+  #holds(write: Write): boolean {
+    const slot = this.#slots.get(write.key);
+    return slot !== undefined && compareStamps(slot.entry, write) >= 0;
+  }
+
+  /** A write that another member has sent. What is refused does not count as seen. */
+  take(entry: Entry): 'taken' | 'old' | 'refused' {
+    if (entry.number <= this.vector.upTo(entry.writer)) return 'old';
+    const isOld = this.#holds(entry);
+    if (!isOld && this.#refuses(entry)) return 'refused';
+    this.#checkOwnNumber(entry.writer, entry.number);
+    this.vector.saw(entry.writer, entry.number, entry.timeMs, this.#context.nowMs);
+    if (isOld) this.#beat(this.#slots.get(entry.key) as Slot, entry, entry.beaten);
+    else this.#replace(entry);
+    return isOld ? 'old' : 'taken';
+  }
+
+  /** The vector of a snapshot whose unseen entries have all been taken. */
+  catchUp(theirs: readonly WriterProgress[]): void {
+    for (const progress of theirs) {
+      this.#checkOwnNumber(progress.writer, progress.upTo);
+      this.vector.advance(progress, this.#context.nowMs);
+    }
+    this.vector.forgetIdle(this.#writer);
+  }
+
+  /** Removes a value that the member `origin` knows to be deleted, unless it was overwritten meanwhile. */
+  drop(entry: Entry, origin: string): void {
+    const slot = this.#slots.get(entry.key);
+    if (slot?.entry !== entry) return;
+    this.#remove(slot);
+    this.#context.listener.changed({ ...entry, value: null, origin });
+  }
+
+  /** At the first meeting, when all entries are this member's own and nobody has seen them (V13). */
+  shiftStamps(byMs: number): void {
+    if (byMs === 0) return;
+    this.vector.shiftTimes(byMs);
+    for (const slot of [...this.#slots.values()]) {
+      this.#remove(slot);
+      const { entry } = this.#insert({ ...this.entryOf(slot), timeMs: Math.max(0, slot.entry.timeMs + byMs) });
+      this.#context.listener.restamped?.(entry);
+    }
+  }
+
+  /** Forgets the deletions whose work the vector does now. `missesMembers`: they may come back with older writes. */
+  sweep(missesMembers: boolean): void {
+    if (this.#deletions.size === 0) return;
+    const { nowMs } = this.#context;
+    const timeMs = this.#time.nowMs;
+    const { oldestGapMs } = this.vector;
+    for (const slot of this.#deletions) {
+      const keptMs = nowMs - slot.keptSinceMs;
+      // The next write of the key has to be stamped above one from a clock that was ahead.
+      if (keptMs < HOUR_MS || slot.entry.timeMs >= timeMs || this.#uncovered(slot.beaten).length > 0) continue;
+      const mayBeNeeded = keptMs < DAY_MS && (missesMembers || oldestGapMs <= slot.keptSinceMs + HOUR_MS);
+      if (!mayBeNeeded || this.#slots.size > CROWDED_KEYS) this.#remove(slot);
+    }
+  }
+
+  #refuses(entry: Entry): boolean {
+    const isAhead = this.#time.isTooFarAhead(entry.timeMs);
+    if (!isAhead && this.#hasRoom(entry, 2)) return false;
+    const why = isAhead
+      ? "its stamp is ten years ahead; check the writer's clock"
+      : 'the map is at twice its limit; delete keys';
+    this.#context.warn(`gossip refused a write: ${why}`, { key: entry.key, origin: entry.origin });
+    return true;
+  }
+
+  /** What takes no more room always fits. */
+  #hasRoom(entry: Pick<Entry, 'key' | 'value'>, times: number): boolean {
+    const slot = this.#slots.get(entry.key);
+    if (slot === undefined && this.#slots.size >= times * KEYS_MAX) return false;
+    const more = sizeOf(entry) - (slot === undefined ? 0 : sizeOf(slot.entry));
+    return more <= 0 || this.bytes + more <= times * MAP_BYTES_MAX;
+  }
+
+  #checkOwnNumber(writer: number, number: number): void {
+    if (writer !== this.#writer || number <= this.vector.upTo(writer)) return;
+    this.#writer = randomId(this.#context.ports.random);
+    this.#context.warn(
+      'others know writes that this member has not made: was it restored from a snapshot? It goes on as a new writer',
+      { number },
+    );
+  }
+
+  #replace(entry: Entry): void {
+    const former = this.#slots.get(entry.key);
+    if (former !== undefined) this.#release(former);
+    const slot = this.#insert(entry);
+    if (former !== undefined) this.#beat(slot, former.entry, former.beaten);
+    if (entry.value !== null || (former !== undefined && former.entry.value !== null))
+      this.#context.listener.changed(entry);
+  }
+
+  /** The winner takes over what the loser has kept out. */
+  #beat(slot: Slot, loser: Entry, keptOut: Entry['beaten']): void {
+    const { value, writer, number } = loser;
+    const isValue = value !== null && compareStamps(slot.entry, loser) !== 0;
+    if (isValue) slot.keptSinceMs = this.#context.nowMs;
+    slot.beaten = this.#uncovered([...slot.beaten, ...keptOut, ...(isValue ? [{ writer, number }] : [])]);
+  }
+
+  /** The highest of each writer that lies beyond the vector. */
+  #uncovered(beaten: Entry['beaten']): Entry['beaten'] {
+    const open = beaten.filter(({ writer, number }) => number > this.vector.upTo(writer));
+    if (open.length === 0) return NONE_BEATEN;
+    const highest = new Map(open.sort((a, b) => a.number - b.number).map((one) => [one.writer, one]));
+    return [...highest.values()].slice(-BEATEN_MAX);
+  }
+
+  #insert(entry: Entry): Slot {
+    const hash = entry.value === null ? 0 : hashOf(entry.key, entry.timeMs, entry.counter, entry.writer);
+    const slot: Slot = { entry, hash, keptSinceMs: this.#context.nowMs - entry.ageMs, beaten: entry.beaten };
+    this.#slots.set(entry.key, slot);
+    if (entry.value === null) this.#deletions.add(slot);
+    this.#count(slot, 1);
+    return slot;
+  }
+
+  #remove(slot: Slot): void {
+    this.#slots.delete(slot.entry.key);
+    this.#release(slot);
+  }
+
+  #release(slot: Slot): void {
+    this.#deletions.delete(slot);
+    this.#count(slot, -1);
+  }
+
+  #count({ entry, hash }: Slot, sign: 1 | -1): void {
+    this.sum = plus(this.sum, sign * hash);
+    this.bytes += sign * sizeOf(entry);
+    this.vector.countEntries(entry.writer, sign);
+  }
+}

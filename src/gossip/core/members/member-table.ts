@@ -1,0 +1,244 @@
+/** Who is a member and in which state: SWIM's order of records, suspicions and their ends, refutation (V5 to V9, V11). */
+import { isLoopback } from '../../../base/address.ts';
+import { hashOf, plus } from '../checksum.ts';
+import type { GossipContext } from '../context.ts';
+import { ADDRESSES_MAX, MEMBERS_MAX } from '../limits.ts';
+import { hostOf } from '../wire/private-address.ts';
+import { Announcer } from './announcer.ts';
+import { ACCUSERS_MAX, ADDRESS_BYTES_MAX, isLive, Member, type MemberRecord, NOBODY, STATES } from './member.ts';
+
+const SUSPICION_MS = 4000;
+/** By the number of accusers: from six times as long down to once, logarithmically (Lifeguard). */
+const SUSPICION_FACTORS = [6, 6, 2.85, 1];
+const RETIRE_MS = 10 * 60_000;
+const FORGET_MS = 24 * 3_600_000;
+/** Each costs a round of news, and takes the place of an interface's address. */
+const ADDRESSES_LEARNT_MAX = 2;
+
+export interface MemberEvents {
+  /** Others are to hear of its present record. */
+  spread(member: Member): void;
+  came(member: Member): void;
+  /** This member has contradicted a suspicion, or its death. */
+  refuted(wasDead: boolean): void;
+}
+
+export class MemberTable {
+  readonly self: Member;
+  /** The others that are alive or suspected. */
+  readonly live: Member[] = [];
+  /** Over who lives and who is dead with a place (V17). */
+  sum = 0;
+  readonly #context: GossipContext;
+  readonly #events: MemberEvents;
+  readonly #announcer: Announcer;
+  readonly #others = new Map<number, Member>();
+  readonly #suspects = new Set<Member>();
+  /** Dead, retired or left, in the order in which this member learnt it. */
+  readonly #gone = new Set<Member>();
+  #addressesLearnt = 0;
+  #neighbour: Member | undefined;
+
+  constructor(context: GossipContext, events: MemberEvents) {
+    const { name, addresses } = context.settings;
+    this.#context = context;
+    this.#events = events;
+    this.#announcer = new Announcer(context);
+    const advertised = addresses.filter(({ length }) => length <= ADDRESS_BYTES_MAX).slice(0, ADDRESSES_MAX);
+    this.self = new Member({ id: context.id, name, startedMs: 0, addresses: advertised });
+    this.self.state = 'alive';
+    this.sum = hashOfMember(this.self);
+  }
+
+  get(id: number): Member | undefined {
+    return this.#others.get(id);
+  }
+
+  isLive(id: number): boolean {
+    const member = this.#others.get(id);
+    return member !== undefined && isLive(member);
+  }
+
+  /** This one first. */
+  all(): Member[] {
+    return [this.self, ...this.#others.values()];
+  }
+
+  /** The next living member on the ring of incarnations (V16). */
+  get neighbour(): Member | undefined {
+    const own = this.self.id;
+    const distance = ({ id }: Member): number => id - own + (id > own ? 0 : 2 ** 53);
+    if (this.live.length > 0) this.#neighbour ??= this.live.reduce((a, b) => (distance(a) < distance(b) ? a : b));
+    return this.#neighbour;
+  }
+
+  /** Those that died and may come back. */
+  lost(): Member[] {
+    return [...this.#gone].filter(({ state }) => state !== 'left');
+  }
+
+  /** What goes with every probe and meeting: this member's record, and the other's if it has something to refute. */
+  recordsFor(id: number): MemberRecord[] {
+    const other = this.#others.get(id);
+    const members = other === undefined || other.state === 'alive' ? [this.self] : [this.self, other];
+    return members.map((member) => member.record(this.#context.nowMs));
+  }
+
+  /** Takes what is newer than what is known, and passes it on. */
+  merge(record: MemberRecord, spreads = true): void {
+    if (record.id === this.self.id) return this.#refute(record);
+    const known = this.#others.get(record.id);
+    if (known !== undefined && this.#isPremature(record, known))
+      return this.merge({ ...record, state: 'suspect', ageMs: 0 });
+    const member = known ?? this.#add(record);
+    if (member === null) return;
+    const order = known === undefined ? 1 : compare(record, known);
+    const wasLive = isLive(member);
+    if (order > 0) this.#apply(member, record);
+    const isConfirmed = order === 0 && this.#confirm(member, record.accusers);
+    if (spreads && (order > 0 || isConfirmed) && (wasLive || isLive(member))) this.#events.spread(member);
+  }
+
+  /** The other side of an exchange may have been cut off from those it holds dead (V7). */
+  mergeList(records: readonly MemberRecord[], spreads: boolean): void {
+    for (const record of records) {
+      const isHearsay = (record.state === 'dead' || record.state === 'retired') && this.isLive(record.id);
+      this.merge(
+        isHearsay ? { ...record, state: 'suspect', accusers: NOBODY, ageMs: 0 } : record,
+        spreads || isHearsay,
+      );
+    }
+  }
+
+  /** This member's own finding. */
+  declare(member: Member, state: 'suspect' | 'dead' | 'retired', accusers: readonly number[] = NOBODY): void {
+    this.merge({ ...member.record(this.#context.nowMs), state, accusers });
+  }
+
+  /** Another member has reached this one there: through a forwarded port, say. */
+  reachedAt(address: string): void {
+    const { self } = this;
+    if (self.addresses.includes(address) || this.#addressesLearnt === ADDRESSES_LEARNT_MAX) return;
+    if (self.addresses.length > 0 && isLoopback(hostOf(address))) return;
+    this.#addressesLearnt += 1;
+    self.addresses = [address, ...self.addresses].slice(0, ADDRESSES_MAX);
+    self.refutation += 1;
+    this.#events.spread(self);
+  }
+
+  /** `pausedMs`: for so long this member could hear no refutation (V8). */
+  tick(pausedMs: number): void {
+    const { nowMs } = this.#context;
+    for (const member of this.#suspects) {
+      member.sinceMs = Math.min(nowMs, member.sinceMs + pausedMs);
+      if (nowMs - member.sinceMs < this.#suspicionMs(member)) continue;
+      this.declare(member, 'dead', member.accusers.length > 0 ? member.accusers : [this.self.id]);
+    }
+    this.#announcer.tick();
+  }
+
+  /** Retires and forgets the dead (V9, V20). */
+  sweep(): void {
+    const { nowMs } = this.#context;
+    this.#announcer.sweep();
+    for (const member of this.#gone) if (nowMs - member.sinceMs >= FORGET_MS) this.#forget(member);
+    const dead = [...this.#gone].filter(({ state }) => state === 'dead');
+    if (dead.length === 0) return;
+    const living = new Set([this.self, ...this.live].map(({ name }) => name));
+    const missing = new Set(dead.map(({ name }) => name).filter((name) => !living.has(name)));
+    const isMajority = living.size > missing.size;
+    for (const member of dead) {
+      if (living.has(member.name) || (isMajority && nowMs - member.sinceMs >= RETIRE_MS))
+        this.declare(member, 'retired');
+    }
+  }
+
+  /** A suspicion has run out that this member has hardly heard of: behind a cut, perhaps, where the suspect could not hear it either. */
+  #isPremature({ state, accusers, refutation }: MemberRecord, known: Member): boolean {
+    if (state !== 'dead' || accusers.length === 0 || !isLive(known)) return false;
+    const isSuspected = known.state === 'suspect' && known.refutation === refutation;
+    return !isSuspected || this.#context.nowMs - known.sinceMs < SUSPICION_MS * 0.75;
+  }
+
+  #suspicionMs({ accusers }: Member): number {
+    const count = this.live.length + 1;
+    const factor = count <= ACCUSERS_MAX ? 1 : (SUSPICION_FACTORS[accusers.length] as number);
+    return SUSPICION_MS * Math.max(1, Math.log10(count)) * factor;
+  }
+
+  #refute(record: MemberRecord): void {
+    const { self } = this;
+    if (compare(record, self) <= 0 || record.refutation < self.refutation) return;
+    self.refutation = record.refutation + 1;
+    this.#events.refuted(!isLive(record));
+    this.#events.spread(self);
+  }
+
+  #add(record: MemberRecord): Member | null {
+    if (record.ageMs >= FORGET_MS) return null;
+    if (this.#others.size + 1 >= MEMBERS_MAX) {
+      if (!isLive(record)) return null;
+      const gone = [...this.#gone];
+      const spare = gone.find(({ state }) => state !== 'dead') ?? gone[0];
+      if (spare === undefined) {
+        this.#context.warn('gossip has 5,000 members and takes no more', { member: record.name });
+        return null;
+      }
+      this.#forget(spare);
+    }
+    const member = new Member(record);
+    this.#others.set(member.id, member);
+    return member;
+  }
+
+  #forget(member: Member): void {
+    this.sum = plus(this.sum, -hashOfMember(member));
+    this.#others.delete(member.id);
+    this.#gone.delete(member);
+  }
+
+  #apply(member: Member, record: MemberRecord): void {
+    const wasLive = isLive(member);
+    const hashBefore = hashOfMember(member);
+    member.state = record.state;
+    member.refutation = record.refutation;
+    member.addresses = record.addresses;
+    member.accusers = record.accusers.length > 0 ? record.accusers : NOBODY;
+    member.sinceMs = Math.floor(this.#context.nowMs) - record.ageMs;
+    this.sum = plus(this.sum, hashOfMember(member) - hashBefore);
+    if (member.state === 'suspect') this.#suspects.add(member);
+    else this.#suspects.delete(member);
+    if (isLive(member)) this.#gone.delete(member);
+    else this.#gone.add(member);
+    if (wasLive === isLive(member)) return;
+    this.#neighbour = undefined;
+    if (wasLive) {
+      this.live.splice(this.live.indexOf(member), 1);
+      this.#announcer.went(member, this.live);
+    } else {
+      this.live.push(member);
+      this.#events.came(member);
+      this.#announcer.came(member);
+    }
+  }
+
+  /** True: the suspicion has more accusers now. */
+  #confirm(member: Member, accusers: readonly number[]): boolean {
+    if (member.state !== 'suspect') return false;
+    const before = member.accusers.length;
+    member.accusers = [...new Set([...member.accusers, ...accusers])].slice(0, ACCUSERS_MAX);
+    return member.accusers.length > before;
+  }
+}
+
+/** Above 0: the record is newer. Leaving is final (V11). */
+function compare(record: MemberRecord, known: Member): number {
+  if (known.state === 'left') return -1;
+  if (record.state === 'left') return 1;
+  return record.refutation - known.refutation || STATES.indexOf(record.state) - STATES.indexOf(known.state);
+}
+
+function hashOfMember(member: Member): number {
+  if (isLive(member)) return hashOf('', member.id);
+  return member.state === 'dead' ? hashOf('dead', member.id) : 0;
+}

@@ -1,0 +1,131 @@
+/** One read or write that waits for some of the key's n members (V20 to V22). */
+import { KeyvalError } from '../../errors.ts';
+import { compareStamps, type Entry, newestOf, shownKey } from './map/entry.ts';
+import { isLive, type Member } from './members/member.ts';
+import type { Parts } from './parts.ts';
+import type { Quorum } from './ports.ts';
+import type { Reply, Request } from './wire/messages.ts';
+
+const ASK_AGAIN_MS = 50;
+
+export class QuorumCall {
+  readonly #parts: Parts;
+  readonly #key: string;
+  readonly #quorum: Quorum;
+  readonly #deadlineMs: number;
+  readonly #majority: number;
+  #places: readonly Member[] = [];
+  #isWritten = false;
+
+  constructor(parts: Parts, key: string, quorum: Quorum) {
+    this.#parts = parts;
+    this.#key = key;
+    this.#quorum = quorum;
+    this.#deadlineMs = parts.context.nowMs + quorum.timeoutMs;
+    this.#majority = Math.floor(quorum.n / 2) + 1;
+  }
+
+  /** Null: absent. */
+  async get(): Promise<Entry | null> {
+    const { needed } = this.#quorum;
+    await this.#place(needed);
+    const answers = await this.#read(needed);
+    const newest = newestOf(answers);
+    if (newest === null) return null;
+    const agree = answers.every((answer) => answer !== null && compareStamps(answer, newest) === 0);
+    const entry = agree ? newest : await this.#repair(newest, answers.includes(null));
+    if (entry !== null) this.#parts.take(entry);
+    return entry;
+  }
+
+  async set(value: Uint8Array | null): Promise<void> {
+    const { needed } = this.#quorum;
+    await this.#place(Math.max(needed, this.#majority));
+    const entry = this.#parts.write(this.#key, value, newestOf(await this.#read(this.#majority)));
+    this.#isWritten = true;
+    await this.#write(entry, needed);
+  }
+
+  get #leftMs(): number {
+    const { context } = this.#parts;
+    return context.isStopped ? 0 : this.#deadlineMs - context.nowMs;
+  }
+
+  async #place(needed: number): Promise<void> {
+    const parts = this.#parts;
+    while (!parts.isSynced) {
+      if (this.#leftMs <= 0)
+        throw this.#error(`this member has not joined the others within ${this.#quorum.timeoutMs} ms`);
+      await parts.context.sleep(Math.min(ASK_AGAIN_MS, this.#leftMs));
+    }
+    // The first member of a group joins nobody, and may be called a moment before the others arrive.
+    while (parts.places.of(this.#key, needed).length < needed && this.#leftMs > 0)
+      await parts.context.sleep(Math.min(ASK_AGAIN_MS, this.#leftMs));
+    const places = parts.places.of(this.#key, this.#quorum.n);
+    this.#places = places.filter(isLive);
+    if (this.#places.length >= needed) return;
+    const dead = places.filter((member) => !isLive(member));
+    const why = dead.length > 0 ? `dead: ${namesOf(dead)}` : 'no more have joined';
+    throw this.#error(`${needed} of ${this.#quorum.n} members are needed, with ${this.#places.length} alive (${why})`);
+  }
+
+  #read(needed: number): Promise<(Entry | null)[]> {
+    return this.#gather({ kind: 'read', key: this.#key }, needed, (reply) =>
+      reply.kind === 'found' && reply.isSynced ? reply.entry : undefined,
+    );
+  }
+
+  /** `mayBeDeleted`: a member that answered with nothing may have forgotten a deletion, which others still have. */
+  async #repair(entry: Entry, mayBeDeleted: boolean): Promise<Entry | null> {
+    const replies = await this.#write(entry, Math.max(this.#quorum.needed, this.#majority));
+    const later = mayBeDeleted ? newestOf(replies.map((reply) => reply.later)) : null;
+    if (later !== null) return this.#repair(later, false);
+    return replies.some(({ outcome }) => outcome === 'gone') ? null : entry;
+  }
+
+  #write(entry: Entry, needed: number): Promise<Extract<Reply, { kind: 'written' }>[]> {
+    return this.#gather({ kind: 'write', entry }, needed, (reply) =>
+      reply.kind === 'written' && reply.outcome !== 'refused' ? reply : undefined,
+    );
+  }
+
+  /** Asks all places, each again until `answerOf` finds an answer in its reply. */
+  async #gather<T>(request: Request, needed: number, answerOf: (reply: Reply) => T | undefined): Promise<T[]> {
+    const { context, members, requests } = this.#parts;
+    const answers = new Map<Member, T>();
+    const enough = Promise.withResolvers<void>();
+    const ask = async (member: Member): Promise<void> => {
+      do {
+        const reply = await (member === members.self
+          ? this.#parts.answer(request, member.id)
+          : requests.ask(member, request));
+        const answer = reply === null ? undefined : answerOf(reply);
+        if (answer !== undefined) {
+          if (answers.set(member, answer).size >= needed) enough.resolve();
+          return;
+        }
+        await context.sleep(ASK_AGAIN_MS);
+      } while (answers.size < needed && this.#leftMs > 0);
+    };
+    for (const member of this.#places) void ask(member);
+    await context.within(this.#leftMs, enough.promise);
+    if (answers.size >= needed) return [...answers.values()];
+    const silent = namesOf(this.#places.filter((member) => !answers.has(member)));
+    const { n, timeoutMs } = this.#quorum;
+    throw this.#error(
+      `${needed} of ${n} members are needed, and ${answers.size} answered within ${timeoutMs} ms${silent && ` (not ${silent})`}`,
+    );
+  }
+
+  #error(why: string): KeyvalError {
+    const { isStopped } = this.#parts.context;
+    const text = `no quorum for ${shownKey(this.#key)}: ${isStopped ? 'this member has ended' : why}`;
+    if (this.#isWritten)
+      return new KeyvalError('KV_AMBIGUOUS', `${text}; the write spreads by gossip and may still win`);
+    return new KeyvalError(isStopped ? 'KV_CLOSED' : 'KV_NO_QUORUM', `${text}; nothing was changed`);
+  }
+}
+
+function namesOf(members: readonly Member[]): string {
+  return members.map(({ name }) => JSON.stringify(name)).join(', ');
+}

@@ -1,0 +1,209 @@
+/**
+ * Messages to and from members by datagram; a member without a link is greeted first (V2 to V4). After the greetings:
+ *
+ *     0xD6 · kind · incarnation u53 · nonce u53 · cookie u53 · counter u48 · messages, sealed where there is a secret
+ */
+import { assert } from '../../../base/assert.ts';
+import { type GossipContext, randomId } from '../context.ts';
+import { DATAGRAM_BYTES_MAX, GOSSIP_FIRST_BYTE, MEMBERS_MAX } from '../limits.ts';
+import type { Member } from '../members/member.ts';
+import { decode, encode, joined, struct, u8, u48, u53 } from './fields.ts';
+import {
+  COOKIE_PERIOD_MS,
+  type Greeting,
+  type Handshake,
+  Kind,
+  plainView,
+  TAG_BYTES,
+  type VerifiedGreeting,
+} from './handshake.ts';
+import { Link } from './link.ts';
+import { MESSAGE, type Message, readMessages } from './messages.ts';
+
+const HEADER = struct({ first: u8, kind: u8, id: u53, nonce: u53, cookie: u53, counter: u48 });
+const HEADER_BYTES = 29;
+export const PAYLOAD_BYTES_MAX: number = DATAGRAM_BYTES_MAX - HEADER_BYTES - TAG_BYTES;
+
+const HELLOS = 4;
+const QUEUED_MAX = 32;
+const LINKS_MAX = 6 * MEMBERS_MAX;
+/** Both sides may have called, and each sends on the link that it heard on last. */
+const LINKS_KEPT = 3;
+/** A link outlives its cookie: otherwise a replay would make it anew. */
+const LINK_IDLE_MS = 3 * COOKIE_PERIOD_MS;
+/** For so long the other side still makes its end of the link from the cookie. */
+const UNCONFIRMED_MS = 0.8 * COOKIE_PERIOD_MS;
+
+/** Greetings under way to one member: the nonce for its address n is `nonce + n`. */
+interface Call {
+  readonly nonce: number;
+  readonly addresses: readonly string[];
+  readonly queued: Uint8Array[];
+  hellosLeft: number;
+}
+
+export class Datagrams {
+  readonly #context: GossipContext;
+  readonly #handshake: Handshake;
+  readonly #heard: (messages: readonly Message[], link: Link) => void;
+  /** By incarnation, the one to send on first. */
+  readonly #links = new Map<number, Link[]>();
+  readonly #calls = new Map<Member, Call>();
+  #linkCount = 0;
+
+  constructor(context: GossipContext, handshake: Handshake, heard: (messages: readonly Message[], link: Link) => void) {
+    this.#context = context;
+    this.#handshake = handshake;
+    this.#heard = heard;
+  }
+
+  tell(member: Member, message: Message): void {
+    this.send(member, encode(MESSAGE, message));
+  }
+
+  answer(link: Link, message: Message): void {
+    this.#sendOn(link, encode(MESSAGE, message));
+  }
+
+  /** `payload`: encoded messages. */
+  send(member: Member, payload: Uint8Array): void {
+    const link = this.linkTo(member);
+    if (link === null) this.greet(member, payload);
+    else this.#sendOn(link, payload);
+  }
+
+  linkTo(member: Member): Link | null {
+    const link = this.#links.get(member.id)?.[0];
+    return link !== undefined && (link.isConfirmed || this.#context.nowMs - link.heardMs < UNCONFIRMED_MS)
+      ? link
+      : null;
+  }
+
+  /** Sends over a new link, to whichever of the member's addresses answers first (V6). */
+  greet(member: Member, payload: Uint8Array): void {
+    let call = this.#calls.get(member);
+    if (call === undefined) {
+      const addresses = member.routes.filter((address) => this.#handshake.talksTo(address));
+      call = { nonce: Math.floor(randomId(this.#context.ports.random) / 2), addresses, queued: [], hellosLeft: HELLOS };
+      this.#calls.set(member, call);
+      this.#sayHello(call);
+    }
+    if (call.queued.length < QUEUED_MAX) call.queued.push(payload);
+  }
+
+  tick(): void {
+    for (const [member, call] of this.#calls) {
+      if (call.hellosLeft === 0) this.#calls.delete(member);
+      else this.#sayHello(call);
+    }
+  }
+
+  /** Others have held this member dead, and may have dropped their ends. */
+  doubtLinks(): void {
+    for (const links of this.#links.values()) for (const link of links) link.isConfirmed = false;
+  }
+
+  sweep(isLive: (id: number) => boolean): void {
+    const { nowMs } = this.#context;
+    for (const [id, links] of this.#links) {
+      const count = isLive(id) ? LINKS_KEPT : 0;
+      if (links.length <= count) continue;
+      const kept = links.filter((link, at) => at < count || nowMs - link.heardMs < LINK_IDLE_MS);
+      this.#linkCount -= links.length - kept.length;
+      if (kept.length === 0) this.#links.delete(id);
+      else this.#links.set(id, kept);
+    }
+  }
+
+  received(datagram: Uint8Array, from: string): void {
+    if (!this.#handshake.hears(from)) return;
+    const kind = datagram[0] === GOSSIP_FIRST_BYTE && datagram.length <= DATAGRAM_BYTES_MAX ? datagram[1] : undefined;
+    if (kind === Kind.fromCaller || kind === Kind.fromCallee) {
+      // Not logged: networks duplicate, and a restarted member gets what was meant for its predecessor.
+      if (!this.#open(plainView(datagram), from)) this.#context.counts.refused += 1;
+      return;
+    }
+    const greeting = this.#handshake.read(datagram, kind === Kind.challenge ? kind : Kind.hello, from);
+    if (greeting === null) return;
+    if (kind === Kind.challenge) return this.#challenged(greeting);
+    const cookie = this.#handshake.cookie(greeting, from, 0);
+    this.#emit(this.#handshake.greeting(Kind.challenge, greeting.nonce, cookie, greeting.secretIndex), from);
+  }
+
+  #sayHello(call: Call): void {
+    call.hellosLeft -= 1;
+    for (const [at, address] of call.addresses.entries())
+      this.#emit(this.#handshake.greeting(Kind.hello, call.nonce + at), address);
+  }
+
+  #challenged(greeting: VerifiedGreeting): void {
+    for (const [member, call] of this.#calls) {
+      const at = greeting.nonce - call.nonce;
+      if (at < 0 || at >= call.addresses.length) continue;
+      const address = call.addresses[at] as string;
+      if (!member.answeredAs(greeting.id, address)) return;
+      this.#calls.delete(member);
+      const link = this.#newLink(greeting, address, true);
+      this.#prefer(link);
+      for (const payload of call.queued) this.#sendOn(link, payload);
+      return;
+    }
+  }
+
+  #open(datagram: Uint8Array, from: string): boolean {
+    const header = decode(HEADER, datagram.subarray(0, HEADER_BYTES));
+    const link = header && this.#linkOf(header, header.kind === Kind.fromCallee, from);
+    if (header === null || link === null) return false;
+    const payload = this.#handshake.open(link.keys, header.counter, datagram.subarray(HEADER_BYTES));
+    const messages = payload && readMessages(payload);
+    if (messages === null || !link.admit(header.counter)) return false;
+    link.isConfirmed = true;
+    this.#prefer(link);
+    this.#heard(messages, link);
+    return true;
+  }
+
+  /** A caller's first datagram brings the cookie back; its link is kept once the datagram has proved genuine. */
+  #linkOf(header: Greeting, isCaller: boolean, from: string): Link | null {
+    const known = this.#links
+      .get(header.id)
+      ?.find(({ nonce, cookie }) => nonce === header.nonce && cookie === header.cookie);
+    if (known !== undefined) return known.isCaller === isCaller ? known : null;
+    if (isCaller || this.#linkCount >= LINKS_MAX) return null;
+    const greeting = this.#handshake.verifyCookie(header, from);
+    return greeting && this.#newLink(greeting, from, false);
+  }
+
+  #newLink(greeting: VerifiedGreeting, address: string, isCaller: boolean): Link {
+    const link = new Link(greeting, address, isCaller, this.#handshake.keys(greeting, isCaller));
+    // Above every counter that this process has used, under whichever key.
+    link.counter = this.#context.counts.datagramsSent;
+    return link;
+  }
+
+  #prefer(link: Link): void {
+    link.heardMs = this.#context.nowMs;
+    const links = this.#links.get(link.id) ?? [];
+    if (links[0] === link) return;
+    const others = links.filter((other) => other !== link);
+    this.#linkCount += 1 + others.length - links.length;
+    this.#links.set(link.id, [link].concat(others));
+  }
+
+  #sendOn(link: Link, payload: Uint8Array): void {
+    link.counter += 1;
+    const { nonce, cookie, counter } = link;
+    const kind = link.isCaller ? Kind.fromCaller : Kind.fromCallee;
+    const header = encode(HEADER, { first: GOSSIP_FIRST_BYTE, kind, id: this.#context.id, nonce, cookie, counter });
+    this.#emit(joined([header, this.#handshake.seal(link.keys, counter, payload)]), link.address);
+  }
+
+  #emit(datagram: Uint8Array, to: string): void {
+    assert(datagram.length <= DATAGRAM_BYTES_MAX, 'a datagram has at most 1,200 bytes');
+    const { counts, ports, isStopped } = this.#context;
+    if (isStopped) return;
+    counts.datagramsSent += 1;
+    counts.bytesSent += datagram.length;
+    ports.send(datagram, to);
+  }
+}

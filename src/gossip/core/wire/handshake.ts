@@ -1,0 +1,147 @@
+/**
+ * Greetings, and the keys that follow from them (V3, V4). A greeting has 64 bytes:
+ *
+ *     0xD6 · kind · highest version · incarnation u53 · nonce u53 · cookie u53 · 8 zeros · HMAC-SHA256 of all that
+ *
+ * Without a secret the HMAC's key follows from the cluster's name alone: it keeps clusters apart, and nobody out.
+ * During a rotation a member calls with its own secret, and replies with whichever of its two secrets the caller used.
+ */
+import { readU48 } from '../../../base/bytes.ts';
+import { bareSecret } from '../../../base/secret.ts';
+import type { GossipContext } from '../context.ts';
+import { GOSSIP_FIRST_BYTE } from '../limits.ts';
+import { decode, encode, joined, list, struct, u8, u53, utf8 } from './fields.ts';
+import { isPrivateAddress } from './private-address.ts';
+
+export const GREETING_BYTES = 64;
+export const TAG_BYTES = 16;
+/** A cookie is taken in the period that made it and in the next. */
+export const COOKIE_PERIOD_MS = 60_000;
+/** The second byte of a datagram. */
+export const Kind = { hello: 1, challenge: 2, fromCaller: 3, fromCallee: 4 } as const;
+
+const VERSION = 1;
+const FIELD_BYTES = 24;
+const SIGNED_BYTES = 32;
+
+export interface Greeting {
+  /** The sender's incarnation. */
+  readonly id: number;
+  readonly nonce: number;
+  readonly cookie: number;
+}
+
+export interface VerifiedGreeting extends Greeting {
+  /** Which secret signed it: 0 is this member's own, 1 is `acceptSecret`. */
+  readonly secretIndex: number;
+}
+
+/** The keys derived from one secret. `root` is null if there is no secret. */
+interface SecretKeys {
+  readonly greeting: Uint8Array;
+  readonly root: Uint8Array | null;
+}
+
+/** Of one link or connection. Null: there is no secret. */
+export type Keys = { readonly sending: Uint8Array; readonly receiving: Uint8Array } | null;
+
+const GREETING = struct({ first: u8, kind: u8, version: u8, id: u53, nonce: u53, cookie: u53 });
+const NUMBERS = list(u53, 8);
+
+export class Handshake {
+  readonly #context: GossipContext;
+  readonly #secrets: readonly SecretKeys[];
+  readonly #cookieKey = new Uint8Array(32);
+
+  constructor(context: GossipContext) {
+    const { secret, cluster } = context.settings;
+    const { crypto, random } = context.ports;
+    const { acceptSecret } = context.settings;
+    this.#context = context;
+    this.#secrets = (acceptSecret === undefined ? [secret] : [secret, acceptSecret]).map((one) => {
+      const bare = one === null ? new Uint8Array(0) : bareSecret(one);
+      return {
+        greeting: crypto.hmac(bare, [utf8(`keyval gossip greetings ${cluster}`)]),
+        root: one === null ? null : crypto.hmac(bare, [utf8(`keyval gossip links ${cluster}`)]),
+      };
+    });
+    random.fill(this.#cookieKey);
+  }
+
+  talksTo(address: string): boolean {
+    return this.#context.settings.secret !== null || isPrivateAddress(address);
+  }
+
+  /** The same for a sender, which is counted and logged when it is refused. */
+  hears(from: string): boolean {
+    if (this.talksTo(from)) return true;
+    this.#context.refuse('without a secret only private and loopback addresses are heard', from);
+    return false;
+  }
+
+  greeting(kind: number, nonce: number, cookie = 0, secretIndex = 0): Uint8Array {
+    const { greeting: key } = this.#secrets[secretIndex] as SecretKeys;
+    const { id, ports } = this.#context;
+    const signed = new Uint8Array(SIGNED_BYTES);
+    signed.set(encode(GREETING, { first: GOSSIP_FIRST_BYTE, kind, version: VERSION, id, nonce, cookie }));
+    return joined([signed, ports.crypto.hmac(key, [signed])]);
+  }
+
+  /** Null: refused. */
+  read(bytes: Uint8Array, kind: number, from: string): VerifiedGreeting | null {
+    const { crypto } = this.#context.ports;
+    const greeting = bytes.length === GREETING_BYTES ? decode(GREETING, bytes.subarray(0, FIELD_BYTES)) : null;
+    if (greeting?.first !== GOSSIP_FIRST_BYTE || greeting.kind !== kind) {
+      this.#context.refuse('these bytes are not gossip', from);
+      return null;
+    }
+    const [signed, proof] = [bytes.subarray(0, SIGNED_BYTES), bytes.subarray(SIGNED_BYTES)];
+    const secretIndex = this.#secrets.findIndex((keys) => crypto.equal(crypto.hmac(keys.greeting, [signed]), proof));
+    if (secretIndex >= 0) return { ...greeting, secretIndex };
+    this.#context.refuse('the sender has another cluster name or secret', from);
+    return null;
+  }
+
+  /** The cookie depends on the caller's secret, so the callee needs no state to remember which one it was. */
+  cookie({ id, nonce, secretIndex }: VerifiedGreeting, from: string, periodsAgo: number): number {
+    const period = Math.floor(this.#context.nowMs / COOKIE_PERIOD_MS) - periodsAgo;
+    return readU48(
+      this.#context.ports.crypto.hmac(this.#cookieKey, [utf8(`${secretIndex} ${period} ${id} ${nonce} ${from}`)]),
+      0,
+    );
+  }
+
+  /** Returns the greeting for which this member issued the cookie in `header`, or null if it is forged or expired. */
+  verifyCookie(header: Greeting, from: string): VerifiedGreeting | null {
+    for (const secretIndex of this.#secrets.keys()) {
+      const greeting = { ...header, secretIndex };
+      if ([0, 1].some((periodsAgo) => this.cookie(greeting, from, periodsAgo) === header.cookie)) return greeting;
+    }
+    return null;
+  }
+
+  /** For talking to the incarnation `id`. */
+  keys({ id, nonce, cookie, secretIndex }: VerifiedGreeting, isCaller: boolean): Keys {
+    const { root } = this.#secrets[secretIndex] as SecretKeys;
+    if (root === null) return null;
+    const { id: own, ports } = this.#context;
+    const keyOf = (from: number, to: number, isFromCaller: boolean): Uint8Array =>
+      ports.crypto.hmac(root, [encode(NUMBERS, [from, to, nonce, cookie, Number(isFromCaller)])]);
+    return { sending: keyOf(own, id, isCaller), receiving: keyOf(id, own, !isCaller) };
+  }
+
+  seal(keys: Keys, counter: number, plain: Uint8Array): Uint8Array {
+    return keys === null ? plain : this.#context.ports.cipher.seal(keys.sending, counter, plain);
+  }
+
+  open(keys: Keys, counter: number, sealed: Uint8Array): Uint8Array | null {
+    if (keys === null) return sealed;
+    const plain = sealed.length < TAG_BYTES ? null : this.#context.ports.cipher.open(keys.receiving, counter, sealed);
+    return plain && plainView(plain);
+  }
+}
+
+/** Readers copy by `slice`, which for a subclass of Node.js would share the memory. */
+export function plainView(bytes: Uint8Array): Uint8Array {
+  return bytes.constructor === Uint8Array ? bytes : new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
+}

@@ -1,0 +1,155 @@
+/** Everything that members say to each other after their greetings. The order of kinds and fields here is the wire's. */
+import { ByteReader } from '../../../base/byte-reader.ts';
+import {
+  ADDRESSES_MAX,
+  KEY_BYTES_MAX,
+  MEMBERS_MAX,
+  NAME_BYTES_MAX,
+  VALUE_BYTES_MAX,
+  VALUE_TAG_BYTES,
+} from '../limits.ts';
+import { BEATEN_MAX, type Entry, type Write } from '../map/entry.ts';
+import type { WriterDigest } from '../map/snapshot.ts';
+import { ACCUSERS_MAX, ADDRESS_BYTES_MAX, type MemberRecord, STATES } from '../members/member.ts';
+import { bytes, flag, type Layout, list, oneOf, orNull, struct, text, u16, u32, u48, u53, union } from './fields.ts';
+
+const name = text(NAME_BYTES_MAX);
+const address = text(ADDRESS_BYTES_MAX);
+const key = text(KEY_BYTES_MAX);
+
+const record = struct<MemberRecord>({
+  id: u53,
+  refutation: u48,
+  state: oneOf(STATES),
+  accusers: list(u53, ACCUSERS_MAX),
+  ageMs: u32,
+  startedMs: u48,
+  name,
+  addresses: list(address, ADDRESSES_MAX),
+});
+
+const write = { key, timeMs: u48, counter: u16, writer: u53, number: u48 };
+const entry = struct<Entry>({
+  ...write,
+  origin: name,
+  value: orNull(bytes(VALUE_BYTES_MAX + VALUE_TAG_BYTES)),
+  ageMs: u32,
+  beaten: list(struct({ writer: u53, number: u48 }), BEATEN_MAX),
+});
+
+/** The sender's own record, and the receiver's where the sender doubts it. */
+const records = list(record, 2);
+
+export interface Checksums {
+  readonly mapSum: number;
+  readonly memberSum: number;
+}
+
+export interface Ping {
+  readonly kind: 'ping';
+  readonly sequence: number;
+  readonly records: readonly MemberRecord[];
+}
+
+export interface Ack extends Checksums {
+  readonly kind: 'ack';
+  readonly sequence: number;
+  readonly records: readonly MemberRecord[];
+  readonly timeMs: number;
+}
+
+const ping = { sequence: u48, records };
+const ack = { ...ping, timeMs: u48, mapSum: u48, memberSum: u48 };
+
+/** A datagram holds one or more. */
+export type Message =
+  | Ping
+  | Ack
+  | { readonly kind: 'pingFor'; readonly sequence: number; readonly target: number }
+  /** A helper answers at once with false (Lifeguard's nack), and with true when the target has answered. */
+  | { readonly kind: 'pinged'; readonly sequence: number; readonly isAlive: boolean }
+  | { readonly kind: 'member'; readonly record: MemberRecord }
+  | { readonly kind: 'entry'; readonly entry: Entry }
+  /** Of a value that fits no datagram. */
+  | { readonly kind: 'notice'; readonly write: Write };
+
+export const MESSAGE: Layout<Message> = union<Message>({
+  ping,
+  ack,
+  pingFor: { sequence: u48, target: u53 },
+  pinged: { sequence: u48, isAlive: flag },
+  member: { record },
+  entry: { entry },
+  notice: { write: struct<Write>(write) },
+});
+
+/** Null: one of them is damaged. */
+export function readMessages(payload: Uint8Array): Message[] | null {
+  const reader = new ByteReader(payload);
+  const messages: Message[] = [];
+  while (reader.left > 0 && !reader.isShort) messages.push(MESSAGE.read(reader));
+  return reader.isComplete ? messages : null;
+}
+
+/** The caller's first message on a connection. */
+export type Purpose = 'requests' | 'exchange';
+export const PURPOSE: Layout<Purpose> = oneOf(['requests', 'exchange']);
+
+export type Request =
+  | Ping
+  | { readonly kind: 'read'; readonly key: string }
+  | { readonly kind: 'write'; readonly entry: Entry };
+
+export type Reply =
+  | Ack
+  | { readonly kind: 'found'; readonly entry: Entry | null; readonly isSynced: boolean }
+  /** `held`: this write, or the `later` one. `gone`: seen before, and deleted since. */
+  | { readonly kind: 'written'; readonly outcome: 'held' | 'gone' | 'refused'; readonly later: Entry | null };
+
+export const REQUEST: Layout<Request> = union<Request>({ ping, read: { key }, write: { entry } });
+export const REPLY: Layout<Reply> = union<Reply>({
+  ack,
+  found: { entry: orNull(entry), isSynced: flag },
+  written: { outcome: oneOf(['held', 'gone', 'refused']), later: orNull(entry) },
+});
+
+// The steps of an exchange, in their order. Both sides send each of them.
+
+export interface ClockReading {
+  readonly timeMs: number;
+  readonly upMs: number;
+  readonly isSettled: boolean;
+}
+
+export interface Meeting extends Checksums {
+  readonly records: readonly MemberRecord[];
+  /** The address that the caller has called. */
+  readonly calledAt: string | null;
+  readonly vectorSum: number;
+  readonly isSynced: boolean;
+  /** The sender has no room for another exchange of maps. */
+  readonly isBusy: boolean;
+}
+
+export interface Batch {
+  readonly entries: readonly Entry[];
+  readonly isLast: boolean;
+}
+
+export const CLOCK: Layout<ClockReading> = struct({ timeMs: u48, upMs: u48, isSettled: flag });
+export const MEETING: Layout<Meeting> = struct<Meeting>({
+  records,
+  calledAt: orNull(address),
+  mapSum: u48,
+  memberSum: u48,
+  vectorSum: u48,
+  isSynced: flag,
+  isBusy: flag,
+});
+export const MEMBERS: Layout<readonly MemberRecord[]> = list(record, MEMBERS_MAX);
+export const DIGESTS: Layout<readonly WriterDigest[]> = list(struct({ writer: u53, upTo: u48, lastMs: u48, sum: u48 }));
+export const BATCH: Layout<Batch> = struct({ entries: list(entry), isLast: flag });
+export const WRITERS: Layout<readonly number[]> = list(u53);
+export const HASHES: Layout<readonly number[]> = list(u48);
+/** True: the sender has taken everything, and is not ending. */
+export const RECEIPT: Layout<boolean> = flag;

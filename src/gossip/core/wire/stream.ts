@@ -1,0 +1,182 @@
+/** One TCP connection between members: a greeting each way, then messages behind a u32 length, sealed like datagrams. */
+import { readU32 } from '../../../base/bytes.ts';
+import type { Channel, ChannelHandler } from '../../../base/ports.ts';
+import { type GossipContext, randomId } from '../context.ts';
+import { decode, encode, joined, type Layout, u32 } from './fields.ts';
+import { GREETING_BYTES, type Handshake, type Keys, Kind, type VerifiedGreeting } from './handshake.ts';
+
+/** Reading pauses when so much has come that nobody has asked for. */
+const UNREAD_BYTES_MAX = 64 * 1024;
+
+/** The connection has failed, or the other side has: no fault of this program. */
+export class StreamError extends Error {}
+
+/** For `catch`: bugs are thrown on. */
+export function streamFailed(error: unknown): null {
+  if (error instanceof StreamError) return null;
+  throw error;
+}
+
+export class Stream implements ChannelHandler {
+  /** The other side's incarnation, known after the greetings. */
+  id = 0;
+  /** The address that was called; null at the callee. */
+  calledAt: string | null = null;
+  /** Of one message. Small until the other side has shown that it has the key: a greeting may be a replay. */
+  bytesMax = 32;
+  /** Of each wait for the other side. */
+  timeoutMs = 10_000;
+  /** Why it is closed. */
+  failure: string | null = null;
+  readonly #context: GossipContext;
+  readonly #handshake: Handshake;
+  readonly #channel: Channel;
+  readonly #closed: (stream: Stream) => void;
+  #keys: Keys = null;
+  #sent = 0;
+  #taken = 0;
+  #chunks: Uint8Array[] = [];
+  #unread = 0;
+  #wanted = 0;
+  #isPaused = false;
+  #isDrained = true;
+  #waiters: (() => void)[] = [];
+
+  constructor(context: GossipContext, handshake: Handshake, channel: Channel, closed: (stream: Stream) => void) {
+    this.#context = context;
+    this.#handshake = handshake;
+    this.#channel = channel;
+    this.#closed = closed;
+  }
+
+  async greet(address: string): Promise<void> {
+    const nonce = randomId(this.#context.ports.random);
+    this.calledAt = address;
+    this.#write(this.#handshake.greeting(Kind.hello, nonce));
+    const challenge = await this.#greeting(Kind.challenge);
+    if (challenge.nonce !== nonce) throw this.#fail('the greeting was replayed');
+    this.#keys = this.#handshake.keys(challenge, true);
+  }
+
+  async answerGreeting(): Promise<void> {
+    const hello = await this.#greeting(Kind.hello);
+    const cookie = randomId(this.#context.ports.random);
+    this.#keys = this.#handshake.keys({ ...hello, cookie }, false);
+    this.#write(this.#handshake.greeting(Kind.challenge, hello.nonce, cookie, hello.secretIndex));
+  }
+
+  send<T>(layout: Layout<T>, message: T): void {
+    this.#sent += 1;
+    const sealed = this.#handshake.seal(this.#keys, this.#sent, encode(layout, message));
+    this.#write(joined([encode(u32, sealed.length), sealed]));
+  }
+
+  /** One call at a time. */
+  async receive<T>(layout: Layout<T>): Promise<T> {
+    const length = readU32(await this.#read(4), 0);
+    this.#taken += 1;
+    const plain =
+      length > this.bytesMax ? null : this.#handshake.open(this.#keys, this.#taken, await this.#read(length));
+    const message = plain && decode(layout, plain);
+    if (message !== null) return message;
+    this.#context.refuse('a message is damaged, replayed or too large', this.#channel.remoteAddress);
+    throw this.#fail('a message could not be read');
+  }
+
+  /** When what was sent has left. */
+  flushed(): Promise<void> {
+    return this.#until(() => this.#isDrained || this.failure !== null);
+  }
+
+  /** Both sides send at once, and get what the other has sent. */
+  async swap<T>(layout: Layout<T>, message: T): Promise<T> {
+    this.send(layout, message);
+    const theirs = await this.receive(layout);
+    await this.flushed();
+    return theirs;
+  }
+
+  /** In order: what was sent arrives. */
+  async end(): Promise<void> {
+    if (this.failure === null) this.#channel.end();
+    await this.#until(() => this.failure !== null);
+  }
+
+  close(): void {
+    this.#fail('the connection was closed');
+  }
+
+  received(chunk: Uint8Array): void {
+    if (this.failure !== null) return;
+    this.#chunks.push(new Uint8Array(chunk));
+    this.#unread += chunk.length;
+    this.#throttle();
+    if (this.#unread >= this.#wanted) this.#wake();
+  }
+
+  drained(): void {
+    this.#isDrained = true;
+    this.#wake();
+  }
+
+  /** What has arrived can still be read. */
+  ended(error: Error | null): void {
+    this.failure ??= error?.message ?? 'the other side closed the connection';
+    this.#closed(this);
+    this.#wake();
+  }
+
+  async #greeting(kind: number): Promise<VerifiedGreeting> {
+    const greeting = this.#handshake.read(await this.#read(GREETING_BYTES), kind, this.#channel.remoteAddress);
+    if (greeting === null) throw this.#fail('no member of this cluster answers');
+    this.id = greeting.id;
+    return greeting;
+  }
+
+  #write(bytes: Uint8Array): void {
+    if (this.failure !== null) return;
+    this.#context.counts.bytesSent += bytes.length;
+    if (!this.#channel.write(bytes)) this.#isDrained = false;
+  }
+
+  async #read(count: number): Promise<Uint8Array> {
+    this.#wanted = count;
+    this.#throttle();
+    await this.#until(() => this.#unread >= count);
+    if (this.#context.isStopped) throw this.#fail('the member has ended');
+    const all = this.#chunks.length === 1 ? (this.#chunks[0] as Uint8Array) : joined(this.#chunks);
+    this.#chunks = all.length > count ? [all.subarray(count)] : [];
+    this.#unread -= count;
+    this.#wanted = 0;
+    return all.subarray(0, count);
+  }
+
+  #throttle(): void {
+    const isFull = this.#unread > this.#wanted + UNREAD_BYTES_MAX;
+    if (isFull === this.#isPaused || this.failure !== null) return;
+    this.#isPaused = isFull;
+    if (isFull) this.#channel.pause();
+    else this.#channel.resume();
+  }
+
+  async #until(isDone: () => boolean): Promise<void> {
+    if (isDone()) return;
+    const timer = this.#context.after(this.timeoutMs, () => this.#fail(`no answer within ${this.timeoutMs} ms`));
+    while (!isDone() && this.failure === null) await new Promise<void>((resolve) => this.#waiters.push(resolve));
+    timer.cancel();
+    if (!isDone()) throw new StreamError(this.failure as string);
+  }
+
+  #wake(): void {
+    for (const wake of this.#waiters.splice(0)) wake();
+  }
+
+  #fail(why: string): StreamError {
+    if (this.failure === null) {
+      this.failure = why;
+      this.#channel.destroy();
+      this.ended(null);
+    }
+    return new StreamError(why);
+  }
+}

@@ -1,0 +1,115 @@
+/** Opens and accepts the connections of a member, and bounds their number. */
+import { parseAddress } from '../../../base/address.ts';
+import type { Channel, ChannelHandler } from '../../../base/ports.ts';
+import type { GossipContext } from '../context.ts';
+import { STRANGERS_MAX, VALUE_BYTES_MAX } from '../limits.ts';
+import type { Member } from '../members/member.ts';
+import type { Handshake } from './handshake.ts';
+import { PURPOSE, type Purpose } from './messages.ts';
+import { Stream, StreamError, streamFailed } from './stream.ts';
+
+/** Time for one SYN to be lost. */
+const CONNECT_MS = 2500;
+const STREAMS_MAX = 2048;
+const BYTES_MAX: Record<Purpose, number> = { requests: 2 * VALUE_BYTES_MAX, exchange: 8 * 1024 * 1024 };
+
+export class Streams {
+  readonly #context: GossipContext;
+  readonly #handshake: Handshake;
+  readonly #all = new Set<Stream>();
+  readonly #strangers = new Set<Stream>();
+
+  constructor(context: GossipContext, handshake: Handshake) {
+    this.#context = context;
+    this.#handshake = handshake;
+  }
+
+  /** To whichever member answers there, this one included. */
+  async toAddress(address: string, purpose: Purpose): Promise<Stream> {
+    const stream = await this.#dial(address);
+    return stream.id === this.#context.id ? stream : named(stream, purpose);
+  }
+
+  /** To this incarnation and no other (V9): where it was reached last, or else at all its addresses. */
+  async toMember(member: Member, purpose: Purpose): Promise<Stream> {
+    const addresses = member.connectsAt === null ? member.routes : [member.connectsAt];
+    let isReached = false;
+    const tries = addresses.map(async (address) => {
+      const stream = await this.#dial(address);
+      if (isReached || !member.answeredAs(stream.id, address)) {
+        stream.close();
+        throw new StreamError('another incarnation answers');
+      }
+      isReached = true;
+      return stream;
+    });
+    const stream = await Promise.any(tries).catch(({ errors }: AggregateError) => {
+      errors.forEach(streamFailed);
+      return null;
+    });
+    member.connectsAt = stream?.calledAt ?? null;
+    if (stream === null) throw new StreamError(`${member.name} answers at none of its addresses`);
+    return named(stream, purpose);
+  }
+
+  accept(channel: Channel, serve: (stream: Stream, purpose: Purpose) => Promise<unknown>): ChannelHandler {
+    const stream = this.#streamOn(channel);
+    this.#strangers.add(stream);
+    const { strangersMax = STRANGERS_MAX } = this.#context.settings;
+    if (this.#strangers.size > strangersMax) this.#strangers.values().next().value?.close();
+    const run = async (): Promise<void> => {
+      if (this.#context.isStopped || this.#all.size > STREAMS_MAX || !this.#handshake.hears(channel.remoteAddress))
+        return;
+      await stream.answerGreeting();
+      const purpose = await stream.receive(PURPOSE);
+      this.#strangers.delete(stream);
+      stream.bytesMax = BYTES_MAX[purpose];
+      await serve(stream, purpose);
+    };
+    void run()
+      .catch(streamFailed)
+      .finally(() => stream.close());
+    return stream;
+  }
+
+  close(): void {
+    for (const stream of this.#all) stream.close();
+  }
+
+  async #dial(address: string): Promise<Stream> {
+    const parsed = parseAddress(address);
+    if (parsed === null) throw new StreamError('this is no address');
+    if (!this.#handshake.talksTo(address))
+      throw new StreamError('without a secret only private and loopback addresses are called');
+    if (this.#context.isStopped) throw new StreamError('the member has ended');
+    let stream!: Stream;
+    const handlerOf = (channel: Channel): Stream => {
+      stream = this.#streamOn(channel);
+      return stream;
+    };
+    await this.#context.ports.transport.connect(parsed, handlerOf, CONNECT_MS).catch((error: Error) => {
+      throw new StreamError(error.message);
+    });
+    if (this.#context.isStopped) stream.close();
+    await stream.greet(address).catch((error: Error) => {
+      streamFailed(error);
+      throw new StreamError(`${error.message}; is it a member with the same cluster name and secret?`);
+    });
+    return stream;
+  }
+
+  #streamOn(channel: Channel): Stream {
+    const stream = new Stream(this.#context, this.#handshake, channel, (closed) => {
+      this.#all.delete(closed);
+      this.#strangers.delete(closed);
+    });
+    this.#all.add(stream);
+    return stream;
+  }
+}
+
+function named(stream: Stream, purpose: Purpose): Stream {
+  stream.bytesMax = BYTES_MAX[purpose];
+  stream.send(PURPOSE, purpose);
+  return stream;
+}

@@ -1,0 +1,68 @@
+/**
+ * The last change of each key, in the order in which this node learnt them. Clients read it by a cursor that they keep
+ * themselves: a slow one costs no memory, and finds only the newest of a key (V19).
+ */
+import type { Change } from '../core/ports.ts';
+
+export const DELETIONS_KEPT = 10_000;
+/** Superseded places that are tolerated beyond one for each key. */
+const SLACK = 1000;
+
+export interface Place {
+  readonly cursor: number;
+  /** Null: superseded or forgotten. */
+  change: Change | null;
+}
+
+export class ChangeFeed {
+  readonly id: string;
+  /** Of the newest change. */
+  cursor = 0;
+  /** Deletions up to this cursor are forgotten. */
+  floor = 0;
+  #places: Place[] = [];
+  readonly #byKey: Map<string, Place> = new Map();
+  /** The oldest first. */
+  readonly #deletions: Map<string, Place> = new Map();
+
+  constructor(id: string) {
+    this.id = id;
+  }
+
+  add(change: Change): void {
+    this.#forget(change.key);
+    this.cursor += 1;
+    const place = { cursor: this.cursor, change };
+    this.#places.push(place);
+    this.#byKey.set(change.key, place);
+    if (change.value === null) this.#deletions.set(change.key, place);
+    if (this.#deletions.size > DELETIONS_KEPT) {
+      const [key, oldest] = this.#deletions.entries().next().value as [string, Place];
+      this.floor = oldest.cursor;
+      this.#forget(key);
+    }
+    if (this.#places.length > 2 * this.#byKey.size + SLACK) this.#places = [...this.#byKey.values()];
+  }
+
+  #forget(key: string): void {
+    const place = this.#byKey.get(key);
+    if (place !== undefined) place.change = null;
+    this.#byKey.delete(key);
+    this.#deletions.delete(key);
+  }
+
+  placeOf(key: string): Place | undefined {
+    return this.#byKey.get(key);
+  }
+
+  /** The next `count` places, or as many as there are. */
+  after(cursor: number, count: number): Place[] {
+    let low = 0;
+    for (let high = this.#places.length; low < high; ) {
+      const middle = (low + high) >>> 1;
+      if ((this.#places[middle] as Place).cursor <= cursor) low = middle + 1;
+      else high = middle;
+    }
+    return this.#places.slice(low, low + count);
+  }
+}

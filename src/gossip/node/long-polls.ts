@@ -1,0 +1,71 @@
+/**
+ * Requests that wait for a change. They are only woken, a few in each turn, and their clients ask again: so values leave under
+ * the bounds that hold for all replies, however many clients listen.
+ */
+import type { TimerHandle, Timers } from '../../base/ports.ts';
+import type { Connection } from '../../node/connection/connection.ts';
+import { maySee } from './change-pages.ts';
+
+const POLLS_MAX = 100_000;
+const POLLS_OF_ONE_MAX = 10_000;
+const WOKEN_AT_A_TIME = 64;
+/** In place of a key. */
+export const EVERY_KEY = '';
+
+interface Poll {
+  readonly from: Connection;
+  readonly key: string;
+  readonly timer: TimerHandle;
+  readonly answer: () => void;
+}
+
+export class LongPolls {
+  readonly #timers: Timers;
+  readonly #byKey: Map<string, Set<Poll>> = new Map();
+  readonly #counts: WeakMap<Connection, number> = new WeakMap();
+  readonly #woken: Poll[] = [];
+  #size = 0;
+
+  constructor(timers: Timers) {
+    this.#timers = timers;
+  }
+
+  /** False: too many wait. */
+  add(from: Connection, key: string, waitMs: number, answer: () => void): boolean {
+    if (this.#size >= POLLS_MAX || (this.#counts.get(from) ?? 0) >= POLLS_OF_ONE_MAX) return false;
+    const poll: Poll = { from, key, answer, timer: this.#timers.after(waitMs, () => this.#wake(poll)) };
+    this.#byKey.set(key, (this.#byKey.get(key) ?? new Set<Poll>()).add(poll));
+    this.#count(from, 1);
+    return true;
+  }
+
+  changed(key: string): void {
+    for (const poll of this.#byKey.get(key) ?? []) this.#wake(poll);
+    for (const poll of this.#byKey.get(EVERY_KEY) ?? []) if (maySee(poll.from, key)) this.#wake(poll);
+  }
+
+  wakeAll(): void {
+    for (const polls of this.#byKey.values()) for (const poll of polls) this.#wake(poll);
+  }
+
+  #wake(poll: Poll): void {
+    poll.timer.cancel();
+    const polls = this.#byKey.get(poll.key) as Set<Poll>;
+    polls.delete(poll);
+    if (polls.size === 0) this.#byKey.delete(poll.key);
+    if (this.#woken.push(poll) === 1) this.#timers.atTurnEnd(() => this.#answerSome());
+  }
+
+  #answerSome(): void {
+    for (const { from, answer } of this.#woken.splice(0, WOKEN_AT_A_TIME)) {
+      this.#count(from, -1);
+      answer();
+    }
+    if (this.#woken.length > 0) this.#timers.atTurnEnd(() => this.#answerSome());
+  }
+
+  #count(from: Connection, by: number): void {
+    this.#size += by;
+    this.#counts.set(from, (this.#counts.get(from) ?? 0) + by);
+  }
+}

@@ -1,0 +1,148 @@
+/** A node as a member of the gossip. It follows the cluster map, and the node follows nothing of it (V1). */
+import type { Channel, ChannelHandler } from '../../base/ports.ts';
+import { bareSecret } from '../../base/secret.ts';
+import { GOSSIP_VERSION } from '../../base/versions.ts';
+import type { Connection } from '../../node/connection/connection.ts';
+import type { NodeContext } from '../../node/context.ts';
+import type { GossipService } from '../../node/requests/gossip-service.ts';
+import type { GossipFacts } from '../../protocol/node-facts.ts';
+import { Gossip } from '../core/gossip.ts';
+import { NAME_BYTES_MAX, STRANGERS_MAX } from '../core/limits.ts';
+import type { GossipListener, GossipPorts } from '../core/ports.ts';
+import type { MemberMap } from '../vine/member/member-map.ts';
+import { VineServer } from './vine-server.ts';
+
+/** What gossip needs beside the ports of the node. */
+export interface GossipEdges extends Pick<GossipPorts, 'cipher' | 'log' | 'transport' | 'send' | 'resolve'> {
+  /** Null: not known yet. */
+  readonly addresses: readonly string[] | null;
+  readonly hasUdp: boolean;
+}
+
+export class NodeMember implements GossipService {
+  readonly #context: NodeContext;
+  readonly #edges: GossipEdges;
+  readonly #map: MemberMap;
+  readonly #server: VineServer;
+  #gossip: Gossip | null = null;
+  #clusterId = '';
+  #joined: ReadonlySet<string> = new Set();
+  #isEnding = false;
+
+  constructor(context: NodeContext, edges: GossipEdges, map: MemberMap) {
+    this.#context = context;
+    this.#edges = edges;
+    this.#map = map;
+    this.#server = new VineServer(context, map);
+  }
+
+  tick(): void {
+    const clusterId = this.#context.clusterMap?.settings.clusterId;
+    const { addresses } = this.#edges;
+    if (clusterId === undefined || addresses === null || this.#isEnding) return;
+    if (clusterId === this.#clusterId) this.#followMembers(this.#gossip as Gossip);
+    else this.#begin(clusterId, addresses);
+  }
+
+  /** V10: after a forced recovery the node is a member of another gossip, to which it brings its values. */
+  #begin(cluster: string, addresses: readonly string[]): void {
+    const { address: name, secret, acceptSecret, connectionsFit = Number.POSITIVE_INFINITY } = this.#context.settings;
+    const values = [...(this.#gossip?.values() ?? [])];
+    this.#gossip?.stop();
+    const settings = {
+      name: name.slice(0, NAME_BYTES_MAX),
+      cluster,
+      secret: secret && bareSecret(secret),
+      acceptSecret,
+      addresses,
+      strangersMax: Math.min(STRANGERS_MAX, Math.ceil(connectionsFit / 8)),
+    };
+    const gossip = new Gossip(settings, this.#ports(), both(this.#map, this.#server));
+    this.#gossip = gossip;
+    this.#clusterId = cluster;
+    this.#joined = new Set();
+    this.#server.use(gossip);
+    this.#followMembers(gossip);
+    this.#map.attach(gossip);
+    try {
+      for (const { key, value } of values) gossip.set(key, value);
+    } catch (error) {
+      this.#context.log.write('warn', 'gossip: values were lost in the recovery', {
+        message: (error as Error).message,
+      });
+    }
+  }
+
+  #ports(): GossipPorts {
+    const { clock, timers, random, crypto } = this.#context.ports;
+    const { cipher, log, transport, send, resolve } = this.#edges;
+    return { clock, timers, random, crypto, cipher, log, transport, send, resolve };
+  }
+
+  /** During an upgrade the cluster map names the old version for all: a peer's login tells sooner. */
+  #followMembers(gossip: Gossip): void {
+    const { clusterMap, members } = this.#context;
+    const wanted = new Set<string>();
+    for (const member of clusterMap?.members ?? []) {
+      const peer = member && members.anyPeerOf(member.slot);
+      if (peer && (peer.protocolVersion || member.protocolVersion) >= GOSSIP_VERSION) wanted.add(peer.name);
+    }
+    for (const address of wanted) if (!this.#joined.has(address)) gossip.join(address);
+    for (const address of this.#joined) if (!wanted.has(address)) gossip.unjoin(address);
+    this.#joined = wanted;
+  }
+
+  /** Addresses of the nodes that it gossips with, as the cluster map has them. */
+  get joined(): ReadonlySet<string> {
+    return this.#joined;
+  }
+
+  received(datagram: Uint8Array, from: string): void {
+    this.#gossip?.received(datagram, from);
+  }
+
+  /** Null: it is no member yet. */
+  accept(channel: Channel): ChannelHandler | null {
+    return this.#gossip?.accept(channel) ?? null;
+  }
+
+  request(from: Connection, messageId: number, body: Uint8Array): void {
+    this.#server.request(from, messageId, body);
+  }
+
+  facts(): GossipFacts | null {
+    if (this.#gossip === null) return null;
+    const { size, counts } = this.#gossip;
+    const living = this.#gossip.members().filter(({ state }) => state === 'alive' || state === 'suspect');
+    return { udp: this.#edges.hasUdp, members: living.length, ...size, ...counts };
+  }
+
+  /** Sends its clients to other nodes, and hands its last writes over. */
+  async end(): Promise<void> {
+    this.#isEnding = true;
+    this.#server.use(null);
+    await this.#gossip?.end();
+  }
+
+  /** Cuts `end` short. */
+  stop(): void {
+    this.#gossip?.stop();
+  }
+}
+
+function both(one: GossipListener, other: GossipListener): GossipListener {
+  return {
+    changed: (change) => {
+      one.changed(change);
+      other.changed(change);
+    },
+    restamped: (change) => {
+      one.restamped?.(change);
+      other.restamped?.(change);
+    },
+    memberChanged: (member) => {
+      one.memberChanged(member);
+      other.memberChanged(member);
+    },
+  };
+}

@@ -1,0 +1,60 @@
+/** The body of VINE, checked. */
+import * as v from 'valibot';
+import { KeyvalError } from '../../errors.ts';
+import * as codec from '../../protocol/vine-codec.ts';
+import { checkWrite } from '../core/map/entry.ts';
+import { isReserved } from '../vine/keys.ts';
+
+export interface VineRequest extends codec.VineArguments {
+  readonly command: number;
+  /** Empty where the command names none. */
+  readonly key: string;
+}
+
+/** Places for quorum calls are few, and a call keeps its own also when its client has gone. */
+const QUORUM_MS_MAX = 60_000;
+
+const whole = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
+const quorum = v.pipe(
+  v.object({ n: whole, needed: whole, timeoutMs: v.pipe(v.number(), v.gtValue(0), v.toMaxValue(QUORUM_MS_MAX)) }),
+  v.check(({ n, needed }) => needed >= 1 && needed <= n, 'a quorum needs 1 to n members'),
+);
+const schema = v.object({
+  untilMs: v.exactOptional(v.number()),
+  quorum: v.exactOptional(quorum),
+  since: v.exactOptional(v.tuple([v.number(), whole, whole, whole])),
+  value: v.exactOptional(v.nullable(v.string())),
+  feed: v.exactOptional(v.string()),
+  cursor: v.exactOptional(whole),
+  waitMs: v.exactOptional(v.pipe(whole, v.maxValue(codec.VINE_WAIT_MS_MAX))),
+  keysOnly: v.exactOptional(v.boolean()),
+});
+
+/** Exact, so that the key is the one whose bytes the rights were checked for. */
+const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+
+/** @throws KeyvalError KV_BAD_REQUEST, KV_BAD_KEY */
+export function readVineRequest(body: Uint8Array): VineRequest {
+  const request = parse(body);
+  const { command, key, value } = request;
+  if (key !== '' || command === codec.VineCommand.get || command === codec.VineCommand.set) checkWrite(key, null);
+  if (isReserved(key)) throw new KeyvalError('KV_BAD_KEY', 'keys of gossip that begin with U+0000 are reserved');
+  if (command === codec.VineCommand.set && value === undefined) throw malformedVine('set has no value');
+  return request;
+}
+
+function parse(body: Uint8Array): VineRequest {
+  const keyEnd = codec.vineKeyEnd(body, 0, body.length);
+  if (keyEnd < 0 || body.length > codec.VINE_BODY_BYTES_MAX) throw malformedVine(`a body of ${body.length} bytes`);
+  try {
+    const args = v.parse(schema, JSON.parse(utf8.decode(body.subarray(keyEnd))));
+    const key = utf8.decode(body.subarray(codec.VINE_KEY, keyEnd));
+    return { ...args, command: body[codec.VINE_COMMAND] as number, key };
+  } catch (error) {
+    throw malformedVine((error as Error).message.slice(0, 200));
+  }
+}
+
+export function malformedVine(why: string): KeyvalError {
+  return new KeyvalError('KV_BAD_REQUEST', `VINE does not have its layout: ${why}`);
+}

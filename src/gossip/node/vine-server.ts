@@ -1,0 +1,178 @@
+/** Answers VINE from one member of the gossip. It asks nothing of the cluster, so it serves at a node that is cut off too. */
+import { KeyvalError } from '../../errors.ts';
+import type { Connection } from '../../node/connection/connection.ts';
+import { replyFail } from '../../node/connection/reply.ts';
+import type { NodeContext } from '../../node/context.ts';
+import { VIND } from '../../protocol/opcode.ts';
+import {
+  compareWireStamps,
+  fromBase64,
+  VineCommand,
+  type WireChange,
+  type WireStamp,
+} from '../../protocol/vine-codec.ts';
+import type { Gossip } from '../core/gossip.ts';
+import type { Change, GossipListener, MemberInfo } from '../core/ports.ts';
+import type { MemberMap } from '../vine/member/member-map.ts';
+import { ChangeFeed } from './change-feed.ts';
+import { pageOfAll, pageOfKey, wireChange } from './change-pages.ts';
+import { EVERY_KEY, LongPolls } from './long-polls.ts';
+import { malformedVine, readVineRequest, type VineRequest } from './vine-request.ts';
+
+/** Of all clients together: each may hold a value. */
+const QUORUM_CALLS_MAX = 2048;
+const QUORUM_CALLS_OF_ONE_MAX = 1024;
+/** What a request costs beyond its bytes, in units of fair-share.ts. */
+const REQUEST_UNITS = 16;
+
+const utf8 = new TextEncoder();
+
+interface Call extends VineRequest {
+  readonly from: Connection;
+  readonly messageId: number;
+}
+
+export class VineServer implements GossipListener {
+  readonly #context: NodeContext;
+  /** Its quorum calls wait for the first exchange. */
+  readonly #map: MemberMap;
+  readonly #polls: LongPolls;
+  /** Incarnations that listeners have heard of as alive (V11). */
+  readonly #announced: Set<string> = new Set();
+  readonly #quorumCallsOf: WeakMap<Connection, number> = new WeakMap();
+  #gossip: Gossip | null = null;
+  #feed: ChangeFeed = new ChangeFeed('');
+  #quorumCalls = 0;
+
+  constructor(context: NodeContext, map: MemberMap) {
+    this.#map = map;
+    this.#context = context;
+    this.#polls = new LongPolls(context.ports.timers);
+  }
+
+  /** From now on this member is asked, which is new and empty; null: none. */
+  use(gossip: Gossip | null): void {
+    this.#gossip = gossip;
+    this.#feed = new ChangeFeed(gossip?.members()[0]?.incarnation ?? '');
+    this.#announced.clear();
+    this.#polls.wakeAll();
+  }
+
+  changed(change: Change): void {
+    this.#feed.add(change);
+    this.#polls.changed(change.key);
+  }
+
+  /** Clients compare stamps when they move to another node. */
+  restamped(change: Change): void {
+    this.changed(change);
+  }
+
+  memberChanged({ incarnation, state }: MemberInfo): void {
+    if (state === 'alive') this.#announced.add(incarnation);
+    else this.#announced.delete(incarnation);
+  }
+
+  request(from: Connection, messageId: number, body: Uint8Array): void {
+    from.units += REQUEST_UNITS;
+    try {
+      const call = { ...readVineRequest(body), from, messageId };
+      // Its client has gone to another node by now: a write would be stamped above that client's later ones.
+      const isLate = call.untilMs !== undefined && this.#context.ports.clock.monotonicMs() > call.untilMs;
+      if (isLate) this.#reply(call, { declined: 'read the request too late' });
+      else if (this.#gossip !== null) this.#serve(this.#gossip, call);
+      else this.#reply(call, { declined: this.#context.clusterMap ? 'is stopping' : 'belongs to no cluster yet' });
+    } catch (error) {
+      refuse(from, messageId, error);
+    }
+  }
+
+  #serve(gossip: Gossip, call: Call): void {
+    switch (call.command) {
+      case VineCommand.hello:
+        return this.#reply(call, { isSynced: gossip.isSynced });
+      case VineCommand.get:
+        return this.#get(gossip, call);
+      case VineCommand.set:
+        return this.#set(gossip, call);
+      case VineCommand.changes:
+        return this.#changes(call);
+      case VineCommand.members:
+        return this.#reply(call, { members: gossip.members(), announced: [...this.#announced] });
+      default:
+        throw malformedVine(`there is no command ${call.command}`);
+    }
+  }
+
+  #get(gossip: Gossip, call: Call): void {
+    const { key, quorum, since } = call;
+    const found = (change: Change | undefined): object => ({ change: change && wireChange(change) });
+    if (quorum !== undefined) this.#replyLater(call, () => this.#map.quorumGet(key, quorum).then(found));
+    else this.#reply(call, since === undefined ? found(gossip.get(key)) : { change: notBefore(gossip, key, since) });
+  }
+
+  #set(gossip: Gossip, call: Call): void {
+    const { key, quorum } = call;
+    const value = typeof call.value === 'string' ? fromBase64(call.value) : null;
+    if (quorum !== undefined)
+      return this.#replyLater(call, () => this.#map.quorumSet(key, value, quorum).then(() => ({})));
+    gossip.set(key, value);
+    this.#reply(call, {});
+  }
+
+  #changes(call: Call): void {
+    const { from, messageId, key, cursor = 0, waitMs = 0, keysOnly = false } = call;
+    const feed = this.#feed;
+    const isKnown = call.feed === feed.id;
+    const after = isKnown ? cursor : 0;
+    const page = key === EVERY_KEY ? pageOfAll(feed, after, from, keysOnly) : pageOfKey(feed, after, key);
+    const isNews = !isKnown || page.hasMore || page.changes.length > 0 || page.floor > after;
+    if (isNews || waitMs === 0) return this.#reply(call, page);
+    if (!this.#polls.add(from, key, waitMs, () => this.#reply({ from, messageId }, page)))
+      throw new KeyvalError('KV_OVERLOADED', 'too many listeners wait for gossip at this node');
+  }
+
+  #replyLater(call: Call, run: () => Promise<object>): void {
+    if (this.#quorumCalls >= QUORUM_CALLS_MAX)
+      throw new KeyvalError('KV_OVERLOADED', `${QUORUM_CALLS_MAX} quorum calls are under way at this node`);
+    if ((this.#quorumCallsOf.get(call.from) ?? 0) >= QUORUM_CALLS_OF_ONE_MAX)
+      throw new KeyvalError(
+        'KV_OVERLOADED',
+        `this client has ${QUORUM_CALLS_OF_ONE_MAX} quorum calls under way; wait for some`,
+      );
+    const running = run();
+    this.#countQuorumCalls(call.from, 1);
+    void running
+      .then(
+        (answer) => this.#reply(call, answer),
+        (error) => refuse(call.from, call.messageId, error),
+      )
+      .finally(() => this.#countQuorumCalls(call.from, -1));
+  }
+
+  #countQuorumCalls(from: Connection, more: number): void {
+    this.#quorumCalls += more;
+    this.#quorumCallsOf.set(from, (this.#quorumCallsOf.get(from) ?? 0) + more);
+  }
+
+  #reply({ from, messageId }: Pick<Call, 'from' | 'messageId'>, answer: object): void {
+    if (from.closed) return;
+    const body = utf8.encode(JSON.stringify({ ...answer, nowMs: Math.floor(this.#context.ports.clock.monotonicMs()) }));
+    from.frames.begin(VIND, messageId);
+    from.frames.bytes(body, 0, body.length);
+    from.frames.end();
+  }
+}
+
+/** What has become of the write `since`; undefined: the member is not that far. What it has seen and lacks was deleted (V15). */
+function notBefore(gossip: Gossip, key: string, since: WireStamp): WireChange | undefined {
+  const last = gossip.last(key);
+  const change = last && wireChange(last);
+  if (change !== undefined && compareWireStamps(change.stamp, since) >= 0) return change;
+  const [, , writer, number] = since;
+  return gossip.hasSeen(writer, number) ? { key, value: null, origin: gossip.name, stamp: since } : undefined;
+}
+
+function refuse(to: Connection, messageId: number, error: unknown): void {
+  replyFail(to, messageId, error instanceof KeyvalError ? error.code : 'KV_INTERNAL', (error as Error).message);
+}

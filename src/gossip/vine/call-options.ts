@@ -1,0 +1,85 @@
+/** The options of quorum calls, elections and `ready`: defaults and checks. All throw KV_USAGE. */
+import { isDate } from 'node:util/types';
+import { anything, number, OptionTable, shown } from '../../base/option-table.ts';
+import { durationMsOf } from '../../base/quantities.ts';
+import { KeyvalError } from '../../errors.ts';
+import { MEMBERS_MAX, QUORUM_TIMEOUT_MS } from '../core/limits.ts';
+import type { Quorum } from '../core/ports.ts';
+import type { ElectionRules } from './backend.ts';
+import { isText } from './keys.ts';
+import type { ElectionOptions, QuorumOptions, VineReadyOptions } from './types.ts';
+
+const DEFAULT_N = 3;
+const DEFAULT_EXPIRE_MS = 60_000;
+const TIMEOUT_MS_MAX = 2 ** 31 - 1;
+const TOPIC_BYTES_MAX = 256;
+/** A larger `expire` is a date (from 1973 on), a smaller one a duration (up to three years). */
+const DURATION_MS_MAX = 1e11;
+
+const quorumTable = new OptionTable<QuorumOptions>('quorum', { n: number, r: number, w: number, timeoutMs: number });
+const readyTable = new OptionTable<VineReadyOptions>('ready', { timeoutMs: number });
+const electionTable = new OptionTable<ElectionOptions>('election', {
+  topic: anything,
+  total: number,
+  min: number,
+  expire: anything,
+});
+
+export function usage(message: string): KeyvalError {
+  return new KeyvalError('KV_USAGE', message);
+}
+
+export function checked<T extends object>(table: OptionTable<T>, options: T): T {
+  const fault = table.fault(options);
+  if (fault !== null) throw usage(fault);
+  return options;
+}
+
+export function wholeNumber(name: string, value: number, least: number, most: number): number {
+  if (Number.isInteger(value) && value >= least && value <= most) return value;
+  throw usage(`${name} is a whole number from ${least} to ${most}, not ${shown(value)}`);
+}
+
+function majorityOf(count: number): number {
+  return Math.floor(count / 2) + 1;
+}
+
+/** Both `r` and `w` are taken, so that one object serves reads and writes. */
+export function quorumOf(options: QuorumOptions, needed: 'r' | 'w'): Quorum {
+  const { n = DEFAULT_N, timeoutMs = QUORUM_TIMEOUT_MS } = checked(quorumTable, options);
+  return {
+    n: wholeNumber('quorum: n', n, 1, MEMBERS_MAX),
+    needed: wholeNumber(`quorum: with n = ${n}, ${needed}`, options[needed] ?? majorityOf(n), 1, n),
+    timeoutMs: wholeNumber('quorum: timeoutMs', Math.ceil(timeoutMs), 1, TIMEOUT_MS_MAX),
+  };
+}
+
+export function readyTimeoutOf(options: VineReadyOptions): number {
+  const { timeoutMs = Number.POSITIVE_INFINITY } = checked(readyTable, options);
+  if (timeoutMs > 0) return timeoutMs;
+  throw usage(`ready: timeoutMs is above 0, not ${timeoutMs}`);
+}
+
+export function electionRulesOf(options: ElectionOptions, unixMs: number): ElectionRules {
+  const { topic, total, min = majorityOf(total), expire = DEFAULT_EXPIRE_MS } = checked(electionTable, options);
+  if (!isText(topic, TOPIC_BYTES_MAX))
+    throw usage(`election: topic is a string of 1 to ${TOPIC_BYTES_MAX} bytes, not ${shown(topic)}`);
+  wholeNumber('election: total, the number of voters,', total, 1, MEMBERS_MAX);
+  wholeNumber('election: so that only one value can win, min', min, majorityOf(total), total); // V23
+  const leftMs = msUntil(expire, unixMs);
+  if (!(leftMs <= DURATION_MS_MAX))
+    throw usage(
+      `election: expire is a date, milliseconds or a duration such as '30s', within three years, not ${shown(expire)}`,
+    );
+  return { topic, total, min, leftMs: Math.max(0, Math.ceil(leftMs)) };
+}
+
+/** NaN: it is neither a date nor a duration. */
+function msUntil(expire: unknown, unixMs: number): number {
+  if (isDate(expire)) return expire.getTime() - unixMs;
+  if (typeof expire === 'number' && expire >= 0) return expire > DURATION_MS_MAX ? expire - unixMs : expire;
+  if (typeof expire !== 'string') return Number.NaN;
+  if (/^\d+$/.test(expire)) return msUntil(Number(expire), unixMs);
+  // Without a year, Date.parse would take 'in 5' for May 2001.
+  return durationMsOf(expire) ?? (/\d{4}/.test(expire) ? Date.parse(expire) - unixMs : Number.NaN);
+}

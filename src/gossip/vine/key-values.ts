@@ -1,0 +1,105 @@
+/** `on('data', key)` without a callback. Nothing is watched until it is awaited or iterated. */
+import { shown } from '../../base/option-table.ts';
+import { KeyvalError } from '../../errors.ts';
+import type { VineBackend } from './backend.ts';
+import { Subscription } from './subscription.ts';
+import type { KeyValues } from './types.ts';
+import { decodeValue } from './values.ts';
+
+const DONE = { done: true, value: undefined } as const;
+
+/** The iterators of one vine. */
+export class Iterators {
+  readonly #backend: VineBackend;
+  readonly #open = new Set<ValueIterator>();
+  #isEnded = false;
+
+  constructor(backend: VineBackend) {
+    this.#backend = backend;
+  }
+
+  get size(): number {
+    return this.#open.size;
+  }
+
+  valuesOf(key: string): KeyValues {
+    let promise: Promise<unknown> | undefined;
+    const first = (): Promise<unknown> => {
+      promise ??= this.#first(key);
+      return promise;
+    };
+    return {
+      // biome-ignore lint/suspicious/noThenProperty: it is made to be awaited
+      then: (fulfilled, rejected) => first().then(fulfilled, rejected),
+      catch: (rejected) => first().catch(rejected),
+      finally: (settled) => first().finally(settled),
+      [Symbol.asyncIterator]: () => this.#iterate(key),
+    };
+  }
+
+  /** With a `failure` the loops throw it. */
+  end(failure: Error | null): void {
+    this.#isEnded = true;
+    for (const iterator of this.#open) iterator.end(failure);
+  }
+
+  #iterate(key: string): AsyncIterator<unknown> {
+    if (this.#isEnded) return { next: async () => DONE };
+    const iterator: ValueIterator = new ValueIterator(this.#backend, key, () => this.#open.delete(iterator));
+    this.#open.add(iterator);
+    return iterator;
+  }
+
+  async #first(key: string): Promise<unknown> {
+    for await (const value of this.valuesOf(key)) return value;
+    throw new KeyvalError('KV_CLOSED', `the vine ended before ${shown(key)} had a value`);
+  }
+}
+
+/** No generator, whose `return` would wait for a `next` that may never settle. */
+class ValueIterator implements AsyncIterator<unknown> {
+  readonly #subscription: Subscription;
+  readonly #timers: VineBackend['timers'];
+  readonly #ended: () => void;
+  readonly #readers: (() => void)[] = [];
+  #failure: Error | null = null;
+  #isEnded = false;
+
+  constructor(backend: VineBackend, key: string, ended: () => void) {
+    this.#timers = backend.timers;
+    this.#ended = ended;
+    this.#subscription = new Subscription(backend, key, {
+      wake: () => this.#wake(),
+      failed: (error) => this.end(error),
+    });
+  }
+
+  async next(): Promise<IteratorResult<unknown>> {
+    // A loop that sets what it reads must leave the sockets their turn.
+    this.#timers.atTurnEnd(() => this.#wake());
+    while (!this.#isEnded) {
+      await new Promise<void>((resolve) => this.#readers.push(resolve));
+      const [change] = this.#isEnded ? [] : this.#subscription.take();
+      if (change !== undefined) return { done: false, value: decodeValue(change.value) };
+    }
+    if (this.#failure !== null) throw this.#failure;
+    return DONE;
+  }
+
+  async return(): Promise<IteratorResult<unknown>> {
+    this.end(null);
+    return DONE;
+  }
+
+  end(failure: Error | null): void {
+    this.#isEnded = true;
+    this.#failure = failure;
+    this.#subscription.end();
+    this.#ended();
+    this.#wake();
+  }
+
+  #wake(): void {
+    for (const reader of this.#readers.splice(0)) reader();
+  }
+}

@@ -1,0 +1,30 @@
+/** The keys that users may name. The others hold the votes of elections. */
+import { shown } from '../../base/option-table.ts';
+import { KeyvalError } from '../../errors.ts';
+import { KEY_BYTES_MAX } from '../core/limits.ts';
+
+export const RESERVED_PREFIX = '\0';
+
+export function isReserved(key: string): boolean {
+  return key.startsWith(RESERVED_PREFIX);
+}
+
+/** Whether `text` is 1 to `bytesMax` bytes of UTF-8. */
+export function isText(text: unknown, bytesMax: number): text is string {
+  return typeof text === 'string' && text !== '' && text.isWellFormed() && Buffer.byteLength(text) <= bytesMax;
+}
+
+/** @throws KeyvalError KV_BAD_KEY */
+export function checkedKey(key: unknown): string {
+  if (!isText(key, KEY_BYTES_MAX))
+    throw new KeyvalError(
+      'KV_BAD_KEY',
+      `a vine's key is a string of 1 to ${KEY_BYTES_MAX} bytes of UTF-8, not ${shown(key)}`,
+    );
+  if (isReserved(key))
+    throw new KeyvalError(
+      'KV_BAD_KEY',
+      `the key ${JSON.stringify(key)} begins with U+0000, which is reserved for elections`,
+    );
+  return key;
+}

@@ -1,0 +1,152 @@
+/** The callbacks of a vine. What one throws or rejects with reaches neither the member nor the others: it is an `error`. */
+import { shown } from '../../base/option-table.ts';
+import type { Unwatch, VineBackend } from './backend.ts';
+import { usage } from './call-options.ts';
+import { checkedKey } from './keys.ts';
+import { Subscription } from './subscription.ts';
+import { decodeValue } from './values.ts';
+
+const EVENTS = ['data', 'member', 'quorum', 'expire', 'error'] as const;
+
+type EventName = (typeof EVENTS)[number];
+type Callback = (...values: unknown[]) => unknown;
+
+/** The arguments of `on`, `once` and `off`. */
+export interface Interest {
+  readonly event: EventName;
+  readonly key: string | null;
+  readonly callback: Callback | undefined;
+}
+
+interface Listener extends Interest {
+  readonly isOnce: boolean;
+  unwatch?: Unwatch;
+}
+
+type Index<K> = Map<K, Set<Listener>>;
+
+const NONE: ReadonlySet<Listener> = new Set();
+
+/** @throws KeyvalError KV_USAGE, KV_BAD_KEY */
+export function interestOf(name: unknown, second: unknown, third: unknown): Interest {
+  const event = name === 'gossip' ? 'data' : EVENTS.find((known) => known === name);
+  if (event === undefined) throw usage(`a vine has no event ${shown(name)}; it has gossip, ${EVENTS.join(', ')}`);
+  const hasKey = event === 'data' && typeof second !== 'function';
+  const callback = hasKey ? third : second;
+  if (typeof callback !== 'function' && !(hasKey && callback === undefined))
+    throw usage(`a listener for '${name}' is a function, not ${shown(callback)}`);
+  return { event, key: hasKey ? checkedKey(second) : null, callback: callback as Callback | undefined };
+}
+
+export class Listeners {
+  readonly #backend: VineBackend;
+  readonly #all = new Set<Listener>();
+  // The indexes let `off` and `emit` find their listeners without visiting all others.
+  readonly #byEvent: Index<EventName> = new Map();
+  readonly #byKey: Index<string | null> = new Map();
+  readonly #byCallback: Index<Callback | undefined> = new Map();
+
+  constructor(backend: VineBackend) {
+    this.#backend = backend;
+  }
+
+  add(interest: Interest, isOnce: boolean): void {
+    const listener: Listener = { ...interest, isOnce };
+    if (interest.event === 'data') listener.unwatch = this.#watchData(listener);
+    if (interest.event === 'member') listener.unwatch = this.#watchMembers(listener);
+    this.#all.add(listener);
+    addTo(this.#byEvent, listener.event, listener);
+    addTo(this.#byKey, listener.key, listener);
+    addTo(this.#byCallback, listener.callback, listener);
+  }
+
+  /** Without a key: for whichever key. Without a callback: all of the key. */
+  remove({ event, key, callback }: Interest): void {
+    const ofKey = key === null ? this.#all : (this.#byKey.get(key) ?? NONE);
+    const ofCallback = callback === undefined ? this.#all : (this.#byCallback.get(callback) ?? NONE);
+    for (const one of ofKey.size < ofCallback.size ? ofKey : ofCallback)
+      if (one.event === event && ofKey.has(one) && ofCallback.has(one)) this.#drop(one);
+  }
+
+  /** Resolves when all have finished. */
+  async emit(event: EventName, ...values: unknown[]): Promise<void> {
+    await Promise.all(this.#of(event).map((listener) => this.#call(listener, values)));
+  }
+
+  /** `isKnown`: a promise has rejected with it, so it needs no listener. */
+  report(error: unknown, isKnown = false): void {
+    if (this.#of('error').length > 0) void this.emit('error', error);
+    else if (!isKnown) throwUncaught(error);
+  }
+
+  /** Listeners for errors stay: the last writes may still fail. */
+  end(): void {
+    for (const listener of this.#all) if (listener.event !== 'error') this.#drop(listener);
+  }
+
+  #of(event: EventName): Listener[] {
+    return [...(this.#byEvent.get(event) ?? NONE)];
+  }
+
+  #drop(listener: Listener): void {
+    if (!this.#all.delete(listener)) return;
+    deleteFrom(this.#byEvent, listener.event, listener);
+    deleteFrom(this.#byKey, listener.key, listener);
+    deleteFrom(this.#byCallback, listener.callback, listener);
+    listener.unwatch?.();
+  }
+
+  #watchData(listener: Listener): Unwatch {
+    const subscription: Subscription = new Subscription(this.#backend, listener.key, {
+      wake: () => {
+        for (const { key, value, origin, timeMs } of subscription.take()) {
+          const values = [decodeValue(value), { key, origin, timeMs }];
+          void this.#call(listener, listener.key === null ? [key, ...values] : values);
+        }
+      },
+      failed: (error) => this.#failed(listener, error),
+    });
+    return () => subscription.end();
+  }
+
+  #watchMembers(listener: Listener): Unwatch {
+    const { map, timers } = this.#backend;
+    return map.watchMembers(
+      (member) => timers.atTurnEnd(() => void this.#call(listener, [structuredClone(member)])),
+      (error) => timers.atTurnEnd(() => this.#failed(listener, error)),
+    );
+  }
+
+  #failed(listener: Listener, error: Error): void {
+    if (!this.#all.has(listener)) return;
+    this.#drop(listener);
+    this.report(error);
+  }
+
+  async #call(listener: Listener, values: unknown[]): Promise<void> {
+    if (!this.#all.has(listener)) return;
+    const { event, callback, isOnce } = listener;
+    if (isOnce) this.#drop(listener);
+    try {
+      await callback?.(...values);
+    } catch (error) {
+      if (event === 'error') throwUncaught(error);
+      else this.report(error);
+    }
+  }
+}
+
+function addTo<K>(index: Index<K>, key: K, listener: Listener): void {
+  index.set(key, (index.get(key) ?? new Set<Listener>()).add(listener));
+}
+
+function deleteFrom<K>(index: Index<K>, key: K, listener: Listener): void {
+  const listeners = index.get(key);
+  if (listeners?.delete(listener) && listeners.size === 0) index.delete(key);
+}
+
+function throwUncaught(error: unknown): void {
+  queueMicrotask(() => {
+    throw error;
+  });
+}

@@ -1,0 +1,29 @@
+/** From what `join` was given to `IP:port`: datagrams cannot be sent to names. */
+import { formatAddress } from '../../../base/address.ts';
+import type { JoinSource } from '../../../base/join-source.ts';
+import type { Address, LookUps } from '../../../base/ports.ts';
+
+/** Rejects with an Error that says why there are none. */
+export async function resolveSource(
+  source: Exclude<JoinSource, { kind: 'multicast' }>,
+  lookUps: LookUps,
+): Promise<string[]> {
+  if (source.kind === 'address') return resolveAddress(source.address, lookUps);
+  if (source.kind === 'dns') return resolveAddress({ host: source.name, port: source.port }, lookUps);
+  const targets = await lookUps.services(source.name);
+  const results = await Promise.allSettled(targets.map((target) => resolveAddress(target, lookUps)));
+  const found = results.flatMap((result) => (result.status === 'fulfilled' ? result.value : []));
+  const failure = results.find((result) => result.status === 'rejected');
+  if (found.length === 0 && failure !== undefined) throw failure.reason;
+  return found;
+}
+
+/** Of a host that `parseAddress` has taken. */
+export function isIp(host: string): boolean {
+  return host.includes(':') || /^[\d.]+$/.test(host);
+}
+
+export async function resolveAddress({ host, port }: Address, lookUps: LookUps): Promise<string[]> {
+  const hosts = isIp(host) ? [host] : await lookUps.hosts(host);
+  return hosts.map((found) => formatAddress({ host: found, port }));
+}

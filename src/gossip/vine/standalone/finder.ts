@@ -1,0 +1,65 @@
+/** Finds the addresses behind what a vine joins: by name servers, or by asking a multicast group as nodes do. */
+import { formatAddress } from '../../../base/address.ts';
+import type { Address } from '../../../base/ports.ts';
+import { systemClock, systemTimers } from '../../../io/clock.ts';
+import { lookUpsOf } from '../../../io/look-ups.ts';
+import { multicastOf } from '../../../io/multicast.ts';
+import { systemCrypto, systemRandom } from '../../../io/random.ts';
+import { MulticastSearch } from '../../../node/peers/multicast-search.ts';
+import { resolveSource } from '../member/resolve.ts';
+import type { VineSettings } from './options.ts';
+import { joinSourceOf } from './places.ts';
+
+export class Finder {
+  readonly #settings: VineSettings;
+  readonly #bound: Address;
+  readonly #lookUps: ReturnType<typeof lookUpsOf>;
+  readonly #searches = new Map<string, MulticastSearch>();
+
+  constructor(settings: VineSettings, bound: Address) {
+    this.#settings = settings;
+    this.#bound = bound;
+    this.#lookUps = lookUpsOf(settings.dnsServers);
+  }
+
+  async resolve(text: string): Promise<string[]> {
+    const source = joinSourceOf(text);
+    const found =
+      source.kind === 'multicast'
+        ? (await this.#search(source.group).addresses()).map(formatAddress)
+        : await resolveSource(source, this.#lookUps);
+    const { host } = this.#bound;
+    const usable = found.filter((address) => host === '::' || address.startsWith('[') === host.includes(':'));
+    if (usable.length > 0 || found.length === 0) return usable;
+    throw new Error(`${found[0]} cannot be reached from ${host}; listen without a host for both IPv4 and IPv6`);
+  }
+
+  #search(group: Address): MulticastSearch {
+    const text = formatAddress(group);
+    const search = this.#searches.get(text) ?? this.#newSearch(group);
+    this.#searches.set(text, search);
+    return search;
+  }
+
+  stop(): void {
+    this.#lookUps.cancel();
+    for (const search of this.#searches.values()) search.stop();
+  }
+
+  #newSearch(group: Address): MulticastSearch {
+    const { cluster, secret, advertise } = this.#settings;
+    const { host, port } = advertise[0] ?? this.#bound;
+    const searcher = {
+      // No node's cluster has a slash in its name: nodes and vines never answer each other.
+      settings: {
+        cluster: `vine/${cluster}`,
+        secret,
+        address: formatAddress({ host, port: port || this.#bound.port }),
+      },
+      ports: { clock: systemClock, crypto: systemCrypto, multicast: multicastOf(this.#bound.host) },
+      random: systemRandom,
+      pause: (ms: number) => new Promise<void>((resolve) => systemTimers.after(ms, resolve).keepProcess?.(false)),
+    };
+    return new MulticastSearch(searcher, group, "join('multicast')");
+  }
+}

@@ -1,0 +1,85 @@
+/** The options of `Vine()`: defaults and checks. */
+import { formatAddress, isWildcard, parseAddress } from '../../../base/address.ts';
+import { CLUSTER_FORM, CLUSTER_RULE } from '../../../base/cluster-name.ts';
+import { bytes, type Kind, OptionTable, shown, text, texts } from '../../../base/option-table.ts';
+import type { Address, Log } from '../../../base/ports.ts';
+import { bareSecret } from '../../../base/secret.ts';
+import { DNS_PORT } from '../../../io/look-ups.ts';
+import { ADDRESSES_MAX, NAME_BYTES_MAX } from '../../core/limits.ts';
+import { checked, usage } from '../call-options.ts';
+import { isText } from '../keys.ts';
+import { isIp } from '../member/resolve.ts';
+import { LOG_LEVELS, logOf, type VineLog, type VineLogLevel } from './log.ts';
+
+export const DEFAULT_CLUSTER = 'vine';
+
+export interface VineOptions {
+  /** Unique among the members, and best the same after a restart. Default: `HOSTNAME/ADDRESS:PORT`. */
+  readonly name?: string | undefined;
+  /** Only members with the same cluster name and secret hear each other. Default `vine`. */
+  readonly cluster?: string | undefined;
+  /** Encrypts and authenticates all traffic. Without one only private and loopback addresses are heard. */
+  readonly secret?: string | Uint8Array | undefined;
+  /** `IP` or `IP:port` at which others reach this member, up to four. Default: where it listens. */
+  readonly advertise?: string | readonly string[] | undefined;
+  /** Name servers for `join`, as `IP` or `IP:port`. Default: the system's. */
+  readonly dnsServers?: readonly string[] | undefined;
+  /** Default `warn`. */
+  readonly logLevel?: VineLogLevel | 'silent' | undefined;
+  /** Takes the log instead of standard error. */
+  readonly log?: VineLog | undefined;
+}
+
+export interface VineSettings {
+  readonly name: string | undefined;
+  readonly cluster: string;
+  readonly secret: Uint8Array | null;
+  /** Port 0: the one that it listens on. */
+  readonly advertise: readonly Address[];
+  readonly dnsServers: readonly string[];
+  readonly log: Log;
+}
+
+const textOrTexts: Kind = {
+  words: 'a string or a list of strings',
+  fits: (value) => text.fits(value) || texts.fits(value),
+};
+
+const table = new OptionTable<VineOptions>('Vine', {
+  name: { words: `a string of 1 to ${NAME_BYTES_MAX} bytes`, fits: (value) => isText(value, NAME_BYTES_MAX) },
+  cluster: { words: CLUSTER_RULE, fits: (value) => typeof value === 'string' && CLUSTER_FORM.test(value) },
+  secret: bytes,
+  advertise: textOrTexts,
+  dnsServers: texts,
+  logLevel: { words: `one of ${LOG_LEVELS.join(', ')}`, fits: (value) => LOG_LEVELS.some((level) => level === value) },
+  log: { words: 'a function', fits: (value) => typeof value === 'function' },
+});
+
+/** `report` gets what the user's log throws. @throws KeyvalError KV_USAGE */
+export function settingsOf(options: VineOptions, report: (error: unknown) => void): VineSettings {
+  const { name, cluster = DEFAULT_CLUSTER, secret, dnsServers = [], logLevel = 'warn', log } = checked(table, options);
+  const advertise = [options.advertise ?? []].flat().map((address) => ipOf('advertise', address, 0));
+  if (advertise.length > ADDRESSES_MAX)
+    throw usage(`Vine: advertise takes ${ADDRESSES_MAX} addresses, not ${advertise.length}`);
+  return {
+    name,
+    cluster,
+    secret: secret === undefined ? null : secretOf(secret),
+    advertise,
+    dnsServers: dnsServers.map((server) => formatAddress(ipOf('dnsServers', server, DNS_PORT))),
+    log: logOf(logLevel, log, report),
+  };
+}
+
+function ipOf(option: string, given: string, port: number): Address {
+  const address = parseAddress(given, port);
+  if (address === null || !isIp(address.host) || isWildcard(address.host))
+    throw usage(`Vine: ${option} takes a machine's IP address, with or without a port, not ${shown(given)}`);
+  return { host: address.host, port: address.port || port };
+}
+
+function secretOf(given: string | Uint8Array): Uint8Array {
+  const secret = bareSecret(Buffer.from(given));
+  if (secret.length === 0) throw usage('Vine: the secret is empty');
+  return secret;
+}

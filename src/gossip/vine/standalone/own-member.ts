@@ -1,0 +1,78 @@
+/** A member with sockets of its own: joins the core to the real network, clock and cipher. */
+import { hostname } from 'node:os';
+import { formatAddress, isWildcard } from '../../../base/address.ts';
+import type { Address } from '../../../base/ports.ts';
+import { isWeakSecret } from '../../../base/weak-secret.ts';
+import { systemClock, systemTimers } from '../../../io/clock.ts';
+import { ownAddresses } from '../../../io/gossip-addresses.ts';
+import { systemCipher } from '../../../io/gossip-cipher.ts';
+import type { GossipPort } from '../../../io/gossip-port.ts';
+import { systemCrypto, systemRandom } from '../../../io/random.ts';
+import { Gossip } from '../../core/gossip.ts';
+import { ADDRESSES_MAX } from '../../core/limits.ts';
+import type { GossipListener } from '../../core/ports.ts';
+import { Finder } from './finder.ts';
+import type { VineSettings } from './options.ts';
+import { joinSourceOf, type Places } from './places.ts';
+
+const HOSTNAME_MAX = 63;
+
+export class OwnMember {
+  readonly gossip: Gossip;
+  readonly address: Address;
+  readonly #port: GossipPort;
+  readonly #finder: Finder;
+
+  constructor(settings: VineSettings, port: GossipPort, listener: GossipListener) {
+    const { cluster, secret, log } = settings;
+    const addresses = advertised(settings, port.address);
+    const name = settings.name ?? defaultName(addresses[0] as string);
+    this.address = port.address;
+    this.#port = port;
+    this.#finder = new Finder(settings, port.address);
+    const ports = {
+      clock: systemClock,
+      timers: systemTimers,
+      random: systemRandom,
+      crypto: systemCrypto,
+      cipher: systemCipher,
+      log,
+      transport: port.transport,
+      send: port.send,
+      resolve: (source: string) => this.#finder.resolve(source),
+    };
+    this.gossip = new Gossip({ name, cluster, secret, addresses }, ports, listener);
+    port.serve(this.gossip);
+    if (secret !== null && isWeakSecret(secret))
+      log.write(
+        'warn',
+        'the secret is short or easily guessed; this makes a good one: head -c 32 /dev/urandom | base64',
+        {},
+      );
+  }
+
+  /** A port alone means this machine, a host alone the member's own port. */
+  join({ hosts, port }: Places): void {
+    const here = isWildcard(this.address.host) ? '127.0.0.1' : this.address.host;
+    for (const host of hosts.length === 0 && port !== undefined ? [here] : hosts)
+      this.gossip.join(joinSourceOf(host, port ?? this.address.port).text);
+  }
+
+  async end(): Promise<void> {
+    await this.gossip.end();
+    this.#finder.stop();
+    await this.#port.close();
+  }
+}
+
+function advertised({ advertise }: VineSettings, bound: Address): string[] {
+  if (advertise.length === 0) return ownAddresses(bound).slice(0, ADDRESSES_MAX);
+  return advertise.map(({ host, port }) => formatAddress({ host, port: port || bound.port }));
+}
+
+/** Network namespaces of one machine share its name, and containers of two machines may share an address. */
+function defaultName(address: string): string {
+  return `${hostname()
+    .replaceAll(/[^\w.-]/g, '')
+    .slice(0, HOSTNAME_MAX)}/${address}`;
+}

@@ -1,0 +1,88 @@
+/** The arguments of `listen` and `join`: port, host, `host:port`, an object of them and a callback, in any order. All throw KV_USAGE. */
+import { parseAddress } from '../../../base/address.ts';
+import { JOIN_RULE, type JoinSource, parseJoinSource } from '../../../base/join-source.ts';
+import { anything, OptionTable, shown, text } from '../../../base/option-table.ts';
+import { checked, usage, wholeNumber } from '../call-options.ts';
+
+const PORT_MAX = 65_535;
+
+export interface PlaceOptions {
+  readonly port?: number | string | undefined;
+  readonly host?: string | undefined;
+  /** Another name for `host`. */
+  readonly address?: string | undefined;
+}
+
+/** A port, a host, `host:port`, an object of them, or a callback. */
+export type PlaceArgument = number | string | PlaceOptions | (() => unknown) | undefined;
+
+export interface Places {
+  readonly hosts: readonly string[];
+  readonly port: number | undefined;
+  readonly callback: (() => unknown) | undefined;
+}
+
+type Method = 'listen' | 'join';
+
+function partsOf(method: Method, given: unknown): unknown[] {
+  if (typeof given !== 'object' || given === null) return [isDigits(given) ? Number(given) : given];
+  const table = new OptionTable<PlaceOptions>(method, { port: anything, host: text, address: text });
+  const { port, host, address } = checked<PlaceOptions>(table, given);
+  return [port === undefined ? port : portOf(method, isDigits(port) ? Number(port) : (port as number)), host, address];
+}
+
+function isDigits(given: unknown): boolean {
+  return typeof given === 'string' && /^\s*\d+\s*$/.test(given);
+}
+
+function portOf(method: Method, port: number): number {
+  return wholeNumber(`${method}: a port`, port, method === 'listen' ? 0 : 1, PORT_MAX);
+}
+
+function placesOf(method: Method, given: readonly unknown[]): Places {
+  const hosts: string[] = [];
+  let port: number | undefined;
+  let callback: Places['callback'];
+  for (const part of given.flat().flatMap((one) => partsOf(method, one))) {
+    if (typeof part === 'string') hosts.push(part);
+    else if (typeof part === 'number' && port === undefined) port = portOf(method, part);
+    else if (typeof part === 'function' && callback === undefined) callback = part as () => unknown;
+    else if (part !== undefined)
+      throw usage(`${method} takes a host, one port and one callback, and has no use for ${shown(part)}`);
+  }
+  return { hosts, port, callback };
+}
+
+/** A host of null: all interfaces. */
+export function listenPlaceOf(given: readonly unknown[]): {
+  host: string | null;
+  port: number;
+  callback: Places['callback'];
+} {
+  const { hosts, port, callback } = placesOf(
+    'listen',
+    given.map((one) => (typeof one === 'string' ? one.replace(/^:(?=\d+$)/, '') : one)),
+  );
+  const [host] = hosts;
+  if (host === undefined) return { host: null, port: port ?? 0, callback };
+  const address = hosts.length === 1 ? parseAddress(host, port ?? 0) : null;
+  if (address === null)
+    throw usage(`listen takes one host, host:port or [v6]:port, not ${hosts.map(shown).join(' and ')}`);
+  if (port !== undefined && port !== address.port) throw usage(`listen: ${shown(host)} and ${port} name two ports`);
+  return { ...address, callback };
+}
+
+export function joinPlacesOf(given: readonly unknown[]): Places {
+  const places = placesOf('join', given);
+  // An empty list is what the first member of a group is given.
+  if (places.hosts.length === 0 && given.some((one) => Array.isArray(one) && one.length === 0))
+    return { ...places, port: undefined };
+  if (places.hosts.length === 0 && places.port === undefined) throw usage(`join needs a port, or ${JOIN_RULE}`);
+  return places;
+}
+
+export function joinSourceOf(host: string, port?: number): JoinSource {
+  const source = parseJoinSource(host, port);
+  if (source === null) throw usage(`join takes ${JOIN_RULE}, not ${shown(host)}`);
+  return source;
+}

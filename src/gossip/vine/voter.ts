@@ -1,0 +1,66 @@
+/** The elections that one vine has called: one vote in each (V23), and their outcomes as events. */
+import { shown } from '../../base/option-table.ts';
+import type { OpenElection, VineBackend } from './backend.ts';
+import { electionRulesOf, usage } from './call-options.ts';
+import type { Listeners } from './listeners.ts';
+import type { ElectionOptions } from './types.ts';
+import { decodeValue, encodeValue, isSameValue } from './values.ts';
+
+const VOTE_BYTES_MAX = 4096;
+const PAST_TOPICS_MAX = 10_000;
+
+export class Voter {
+  readonly #backend: VineBackend;
+  readonly #listeners: Listeners;
+  readonly #open = new Map<string, { readonly election: OpenElection; vote: Uint8Array | null }>();
+  /** A vote that comes too late is no mistake, unlike one for a topic that was never called. */
+  readonly #past = new Set<string>();
+
+  constructor(backend: VineBackend, listeners: Listeners) {
+    this.#backend = backend;
+    this.#listeners = listeners;
+  }
+
+  call(options: ElectionOptions): void {
+    const rules = electionRulesOf(options, this.#backend.unixMs());
+    const { topic } = rules;
+    if (this.#open.has(topic)) throw usage(`the election ${shown(topic)} is still open; give a new one another topic`);
+    const listeners = this.#listeners;
+    const election = this.#backend.elections.open(rules, {
+      // At once: if the vine ended in between, a quorum that nobody has heard would count as finished.
+      quorum: ({ value, voters, token }) => {
+        this.#forget(topic);
+        return listeners.emit('quorum', topic, decodeValue(value), { voters, token });
+      },
+      closed: () => void this.#close(topic),
+      expired: () => void this.#close(topic, () => listeners.emit('expire', topic)),
+      failed: (error) => void this.#close(topic, () => listeners.report(error)),
+    });
+    this.#open.set(topic, { election, vote: null });
+  }
+
+  vote(topic: string, value: unknown): void {
+    const open = this.#open.get(topic);
+    if (open === undefined && !this.#past.has(topic))
+      throw usage(`there is no election ${shown(topic)} here; each voter calls election({ topic, total }) first`);
+    const vote = encodeValue(value, topic, VOTE_BYTES_MAX);
+    if (open === undefined || isSameValue(open.vote, vote)) return;
+    if (open.vote !== null)
+      throw usage(`this vine has voted otherwise in the election ${shown(topic)}, and a vote is final`);
+    open.vote = vote;
+    open.election.vote(vote);
+  }
+
+  async #close(topic: string, tell?: () => unknown): Promise<void> {
+    await Promise.resolve(); // lets the backend finish its step
+    this.#forget(topic);
+    await tell?.();
+  }
+
+  #forget(topic: string): void {
+    this.#open.delete(topic);
+    this.#past.delete(topic);
+    this.#past.add(topic);
+    if (this.#past.size > PAST_TOPICS_MAX) this.#past.delete(this.#past.values().next().value as string);
+  }
+}

@@ -1,0 +1,63 @@
+/** Gossip follows the cluster map, and never the other way round. */
+import test from 'ava';
+import type { Seat } from '../../../src/testing/sim-cluster.ts';
+import { cores, layerOf } from '../../../tools/architecture/layers.ts';
+import { gossiping } from './support/gossiping-cluster.ts';
+
+test('V1: no layer that decides may import gossip', (t) => {
+  for (const folder of ['node', ...cores]) {
+    const layer = layerOf(`${folder}/any.ts`);
+    t.notRegex([layer?.may, layer?.mayTypes].join(), /gossip|vine/);
+  }
+});
+
+gossiping(
+  'V1: a primary that gossip takes for dead keeps its partition and its locks',
+  {},
+  async (t, cluster, gossip) => {
+    const lock = await cluster.client.lock('k');
+    const { map, primary, backups } = cluster;
+    gossip.muted.add(primary.host);
+    await cluster.until(() => gossip.at(backups[0]).member.facts()?.members === 2);
+    await cluster.sleep(15_000);
+    t.deepEqual(cluster.map, map);
+    t.true(lock.held);
+  },
+);
+
+gossiping('only nodes that speak version 4 are joined and asked', { isUpgraded: true }, async (t, cluster, gossip) => {
+  const [first, second] = cluster.seats as [Seat, Seat];
+  await t.throwsAsync(cluster.client.vine.get('k'), { code: 'KV_VERSION', message: /older than gossip/ });
+  await cluster.roll(null, [first, second]);
+  t.deepEqual([...gossip.at(first).member.joined], [second.address]);
+  await cluster.client.vine.set('k', 1, { n: 2, w: 2 });
+  t.deepEqual([gossip.get(first, 'k'), gossip.get(second, 'k')], [1, 1]);
+});
+
+gossiping('a new node gets the map, and a removed one is not sought', {}, async (t, cluster, gossip) => {
+  const [first] = cluster.seats as [Seat];
+  gossip.set(first, 'k', 1);
+  const added = cluster.sim.addSeat('');
+  await cluster.until(() => gossip.get(added, 'k') === 1 && gossip.at(first).member.joined.size === 3);
+  cluster.sim.removeSeat(added);
+  await cluster.sleep(5000);
+  await cluster.client.admin().removeMember(added.address);
+  await cluster.until(() => gossip.at(first).member.joined.size === 2);
+  t.false(gossip.at(first).member.joined.has(added.address));
+});
+
+gossiping(
+  'V10: a forced recovery begins another gossip with the same values',
+  { isObserved: false },
+  async (t, cluster, gossip) => {
+    const { primary, backups } = cluster;
+    gossip.set(primary, 'before', 1);
+    const heal = cluster.cutOff(primary);
+    await cluster.until(() => primary.node?.recover(false) === null);
+    await cluster.sleep(1000);
+    heal();
+    gossip.set(backups[0], 'after', 2);
+    await cluster.sleep(40_000);
+    t.deepEqual(gossip.at(primary).map.keys(), ['before']);
+  },
+);

@@ -1,0 +1,175 @@
+/** Elections without a cluster, over the real core in the simulator. */
+import test from 'ava';
+import { MapElections } from '../../../../src/gossip/vine/member/map-elections.ts';
+import { MemberMap } from '../../../../src/gossip/vine/member/member-map.ts';
+import { SharedVine } from '../../../../src/gossip/vine/shared-vine.ts';
+import { SimGossip } from '../../../../src/testing/gossip/sim-gossip.ts';
+import type { SimMember } from '../../../../src/testing/gossip/sim-member.ts';
+
+type Three = [SimMember, SimMember, SimMember];
+
+class Voters extends SimGossip {
+  readonly told: { member: SimMember; value: unknown }[] = [];
+  readonly expired: string[] = [];
+  /** What a voter does when it is told. */
+  act: (member: SimMember) => unknown = () => undefined;
+  /** Whether a member's elections have yet to hear of a writer's ballot. */
+  isLate: (at: SimMember, origin: string) => boolean = () => false;
+  readonly #vines = new Map<SimMember, SharedVine>();
+
+  vineOf(member: SimMember): SharedVine {
+    const vine = this.#vines.get(member) ?? this.#newVine(member);
+    this.#vines.set(member, vine);
+    return vine;
+  }
+
+  vote(member: SimMember, value: unknown, total = 3, expire = 60_000): void {
+    this.vineOf(member).election({ topic: 't', total, expire }).vote('t', value);
+  }
+
+  get values(): unknown[] {
+    return this.told.map(({ value }) => value);
+  }
+
+  #newVine(member: SimMember): SharedVine {
+    const { timers, clock } = member.process;
+    const map = new MemberMap(timers);
+    this.watchers.add({
+      changed: (at, change) => at === member && !this.isLate(at, change.origin) && map.changed(change),
+    });
+    map.attach(member.gossip);
+    const elections = new MapElections(map, { clock, timers });
+    return new SharedVine({ map, elections, timers, unixMs: () => clock.unixMs() })
+      .on('expire', () => this.expired.push(member.name))
+      .on('quorum', (_, value) => {
+        this.told.push({ member, value });
+        return this.act(member);
+      });
+  }
+}
+
+const forEver = (): Promise<never> => new Promise(() => undefined);
+
+test.serial('V24: of voters that vote at once under loss exactly one is told', async (t) => {
+  for (let seed = 1; seed <= 12; seed += 1) {
+    const sim = new Voters({ seed, loss: 0.3 });
+    for (const [index, member] of (await sim.grow(5)).entries())
+      sim.vote(member, index === 0 ? 'no' : 'yes', 5, 10_000);
+    await sim.run(12_000);
+    t.deepEqual([sim.values, sim.expired], [['yes'], []], `seed ${seed}`);
+    t.not(sim.told[0]?.member.name, 'm1');
+  }
+});
+
+test.serial('V24: nobody else is told while the first acts, even beyond the time of the election', async (t) => {
+  for (let seed = 1; seed <= 8; seed += 1) {
+    const sim = new Voters({ seed });
+    sim.act = forEver;
+    for (const member of await sim.grow(3)) {
+      sim.vote(member, 'yes', 3, 5000);
+      await sim.run(1000);
+    }
+    await sim.run(seed === 1 ? 90_000 : 6000);
+    t.deepEqual([sim.values, sim.expired], [['yes'], []], `seed ${seed}`);
+  }
+});
+
+test.serial('V24: a late voter that sees a quorum without the one who acts is not told', async (t) => {
+  const sim = new Voters();
+  sim.act = forEver;
+  const inOrder = (await sim.grow(3)).sort((one, other) => (one.incarnation < other.incarnation ? -1 : 1));
+  const [late, acting, between] = inOrder as Three;
+  sim.isLate = (at, origin) => at === late && origin === acting.name;
+  sim.vineOf(late);
+  for (const member of [acting, between, late]) {
+    sim.vote(member, 'yes');
+    await sim.run(2000);
+  }
+  t.deepEqual(
+    sim.told.map(({ member }) => member.name),
+    [acting.name],
+  );
+});
+
+for (const [title, act, count] of [
+  ['another voter is told when the first dies while it acts', forEver, 2],
+  ['nobody else is told when the first dies after it has acted', () => undefined, 1],
+] as const) {
+  test.serial(`V24: ${title}`, async (t) => {
+    const sim = new Voters();
+    sim.act = act;
+    for (const member of await sim.grow(3)) sim.vote(member, 'yes');
+    await sim.run(2000);
+    sim.told[0]?.member.kill();
+    await sim.run(40_000);
+    t.is(sim.told.length, count);
+  });
+}
+
+test.serial('V24: a vote outlives its voter, and one that ends in its listener has acted', async (t) => {
+  const sim = new Voters();
+  const end = (member: SimMember): Promise<void> =>
+    sim
+      .vineOf(member)
+      .end()
+      .then(() => member.end());
+  sim.act = end;
+  const [a, ...others] = (await sim.grow(3)) as Three;
+  sim.vote(a, 'yes', 5);
+  await sim.finish(end(a));
+  for (const member of others) sim.vote(member, 'yes', 5);
+  await sim.run(70_000);
+  t.deepEqual([sim.values, sim.expired], [['yes'], []]);
+});
+
+test.serial('V23: a minority that is cut off decides nothing', async (t) => {
+  const sim = new Voters();
+  const [a, b, c] = (await sim.grow(3)) as Three;
+  sim.cut([a]);
+  for (const member of [a, b, c]) sim.vote(member, member === a ? 'no' : 'yes');
+  await sim.run(61_000);
+  t.deepEqual([sim.values, sim.expired], [['yes'], [a.name]]);
+});
+
+test.serial('V23: a member that restarts has no second vote', async (t) => {
+  const sim = new Voters();
+  const [, b] = (await sim.grow(3)) as Three;
+  sim.vote(b, 'yes');
+  await sim.run(1000);
+  sim.vote(sim.restart(b), 'yes');
+  await sim.run(61_000);
+  t.deepEqual([sim.values, sim.expired], [[], [b.name]]);
+});
+
+test.serial('V23: votes beyond total do not count', async (t) => {
+  const sim = new Voters();
+  for (const [index, member] of (await sim.grow(4)).entries()) {
+    sim.vote(member, index % 3, 3, 20_000 - index * 2000);
+    await sim.run(1000);
+  }
+  await sim.run(20_000);
+  t.deepEqual([sim.values, sim.expired.length], [[], 4]);
+});
+
+test.serial('a vote cast before the first meeting counts, whatever the clock says', async (t) => {
+  const sim = new Voters();
+  sim.vote(sim.start(), 'yes');
+  await sim.run(1000);
+  sim.vote(sim.start({ clockOffsetMs: -365 * 86_400_000 }), 'yes');
+  await sim.run(5000);
+  t.deepEqual(sim.values, ['yes']);
+});
+
+test.serial('a topic stays decided until it expires, is free afterwards, and leaves nothing behind', async (t) => {
+  const sim = new Voters();
+  const [a, b, c] = (await sim.grow(3)) as Three;
+  for (const value of ['first', 'too soon', 'second']) {
+    for (const member of [a, b, c]) sim.vote(member, value, 3, 10_000);
+    await sim.run(6000);
+  }
+  t.deepEqual([sim.values, sim.expired], [['first', 'second'], []]);
+  a.gossip.set('\0vote/garbage', Uint8Array.of(2, 49));
+  c.kill();
+  await sim.run(90_000);
+  t.deepEqual([a.gossip.size.keys, b.gossip.size.keys], [0, 0]);
+});

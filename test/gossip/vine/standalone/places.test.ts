@@ -1,0 +1,40 @@
+/** The arguments of listen and join. */
+import test from 'ava';
+import { joinPlacesOf, listenPlaceOf } from '../../../../src/gossip/vine/standalone/places.ts';
+
+const callback = (): void => undefined;
+
+test('port, host, options and callback come in any order', (t) => {
+  for (const given of [
+    [80, 'a', callback],
+    [callback, 'a', '80'],
+    ['a:80', undefined, callback],
+    [{ host: 'a', port: '80' }, callback],
+    [80, callback, { address: 'a' }],
+  ]) {
+    t.deepEqual(listenPlaceOf(given), { host: 'a', port: 80, callback });
+  }
+  t.like(listenPlaceOf([]), { host: null, port: 0 });
+  t.like(listenPlaceOf([':80']), { host: null, port: 80 });
+  t.like(listenPlaceOf(['::', 80]), { host: '::', port: 80 });
+  t.like(joinPlacesOf([['a', 'b:1'], 80]), { hosts: ['a', 'b:1'], port: 80 });
+  t.deepEqual(joinPlacesOf([[], 80]), { hosts: [], port: undefined, callback: undefined });
+});
+
+test('what is neither, or ambiguous, is refused', (t) => {
+  for (const given of [
+    [-1],
+    [1.5],
+    [65_536],
+    [Number.NaN],
+    [1, 2],
+    ['a', 'b'],
+    ['a:1', 2],
+    [''],
+    [null],
+    [{ prot: 1 }],
+    [{ port: 'a' }],
+  ])
+    t.throws(() => listenPlaceOf(given), { code: 'KV_USAGE' }, JSON.stringify(given));
+  for (const given of [[], [undefined], [0], [true]]) t.throws(() => joinPlacesOf(given), { code: 'KV_USAGE' });
+});

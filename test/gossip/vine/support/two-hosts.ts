@@ -1,0 +1,59 @@
+/** Two network namespaces with one cable between them and no other way out: any address may be used there. */
+import { type ChildProcess, execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { promisify } from 'node:util';
+import type { ExecutionContext } from 'ava';
+import { PATH_WITH_SBIN } from '../../../../tools/test/requirements.ts';
+
+const env = { PATH: PATH_WITH_SBIN };
+const UNSHARE = ['--user', '--map-root-user', '--net'];
+/** Lives as long as its standard input, and so no longer than the test. */
+const HOLD = ['sh', '-c', 'echo; exec cat'];
+
+export interface Program {
+  stdout: string;
+  stderr: string;
+  readonly exitCode: Promise<number | null>;
+}
+
+/** Starts an ES module on one host. */
+export type Host = (source: string) => Program;
+
+function inside({ pid }: ChildProcess): string[] {
+  return ['--target', `${pid}`, '--user', '--net', '--preserve-credentials'];
+}
+
+async function holder(t: ExecutionContext, command: string, args: string[]): Promise<ChildProcess> {
+  const child = spawn(command, [...args, ...HOLD], { env, stdio: ['pipe', 'pipe', 'inherit'] });
+  t.teardown(() => void child.stdin.end());
+  await once(child.stdout, 'data');
+  return child;
+}
+
+/** The addresses as `ip address add` takes them; programs run in the folder `cwd`. */
+export async function twoHosts(t: ExecutionContext, cwd: string, one: string, other: string): Promise<[Host, Host]> {
+  const first = await holder(t, 'unshare', UNSHARE);
+  const second = await holder(t, 'nsenter', [...inside(first), 'unshare', '--net']);
+  const sh = (host: ChildProcess, script: string) =>
+    promisify(execFile)('nsenter', [...inside(host), 'sh', '-ec', script], { env });
+  const up = (address: string): string =>
+    `ip link set lo up; ip address add ${address} dev eth0; ip link set eth0 up; until ip link show eth0 | grep -q 'state UP'; do sleep 0.05; done`;
+  await sh(first, `ip link add name eth0 type veth peer name eth0 netns ${second.pid}`);
+  await Promise.all([sh(first, up(one)), sh(second, up(other))]);
+  return [(source) => start(t, first, cwd, source), (source) => start(t, second, cwd, source)];
+}
+
+function start(t: ExecutionContext, host: ChildProcess, cwd: string, source: string): Program {
+  const child = spawn('nsenter', [...inside(host), process.execPath, '--input-type=module', '-e', source], {
+    env,
+    cwd,
+  });
+  const program = { stdout: '', stderr: '', exitCode: once(child, 'close').then(([code]) => code) };
+  t.teardown(() => void child.kill());
+  for (const stream of ['stdout', 'stderr'] as const) {
+    child[stream].on('data', (chunk) => {
+      program[stream] += chunk;
+    });
+  }
+  return program;
+}
