@@ -1,7 +1,7 @@
 /** Measures one mode once, in a process that was started in that mode, and tells which add-ons are loaded after it. */
 import { createHash } from 'node:crypto';
 import { performance } from 'node:perf_hooks';
-import { ThreadPool } from '../src/io/worker-pool.ts';
+import { ThreadPool } from '../src/io/threads/worker-pool.ts';
 import { answerQuestions } from '../tools/child.ts';
 import { pathGroups, pathsOf } from '../tools/micro/paths/groups.ts';
 import { measurePath } from '../tools/micro/paths/path.ts';

@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { CertificateAuthority } from '../src/io/certificate-authority.ts';
+import { CertificateAuthority } from '../src/io/tls/certificate-authority.ts';
 
 /** Longer than any run. */
 const DAYS = 7;

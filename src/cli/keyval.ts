@@ -1,6 +1,6 @@
 /** The command `keyval`: asks a cluster, from a shell. */
-import { rememberInheritedDescriptors } from '../io/inherited-descriptors.ts';
-import { keepTerminalSettings } from '../io/terminal.ts';
+import { rememberInheritedDescriptors } from '../io/process/inherited-descriptors.ts';
+import { keepTerminalSettings } from '../io/process/terminal.ts';
 import { reportFailure } from './shared/failure.ts';
 import { followStarter } from './shared/starter.ts';
 import { errorsWritten, surviveClosedPipes } from './shared/streams.ts';

@@ -2,11 +2,11 @@
 import { hostname } from 'node:os';
 import { Turn } from '../base/turn.ts';
 import { KeyvalError } from '../errors.ts';
-import { systemClock, systemTimers, threadOriginMs } from '../io/clock.ts';
-import { programEnd } from '../io/program-end.ts';
-import { systemCrypto, systemRandom } from '../io/random.ts';
-import { tcpTransport } from '../io/tcp-transport.ts';
-import { loadTls } from '../io/tls-client.ts';
+import { tcpTransport } from '../io/net/tcp-transport.ts';
+import { systemClock, systemTimers, threadOriginMs } from '../io/process/clock.ts';
+import { programEnd } from '../io/process/program-end.ts';
+import { systemCrypto, systemRandom } from '../io/process/random.ts';
+import { loadTls } from '../io/tls/tls-client.ts';
 import { tracedTo } from './call-traces.ts';
 import { Client } from './client.ts';
 import type { ClientPorts } from './connection/node-link.ts';

@@ -1,6 +1,6 @@
 /** How answers look: documents, bytes, and errors with the status of their code. */
 import { type Code, KeyvalError } from '../errors.ts';
-import type { HttpExchange } from '../io/http-exchange.ts';
+import type { HttpExchange } from '../io/http/http-exchange.ts';
 
 const STATUSES: Partial<Record<Code, number>> = {
   KV_USAGE: 400,

@@ -2,7 +2,7 @@
 import { parseAddress } from '../base/address.ts';
 import { nameOf } from '../client/input/naming.ts';
 import { KeyvalError } from '../errors.ts';
-import type { HttpExchange } from '../io/http-exchange.ts';
+import type { HttpExchange } from '../io/http/http-exchange.ts';
 import type { HttpSettings } from './http-options.ts';
 
 /** Nobody can make an IP address mean another machine. */

@@ -1,7 +1,7 @@
 /** What a route is given: a request whose caller is known, and the ways into the cluster. */
 import { KeyvalError } from '../errors.ts';
 import type { MemberMap } from '../gossip/vine/member/member-map.ts';
-import type { HttpExchange } from '../io/http-exchange.ts';
+import type { HttpExchange } from '../io/http/http-exchange.ts';
 import { forbiddenText, type Right, type User } from '../node/access/user.ts';
 import type { Node } from '../node/node.ts';
 import type { Clients } from './clients.ts';

@@ -1,7 +1,7 @@
 /** The way of every HTTP request: probe, or else TLS, host and origin, login, route, right. */
 import { KeyvalError } from '../errors.ts';
 import type { MemberMap } from '../gossip/vine/member/member-map.ts';
-import type { HttpExchange } from '../io/http-exchange.ts';
+import type { HttpExchange } from '../io/http/http-exchange.ts';
 import type { User } from '../node/access/user.ts';
 import type { Node } from '../node/node.ts';
 import { answerError, statusOf, usage } from './answers.ts';

@@ -1,8 +1,8 @@
 /** Who sends a request. Every request carries its credentials, for a proxy mixes callers; the same ones are checked once per connection. */
 import { isLoopback } from '../base/address.ts';
 import { KeyvalError } from '../errors.ts';
-import type { HttpConnection } from '../io/http-connections.ts';
-import type { HttpExchange } from '../io/http-exchange.ts';
+import type { HttpConnection } from '../io/http/http-connections.ts';
+import type { HttpExchange } from '../io/http/http-exchange.ts';
 import { type Access, type Credentials, SUPERUSER } from '../node/access/access.ts';
 import type { User } from '../node/access/user.ts';
 

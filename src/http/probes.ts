@@ -1,5 +1,5 @@
 /** `/livez` and `/readyz`: everybody who can connect gets one answer, without a login. */
-import type { HttpExchange } from '../io/http-exchange.ts';
+import type { HttpExchange } from '../io/http/http-exchange.ts';
 import type { Node } from '../node/node.ts';
 import { answerJson } from './answers.ts';
 

@@ -3,7 +3,7 @@ import type { Outline } from '../client/connection/answers.ts';
 import { nameOf } from '../client/input/naming.ts';
 import { StreamedRead } from '../client/requests/streamed-read.ts';
 import { KeyvalError } from '../errors.ts';
-import type { NextPart } from '../io/http-exchange.ts';
+import type { NextPart } from '../io/http/http-exchange.ts';
 import { AGE_UNKNOWN, OmitFlag } from '../protocol/client-codec.ts';
 import { answerJson, tellType } from './answers.ts';
 import type { Call } from './call.ts';

@@ -1,6 +1,6 @@
 /** Splits the target of a request (RFC 9112, section 3.2) and determines the host that it addresses. */
 import { KeyvalError } from '../errors.ts';
-import type { HttpExchange } from '../io/http-exchange.ts';
+import type { HttpExchange } from '../io/http/http-exchange.ts';
 
 export interface RequestTarget {
   /** The host and port of a target in absolute form, which take precedence over the Host header. */

@@ -1,8 +1,8 @@
 /** Decides which WebSocket upgrades a node allows: the HTTP rules for TLS, `Host` and `Origin` apply. The login follows in frames. */
 import type { Channel, ChannelHandler } from '../base/ports.ts';
 import { KeyvalError } from '../errors.ts';
-import type { HttpConnection } from '../io/http-connections.ts';
-import type { HttpExchange } from '../io/http-exchange.ts';
+import type { HttpConnection } from '../io/http/http-connections.ts';
+import type { HttpExchange } from '../io/http/http-exchange.ts';
 import type { Node } from '../node/node.ts';
 import { Browsers } from './browsers.ts';
 import type { HttpSettings } from './http-options.ts';

@@ -10,13 +10,13 @@ import { type ClientSettings, type ConnectOptions, clientSettings, USUAL_LEASE_M
 import { Flows } from '../client/locks/flows.ts';
 import { KeyvalError } from '../errors.ts';
 import type { SharedVine } from '../gossip/vine/shared-vine.ts';
-import type { Acceptor } from '../io/acceptor.ts';
-import { connectInMemory } from '../io/memory-channel.ts';
-import type { NodeTls } from '../io/node-tls.ts';
-import type { StateDirectory } from '../io/state-directory.ts';
+import type { StateDirectory } from '../io/fs/state-directory.ts';
+import type { Acceptor } from '../io/net/acceptor.ts';
+import { connectInMemory } from '../io/net/memory-channel.ts';
+import { tcpTransport } from '../io/net/tcp-transport.ts';
 import type { NodeStore } from '../io/store/node-store.ts';
-import { tcpTransport } from '../io/tcp-transport.ts';
-import { loadTls } from '../io/tls-client.ts';
+import type { NodeTls } from '../io/tls/node-tls.ts';
+import { loadTls } from '../io/tls/tls-client.ts';
 import type { Node } from '../node/node.ts';
 import type { NodeGossip } from './start-gossip.ts';
 

@@ -5,9 +5,9 @@ import type { OpenClient } from '../http/clients.ts';
 import { Gateway } from '../http/gateway.ts';
 import type { HttpSettings } from '../http/http-options.ts';
 import { WebSocketGate } from '../http/web-socket-gate.ts';
-import type { OnHttp } from '../io/acceptor.ts';
-import { usualHttpLimits } from '../io/http-connections.ts';
-import { HttpServer } from '../io/http-server.ts';
+import { usualHttpLimits } from '../io/http/http-connections.ts';
+import { HttpServer } from '../io/http/http-server.ts';
+import type { OnHttp } from '../io/net/acceptor.ts';
 import type { Node } from '../node/node.ts';
 
 /** Requests under way get this long when the node closes. */

@@ -1,8 +1,8 @@
 /** `--users`: the file is read when the node starts, and again whenever it changes. */
 import { resolve } from 'node:path';
 import type { Log } from '../base/ports.ts';
-import { inSlices } from '../io/slices.ts';
-import { WatchedFiles } from '../io/watched-file.ts';
+import { WatchedFiles } from '../io/fs/watched-file.ts';
+import { inSlices } from '../io/threads/slices.ts';
 import type { Access } from '../node/access/access.ts';
 import { parseUsers, parseUsersInSteps, type UsersDocument } from '../node/access/users-document.ts';
 

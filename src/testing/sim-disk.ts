@@ -53,7 +53,7 @@ export class SimDisk {
   readonly counters = { steps: 0, torn: 0, refused: 0, wiped: 0, damaged: 0 };
   /** Bytes are no longer what was written: a node on it may refuse to start. */
   isDamaged = false;
-  /** The files were restored in a way that a node can detect (io/directory-origin.ts). */
+  /** The files were restored in a way that a node can detect (io/fs/directory-origin.ts). */
   wasCopied = false;
   /** A write has failed in the present incarnation of the node. */
   hasFailed = false;

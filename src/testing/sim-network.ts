@@ -20,7 +20,7 @@ export interface NetworkOptions extends ConnectionLimits {
 /** A connection request without an answer is repeated after this, then after twice as long, and so on. */
 const CONNECT_AGAIN_MS = 1000;
 const FIRST_PORT = 32_768;
-/** Idle connections are probed by the kernel so often (io/tcp-transport.ts asks for it). */
+/** Idle connections are probed by the kernel so often (io/net/tcp-transport.ts asks for it). */
 const KEEP_ALIVE_MS = 15_000;
 
 /** The share of writes that break their connection during `delayBytes`. Nodes write far more often than clients. */

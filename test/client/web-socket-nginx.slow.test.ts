@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import { connect } from '../../src/index.ts';
-import { PING_INTERVAL_MS } from '../../src/io/web-socket/server.ts';
+import { PING_INTERVAL_MS } from '../../src/io/net/web-socket/server.ts';
 import { Certificates } from '../../tools/certificates.ts';
 import { HolderProcess } from '../helpers/holder-process.ts';
 import { until } from '../helpers/http.ts';

@@ -1,6 +1,6 @@
 /** What threads run in tests of the pool: the first byte of the input says how the task ends. */
 import { sha256 } from '../../src/bulk/digest.ts';
-import type { WorkerAnswer, WorkerJob } from '../../src/io/worker.ts';
+import type { WorkerAnswer, WorkerJob } from '../../src/io/threads/worker.ts';
 
 export const Ending = { answer: 0, exit: 1, memory: 2, error: 3, wait: 4 } as const;
 

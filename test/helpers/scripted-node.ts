@@ -5,7 +5,7 @@
 import type { ChannelHandler, Clock, LogLevel, Random, TimerHandle, Timers } from '../../src/base/ports.ts';
 import { InlineWorkers } from '../../src/bulk/worker-pool.ts';
 import { KeyvalError } from '../../src/errors.ts';
-import { systemCrypto } from '../../src/io/random.ts';
+import { systemCrypto } from '../../src/io/process/random.ts';
 import { Node } from '../../src/node/node.ts';
 import { type NodeSettings, usualSettings } from '../../src/node/settings.ts';
 import { FakeChannel } from './fake-channel.ts';

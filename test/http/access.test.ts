@@ -9,7 +9,7 @@ import { promisify } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
 import { Logins } from '../../src/http/logins.ts';
 import { connect, type NodeOptions } from '../../src/index.ts';
-import type { HttpExchange } from '../../src/io/http-exchange.ts';
+import type { HttpExchange } from '../../src/io/http/http-exchange.ts';
 import { type Access, SUPERUSER } from '../../src/node/access/access.ts';
 import { Certificates } from '../../tools/certificates.ts';
 import { type Answer, httpOf, until } from '../helpers/http.ts';

@@ -2,7 +2,7 @@
 import { createHmac } from 'node:crypto';
 import test from 'ava';
 import { type Code, KeyvalError } from '../../src/errors.ts';
-import { systemCrypto, systemRandom } from '../../src/io/random.ts';
+import { systemCrypto, systemRandom } from '../../src/io/process/random.ts';
 import { checkCalled } from '../../src/node/connection/peer-hello.ts';
 import { FrameDecoder } from '../../src/protocol/frame-decoder.ts';
 import { decodeHello, decodeWelcome, Role, type Welcome } from '../../src/protocol/hello-codec.ts';

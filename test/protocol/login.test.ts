@@ -2,7 +2,7 @@ import { createHmac } from 'node:crypto';
 import test from 'ava';
 import type { Random } from '../../src/base/ports.ts';
 import { type Code, KeyvalError } from '../../src/errors.ts';
-import { systemCrypto } from '../../src/io/random.ts';
+import { systemCrypto } from '../../src/io/process/random.ts';
 import { FrameDecoder } from '../../src/protocol/frame-decoder.ts';
 import { decodeHello, decodeWelcome, PROOF_BYTES, type Welcome } from '../../src/protocol/hello-codec.ts';
 import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';

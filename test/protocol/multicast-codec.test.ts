@@ -1,7 +1,7 @@
 /** Datagrams by which nodes find each other. */
 import test from 'ava';
 import fc from 'fast-check';
-import { systemCrypto } from '../../src/io/random.ts';
+import { systemCrypto } from '../../src/io/process/random.ts';
 import { decodeDatagram, encodeDatagram, QUESTION_BYTES } from '../../src/protocol/multicast-codec.ts';
 
 const secret = new TextEncoder().encode('a secret of some length');

@@ -16,7 +16,7 @@ const require = createRequire(import.meta.url);
 export function embedFiles(root: string, dist: string): void {
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { readonly version?: string };
   rewrite(dist, 'version', () => ({ version }));
-  embedWs(join(dist, 'io/web-socket/embedded-ws.js'));
+  embedWs(join(dist, 'io/net/web-socket/embedded-ws.js'));
   rewrite(dist, 'client/renewal/program', () => ({ program: programOf(join(dist, 'client/renewal/worker.js')) }));
 }
 

@@ -3,7 +3,7 @@ import { Client } from '../../src/client/client.ts';
 import { firstConnection } from '../../src/client/first-connection.ts';
 import { systemPorts } from '../../src/client/index.ts';
 import { clientSettings } from '../../src/client/input/options.ts';
-import { tcpTransportOf } from '../../src/io/tcp-transport.ts';
+import { tcpTransportOf } from '../../src/io/net/tcp-transport.ts';
 import { TOOL_HOST } from './hosts.ts';
 
 /** Longest wait for the first node. */

@@ -49,7 +49,7 @@ await runTool(
     },
   },
   async ({ only, sizes, milliseconds, json }) => {
-    const filename = new URL('../../src/io/worker.ts', import.meta.url).href;
+    const filename = new URL('../../src/io/threads/worker.ts', import.meta.url).href;
     await using threads = new Piscina({ filename, minThreads: 1, maxThreads: 1, recordTiming: false });
     const all: Partial<Record<TaskKind, Row[]>> = {};
     for (const kind of only) {

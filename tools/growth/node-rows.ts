@@ -1,7 +1,7 @@
 /** The rows that run a node's code in the measuring process: loading users, and simulated members. */
 import { ok } from 'node:assert/strict';
-import { systemClock } from '../../src/io/clock.ts';
-import { systemCrypto } from '../../src/io/random.ts';
+import { systemClock } from '../../src/io/process/clock.ts';
+import { systemCrypto } from '../../src/io/process/random.ts';
 import { Access } from '../../src/node/access/access.ts';
 import { parseUsers, type UserEntry } from '../../src/node/access/users-document.ts';
 import { usualSettings } from '../../src/node/settings.ts';

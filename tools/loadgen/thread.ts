@@ -1,7 +1,7 @@
 /** A thread of a run: one client, many loops, their counts. */
 import { Prng } from '../../src/base/prng.ts';
 import { type Client, connect } from '../../src/index.ts';
-import { readSecretFile } from '../../src/io/files.ts';
+import { readSecretFile } from '../../src/io/fs/files.ts';
 import { clockFrom } from './clock.ts';
 import { type FlowHost, runFlow } from './flow.ts';
 import { HistoryWriter } from './history-writer.ts';

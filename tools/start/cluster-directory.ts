@@ -4,7 +4,7 @@
  */
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { type KernelLockOutcome, takeKernelLock } from '../../src/io/kernel-lock.ts';
+import { type KernelLockOutcome, takeKernelLock } from '../../src/io/fs/kernel-lock.ts';
 import { usage } from '../options.ts';
 import { type StartOptions, usualMaxLeaseSeconds } from './options.ts';
 

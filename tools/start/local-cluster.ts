@@ -1,7 +1,7 @@
 /** Several nodes as processes on this machine, started together, stopped together. */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { machineMemoryBytes, usualMemoryLimit } from '../../src/io/machine-memory.ts';
+import { machineMemoryBytes, usualMemoryLimit } from '../../src/io/process/machine-memory.ts';
 import { type Address, format } from './addresses.ts';
 import { type NodeEnd, NodeProcess } from './node-process.ts';
 

@@ -1,8 +1,8 @@
 /**
  * When to stop: on Ctrl-C, SIGTERM or SIGHUP (unless `nohup` is to outlive that), or when the npm that started us is gone.
  */
-import { outlivesHangUp } from '../../src/io/nohup.ts';
-import { npmParents, watchParents } from '../../src/io/npm-parent.ts';
+import { outlivesHangUp } from '../../src/io/process/nohup.ts';
+import { npmParents, watchParents } from '../../src/io/process/npm-parent.ts';
 
 /** Why the launcher stops; the reason of the `AbortSignal` of `stopSignal`. */
 export type StopReason = 'signal' | 'orphaned';

@@ -5,7 +5,7 @@ import { RowReader } from '../../bulk/rows.ts';
 import type { ExportedPage } from '../../client/bulk/export.ts';
 import type { BackupWriter } from '../../durable/backup-writer.ts';
 import { KeyvalError } from '../../errors.ts';
-import { systemClock } from '../../io/clock.ts';
+import { systemClock } from '../../io/process/clock.ts';
 import { type ExportJob, ExportRun, type PageTarget } from '../bulk/export-run.ts';
 import { clusterStateOf, mustHaveLasted } from './cluster-state.ts';
 import { type BackupJob, beginBackup } from './job.ts';

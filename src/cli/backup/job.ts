@@ -1,6 +1,6 @@
 /** What a backup of a cluster and one of a store have in common. */
 import { BackupWriter } from '../../durable/backup-writer.ts';
-import { systemClock } from '../../io/clock.ts';
+import { systemClock } from '../../io/process/clock.ts';
 import { version } from '../../version.ts';
 import type { Interruption } from '../bulk/interruption.ts';
 import type { Figures } from '../bulk/progress.ts';

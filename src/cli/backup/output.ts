@@ -4,7 +4,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import { KeyvalError } from '../../errors.ts';
-import { fileFacts, followLink, GrowingFile, removeNote, replaceFile, syncFolderOf } from '../../io/long-files.ts';
+import { fileFacts, followLink, GrowingFile, removeNote, replaceFile, syncFolderOf } from '../../io/fs/long-files.ts';
 import { print, ReaderGone } from '../shared/streams.ts';
 import { usage } from '../shared/values.ts';
 

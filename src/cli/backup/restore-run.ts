@@ -2,7 +2,7 @@
 import { bytesEqual } from '../../base/bytes.ts';
 import { type BackupContents, type BackupRow, type BackupVisitor, readBackup } from '../../durable/backup-reader.ts';
 import { KeyvalError } from '../../errors.ts';
-import { fileFacts, readPieces } from '../../io/long-files.ts';
+import { fileFacts, readPieces } from '../../io/fs/long-files.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import type { LoaderOptions } from '../bulk/attempts.ts';
 import { countText, type Figures } from '../bulk/progress.ts';

@@ -1,6 +1,6 @@
 /** Requests for some lines of an import: what may pass is tried again, for as long as `--retry-for` says. */
 import { type Code, KeyvalError } from '../../errors.ts';
-import { systemClock } from '../../io/clock.ts';
+import { systemClock } from '../../io/process/clock.ts';
 import { pause } from './pace.ts';
 import { mayPass, Patience, tellsOfRestart } from './passing.ts';
 

@@ -7,7 +7,7 @@
  */
 import type { ClusterStatus } from '../../client/admin/cluster-status.ts';
 import { KeyvalError } from '../../errors.ts';
-import { systemClock } from '../../io/clock.ts';
+import { systemClock } from '../../io/process/clock.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { usage } from '../shared/values.ts';
 import type { Interruption } from './interruption.ts';

@@ -4,7 +4,7 @@
  */
 import type { ExportedPage } from '../../client/bulk/export.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
-import { systemClock } from '../../io/clock.ts';
+import { systemClock } from '../../io/process/clock.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { Failure } from '../shared/failure.ts';
 import type { ExportTarget } from './export-target.ts';

@@ -12,7 +12,7 @@ import {
   removeNote,
   replaceFile,
   writeNote,
-} from '../../io/long-files.ts';
+} from '../../io/fs/long-files.ts';
 import { print } from '../shared/streams.ts';
 import { usage } from '../shared/values.ts';
 import { checkSameLife, isLife, type Life } from './cluster-life.ts';

@@ -3,8 +3,9 @@
  * was then, and in which life of which cluster it is stored. It is replaced as a whole, a few times a second, and removed at the
  * end.
  */
-import { systemClock } from '../../io/clock.ts';
-import { type FileFacts, readNote, removeNote, writeNote } from '../../io/long-files.ts';
+
+import { type FileFacts, readNote, removeNote, writeNote } from '../../io/fs/long-files.ts';
+import { systemClock } from '../../io/process/clock.ts';
 import { usage } from '../shared/values.ts';
 import { type ClusterLife, checkSameLife, isLife, type Life } from './cluster-life.ts';
 

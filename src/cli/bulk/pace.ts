@@ -1,5 +1,5 @@
 /** `--rate`: so many rows a second, in portions of a quarter of a second. */
-import { systemClock, systemTimers } from '../../io/clock.ts';
+import { systemClock, systemTimers } from '../../io/process/clock.ts';
 
 const PORTIONS_PER_SECOND = 4;
 

@@ -5,7 +5,7 @@
 
 import type { TimerHandle } from '../../base/ports.ts';
 import { printable } from '../../base/printable.ts';
-import { systemClock, systemTimers } from '../../io/clock.ts';
+import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import { bytesText, spanText } from '../shared/table.ts';
 
 export interface Terminal {

@@ -2,7 +2,7 @@
  * Rows as people bring them, as nodes read them: in UTF-8, one a line. Files come in UTF-16, with line ends of one carriage
  * return, as one JSON array, or with rows spread over several lines. Each piece is changed as it comes.
  */
-import { encodingOfJson } from '../../io/text-encoding.ts';
+import { encodingOfJson } from '../../io/fs/text-encoding.ts';
 
 const LINE_FEED = 0x0a;
 const CARRIAGE_RETURN = 0x0d;

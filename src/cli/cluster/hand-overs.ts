@@ -1,7 +1,7 @@
 /** Hand-overs as an operator asks for them: begun one after the other, and waited for together. */
 import type { ClusterAdmin } from '../../client/admin/cluster-admin.ts';
 import { KeyvalError } from '../../errors.ts';
-import { systemClock } from '../../io/clock.ts';
+import { systemClock } from '../../io/process/clock.ts';
 import type { TransferAnswer } from '../../protocol/cluster-facts.ts';
 import { pause } from '../bulk/pace.ts';
 import { counted } from './text.ts';

@@ -1,7 +1,7 @@
 /** `keyval cluster remove` and `replace`: what a node keeps goes to others, then it belongs to the cluster no more. */
 import type { ClusterAdmin, RemovalOptions } from '../../client/admin/cluster-admin.ts';
 import { ExitCode } from '../../errors.ts';
-import { systemClock } from '../../io/clock.ts';
+import { systemClock } from '../../io/process/clock.ts';
 import type { MemberFacts } from '../../protocol/cluster-facts.ts';
 import { pause } from '../bulk/pace.ts';
 import { printResult } from '../shared/output.ts';

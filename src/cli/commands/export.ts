@@ -1,6 +1,6 @@
 /** `keyval export`: everything in the cluster as NDJSON. */
 import { ExitCode, KeyvalError } from '../../errors.ts';
-import { followLink } from '../../io/long-files.ts';
+import { followLink } from '../../io/fs/long-files.ts';
 import { ClusterLife } from '../bulk/cluster-life.ts';
 import { ExportRun } from '../bulk/export-run.ts';
 import { type ExportTarget, FileTarget, noteOf, OutputTarget, partialOf } from '../bulk/export-target.ts';

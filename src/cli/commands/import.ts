@@ -1,6 +1,6 @@
 /** `keyval import`: stores the keys of a file or of standard input in the cluster. */
 import { ExitCode, KeyvalError } from '../../errors.ts';
-import { fileFacts, readPieces } from '../../io/long-files.ts';
+import { fileFacts, readPieces } from '../../io/fs/long-files.ts';
 import type { LoadFailure } from '../../protocol/load-codec.ts';
 import { ChunkLoader, type ChunkOutcome } from '../bulk/chunk-loader.ts';
 import { ClusterLife } from '../bulk/cluster-life.ts';

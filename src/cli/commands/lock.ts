@@ -6,7 +6,7 @@
 import { basename } from 'node:path';
 import { MODE_NAMES } from '../../client/input/lock-options.ts';
 import { type Code, codes, ExitCode, KeyvalError } from '../../errors.ts';
-import { systemClock, systemTimers } from '../../io/clock.ts';
+import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import { LEASE_MS_MAX, LEASE_MS_MIN, LOCK_DELAY_MS_MAX } from '../../protocol/limits.ts';
 import { LABEL_BYTES_MAX } from '../../protocol/write.ts';
 import { Job } from '../lock/job.ts';

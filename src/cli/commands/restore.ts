@@ -1,7 +1,7 @@
 /** `keyval restore`: the keys of a backup file into a cluster. */
 import type { BackupContents } from '../../durable/backup-reader.ts';
 import { ExitCode } from '../../errors.ts';
-import { systemClock } from '../../io/clock.ts';
+import { systemClock } from '../../io/process/clock.ts';
 import { checkBackup, type RestoreJob, restoreBackup, sourceAt } from '../backup/restore-run.ts';
 import { Restorer } from '../backup/restorer.ts';
 import { RowExpiry } from '../backup/row-expiry.ts';

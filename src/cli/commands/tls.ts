@@ -1,7 +1,7 @@
 /** `keyval tls init|issue FOLDER`: an authority and certificates for a first cluster. It asks no node. */
 import { parseAddress } from '../../base/address.ts';
 import { ExitCode } from '../../errors.ts';
-import { AUTHORITY_DAYS, CertificateAuthority, type Issued } from '../../io/certificate-authority.ts';
+import { AUTHORITY_DAYS, CertificateAuthority, type Issued } from '../../io/tls/certificate-authority.ts';
 import type { Command } from '../shared/command.ts';
 import { valued } from '../shared/command-line.ts';
 import { formatOf, printResults } from '../shared/output.ts';

@@ -7,7 +7,7 @@ import * as v from 'valibot';
 import { JsonDocument, JsonMistake, type JsonPath, type Place } from '../../base/json-text.ts';
 import { nearest } from '../../base/nearest.ts';
 import { KeyvalError } from '../../errors.ts';
-import { readConfigText } from '../../io/files.ts';
+import { readConfigText } from '../../io/fs/files.ts';
 import { placed, type Setting } from './kinds.ts';
 import type { ConfigOption } from './option.ts';
 import { fileSchema, unknownMembers } from './schema.ts';

@@ -1,5 +1,5 @@
 /** Decodes an input and finds its line numbers. A legacy encoding is never guessed, because most bytes are valid in all of them. */
-import { encodingOfJson } from '../../io/text-encoding.ts';
+import { encodingOfJson } from '../../io/fs/text-encoding.ts';
 import { InputError } from './input-error.ts';
 
 const LINE_FEED = 0x0a;

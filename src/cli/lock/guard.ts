@@ -12,7 +12,7 @@ import { extname } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
-import { systemClock, systemTimers } from '../../io/clock.ts';
+import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import type { JobIdentity } from './job-processes.ts';
 import { SHELL } from './launch.ts';
 import { FORWARDED } from './signals.ts';

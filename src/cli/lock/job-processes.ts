@@ -10,8 +10,8 @@
  * - Its environment contains the job's ID (Linux only).
  * - It holds the marker socket that the command inherited (Linux only).
  */
-import { systemClock, systemTimers } from '../../io/clock.ts';
-import { descriptorsOf, environmentOf, listProcesses, type ProcessInfo } from '../../io/process-table.ts';
+import { systemClock, systemTimers } from '../../io/process/clock.ts';
+import { descriptorsOf, environmentOf, listProcesses, type ProcessInfo } from '../../io/process/process-table.ts';
 
 /** Holds the IDs of the jobs that a process belongs to, separated by spaces. Nested locks add one each. */
 export const JOB_VARIABLE = 'KEYVAL_LOCK_JOB';

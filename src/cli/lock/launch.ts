@@ -14,9 +14,9 @@ import { isUtf8 } from 'node:buffer';
 import { type ChildProcess, type IOType, spawn } from 'node:child_process';
 import { constants } from 'node:os';
 import { KeyvalError } from '../../errors.ts';
-import { commandErrorCode } from '../../io/command-search.ts';
-import { inheritedDescriptors } from '../../io/inherited-descriptors.ts';
-import { environmentOf, findProcess } from '../../io/process-table.ts';
+import { commandErrorCode } from '../../io/process/command-search.ts';
+import { inheritedDescriptors } from '../../io/process/inherited-descriptors.ts';
+import { environmentOf, findProcess } from '../../io/process/process-table.ts';
 import { Failure } from '../shared/failure.ts';
 import { ignoresHangUp } from '../shared/starter.ts';
 

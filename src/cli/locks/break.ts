@@ -1,7 +1,7 @@
 /** `keyval locks break`: takes a lock away from its holder. */
 import type { BrokenLock, LockInfo } from '../../client/admin/lock-admin.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
-import { systemClock } from '../../io/clock.ts';
+import { systemClock } from '../../io/process/clock.ts';
 import type { Action } from '../cluster/action.ts';
 import { keyField, keyOf, quoted } from '../shared/key.ts';
 import { type Document, printReport } from '../shared/output.ts';

@@ -3,7 +3,7 @@
 import type { LockList } from '../../client/admin/lock-admin.ts';
 import { isCut } from '../../client/admin/lock-pages.ts';
 import { ExitCode } from '../../errors.ts';
-import { systemClock } from '../../io/clock.ts';
+import { systemClock } from '../../io/process/clock.ts';
 import type { Action } from '../cluster/action.ts';
 import { counted } from '../cluster/text.ts';
 import { type Document, type Format, formatOf, printResults } from '../shared/output.ts';

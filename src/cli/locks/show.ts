@@ -1,7 +1,7 @@
 /** `keyval locks show` and `why`: everything of one lock, and how it was lost. */
 import type { LockHolder, LockInfo, LockState, LockWaiter } from '../../client/admin/lock-admin.ts';
 import { ExitCode } from '../../errors.ts';
-import { systemClock } from '../../io/clock.ts';
+import { systemClock } from '../../io/process/clock.ts';
 import type { Action } from '../cluster/action.ts';
 import { keyField, keyOf } from '../shared/key.ts';
 import { type Document, printReport, printResults } from '../shared/output.ts';

@@ -2,8 +2,8 @@
 import { redactStoreUrl } from '../../durable/store-url.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { type NodeOptions, type RunningNode, startNode, version } from '../../index.ts';
-import { machineMemoryBytes } from '../../io/machine-memory.ts';
-import { withOwnPeer } from '../../io/own-peer.ts';
+import { withOwnPeer } from '../../io/net/own-peer.ts';
+import { machineMemoryBytes } from '../../io/process/machine-memory.ts';
 import { PROCESS_BYTES_PER_LIMIT } from '../../node/memory-limits.ts';
 import { optionsOfProcess } from '../../server/node-options.ts';
 import { tuneCollector } from './collector-flags.ts';

@@ -1,7 +1,7 @@
 /** The options of `keyval-node` for TLS, and the check of their files. */
 import { KeyvalError } from '../../errors.ts';
-import { namedFilesOf, nodeCertificate } from '../../io/node-certificate.ts';
-import { readNamedFile } from '../../io/watched-file.ts';
+import { readNamedFile } from '../../io/fs/watched-file.ts';
+import { namedFilesOf, nodeCertificate } from '../../io/tls/node-certificate.ts';
 import type { CheckedNodeOptions } from '../../server/node-options.ts';
 import { type NodeTlsOptions, tlsModes } from '../../server/tls-options.ts';
 import { choice, path } from '../config/kinds.ts';

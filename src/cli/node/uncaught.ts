@@ -3,7 +3,7 @@
  * never limp on.
  */
 import { ExitCode } from '../../errors.ts';
-import { createLog } from '../../io/log.ts';
+import { createLog } from '../../io/process/log.ts';
 import { bugOf } from '../shared/failure.ts';
 import type { Launcher } from './launcher.ts';
 

@@ -1,6 +1,6 @@
 /** `--users` of `keyval-node`, and the check of its file. */
 import { KeyvalError } from '../../errors.ts';
-import { readNamedFile } from '../../io/watched-file.ts';
+import { readNamedFile } from '../../io/fs/watched-file.ts';
 import { parseUsers } from '../../node/access/users-document.ts';
 import { path } from '../config/kinds.ts';
 import type { NodeOption } from './node-option-table.ts';

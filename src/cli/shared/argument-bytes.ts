@@ -4,7 +4,7 @@
  * and everything else rejects them.
  */
 import { withoutSecret } from '../../base/secret.ts';
-import { processStrings } from '../../io/process-strings.ts';
+import { processStrings } from '../../io/process/process-strings.ts';
 import { decodeLosslessly } from './raw-bytes.ts';
 import { type RawValues, usage } from './values.ts';
 

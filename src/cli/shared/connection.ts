@@ -4,7 +4,7 @@ import { isWeakSecret, WEAK_SECRET } from '../../base/weak-secret.ts';
 import type { Client } from '../../client/client.ts';
 import { connect } from '../../client/index.ts';
 import type { ConnectOptions } from '../../client/input/options.ts';
-import { readSecretFile } from '../../io/files.ts';
+import { readSecretFile } from '../../io/fs/files.ts';
 import { tlsOptionOf } from './client-tls.ts';
 import { note } from './streams.ts';
 import { userOptionsOf } from './user-options.ts';

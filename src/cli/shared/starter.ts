@@ -2,8 +2,8 @@
  * What the process that started this one means for its end. It ends with the npm that started it, as if it had got SIGTERM.
  * A hang-up (SIGHUP) counts as SIGTERM, too, but not under `nohup`.
  */
-import { outlivesHangUp } from '../../io/nohup.ts';
-import { npmParents, watchParents } from '../../io/npm-parent.ts';
+import { outlivesHangUp } from '../../io/process/nohup.ts';
+import { npmParents, watchParents } from '../../io/process/npm-parent.ts';
 
 let isHangUpIgnored = false;
 

@@ -1,7 +1,7 @@
 /** As whom `keyval` logs in. A password is never an option's value, which every process on the machine could read. */
 import { bareSecret } from '../../base/secret.ts';
 import type { ConnectOptions } from '../../client/input/options.ts';
-import { readSecretFile } from '../../io/files.ts';
+import { readSecretFile } from '../../io/fs/files.ts';
 import { USER_NAME_RULE } from '../../protocol/password-proofs.ts';
 import { path, text } from '../config/kinds.ts';
 import type { ConfigOption } from '../config/option.ts';

@@ -1,8 +1,8 @@
 /** What `keyval user` does to a users file. */
 import { randomUUID } from 'node:crypto';
 import { KeyvalError } from '../../errors.ts';
-import { editFile } from '../../io/edited-file.ts';
-import { FILE_BYTES_MAX, type NamedFile, readNamedFile } from '../../io/watched-file.ts';
+import { editFile } from '../../io/fs/edited-file.ts';
+import { FILE_BYTES_MAX, type NamedFile, readNamedFile } from '../../io/fs/watched-file.ts';
 import { type Grants, RIGHTS } from '../../node/access/user.ts';
 import { parseUsers, type UserEntry, type UsersDocument } from '../../node/access/users-document.ts';
 import type { ActionWords } from '../shared/action-command.ts';

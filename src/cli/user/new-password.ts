@@ -1,7 +1,7 @@
 /** The password that a user is to get: from --password-file, from standard input, or typed twice at a terminal. */
 import { createInterface } from 'node:readline';
 import { mustBePassword } from '../../client/input/user-login.ts';
-import { systemCrypto, systemRandom } from '../../io/random.ts';
+import { systemCrypto, systemRandom } from '../../io/process/random.ts';
 import { formatHash } from '../../node/access/hash-text.ts';
 import { hashPassword, PASSWORD_BYTES_MAX, SALT_BYTES } from '../../protocol/password-proofs.ts';
 import { readInput } from '../shared/streams.ts';

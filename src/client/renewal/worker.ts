@@ -4,9 +4,9 @@
  */
 import { parentPort } from 'node:worker_threads';
 import { Turn } from '../../base/turn.ts';
-import { systemClock, systemTimers, threadOriginMs } from '../../io/clock.ts';
-import { systemCrypto, systemRandom } from '../../io/random.ts';
-import { tcpTransport } from '../../io/tcp-transport.ts';
+import { tcpTransport } from '../../io/net/tcp-transport.ts';
+import { systemClock, systemTimers, threadOriginMs } from '../../io/process/clock.ts';
+import { systemCrypto, systemRandom } from '../../io/process/random.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
 import { bufferCodec } from '../input/codecs.ts';
 import { Dispatcher } from '../requests/dispatcher.ts';

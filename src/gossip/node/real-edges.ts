@@ -1,9 +1,9 @@
 /** The UDP socket of a node's gossip, its connections, its addresses and its log. A node's start waits for none of them. */
 import { isLoopback, isWildcard, parseAddress } from '../../base/address.ts';
 import type { Address, Log, LookUps, Transport } from '../../base/ports.ts';
-import { ownAddresses } from '../../io/gossip-addresses.ts';
-import { systemCipher } from '../../io/gossip-cipher.ts';
-import { type GossipSocket, openGossipSocket } from '../../io/gossip-socket.ts';
+import { ownAddresses } from '../../io/net/gossip-addresses.ts';
+import { systemCipher } from '../../io/net/gossip-cipher.ts';
+import { type GossipSocket, openGossipSocket } from '../../io/net/gossip-socket.ts';
 import type { NodeContext } from '../../node/context.ts';
 import { ADDRESSES_MAX } from '../core/limits.ts';
 import type { Cipher } from '../core/ports.ts';

@@ -3,7 +3,7 @@ import { type FileHandle, open, readdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path';
 import { RESCUE_SUFFIX, type RescueFolder } from '../../durable/rescue-port.ts';
 import { StoreError } from '../../durable/store-port.ts';
-import { fileTrouble } from '../file-trouble.ts';
+import { fileTrouble } from '../fs/file-trouble.ts';
 
 const PRIVATE_FILE = 0o600;
 

@@ -3,8 +3,8 @@ import { accessSync, constants, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { type StorePlace, storeName } from '../../durable/store-url.ts';
 import { KeyvalError } from '../../errors.ts';
-import { fileTrouble } from '../file-trouble.ts';
-import { programOf } from '../threads.ts';
+import { fileTrouble } from '../fs/file-trouble.ts';
+import { programOf } from '../threads/threads.ts';
 import { resolveSettings } from './libpq/settings.ts';
 import type { WarningHandler } from './messages.ts';
 

@@ -5,7 +5,7 @@ import { compareRevisions, type Revision } from '../../base/revision.ts';
 import { BackupWriter } from '../../durable/backup-writer.ts';
 import { type Copy, type Rescue, StoreError } from '../../durable/store-port.ts';
 import { RowReader } from '../../durable/stored-rows.ts';
-import { fileTrouble } from '../file-trouble.ts';
+import { fileTrouble } from '../fs/file-trouble.ts';
 import { CopyScan } from './copy-scan.ts';
 import type { Database } from './database.ts';
 

@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { existsSync, realpathSync, renameSync, statSync, writeFileSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
 import { StoreError } from '../../durable/store-port.ts';
-import { takeKernelLock } from '../kernel-lock.ts';
+import { takeKernelLock } from '../fs/kernel-lock.ts';
 
 export class SqliteFile {
   /** Without symbolic links once it is held: lock and WAL lie beside the real file. */

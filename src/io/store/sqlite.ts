@@ -2,7 +2,7 @@
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type RefusedRow, StoreError } from '../../durable/store-port.ts';
-import { fileTrouble } from '../file-trouble.ts';
+import { fileTrouble } from '../fs/file-trouble.ts';
 import type { Database, Locked, Row, Value } from './database.ts';
 import { type Changes, type KeyRow, piecesOf } from './key-rows.ts';
 import type { SqliteFile } from './sqlite-file.ts';

@@ -1,7 +1,7 @@
 /** The main thread's side of a store's thread. It is started by the first call, and anew by the next if it ends or hangs. */
 import { Worker } from 'node:worker_threads';
 import { StoreError } from '../../durable/store-port.ts';
-import { ownStart, programOf } from '../threads.ts';
+import { ownStart, programOf } from '../threads/threads.ts';
 import {
   ALIVE_MS,
   type Call,
@@ -121,7 +121,7 @@ function spawn(workerData: StoreWork): Worker {
   // That node:sqlite is experimental, or what the next pg will drop, is no news for who runs a node.
   const options = { name: 'keyval store', ...ownStart(), execArgv: ['--no-warnings'], workerData };
   try {
-    return new Worker(new URL(programOf('store/worker')), options);
+    return new Worker(new URL(programOf('../store/worker')), options);
   } catch (cause) {
     throw new StoreError('passing', `the thread of the store cannot be started: ${(cause as Error).message}`);
   }

@@ -5,7 +5,7 @@ import test from 'ava';
 import type { ClusterLife, Life } from '../../../src/cli/bulk/cluster-life.ts';
 import { FileTarget } from '../../../src/cli/bulk/export-target.ts';
 import { ImportNotes, importNoteOf } from '../../../src/cli/bulk/import-note.ts';
-import { type FileFacts, fileFacts } from '../../../src/io/long-files.ts';
+import { type FileFacts, fileFacts } from '../../../src/io/fs/long-files.ts';
 import { folderFor } from '../../helpers/notes.ts';
 
 const life: Life = { cluster: 'keyval', nodes: { '127.0.0.1:1': 'a1', '127.0.0.2:1': 'b1' } };

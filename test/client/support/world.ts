@@ -11,7 +11,7 @@ import type { StatusEvent } from '../../../src/client/events.ts';
 import { type ConnectOptions, clientSettings } from '../../../src/client/input/options.ts';
 import type { RenewalHost } from '../../../src/client/renewal/work.ts';
 import { codes } from '../../../src/errors.ts';
-import { systemCrypto } from '../../../src/io/random.ts';
+import { systemCrypto } from '../../../src/io/process/random.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { RecordingChannel } from '../../../tools/fuzz/world/channel.ts';
 import { bytes, frame, number, readStream } from '../../../tools/fuzz/world/frames.ts';

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import test from 'ava';
 import { printedConfiguration } from '../../../src/cli/config/configuration.ts';
 import { nodeConfiguration } from '../../../src/cli/node/node-configuration.ts';
-import { StateDirectory } from '../../../src/io/state-directory.ts';
+import { StateDirectory } from '../../../src/io/fs/state-directory.ts';
 import { DiskProgressFile } from '../../../src/io/store/progress-file.ts';
 import { readIdentity } from '../../../src/raft/identity.ts';
 import { checkNodeOptions, type NodeOptions } from '../../../src/server/node-options.ts';

@@ -1,8 +1,8 @@
 /** The prefix index agrees with a plain search, and a reload is split into steps and takes effect atomically. */
 import test from 'ava';
 import { finish, StepCounter } from '../../../src/base/steps.ts';
-import { systemClock } from '../../../src/io/clock.ts';
-import { systemCrypto } from '../../../src/io/random.ts';
+import { systemClock } from '../../../src/io/process/clock.ts';
+import { systemCrypto } from '../../../src/io/process/random.ts';
 import { Access } from '../../../src/node/access/access.ts';
 import { type Grants, Permissions, RIGHTS } from '../../../src/node/access/permissions.ts';
 import { parseUsersInSteps } from '../../../src/node/access/users-document.ts';

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { type NodeOptions, type RunningNode, startNode } from '../../../src/index.ts';
-import { systemCrypto } from '../../../src/io/random.ts';
+import { systemCrypto } from '../../../src/io/process/random.ts';
 import { decodeDatagram, encodeDatagram, QUESTION_BYTES } from '../../../src/protocol/multicast-codec.ts';
 
 async function started(t: ExecutionContext, options: NodeOptions): Promise<RunningNode> {

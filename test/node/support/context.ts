@@ -1,6 +1,6 @@
 /** What the parts of a node share (src/node/context.ts), in tests: that of a node without a cluster, but for what the test gives. */
 import { InlineWorkers } from '../../../src/bulk/worker-pool.ts';
-import { systemCrypto } from '../../../src/io/random.ts';
+import { systemCrypto } from '../../../src/io/process/random.ts';
 import { NodeContext } from '../../../src/node/context.ts';
 import type { ControlPlane } from '../../../src/node/control/control-plane.ts';
 import type { NodePorts } from '../../../src/node/ports.ts';

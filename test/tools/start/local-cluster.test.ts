@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
-import { machineMemoryBytes, usualMemoryLimit } from '../../../src/io/machine-memory.ts';
+import { machineMemoryBytes, usualMemoryLimit } from '../../../src/io/process/machine-memory.ts';
 import { format, planAddresses } from '../../../tools/start/addresses.ts';
 import { LocalCluster } from '../../../tools/start/local-cluster.ts';
 import { areFree, freePortFor } from './ports.ts';

@@ -1,6 +1,6 @@
 /** A lock that a loop has been granted: what is done under it, and what the history is told of it. */
 import type { Client, KeyvalError, Lock, ReleaseOptions } from '../../../src/index.ts';
-import { systemClock } from '../../../src/io/clock.ts';
+import { systemClock } from '../../../src/io/process/clock.ts';
 import { hotKey, sumIn, sumText } from './hot-keys.ts';
 import type { Journal } from './journal.ts';
 

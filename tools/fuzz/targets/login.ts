@@ -3,7 +3,7 @@
  * WLCM or FAIL; with a secret nobody is let in without the proof. Where an input has a proof of zeros, the right one is put in
  * its place, so that what comes behind it is reached.
  */
-import { systemCrypto } from '../../../src/io/random.ts';
+import { systemCrypto } from '../../../src/io/process/random.ts';
 import { LOGIN_FRAME_LENGTH_MAX, PROTOCOL_VERSION, PROTOCOL_VERSION_OLDEST } from '../../../src/protocol/limits.ts';
 import { callerProof, isPlain } from '../../../src/protocol/login-proofs.ts';
 import * as op from '../../../src/protocol/opcode.ts';

@@ -2,7 +2,7 @@
 import { Turn } from '../../../src/base/turn.ts';
 import { InlineWorkers } from '../../../src/bulk/worker-pool.ts';
 import { KeyvalError } from '../../../src/errors.ts';
-import { systemCrypto } from '../../../src/io/random.ts';
+import { systemCrypto } from '../../../src/io/process/random.ts';
 import { Node } from '../../../src/node/node.ts';
 import { type NodeSettings, usualSettings } from '../../../src/node/settings.ts';
 import { RecordingChannel } from './channel.ts';

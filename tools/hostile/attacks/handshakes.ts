@@ -1,7 +1,7 @@
 /** Bad beginnings of TLS, at a cluster that requires it, beside honest clients that speak it. */
 
 import { connect, type KeyvalError } from '../../../src/index.ts';
-import { CertificateAuthority } from '../../../src/io/certificate-authority.ts';
+import { CertificateAuthority } from '../../../src/io/tls/certificate-authority.ts';
 import { LOGIN_TIMEOUT_MS } from '../../../src/protocol/limits.ts';
 import { clientHello } from '../../../test/helpers/tls.ts';
 import { Certificates } from '../../certificates.ts';

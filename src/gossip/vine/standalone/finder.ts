@@ -1,10 +1,10 @@
 /** Finds the addresses behind what a vine joins: by name servers, or by asking a multicast group as nodes do. */
 import { formatAddress } from '../../../base/address.ts';
 import type { Address } from '../../../base/ports.ts';
-import { systemClock, systemTimers } from '../../../io/clock.ts';
-import { lookUpsOf } from '../../../io/look-ups.ts';
-import { multicastOf } from '../../../io/multicast.ts';
-import { systemCrypto, systemRandom } from '../../../io/random.ts';
+import { lookUpsOf } from '../../../io/net/look-ups.ts';
+import { multicastOf } from '../../../io/net/multicast.ts';
+import { systemClock, systemTimers } from '../../../io/process/clock.ts';
+import { systemCrypto, systemRandom } from '../../../io/process/random.ts';
 import { MulticastSearch } from '../../../node/peers/multicast-search.ts';
 import { resolveSource } from '../member/resolve.ts';
 import type { VineSettings } from './options.ts';

@@ -4,7 +4,7 @@ import { CLUSTER_FORM, CLUSTER_RULE } from '../../../base/cluster-name.ts';
 import { bytes, type Kind, OptionTable, shown, text, texts } from '../../../base/option-table.ts';
 import type { Address, Log } from '../../../base/ports.ts';
 import { bareSecret } from '../../../base/secret.ts';
-import { DNS_PORT } from '../../../io/look-ups.ts';
+import { DNS_PORT } from '../../../io/net/look-ups.ts';
 import { ADDRESSES_MAX, NAME_BYTES_MAX } from '../../core/limits.ts';
 import { checked, usage } from '../call-options.ts';
 import { isText } from '../keys.ts';

@@ -1,8 +1,8 @@
 /** What `Vine()` gives: a vine whose member is its own. Calls chain at once, and take effect when the port is bound. */
 
 import { KeyvalError } from '../../../errors.ts';
-import { systemClock, systemTimers } from '../../../io/clock.ts';
-import { openGossipPort } from '../../../io/gossip-port.ts';
+import { openGossipPort } from '../../../io/net/gossip-port.ts';
+import { systemClock, systemTimers } from '../../../io/process/clock.ts';
 import { usage } from '../call-options.ts';
 import { MapElections } from '../member/map-elections.ts';
 import { MemberMap } from '../member/member-map.ts';

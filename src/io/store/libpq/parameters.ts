@@ -10,7 +10,7 @@ import {
 } from '../../../durable/postgres-url.ts';
 import { StoreError } from '../../../durable/store-port.ts';
 import { STORE_MISTAKE } from '../../../durable/store-url.ts';
-import { fileTrouble } from '../../file-trouble.ts';
+import { fileTrouble } from '../../fs/file-trouble.ts';
 
 /** Returns the error for a setting that cannot be used. */
 export function invalidSetting(message: string): StoreError {

@@ -5,7 +5,7 @@ import type { Client } from '../../../../src/client/client.ts';
 import { type GossipEdges, NodeMember } from '../../../../src/gossip/node/node-member.ts';
 import { MemberMap } from '../../../../src/gossip/vine/member/member-map.ts';
 import { decodeValue, encodeValue } from '../../../../src/gossip/vine/values.ts';
-import { systemCipher } from '../../../../src/io/gossip-cipher.ts';
+import { systemCipher } from '../../../../src/io/net/gossip-cipher.ts';
 import type { Seat } from '../../../../src/testing/sim-cluster.ts';
 import type { NodeIncarnation } from '../../../../src/testing/sim-node.ts';
 import { type Setup, type StoredCluster, scenario } from '../../../node/support/stored-cluster.ts';

@@ -1,0 +1,46 @@
+/** Changes a small file in one step, so that readers never see half of it, and two editors never undo each other's change. */
+import { type FileHandle, open, realpath, rename, rm, stat } from 'node:fs/promises';
+import { KeyvalError } from '../../errors.ts';
+import { fileTrouble } from './file-trouble.ts';
+import { type NamedFile, readNamedFile } from './watched-file.ts';
+
+/**
+ * `edit` gets the text, or null where there is no file. Owner, permissions and links to the file stay; a new one is for its
+ * owner alone.
+ * @throws KeyvalError KV_USAGE; what `edit` throws
+ */
+export async function editFile(file: NamedFile, edit: (text: string | null) => string): Promise<void> {
+  const path = await realpath(file.path).catch(() => file.path);
+  const draft = `${path}.editing`;
+  await using handle = await openDraft(draft, file.option);
+  try {
+    const before = await stat(path).catch((cause) => (cause.code === 'ENOENT' ? null : Promise.reject(cause)));
+    await handle.writeFile(edit(before === null ? null : readNamedFile(file)));
+    if (before !== null) {
+      await handle.chown(before.uid, before.gid);
+      await handle.chmod(before.mode);
+    }
+    await handle.sync();
+    await rename(draft, path);
+  } catch (cause) {
+    await rm(draft, { force: true });
+    if (cause instanceof KeyvalError) throw cause;
+    if ((cause as NodeJS.ErrnoException).code === 'EBUSY') {
+      const text = `${path} cannot be replaced because it is mounted as a single file; mount its directory instead`;
+      throw new KeyvalError('KV_USAGE', `${file.option}: ${text}`, { cause });
+    }
+    throw new KeyvalError('KV_USAGE', `${file.option}: ${fileTrouble(path, cause)}`, { cause });
+  }
+}
+
+async function openDraft(draft: string, option: string): Promise<FileHandle> {
+  try {
+    return await open(draft, 'wx', 0o600);
+  } catch (cause) {
+    const why =
+      (cause as NodeJS.ErrnoException).code === 'EEXIST'
+        ? `another command is changing the file; try again, or remove ${draft} if none is running`
+        : `the folder cannot be written: ${fileTrouble(draft, cause)}`;
+    throw new KeyvalError('KV_USAGE', `${option}: ${why}`, { cause });
+  }
+}

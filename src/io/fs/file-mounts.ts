@@ -1,0 +1,45 @@
+/**
+ * Detects files that are bind-mounted on their own, as by `docker run -v FILE:FILE` or a Kubernetes `subPath`. Such a mount
+ * stays attached to one inode. When the file is replaced by a rename outside the container, the node keeps reading the old one.
+ */
+import { readFileSync, realpathSync } from 'node:fs';
+import type { Log } from '../../base/ports.ts';
+
+const MOUNT_POINT_FIELD = 4;
+
+/** Logs a warning for each of the files that is a mount point. Skips undefined paths, and does nothing without Linux's /proc. */
+export function warnOfFileMounts(paths: readonly (string | undefined)[], log: Log): void {
+  const given = new Set(paths.filter((path) => path !== undefined));
+  if (given.size === 0) return;
+  const mountPoints = readMountPoints();
+  for (const path of given) {
+    if (!mountPoints.has(resolveLinks(path))) continue;
+    log.write('warn', 'file is mounted on its own: the node will not see it being replaced', {
+      path,
+      fix: 'mount the directory that contains the file, or restart the container after every change',
+    });
+  }
+}
+
+function readMountPoints(): ReadonlySet<string> {
+  try {
+    const lines = readFileSync('/proc/self/mountinfo', 'utf8').trimEnd().split('\n');
+    return new Set(lines.map((line) => unescapePath(line.split(' ')[MOUNT_POINT_FIELD] ?? '')));
+  } catch {
+    return new Set();
+  }
+}
+
+/** The kernel writes spaces, tabs, newlines and backslashes as octal escapes. */
+function unescapePath(field: string): string {
+  return field.replaceAll(/\\([0-7]{3})/g, (_, octal: string) => String.fromCharCode(Number.parseInt(octal, 8)));
+}
+
+function resolveLinks(path: string): string {
+  try {
+    return realpathSync(path);
+  } catch {
+    // The code that reads the file reports why it is not accessible.
+    return path;
+  }
+}

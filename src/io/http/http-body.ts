@@ -1,0 +1,62 @@
+/** A request's body of announced length, piece by piece. The socket is read only while a piece is asked for. */
+import type { IncomingMessage } from 'node:http';
+import { KeyvalError } from '../../errors.ts';
+import { FRAGMENT_BYTES } from '../../protocol/limits.ts';
+import type { HttpConnection } from './http-connections.ts';
+
+export class BodyPieces {
+  readonly #connection: HttpConnection;
+  readonly #request: IncomingMessage;
+  readonly #piece: Uint8Array = new Uint8Array(FRAGMENT_BYTES);
+  /** What has come and is in no piece yet. */
+  #rest: Buffer = Buffer.alloc(0);
+  #leftBytes: number;
+  #wake: (() => void) | null = null;
+
+  constructor(connection: HttpConnection, request: IncomingMessage, length: number) {
+    this.#connection = connection;
+    this.#request = request;
+    this.#leftBytes = length;
+    request.on('data', (chunk: Buffer) => {
+      request.pause();
+      connection.moved(chunk.length);
+      this.#rest = chunk;
+      this.#wake?.();
+    });
+    for (const event of ['end', 'close']) request.on(event, () => this.#wake?.());
+  }
+
+  /** Valid until the next call. The last piece comes only when the request has ended well. @throws KeyvalError KV_ABORTED */
+  async next(): Promise<Uint8Array> {
+    const piece = this.#piece.subarray(0, this.#leftBytes);
+    for (let filled = 0; filled < piece.length; ) {
+      while (this.#rest.length === 0) await this.#more();
+      const copied = this.#rest.copy(piece, filled);
+      this.#rest = this.#rest.subarray(copied);
+      filled += copied;
+    }
+    this.#leftBytes -= piece.length;
+    if (this.#leftBytes > 0) return piece;
+    while (!this.#request.readableEnded) await this.#more();
+    if (this.#connection.phase !== 'body') throw brokenOff();
+    this.#connection.enter('work');
+    return piece;
+  }
+
+  #more(): Promise<void> {
+    if (this.#request.destroyed || this.#connection.phase !== 'body') throw brokenOff();
+    this.#request.resume();
+    return new Promise((resolve) => {
+      this.#wake = resolve;
+    });
+  }
+
+  /** The request is answered: the rest is read and dropped, so that its sender gets to read the answer. */
+  discard(): void {
+    this.#request.removeAllListeners('data').resume();
+  }
+}
+
+export function brokenOff(): KeyvalError {
+  return new KeyvalError('KV_ABORTED', 'the connection ended before the body did');
+}

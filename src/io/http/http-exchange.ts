@@ -1,0 +1,194 @@
+/** One HTTP request and its answer. Bodies go at a least rate; those that are kept whole share a budget. */
+import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http';
+import { KeyvalError } from '../../errors.ts';
+import { BodyPieces, brokenOff } from './http-body.ts';
+import type { HttpConnection } from './http-connections.ts';
+
+/** A body up to this size needs no budget, so that large ones never keep small ones out. */
+const SMALL_BYTES: number = 64 * 1024;
+/** As text a body leaves in one write with the head; up to here that is faster than two buffers. */
+const TEXT_BYTES = 1024;
+
+export type NextPart = () => Uint8Array | Promise<Uint8Array>;
+
+export class HttpExchange {
+  readonly connection: HttpConnection;
+  readonly method: string;
+  readonly url: string;
+  readonly headers: IncomingHttpHeaders;
+  /** Of the answer: name, value, name, value. */
+  readonly answerHeaders: string[] = [];
+  readonly #request: IncomingMessage;
+  readonly #response: ServerResponse;
+  #reservedBytes = 0;
+  /** Nobody would give back what is reserved from now on. */
+  #isOver = false;
+  #pieces: BodyPieces | null = null;
+
+  constructor(connection: HttpConnection, request: IncomingMessage, response: ServerResponse) {
+    this.connection = connection;
+    this.method = request.method as string;
+    this.url = request.url as string;
+    this.headers = request.headers;
+    this.#request = request;
+    this.#response = response;
+  }
+
+  header(name: string): string | undefined {
+    return this.headers[name] as string | undefined;
+  }
+
+  /** Returns how often the request contains the header `name`, which is in lower case. */
+  countHeader(name: string): number {
+    const { rawHeaders } = this.#request;
+    let count = 0;
+    for (let index = 0; index < rawHeaders.length; index += 2) {
+      const found = rawHeaders[index] as string;
+      if (found.length === name.length && found.toLowerCase() === name) count += 1;
+    }
+    return count;
+  }
+
+  get isHttp10(): boolean {
+    return this.#request.httpVersion === '1.0';
+  }
+
+  /** Takes so many bytes in all from the budget, until the answer has left. @throws KeyvalError KV_OVERLOADED */
+  reserve(bytes: number): void {
+    if (bytes <= SMALL_BYTES || bytes <= this.#reservedBytes || this.#isOver) return;
+    const { all } = this.connection;
+    if (all.bodyBytes + bytes - this.#reservedBytes > all.limits.bodyBytesMax)
+      throw new KeyvalError('KV_OVERLOADED', 'too many large bodies are under way at this node; try again');
+    all.bodyBytes += bytes - this.#reservedBytes;
+    this.#reservedBytes = bytes;
+  }
+
+  /** Memory is taken as bytes come, not as they are announced. @throws KeyvalError KV_TOO_LARGE, KV_OVERLOADED, KV_ABORTED */
+  body(bytesMax: number): Promise<Buffer> {
+    const { connection } = this;
+    const request = this.#request;
+    const announced = Number(this.headers['content-length'] ?? bytesMax);
+    return new Promise((resolve, reject) => {
+      if (announced > bytesMax) throw tooLarge(bytesMax);
+      this.#beginBody();
+      let body: Buffer = Buffer.alloc(0);
+      let length = 0;
+      const take = (chunk: Buffer): void => {
+        try {
+          const needed = length + chunk.length;
+          if (needed > bytesMax) throw tooLarge(bytesMax);
+          if (needed > body.length) body = this.#grown(body, Math.min(announced, 4 * needed));
+          length += chunk.copy(body, length);
+          connection.moved(chunk.length);
+        } catch (error) {
+          request.off('data', take).off('end', end);
+          body = Buffer.alloc(0);
+          reject(error);
+        }
+      };
+      const end = (): void => {
+        if (connection.phase !== 'body') return reject(brokenOff());
+        connection.enter('work');
+        resolve(body.subarray(0, length));
+      };
+      request.on('data', take).on('end', end);
+      request.on('error', () => reject(brokenOff()));
+    });
+  }
+
+  /** The body, whose `length` was announced, without keeping it. @throws KeyvalError KV_ABORTED */
+  pieces(length: number): BodyPieces {
+    this.#beginBody();
+    this.#pieces = new BodyPieces(this.connection, this.#request, length);
+    return this.#pieces;
+  }
+
+  #beginBody(): void {
+    if (this.connection.damage !== null) throw this.connection.damage;
+    if (this.#request.destroyed) throw brokenOff();
+    if (this.headers.expect !== undefined && this.#request.httpVersionMinor === 1) this.#response.writeContinue();
+    this.connection.enter('body');
+  }
+
+  #grown(body: Buffer, bytes: number): Buffer {
+    this.reserve(bytes);
+    const grown = Buffer.allocUnsafe(bytes);
+    body.copy(grown);
+    return grown;
+  }
+
+  /** Every exchange is answered once, also when its caller has left: that gives its budget back. */
+  answer(status: number, body: Buffer | null): void {
+    if (body !== null && body.length > SMALL_BYTES) return void this.stream(status, body.length, () => body);
+    if (!this.#writeHead(status, body?.length)) return;
+    if (body === null || this.method === 'HEAD') this.#response.end();
+    else if (body.length <= TEXT_BYTES) this.#response.end(body.toString('latin1'), 'latin1');
+    else this.#response.end(body);
+  }
+
+  /**
+   * Answers with `length` bytes; `next` is asked when those before have left. Where it fails, or `mayGoOn` says no, the connection is
+   * closed, so that the caller gets less than was announced. Resolves when nothing of the body is needed any more.
+   */
+  async stream(status: number, length: number, next: NextPart, mayGoOn?: () => boolean): Promise<void> {
+    if (!this.#writeHead(status, length)) return;
+    try {
+      for (let left = this.method === 'HEAD' ? 0 : length; left > 0; ) {
+        const part = await next();
+        for (let at = 0; at < part.length; at += SMALL_BYTES) {
+          if (mayGoOn?.() === false) throw brokenOff();
+          await this.#write(part.subarray(at, at + SMALL_BYTES));
+        }
+        left -= part.length;
+      }
+      this.#response.end();
+    } catch {
+      this.connection.socket.destroy();
+    }
+  }
+
+  /** False: the caller has left. */
+  #writeHead(status: number, length: number | undefined): boolean {
+    const { connection, answerHeaders } = this;
+    const response = this.#response;
+    this.#pieces?.discard();
+    if (connection.isOver) {
+      this.#giveBack();
+      return false;
+    }
+    if (!this.#request.complete && this.#hasBody) connection.isLast = true;
+    if (length !== undefined) answerHeaders.push('Content-Length', `${length}`);
+    if (connection.isLast) answerHeaders.push('Connection', 'close');
+    if (this.#reservedBytes > 0 || (length ?? 0) > SMALL_BYTES) response.once('close', () => this.#giveBack());
+    else this.#isOver = true;
+    connection.enter('answer');
+    response.writeHead(status, answerHeaders);
+    return true;
+  }
+
+  get #hasBody(): boolean {
+    return this.headers['transfer-encoding'] !== undefined || Number(this.headers['content-length']) > 0;
+  }
+
+  /** Resolves when the piece has left and others have had a turn. */
+  #write(piece: Uint8Array): Promise<void> {
+    return new Promise((resolve, reject) => {
+      if (this.connection.isOver) throw brokenOff();
+      this.#response.once('close', reject).write(piece, () => {
+        this.#response.off('close', reject);
+        this.connection.moved(piece.length);
+        setImmediate(resolve);
+      });
+    });
+  }
+
+  #giveBack(): void {
+    this.#isOver = true;
+    this.connection.all.bodyBytes -= this.#reservedBytes;
+    this.#reservedBytes = 0;
+  }
+}
+
+function tooLarge(bytesMax: number): KeyvalError {
+  return new KeyvalError('KV_TOO_LARGE', `the body of this request may have at most ${bytesMax} bytes`);
+}

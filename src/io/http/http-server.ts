@@ -1,0 +1,112 @@
+/** Node's own HTTP server on sockets that the acceptor hands over. The requests of a connection are served one after the other. */
+import type { IncomingMessage, Server, ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
+import { setTimeout as delay } from 'node:timers/promises';
+import { KeyvalError } from '../../errors.ts';
+import type { HttpFacts } from '../net/acceptor.ts';
+import { upgradingOnlyToWebSocket, type WebSocketOwner, WebSocketUpgrades } from '../net/web-socket/server.ts';
+import { type HttpConnection, HttpConnections, type HttpLimits } from './http-connections.ts';
+import { HttpExchange } from './http-exchange.ts';
+
+const HEAD_BYTES_MAX: number = 16 * 1024;
+const PIPELINED_MAX = 64;
+const CLOSE_LOOK_MS = 5;
+
+export class HttpServer {
+  readonly #connections: HttpConnections;
+  readonly #serve: (exchange: HttpExchange) => void;
+  readonly #upgrades: WebSocketUpgrades;
+  #server: Server | null = null;
+
+  constructor(limits: HttpLimits, serve: (exchange: HttpExchange) => void, webSockets: WebSocketOwner) {
+    this.#upgrades = new WebSocketUpgrades(webSockets);
+    this.#connections = new HttpConnections(limits);
+    this.#serve = serve;
+  }
+
+  accept(socket: Socket, facts: HttpFacts): void {
+    if (this.#connections.isClosing || socket.destroyed) return void socket.destroy();
+    const connection = this.#connections.add(socket, facts);
+    // What the server calls behind the last answer.
+    socket.destroySoon = (): void => connection.end();
+    this.#server ??= this.#create();
+    this.#server.emit('connection', socket);
+    socket.resume();
+  }
+
+  /** The server's own time limits run only where it listens itself: `HttpConnections` keeps them. */
+  #create(): Server {
+    // An import would load the module's WebSocket client as well, at every start of a node.
+    const { createServer, IncomingMessage } = process.getBuiltinModule('node:http');
+    const request = this.#request.bind(this);
+    return createServer(
+      {
+        IncomingMessage: upgradingOnlyToWebSocket(IncomingMessage),
+        maxHeaderSize: HEAD_BYTES_MAX,
+        keepAliveTimeout: 0,
+        requireHostHeader: false,
+        insecureHTTPParser: false,
+      },
+      request,
+    )
+      .on('checkContinue', request)
+      .on('checkExpectation', request)
+      .on('upgrade', (upgrade, _, head) => this.#onUpgrade(upgrade, head))
+      .on('clientError', (error, socket) => this.#unreadable(error, socket as Socket));
+  }
+
+  #request(request: IncomingMessage, response: ServerResponse): void {
+    const connection = this.#connections.of(request.socket);
+    if (connection === undefined) return;
+    connection.requests += 1;
+    if (connection.requests > PIPELINED_MAX) return void connection.socket.destroy();
+    if (response.socket !== null) this.#begin(connection, request, response);
+    else response.once('socket', () => setImmediate(() => this.#begin(connection, request, response)));
+  }
+
+  #onUpgrade(request: IncomingMessage, head: Buffer): void {
+    const connection = this.#connections.of(request.socket);
+    // The reply to an earlier, pipelined request would be written into the WebSocket.
+    if (connection?.requests !== 0 || this.#connections.isClosing) return void request.socket.destroy();
+    this.#upgrades.upgrade(connection, request, head);
+  }
+
+  #begin(connection: HttpConnection, request: IncomingMessage, response: ServerResponse): void {
+    if (connection.isOver) return;
+    connection.enter('work');
+    response.on('finish', () => {
+      connection.requests -= 1;
+      if (connection.isLast) connection.end();
+      else connection.enter('idle');
+    });
+    this.#serve(new HttpExchange(connection, request, response));
+  }
+
+  #unreadable({ code, message }: NodeJS.ErrnoException, socket: Socket): void {
+    const connection = this.#connections.of(socket);
+    if (connection === undefined || !code?.startsWith('HPE_')) return void socket.destroy();
+    const text = `this is no HTTP/1.1, or a body has another length than announced: ${message}`;
+    // A request before these bytes may be taking effect: a refusal would be taken for its answer.
+    if (connection.phase === 'work' || connection.phase === 'answer') {
+      connection.isLast = true;
+      connection.damage = new KeyvalError('KV_BAD_REQUEST', text);
+      connection.abort();
+    } else if (code === 'HPE_HEADER_OVERFLOW') {
+      const limit = `the head of a request, with its key, has at most ${HEAD_BYTES_MAX} bytes`;
+      connection.refuse('431 Request Header Fields Too Large', 'KV_TOO_LARGE', limit);
+    } else connection.refuse('400 Bad Request', 'KV_BAD_REQUEST', text);
+  }
+
+  /** Ends waits, gives requests under way `graceMs`, and closes all connections. */
+  async close(graceMs: number): Promise<void> {
+    const connections = this.#connections;
+    connections.isClosing = true;
+    for (const connection of connections) {
+      connection.isLast = true;
+      connection.abort();
+    }
+    const isBusy = (): boolean => [...connections].some(({ requests, isOver }) => requests > 0 && !isOver);
+    for (let ms = 0; ms < graceMs && isBusy(); ms += CLOSE_LOOK_MS) await delay(CLOSE_LOOK_MS);
+    for (const { socket } of connections) socket.destroy();
+  }
+}

@@ -1,0 +1,87 @@
+/** Opens channels over TCP or WebSocket, with TLS or without. */
+import { connect as connectSocket } from 'node:net';
+import type { Address, Channel, ChannelHandler, TlsSettings, Transport } from '../../base/ports.ts';
+import { systemTimers } from '../process/clock.ts';
+import { connectTls, handshakeError, NoTlsThere } from '../tls/tls-client.ts';
+import { readingFor, SocketChannel } from './socket-channel.ts';
+import { upgradeToWebSocket } from './web-socket/client.ts';
+
+/** Machines number their own 127.x.y.z freely, so that several nodes on one may each have an address. */
+const LOOPBACK = /^127(?:\.\d{1,3}){3}$/;
+
+interface Call {
+  readonly address: Address;
+  readonly handlerOf: (channel: Channel) => ChannelHandler;
+  readonly timeoutMs: number;
+  readonly keepsProcess: boolean;
+  readonly localAddress?: string;
+}
+
+/**
+ * `host`: where the caller listens. Between loopback addresses it also calls from there; elsewhere the system chooses.
+ * `usualTls` is for calls that name none.
+ */
+export function tcpTransportOf(host: string | null, usualTls: TlsSettings | null = null): Transport {
+  return {
+    connect: (address, handlerOf, timeoutMs, tls) => {
+      const isLocal = host !== null && LOOPBACK.test(host) && LOOPBACK.test(address.host);
+      const from = isLocal ? { localAddress: host } : {};
+      return open({ address, handlerOf, timeoutMs, keepsProcess: true, ...from }, tls ?? usualTls);
+    },
+  };
+}
+
+/** Of clients: the process stays alive for what they are asked to do, not for their connections. */
+export const tcpTransport: Transport = {
+  connect: (address, handlerOf, timeoutMs, tls = null) =>
+    open({ address, handlerOf, timeoutMs, keepsProcess: false }, tls),
+};
+
+/** A bad certificate, a reset or silence never leads to plain text. */
+function open(call: Call, tls: TlsSettings | null): Promise<Channel> {
+  if (tls?.allowsPlain !== true) return dial(call, tls);
+  return dial(call, tls).catch((error) => {
+    if (error instanceof NoTlsThere) return dial(call, null);
+    throw error;
+  });
+}
+
+function dial(
+  { address, handlerOf, timeoutMs, keepsProcess, ...from }: Call,
+  tls: TlsSettings | null,
+): Promise<Channel> {
+  return new Promise((resolve, reject) => {
+    const reader: { handler: ChannelHandler | null } = { handler: null };
+    const { webSocketUrl, ...target } = address;
+    const reading = webSocketUrl === undefined ? { onread: readingFor(reader) } : {};
+    const options = { ...target, noDelay: true, ...reading, ...from };
+    let handshake = 'TLS handshake';
+    const socket = tls === null ? connectSocket(options) : connectTls(options, tls);
+    const fail = (error: Error): void => {
+      timer.cancel();
+      reject(error);
+      socket.destroy();
+    };
+    const timer = systemTimers.after(timeoutMs, () =>
+      fail(new Error(`no ${socket.connecting ? 'connection' : handshake} within ${timeoutMs} ms`)),
+    );
+    if (!keepsProcess) {
+      timer.keepProcess?.(false);
+      socket.unref().once('connect', () => socket.unref()); // of several addresses each has had a handle of its own
+    }
+    socket.on('error', (error) => {
+      timer.cancel();
+      reject(tls === null ? error : handshakeError(error, socket));
+    });
+    const onOpen = (channel: Channel): ChannelHandler => {
+      timer.cancel();
+      reader.handler = handlerOf(channel);
+      return reader.handler;
+    };
+    socket.once(tls === null ? 'connect' : 'secureConnect', () => {
+      if (webSocketUrl === undefined) return void resolve(new SocketChannel(socket, onOpen));
+      handshake = 'WebSocket handshake';
+      upgradeToWebSocket(socket, webSocketUrl, onOpen).then(resolve, fail);
+    });
+  });
+}

@@ -1,0 +1,75 @@
+/** The node's side of the WebSocket handshake. An upgraded connection leaves the HTTP server and becomes a channel of the node. */
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import type { WebSocketServer } from 'ws';
+import type { Channel, ChannelHandler } from '../../../base/ports.ts';
+import type { KeyvalError } from '../../../errors.ts';
+import type { HttpConnection } from '../../http/http-connections.ts';
+import { SUBPROTOCOL, WebSocketChannel, WS_OPTIONS } from './channel.ts';
+import { loadWs } from './library.ts';
+
+/**
+ * Proxies close a connection after 30 to 60 s of silence. The node sends the pings because a client's event loop may be blocked,
+ * and for the same reason a missing pong is not an error.
+ */
+export const PING_INTERVAL_MS = 5000;
+
+export interface WebSocketOwner {
+  /** Returns the reason to reject the upgrade, or null to allow it. */
+  rejectionOf(connection: HttpConnection, headers: IncomingHttpHeaders): KeyvalError | null;
+  accept(channel: Channel): ChannelHandler;
+}
+
+export class WebSocketUpgrades {
+  readonly #owner: WebSocketOwner;
+  #server: WebSocketServer | null = null;
+
+  constructor(owner: WebSocketOwner) {
+    this.#owner = owner;
+  }
+
+  /** Replies to an upgrade request for any path. `head` holds the bytes that arrived after the request. */
+  upgrade(connection: HttpConnection, request: IncomingMessage, head: Buffer): void {
+    const { socket, facts } = connection;
+    const rejection = this.#owner.rejectionOf(connection, request.headers);
+    if (rejection !== null) {
+      socket.resume();
+      return connection.refuse('403 Forbidden', rejection.code, rejection.message);
+    }
+    this.#server ??= createServer();
+    this.#server.handleUpgrade(request, socket, head, (webSocket) => {
+      connection.all.release(connection);
+      const channel = new WebSocketChannel(webSocket, socket, (opened) => this.#owner.accept(opened));
+      channel.certificateName = facts.certificateName;
+      channel.tlsFault = facts.tlsFault ?? null;
+      const pings = setInterval(() => channel.ping(), PING_INTERVAL_MS).unref();
+      socket.once('close', () => clearInterval(pings));
+    });
+  }
+}
+
+function createServer(): WebSocketServer {
+  return new (loadWs().WebSocketServer)({
+    ...WS_OPTIONS,
+    noServer: true,
+    clientTracking: false,
+    handleProtocols: (offered) => offered.has(SUBPROTOCOL) && SUBPROTOCOL,
+  });
+}
+
+/**
+ * Returns a request class with which Node's HTTP server emits `upgrade` only for WebSocket. Other offers, such as the `h2c` of
+ * `curl --http2`, remain ordinary requests. The server's option `shouldUpgradeCallback` does this from Node.js 22.21 and 24.9 on.
+ */
+export function upgradingOnlyToWebSocket(Request: typeof IncomingMessage): typeof IncomingMessage {
+  return class extends Request {
+    declare offersUpgrade: boolean;
+
+    get upgrade(): boolean {
+      return this.offersUpgrade && (this.method === 'CONNECT' || this.headers.upgrade?.toLowerCase() === 'websocket');
+    }
+
+    set upgrade(isOffered: boolean) {
+      this.offersUpgrade = isOffered;
+    }
+  };
+}

@@ -1,0 +1,143 @@
+/** A small certificate authority in a folder. Keys are P-256. */
+import { createPrivateKey, generateKeyPairSync, type KeyObject, randomBytes, X509Certificate } from 'node:crypto';
+import {
+  chmodSync,
+  chownSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
+import { join, resolve } from 'node:path';
+import { KeyvalError } from '../../errors.ts';
+import { fileTrouble } from '../fs/file-trouble.ts';
+import { type CertificateRequest, createCertificate, type Issuer } from './x509.ts';
+
+export const AUTHORITY_DAYS = 3650;
+
+/** Paths. */
+export interface Issued {
+  readonly cert: string;
+  readonly key: string;
+}
+
+/** Callers must validate names, which become file names unchanged. All methods throw KV_USAGE on failure. */
+export class CertificateAuthority implements Issued {
+  readonly cert: string;
+  readonly key: string;
+  readonly #folder: string;
+
+  private constructor(folder: string) {
+    this.#folder = resolve(folder);
+    this.cert = join(this.#folder, 'ca.pem');
+    this.key = join(this.#folder, 'ca.key');
+  }
+
+  /** Never replaces one. */
+  static create(folder: string): CertificateAuthority {
+    const authority = new CertificateAuthority(folder);
+    const there = [authority.cert, authority.key].find((path) => existsSync(path));
+    if (there !== undefined) throw usage(`${there} exists already; keyval tls issue adds and renews certificates`);
+    const commonName = `keyval authority ${randomBytes(4).toString('hex')}`;
+    authority.#issue('ca', { commonName, role: 'authority', hosts: [], days: AUTHORITY_DAYS });
+    return authority;
+  }
+
+  static open(folder: string): CertificateAuthority {
+    const authority = new CertificateAuthority(folder);
+    const missing = [authority.cert, authority.key].find((path) => !existsSync(path));
+    if (missing !== undefined) throw usage(`${missing} does not exist; keyval tls init makes an authority`);
+    return authority;
+  }
+
+  get expiry(): Date | undefined {
+    return certificateAt(this.cert)?.validToDate;
+  }
+
+  /** All that the present certificate of this node is for. */
+  hostsOf(node: string): string[] {
+    const names = certificateAt(join(this.#folder, `${nodeFile(node)}.pem`))?.subjectAltName?.split(', ') ?? [];
+    return names.map((name) => name.slice(name.indexOf(':') + 1));
+  }
+
+  /** Good for a node at any of `hosts`, and for no client. The files are named after the first. */
+  node(hosts: readonly string[], days: number): Issued {
+    const file = nodeFile(hosts[0] as string);
+    return this.#issue(file, { commonName: 'keyval node', role: 'server', hosts: [...new Set(hosts)], days });
+  }
+
+  /** Good for a client, and for no node. */
+  client(name: string, days: number): Issued {
+    return this.#issue(`client-${name}`, { commonName: name, role: 'client', hosts: [], days });
+  }
+
+  /** Each file appears whole, for nodes may be watching it. */
+  #issue(file: string, request: CertificateRequest): Issued {
+    const issued = { cert: join(this.#folder, `${file}.pem`), key: join(this.#folder, `${file}.key`) };
+    let work: string | null = null;
+    try {
+      mkdirSync(this.#folder, { recursive: true });
+      work = mkdtempSync(join(this.#folder, '.new-'));
+      const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+      const issuer = request.role === 'authority' ? null : readIssuer(this);
+      writeFileSync(join(work, 'key'), privateKey.export({ type: 'pkcs8', format: 'pem' }), { mode: 0o600 });
+      writeFileSync(join(work, 'cert'), createCertificate(request, privateKey, issuer));
+      replace(join(work, 'key'), issued.key);
+      replace(join(work, 'cert'), issued.cert);
+      return issued;
+    } catch (error) {
+      throw error instanceof KeyvalError ? error : usage(fileTrouble(this.#folder, error));
+    } finally {
+      if (work !== null) rmSync(work, { recursive: true, force: true });
+    }
+  }
+}
+
+/** Owner and permissions stay: the node's user has to read a renewed key too. */
+function replace(draft: string, path: string): void {
+  const before = statSync(path, { throwIfNoEntry: false });
+  if (before !== undefined) {
+    chmodSync(draft, before.mode);
+    chownSync(draft, before.uid, before.gid);
+  }
+  renameSync(draft, path);
+}
+
+function nodeFile(host: string): string {
+  return `node-${host.replaceAll(/[:*]/g, '_')}`;
+}
+
+/** Null: there is none that can be read. */
+function certificateAt(path: string): X509Certificate | null {
+  try {
+    return new X509Certificate(readFileSync(path));
+  } catch {
+    return null;
+  }
+}
+
+function readIssuer({ cert, key }: Issued): Issuer {
+  const certificate = certificateAt(cert);
+  if (certificate === null) throw usage(`${cert} is not a readable PEM certificate; restore the authority's file`);
+  const privateKey = readPrivateKey(key);
+  if (!certificate.checkPrivateKey(privateKey))
+    throw usage(`${key} is not the key of ${cert}; restore the matching key`);
+  return { certificate, privateKey };
+}
+
+function readPrivateKey(path: string): KeyObject {
+  const pem = readFileSync(path);
+  try {
+    return createPrivateKey(pem);
+  } catch {
+    throw usage(`${path} is not an unencrypted PEM private key; if it has a passphrase, decrypt it first`);
+  }
+}
+
+function usage(message: string): KeyvalError {
+  return new KeyvalError('KV_USAGE', message);
+}

@@ -1,0 +1,80 @@
+/** The caller's side of TLS: whom it trusts, what it shows, and why a handshake has failed. Nothing turns verification off. */
+import { X509Certificate } from 'node:crypto';
+import { isIP, type Socket, type TcpNetConnectOpts } from 'node:net';
+import { connect, type SecureContext, type TLSSocket } from 'node:tls';
+import type { Address, TlsSettings, TlsTexts } from '../../base/ports.ts';
+import { KeyvalError } from '../../errors.ts';
+import { readNamedFile } from '../fs/watched-file.ts';
+import { certificateFault, checkedContext, nameFault, reasonOf } from './tls-context.ts';
+
+const parts = ['ca', 'cert', 'key'] as const;
+
+/** Of the texts in the settings. */
+const contexts: WeakMap<TlsSettings, SecureContext> = new WeakMap();
+
+/** The other side has answered, and not in TLS. */
+export class NoTlsThere extends KeyvalError {}
+
+class WrongName extends Error {}
+
+/** Reads the files of `settings` into its texts, if they can be used. @throws KeyvalError KV_USAGE */
+export function loadTls(settings: TlsSettings): SecureContext {
+  const texts: TlsTexts = { ...settings.texts };
+  for (const part of parts) {
+    const path = settings.files[part];
+    if (path !== undefined) texts[part] = readNamedFile({ option: `--tls-${part} (tls.${part}File)`, path });
+  }
+  return contextOf(settings, texts);
+}
+
+function contextOf(settings: TlsSettings, texts: TlsTexts): SecureContext {
+  const known = contexts.get(settings);
+  if (known !== undefined && parts.every((part) => texts[part] === settings.texts[part])) return known;
+  const { ca = 'tls.ca', cert = 'tls.cert', key = 'tls.key' } = settings.files;
+  const context = checkedContext(texts, { ca, cert, key });
+  settings.texts = texts;
+  contexts.set(settings, context);
+  return context;
+}
+
+/** Files that are half replaced leave the former ones in force. */
+function latestContext(settings: TlsSettings): SecureContext {
+  try {
+    return loadTls(settings);
+  } catch (error) {
+    const { files, texts } = settings;
+    if (parts.some((part) => files[part] !== undefined && texts[part] === undefined)) throw error;
+    return contextOf(settings, texts);
+  }
+}
+
+/** The socket emits `secureConnect` once the certificate is verified for `options.host`. */
+export function connectTls(options: TcpNetConnectOpts & Address, settings: TlsSettings): Socket {
+  const { host, foundAs = host } = options;
+  return connect({
+    ...options,
+    ...(isIP(host) === 0 ? { servername: host } : {}),
+    secureContext: latestContext(settings),
+    rejectUnauthorized: true, // whatever NODE_TLS_REJECT_UNAUTHORIZED says
+    checkServerIdentity: (_, { raw }) => {
+      const certificate = new X509Certificate(raw);
+      const fault = nameFault(certificate, host) && nameFault(certificate, foundAs);
+      return fault === null ? undefined : new WrongName(fault);
+    },
+  });
+}
+
+/** KV_TLS where TLS is the cause; errors of the network stay as they are. */
+export function handshakeError(cause: NodeJS.ErrnoException, socket: Socket): Error {
+  const { code = '' } = cause;
+  if ((socket as TLSSocket).authorizationError) {
+    const fault = cause instanceof WrongName ? cause.message : certificateFault(code, '--tls-ca (the option tls)');
+    return new KeyvalError('KV_TLS', `the node's certificate ${fault}`, { cause });
+  }
+  if (!code.startsWith('ERR_SSL_') && code !== 'EPROTO') return cause;
+  const reason = reasonOf(cause);
+  if (/wrong version number|packet length too long/.test(reason)) {
+    return new NoTlsThere('KV_TLS', 'the node does not speak TLS; start it with --tls-cert and --tls-key', { cause });
+  }
+  return new KeyvalError('KV_TLS', `the TLS handshake failed: ${reason}`, { cause });
+}

@@ -1,0 +1,24 @@
+import type { Socket } from 'node:net';
+import { PassThrough } from 'node:stream';
+import test from 'ava';
+import { HttpConnection, HttpConnections, usualHttpLimits } from '../../../src/io/http/http-connections.ts';
+
+/** Counted in sweeps, four to the second. */
+function secondsAllowed(phase: 'body' | 'answer', bytesMoved: number): number {
+  const facts = { isTls: false, certificateName: null, isPlainRefused: false };
+  const socket = new PassThrough() as unknown as Socket;
+  const connection = new HttpConnection(new HttpConnections(usualHttpLimits), socket, facts);
+  connection.enter(phase);
+  connection.moved(bytesMoved);
+  let sweeps = 0;
+  for (; !connection.isOver; sweeps += 1) connection.sweep();
+  return Math.floor(sweeps / 4);
+}
+
+test('what the socket has taken of an answer earns its reader time, up to a bound; a body saves none', (t) => {
+  t.deepEqual(
+    [0, 160_000, 2 ** 26].map((bytes) => secondsAllowed('answer', bytes)),
+    [30, 40, 150],
+  );
+  t.is(secondsAllowed('body', 2 ** 26), 10);
+});

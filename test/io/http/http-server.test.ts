@@ -1,0 +1,107 @@
+/** The bounds of HTTP connections, made small, around a route that echoes bodies. */
+import { once } from 'node:events';
+import { type AddressInfo, createServer } from 'node:net';
+import test, { type ExecutionContext } from 'ava';
+import { KeyvalError } from '../../../src/errors.ts';
+import { answerError, statusOf } from '../../../src/http/answers.ts';
+import { type HttpLimits, usualHttpLimits } from '../../../src/io/http/http-connections.ts';
+import type { HttpExchange } from '../../../src/io/http/http-exchange.ts';
+import { HttpServer } from '../../../src/io/http/http-server.ts';
+import { RawHttp, until } from '../../helpers/http.ts';
+
+const GET = 'GET / HTTP/1.1\r\n\r\n';
+const { phaseMs } = usualHttpLimits;
+
+function put(announced: number, sent = announced): string {
+  return `PUT / HTTP/1.1\r\nConnection: close\r\nContent-Length: ${announced}\r\n\r\n${'x'.repeat(sent)}`;
+}
+
+async function echo(t: ExecutionContext, limits: Partial<HttpLimits>) {
+  const seen: HttpExchange[] = [];
+  const serve = async (exchange: HttpExchange): Promise<void> => {
+    seen.push(exchange);
+    try {
+      exchange.connection.all.admit(exchange.connection);
+      exchange.answer(200, await exchange.body(2 ** 25));
+    } catch (error) {
+      answerError(exchange, error as KeyvalError);
+    }
+  };
+  const webSockets = { rejectionOf: () => null, accept: () => t.fail('no test opens a WebSocket') };
+  const http = new HttpServer({ ...usualHttpLimits, ...limits }, serve, webSockets);
+  const facts = { isTls: false, certificateName: null, isPlainRefused: false };
+  const server = createServer((socket) => http.accept(socket, facts)).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  t.teardown(() => http.close(0).then(() => void server.close()));
+  const send = (bytes: string): RawHttp => new RawHttp(`127.0.0.1:${(server.address() as AddressInfo).port}`, bytes);
+  return { send, seen, reserved: () => seen[0]?.connection.all.bodyBytes ?? 0 };
+}
+
+test('slow heads, also of a later request, and slow bodies are refused by name', async (t) => {
+  const { send } = await echo(t, { phaseMs: { ...phaseMs, head: 1000, body: 500 } });
+  const [first, later, body] = [send('GET / HT'), send(GET), send(put(9, 1))];
+  await until(() => later.heard !== '');
+  later.socket.write('GET / HT');
+  for (const { closed } of [first, later]) t.regex(await closed, / 408 .*KV_DEADLINE.*the head/s);
+  t.regex(await body.closed, / 408 .*the body/s);
+});
+
+test('a connection that is idle, or does not read, is closed', async (t) => {
+  const { send, seen, reserved } = await echo(t, { phaseMs: { ...phaseMs, idle: 500, answer: 500 } });
+  const deaf = send(put(2 ** 24)).socket.pause();
+  t.regex(await send(GET).closed, / 200 /);
+  await until(() => seen.length === 2 && seen.every(({ connection }) => connection.isOver) && reserved() === 0);
+  deaf.destroy();
+});
+
+test('large bodies share a budget, which a broken one gives back; small ones need none', async (t) => {
+  const { send, reserved } = await echo(t, { bodyBytesMax: 200_000 });
+  const hog = send(put(200_000, 199_999));
+  await until(() => reserved() === 200_000);
+  t.regex(await send(put(100_000)).closed, / 429 .*Retry-After/s);
+  t.regex(await send(put(1000)).closed, / 200 /);
+  hog.socket.destroy();
+  await until(() => reserved() === 0);
+  t.regex(await send(put(100_000)).closed, / 200 /);
+  await until(() => reserved() === 0);
+});
+
+test('strangers push out strangers, new callers idle ones, and nobody a busy one', async (t) => {
+  const { send, seen } = await echo(t, { connectionsMax: 1, strangersMax: 1 });
+  const idle = send(GET);
+  await until(() => idle.heard !== '');
+  const busy = send(put(2, 1));
+  await until(() => idle.socket.closed && seen.length === 2);
+  t.is(await Promise.race([send('G').closed, send('G').closed]), '');
+  t.regex(await send(put(0)).closed, / 429 /);
+  busy.socket.write('y');
+  t.regex(await busy.closed, / 200 .*xy$/s);
+});
+
+test('only so many connections are kept alive; further ones are answered and closed', async (t) => {
+  const { send } = await echo(t, { keptAliveMax: 1 });
+  const kept = send(GET);
+  await until(() => kept.heard !== '');
+  t.regex(await send(GET).closed, / 200 .*Connection: close/s);
+  t.false(kept.socket.closed);
+});
+
+test('a flood of pipelined requests ends its connection', async (t) => {
+  const { send, seen } = await echo(t, {});
+  await send(GET.repeat(1000)).closed;
+  t.true(seen.length < 100);
+});
+
+test('a body is asked for only when it is wanted', async (t) => {
+  const { send } = await echo(t, {});
+  const expecting = (bytes: number): RawHttp => send(put(bytes, 0).replace('\r\n', '\r\nExpect: 100-continue\r\n'));
+  t.regex(await expecting(2 ** 30).closed, /^HTTP\/1.1 413 /);
+  const small = expecting(1);
+  await until(() => small.heard.includes('100 Continue'));
+});
+
+test('R24: an unknown outcome is 504, whatever its code', (t) => {
+  t.is(statusOf(new KeyvalError('KV_NO_QUORUM', '')), 503);
+  t.is(statusOf(new KeyvalError('KV_OVERLOADED', '', { outcome: 'unknown' })), 504);
+  t.is(statusOf(new KeyvalError('KV_AMBIGUOUS', '')), 504);
+});

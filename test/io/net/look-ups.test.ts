@@ -1,0 +1,51 @@
+/** Names to addresses: as the system knows them, and at name servers of one's own. */
+import test from 'ava';
+import { lookUpsOf } from '../../../src/io/net/look-ups.ts';
+import { DnsServer } from '../../helpers/dns-server.ts';
+
+test('hosts of both kinds, services with their ports, from the server that is given', async (t) => {
+  const server = await DnsServer.start(t, {
+    'kv.test': { A: ['10.0.0.1', '10.0.0.2'], AAAA: ['fd00:0:0:0:0:0:0:1'] },
+    '_keyval._tcp.kv.test': { SRV: ['kv-0.kv.test:7000', 'kv-1.kv.test:7001'] },
+  });
+  const lookUps = lookUpsOf([server.address]);
+  t.deepEqual([...(await lookUps.hosts('KV.test'))].sort(), ['10.0.0.1', '10.0.0.2', 'fd00::1']);
+  t.deepEqual(await lookUps.services('_keyval._tcp.kv.test'), [
+    { host: 'kv-0.kv.test', port: 7000 },
+    { host: 'kv-1.kv.test', port: 7001 },
+  ]);
+});
+
+test('a name without addresses of one kind has those of the other', async (t) => {
+  const server = await DnsServer.start(t, { 'v4.test': { A: ['10.0.0.1'] } });
+  t.deepEqual(await lookUpsOf([server.address]).hosts('v4.test'), ['10.0.0.1']);
+});
+
+test('why there is no answer, in words', async (t) => {
+  const server = await DnsServer.start(t, { 'kv.test': { A: ['10.0.0.1'] }, 'empty.test': {} });
+  const lookUps = lookUpsOf([server.address]);
+  const missing = { message: 'this name does not exist, or has no address (ENOTFOUND)' };
+  await t.throwsAsync(lookUps.hosts('other.test'), missing);
+  await t.throwsAsync(lookUps.services('other.test'), missing);
+  await t.throwsAsync(lookUps.hosts('empty.test'), { message: 'this name has no such records (ENODATA)' });
+  await t.throwsAsync(lookUps.services('kv.test'), { message: 'this name has no such records (ENODATA)' });
+  server.isSilent = true;
+  await t.throwsAsync(lookUps.hosts('kv.test'), { message: /^no name server answers \(\w+\)$/ });
+});
+
+test('without a server of its own it asks the system, files included', async (t) => {
+  const found = await lookUpsOf([]).hosts('localhost');
+  t.true(found.length > 0 && found.every((address) => address === '127.0.0.1' || address === '::1'));
+});
+
+test('SRV targets are resolved at the given server, and unknown targets are left to the system', async (t) => {
+  const server = await DnsServer.start(t, {
+    'keyval.service.consul': { SRV: ['one.node.dc1.consul:7000', 'db2.example:7001'] },
+    'one.node.dc1.consul': { A: ['10.0.0.1'], AAAA: ['fd00:0:0:0:0:0:0:1'] },
+  });
+  t.deepEqual(await lookUpsOf([server.address]).services('keyval.service.consul'), [
+    { host: '10.0.0.1', port: 7000, foundAs: 'one.node.dc1.consul' },
+    { host: 'fd00::1', port: 7000, foundAs: 'one.node.dc1.consul' },
+    { host: 'db2.example', port: 7001 },
+  ]);
+});

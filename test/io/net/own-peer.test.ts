@@ -1,0 +1,86 @@
+/** Which of the peers a node is, where they are names. */
+import test from 'ava';
+import { type Machine, withOwnPeer } from '../../../src/io/net/own-peer.ts';
+
+const names: Readonly<Record<string, readonly string[]>> = {
+  db1: ['127.0.1.1'],
+  'db2.example': ['10.0.0.2'],
+  db3: ['10.0.0.3'],
+  alias: ['10.0.0.2'],
+  one: ['127.0.0.1'],
+  two: ['127.0.0.2'],
+};
+
+function machine(name: string, ...addresses: readonly string[]): Machine {
+  return { name, addresses: ['127.0.0.1', ...addresses], addressesOf: async (host) => names[host] ?? [] };
+}
+
+const peers = ['db1', 'db2.example', 'db3:7000'];
+
+test('the one called like this machine', async (t) => {
+  t.deepEqual(await withOwnPeer({ peers }, machine('db2', '10.0.0.2')), {
+    peers,
+    advertise: 'db2.example:6234',
+    listen: '10.0.0.2:6234',
+  });
+  t.like(await withOwnPeer({ peers, port: 9000 }, machine('DB3.example', '10.0.0.3')), {
+    advertise: 'db3:7000',
+    listen: '10.0.0.3:7000',
+  });
+});
+
+test('a name that leads to this machine alone, or nowhere yet: it listens on all addresses', async (t) => {
+  t.like(await withOwnPeer({ peers, port: 9000 }, machine('db1', '10.0.0.1')), {
+    advertise: 'db1:9000',
+    listen: '0.0.0.0:9000',
+  });
+  t.like(await withOwnPeer({ peers: ['pod-0.kv', 'pod-1.kv'] }, machine('pod-1', '::1', 'fd00::1')), {
+    advertise: 'pod-1.kv:6234',
+    listen: '[::]:6234',
+  });
+});
+
+test('another name for an address of this machine', async (t) => {
+  t.like(await withOwnPeer({ peers: ['alias', 'db3'] }, machine('x7f3', '10.0.0.2')), {
+    advertise: 'alias:6234',
+    listen: '10.0.0.2:6234',
+  });
+});
+
+test('where it is to listen stays; of several names it is the one that leads there', async (t) => {
+  t.like(await withOwnPeer({ peers, listen: '0.0.0.0' }, machine('db2', '10.0.0.2')), {
+    advertise: 'db2.example:6234',
+    listen: '0.0.0.0:6234',
+  });
+  t.like(await withOwnPeer({ peers: ['one', 'two'], listen: '127.0.0.2' }, machine('one')), {
+    advertise: 'two:6234',
+    listen: '127.0.0.2:6234',
+  });
+});
+
+test('several names of this machine: the option to use is named', async (t) => {
+  await t.throwsAsync(withOwnPeer({ peers: ['one', 'two'] }, machine('x7f3')), {
+    code: 'KV_USAGE',
+    message:
+      'several of --peers are this machine, one:6234 and two:6234; say which one this node is: --advertise one:6234',
+  });
+});
+
+test('what says by itself which one it is, or cannot be, is left to the check of all options', async (t) => {
+  const silent: Machine = { ...machine('db2', '10.0.0.2'), addressesOf: () => Promise.reject(new Error('asked')) };
+  for (const options of [
+    {},
+    { peers: [] },
+    { peers, advertise: 'db3:7000' },
+    { peers, listen: 'db1' },
+    { peers: ['10.0.0.2', 'db1'] },
+    { peers: ['localhost', 'db2'] },
+    { peers: ['10.0.0.1', '10.0.0.3'] },
+    { peers: ['a b', 'db2'] },
+    { peers: 5 as never },
+    { peers: [5 as never] },
+  ])
+    t.is(await withOwnPeer(options, silent), options);
+  const strangers = { peers: ['db2.example', 'db3'] };
+  t.is(await withOwnPeer(strangers, machine('x7f3', '10.0.0.9')), strangers);
+});

@@ -1,0 +1,76 @@
+/** The log when nobody takes its lines: the process goes on, and says later how many are missing. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { openSync } from 'node:fs';
+import type { Readable, Writable } from 'node:stream';
+import { text } from 'node:stream/consumers';
+import { fileURLToPath } from 'node:url';
+import test from 'ava';
+import { needs } from '../../helpers/needs.ts';
+
+const source = fileURLToPath(new URL('../../../src/io/process/log.ts', import.meta.url));
+
+/** More than the system and the log keep together. */
+const LINES = 15_000;
+
+/** Writes so many lines, says so on standard error, and goes on until its standard input ends. */
+const program = (lines: number): string => `
+  import { createLog } from ${JSON.stringify(source)};
+  const log = createLog('info');
+  for (let line = 0; line < ${lines}; line += 1) log.write('info', 'line', { line, text: 'x'.repeat(200) });
+  process.stderr.write('written');
+  process.stdin.resume().on('end', () => {
+    log.write('info', 'last', {});
+    process.exit(0);
+  });
+`;
+const argsFor = (lines: number): string[] => ['--input-type=module', '--eval', program(lines)];
+
+type Line = Readonly<Record<string, unknown>>;
+
+function parsed(output: string): Line[] {
+  return output
+    .trimEnd()
+    .split('\n')
+    .map((line) => JSON.parse(line) as Line);
+}
+
+const dropped = 'log lines dropped: standard output did not take them';
+
+/** The second one reads nothing before it is told to. */
+for (const [kind, reader] of [
+  ['a socket', []],
+  ['a pipe', ['sh', '-c', '"$@" | (read -r go <&3; cat)', 'sh']],
+] as const) {
+  test(`nobody reads ${kind}: the process goes on; once somebody does, it says what is missing`, async (t) => {
+    const [file, ...args] = [...reader, process.execPath, ...argsFor(LINES)] as [string, ...string[]];
+    const child = spawn(file, args, { stdio: ['pipe', 'pipe', 'pipe', reader.length > 0 ? 'pipe' : 'ignore'] });
+    const { stdin, stdout, stderr } = child;
+    t.is(`${(await once(stderr as Readable, 'data'))[0]}`, 'written');
+    (child.stdio[3] as Writable | null)?.end('\n');
+    const chunks: Buffer[] = [];
+    for await (const chunk of stdout as Readable) {
+      chunks.push(chunk as Buffer);
+      if (Buffer.concat(chunks.slice(-2)).includes(dropped)) stdin?.end();
+    }
+    const lines = parsed(Buffer.concat(chunks).toString());
+    const notice = lines.find(({ msg }) => msg === dropped);
+    const kept = lines.filter(({ msg }) => msg === 'line').map(({ line }) => line);
+    t.is(kept.length + Number(notice?.lines), LINES);
+    t.deepEqual(kept, [...kept.keys()], 'the first ones, whole and in order');
+    t.is(lines.at(-1)?.msg, 'last');
+  });
+}
+
+test('a reader that is merely slow gets the last words of a process', async (t) => {
+  const child = spawn(process.execPath, argsFor(3000), { stdio: ['ignore', 'pipe', 'pipe'] });
+  await once(child.stderr, 'data');
+  const lines = parsed(await text(child.stdout));
+  t.deepEqual([lines.length, lines.at(-1)?.msg], [3001, 'last']);
+});
+
+needs('linux')('a full disk ends nobody', async (t) => {
+  const child = spawn(process.execPath, argsFor(LINES), { stdio: ['ignore', openSync('/dev/full', 'w'), 'pipe'] });
+  const [code] = await once(child, 'exit');
+  t.is(code, 0);
+});

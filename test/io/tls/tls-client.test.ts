@@ -1,0 +1,72 @@
+/** Whom a caller takes for a node. */
+import { execFileSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import test from 'ava';
+import type { Address, TlsSettings } from '../../../src/base/ports.ts';
+import { listen } from '../../../src/io/net/acceptor.ts';
+import { tcpTransportOf } from '../../../src/io/net/tcp-transport.ts';
+import type { Issued } from '../../../src/io/tls/certificate-authority.ts';
+import { TlsServer } from '../../../src/io/tls/tls-server.ts';
+import { Certificates } from '../../../tools/certificates.ts';
+import { needs } from '../../helpers/needs.ts';
+
+const own = new Certificates();
+const { authority } = own;
+test.after.always(() => own[Symbol.dispose]());
+const deaf = { received: (): void => undefined, drained: (): void => undefined, ended: (): void => undefined };
+
+/** Calls a server with that certificate, as `--tls allow` does: no refusal may end in plain text. */
+async function call({ cert, key }: Issued, as: Partial<Address> = {}, ca = authority.cert): Promise<unknown> {
+  const server = new TlsServer({ cert: readFileSync(cert, 'utf8'), key: readFileSync(key, 'utf8') }, false);
+  const acceptor = await listen({ host: '127.0.0.1', port: 0 }, () => deaf, null, null, server);
+  const tls: TlsSettings = { texts: {}, files: { ca }, allowsPlain: true };
+  try {
+    const channel = await tcpTransportOf(null, tls).connect({ ...acceptor.address, ...as }, () => deaf, 30_000);
+    channel.destroy();
+    return channel.isTls;
+  } finally {
+    acceptor.close();
+  }
+}
+
+const refusal = (message: RegExp): object => ({ code: 'KV_TLS', message });
+
+test('the certificate must name the host, or the name that led to it', async (t) => {
+  const issued = authority.node(['localhost', 'kv.test'], 1);
+  t.true(await call(issued, { host: 'localhost' }));
+  t.true(await call(issued, { foundAs: 'kv.test' }));
+  await t.throwsAsync(call(issued), refusal(/is not for 127\.0\.0\.1: .*DNS:kv\.test/));
+  await t.throwsAsync(call(issued, { foundAs: 'other.test' }), refusal(/is not for/));
+});
+
+test('an expired certificate and one of another authority are refused', async (t) => {
+  using foreign = new Certificates();
+  await t.throwsAsync(call(foreign.authority.node(['127.0.0.1'], 1)), refusal(/not signed by an authority/));
+  const expired = authority.node(['expired', '127.0.0.1'], 0);
+  await delay(1100);
+  await t.throwsAsync(call(expired), refusal(/has expired/));
+});
+
+needs('openssl')(
+  "a client's certificate passes for no node, even with a host's name and no stated purpose",
+  async (t) => {
+    const host = 'localhost';
+    const issued = authority.client(host, 1);
+    await t.throwsAsync(call(issued, { host }), refusal(/another purpose/));
+    const cert = join(own.folder, 'bare.pem');
+    execFileSync('openssl', ['req', '-new', '-x509', '-key', issued.key, '-subj', `/CN=${host}`, '-out', cert]);
+    await t.throwsAsync(call({ ...issued, cert }, { host }, cert), refusal(/is not for localhost/));
+  },
+);
+
+test('a handshake that is not answered ends with its time', async (t) => {
+  const acceptor = await listen({ host: '127.0.0.1', port: 0 }, () => deaf);
+  t.teardown(() => acceptor.close());
+  const transport = tcpTransportOf(null, { texts: {}, files: { ca: authority.cert }, allowsPlain: true });
+  await t.throwsAsync(
+    transport.connect(acceptor.address, () => deaf, 200),
+    { message: /within 200 ms/ },
+  );
+});

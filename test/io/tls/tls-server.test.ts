@@ -1,0 +1,88 @@
+/** The bounds on handshakes. Sockets are streams in memory, so that turns can be counted. */
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import type { Socket } from 'node:net';
+import { Duplex } from 'node:stream';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { connect } from 'node:tls';
+import test, { type ExecutionContext } from 'ava';
+import { listen } from '../../../src/io/net/acceptor.ts';
+import type { SocketChannel } from '../../../src/io/net/socket-channel.ts';
+import { TlsServer, UNDER_WAY_MAX } from '../../../src/io/tls/tls-server.ts';
+import { Certificates } from '../../../tools/certificates.ts';
+
+const own = new Certificates();
+test.after.always(() => own[Symbol.dispose]());
+const read = (file: string): string => readFileSync(file, 'utf8');
+const texts = { cert: read(own.options.tlsCert), key: read(own.options.tlsKey) };
+
+function silentCaller(t: ExecutionContext, server: TlsServer, remoteAddress: string): Duplex {
+  const socket = Object.assign(new Duplex({ read: () => undefined }), { remoteAddress });
+  t.teardown(() => socket.destroy());
+  server.secure(socket as Socket, {} as SocketChannel, () => t.fail('the caller has said nothing'));
+  return socket;
+}
+
+/** Gives the options with which to connect. */
+async function echoing(t: ExecutionContext, server: TlsServer) {
+  const acceptor = await listen(
+    { host: '127.0.0.1', port: 0 },
+    (channel) => ({ received: (chunk) => void channel.write(chunk), drained: () => undefined, ended: () => undefined }),
+    null,
+    null,
+    server,
+  );
+  t.teardown(() => acceptor.close());
+  return { ...acceptor.address, ca: read(own.options.tlsCa) };
+}
+
+test('one handshake begins in a turn, and hosts take turns', async (t) => {
+  const server = new TlsServer(texts, true);
+  const sockets = ['crowd', 'crowd', 'crowd', 'other'].map((host) => silentCaller(t, server, host));
+  for (const begun of [[0], [0, 3], [0, 1, 3], [0, 1, 2, 3]]) {
+    await nextTurn();
+    t.deepEqual(
+      sockets.flatMap((socket, at) => (socket.listenerCount('data') > 0 ? at : [])),
+      begun,
+    );
+  }
+});
+
+test('handshakes beyond the bound push out the oldest under way, and no finished one', async (t) => {
+  const server = new TlsServer(texts, true);
+  const finished = connect(await echoing(t, server));
+  t.teardown(() => finished.destroy());
+  const echoes = finished[Symbol.asyncIterator]();
+  finished.write('1');
+  await echoes.next();
+
+  const sockets = Array.from({ length: UNDER_WAY_MAX + 2 }, () => silentCaller(t, server, 'crowd'));
+  for (const _ of sockets) await nextTurn();
+  t.deepEqual(
+    sockets.flatMap(({ destroyed }, at) => (destroyed ? at : [])),
+    [0, 1],
+  );
+  finished.write('2');
+  t.is(`${(await echoes.next()).value}`, '2');
+});
+
+for (const maxVersion of ['TLSv1.2', 'TLSv1.3'] as const) {
+  test(`${maxVersion}: sessions are resumed only where no client certificate counts, also after a renewal`, async (t) => {
+    const resumes = async (server: TlsServer): Promise<boolean> => {
+      const options = { ...(await echoing(t, server)), maxVersion };
+      const first = connect(options).resume();
+      const [session] = await once(first, 'session');
+      await once(first.end(), 'close');
+      const second = connect({ ...options, session });
+      t.teardown(() => second.destroy());
+      await once(second, 'secureConnect');
+      return second.isSessionReused();
+    };
+    t.true(await resumes(new TlsServer(texts, true)));
+    const mutual = { ...texts, ca: read(own.options.tlsCa) };
+    const server = new TlsServer(mutual, true);
+    t.false(await resumes(server));
+    server.use(mutual);
+    t.false(await resumes(server));
+  });
+}
