@@ -3,6 +3,6 @@
  * (`judgeHistory`).
  */
 export { type JudgeOptions, judgeHistory, type Verdict, type Violation } from './checkers/index.ts';
-export { type Fault, type FaultKind, faultKinds } from './faults.ts';
+export { type Fault, type FaultKind, faultKinds } from './cluster/faults.ts';
 export { type SimulatedCluster, type SimulateOptions, type SimulationResult, simulate } from './simulate.ts';
-export type { Breach } from './world.ts';
+export type { Breach } from './world/world.ts';

@@ -7,15 +7,15 @@ import { firstConnection } from '../client/first-connection.ts';
 import type { ConnectOptions } from '../client/input/options.ts';
 import { KeyvalError } from '../errors.ts';
 import { usualSettings } from '../node/settings.ts';
-import { Counters } from './counters.ts';
-import { isDynamic } from './dynamic.ts';
-import { FaultRunner } from './fault-runner.ts';
-import { type Fault, type FaultKind, planFaults, triedKinds } from './faults.ts';
-import { Observer } from './observer.ts';
-import { SimCluster } from './sim-cluster.ts';
-import type { SimProcess } from './sim-process.ts';
-import { type ClusterSettings, clusterSettings } from './swarm.ts';
-import { type Breach, World } from './world.ts';
+import { isDynamic } from './cluster/dynamic.ts';
+import { FaultRunner } from './cluster/fault-runner.ts';
+import { type Fault, type FaultKind, planFaults, triedKinds } from './cluster/faults.ts';
+import { SimCluster } from './cluster/sim-cluster.ts';
+import { type ClusterSettings, clusterSettings } from './cluster/swarm.ts';
+import { Observer } from './observers/observer.ts';
+import { Counters } from './world/counters.ts';
+import type { SimProcess } from './world/sim-process.ts';
+import { type Breach, World } from './world/world.ts';
 
 export interface SimulateOptions {
   /** A whole number from 0; the same seed gives the same run. */

@@ -1,9 +1,9 @@
 // `keyval cluster recover` from end to end, in a simulated cluster: two of three are lost with their directories.
 import test from 'ava';
 import type { Node } from '../../src/node/node.ts';
-import { type Seat, SimCluster } from '../../src/testing/sim-cluster.ts';
-import { clusterSettings } from '../../src/testing/swarm.ts';
-import { World } from '../../src/testing/world.ts';
+import { type Seat, SimCluster } from '../../src/testing/cluster/sim-cluster.ts';
+import { clusterSettings } from '../../src/testing/cluster/swarm.ts';
+import { World } from '../../src/testing/world/world.ts';
 
 /** Longer than a former member may believe that it has a commander (R9). */
 const ALL_STOPPED_MS = 40_000;

@@ -1,9 +1,9 @@
 // R13 under faults: whatever a stale read says of its age, everything acknowledged longer ago is in the answer.
 import test from 'ava';
 import type { Client } from '../../src/client/client.ts';
-import { type Seat, SimCluster } from '../../src/testing/sim-cluster.ts';
-import { clusterSettings } from '../../src/testing/swarm.ts';
-import { World } from '../../src/testing/world.ts';
+import { type Seat, SimCluster } from '../../src/testing/cluster/sim-cluster.ts';
+import { clusterSettings } from '../../src/testing/cluster/swarm.ts';
+import { World } from '../../src/testing/world/world.ts';
 
 const KEYS = Array.from({ length: 5 }, (_, index) => `key:${index}`);
 const FAULTY_MS = 30_000;

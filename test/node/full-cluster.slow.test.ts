@@ -4,7 +4,7 @@ import { KeyvalError } from '../../src/errors.ts';
 import { nodeStatus } from '../../src/node/admin/status.ts';
 import { metricsText } from '../../src/node/metrics/metrics-text.ts';
 import type { Node } from '../../src/node/node.ts';
-import type { Seat } from '../../src/testing/sim-cluster.ts';
+import type { Seat } from '../../src/testing/cluster/sim-cluster.ts';
 import { BEHIND, LOCAL_BEHIND, type StoredCluster, scenario } from './support/stored-cluster.ts';
 
 const LIMIT = 2 ** 21;

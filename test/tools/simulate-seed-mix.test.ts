@@ -1,6 +1,6 @@
 import test from 'ava';
-import { ingredients } from '../../src/testing/combined/ingredients.ts';
-import { plannedFaults } from '../../src/testing/scenario.ts';
+import { ingredients } from '../../tools/simulate/combined/ingredients.ts';
+import { plannedFaults } from '../../tools/simulate/scenario/scenario.ts';
 import { DEFAULT_MIX, replayCommand, runOptions } from '../../tools/simulate/seed-mix.ts';
 
 const SEEDS = Array.from({ length: 50 }, (_, index) => index + 1);

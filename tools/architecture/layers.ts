@@ -199,12 +199,6 @@ export const layers: readonly Layer[] = [
     packages: false,
   },
   {
-    files: 'testing/gossip/',
-    may: ['testing/', 'gossip/core/', 'base/', 'errors.ts'],
-    builtins: 'none',
-    packages: false,
-  },
-  {
     files: 'testing/',
     may: [
       'testing/',

@@ -5,10 +5,10 @@ import { systemCrypto } from '../../src/io/process/random.ts';
 import { Access } from '../../src/node/access/access.ts';
 import { parseUsers, type UserEntry } from '../../src/node/access/users-document.ts';
 import { usualSettings } from '../../src/node/settings.ts';
-import { SimGossip } from '../../src/testing/gossip/sim-gossip.ts';
-import { SimCluster } from '../../src/testing/sim-cluster.ts';
-import type { ClusterSettings } from '../../src/testing/swarm.ts';
-import { World } from '../../src/testing/world.ts';
+import { SimCluster } from '../../src/testing/cluster/sim-cluster.ts';
+import type { ClusterSettings } from '../../src/testing/cluster/swarm.ts';
+import { World } from '../../src/testing/world/world.ts';
+import { SimGossip } from '../simulate/gossip/sim-gossip.ts';
 import { keysOf, type Row } from './row.ts';
 
 /** One run loads the file and then reloads it, which also compares the new permissions with the previous ones. */

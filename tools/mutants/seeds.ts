@@ -8,11 +8,11 @@ type Run = (seed: number, seconds: number) => Promise<string | null>;
 
 const ways: Readonly<Record<string, () => Promise<Run>>> = {
   simulate: async () => {
-    const { runScenario } = await import('../../src/testing/scenario.ts');
+    const { runScenario } = await import('../simulate/scenario/scenario.ts');
     return async (seed, seconds) => (await runScenario({ seed, seconds })).breach?.rule ?? null;
   },
   campaign: async () => {
-    const { runScenario } = await import('../../src/testing/scenario.ts');
+    const { runScenario } = await import('../simulate/scenario/scenario.ts');
     const { DEFAULT_MIX, runOptions } = await import('../simulate/seed-mix.ts');
     return async (seed, seconds) =>
       (await runScenario(runOptions(seed, { ...DEFAULT_MIX, seconds }))).breach?.rule ?? null;

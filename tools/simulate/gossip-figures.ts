@@ -1,8 +1,9 @@
 /** The figures of one simulated gossip cluster with a secret, a line as soon as it is measured. */
-import { bytesPerSecond, falseAlarms, healing, spread } from '../../src/testing/gossip/measures.ts';
-import { SimGossip } from '../../src/testing/gossip/sim-gossip.ts';
-import type { SimMember } from '../../src/testing/gossip/sim-member.ts';
+
 import { digits, spreadOf, spreadText } from '../figures.ts';
+import { bytesPerSecond, falseAlarms, healing, spread } from './gossip/measures.ts';
+import { SimGossip } from './gossip/sim-gossip.ts';
+import type { SimMember } from './gossip/sim-member.ts';
 
 export const FIGURE_KINDS = ['rest', 'changes', 'alarms', 'cuts'] as const;
 const FIGURES = { rest: restFigures, changes: changeFigures, alarms: alarmFigures, cuts: cutFigures };

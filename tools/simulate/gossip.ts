@@ -1,8 +1,8 @@
 /** `npm run simulate:gossip`: figures of large simulated clusters, or many small ones under random faults. */
 import { MEMBERS_MAX } from '../../src/gossip/core/limits.ts';
-import { runFaults } from '../../src/testing/gossip/fault-run.ts';
 import { digits } from '../figures.ts';
 import { decimal, runTool, someOf, usage, whole, wholes } from '../options.ts';
+import { runFaults } from './gossip/fault-run.ts';
 import { FIGURE_KINDS, gossipFigures } from './gossip-figures.ts';
 
 Error.stackTraceLimit = 4; // failed connections are many, and each makes errors

@@ -1,7 +1,7 @@
 /** The seeds of a campaign shared among processes: each takes the next one when it is done. */
-import { Counters, type CountersData } from '../../src/testing/counters.ts';
-import type { RunOptions } from '../../src/testing/scenario.ts';
+import { Counters, type CountersData } from '../../src/testing/world/counters.ts';
 import { Child } from '../child.ts';
+import type { RunOptions } from './scenario/scenario.ts';
 
 export interface SeedQuestion {
   readonly run: RunOptions;

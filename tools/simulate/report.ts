@@ -1,8 +1,9 @@
 /** What came of a campaign, as tables for people. */
-import type { Counters } from '../../src/testing/counters.ts';
-import { expectedHappenings, type Happening } from '../../src/testing/counters.ts';
-import { countedKinds, faultText } from '../../src/testing/faults.ts';
-import type { RunResult } from '../../src/testing/scenario.ts';
+
+import { countedKinds, faultText } from '../../src/testing/cluster/faults.ts';
+import type { Counters } from '../../src/testing/world/counters.ts';
+import { expectedHappenings, type Happening } from '../../src/testing/world/counters.ts';
+import type { RunResult } from './scenario/scenario.ts';
 
 /** Lines of the trace shown before a breach. */
 const TRACE_LINES = 60;

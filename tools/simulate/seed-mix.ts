@@ -1,10 +1,10 @@
 /** Decides what kind of run each seed of a campaign is. `npm run simulate` and `npm run mutants` share this mix. */
 import type { StoreChoice } from '../../src/cluster/map-store.ts';
-import { type Ingredient, ingredients } from '../../src/testing/combined/ingredients.ts';
-import { DRILLS, type DrillKind } from '../../src/testing/drills.ts';
-import type { RunOptions } from '../../src/testing/scenario.ts';
-import type { LoadKind } from '../../src/testing/swarm.ts';
+import type { LoadKind } from '../../src/testing/cluster/swarm.ts';
 import { usage } from '../options.ts';
+import { type Ingredient, ingredients } from './combined/ingredients.ts';
+import { DRILLS, type DrillKind } from './scenario/drills.ts';
+import type { RunOptions } from './scenario/scenario.ts';
 
 /** By default every fifth seed is a drill, and these drills alternate. */
 const SEEDS_PER_DRILL = 5;

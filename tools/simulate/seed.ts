@@ -1,7 +1,8 @@
 /** One process of a campaign: runs the seeds that it is given. */
-import { runSeed } from '../../src/testing/campaign.ts';
+
 import { answerQuestions } from '../child.ts';
 import type { SeedAnswer, SeedQuestion } from './jobs.ts';
+import { runSeed } from './scenario/campaign.ts';
 
 Error.stackTraceLimit = 0; // most errors are foreseen; a seed that fails is run again, with its whole trace
 

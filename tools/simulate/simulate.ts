@@ -2,15 +2,15 @@
 
 import { writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
-import { runSeed } from '../../src/testing/campaign.ts';
-import { ingredients } from '../../src/testing/combined/ingredients.ts';
-import { drillKinds } from '../../src/testing/drills.ts';
-import { faultsAsText, faultsOfText } from '../../src/testing/replay.ts';
-import { plannedFaults, type RunResult, runScenario } from '../../src/testing/scenario.ts';
-import { shrink } from '../../src/testing/shrink.ts';
 import { decimal, flag, oneOf, runTool, text, whole } from '../options.ts';
+import { ingredients } from './combined/ingredients.ts';
 import { runShared } from './jobs.ts';
 import { formatCounters, formatFailure, SEEDS_FOR_ALL } from './report.ts';
+import { runSeed } from './scenario/campaign.ts';
+import { drillKinds } from './scenario/drills.ts';
+import { faultsAsText, faultsOfText } from './scenario/replay.ts';
+import { plannedFaults, type RunResult, runScenario } from './scenario/scenario.ts';
+import { shrink } from './scenario/shrink.ts';
 import { DEFAULT_MIX, type Mix, replayCommand, runOptions, STORE_NAMES } from './seed-mix.ts';
 
 const ExitCode = { passed: 0, failed: 1, untried: 3 } as const;

@@ -2,8 +2,8 @@
 import type { Prng } from '../../base/prng.ts';
 import type { StoreChoice } from '../../cluster/map-store.ts';
 import type { BatchPart, ProgressFile } from '../../durable/store-port.ts';
-import { pick } from '../swarm.ts';
-import type { World } from '../world.ts';
+import { pick } from '../cluster/swarm.ts';
+import type { World } from '../world/world.ts';
 import { type SimCopy, SimDatabase } from './sim-database.ts';
 import { SimRescueFolder } from './sim-rescue-folder.ts';
 

@@ -1,8 +1,8 @@
 /** The rescue files of a simulated machine. They outlive the node's process and are lost with the disk. */
 import { RESCUE_SUFFIX, type RescueFolder } from '../../durable/rescue-port.ts';
 import { StoreError } from '../../durable/store-port.ts';
-import type { SimProcess } from '../sim-process.ts';
-import type { World } from '../world.ts';
+import type { SimProcess } from '../world/sim-process.ts';
+import type { World } from '../world/world.ts';
 
 const STEP_MS = 0.2;
 

@@ -1,7 +1,7 @@
 /** Rows of a simulated store, each with its checksum, and one number for all keys of a copy or of a replica. */
 import type { Revision } from '../../base/revision.ts';
 import { RowReader } from '../../durable/stored-rows.ts';
-import { hashOf } from '../replica-digest.ts';
+import { hashOf } from '../observers/replica-digest.ts';
 
 export interface SimRow extends Revision {
   readonly partition: number;

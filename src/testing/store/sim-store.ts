@@ -20,7 +20,7 @@ import {
   type StoreUser,
 } from '../../durable/store-port.ts';
 import { RowWriter } from '../../durable/stored-rows.ts';
-import type { SimProcess } from '../sim-process.ts';
+import type { SimProcess } from '../world/sim-process.ts';
 import type { MachineStore } from './machine-store.ts';
 import type { SimDatabase } from './sim-database.ts';
 import { checksumOf, rowsOf, type SimRow } from './sim-rows.ts';

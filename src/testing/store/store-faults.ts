@@ -1,7 +1,7 @@
 /** Makes the faults of stores happen, as fault-runner.ts does all others. */
-import type { Fault, StoreFaultKind } from '../faults.ts';
-import type { Seat, SimCluster } from '../sim-cluster.ts';
-import { chance, pick } from '../swarm.ts';
+import type { Fault, StoreFaultKind } from '../cluster/faults.ts';
+import type { Seat, SimCluster } from '../cluster/sim-cluster.ts';
+import { chance, pick } from '../cluster/swarm.ts';
 import type { MachineStore, Trouble } from './machine-store.ts';
 
 /** Gives how to undo it; null: there was nothing to do it to. */

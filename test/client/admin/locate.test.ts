@@ -2,9 +2,9 @@
 import test, { type ExecutionContext } from 'ava';
 import type { Client } from '../../../src/client/client.ts';
 import { usualSettings } from '../../../src/node/settings.ts';
-import { type Seat, SimCluster } from '../../../src/testing/sim-cluster.ts';
-import { clusterSettings } from '../../../src/testing/swarm.ts';
-import { World } from '../../../src/testing/world.ts';
+import { type Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import { clusterSettings } from '../../../src/testing/cluster/swarm.ts';
+import { World } from '../../../src/testing/world/world.ts';
 
 interface Scene {
   readonly cluster: SimCluster;

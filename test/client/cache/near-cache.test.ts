@@ -2,7 +2,7 @@
 import test from 'ava';
 import type { Client } from '../../../src/client/client.ts';
 import { clientSettings } from '../../../src/client/input/options.ts';
-import type { Seat } from '../../../src/testing/sim-cluster.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { nearClient, popularAt, readsAt } from '../../node/support/readers.ts';
 import { LOCAL_THROUGH, scenario } from '../../node/support/stored-cluster.ts';
 

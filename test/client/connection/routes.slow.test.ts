@@ -3,10 +3,10 @@ import test, { type ExecutionContext } from 'ava';
 import type { Client } from '../../../src/client/client.ts';
 import type { ConnectOptions } from '../../../src/client/input/options.ts';
 import { usualSettings } from '../../../src/node/settings.ts';
-import { runScenario } from '../../../src/testing/scenario.ts';
-import { BALANCER, type Seat, SimCluster } from '../../../src/testing/sim-cluster.ts';
-import { clusterSettings } from '../../../src/testing/swarm.ts';
-import { World } from '../../../src/testing/world.ts';
+import { BALANCER, type Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import { clusterSettings } from '../../../src/testing/cluster/swarm.ts';
+import { World } from '../../../src/testing/world/world.ts';
+import { runScenario } from '../../../tools/simulate/scenario/scenario.ts';
 import { DEFAULT_MIX, runOptions } from '../../../tools/simulate/seed-mix.ts';
 
 const NETWORK = { delayMs: 0.5, jitterMs: 0.1, bytesPerMs: 100_000, tears: 0.1 };

@@ -2,10 +2,10 @@
 import type { ExecutionContext } from 'ava';
 import type { Client } from '../../../src/client/client.ts';
 import { usualSettings } from '../../../src/node/settings.ts';
-import { type Seat, SimCluster } from '../../../src/testing/sim-cluster.ts';
-import type { SimProcess } from '../../../src/testing/sim-process.ts';
-import { clusterSettings } from '../../../src/testing/swarm.ts';
-import { World } from '../../../src/testing/world.ts';
+import { type Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import { clusterSettings } from '../../../src/testing/cluster/swarm.ts';
+import type { SimProcess } from '../../../src/testing/world/sim-process.ts';
+import { World } from '../../../src/testing/world/world.ts';
 
 /** `frozen`: both clocks advance, as under SIGSTOP. `asleep`: the monotonic clock stops, as in a suspended laptop. */
 export type PauseKind = 'frozen' | 'asleep';

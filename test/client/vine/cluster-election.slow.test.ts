@@ -1,7 +1,7 @@
 /** Elections in a simulated cluster, with voters and primaries that fail. */
 import type { KeyvalError } from '../../../src/errors.ts';
 import type { ElectionOptions } from '../../../src/gossip/vine/types.ts';
-import type { SimClient } from '../../../src/testing/sim-cluster.ts';
+import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
 import { type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
 
 const LEASE_MS = 3000;

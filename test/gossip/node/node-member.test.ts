@@ -1,6 +1,6 @@
 /** Gossip follows the cluster map, and never the other way round. */
 import test from 'ava';
-import type { Seat } from '../../../src/testing/sim-cluster.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { cores, layerOf } from '../../../tools/architecture/layers.ts';
 import { gossiping } from './support/gossiping-cluster.ts';
 

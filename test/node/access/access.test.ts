@@ -6,7 +6,7 @@ import { GUESSES_PER_NAME, GUESSES_PER_SOURCE, NAME_REFILL_MS, sourceOf } from '
 import { WAITING_MAX, WAITING_PER_SOURCE_MAX } from '../../../src/node/access/hash-queue.ts';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
 import { hashPassword } from '../../../src/protocol/password-proofs.ts';
-import { simCrypto } from '../../../src/testing/sim-random.ts';
+import { simCrypto } from '../../../src/testing/world/sim-random.ts';
 
 const passwordHash = formatHash(await hashPassword(simCrypto, 'right', new Uint8Array(16)));
 const RIGHT = { name: 'anna', password: 'right' };

@@ -4,10 +4,10 @@ import { formatHash } from '../../../src/node/access/hash-text.ts';
 import type { UsersDocument } from '../../../src/node/access/users-document.ts';
 import { usualSettings } from '../../../src/node/settings.ts';
 import { hashPassword } from '../../../src/protocol/password-proofs.ts';
-import { SimCluster } from '../../../src/testing/sim-cluster.ts';
-import { simCrypto } from '../../../src/testing/sim-random.ts';
-import { clusterSettings } from '../../../src/testing/swarm.ts';
-import { World } from '../../../src/testing/world.ts';
+import { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import { clusterSettings } from '../../../src/testing/cluster/swarm.ts';
+import { simCrypto } from '../../../src/testing/world/sim-random.ts';
+import { World } from '../../../src/testing/world/world.ts';
 
 async function usersWith(password: string): Promise<UsersDocument> {
   const passwordHash = formatHash(await hashPassword(simCrypto, password, Buffer.alloc(16, password)));

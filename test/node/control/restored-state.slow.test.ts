@@ -1,6 +1,6 @@
 // L2: tokens and revisions grow even when the durable state of the cluster goes back in time.
 import { usualSettings } from '../../../src/node/settings.ts';
-import type { Seat } from '../../../src/testing/sim-cluster.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import {
   LOCAL_BEHIND,
   LOCAL_THROUGH,

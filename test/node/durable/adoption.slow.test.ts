@@ -1,7 +1,7 @@
 // Adopting the stores of a cluster whose state directories are lost.
 import { loadAsked } from '../../../src/cluster/store-changes.ts';
 import { usualSettings } from '../../../src/node/settings.ts';
-import type { Seat } from '../../../src/testing/sim-cluster.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { SimDatabase } from '../../../src/testing/store/sim-database.ts';
 import { FLOOR_MS, LOCAL_THROUGH, type StoredCluster, scenario, THROUGH } from '../support/stored-cluster.ts';
 

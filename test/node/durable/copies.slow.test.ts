@@ -1,4 +1,4 @@
-// How copies are brought forward. Each batch of each test is compared with its replica's state (src/testing/store/copy-watch.ts).
+// How copies are brought forward. Each batch of each test is compared with its replica's state (tools/simulate/store/copy-watch.ts).
 import {
   BEHIND,
   EVERY_STORE,

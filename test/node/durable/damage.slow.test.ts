@@ -1,5 +1,5 @@
 // Copies and files that cannot be believed, and clusters that have lost their majority.
-import type { Seat } from '../../../src/testing/sim-cluster.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { LOCAL_THROUGH, SHARED_THROUGH, type StoredCluster, scenario, THROUGH } from '../support/stored-cluster.ts';
 
 scenario('S24: a copy with a flipped byte is passed over, and written anew', { store: LOCAL_THROUGH }, async (t, c) => {

@@ -3,7 +3,7 @@ import { RECOVERY_VERSION } from '../../../src/base/versions.ts';
 import type { Call } from '../../../src/http/call.ts';
 import { FirstKeys } from '../../../src/http/first-keys.ts';
 import { addLocalKeys } from '../../../src/http/local-keys.ts';
-import type { Seat } from '../../../src/testing/sim-cluster.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import {
   BEHIND,
   LOCAL_BEHIND,

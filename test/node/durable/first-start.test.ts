@@ -1,5 +1,5 @@
 // The first start of a cluster in `through` mode.
-import type { Seat } from '../../../src/testing/sim-cluster.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { SimDatabase } from '../../../src/testing/store/sim-database.ts';
 import { LOCAL_THROUGH, type StoredCluster, scenario, THROUGH } from '../support/stored-cluster.ts';
 

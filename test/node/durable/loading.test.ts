@@ -1,6 +1,6 @@
 // Partitions that no memory has any more come back from the store.
 import type { Mark } from '../../../src/durable/store-port.ts';
-import type { Seat } from '../../../src/testing/sim-cluster.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import {
   BEHIND,
   EVERY_STORE,

@@ -1,7 +1,7 @@
 // The next start applies the newest rescue file, and never one that is stale or damaged.
 import { Readable } from 'node:stream';
 import { readBackup } from '../../../src/durable/backup-reader.ts';
-import type { Seat } from '../../../src/testing/sim-cluster.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { BEHIND, FLOOR_MS, SHARED_BEHIND, type StoredCluster, scenario } from '../support/stored-cluster.ts';
 
 const LOADED = 'partitions loaded from the store';

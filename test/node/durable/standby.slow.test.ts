@@ -1,6 +1,6 @@
 // Members that run without the cluster's store.
 import type { StoreChoice } from '../../../src/cluster/map-store.ts';
-import type { Seat } from '../../../src/testing/sim-cluster.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import {
   BEHIND,
   FLOOR_MS,

@@ -1,5 +1,5 @@
 // An orderly stop stores every acknowledged write or saves it in a rescue file, and a load reports what it lacks.
-import type { Seat } from '../../../src/testing/sim-cluster.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import {
   BEHIND,
   EVERY_STORE,

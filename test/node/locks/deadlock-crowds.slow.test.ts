@@ -4,7 +4,7 @@ import type { Client } from '../../../src/client/client.ts';
 import type { Deadlocks } from '../../../src/node/locks/deadlocks.ts';
 import type { Node } from '../../../src/node/node.ts';
 import { usualSettings } from '../../../src/node/settings.ts';
-import type { Seat } from '../../../src/testing/sim-cluster.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { type Crowd, type CrowdShape, crowdKey, deadlockPair, formCrowd } from '../../../tools/bench/wait-crowds.ts';
 import { type Setup, type StoredCluster, scenario } from '../support/stored-cluster.ts';
 

@@ -1,6 +1,6 @@
 // L15: under random restarts, no client is granted a lock while another one still believes that it holds it.
 import { usualSettings } from '../../../src/node/settings.ts';
-import { pick } from '../../../src/testing/swarm.ts';
+import { pick } from '../../../src/testing/cluster/swarm.ts';
 import { LOCAL_BEHIND, type Setup, type StoredCluster, scenario } from '../support/stored-cluster.ts';
 
 const ROUNDS = 25;

@@ -5,7 +5,7 @@ import { leaseBoundOf } from '../../../src/cluster/lease-bounds.ts';
 import type { KeyvalError } from '../../../src/errors.ts';
 import { LOWER_AFTER_MS } from '../../../src/node/locks/lease-bound-keeper.ts';
 import { usualSettings } from '../../../src/node/settings.ts';
-import type { Seat } from '../../../src/testing/sim-cluster.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import {
   LOCAL_BEHIND,
   LOCAL_THROUGH,

@@ -1,5 +1,5 @@
 // R23: log time must not run ahead of elapsed time when a partition moves between nodes whose clocks run at different rates.
-import type { Seat } from '../../../src/testing/sim-cluster.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { type Setup, SHARED_BEHIND, type StoredCluster, scenario } from '../support/stored-cluster.ts';
 
 const FAST_RATE = 1.16;

@@ -3,7 +3,7 @@ import type { Client } from '../../../src/client/client.ts';
 import { User } from '../../../src/node/access/user.ts';
 import { metricsText } from '../../../src/node/metrics/metrics-text.ts';
 import type { Node } from '../../../src/node/node.ts';
-import type { Seat } from '../../../src/testing/sim-cluster.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { holdersIn, nearClient, popularAt, readFor, readsAt } from '../support/readers.ts';
 import { type StoredCluster, scenario } from '../support/stored-cluster.ts';
 

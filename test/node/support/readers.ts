@@ -2,7 +2,7 @@
 import type { Client } from '../../../src/client/client.ts';
 import type { ConnectOptions } from '../../../src/client/input/options.ts';
 import type { PopularKeys } from '../../../src/node/popular/popular-keys.ts';
-import type { Seat, SimClient } from '../../../src/testing/sim-cluster.ts';
+import type { Seat, SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { StoredCluster } from './stored-cluster.ts';
 
 export function popularAt({ node }: Seat): PopularKeys {

@@ -1,5 +1,5 @@
 /** Snapshots of the volumes of simulated machines. */
-import type { Seat } from '../../../src/testing/sim-cluster.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 
 /** Copies the state directories and stores of `seats`. Returns a function that restores them while their nodes are down. */
 export function snapshotVolumes(seats: readonly Seat[]): () => void {

@@ -33,7 +33,7 @@ export class SimDisk implements Disk {
     return this.files.get(name)?.slice() ?? null;
   }
 
-  /** What a crash leaves here is durable; src/testing/sim-disk.ts tells a killed process from a power cut. */
+  /** What a crash leaves here is durable; src/testing/world/sim-disk.ts tells a killed process from a power cut. */
   sync(): void {}
 
   write(steps: readonly DiskStep[], done: (error: Error | null) => void): void {

@@ -4,7 +4,7 @@
  */
 import { closeSync, openSync, writeSync } from 'node:fs';
 import { KeyvalError } from '../../../src/index.ts';
-import { NEVER_ANSWERED } from '../../../src/testing/never-answered.ts';
+import { NEVER_ANSWERED } from '../../simulate/scenario/never-answered.ts';
 
 /** Ids of a life begin at its number times this. */
 const IDS_PER_LIFE = 1e9;

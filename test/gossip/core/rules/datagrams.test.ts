@@ -1,5 +1,5 @@
 import test from 'ava';
-import type { Datagram } from '../../../../src/testing/gossip/lossy-network.ts';
+import type { Datagram } from '../../../../tools/simulate/gossip/lossy-network.ts';
 import { carrying, logOf, MINUTE, scene, tapped, valuesOf } from './scene.ts';
 
 const STRANGER = '10.9.9.9:8000';

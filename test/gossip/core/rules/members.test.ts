@@ -1,5 +1,5 @@
 import test from 'ava';
-import { falseAlarms } from '../../../../src/testing/gossip/measures.ts';
+import { falseAlarms } from '../../../../tools/simulate/gossip/measures.ts';
 import { DAY, HOUR, logOf, MINUTE, scene, sleep, valuesOf } from './scene.ts';
 
 test('V6: a successor does not answer for its predecessor, which is dead without suspicion', async (t) => {

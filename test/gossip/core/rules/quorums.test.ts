@@ -1,6 +1,6 @@
 import test from 'ava';
-import type { SimGossip } from '../../../../src/testing/gossip/sim-gossip.ts';
-import type { SimMember } from '../../../../src/testing/gossip/sim-member.ts';
+import type { SimGossip } from '../../../../tools/simulate/gossip/sim-gossip.ts';
+import type { SimMember } from '../../../../tools/simulate/gossip/sim-member.ts';
 import { HOUR, MINUTE, scene, sleep, valuesOf } from './scene.ts';
 
 const NO_QUORUM = { code: 'KV_NO_QUORUM' };

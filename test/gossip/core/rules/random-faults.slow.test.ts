@@ -1,5 +1,5 @@
 import test from 'ava';
-import { runFaults } from '../../../../src/testing/gossip/fault-run.ts';
+import { runFaults } from '../../../../tools/simulate/gossip/fault-run.ts';
 
 for (const seed of [1, 2, 3]) {
   test(`seed ${seed}: under random faults the models hold, and all agree after each healing`, async (t) => {

@@ -1,6 +1,6 @@
 /** Gossip while the secret is rotated. All times are virtual. */
 import test from 'ava';
-import type { SimMember } from '../../../../src/testing/gossip/sim-member.ts';
+import type { SimMember } from '../../../../tools/simulate/gossip/sim-member.ts';
 import { MINUTE, scene } from './scene.ts';
 
 const ROUNDS = [{ acceptSecret: 'new' }, { secret: 'new', acceptSecret: 'old' }, { secret: 'new' }];

@@ -1,7 +1,7 @@
 /** What the tests of gossip's rules begin with. All their times are virtual. */
-import type { Datagram } from '../../../../src/testing/gossip/lossy-network.ts';
-import { SimGossip, type SimGossipOptions } from '../../../../src/testing/gossip/sim-gossip.ts';
-import type { SimMember } from '../../../../src/testing/gossip/sim-member.ts';
+import type { Datagram } from '../../../../tools/simulate/gossip/lossy-network.ts';
+import { SimGossip, type SimGossipOptions } from '../../../../tools/simulate/gossip/sim-gossip.ts';
+import type { SimMember } from '../../../../tools/simulate/gossip/sim-member.ts';
 
 export const MINUTE = 60_000;
 export const HOUR: number = 60 * MINUTE;

@@ -1,6 +1,6 @@
 import test from 'ava';
-import { bytesPerSecond, spread } from '../../../../src/testing/gossip/measures.ts';
-import { SimGossip } from '../../../../src/testing/gossip/sim-gossip.ts';
+import { bytesPerSecond, spread } from '../../../../tools/simulate/gossip/measures.ts';
+import { SimGossip } from '../../../../tools/simulate/gossip/sim-gossip.ts';
 import { carrying, MINUTE, scene, tapped } from './scene.ts';
 
 const LARGEST = new Uint8Array(64 * 1024);

@@ -6,8 +6,8 @@ import { type GossipEdges, NodeMember } from '../../../../src/gossip/node/node-m
 import { MemberMap } from '../../../../src/gossip/vine/member/member-map.ts';
 import { decodeValue, encodeValue } from '../../../../src/gossip/vine/values.ts';
 import { systemCipher } from '../../../../src/io/net/gossip-cipher.ts';
-import type { Seat } from '../../../../src/testing/sim-cluster.ts';
-import type { NodeIncarnation } from '../../../../src/testing/sim-node.ts';
+import type { Seat } from '../../../../src/testing/cluster/sim-cluster.ts';
+import type { NodeIncarnation } from '../../../../src/testing/cluster/sim-node.ts';
 import { type Setup, type StoredCluster, scenario } from '../../../node/support/stored-cluster.ts';
 
 type Body = (t: ExecutionContext, cluster: StoredCluster, gossip: SimMembers) => Promise<void>;

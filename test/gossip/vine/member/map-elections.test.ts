@@ -3,8 +3,8 @@ import test from 'ava';
 import { MapElections } from '../../../../src/gossip/vine/member/map-elections.ts';
 import { MemberMap } from '../../../../src/gossip/vine/member/member-map.ts';
 import { SharedVine } from '../../../../src/gossip/vine/shared-vine.ts';
-import { SimGossip } from '../../../../src/testing/gossip/sim-gossip.ts';
-import type { SimMember } from '../../../../src/testing/gossip/sim-member.ts';
+import { SimGossip } from '../../../../tools/simulate/gossip/sim-gossip.ts';
+import type { SimMember } from '../../../../tools/simulate/gossip/sim-member.ts';
 
 type Three = [SimMember, SimMember, SimMember];
 

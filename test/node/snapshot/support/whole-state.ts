@@ -1,6 +1,6 @@
 /** All of a state that a later entry may depend on, in a form that two states can be compared by. */
 import type { PartitionState } from '../../../../src/node/partition/partition-state.ts';
-import { digestOf } from '../../../../src/testing/replica-digest.ts';
+import { digestOf } from '../../../../src/testing/observers/replica-digest.ts';
 import { describeReplica } from '../../support/replica-content.ts';
 
 export function wholeState(state: PartitionState): unknown {

@@ -1,0 +1,374 @@
+/**
+ * A whole cluster in a simulated world: machines, the incarnations of nodes on them, and clients. It starts, crashes, pauses and
+ * restarts them; it decides nothing by itself.
+ */
+
+import { largestOf, smallestOf } from '../../base/arrays.ts';
+import type { JoinSource } from '../../base/join-source.ts';
+import type { Prng } from '../../base/prng.ts';
+import { Turn } from '../../base/turn.ts';
+import { Client } from '../../client/client.ts';
+import { type ConnectOptions, clientSettings } from '../../client/input/options.ts';
+import { KeyvalError } from '../../errors.ts';
+import { partitionWithoutPrimary } from '../../node/admin/readiness.ts';
+import { removalText } from '../../node/control/removal-notices.ts';
+import type { Node } from '../../node/node.ts';
+import { usualSettings } from '../../node/settings.ts';
+import { PROTOCOL_VERSION, PROTOCOL_VERSION_OLDEST } from '../../protocol/limits.ts';
+import { MachineStore } from '../store/machine-store.ts';
+import { SimDatabase } from '../store/sim-database.ts';
+import { MachineClock } from '../world/sim-clock.ts';
+import { SimDisk } from '../world/sim-disk.ts';
+import { SimNetwork } from '../world/sim-network.ts';
+import { SimProcess } from '../world/sim-process.ts';
+import { simCrypto } from '../world/sim-random.ts';
+import type { World } from '../world/world.ts';
+import { isDynamic } from './dynamic.ts';
+import { type NodeIncarnation, startIncarnation } from './sim-node.ts';
+import { SimOperator } from './sim-operator.ts';
+import type { ClusterSettings } from './swarm.ts';
+
+const PORT = 7001;
+/** A round-robin load balancer in front of all nodes. */
+export const BALANCER: string = `balancer:${PORT}`;
+/** A name that leads to all machines. */
+const EVERYBODY: JoinSource = { kind: 'dns', text: 'dns:everybody', name: 'everybody', port: PORT };
+/** Wall clocks are wrong by up to this much at the start. */
+const WALL_CLOCK_ERROR_MS = 400;
+/** Clocks that are being set right run up to a twelfth fast or slow (base/clock-drift.ts). */
+const RATE_ERROR = 1 / 12;
+/** A process that ended by itself is started again after this. */
+const RESTART_MS = 2000;
+/** A node that is to stop finishes what is under way for at most this long. */
+const STOP_GRACE_MS = 5000;
+
+/** A machine for a node, whichever incarnation of it is on. */
+export class Seat {
+  readonly index: number;
+  readonly host: string;
+  readonly address: string;
+  readonly zone: string;
+  readonly machine: MachineClock;
+  readonly disk: SimDisk;
+  readonly store: MachineStore;
+  isWitness = false;
+  incarnation: NodeIncarnation | null = null;
+  incarnations = 0;
+  /** No node is started here again. */
+  isRetired = false;
+
+  constructor({ world, settings, database }: SimCluster, index: number, zone: string, machine: MachineClock) {
+    this.index = index;
+    this.host = `n${index + 1}`;
+    this.address = `${this.host}:${PORT}`;
+    this.zone = zone;
+    this.machine = machine;
+    this.disk = new SimDisk(world, this.host, settings.diskStepMs);
+    this.store = new MachineStore(world, this.host, settings.store ?? null, database);
+    this.store.comparedRowMs = settings.comparedRowMs ?? 0;
+    this.disk.onLost = (): void => this.store.loseDisk();
+  }
+
+  get node(): Node | null {
+    return this.incarnation?.node ?? null;
+  }
+
+  get process(): SimProcess | null {
+    return this.incarnation?.process ?? null;
+  }
+}
+
+/** A client in a process of its own. */
+export interface SimClient {
+  readonly process: SimProcess;
+  readonly client: Client;
+}
+
+export interface ClusterEvents {
+  /** An incarnation has begun. */
+  started(seat: Seat, node: Node): void;
+  /** It was told to stop. */
+  stopping?(node: Node): void;
+  /** Its orderly stop is complete, and the process is about to exit. `isComplete`: with exit code 0. */
+  stopped?(seat: Seat, node: Node, isComplete: boolean): void;
+  /** It is over. */
+  ended(node: Node): void;
+  /** A node logged an error. */
+  nodeError(seat: Seat, event: string, fields: Readonly<Record<string, unknown>>): void;
+}
+
+export class SimCluster {
+  readonly world: World;
+  readonly network: SimNetwork;
+  readonly settings: ClusterSettings;
+  /** For nodes with a shared store. */
+  readonly database: SimDatabase = new SimDatabase();
+  /** The machines that there are at present. */
+  seats: readonly Seat[];
+  readonly clients: SimClient[] = [];
+  /** Names of those that crashed. */
+  readonly deadClients: Set<string> = new Set();
+  readonly #events: ClusterEvents;
+  readonly #random: Prng;
+  /** Operators that gave a node an empty directory for a damaged one. */
+  disksReplaced = 0;
+  /** Addresses of the nodes whose disks a planned fault destroys. */
+  readonly forgetful: Set<string> = new Set();
+  /** Nodes that ended by themselves when they were told to stop. */
+  stopped = 0;
+  #operator: SimOperator | null = null;
+  readonly #founders: readonly string[];
+  /** The clocks of all machines that ever had a node. */
+  readonly #nodeClocks: MachineClock[] = [];
+  readonly #toldToStop: WeakSet<NodeIncarnation> = new WeakSet();
+  #startsHeldUntilMs = 0;
+  #processes = 0;
+  #clientsMade = 0;
+
+  constructor(world: World, settings: ClusterSettings, events: ClusterEvents) {
+    this.world = world;
+    this.settings = settings;
+    this.#events = events;
+    this.#random = world.random('machines');
+    this.network = new SimNetwork(world, settings.network);
+    const { nodes, zones = [''] } = settings;
+    this.seats = Array.from({ length: nodes }, (_, index) => this.#seat(zones[index % zones.length] as string));
+    this.#founders = this.addresses.sort();
+    this.network.balance(BALANCER, () => this.addresses);
+  }
+
+  #seat(zone: string): Seat {
+    const machine = this.#machine();
+    this.#nodeClocks.push(machine);
+    return new Seat(this, this.#nodeClocks.length - 1, zone, machine);
+  }
+
+  /** The largest error with which the wall clocks of any two nodes can have measured a duration. */
+  get wallClockSpreadMs(): number {
+    const errorsMs = this.#nodeClocks.flatMap((machine) => machine.errorsMs);
+    return largestOf(errorsMs) - smallestOf(errorsMs);
+  }
+
+  #machine(): MachineClock {
+    // Half of them as fast or slow as can be: of two that are, every other pair is on opposite ways.
+    const luck = this.#random.float() * 4 - 2;
+    const rate = 1 + Math.max(-1, Math.min(1, luck)) * RATE_ERROR;
+    return new MachineClock(this.world, rate, (this.#random.float() * 2 - 1) * WALL_CLOCK_ERROR_MS);
+  }
+
+  get addresses(): string[] {
+    return this.seats.map((seat) => seat.address);
+  }
+
+  #process(name: string, host: string, machine: MachineClock): SimProcess {
+    this.#processes += 1;
+    const { timersLateMs } = this.settings;
+    return new SimProcess(this.world, this.network, this.#processes, { name, host, machine, timersLateMs });
+  }
+
+  // ---- nodes
+
+  /** A new machine under a new address; its node joins. */
+  addSeat(zone: string, hasStore = true): Seat {
+    const seat = this.#seat(zone);
+    if (!hasStore) seat.store.choice = null;
+    this.seats = [...this.seats, seat];
+    this.startNode(seat);
+    return seat;
+  }
+
+  /** The machine is gone for good. */
+  removeSeat(seat: Seat): void {
+    seat.isRetired = true;
+    this.crashNode(seat, true);
+    this.seats = this.seats.filter((other) => other !== seat);
+  }
+
+  /** Postpones every start of a node until `forMs` have passed. */
+  holdStarts(forMs: number): void {
+    this.#startsHeldUntilMs = this.world.nowMs + forMs;
+  }
+
+  startNode(seat: Seat): void {
+    const heldMs = this.#startsHeldUntilMs - this.world.nowMs;
+    if (heldMs > 0) {
+      this.world.schedule(null, heldMs + 1, () => {
+        if (seat.incarnation === null) this.startNode(seat);
+      });
+      return;
+    }
+    try {
+      this.#begin(seat);
+    } catch (error) {
+      if (!(error instanceof KeyvalError && seat.disk.isDamaged)) throw error;
+      this.world.trace.line(seat.host, error.message);
+      this.replaceDisk(seat);
+    }
+  }
+
+  /** What an operator does about a directory that a node refuses: it comes back empty, as a new member. */
+  replaceDisk(seat: Seat): void {
+    this.world.trace.line(seat.host, 'its operator moves the state directory away');
+    this.disksReplaced += 1;
+    this.crashNode(seat, false);
+    seat.disk.wipe();
+    this.#begin(seat);
+  }
+
+  #begin(seat: Seat): void {
+    if (seat.isRetired) return;
+    const { cluster, partitions, replicas, secret, memoryBytesMax, connectionsMax, busyTurn, expect } = this.settings;
+    seat.incarnations += 1;
+    this.network.machineUp(seat.host);
+    const process = this.#process(`${seat.host}.${seat.incarnations}`, seat.host, seat.machine);
+    const clusterMap = isDynamic ? this.settings.clusterMap : usualSettings;
+    const { isUpgraded, isCareful, comparedKeysMax } = this.settings;
+    const { store, isWitness } = seat;
+    const isFounder = this.#founders.includes(seat.address);
+    const isNamed = isFounder && expect === 0;
+    const protocolVersion =
+      isUpgraded && isFounder && seat.incarnations === 1 ? PROTOCOL_VERSION_OLDEST : PROTOCOL_VERSION;
+    // An operator who starts a node again may think of other options: they are not the cluster's.
+    const onLoss = isCareful && store.choice === null && seat.incarnations % 2 === 0 ? 'empty' : clusterMap.own.onLoss;
+    const settings = {
+      ...usualSettings,
+      ...clusterMap,
+      ...this.settings.hot,
+      ...(comparedKeysMax !== undefined && { comparedKeysMax }),
+      own: { ...clusterMap.own, protocolVersion, onLoss },
+      cluster,
+      address: seat.address,
+      zone: seat.zone,
+      isWitness,
+      storeMode: store.choice?.mode ?? 'behind',
+      members: isNamed ? this.#founders : [],
+      joins: isNamed ? [] : [EVERYBODY],
+      expect: isFounder ? expect : 0,
+      partitions,
+      replicas,
+      secret,
+      memoryBytesMax,
+      connectionsMax,
+      version: 'simulated',
+    };
+    const { world, network } = this;
+    const onError = (event: string, fields: Readonly<Record<string, unknown>>): void =>
+      this.#events.nodeError(seat, event, fields);
+    world.trace.line(process.name, 'starts');
+    const hosts = (): string[] => this.seats.map(({ host }) => host);
+    const disk = isDynamic ? seat.disk.attach(process) : null;
+    try {
+      seat.incarnation = startIncarnation({ world, network, process, settings, disk, store, busyTurn, hosts, onError });
+    } catch (error) {
+      process.crash(false);
+      throw error;
+    }
+    const { incarnation } = seat;
+    incarnation.node.onFailure = (error): void => this.#giveUp(seat, incarnation, error);
+    this.#events.started(seat, incarnation.node);
+  }
+
+  /** A node that cannot go on ends; its supervisor starts it again. */
+  #giveUp(seat: Seat, incarnation: NodeIncarnation, error: KeyvalError): void {
+    this.world.trace.line(incarnation.process.name, `ends: ${error.message}`);
+    this.world.schedule(null, 0, () => {
+      if (seat.incarnation !== incarnation) return;
+      if (error.message === removalText(seat.disk.path)) return this.replaceDisk(seat);
+      this.crashNode(seat, false);
+      this.world.schedule(null, RESTART_MS, () => {
+        if (seat.incarnation === null) this.startNode(seat);
+      });
+    });
+  }
+
+  /** Kill −9; `silently`: the machine loses power. */
+  crashNode(seat: Seat, silently: boolean): void {
+    if (seat.incarnation === null) return;
+    this.world.trace.line(seat.incarnation.process.name, silently ? 'loses power' : 'is killed');
+    this.#events.ended(seat.incarnation.node);
+    seat.incarnation.process.crash(silently);
+    seat.incarnation = null;
+    seat.disk.crash(silently);
+    if (silently) seat.store.losePower();
+  }
+
+  /** SIGTERM: the node goes when it has finished what is under way, or after a time. */
+  stopNode(seat: Seat): void {
+    const { incarnation } = seat;
+    if (incarnation === null) return;
+    this.world.trace.line(incarnation.process.name, 'is told to stop');
+    if (this.#toldToStop.has(incarnation)) return;
+    this.#toldToStop.add(incarnation);
+    this.world.schedule(incarnation.process, 0, () => {
+      this.#events.stopping?.(incarnation.node);
+      void incarnation.node.stop(STOP_GRACE_MS).then((error) => {
+        if (seat.incarnation !== incarnation) return;
+        this.stopped += 1;
+        this.#events.stopped?.(seat, incarnation.node, error === null);
+        this.crashNode(seat, false);
+      });
+    });
+  }
+
+  startAll(): void {
+    for (const seat of this.seats) if (seat.incarnation === null) this.startNode(seat);
+    if (this.settings.isCareful && this.#operator === null) {
+      this.#operator = new SimOperator(this);
+      this.#operator.start();
+    }
+  }
+
+  /** Every node is up, and some node takes writes in each partition. */
+  get serving(): boolean {
+    return this.seats.every(
+      ({ node }) => node?.isServing === true && partitionWithoutPrimary(node.clusterMap) === null,
+    );
+  }
+
+  // ---- clients
+
+  /** A client on a machine of its own, which dials the nodes from now on. It takes the place of client `index`, if any. */
+  addClient(
+    options: ConnectOptions<string> = {},
+    index: number = this.clients.length,
+    endpoints: readonly string[] = this.settings.viaBalancer ? [BALANCER] : this.addresses,
+  ): SimClient {
+    this.#clientsMade += 1;
+    const name = `c${this.#clientsMade}`;
+    const process = this.#process(name, name, this.#machine());
+    const { cluster, secret, busyTurn } = this.settings;
+    const settings = clientSettings<string>(
+      endpoints,
+      { cluster, ...(secret === null ? {} : { secret }), name, directRouting: !this.settings.viaBalancer, ...options },
+      name,
+    );
+    const { timers, clock, random, transport } = process;
+    const turn = new Turn((run) => timers.atTurnEnd(run), { soon: (run) => timers.soon(run), busyAt: busyTurn });
+    const client = new Client<string>(settings, { timers, clock, random, transport, crypto: simCrypto, turn });
+    client.on('status', ({ endpoint, state, error }) => {
+      this.world.trace.line(name, `${endpoint} ${state}${error === undefined ? '' : ` (${error.message})`}`);
+    });
+    const added = { process, client };
+    this.clients[index] = added;
+    return added;
+  }
+
+  crashClient(index: number, silently: boolean): void {
+    const crashed = this.clients[index];
+    if (crashed === undefined || crashed.process.state === 'dead') return;
+    this.world.trace.line(crashed.process.name, 'is killed');
+    this.deadClients.add(crashed.process.name);
+    crashed.process.crash(silently);
+  }
+
+  /** A process that is on no network and suffers no fault, with an exact clock. */
+  addBystander(name: string): SimProcess {
+    return this.#process(name, name, new MachineClock(this.world, 1, 0));
+  }
+
+  /** All processes that are not dead. */
+  get processes(): SimProcess[] {
+    const nodes = this.seats.flatMap((seat) => seat.process ?? []);
+    return [...nodes, ...this.clients.map(({ process }) => process)].filter(({ state }) => state !== 'dead');
+  }
+}

@@ -1,0 +1,78 @@
+/** Watches the cluster map of a simulated cluster as the nodes apply it: what became of members and partitions, counted. */
+import { SETTINGS_VERSION } from '../../base/versions.ts';
+import type { ClusterMap, MapPartition } from '../../cluster/cluster-map.ts';
+import { lossPolicyOf } from '../../cluster/electorate.ts';
+import type { Node } from '../../node/node.ts';
+import type { Counters } from '../world/counters.ts';
+
+export class MapWatch {
+  readonly #counters: Counters;
+  readonly #lost: (partition: number) => void;
+  readonly #fail: (text: string) => void;
+  /** The newest seen at any node. */
+  #clusterMap: ClusterMap | null = null;
+  readonly #commanders: WeakSet<Node> = new WeakSet();
+
+  /** `lost` is told when all who held a partition are gone (R9), `fail` when one began anew that was to wait. */
+  constructor(counters: Counters, lost: (partition: number) => void, fail: (text: string) => void) {
+    this.#fail = fail;
+    this.#counters = counters;
+    this.#lost = lost;
+  }
+
+  /** After each event of a node. */
+  stepped(node: Node): void {
+    if (node.context.control.isCommander !== this.#commanders.has(node)) this.#elected(node);
+    const { clusterMap } = node;
+    if (clusterMap === null || clusterMap === this.#clusterMap) return;
+    const before = this.#clusterMap;
+    if (before !== null && clusterMap.version <= before.version) return;
+    this.#clusterMap = clusterMap;
+    if (before !== null) this.#compare(clusterMap, before);
+  }
+
+  /** All state directories were restored, so the versions of the cluster map start again from an earlier one. */
+  restored(): void {
+    this.#clusterMap = null;
+  }
+
+  #elected(node: Node): void {
+    if (!node.context.control.isCommander) return void this.#commanders.delete(node);
+    this.#commanders.add(node);
+    this.#counters.count('elections');
+  }
+
+  #compare(clusterMap: ClusterMap, before: ClusterMap): void {
+    if (clusterMap.settings.clusterVersion > before.settings.clusterVersion) this.#counters.count('upgrades');
+    for (const member of clusterMap.members) {
+      const then = before.members[member?.slot ?? -1] ?? null;
+      if (member === null || member === then) continue;
+      if (then === null || then.id !== member.id) this.#counters.count('joins');
+      else if (then.incarnation !== member.incarnation) this.#counters.count('fencedRestarts');
+    }
+    const gone = before.members.filter((member, slot) => member !== null && !clusterMap.members[slot]);
+    this.#counters.count('departures', gone.length);
+    clusterMap.partitions.forEach((entry, partition) => {
+      const then = before.partitions[partition];
+      if (then === undefined || then === entry) return;
+      this.#comparePartition(partition, entry, then);
+      const healed = then.target.filter(
+        (slot) => before.members[slot]?.health === 'down' && !entry.target.includes(slot),
+      );
+      this.#counters.count('placesHealed', healed.length);
+      const hasBegunAnew = then.lost !== null && entry.lost === null;
+      if (hasBegunAnew && before.settings.clusterVersion >= SETTINGS_VERSION && lossPolicyOf(before) === 'stop')
+        this.#fail(`partition ${partition} began anew and empty, though the cluster's on-loss is stop`);
+    });
+  }
+
+  #comparePartition(partition: number, entry: MapPartition, then: MapPartition): void {
+    const counters = this.#counters;
+    if (then.isr.some((slot) => !entry.isr.includes(slot))) counters.count('shrinks');
+    if (entry.epoch === then.epoch && entry.isr.some((slot) => !then.isr.includes(slot))) counters.count('expands');
+    if (entry.epoch !== then.epoch) counters.count('failovers');
+    if (entry.lost === null || then.lost !== null) return;
+    counters.count('partitionsLost');
+    this.#lost(partition);
+  }
+}

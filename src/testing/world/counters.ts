@@ -1,0 +1,190 @@
+/** What happened in a run, counted: a kind of thing that never happens was not tried. */
+import { isDynamic } from '../cluster/dynamic.ts';
+import { countedKinds, type FaultKind } from '../cluster/faults.ts';
+
+export type Outcome = 'ok' | 'fail' | 'unknown';
+
+/** Things that the observer and the workload count, each with what it is called in the table. */
+export const happenings = {
+  deduplicated: 'retries answered from a record or joined',
+  retried: 'requests that came to a primary twice',
+  keyExpiries: 'keys expired',
+  sessionEnds: 'sessions ended',
+  deadSessionsEnded: 'of these of dead clients, in time',
+  lockGrants: 'locks granted',
+  grantsAtOnce: 'grants at once, as primaries saw them',
+  lockWaits: 'waits for a lock queued',
+  lockHandOvers: 'locks passed to a waiter',
+  grantsAfterExpiry: 'of these when a session had run out',
+  locksLost: 'locks lost by their holders',
+  cancels: 'waits cancelled',
+  sharedGrants: 'locks granted in other modes',
+  conversions: 'locks converted',
+  conversionDeadlocks: 'conversions refused for a deadlock',
+  locksWanted: 'holders told that somebody waits',
+  fencedOff: 'writes refused for their fence',
+  groupsLocked: 'locks taken together',
+  timesToLiveChanged: 'keys given another time to live',
+  storedWithRelease: 'values stored with a release',
+  conflicts: 'compare-and-sets refused',
+  largeValues: 'large values written',
+  rowsLoaded: 'rows loaded',
+  checksDone: 'partitions compared by the cluster itself',
+  checksUndecided: 'of these undecided',
+  entriesApplied: 'entries applied',
+  digestsCompared: 'states of replicas compared',
+  connections: 'connections made',
+  refusedConnections: 'connections refused',
+  brokenConnections: 'connections broken',
+  timedOutConnections: 'connections given up',
+  nodeStarts: 'nodes started',
+  fullRestarts: 'restarts of all nodes',
+} as const;
+
+/** What happens only where there are state directories and a cluster map. */
+export const dynamicHappenings = {
+  elections: 'commanders elected',
+  failovers: 'primaries that followed on a dead one',
+  handOvers: 'primaries handed over on purpose',
+  shrinks: 'members taken out of in-sync sets',
+  expands: 'members taken into in-sync sets',
+  snapshotsInstalled: 'snapshots installed by replicas',
+  truncations: 'logs of replicas cut back',
+  leaseWaits: 'leases of a former primary waited out',
+  deadlocksResolved: 'deadlocks resolved',
+  deadlocksDropped: 'circles of waits that were no deadlock any more when looked at again',
+  strictRounds: 'confirmation rounds of strict reads',
+  staleReads: 'reads of any replica',
+  partitionsLost: 'partitions lost',
+  partitionsRevived: 'lost partitions begun anew',
+  joins: 'nodes that joined',
+  departures: 'members taken off the cluster map',
+  placesHealed: 'places of absent members given to others',
+  machinesAdded: 'machines added under new addresses',
+  machinesLost: 'machines lost for good',
+  clustersReplaced: 'clusters of which no founder was left',
+  zonesFailed: 'zones that failed as a whole',
+  mixedStarts: 'nodes started beside older versions',
+  upgrades: 'clusters that went over to a newer protocol version',
+  fencedRestarts: 'restarted nodes fenced',
+  deposedUnknown: 'deposed primaries with unknown outcomes',
+  plannedStops: 'nodes stopped on purpose',
+  disksWiped: 'disks emptied',
+  disksDamaged: 'disks damaged',
+  disksReplaced: 'damaged disks refused and replaced',
+  tornWrites: 'writes to disk torn by a crash',
+  refusedWrites: 'writes refused by a full disk',
+  differencesStored: 'copies brought forward by a difference',
+  copiesCompared: 'copies brought forward by a comparison',
+  copiesWithRefusals: 'copies written without refused rows',
+  answersFoundStored: 'answers whose revision was found stored',
+  rescuesLoaded: 'partitions loaded from a rescue file',
+  partitionsLoaded: 'partitions loaded from a store',
+  loadsBehindMemory: 'loads that lacked changes',
+  lossesAccepted: 'losses accepted by an operator',
+  fullRejections: 'writes of ballast rejected by a full cluster',
+  fullStops: 'orderly stops of all nodes',
+  incompleteStops: 'stops that reported unstored writes',
+  lastStopsChecked: 'stops of the last replica checked',
+  storelessAdded: 'machines added without a store',
+  disksRestored: 'restores of all disks',
+  delayedWrites: 'writes delivered after their connection broke',
+  rejectionsWatched: 'rejected requests watched for effects',
+  expiredOverLoads: 'keys that had to be expired after a load',
+} as const;
+
+export type Happening = keyof typeof happenings | keyof typeof dynamicHappenings;
+
+const everything: Readonly<Record<Happening, string>> = { ...happenings, ...dynamicHappenings };
+
+/** Those that must happen in a long campaign, each with its text. */
+export const expectedHappenings: Readonly<Partial<Record<Happening, string>>> = isDynamic ? everything : happenings;
+
+export interface CountersData {
+  readonly operations: Iterable<[string, Record<Outcome, number>]>;
+  readonly errors: Iterable<[string, number]>;
+  readonly faults: Record<FaultKind, number>;
+  readonly happened: Record<Happening, number>;
+  readonly runs: number;
+  readonly events: number;
+  readonly virtualMs: number;
+}
+
+export class Counters {
+  /** By kind of operation, how it ended. */
+  readonly operations: Map<string, Record<Outcome, number>> = new Map();
+  readonly faults: Record<FaultKind, number> = Object.fromEntries(countedKinds.map((kind) => [kind, 0])) as Record<
+    FaultKind,
+    number
+  >;
+  readonly happened: Record<Happening, number> = Object.fromEntries(
+    Object.keys(everything).map((name) => [name, 0]),
+  ) as Record<Happening, number>;
+  /** By error code, how many operations ended with it. */
+  readonly errors: Map<string, number> = new Map();
+  runs = 0;
+  events = 0;
+  virtualMs = 0;
+
+  operation(kind: string, outcome: Outcome): void {
+    let row = this.operations.get(kind);
+    if (row === undefined) {
+      row = { ok: 0, fail: 0, unknown: 0 };
+      this.operations.set(kind, row);
+    }
+    row[outcome] += 1;
+  }
+
+  error(code: string): void {
+    this.errors.set(code, (this.errors.get(code) ?? 0) + 1);
+  }
+
+  fault(kind: FaultKind): void {
+    this.faults[kind] += 1;
+  }
+
+  count(happening: Happening, times = 1): void {
+    this.happened[happening] += times;
+  }
+
+  get operationCount(): number {
+    let sum = 0;
+    for (const { ok, fail, unknown } of this.operations.values()) sum += ok + fail + unknown;
+    return sum;
+  }
+
+  get faultCount(): number {
+    return countedKinds.reduce((sum, kind) => sum + this.faults[kind], 0);
+  }
+
+  /** As plain data, to be handed from one process to another. */
+  toJSON(): CountersData {
+    const { faults, happened, runs, events, virtualMs } = this;
+    return { operations: [...this.operations], errors: [...this.errors], faults, happened, runs, events, virtualMs };
+  }
+
+  add(other: CountersData | Counters): void {
+    for (const [kind, row] of other.operations) {
+      const mine = this.operations.get(kind) ?? { ok: 0, fail: 0, unknown: 0 };
+      this.operations.set(kind, {
+        ok: mine.ok + row.ok,
+        fail: mine.fail + row.fail,
+        unknown: mine.unknown + row.unknown,
+      });
+    }
+    for (const [code, times] of other.errors) this.errors.set(code, (this.errors.get(code) ?? 0) + times);
+    for (const kind of countedKinds) this.faults[kind] += other.faults[kind];
+    for (const name of Object.keys(everything) as Happening[]) this.happened[name] += other.happened[name];
+    this.runs += other.runs;
+    this.events += other.events;
+    this.virtualMs += other.virtualMs;
+  }
+
+  /** What was never seen, in words. */
+  get missing(): string[] {
+    const faults = countedKinds.filter((kind) => this.faults[kind] === 0).map((kind) => `fault ${kind}`);
+    const things = (Object.keys(expectedHappenings) as Happening[]).filter((name) => this.happened[name] === 0);
+    const unknown = [...this.operations.values()].some((row) => row.unknown > 0) ? [] : ['unknown outcomes'];
+    return [...faults, ...things.map((name) => everything[name]), ...unknown];
+  }
+}

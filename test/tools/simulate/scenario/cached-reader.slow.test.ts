@@ -1,0 +1,13 @@
+// Whole seeds with popular keys; the rules one by one are in test/node/popular/ and test/client/cache/.
+import test from 'ava';
+import { runSeed } from '../../../../tools/simulate/scenario/campaign.ts';
+
+test('P1, P2: under faults no cached value is older than it says, and other reads stay linearizable', async (t) => {
+  const sources = new Set<string>();
+  for (const seed of [1, 2, 3]) {
+    const { breach, counters } = await runSeed({ seed, seconds: 15, nodes: 3, load: 'popular' }, seed === 1);
+    t.is(breach, null);
+    for (const [kind, { ok }] of counters.operations) if (ok > 100) sources.add(kind);
+  }
+  t.true(sources.has('node copy') && sources.has('near cache'));
+});

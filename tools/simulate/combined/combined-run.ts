@@ -1,0 +1,124 @@
+/** What a combined run adds to a scenario: its faults, its extra clients, and the checks that the cluster has recovered. */
+import { FLAPPING_MS } from '../../../src/cluster/electorate.ts';
+import type { Node } from '../../../src/node/node.ts';
+import type { FaultAction } from '../../../src/testing/cluster/fault-runner.ts';
+import type { CombinedFaultKind } from '../../../src/testing/cluster/faults.ts';
+import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import type { Counters } from '../../../src/testing/world/counters.ts';
+import type { Workload } from '../scenario/workload.ts';
+import type { StoreRun } from '../store/store-run.ts';
+import { Ballast } from './ballast.ts';
+import { startChurn } from './churn.ts';
+import { startContenders } from './contenders.ts';
+import { ExpiryWatch } from './expiry-watch.ts';
+import type { Ingredient } from './ingredients.ts';
+import { Membership } from './membership.ts';
+import { RejectionWatch } from './rejection-watch.ts';
+import { type RestartEvents, Restarts } from './restarts.ts';
+import { SideClient } from './side-client.ts';
+
+/** A stop takes at most 35 s, and is followed by a downtime. */
+const RESTARTED_MS = 120_000;
+const REMOVED_MS = 90_000;
+const VERIFIED_MS = 120_000;
+
+export class CombinedRun {
+  readonly #cluster: SimCluster;
+  readonly #load: Workload;
+  readonly #chosen: ReadonlySet<Ingredient>;
+  readonly #restarts: Restarts;
+  readonly #membership: Membership;
+  readonly #rejections: RejectionWatch;
+  readonly #side: SideClient;
+  readonly #ballast: Ballast;
+  readonly #expiry: ExpiryWatch;
+  #stopChurn: (() => void) | null = null;
+
+  /** The ordinary clients of `load` must exist already, because faults address them by their index. */
+  constructor(load: Workload, counters: Counters, chosen: ReadonlySet<Ingredient>, events: RestartEvents) {
+    const { cluster, recorder } = load;
+    this.#cluster = cluster;
+    this.#load = load;
+    this.#chosen = chosen;
+    this.#restarts = new Restarts(cluster, counters, events);
+    this.#membership = new Membership(cluster, counters);
+    this.#rejections = new RejectionWatch(cluster.world, counters);
+    recorder.onRejected = (key, value): void => this.#rejections.writeRejected(key, value);
+    this.#side = new SideClient(load);
+    this.#ballast = new Ballast(this.#side);
+    this.#expiry = new ExpiryWatch(cluster, this.#side);
+    for (const { node } of cluster.seats) if (node !== null) this.started(node);
+  }
+
+  started(node: Node): void {
+    this.#rejections.started(node);
+  }
+
+  start(): void {
+    this.#expiry.start();
+    if (this.#chosen.has('outages')) this.#ballast.addResidents();
+    if (this.#chosen.has('duplicates'))
+      startContenders(this.#cluster, new SideClient(this.#load), new SideClient(this.#load), this.#rejections);
+  }
+
+  readonly actions: Readonly<Record<CombinedFaultKind, FaultAction>> = {
+    fillMemory: ({ amount }) => {
+      this.#ballast.fill(amount);
+      return nothing;
+    },
+    churn: () => {
+      this.#stopChurn ??= startChurn(this.#side);
+      return nothing;
+    },
+    stopAll: (fault) => ifDone(this.#restarts.stopAll(fault)),
+    restoreDisks: (fault) => this.#restarts.copyDisks(fault, () => this.#membership.leaving !== null),
+    failOverTwice: (fault) => ifDone(this.#restarts.failOverTwice(fault)),
+    addNode: ({ amount }) => ifDone(this.#membership.add(amount === 0)),
+    removeNode: (fault) => ifDone(this.#membership.remove(fault, false)),
+    replaceNode: (fault) => ifDone(this.#membership.remove(fault, true)),
+    delayBytes: ({ amount }) => this.#cluster.network.delayBytes(amount),
+    idle: () => this.#load.pause(),
+  };
+
+  /** The faults have ended: waits for the stops, restores and removals that are still in progress. */
+  async finishFaults(): Promise<void> {
+    const { world } = this.#cluster;
+    this.#ballast.stopFilling();
+    if (!(await world.run(RESTARTED_MS, () => this.#restarts.pending === 0)))
+      world.fail('progress', `a node has not stopped ${RESTARTED_MS} ms after everything healed`);
+    const isRemoved = (): boolean => this.#membership.leaving === null;
+    // A node that has failed repeatedly takes over no partitions for a while, and a removal may have to wait for it.
+    if (!(await world.run(REMOVED_MS, isRemoved)) && this.#membership.hasFlappingMember)
+      await world.run(FLAPPING_MS, isRemoved);
+    if (!isRemoved())
+      world.fail('progress', `${this.#membership.leaving?.host} is not removed after everything healed`);
+  }
+
+  /** Every partition serves again. The store must catch up under the load, and the ballast must be intact. */
+  async mustRecover(store: StoreRun | null): Promise<void> {
+    const { world } = this.#cluster;
+    this.#expiry.stopWriting();
+    await store?.mustCatchUp();
+    this.#stopChurn?.();
+    let isVerified = false;
+    this.#ballast.verifyAndDelete().then(
+      () => {
+        isVerified = true;
+      },
+      (error: unknown) => world.fail('not recovered', `after everything healed: ${String(error)}`),
+    );
+    if (!(await world.run(VERIFIED_MS, () => isVerified)))
+      world.fail(
+        'not recovered',
+        `reads, locks and deletes are not answered ${VERIFIED_MS} ms after everything healed`,
+      );
+  }
+}
+
+function nothing(): void {
+  // The fault ends by itself, or when the run checks its recovery.
+}
+
+function ifDone(isDone: boolean): (() => void) | null {
+  return isDone ? nothing : null;
+}

@@ -1,0 +1,122 @@
+/**
+ * Writes keys with long TTLs to every partition and follows them at the primaries. No key may expire before its TTL has elapsed on the
+ * fastest clock. And when a partition is loaded from the store, no key may come back whose TTL ran out during the downtime.
+ */
+import { compareRevisions, type Revision } from '../../../src/base/revision.ts';
+import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
+import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import { spread } from '../../../src/testing/cluster/swarm.ts';
+import { DRIFT_PPM } from '../scenario/recorder.ts';
+import type { SideClient } from './side-client.ts';
+
+const WRITE_EVERY_MS = 800;
+const LOOK_EVERY_MS = 100;
+const DRIFT: number = DRIFT_PPM / 1e6;
+/** Log time is counted in whole milliseconds. */
+const ROUNDING_MS = 5;
+/** Log time may stand still for a moment when a partition is loaded. */
+const LOAD_SLACK_MS = 2000;
+/** A load may return a key for this long after it has expired; then the key is forgotten. */
+const FOLLOWED_MS = 120_000;
+
+/** Its revision is that of the write. */
+interface Followed extends Revision {
+  readonly name: string;
+  readonly key: Uint8Array;
+  readonly ttlMs: number;
+  readonly sentMs: number;
+  /** The latest time at which any primary has expected it to expire. */
+  dueMs: number;
+}
+
+export class ExpiryWatch {
+  readonly #cluster: SimCluster;
+  readonly #side: SideClient;
+  readonly #partitions: { keys: Followed[]; epoch: number; firstEpoch: number }[];
+  #isWriting = true;
+
+  constructor(cluster: SimCluster, side: SideClient) {
+    this.#cluster = cluster;
+    this.#side = side;
+    this.#partitions = Array.from({ length: cluster.settings.partitions }, () => ({
+      keys: [],
+      epoch: 0,
+      firstEpoch: 0,
+    }));
+  }
+
+  start(): void {
+    let round = 0;
+    this.#side.repeat('ttl', async () => {
+      round += 1;
+      for (const partition of this.#partitions.keys()) void this.#write(partition, round);
+      await this.#side.sleep(WRITE_EVERY_MS);
+      return this.#isWriting;
+    });
+    this.#look();
+  }
+
+  stopWriting(): void {
+    this.#isWriting = false;
+  }
+
+  async #write(partition: number, round: number): Promise<void> {
+    const side = this.#side;
+    const { world } = this.#cluster;
+    const name = side.keyIn(partition, `ttl${round}`);
+    const ttlMs = Math.round(spread(side.random, 2000, 16_000));
+    const sentMs = world.nowMs;
+    const revision = await side.attempt('ttl', side.client.put(name, '1', { ttlMs }));
+    if (typeof revision !== 'bigint') return;
+    const key = new TextEncoder().encode(name);
+    const [epoch, operation] = [Number(revision >> 32n), Number(BigInt.asUintN(32, revision))];
+    const followed = { name, key, ttlMs, sentMs, epoch, operation, dueMs: world.nowMs + ttlMs };
+    this.#partitions[partition]?.keys.push(followed);
+  }
+
+  #look(): void {
+    const { seats, world } = this.#cluster;
+    world.schedule(null, LOOK_EVERY_MS, () => this.#look());
+    for (const { node, process } of seats) {
+      if (node === null || process?.state !== 'running') continue;
+      for (const primary of node.context.primaries) {
+        if (primary?.serving && primary.state.appliedEpoch === primary.epoch)
+          this.#check(primary, node.dataPlane.partitions.entry(primary.id).firstEpoch);
+      }
+    }
+  }
+
+  #check(primary: PartitionPrimary, firstEpoch: number): void {
+    const { world, wallClockSpreadMs } = this.#cluster;
+    const { names, counters } = this.#side.load;
+    const partition = this.#partitions[primary.id];
+    if (partition === undefined || primary.epoch < partition.epoch) return;
+    const isJustLoaded = firstEpoch > partition.firstEpoch;
+    partition.epoch = primary.epoch;
+    partition.firstEpoch = firstEpoch;
+    partition.keys = partition.keys.filter(({ dueMs }) => world.nowMs < dueMs + FOLLOWED_MS);
+    const { keys, appliedEpoch, appliedOperation } = primary.state;
+    const applied = { epoch: appliedEpoch, operation: appliedOperation };
+    for (const followed of partition.keys) {
+      const { name, key, ttlMs, sentMs, epoch, dueMs } = followed;
+      // A deposed primary may not know that its successor has committed the write.
+      if (compareRevisions(followed, applied) > 0 || (!isJustLoaded && world.nowMs > dueMs + ttlMs)) continue;
+      const slot = keys.find(key, 0, key.length);
+      const leftMs = slot < 0 ? 0 : keys.deadlineMs(slot) - primary.logTimeMs();
+      const ageMs = Math.round(world.nowMs - sentMs);
+      // Downtime is measured with wall clocks, which disagree.
+      const skewMs = epoch < firstEpoch ? wallClockSpreadMs : 0;
+      if (leftMs <= 0 && (ageMs + skewMs) * (1 + DRIFT) + ROUNDING_MS < ttlMs && names.isCurrent(name))
+        world.fail('early expiry', `'${name}' has a TTL of ${ttlMs} ms and is gone ${ageMs} ms after it was sent`);
+      if (isJustLoaded && epoch < firstEpoch && world.nowMs > dueMs + ageMs * DRIFT + skewMs + LOAD_SLACK_MS) {
+        counters.count('expiredOverLoads');
+        if (leftMs > 0)
+          world.fail(
+            'expired key came back',
+            `'${name}' has a TTL of ${ttlMs} ms and is loaded ${ageMs} ms after it was sent`,
+          );
+      }
+      if (leftMs > 0) followed.dueMs = Math.max(dueMs, world.nowMs + leftMs);
+    }
+  }
+}

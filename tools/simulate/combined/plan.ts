@@ -1,0 +1,138 @@
+/** Plans the faults that the ingredients of a combined run add to the ordinary ones. */
+import type { Prng } from '../../../src/base/prng.ts';
+import type { Fault, FaultKind } from '../../../src/testing/cluster/faults.ts';
+import { type ClusterSettings, chance, pick, spread } from '../../../src/testing/cluster/swarm.ts';
+import type { Ingredient } from './ingredients.ts';
+
+interface Period {
+  readonly fromMs: number;
+  readonly untilMs: number;
+}
+
+export interface CombinedPlan {
+  readonly faults: Fault[];
+  /** When everything heals. An idle period makes a run longer. */
+  readonly untilMs: number;
+}
+
+/** Adds the faults of the `chosen` ingredients to `ordinary`, within `period`. */
+export function planCombined(
+  random: Prng,
+  chosen: ReadonlySet<Ingredient>,
+  settings: ClusterSettings,
+  period: Period,
+  ordinary: readonly Fault[],
+): CombinedPlan {
+  const planner = new Planner(random, settings, period, ordinary);
+  if (chosen.has('memory')) planner.fillMemory();
+  if (chosen.has('outages')) planner.outages();
+  if (chosen.has('stops')) planner.stops(chosen.has('outages'));
+  if (chosen.has('members')) planner.members(chosen.has('memory'));
+  if (chosen.has('restores')) planner.restores();
+  if (chosen.has('duplicates')) planner.duplicates();
+  const idleMs = chosen.has('idle') ? planner.idle() : 0;
+  return { faults: planner.faults.sort((one, other) => one.atMs - other.atMs), untilMs: period.untilMs + idleMs };
+}
+
+class Planner {
+  faults: Fault[];
+  readonly #random: Prng;
+  readonly #settings: ClusterSettings;
+  readonly #period: Period;
+
+  constructor(random: Prng, settings: ClusterSettings, period: Period, ordinary: readonly Fault[]) {
+    this.#random = random;
+    this.#settings = settings;
+    this.#period = period;
+    this.faults = [...ordinary];
+  }
+
+  /** Returns a random time between two shares of the run. */
+  #time(fromShare = 0, toShare = 1): number {
+    const { fromMs, untilMs } = this.#period;
+    return Math.round(fromMs + (untilMs - fromMs) * (fromShare + (toShare - fromShare) * this.#random.float()));
+  }
+
+  #duration(lowMs: number, highMs: number): number {
+    return Math.round(spread(this.#random, lowMs, highMs));
+  }
+
+  #add(kind: FaultKind, atMs: number, forMs = 0, more: Partial<Fault> = {}): void {
+    const target = this.#random.below(this.#settings.nodes);
+    this.faults.push({ kind, atMs: Math.max(this.#period.fromMs, atMs), forMs, target, peer: -1, amount: 0, ...more });
+  }
+
+  #repeat(most: number, add: () => void): void {
+    for (let left = 1 + this.#random.below(most); left > 0; left -= 1) add();
+  }
+
+  /** The cluster is filled early, and then one node restarts, so that full nodes have to fill it again. */
+  fillMemory(): void {
+    this.#add('fillMemory', this.#time(0, 0.3), 0, { amount: pick(this.#random, [5000, 12_000, 40_000]) });
+    this.#add(pick(this.#random, ['stopNode', 'crashNode']), this.#time(0.5), this.#duration(500, 8000));
+  }
+
+  outages(): void {
+    if (this.#settings.store === undefined) return;
+    const lastMs = this.#time(0.7, 0.95);
+    if (chance(this.#random, 0.7)) this.#add('churn', lastMs - 3000);
+    this.#add('failStore', lastMs, this.#duration(2000, 12_000));
+    if (chance(this.#random, 0.5)) this.#add('failStore', this.#time(0, 0.7), this.#duration(2000, 12_000));
+  }
+
+  /** An outage during a stop may end in time for the flush, or outlast it. */
+  stops(hasOutages: boolean): void {
+    this.#repeat(2, () => {
+      const atMs = this.#time(0.1);
+      this.#add('stopAll', atMs, this.#duration(500, 20_000), { amount: this.#random.below(2) });
+      if (this.#settings.store !== undefined && chance(this.#random, hasOutages ? 0.6 : 0.4))
+        this.#add('failStore', atMs - this.#duration(200, 3000), pick(this.#random, [5000, 35_000, 35_000]));
+    });
+    this.#repeat(2, () => this.#add('stopNode', this.#time(), this.#duration(2000, 8000)));
+  }
+
+  /** A full cluster does not shrink: its keys might not fit on the remaining nodes. */
+  members(isFull: boolean): void {
+    this.#repeat(2, () => {
+      const isStoreless = this.#settings.store !== undefined && chance(this.#random, 0.4);
+      this.#add('addNode', this.#time(0, 0.6), 0, { amount: isStoreless ? 1 : 0 });
+    });
+    const { nodes, replicas } = this.#settings;
+    if ((!isFull || nodes >= replicas) && chance(this.#random, 0.6))
+      this.#add(isFull ? 'replaceNode' : pick(this.#random, ['removeNode', 'replaceNode']), this.#time(0.2));
+  }
+
+  /** A restart between the copy and the restore uses up epochs that the copy does not know. */
+  restores(): void {
+    const copiedMs = this.#time(0, 0.4);
+    const restoredMs = this.#time(0.6, 0.9);
+    this.#add('restoreDisks', copiedMs, restoredMs - copiedMs, { amount: this.#random.below(2) });
+    this.#add(pick(this.#random, ['stopAll', 'killAll']), this.#time(0.4, 0.5), this.#duration(200, 2000));
+  }
+
+  duplicates(): void {
+    this.#repeat(3, () => {
+      const amount = pick(this.#random, [300, 1000, 3000]);
+      this.#add('delayBytes', this.#time(), this.#duration(3000, 12_000), { amount });
+    });
+  }
+
+  /**
+   * Inserts an idle period, in which the clocks drift apart, usually followed by a failover. Postpones all later
+   * faults and returns by how much.
+   */
+  idle(): number {
+    const atMs = this.#time(0.1, 0.8);
+    const forMs = this.#duration(45_000, 120_000);
+    const failoverMs = chance(this.#random, 0.9) ? this.#duration(5000, 9000) : 0;
+    const addedMs = forMs + failoverMs;
+    this.faults = this.faults.map((fault) => {
+      if (fault.atMs >= atMs) return { ...fault, atMs: fault.atMs + addedMs };
+      const spansIdle = fault.kind === 'restoreDisks' && fault.atMs + fault.forMs >= atMs;
+      return spansIdle ? { ...fault, forMs: fault.forMs + addedMs } : fault;
+    });
+    this.#add('idle', atMs, forMs);
+    if (failoverMs > 0) this.#add('failOverTwice', atMs + forMs, failoverMs, { amount: pick(this.#random, [0, 1, 1]) });
+    return addedMs;
+  }
+}

@@ -1,0 +1,82 @@
+/**
+ * Checks that a rejected request has no effect, before or after the rejection. The history checker notices such an effect only if a
+ * client happens to read it; this one sees every value that a replica stores.
+ */
+import type { Node } from '../../../src/node/node.ts';
+import type { PartitionState } from '../../../src/node/partition/partition-state.ts';
+import type { Counters } from '../../../src/testing/world/counters.ts';
+import type { World } from '../../../src/testing/world/world.ts';
+
+const RULE = 'a rejected write took effect';
+/** Values of the workload are unique within this prefix. */
+const VALUE_PREFIX = 24;
+const KEY_BYTES_MAX = 64;
+const decoder = new TextDecoder();
+const encoder = new TextEncoder();
+
+export class RejectionWatch {
+  readonly #world: World;
+  readonly #counters: Counters;
+  readonly #stored: Set<string> = new Set();
+  readonly #rejected: Set<string> = new Set();
+  /** The most recent rejected lock requests. Each key is requested only once by its client. */
+  #locks: { readonly key: Uint8Array; readonly client: string }[] = [];
+
+  constructor(world: World, counters: Counters) {
+    this.#world = world;
+    this.#counters = counters;
+  }
+
+  started({ dataPlane: { partitions } }: Node): void {
+    const make = partitions.makeState;
+    partitions.makeState = (partition, takeUpload): PartitionState => {
+      const state = make(partition, takeUpload);
+      this.#watch(state);
+      return state;
+    };
+  }
+
+  #watch(state: PartitionState): void {
+    const put = state.keys.put.bind(state.keys);
+    state.keys.put = (key, keyStart, keyEnd, value, start, end, ...rest): number => {
+      if (keyEnd - keyStart <= KEY_BYTES_MAX) {
+        const prefix = decoder.decode(value.subarray(start, Math.min(end, start + VALUE_PREFIX)));
+        this.#note(this.#stored, decoder.decode(key.subarray(keyStart, keyEnd)), prefix);
+      }
+      return put(key, keyStart, keyEnd, value, start, end, ...rest);
+    };
+    const apply = state.apply.bind(state);
+    state.apply = (log, position): void => {
+      apply(log, position);
+      if (state.locks.size > 0) this.#checkLocks(state);
+    };
+  }
+
+  /** A client was told that its write of `value` was certainly not done. */
+  writeRejected(key: string, value: string): void {
+    this.#counters.count('rejectionsWatched');
+    this.#note(this.#rejected, key, value.slice(0, VALUE_PREFIX));
+  }
+
+  /** A client was told that the lock is busy. */
+  lockRejected(key: string, client: string): void {
+    this.#counters.count('rejectionsWatched');
+    this.#locks = [...this.#locks.slice(-20), { key: encoder.encode(key), client }];
+  }
+
+  #note(writes: Set<string>, key: string, value: string): void {
+    const write = `'${value}' to '${key}'`;
+    writes.add(write);
+    if (this.#stored.has(write) && this.#rejected.has(write))
+      this.#world.fail(RULE, `the write of ${write} was reported as not done, but a replica applied it`);
+  }
+
+  #checkLocks({ locks, attachments }: PartitionState): void {
+    for (const { key, client } of this.#locks) {
+      const slot = locks.find(key, 0, key.length);
+      const held = slot < 0 ? -1 : locks.firstGranted(slot);
+      if (held >= 0 && attachments.atSlot(locks.requests.attachment(held))?.name === client)
+        this.#world.fail(RULE, `${client} was told that '${decoder.decode(key)}' is busy, but holds the lock`);
+    }
+  }
+}

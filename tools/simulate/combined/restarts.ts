@@ -1,0 +1,169 @@
+/** Faults that take several nodes down in sequence: an orderly stop of all, a restore of all disks, and two failovers in a row. */
+import { largestOf } from '../../../src/base/arrays.ts';
+import type { Prng } from '../../../src/base/prng.ts';
+import type { Fault } from '../../../src/testing/cluster/faults.ts';
+import type { Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import { pick } from '../../../src/testing/cluster/swarm.ts';
+import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
+import type { Counters } from '../../../src/testing/world/counters.ts';
+
+export interface RestartEvents {
+  /** No node is running. */
+  allDown(): void;
+  /** The disks of all nodes have gone back to an earlier state. */
+  restored(): void;
+}
+
+/** The longest gap between two stop signals, and between two starts. */
+const GAPS_MS: readonly number[] = [0, 30, 100, 500, 3000];
+const POLL_MS = 20;
+/** Restoring takes this long, plus the largest difference between the wall clocks. */
+const RESTORE_MS = 3000;
+
+export class Restarts {
+  /** The number of stops and restores in progress. */
+  pending = 0;
+  readonly #cluster: SimCluster;
+  readonly #counters: Counters;
+  readonly #events: RestartEvents;
+  readonly #random: Prng;
+
+  constructor(cluster: SimCluster, counters: Counters, events: RestartEvents) {
+    this.#cluster = cluster;
+    this.#counters = counters;
+    this.#events = events;
+    this.#random = cluster.world.random('restarts');
+  }
+
+  /** Sends SIGTERM to all nodes in random order, waits for them to exit, and starts them after the fault's downtime. */
+  stopAll({ forMs, amount }: Fault): boolean {
+    const cluster = this.#cluster;
+    if (this.pending > 0 || cluster.seats.every(({ node }) => node === null)) return false;
+    const victim = amount === 1 && cluster.seats.length > 1 ? this.#replicasOf(0)[0] : undefined;
+    if (victim !== undefined) cluster.crashNode(victim, false);
+    const running = cluster.seats.map((seat) => ({ seat, node: seat.node })).filter(({ node }) => node !== null);
+    const gapMs = pick(this.#random, GAPS_MS);
+    for (const { seat, node } of running) {
+      cluster.world.schedule(null, this.#random.float() * gapMs, () => {
+        if (seat.node === node) cluster.stopNode(seat);
+      });
+    }
+    this.pending += 1;
+    this.#when(
+      () => running.every(({ seat, node }) => seat.node !== node),
+      () => {
+        if (cluster.seats.every(({ node }) => node === null)) {
+          this.#counters.count('fullStops');
+          this.#events.allDown();
+        }
+        this.#startAllAfter(forMs);
+      },
+    );
+    return true;
+  }
+
+  /**
+   * Takes a snapshot of every disk, and optionally of the shared database. The returned function kills all nodes, restores the
+   * snapshots and starts the nodes. Machines that were added in the meantime are switched off. Nothing is restored after a removal.
+   */
+  copyDisks({ amount }: Fault, isRemoving: () => boolean): (() => void) | null {
+    const cluster = this.#cluster;
+    const { seats, database, settings } = cluster;
+    const members = newestMapOf(cluster)?.members.filter((member) => member !== null) ?? [];
+    if (members.length !== seats.length || isRemoving()) return null;
+    const restores = seats.flatMap(({ disk, store }) => [disk.backUp(), store.backUp()]);
+    if (amount === 1 && settings.store?.kind === 'shared') restores.push(database.backUp());
+    const restore = (): void => {
+      if (isRemoving() || seats.some(({ isRetired }) => isRetired)) return;
+      cluster.world.trace.line('fault', 'all nodes are killed, and their disks are restored');
+      this.pending += 1;
+      for (const seat of cluster.seats) {
+        if (seats.includes(seat)) cluster.crashNode(seat, true);
+        else cluster.removeSeat(seat);
+      }
+      for (const putBack of restores) putBack();
+      this.#counters.count('disksRestored');
+      this.#events.allDown();
+      this.#events.restored();
+      cluster.holdStarts(RESTORE_MS + cluster.wallClockSpreadMs);
+      this.#startAllAfter(0);
+    };
+    return () => this.#when(() => this.pending === 0, restore);
+  }
+
+  /**
+   * The last entries of a primary miss its successor, because the primary is isolated or loses power. Soon after the failover the
+   * successor is stopped, so that a replica that had to discard those entries takes over. Everything comes back by itself.
+   */
+  failOverTwice({ forMs, amount }: Fault): boolean {
+    const cluster = this.#cluster;
+    const { network, world } = cluster;
+    const partition = this.#mostDriftedPartition();
+    const [primary, successor] = this.#replicasOf(partition);
+    if (primary === undefined || successor === undefined || this.pending > 0) return false;
+    const others = amount === 1 ? [successor] : cluster.seats.filter((seat) => seat !== primary);
+    const start = (seat: Seat): void => {
+      if (seat.node === null) cluster.startNode(seat);
+    };
+    for (const { host } of others) network.cut(primary.host, host);
+    if (amount === 1) world.schedule(null, 100 + this.#random.below(300), () => cluster.crashNode(primary, true));
+    const untilMs = world.nowMs + forMs;
+    const hasTakenOver = (): boolean =>
+      successor.node?.context.primaries[partition]?.writable === true || world.nowMs > untilMs;
+    this.#when(hasTakenOver, () => {
+      for (const { host } of others) {
+        network.reset(host, primary.host);
+        network.heal(primary.host, host);
+      }
+      world.schedule(null, 500 + this.#random.below(1000), () => {
+        const { node } = successor;
+        cluster.stopNode(successor);
+        world.schedule(null, forMs * 0.1, () => start(primary));
+        this.#when(
+          () => node === null || successor.node !== node,
+          () => world.schedule(null, forMs * 0.3, () => start(successor)),
+        );
+      });
+    });
+    return true;
+  }
+
+  /** Returns the partition whose primary's clock is furthest ahead of its successor's. */
+  #mostDriftedPartition(): number {
+    const leads = Array.from({ length: this.#cluster.settings.partitions }, (_, partition) => {
+      const [primary, successor] = this.#replicasOf(partition);
+      return primary && successor ? primary.machine.rate - successor.machine.rate : Number.NEGATIVE_INFINITY;
+    });
+    return leads.indexOf(largestOf(leads));
+  }
+
+  /** Returns the primary of a partition, followed by its other replicas in order of preference. */
+  #replicasOf(partition: number): Seat[] {
+    const clusterMap = newestMapOf(this.#cluster);
+    const entry = clusterMap?.partitions[partition];
+    if (entry === undefined) return [];
+    return [...new Set([entry.primary, ...entry.target])].flatMap((slot) =>
+      this.#cluster.seats.filter(
+        ({ address, node }) => node !== null && address === clusterMap?.members[slot]?.address,
+      ),
+    );
+  }
+
+  #startAllAfter(downMs: number): void {
+    const cluster = this.#cluster;
+    const gapMs = pick(this.#random, GAPS_MS);
+    for (const seat of cluster.seats) {
+      cluster.world.schedule(null, downMs + this.#random.float() * gapMs, () => {
+        if (seat.node === null) cluster.startNode(seat);
+      });
+    }
+    cluster.world.schedule(null, downMs + gapMs, () => {
+      this.pending -= 1;
+    });
+  }
+
+  #when(isReady: () => boolean, run: () => void): void {
+    if (isReady()) run();
+    else this.#cluster.world.schedule(null, POLL_MS, () => this.#when(isReady, run));
+  }
+}

@@ -1,0 +1,64 @@
+/** A client for the extra load of a combined run. Faults do not pause or kill it, and the history does not record its requests. */
+import type { Prng } from '../../../src/base/prng.ts';
+import type { Client } from '../../../src/client/client.ts';
+import { KeyvalError } from '../../../src/errors.ts';
+import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
+import type { Workload } from '../scenario/workload.ts';
+
+const TIMEOUT_MS = 5000;
+
+export class SideClient {
+  readonly load: Workload;
+  readonly client: Client;
+  readonly random: Prng;
+  readonly #sim: SimClient;
+  /** By partition: a hash tag that belongs to it. */
+  readonly #tags: string[] = [];
+
+  constructor(load: Workload) {
+    const { cluster, names } = load;
+    this.load = load;
+    this.#sim = cluster.addClient({ timeoutMs: TIMEOUT_MS, connectTimeoutMs: 2000 });
+    this.client = this.#sim.client;
+    this.random = cluster.world.random(`load of ${this.name}`);
+    for (let at = 0; Object.keys(this.#tags).length < cluster.settings.partitions; at += 1)
+      this.#tags[names.partitionOf(`side${at}`)] ??= `side${at}`;
+  }
+
+  get name(): string {
+    return this.#sim.process.name;
+  }
+
+  /** Returns a key in the current era of `partition`. `name` consists of word characters. */
+  keyIn(partition: number, name: string): string {
+    return `${this.load.names.of(this.#tags[partition % this.#tags.length] as string)}/${name}`;
+  }
+
+  sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => void this.#sim.process.timers.after(ms, resolve));
+  }
+
+  /** Calls `step` repeatedly, except in idle periods, until it returns false or the workload stops. */
+  repeat(what: string, step: () => Promise<boolean>): void {
+    const { load } = this;
+    load.addLoop(this.#sim, what, () => ({
+      run: async (): Promise<void> => {
+        do await load.resumed;
+        while (load.running && (await step()));
+      },
+    }));
+  }
+
+  /** Resolves with the result of `request`, or with its error. An error that a correct cluster never returns fails the run. */
+  async attempt<T>(kind: string, request: Promise<T>): Promise<T | KeyvalError> {
+    try {
+      const result = await request;
+      this.load.counters.operation(kind, 'ok');
+      return result;
+    } catch (error) {
+      const known = this.load.recorder.mustBeForeseen(`${kind} by ${this.name}`, error);
+      this.load.counters.operation(kind, known?.outcome === 'not-done' ? 'fail' : 'unknown');
+      return known ?? new KeyvalError('KV_INTERNAL', String(error));
+    }
+  }
+}

@@ -1,0 +1,195 @@
+/**
+ * The simulated network with packet loss, and with datagrams beside its connections. A lost packet costs a datagram its life and
+ * a connection a retransmission time-out. Cuts are predicates, so nothing is stored for each pair of a thousand machines.
+ */
+import type { Address, Channel, ChannelHandler } from '../../../src/base/ports.ts';
+import type { Prng } from '../../../src/base/prng.ts';
+import { type LinkQuality, SimLink } from '../../../src/testing/world/sim-link.ts';
+import { SimNetwork } from '../../../src/testing/world/sim-network.ts';
+import type { SimProcess } from '../../../src/testing/world/sim-process.ts';
+import type { World } from '../../../src/testing/world/world.ts';
+
+export interface Datagram {
+  readonly bytes: Uint8Array;
+  readonly from: string;
+  readonly to: string;
+}
+
+/** Each is a share, from 0 to 1. */
+export interface PacketFaults {
+  /** Of all packets. */
+  loss: number;
+  /** Of datagrams: they arrive twice. */
+  duplicates: number;
+  /** Of datagrams: they arrive up to 2 s late, behind later ones. */
+  reordering: number;
+  /** Of datagrams: a copy follows up to a minute later. */
+  replays: number;
+  /** Of datagrams: random bytes come along, behind a beginning that is right. */
+  garbage: number;
+}
+
+export const NO_PACKET_FAULTS: Readonly<PacketFaults> = {
+  loss: 0,
+  duplicates: 0,
+  reordering: 0,
+  replays: 0,
+  garbage: 0,
+};
+
+/** True: nothing passes from the one host to the other. */
+export type Barrier = (from: string, to: string, protocol: 'udp' | 'tcp') => boolean;
+
+const QUALITY: LinkQuality = { delayMs: 0.5, jitterMs: 1, bytesPerMs: 100_000, tears: 0.05 };
+const REORDERED_MS_MAX = 2000;
+const REPLAYED_MS_MAX = 60_000;
+/** Linux's least retransmission time-outs; each doubles while packets are lost. */
+const RESEND_MS = 200;
+const RESEND_SYN_MS = 1000;
+const RESENDS_MAX = 8;
+const SEGMENT_BYTES = 1460;
+/** What a socket holds for a process that does not read. */
+const UNREAD_DATAGRAMS_MAX = 256;
+
+interface Socket {
+  readonly process: SimProcess;
+  readonly heard: (datagram: Datagram) => void;
+  unread: number;
+}
+
+export class LossyNetwork extends SimNetwork {
+  readonly faults: PacketFaults = { ...NO_PACKET_FAULTS };
+  /** By host, how much longer each packet takes to it and from it. */
+  readonly lagsMs: Map<string, number> = new Map();
+  /** Sees each datagram that is sent. */
+  tap: ((datagram: Datagram) => void) | null = null;
+  readonly #random: Prng;
+  readonly #sockets: Map<string, Socket> = new Map();
+  readonly #barriers: Set<Barrier> = new Set();
+
+  constructor(world: World) {
+    super(world, { quality: QUALITY, roomBytes: 128 * 1024, giveUpMs: 60_000 });
+    this.#random = world.random('packets');
+  }
+
+  /** Gives what lifts the barrier. */
+  block(barrier: Barrier): () => void {
+    this.#barriers.add(barrier);
+    return () => {
+      this.#barriers.delete(barrier);
+      for (const end of [...this.ends]) end.wayChanged();
+    };
+  }
+
+  isBlocked(from: string, to: string, protocol: 'udp' | 'tcp'): boolean {
+    for (const barrier of this.#barriers) if (barrier(from, to, protocol)) return true;
+    return false;
+  }
+
+  delayMs(from: string, to: string): number {
+    const lagMs = (this.lagsMs.get(from) ?? 0) + (this.lagsMs.get(to) ?? 0);
+    return QUALITY.delayMs + this.#random.float() * QUALITY.jitterMs + lagMs;
+  }
+
+  // ---- connections
+
+  override link(from: string, to: string): SimLink {
+    return new LossyLink(this, from, to, this.#random);
+  }
+
+  override async connect(
+    from: SimProcess,
+    address: Address,
+    handlerOf: (channel: Channel) => ChannelHandler,
+    timeoutMs: number,
+  ): Promise<Channel> {
+    const lostMs = this.resendsMs(RESEND_SYN_MS) + this.resendsMs(RESEND_SYN_MS);
+    if (lostMs > 0) await new Promise<void>((resolve) => from.timers.after(Math.min(lostMs, timeoutMs), resolve));
+    if (lostMs >= timeoutMs) throw new Error(`no connection within ${timeoutMs} ms`);
+    return await super.connect(from, address, handlerOf, timeoutMs - lostMs);
+  }
+
+  /** The time that one packet loses until a copy of it gets through. */
+  resendsMs(firstMs: number): number {
+    let resends = 0;
+    while (resends < RESENDS_MAX && this.#happens(this.faults.loss)) resends += 1;
+    return firstMs * (2 ** resends - 1);
+  }
+
+  // ---- datagrams
+
+  bind(address: string, process: SimProcess, heard: (datagram: Datagram) => void): void {
+    this.#sockets.set(address, { process, heard, unread: 0 });
+  }
+
+  send(datagram: Datagram): void {
+    const { faults } = this;
+    const [from, to] = [hostOf(datagram.from), hostOf(datagram.to)];
+    this.world.noteBytes(datagram.bytes);
+    this.tap?.(datagram);
+    if (this.isBlocked(from, to, 'udp') || this.#happens(faults.loss)) return;
+    const lateMs = this.#happens(faults.reordering) ? this.#random.float() * REORDERED_MS_MAX : 0;
+    this.deliver(datagram, this.delayMs(from, to) + lateMs);
+    if (this.#happens(faults.duplicates)) this.deliver(datagram, this.delayMs(from, to));
+    if (this.#happens(faults.garbage)) this.deliver(this.#garbled(datagram), this.delayMs(from, to));
+    if (!this.#happens(faults.replays)) return;
+    this.world.schedule(null, this.#random.float() * REPLAYED_MS_MAX, () => this.deliver(datagram, 0));
+  }
+
+  /** Past all barriers and faults, to the process that has the address now. */
+  deliver(datagram: Datagram, afterMs: number): void {
+    const socket = this.#sockets.get(datagram.to);
+    if (socket === undefined) return;
+    if (socket.process.state !== 'running' && socket.unread >= UNREAD_DATAGRAMS_MAX) return;
+    socket.unread += 1;
+    this.world.schedule(socket.process, afterMs, () => {
+      socket.unread -= 1;
+      socket.heard(datagram);
+    });
+  }
+
+  #garbled(datagram: Datagram): Datagram {
+    const random = this.#random;
+    const length = this.#happens(0.5) ? datagram.bytes.length : random.below(200);
+    const right = random.below(8);
+    const bytes = Uint8Array.from({ length }, (_, at) => (at < right ? (datagram.bytes[at] ?? 0) : random.u32()));
+    return { ...datagram, bytes };
+  }
+
+  #happens(share: number): boolean {
+    return share > 0 && this.#random.float() < share;
+  }
+}
+
+export function hostOf(address: string): string {
+  return address.slice(0, address.lastIndexOf(':'));
+}
+
+/** One direction of one connection. */
+class LossyLink extends SimLink {
+  readonly #network: LossyNetwork;
+  readonly #from: string;
+  readonly #to: string;
+
+  constructor(network: LossyNetwork, from: string, to: string, random: Prng) {
+    super(QUALITY, random);
+    this.#network = network;
+    this.#from = from;
+    this.#to = to;
+  }
+
+  override get cut(): boolean {
+    return this.#network.isBlocked(this.#from, this.#to, 'tcp');
+  }
+
+  override latencyMs(): number {
+    return this.#network.delayMs(this.#from, this.#to);
+  }
+
+  /** The bytes wait for the unluckiest of their segments. */
+  override arrivalMs(nowMs: number, bytes: number): number {
+    let lostMs = 0;
+    for (let at = 0; at < bytes; at += SEGMENT_BYTES) lostMs = Math.max(lostMs, this.#network.resendsMs(RESEND_MS));
+    return super.arrivalMs(nowMs, bytes) + lostMs;
+  }
+}

@@ -1,0 +1,113 @@
+/** What a last-writer-wins map may show, judged by the writes made and the changes told. Every value is written once. */
+import type { Change } from '../../../src/gossip/core/ports.ts';
+import type { World } from '../../../src/testing/world/world.ts';
+import { type SimMember, textOf, type Watcher } from './sim-member.ts';
+
+/** V15. Afterwards an older write that the deletion never met is no longer beaten by it. */
+const DELETION_KEPT_MS = 3_500_000;
+
+interface Write {
+  readonly value: string | undefined;
+  stamp: bigint;
+  readonly madeAtMs: number;
+  readonly shownBy: Set<SimMember>;
+}
+
+export class MapModel implements Watcher {
+  readonly #world: World;
+  readonly #writes: Map<string, Write[]> = new Map();
+  /** By key, the last writes of members that have met nobody: their stamps shift at the first meeting (V13). */
+  readonly #provisional: Map<SimMember, Map<string, Write>> = new Map();
+  readonly #haveMet: Set<SimMember> = new Set();
+  #isWriting = false;
+
+  constructor(world: World) {
+    this.#world = world;
+    world.afterStep = (process) => {
+      for (const [member, writes] of this.#provisional)
+        if (member.process === process) this.#followShift(member, writes);
+    };
+  }
+
+  /** Only keys that are written through here are judged. To delete, the member must have a value. */
+  write(member: SimMember, key: string, value: string | null): void {
+    if (!this.#writes.has(key)) this.#writes.set(key, []);
+    this.#isWriting = true;
+    member.set(key, value);
+    this.#isWriting = false;
+    if (!this.#haveMet.has(member)) this.#keepProvisional(member, key);
+    if ((member.get(key) ?? null) !== value)
+      this.#world.fail('V12 own write', `${member.name} could not change ${key}`);
+  }
+
+  /** What the member has overwritten meanwhile can never leave it. */
+  #keepProvisional(member: SimMember, key: string): void {
+    const writes = this.#writes.get(key) as Write[];
+    const own = this.#provisional.get(member) ?? new Map<string, Write>();
+    this.#writes.set(
+      key,
+      writes.filter((write) => write !== own.get(key)),
+    );
+    this.#provisional.set(member, own.set(key, writes.at(-1) as Write));
+  }
+
+  #followShift(member: SimMember, writes: ReadonlyMap<string, Write>): void {
+    for (const [key, write] of writes) {
+      const last = member.gossip.last(key);
+      if (last?.origin === member.name && textOf(last) === write.value) write.stamp = stampOf(last);
+    }
+    if (this.#haveMet.has(member)) this.#provisional.delete(member);
+  }
+
+  memberChanged(at: SimMember): void {
+    this.#haveMet.add(at);
+  }
+
+  changed(at: SimMember, change: Change): void {
+    const writes = this.#writes.get(change.key);
+    if (writes === undefined) return;
+    const value = textOf(change);
+    if (this.#isWriting)
+      writes.push({ value, stamp: stampOf(change), madeAtMs: this.#world.nowMs, shownBy: new Set() });
+    const write = writes.findLast((one) => one.value === value && one.stamp === stampOf(change));
+    const rule = this.#broken(at, writes, value, write);
+    if (rule !== null)
+      this.#world.fail(rule, `${at.name} shows ${change.key} = ${value?.slice(0, 12)} of ${change.timeMs}`);
+    write?.shownBy.add(at);
+  }
+
+  #broken(at: SimMember, writes: readonly Write[], value: string | undefined, write: Write | undefined): string | null {
+    const possible = this.#possible(writes, [at]);
+    if (value === undefined) return possible.some((one) => one.value === undefined) ? null : 'V15 value lost';
+    if (write === undefined) return 'V12 never written so';
+    if (write.shownBy.has(at)) return 'V14 value came back';
+    return possible.includes(write) ? null : 'V12 older after newer';
+  }
+
+  /** The writes that nothing beats which one of these members has shown. */
+  #possible(writes: readonly Write[], members: readonly SimMember[]): Write[] {
+    const keptSinceMs = this.#world.nowMs - DELETION_KEPT_MS;
+    const forgotten = newestOf(writes.filter(({ value, madeAtMs }) => value === undefined && madeAtMs < keptSinceMs));
+    const shown = newestOf(writes.filter(({ shownBy }) => members.some((member) => shownBy.has(member))));
+    return writes.filter(({ stamp }) => stamp >= shown || shown <= forgotten);
+  }
+
+  /** When all has healed, each key holds the last write that reached a survivor. */
+  judge(survivors: readonly SimMember[]): void {
+    for (const [key, writes] of this.#writes) {
+      if (!writes.some(({ shownBy }) => survivors.some((member) => shownBy.has(member)))) continue;
+      const expected = this.#possible(writes, survivors).map(({ value }) => value);
+      const odd = survivors.find((member) => !expected.includes(member.get(key)));
+      if (odd !== undefined)
+        this.#world.fail('V12 last write', `${odd.name} ends with ${key} = ${odd.get(key)?.slice(0, 12)}`);
+    }
+  }
+}
+
+function newestOf(writes: readonly Write[]): bigint {
+  return writes.reduce((newest, { stamp }) => (stamp > newest ? stamp : newest), 0n);
+}
+
+function stampOf({ timeMs, counter, writer }: Change): bigint {
+  return (BigInt(timeMs) << 80n) + (BigInt(counter) << 64n) + BigInt(writer);
+}

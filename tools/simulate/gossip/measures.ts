@@ -1,0 +1,105 @@
+/** What is measured of a simulated gossip: how a change spreads, traffic, false alarms, and how long healing takes. */
+import { largestOf } from '../../../src/base/arrays.ts';
+import type { SimGossip } from './sim-gossip.ts';
+import type { SimMember, Watcher } from './sim-member.ts';
+
+const WITHIN_MS = 300_000;
+/** V7, with 5,000 members. */
+const SUSPICION_MS_MAX = 90_000;
+
+/** Until the last member has the change; `hops` is the longest chain of members by which one first got it. */
+export async function spread(
+  sim: SimGossip,
+  writer: SimMember,
+  key: string,
+  value: string,
+): Promise<{ ms: number; hops: number }> {
+  const { world, members } = sim;
+  const beganMs = world.nowMs;
+  const hops = new Map<string, number>();
+  const watcher: Watcher = {
+    changed: (at, change) => {
+      if (change.key === key) hops.set(at.host, at === writer ? 0 : (hops.get(at.lastHeardHost) as number) + 1);
+    },
+  };
+  sim.watchers.add(watcher);
+  writer.set(key, value);
+  const isEverywhere = await sim.run(WITHIN_MS, () => hops.size === members.length);
+  if (!isEverywhere) throw new Error(`${key} reached ${hops.size} of ${members.length} members`);
+  sim.watchers.delete(watcher);
+  return { ms: world.nowMs - beganMs, hops: largestOf(hops.values()) };
+}
+
+/** The payload of UDP and TCP for each member and second while `work` lasts. */
+export async function bytesPerSecond(sim: SimGossip, work: () => Promise<unknown>): Promise<number> {
+  const { world, members } = sim;
+  const total = (): number =>
+    members.reduce((sum, { traffic }) => sum + traffic.datagramBytesSent + traffic.streamBytesReceived, 0);
+  const [before, beganMs] = [total(), world.nowMs];
+  await work();
+  return ((total() - before) * 1000) / (world.nowMs - beganMs) / members.length;
+}
+
+export interface Alarms {
+  /** Probes that failed. */
+  suspicions: number;
+  /** Times that a member came to be taken for dead, by one or by all. */
+  deaths: number;
+}
+
+/** Alarms about the slow members and about the healthy ones. All are alive, so every alarm is false. */
+export async function falseAlarms(
+  sim: SimGossip,
+  slow: readonly SimMember[],
+  forMs: number,
+): Promise<Record<'slow' | 'healthy', Alarms>> {
+  const alarms = { slow: { suspicions: 0, deaths: 0 }, healthy: { suspicions: 0, deaths: 0 } };
+  const about = (name: string): Alarms => (slow.some((member) => member.name === name) ? alarms.slow : alarms.healthy);
+  const deadFor = new Map(sim.members.map(({ name }) => [name, new Set<SimMember>()]));
+  const watcher: Watcher = {
+    suspected: (_, { name }) => {
+      about(name).suspicions += 1;
+    },
+    memberChanged: (at, { name, state }) => {
+      const believers = deadFor.get(name);
+      if (state !== 'dead') believers?.delete(at);
+      else if (believers?.add(at).size === 1) about(name).deaths += 1;
+    },
+  };
+  sim.watchers.add(watcher);
+  await sim.run(forMs);
+  sim.watchers.delete(watcher);
+  return alarms;
+}
+
+/**
+ * Cuts off the youngest `count` members; both sides write and delete. Gives the time from the healing until all agree, and how many
+ * members were taken for dead on their own side, during the cut or after it.
+ */
+export async function healing(sim: SimGossip, count: number, cutMs: number): Promise<{ ms: number; deaths: number }> {
+  const { members } = sim;
+  const [here, there] = [members[0], members.at(-1)] as [SimMember, SimMember];
+  const keys = ['here', 'there', 'both', 'deleted'];
+  for (const key of keys) await spread(sim, here, key, 'before');
+  const side = new Set(members.slice(-count).map(({ name }) => name));
+  const dead = new Set<string>();
+  const watcher: Watcher = {
+    memberChanged: (at, { name, state }) => {
+      if (state === 'dead' && side.has(at.name) === side.has(name)) dead.add(name);
+    },
+  };
+  sim.watchers.add(watcher);
+  const heal = sim.cut(members.slice(-count));
+  for (const key of ['here', 'both']) here.set(key, 'here');
+  await sim.run(cutMs / 2);
+  for (const key of ['there', 'both']) there.set(key, 'there');
+  there.set('deleted', null);
+  await sim.run(cutMs / 2);
+  heal();
+  const ms = await sim.converge(WITHIN_MS);
+  const values = keys.map((key) => here.get(key)).join();
+  if (values !== 'here,there,there,') throw new Error(`after the cut ${keys.join()} are ${values}`);
+  await sim.run(SUSPICION_MS_MAX);
+  sim.watchers.delete(watcher);
+  return { ms, deaths: dead.size };
+}

@@ -1,0 +1,92 @@
+/**
+ * Makes quorum calls with n = 3 and r + w > n, and judges them (V21, V22): among calls that name the same three incarnations, a `get` shows
+ * nothing older than a `set` that completed, or a value that was read, before it began. A refused `set` is never read.
+ */
+import { KeyvalError } from '../../../src/errors.ts';
+import type { World } from '../../../src/testing/world/world.ts';
+import type { SimMember } from './sim-member.ts';
+
+const N = 3;
+const NEEDED = 2;
+
+interface QuorumSet {
+  readonly key: string;
+  readonly value: string | undefined;
+  readonly places: string;
+  readonly beganMs: number;
+  /** When it completed or was first read, with the same places. */
+  certainMs: number;
+  isRefused: boolean;
+}
+
+export class QuorumModel {
+  /** Reads that had an earlier write to show. */
+  readsJudged = 0;
+  readonly #world: World;
+  readonly #sets: QuorumSet[] = [];
+
+  constructor(world: World) {
+    this.#world = world;
+  }
+
+  async set(member: SimMember, key: string, value: string | null): Promise<void> {
+    const places = placesOf(member, key);
+    const beganMs = this.#world.nowMs;
+    const set = {
+      key,
+      value: value ?? undefined,
+      places,
+      beganMs,
+      certainMs: Number.POSITIVE_INFINITY,
+      isRefused: false,
+    };
+    this.#sets.push(set);
+    try {
+      await member.quorumSet(key, value, N, NEEDED);
+      if (placesOf(member, key) === places) this.#certain(set);
+    } catch (error) {
+      set.isRefused = this.#codeOf(error, ['KV_NO_QUORUM', 'KV_AMBIGUOUS', 'KV_CLOSED']) === 'KV_NO_QUORUM';
+    }
+  }
+
+  async get(member: SimMember, key: string): Promise<void> {
+    const places = placesOf(member, key);
+    const beganMs = this.#world.nowMs;
+    try {
+      const value = await member.quorumGet(key, N, NEEDED);
+      if (placesOf(member, key) === places) this.#judge(member, { key, value, places, beganMs });
+    } catch (error) {
+      this.#codeOf(error, ['KV_NO_QUORUM', 'KV_CLOSED']);
+    }
+  }
+
+  #judge(member: SimMember, read: Omit<QuorumSet, 'certainMs' | 'isRefused'>): void {
+    const sets = this.#sets.filter(({ key, isRefused }) => key === read.key && !isRefused);
+    const last = sets.findLast(({ places, certainMs }) => places === read.places && certainMs < read.beganMs);
+    if (last === undefined && read.value === undefined) return;
+    if (last !== undefined) this.readsJudged += 1;
+    const isOverwritten = (set: QuorumSet): boolean => set.places === last?.places && set.certainMs < last.beganMs;
+    const source = sets.find((set) => set.value === read.value && !isOverwritten(set));
+    if (source === undefined) {
+      const text = `${member.name} read ${read.key} = ${read.value?.slice(0, 12)} after ${last?.value?.slice(0, 12)} was set`;
+      this.#world.fail('V21 quorum read', text);
+    } else if (read.value !== undefined && source.places === read.places) this.#certain(source);
+  }
+
+  #certain(set: QuorumSet): void {
+    set.certainMs = Math.min(set.certainMs, this.#world.nowMs);
+  }
+
+  #codeOf(error: unknown, expected: readonly string[]): string {
+    const code = error instanceof KeyvalError ? error.code : '';
+    if (!expected.includes(code)) this.#world.fail('V22 error', String(error));
+    return code;
+  }
+}
+
+function placesOf({ gossip }: SimMember, key: string): string {
+  return gossip
+    .placesOf(key, N)
+    .map(({ incarnation }) => incarnation)
+    .join();
+}

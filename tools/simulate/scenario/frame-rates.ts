@@ -1,0 +1,20 @@
+/** Counts the frames that nodes get from each other. */
+import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+
+/** Lets `forMs` pass; gives the frames a second of each node that has a link. */
+export async function framesPerSecond({ seats, world }: SimCluster, forMs: number): Promise<number[]> {
+  const taps = seats.flatMap(({ node }) => {
+    // All links of a node have the same handler.
+    const handler = node?.context.peers.find(({ control }) => control !== null)?.control?.handler;
+    return handler === undefined ? [] : [{ handler, frame: handler.frame, count: 0 }];
+  });
+  for (const tap of taps) {
+    tap.handler.frame = (connection): void => {
+      tap.count += 1;
+      tap.frame.call(tap.handler, connection);
+    };
+  }
+  await world.run(forMs);
+  for (const { handler, frame } of taps) handler.frame = frame;
+  return taps.map(({ count }) => Math.round((count * 1000) / forMs));
+}

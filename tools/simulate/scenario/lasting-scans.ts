@@ -1,0 +1,84 @@
+/**
+ * Scans of keys that stay, while others come and go, and primaries change: each must come exactly once, or the scan fails.
+ * Reads of single keys cannot tell: a key that a scan has missed looks like one that was not asked for.
+ */
+import type { Prng } from '../../../src/base/prng.ts';
+import type { BatchOperation } from '../../../src/client/requests/batch.ts';
+import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
+import { chance } from '../../../src/testing/cluster/swarm.ts';
+import type { Workload } from './workload.ts';
+
+/** Several pages of every partition. */
+const KEYS = 24;
+const PAGE_SIZE_MAX = 4;
+/** So many entries keep the caller busy for a while: a scan is to outlast some faults. */
+const PAUSES = 0.5;
+
+export class LastingScans {
+  readonly #load: Workload;
+  readonly #sim: SimClient;
+  readonly #name: string;
+  readonly #random: Prng;
+
+  constructor(load: Workload, sim: SimClient, name: string, random: Prng) {
+    this.#load = load;
+    this.#sim = sim;
+    this.#name = name;
+    this.#random = random;
+  }
+
+  async run(): Promise<void> {
+    while (this.#load.running) {
+      await this.#sleep(this.#random.float() * 2 * this.#load.settings.thinkMs);
+      if (this.#load.resumed !== null) await this.#load.resumed;
+      if (this.#load.running) await this.#scan();
+    }
+  }
+
+  async #scan(): Promise<void> {
+    const { recorder, counters, lasting, names, cluster } = this.#load;
+    try {
+      await this.#putMissing();
+      const there = [...lasting].filter((key) => names.isCurrent(key));
+      const found = new Map<string, number>();
+      const pageSize = 1 + this.#random.below(PAGE_SIZE_MAX);
+      for await (const { key } of this.#sim.client.scan({ prefix: '{lasting', values: false, pageSize })) {
+        found.set(key, (found.get(key) ?? 0) + 1);
+        if (chance(this.#random, PAUSES)) await this.#sleep(this.#random.float() * this.#load.settings.thinkMs);
+      }
+      counters.operation('lasting scan', 'ok');
+      for (const key of there) {
+        const times = found.get(key) ?? 0;
+        if (times !== 1 && names.isCurrent(key))
+          cluster.world.fail('scan', `${this.#name} found '${key}' ${times} times, which was there all the time`);
+      }
+    } catch (error) {
+      recorder.mustBeForeseen('lasting scan', error);
+      counters.operation('lasting scan', 'fail');
+    }
+  }
+
+  /** Each beside one that goes again: where that was, a replica that is filled anew has another key. */
+  async #putMissing(): Promise<void> {
+    const { lasting, names } = this.#load;
+    const missing = Array.from({ length: KEYS }, (_, index) => names.of(`lasting${index}`)).filter(
+      (key) => !lasting.has(key),
+    );
+    if (missing.length === 0) return;
+    const puts = missing.flatMap((key): BatchOperation<string>[] => [
+      { put: `${key}/passing`, value: '' },
+      { put: key, value: '' },
+    ]);
+    const results = await this.#sim.client.batch(puts);
+    missing.forEach((key, index) => {
+      if (results[2 * index + 1]?.ok === true) lasting.add(key);
+    });
+    await this.#sim.client.batch(missing.map((key) => ({ delete: `${key}/passing` })));
+  }
+
+  #sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => {
+      this.#sim.process.timers.after(ms, resolve);
+    });
+  }
+}

@@ -1,0 +1,41 @@
+/**
+ * Checks that revisions and fencing tokens never repeat. Each new one must be greater than all that clients had received in its
+ * partition when the request was sent. Unlike the history checker, this check spans lost partitions and restored disks.
+ */
+
+import type { World } from '../../../src/testing/world/world.ts';
+import type { KeyNames } from './key-names.ts';
+import type { Recorded } from './recorder.ts';
+
+/** Of each partition, at least this many of the latest replies are remembered. */
+const REMEMBERED = 5000;
+
+export class RevisionWatch {
+  readonly #world: World;
+  readonly #names: KeyNames;
+  /** By partition: each revision that was the greatest so far, and when a client received it. */
+  readonly #records: { readonly revision: bigint; readonly atNs: number }[][] = [];
+
+  constructor(world: World, names: KeyNames) {
+    this.#world = world;
+    this.#names = names;
+  }
+
+  answered({ kind, key, sentNs }: Recorded, answer: Readonly<Record<string, unknown>>, atNs: number): void {
+    const isWrite = kind === 'put' || (kind === 'cas' && answer.ok === true);
+    const text = isWrite ? answer.ver : kind === 'acquire' ? answer.token : undefined;
+    if (typeof text !== 'string') return;
+    const revision = BigInt(text);
+    const partition = this.#names.partitionOf(key);
+    const records = this.#records[partition] ?? [];
+    this.#records[partition] = records;
+    const before = records.findLast((record) => record.atNs < sentNs)?.revision ?? 0n;
+    if (revision <= before)
+      this.#world.fail(
+        'revision repeats',
+        `${kind} '${key}' returned ${revision}, after partition ${partition} had issued ${before}`,
+      );
+    if (revision > (records.at(-1)?.revision ?? 0n)) records.push({ revision, atNs });
+    if (records.length > 2 * REMEMBERED) records.splice(0, REMEMBERED);
+  }
+}

@@ -1,0 +1,429 @@
+/**
+ * One seed from beginning to end: a cluster and its clients start, faults come and go, everything heals and has to work
+ * again within a bound, and the history is judged; long runs do so every ten minutes. Where nothing outlives a node, what a
+ * crashed one was part of takes no writes until all nodes have been stopped and started; then this is done, and tokens must
+ * have grown over it.
+ */
+
+import { pushAll } from '../../../src/base/arrays.ts';
+import type { StoreChoice } from '../../../src/cluster/map-store.ts';
+import { removalText } from '../../../src/node/control/removal-notices.ts';
+import { judgeHistory } from '../../../src/testing/checkers/index.ts';
+import { formatVerdict } from '../../../src/testing/checkers/report.ts';
+import { isDynamic } from '../../../src/testing/cluster/dynamic.ts';
+import { FaultRunner } from '../../../src/testing/cluster/fault-runner.ts';
+import {
+  BY_NEXT_CRASH,
+  type Fault,
+  type FaultKind,
+  type FaultPlan,
+  planFaults,
+  storeFaultKinds,
+  triedKinds,
+} from '../../../src/testing/cluster/faults.ts';
+import { type Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import {
+  type ClusterSettings,
+  chance,
+  clusterSettings,
+  LOADS,
+  type LoadKind,
+  type LoadSettings,
+  pick,
+} from '../../../src/testing/cluster/swarm.ts';
+import { Observer } from '../../../src/testing/observers/observer.ts';
+import { Counters } from '../../../src/testing/world/counters.ts';
+import { type Breach, World } from '../../../src/testing/world/world.ts';
+import { CombinedRun } from '../combined/combined-run.ts';
+import {
+  chooseIngredients,
+  chooseStore,
+  combinedLoad,
+  combinedSettings,
+  type Ingredient,
+} from '../combined/ingredients.ts';
+import { type CombinedPlan, planCombined } from '../combined/plan.ts';
+import { StoreRun, withStore } from '../store/store-run.ts';
+import { DrillSteps } from './drill-steps.ts';
+import { DRILLS, type Drill, type DrillKind, drillSettings } from './drills.ts';
+import { ProgressChecks } from './progress-checks.ts';
+import { Workload } from './workload.ts';
+
+export interface RunOptions {
+  readonly seed: number;
+  /** Virtual seconds under faults; default 60. */
+  readonly seconds?: number;
+  /** Nodes; default: the seed decides. */
+  readonly nodes?: number;
+  /** Let everything heal after this instead, although the faults were chosen for `seconds`: for shortened runs. */
+  readonly untilSeconds?: number;
+  /** Only these faults; default: those that the seed decides. */
+  readonly faults?: readonly Fault[];
+  /** Kinds of faults that the seed may choose from; default: all. */
+  readonly kinds?: readonly FaultKind[];
+  /** What clients do; default: all that they can. */
+  readonly load?: LoadKind;
+  /** Machines come and go (drills.ts), and the run lasts as long as that takes; default: they stay. */
+  readonly drill?: DrillKind;
+  /** Every node has this store, which has faults of its own; default: none, or in a combined run the seed decides. */
+  readonly store?: StoreChoice | null;
+  /** Makes it a combined run, in which the seed chooses from these ingredients (combined/ingredients.ts). Not with `drill`. */
+  readonly ingredients?: readonly Ingredient[];
+  /** Clients dial only one round-robin load balancer, so that nodes relay their connections. Not with `drill`. */
+  readonly viaBalancer?: boolean;
+  /** Keep the whole trace. */
+  readonly trace?: boolean;
+}
+
+export interface RunResult {
+  readonly seed: number;
+  /** What happened, as one number: the same for the same seed and faults. */
+  readonly hash: number;
+  readonly breach: Breach | null;
+  readonly faults: readonly Fault[];
+  /** When everything healed, or would have. */
+  readonly untilSeconds: number;
+  /** Empty unless it was a combined run. */
+  readonly ingredients: readonly Ingredient[];
+  readonly cluster: ClusterSettings;
+  readonly load: LoadSettings;
+  readonly counters: Counters;
+  readonly trace: readonly string[];
+  /** What a drill has measured, for people. */
+  readonly figures: readonly string[];
+  /** The histories judged, one for each time all nodes were started (kvh/1). */
+  readonly histories: readonly (readonly string[])[];
+}
+
+const SECONDS = 60;
+/** Longer runs are made of stages: each has faults of its own kinds, and is healed and judged before the next. */
+const STAGE_MS = 600_000;
+/** A stage has at most one fault per this time. */
+const FAULT_EVERY_MS = 2000;
+/** What happens to those who hold locks, on top of the rest, where locks are the load. */
+const HOLDER_FAULTS: readonly FaultKind[] = ['pauseClient', 'crashClient'];
+const HOLDER_FAULTS_COUNT = { least: 40, most: 80 } as const;
+/** On top of the rest, where there is a store. */
+const STORE_FAULTS = { kinds: storeFaultKinds, least: 0, most: 10 } as const;
+const OUTAGES = { kinds: ['killAll'], least: 1, most: 3 } as const;
+/** A combined run has this share of the ordinary faults. */
+const ORDINARY_SHARE = 0.3;
+/** Kept for questions. */
+const HISTORIES_MAX = 3;
+/** Faults begin after this: somebody must have agreed on something first. */
+const CALM_MS = 2000;
+/** The last request under way ends after this. */
+const LAST_ANSWERS_MS = 40_000;
+/** Nodes that were all stopped are started again after this. */
+const STOPPED_MS = 3000;
+/** What is not swept away until then goes with the next stage. */
+const SWEEP_MS = 30_000;
+/** Load after everything has healed. */
+const AFTER_MS = 5000;
+/** A value in pieces that does not grow is dropped after 30 s. */
+const FORGOTTEN_MS = 40_000;
+/** Steps the judge may take back. */
+const JUDGE_STEPS_MAX = 300_000;
+
+export async function runScenario(options: RunOptions): Promise<RunResult> {
+  return new Scenario(options).run();
+}
+
+/** The faults that a seed decides. */
+export function plannedFaults(options: RunOptions): readonly Fault[] {
+  return new Scenario(options).faults;
+}
+
+class Scenario {
+  readonly #world: World;
+  readonly #cluster: SimCluster;
+  readonly #load: Workload;
+  readonly #observer: Observer;
+  readonly #progress: ProgressChecks;
+  readonly faults: readonly Fault[];
+  readonly #runner: FaultRunner;
+  readonly #counters: Counters = new Counters();
+  readonly #histories: string[][] = [];
+  readonly #seconds: number;
+  readonly #untilMs: number;
+  readonly #loadSettings: LoadSettings;
+  readonly #drill: Drill | null;
+  readonly #store: StoreRun | null;
+  readonly #ingredients: ReadonlySet<Ingredient> | null;
+  #combined: CombinedRun | null = null;
+  #figures: readonly string[] = [];
+
+  constructor(options: RunOptions) {
+    this.#world = new World(options.seed, options.trace === undefined ? {} : { trace: options.trace });
+    this.#seconds = options.seconds ?? SECONDS;
+    this.#drill = options.drill === undefined ? null : DRILLS[options.drill];
+    const { ingredients: allowed } = options;
+    this.#ingredients = allowed === undefined ? null : chooseIngredients(this.#world.random('ingredients'), allowed);
+    const load = LOADS[options.load ?? 'all'](this.#world.random('load'));
+    this.#loadSettings = this.#ingredients === null ? load : combinedLoad(load);
+    // Nodes of the oldest version cannot relay.
+    const balancing = options.viaBalancer ? { viaBalancer: true, isUpgraded: false } : {};
+    const chosen = { ...this.#settings(options.nodes), hot: this.#loadSettings.hot, ...balancing };
+    const store = this.#storeChoice(options);
+    const settings = store === null ? chosen : withStore(chosen, store);
+    const kinds = options.kinds ?? this.#drill?.kinds ?? triedKinds;
+    const { faults, untilMs } =
+      this.#ingredients === null
+        ? { faults: this.#plan(settings, kinds, options.load === 'locks'), untilMs: this.#seconds * 1000 }
+        : this.#planCombined(settings, kinds, this.#ingredients);
+    this.faults = options.faults ?? faults;
+    this.#untilMs = options.untilSeconds === undefined ? untilMs : options.untilSeconds * 1000;
+    this.#cluster = new SimCluster(this.#world, settings, {
+      started: (seat, node) => {
+        this.#observer.started(seat, node);
+        this.#store?.copies.started(seat, node);
+        this.#combined?.started(node);
+      },
+      stopping: (node) => this.#store?.stops.stopping(node),
+      stopped: (seat, node, isComplete) => this.#store?.stops.stopped(seat, node, isComplete),
+      ended: (node) => {
+        this.#observer.ended(node);
+        this.#store?.stops.ended(node);
+      },
+      nodeError: (seat, event, fields) => this.#nodeError(seat, event, fields),
+    });
+    this.#observer = new Observer(this.#cluster, this.#counters, (partition) => this.#lost(partition));
+    this.#load = new Workload(this.#cluster, this.#loadSettings, this.#counters);
+    this.#progress = new ProgressChecks(this.#load);
+    this.#store = settings.store === undefined ? null : new StoreRun(this.#cluster, this.#counters, this.#load);
+    this.#runner = new FaultRunner(this.#cluster, this.#counters, {
+      clientCrashed: (index) => this.#load.replace(index),
+      allKilled: () => this.#onAllDown(),
+    });
+    this.#world.afterStep = (process): void => {
+      const seat = this.#cluster.seats.find((one) => one.process === process);
+      if (seat?.node) this.#observer.stepped(seat.node);
+    };
+  }
+
+  #settings(nodes: number | undefined): ClusterSettings {
+    const chosen = clusterSettings(this.#world.random('cluster'));
+    if (this.#ingredients !== null)
+      return combinedSettings(this.#world.random('combined'), this.#ingredients, chosen, nodes);
+    if (this.#drill === null) return { ...chosen, nodes: nodes ?? chosen.nodes };
+    return drillSettings(this.#drill, chosen, nodes ?? pick(this.#world.random('drill size'), this.#drill.nodes));
+  }
+
+  #storeChoice({ store }: RunOptions): StoreChoice | null {
+    if (store !== undefined || this.#ingredients === null) return store ?? null;
+    return chooseStore(this.#world.random('store'), this.#ingredients);
+  }
+
+  #onAllDown(): void {
+    if (this.#store === null) this.#load.forget('all');
+  }
+
+  #lost(partition: number): void {
+    if (this.#store !== null) return; // it is judged when it is loaded
+    if (this.#drill === null) this.#load.forget(partition);
+    else this.#world.fail('partition lost', `partition ${partition} is lost, though a replica of it was to survive`);
+  }
+
+  #plan(
+    { nodes, replicas, store, isCareful }: ClusterSettings,
+    kinds: readonly FaultKind[],
+    isOfLocks: boolean,
+  ): Fault[] {
+    const endMs = this.#seconds * 1000;
+    const firstToCrash = this.#world.random('who may crash').below(nodes);
+    const faults: Fault[] = [];
+    for (let beginMs = 0; beginMs < endMs; beginMs += STAGE_MS) {
+      const untilMs = Math.min(endMs, beginMs + STAGE_MS);
+      const random = this.#world.random(`faults from ${beginMs}`);
+      const plan: FaultPlan = {
+        nodes,
+        clients: this.#loadSettings.clients,
+        fromMs: beginMs + Math.min(CALM_MS, (untilMs - beginMs) / 2),
+        untilMs,
+        // What nobody holds any more begins anew (R9), and the workload forgets it.
+        crashable: isDynamic ? nodes : Math.min(replicas, nodes) - 1,
+        firstToCrash,
+        dynamic: isDynamic,
+        // While an operator removes a member, one lost disk may be half of the votes.
+        kinds: store && isCareful ? kinds.filter((kind) => !BY_NEXT_CRASH.has(kind)) : kinds,
+        least: 5,
+        most: Math.max(6, Math.round((untilMs - beginMs) / FAULT_EVERY_MS)),
+      };
+      pushAll(faults, planFaults(random, plan));
+      if (isOfLocks) pushAll(faults, planFaults(random, { ...plan, kinds: HOLDER_FAULTS, ...HOLDER_FAULTS_COUNT }));
+      if (store === undefined || this.#drill !== null) continue;
+      pushAll(faults, [
+        ...planFaults(random, { ...plan, ...STORE_FAULTS }),
+        ...planFaults(random, { ...plan, ...OUTAGES }),
+      ]);
+    }
+    return faults;
+  }
+
+  #planCombined(settings: ClusterSettings, kinds: readonly FaultKind[], chosen: ReadonlySet<Ingredient>): CombinedPlan {
+    const random = this.#world.random('combined faults');
+    // A majority must keep its disks, and who makes up a majority changes with the members.
+    const allowed = chosen.has('members') ? kinds.filter((kind) => !BY_NEXT_CRASH.has(kind)) : kinds;
+    const ordinary = this.#plan(settings, allowed, false).filter(() => chance(random, ORDINARY_SHARE));
+    const untilMs = this.#seconds * 1000;
+    return planCombined(random, chosen, settings, { fromMs: Math.min(CALM_MS, untilMs / 2), untilMs }, ordinary);
+  }
+
+  #nodeError({ host, disk }: Seat, event: string, fields: Readonly<Record<string, unknown>>): void {
+    if (disk.hasFailed || disk.isDamaged) return; // it has every right to complain
+    if (this.#store?.mayLog(event)) return;
+    if (event === 'partitions lost') return; // judged by the rules (R9)
+    if (fields.message === removalText(disk.path)) return; // H12: its operator empties the directory
+    if (event === 'peer refuses') return; // an incarnation that followed too soon on another
+    this.#world.fail('node error', `${host}: ${event} ${JSON.stringify(fields)}`);
+  }
+
+  async run(): Promise<RunResult> {
+    const world = this.#world;
+    this.#cluster.startAll();
+    this.#load.start();
+    if (this.#ingredients !== null) this.#startCombined(this.#ingredients);
+    this.#runner.plan(this.faults);
+    await (this.#drill === null ? this.#runFaults() : this.#runDrill(this.#drill));
+    await this.#combined?.mustRecover(this.#store);
+    await world.run(AFTER_MS);
+    await this.#settle();
+    await this.#progress.mustTakeWrites();
+    await world.run(1000);
+    this.#observer.compareStates();
+    this.#judge();
+    await this.#mustKeepNothingUploaded();
+    await this.#store?.mustStoreEverything();
+    return this.#result();
+  }
+
+  #startCombined(chosen: ReadonlySet<Ingredient>): void {
+    this.#combined = new CombinedRun(this.#load, this.#counters, chosen, {
+      allDown: () => this.#onAllDown(),
+      restored: () => this.#observer.restored(),
+    });
+    this.#runner.combined = this.#combined.actions;
+    this.#combined.start();
+  }
+
+  async #runFaults(): Promise<void> {
+    const world = this.#world;
+    const stageMs = this.#combined === null ? STAGE_MS : Number.POSITIVE_INFINITY;
+    for (;;) {
+      await world.run(Math.min(stageMs, this.#untilMs - world.nowMs));
+      await this.#heal();
+      if (world.nowMs >= this.#untilMs || world.breach !== null) break;
+      this.#load.forget('all');
+      this.#judge();
+      await this.#forgetFormer();
+      this.#observer.deadlocks.unhealed();
+      this.#runner.again();
+    }
+  }
+
+  async #runDrill(drill: Drill): Promise<void> {
+    const faultsEndMs = this.faults.length === 0 ? 0 : this.#untilMs;
+    this.#world.schedule(null, faultsEndMs, () => this.#runner.end());
+    const steps = new DrillSteps(this.#cluster, this.#counters, faultsEndMs);
+    await drill.run(steps, this.#world.random('drill'), this.#load);
+    if (this.#world.breach === null) this.#figures = steps.figures;
+    await this.#heal();
+  }
+
+  /** No fault is left, and all that was stopped by one goes on. */
+  async #heal(): Promise<void> {
+    this.#runner.end();
+    await this.#combined?.finishFaults();
+    if (this.#runner.crashed && !isDynamic) await this.#startOver();
+    await this.#progress.mustServe();
+    this.#observer.deadlocks.healed();
+  }
+
+  /** A crash: nobody can serve what it was part of any more, until all nodes are stopped and started. */
+  async #startOver(): Promise<void> {
+    await this.#settle();
+    this.#judge();
+    this.#runner.crashed = false;
+    for (const seat of this.#cluster.seats) this.#cluster.crashNode(seat, false);
+    await this.#world.run(STOPPED_MS);
+    this.#counters.count('fullRestarts');
+    this.#load.forget('all');
+    this.#cluster.startAll();
+    await this.#world.run(1000);
+    this.#load.start();
+  }
+
+  /** Runs of many stages keep nothing of former ones: neither here nor in the cluster. */
+  async #forgetFormer(): Promise<void> {
+    this.#observer.stageEnded();
+    const sweeper = this.#cluster.clients.find(({ process }) => process.state === 'running');
+    if (sweeper === undefined) return;
+    let swept = false;
+    void this.#load.sweep(sweeper).then(() => {
+      swept = true;
+    });
+    await this.#world.run(SWEEP_MS, () => swept);
+  }
+
+  /** The load ends, and every request has its answer. */
+  async #settle(): Promise<void> {
+    this.#load.stop();
+    if (await this.#world.run(LAST_ANSWERS_MS, () => this.#load.idle)) return;
+    this.#world.fail('progress', `a request was not answered within ${LAST_ANSWERS_MS} ms, far beyond its deadline`);
+  }
+
+  /** All is quiet: of large values whose writes were broken off nothing is left. */
+  async #mustKeepNothingUploaded(): Promise<void> {
+    if (await this.#world.run(FORGOTTEN_MS, () => this.#observer.uploadedText() === '')) return;
+    this.#world.fail('uploaded', `${FORGOTTEN_MS} ms after the last request: ${this.#observer.uploadedText()}`);
+  }
+
+  #judge(): void {
+    if (this.#world.breach !== null || this.#load.recorder.size === 0) return;
+    const lines = this.#load.recorder.take(this.#loadSettings.leaseMs);
+    this.#histories.push(lines);
+    if (this.#histories.length > HISTORIES_MAX) this.#histories.shift();
+    const verdict = judgeHistory(lines, { maxSteps: JUDGE_STEPS_MAX });
+    if (verdict.verdict === 'linearizable') return;
+    const rule = verdict.violations[0]?.rule ?? 'undecided';
+    this.#world.fail(rule, formatVerdict(verdict));
+  }
+
+  #result(): RunResult {
+    const { world, cluster } = { world: this.#world, cluster: this.#cluster };
+    const counters = this.#counters;
+    const { connections, refused, resets, timeouts, delayed } = cluster.network.counters;
+    counters.count('delayedWrites', delayed);
+    counters.count('connections', connections);
+    counters.count('refusedConnections', refused);
+    counters.count('brokenConnections', resets);
+    counters.count('timedOutConnections', timeouts);
+    for (const { node } of cluster.seats) if (node !== null) this.#observer.ended(node);
+    counters.count('disksReplaced', cluster.disksReplaced);
+    counters.count('plannedStops', cluster.stopped);
+    for (const { disk } of cluster.seats) {
+      counters.count('disksWiped', disk.counters.wiped);
+      counters.count('disksDamaged', disk.counters.damaged);
+      counters.count('tornWrites', disk.counters.torn);
+      counters.count('refusedWrites', disk.counters.refused);
+    }
+    counters.runs = 1;
+    counters.events = world.steps;
+    counters.virtualMs = world.nowMs;
+    if (this.#load.recorder.size > 0) this.#histories.push(this.#load.recorder.take(this.#loadSettings.leaseMs));
+    return {
+      seed: world.seed,
+      hash: world.hash,
+      breach: world.breach,
+      faults: this.faults,
+      untilSeconds: this.#untilMs / 1000,
+      ingredients: [...(this.#ingredients ?? [])],
+      cluster: cluster.settings,
+      load: this.#loadSettings,
+      counters,
+      trace: world.trace.lines,
+      figures: this.#figures,
+      histories: this.#histories,
+    };
+  }
+}

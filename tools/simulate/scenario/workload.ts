@@ -1,0 +1,154 @@
+/**
+ * What the clients of a simulated cluster do: loops that read, write, compare and set, count, delete, let keys expire, and
+ * work under locks, all recorded for the judge. Each loop has luck of its own.
+ */
+import type { Prng } from '../../../src/base/prng.ts';
+import type { Client } from '../../../src/client/client.ts';
+import type { NearCacheSettings } from '../../../src/client/input/near-cache-options.ts';
+import type { SimClient, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import type { LoadSettings } from '../../../src/testing/cluster/swarm.ts';
+import type { Counters } from '../../../src/testing/world/counters.ts';
+import { CachedReader } from './cached-reader.ts';
+import { Flow } from './flow.ts';
+import { KeyNames } from './key-names.ts';
+import { LastingScans } from './lasting-scans.ts';
+import { LockGuard } from './lock-guard.ts';
+import { ModeGuard } from './mode-guard.ts';
+import { Recorder } from './recorder.ts';
+
+/** A client that crashed is followed by another after this. */
+const NEXT_CLIENT_MS = 200;
+
+export class Workload {
+  readonly settings: LoadSettings;
+  readonly recorder: Recorder;
+  readonly guard: LockGuard;
+  readonly modes: ModeGuard;
+  readonly counters: Counters;
+  readonly cluster: SimCluster;
+  readonly names: KeyNames;
+  /** Keys that are stored for certain and that nobody deletes (lasting-scans.ts); those of former eras count no more. */
+  readonly lasting: Set<string> = new Set();
+  /** Resolves when the current idle period ends; null outside idle periods. */
+  resumed: Promise<void> | null = null;
+  /** How often the loops have begun. */
+  #starts = 0;
+  #running = false;
+  readonly #active: Map<SimClient, number> = new Map();
+  readonly #random: Prng;
+
+  constructor(cluster: SimCluster, settings: LoadSettings, counters: Counters) {
+    this.cluster = cluster;
+    this.settings = settings;
+    this.counters = counters;
+    this.names = new KeyNames(cluster.settings.partitions);
+    this.recorder = new Recorder(cluster.world, counters, this.names, cluster.settings.isUpgraded);
+    this.guard = new LockGuard(cluster.world);
+    this.modes = new ModeGuard(cluster.world);
+    this.#random = cluster.world.random('flows');
+  }
+
+  /** What a partition kept, or all did, is lost by the rules: from now on other keys are used (key-names.ts). */
+  forget(partition: number | 'all'): void {
+    this.names.begin(partition);
+    this.recorder.forget();
+  }
+
+  get running(): boolean {
+    return this.#running;
+  }
+
+  start(): void {
+    this.#running = true;
+    this.#starts += 1;
+    for (let index = 0; index < this.settings.clients; index += 1) {
+      const there = this.cluster.clients[index];
+      if (there !== undefined && there.process.state !== 'dead') this.#begin(there);
+      else this.#begin(this.#newClient(index));
+    }
+  }
+
+  #newClient(index: number): SimClient {
+    const { leaseMs, timeoutMs } = this.settings;
+    const nearCache = this.nearCacheOf(index);
+    const cache = nearCache === null ? {} : ({ nearCache, reads: 'lease' } as const);
+    return this.cluster.addClient({ leaseMs, timeoutMs, connectTimeoutMs: 2000, ...cache }, index);
+  }
+
+  nearCacheOf(index: number): NearCacheSettings | null {
+    return index % 2 === 0 ? null : (this.settings.nearCache ?? null);
+  }
+
+  /** Client `index` has crashed; another takes its place. */
+  replace(index: number): void {
+    for (const client of this.#active.keys()) if (client.process.state === 'dead') this.#active.delete(client);
+    this.cluster.world.schedule(null, NEXT_CLIENT_MS, () => {
+      const client = this.#newClient(index);
+      if (this.#running) this.#begin(client);
+    });
+  }
+
+  #begin(client: SimClient): void {
+    const { flowsPerClient, weights, hot } = this.settings;
+    for (let flow = 1; flow <= flowsPerClient; flow += 1)
+      this.addLoop(client, `${flow}`, (name, luck) => new Flow(this, client, name, luck));
+    if (hot !== undefined) this.addLoop(client, 'cached', (name, luck) => new CachedReader(this, client, name, luck));
+    if (weights.scan > 0) this.addLoop(client, 'scans', (name, luck) => new LastingScans(this, client, name, luck));
+  }
+
+  /** Runs one loop of `client`. The workload is not idle until it has ended. */
+  addLoop(client: SimClient, what: string, make: (name: string, luck: Prng) => { run(): Promise<void> }): void {
+    this.#active.set(client, (this.#active.get(client) ?? 0) + 1);
+    const name = `${client.process.name}/${what}`;
+    void make(name, this.#random.fork(`${name} ${this.#starts}`))
+      .run()
+      .then(() => {
+        this.#active.set(client, (this.#active.get(client) ?? 1) - 1);
+      });
+  }
+
+  /** Starts an idle period, in which the loops send no new requests. The returned function ends it. */
+  pause(): () => void {
+    let resume: (() => void) | undefined;
+    this.resumed = new Promise((resolve) => {
+      resume = resolve;
+    });
+    return () => {
+      this.resumed = null;
+      resume?.();
+    };
+  }
+
+  /** The loops end after what they are doing. */
+  stop(): void {
+    this.#running = false;
+  }
+
+  /** Deletes what is left under names of former eras, which nobody asks for any more, as far as `client` gets to it. */
+  async sweep({ client }: SimClient): Promise<void> {
+    const former: string[] = [];
+    try {
+      for await (const { key } of client.scan({ prefix: '{', values: false }))
+        if (!this.names.isCurrent(key)) former.push(key);
+    } catch (error) {
+      this.recorder.mustBeForeseen('sweep', error);
+    }
+    await Promise.all(former.map((key) => this.#sweepKey(client, key)));
+  }
+
+  async #sweepKey(client: Client, key: string): Promise<void> {
+    try {
+      await client.delete(key);
+      this.counters.operation('sweep', 'ok');
+    } catch (error) {
+      this.recorder.mustBeForeseen(`sweep ${key}`, error);
+      this.counters.operation('sweep', 'fail');
+    }
+  }
+
+  /** No loop is under way any more, except in processes that are dead. */
+  get idle(): boolean {
+    for (const [client, flows] of this.#active) if (flows > 0 && client.process.state !== 'dead') return false;
+    return true;
+  }
+}

@@ -1,0 +1,113 @@
+/** Checks the copies in simulated stores: after each batch (S1, S2, S3), as time passes (S10), and at each answer (S11, S12). */
+import { compareRevisions, type Revision, revisionText } from '../../../src/base/revision.ts';
+import { memberOf } from '../../../src/cluster/electorate.ts';
+import type { BatchPart } from '../../../src/durable/store-port.ts';
+import type { Node } from '../../../src/node/node.ts';
+import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
+import type { Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
+import { keysDigest } from '../../../src/testing/observers/replica-digest.ts';
+import type { StoreEvents } from '../../../src/testing/store/machine-store.ts';
+import { rowsDigest } from '../../../src/testing/store/sim-rows.ts';
+import type { Counters } from '../../../src/testing/world/counters.ts';
+import type { LoadWatch } from './load-watch.ts';
+
+const LOOK_EVERY_MS = 100;
+/** S10, less the time until a change is seen here and until it is looked at again. */
+const LAG_MS_MAX: number = 1000 - 2 * LOOK_EVERY_MS;
+/** A node pauses for up to 5 s after a failure. */
+const RECOVERY_MS = 7000;
+
+export class CopyWatch {
+  readonly #cluster: SimCluster;
+  readonly #counters: Counters;
+  readonly #loads: LoadWatch;
+  /** A change that its copy lacks, and when it was seen. */
+  readonly #owed: WeakMap<PartitionPrimary, { readonly position: number; readonly atMs: number }> = new WeakMap();
+
+  constructor(cluster: SimCluster, counters: Counters, loads: LoadWatch) {
+    this.#cluster = cluster;
+    this.#counters = counters;
+    this.#loads = loads;
+    this.#look();
+  }
+
+  started(seat: Seat, node: Node): void {
+    seat.store.events = { writing: (part) => this.#writing(seat, node, part) };
+    this.#loads.started(seat, node);
+  }
+
+  #writing(seat: Seat, node: Node, { partition, to, isWhole }: BatchPart): ReturnType<StoreEvents['writing']> {
+    const { replicas, primaries, clusterMap } = node.context;
+    const kept = replicas[partition];
+    if (!kept?.applied) return (before) => this.#loads.loaded(node, partition, before.mark, to.epoch);
+    const fail = (rule: string, text: string): void =>
+      this.#cluster.world.fail(
+        rule,
+        `partition ${partition}: the copy that ${seat.host} wrote at ${revisionText(to)} ${text}`,
+      );
+    const { appliedEpoch: epoch, appliedOperation: operation } = kept.state;
+    if (compareRevisions(to, { epoch, operation }) !== 0) fail('S1', `is of the state at ${epoch}/${operation}`);
+    if (clusterMap?.store?.kind === 'shared' && !primaries[partition]) fail('S2', 'is not from a primary');
+    const digest = keysDigest(kept.state);
+    return (before, { rows, mark }) => {
+      const refused = [...rows.values()].filter(({ isRefused }) => isRefused).length;
+      this.#counters.count(isWhole ? 'copiesCompared' : 'differencesStored');
+      if (refused > 0) this.#counters.count('copiesWithRefusals');
+      if (rowsDigest(rows.values()) !== digest || rows.size !== to.keys) fail('S1', "is not the replica's state");
+      if (refused !== mark?.refused) fail('S13', `lacks ${refused} rows, its mark says ${mark?.refused}`);
+      if (before.mark?.cluster === to.cluster && compareRevisions(to, before.mark) < 0)
+        fail('S3', `was at ${revisionText(before.mark)} before`);
+    };
+  }
+
+  #look(): void {
+    const { seats, world } = this.#cluster;
+    for (const seat of seats)
+      for (const primary of seat.node?.context.primaries ?? []) if (primary !== null) this.#checkLag(seat, primary);
+    world.schedule(null, LOOK_EVERY_MS, () => this.#look());
+  }
+
+  #checkLag(seat: Seat, primary: PartitionPrimary): void {
+    const { world } = this.#cluster;
+    const position = seat.store.database.copyOf(primary.id).mark?.position ?? 0;
+    const owed = this.#owed.get(primary);
+    if (!primary.serving || !this.#canStore(seat, primary)) this.#owed.delete(primary);
+    else if (owed === undefined || owed.position <= position)
+      this.#owed.set(primary, { position: primary.state.keys.notes?.lastChange ?? 0, atMs: world.nowMs });
+    else if (world.nowMs - owed.atMs > LAG_MS_MAX)
+      world.fail('S10', `partition ${primary.id}: ${seat.host} has not stored a change for a second`);
+  }
+
+  #canStore({ store, process, node }: Seat, { id, epoch }: PartitionPrimary): boolean {
+    const { database, choice } = store;
+    if (process?.state !== 'running' || choice?.kind !== node?.clusterMap?.store?.kind) return false;
+    if (store.untroubledMs < RECOVERY_MS || database.wasHarmed || database.copyOf(id).writerEpoch > epoch) return false;
+    return this.#cluster.world.nowMs - store.waitedAtMs > LOOK_EVERY_MS && this.#cluster.settings.memoryBytesMax === 0;
+  }
+
+  /** A client was shown a key at this revision. */
+  answered(partition: number, revision: Revision): void {
+    const { seats, world } = this.#cluster;
+    const clusterMap = newestMapOf(this.#cluster);
+    if (clusterMap?.store?.mode !== 'through') return;
+    const lacking = seats.filter(({ store }) => compareRevisions(store.database.highestOf(partition), revision) < 0);
+    const durable = clusterMap.store.partitions[partition]?.durable.map((id) => memberOf(clusterMap, id)?.address);
+    const text = `partition ${partition}: a client has seen ${revisionText(revision)}, which is not in the store`;
+    if (lacking.length === seats.length) world.fail('S11', text);
+    for (const { address } of lacking) if (durable?.includes(address)) world.fail('S12', `${text} of ${address}`);
+    this.#counters.count('answersFoundStored');
+  }
+
+  /** What is not stored yet by a node that is to store it; null: nothing. */
+  get unstored(): string | null {
+    for (const { host, node, store } of this.#cluster.seats) {
+      for (const kept of node?.context.replicas ?? []) {
+        if (kept === null || rowsDigest(store.database.copyOf(kept.id).rows.values()) === keysDigest(kept.state))
+          continue;
+        return `the store of ${host} does not have partition ${kept.id} as its memory has it`;
+      }
+    }
+    return null;
+  }
+}

@@ -1,0 +1,188 @@
+/**
+ * Checks each load from a simulated store: it brings the rows that were read (S17), and all that was answered before the moment that
+ * the log names (S21). It tells when a load may lack answered writes by the rules; of all others the judge of histories notices it.
+ */
+import { largestOf } from '../../../src/base/arrays.ts';
+import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../../src/base/revision.ts';
+import type { Mark } from '../../../src/durable/store-port.ts';
+import type { Node } from '../../../src/node/node.ts';
+import type { PartitionState } from '../../../src/node/partition/partition-state.ts';
+import { EntryKind } from '../../../src/replication/entry-kind.ts';
+import type { Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import { keysDigest } from '../../../src/testing/observers/replica-digest.ts';
+import { rowsDigest } from '../../../src/testing/store/sim-rows.ts';
+import type { Counters } from '../../../src/testing/world/counters.ts';
+
+/** Wall clocks are set back by up to this much. */
+const CLOCK_STEP_MS = 300;
+/** Of each partition; no copy that is loaded lacks more. */
+const CHANGES_KEPT = 20_000;
+
+/** A key has changed; `unixMs`: by the wall clock that is furthest ahead. */
+interface Change extends Revision {
+  readonly unixMs: number;
+  /** False for an expiry. No client was promised it, and the key expires again after a load. */
+  readonly isWrite: boolean;
+}
+
+interface History {
+  firstEpoch: number;
+  changes: Change[];
+  /** An operator has accepted a loss, and no key has changed since. */
+  isGivenUp: boolean;
+  /** The machines whose nodes exited with an error after an orderly stop, and the last change that each held. */
+  readonly rescuers: Map<Seat, Revision>;
+}
+
+export class LoadWatch {
+  readonly #cluster: SimCluster;
+  readonly #counters: Counters;
+  readonly #mayLack: (partition: number) => void;
+  readonly #histories: History[];
+  /** The states that went into rescue files, by partition and revision. */
+  readonly #rescued: Map<string, ReturnType<typeof keysDigest>> = new Map();
+
+  constructor(cluster: SimCluster, counters: Counters, mayLack: (partition: number) => void) {
+    this.#cluster = cluster;
+    this.#counters = counters;
+    this.#mayLack = mayLack;
+    this.#histories = Array.from({ length: cluster.settings.partitions }, () => ({
+      firstEpoch: 0,
+      changes: [],
+      isGivenUp: false,
+      rescuers: new Map(),
+    }));
+  }
+
+  started(seat: Seat, node: Node): void {
+    const { partitions } = node.dataPlane;
+    seat.store.rescueFolder.onRescue = (): void => {
+      for (const kept of node.context.replicas) {
+        if (kept === null) continue;
+        const { appliedEpoch: epoch, appliedOperation: operation } = kept.state;
+        this.#rescued.set(`${kept.id} ${revisionText({ epoch, operation })}`, keysDigest(kept.state));
+      }
+    };
+    const make = partitions.makeState;
+    partitions.makeState = (partition, takeUpload): PartitionState => {
+      const state = make(partition, takeUpload);
+      this.#watch(seat, node, partition, state);
+      return state;
+    };
+  }
+
+  #watch({ store, host }: Seat, node: Node, partition: number, state: PartitionState): void {
+    const restored = state.restoredAt.bind(state);
+    state.restoredAt = (epoch, operation, timeMs): void => {
+      restored(epoch, operation, timeMs);
+      if (!node.context.elected.has(partition)) return;
+      const source = node.clusterMap?.store?.partitions[partition]?.source ?? NO_REVISION;
+      if (compareRevisions(source, store.database.copyOf(partition).mark ?? NO_REVISION) > 0) {
+        const rescued = this.#rescued.get(`${partition} ${revisionText(source)}`);
+        if (rescued === keysDigest(state)) {
+          this.#counters.count('rescuesLoaded');
+          return this.loaded(node, partition, { ...source, refused: 0, unixMs: 0 }, epoch);
+        }
+      }
+      if (store.lastRead === null) return;
+      if (rowsDigest(store.lastRead.rows.values()) !== keysDigest(state))
+        this.#cluster.world.fail('S17', `partition ${partition}: ${host} has not loaded what it read`);
+      this.loaded(node, partition, store.lastRead.mark, epoch);
+    };
+    const apply = state.apply.bind(state);
+    state.apply = (log, position): void => {
+      apply(log, position);
+      if (!node.context.primaries[partition] || node.dataPlane.durability.orderlyStop.isFinishing) return;
+      if (position === 0) this.loaded(node, partition, null, node.dataPlane.partitions.entry(partition).firstEpoch);
+      if (state.keys.notes?.lastChange === position + 1)
+        this.#changed(partition, state, log.kind(position) !== EntryKind.expireKey);
+    };
+  }
+
+  #changed(
+    partition: number,
+    { appliedEpoch: epoch, appliedOperation: operation }: PartitionState,
+    isWrite: boolean,
+  ): void {
+    const history = this.#histories[partition] as History;
+    const { changes } = history;
+    if (compareRevisions({ epoch, operation }, changes.at(-1) ?? NO_REVISION) <= 0) return;
+    changes.push({
+      epoch,
+      operation,
+      isWrite,
+      unixMs: largestOf(this.#cluster.seats.map(({ machine }) => machine.unixMs)),
+    });
+    if (changes.length > 2 * CHANGES_KEPT) changes.splice(0, CHANGES_KEPT);
+    history.isGivenUp = false;
+  }
+
+  /** Returns the last committed write in the partition's current history, up to and including `upTo`. */
+  lastWrite(partition: number, upTo?: Revision): Revision {
+    const { changes } = this.#histories[partition] as History;
+    return (
+      changes.findLast((change) => change.isWrite && (upTo === undefined || compareRevisions(change, upTo) <= 0)) ??
+      NO_REVISION
+    );
+  }
+
+  /** A node could not store its replica, whose log ends at `last`, and has reported that when it stopped. */
+  rescued(seat: Seat, partition: number, last: Revision): void {
+    (this.#histories[partition] as History).rescuers.set(seat, this.lastWrite(partition, last));
+  }
+
+  /** S32, S33: a load lacks the write `lost`. No running node may have rescued it, and the load must not claim to be complete. */
+  #checkLoss(partition: number, lost: Change, isComplete: boolean, rescuers: readonly [Seat, Revision][]): void {
+    const { seats, world } = this.#cluster;
+    if (seats.some(({ store }) => store.local.wasHarmed || store.shared.wasHarmed)) return;
+    const text = `partition ${partition} was loaded without ${revisionText(lost)}`;
+    if (isComplete) world.fail('silent loss in a load', `${text}, but the load claims to be complete`);
+    for (const [{ host, node, disk }, last] of rescuers) {
+      if (node !== null && disk.counters.wiped === 0 && compareRevisions(last, lost) >= 0)
+        world.fail('rescued writes are not loaded', `${text}, which ${host} held when it stopped`);
+    }
+  }
+
+  lossAccepted(partition: number): void {
+    (this.#histories[partition] as History).isGivenUp = true;
+  }
+
+  /** The history that begins with `firstEpoch` goes on from the copy with this mark; null: from nothing. */
+  loaded(
+    { clusterMap }: Node,
+    partition: number,
+    mark: Pick<Mark, keyof Revision | 'refused' | 'unixMs'> | null,
+    firstEpoch: number,
+  ): void {
+    const { seats, world } = this.#cluster;
+    const history = this.#histories[partition] as History;
+    if (firstEpoch <= history.firstEpoch) return;
+    history.firstEpoch = firstEpoch;
+    const isKept = (change: Change): boolean => compareRevisions(change, mark ?? NO_REVISION) <= 0;
+    const lost = history.changes.find((change) => !isKept(change));
+    const lostWrite = history.changes.find((change) => change.isWrite && !isKept(change));
+    history.changes = history.changes.filter(isKept);
+    const rescuers = [...history.rescuers];
+    history.rescuers.clear();
+    if (mark !== null) this.#counters.count('partitionsLoaded');
+    if (history.isGivenUp || (mark?.refused ?? 0) > 0) this.#mayLack(partition);
+    if (lost === undefined) return;
+    this.#counters.count('loadsBehindMemory');
+    if (lostWrite !== undefined && clusterMap?.store?.mode === 'behind' && !history.isGivenUp)
+      this.#checkLoss(
+        partition,
+        lostWrite,
+        clusterMap.store.partitions[partition]?.source?.isComplete === true,
+        rescuers,
+      );
+    if (
+      clusterMap?.store?.mode === 'behind' ||
+      seats.some(({ store }) => store.database.mayHaveUndone(partition, lost))
+    )
+      this.#mayLack(partition);
+    const untilMs = Math.max(clusterMap?.store?.partitions[partition]?.source?.untilUnixMs ?? 0, mark?.unixMs ?? 0);
+    if (clusterMap?.store?.mode === 'through' || lost.unixMs + CLOCK_STEP_MS >= untilMs) return;
+    const text = `${revisionText(lost)}, answered ${Math.round(untilMs - lost.unixMs)} ms before completeUntil`;
+    world.fail('S21', `partition ${partition} was loaded at ${revisionText(mark)} and lacks ${text}`);
+  }
+}

@@ -1,0 +1,81 @@
+/**
+ * Checks that an orderly stop loses nothing silently. When the last running replica that holds a committed write exits, a store must
+ * have that write, or a stopping node must have reported that it could not store it.
+ */
+import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../../src/base/revision.ts';
+import type { Node } from '../../../src/node/node.ts';
+import type { Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import type { Counters } from '../../../src/testing/world/counters.ts';
+import type { LoadWatch } from './load-watch.ts';
+
+export class StopWatch {
+  readonly #cluster: SimCluster;
+  readonly #counters: Counters;
+  readonly #loads: LoadWatch;
+  /** By stopping node and partition: the last entry that it held when it was told to stop. */
+  readonly #stopping: Map<Node, Revision[]> = new Map();
+  /** By stopping node and partition: the last entry of any replica that crashed during the stop. The node may have relied on it. */
+  readonly #crashed: Map<Node, Revision[]> = new Map();
+  /** By partition: the last entry of any node that reported an incomplete stop. */
+  #reported: Revision[] = [];
+
+  constructor(cluster: SimCluster, counters: Counters, loads: LoadWatch) {
+    this.#cluster = cluster;
+    this.#counters = counters;
+    this.#loads = loads;
+  }
+
+  stopping(node: Node): void {
+    if (!this.#stopping.has(node)) this.#stopping.set(node, heldBy(node));
+  }
+
+  /** `isComplete`: the node claims that nothing is left to store. */
+  stopped(seat: Seat, node: Node, isComplete: boolean): void {
+    const held = latest(heldBy(node), this.#stopping.get(node));
+    const excused = latest(this.#reported, this.#crashed.get(node));
+    this.#stopping.delete(node);
+    this.#crashed.set(node, []);
+    if (!isComplete) {
+      this.#counters.count('incompleteStops');
+      this.#reported = latest(this.#reported, held);
+      for (const [partition, last] of heldBy(node).entries()) this.#loads.rescued(seat, partition, last);
+    } else if (node.clusterMap?.store?.mode === 'behind') {
+      for (const [partition, last] of held.entries()) this.#check(seat.host, node, partition, last, excused[partition]);
+    }
+  }
+
+  /** The process of a node is gone, after a stop or a crash. */
+  ended(node: Node): void {
+    const hasStopped = !this.#stopping.delete(node) && this.#crashed.has(node);
+    this.#crashed.delete(node);
+    if (hasStopped) return;
+    for (const other of this.#stopping.keys()) this.#crashed.set(other, latest(heldBy(node), this.#crashed.get(other)));
+  }
+
+  #check(host: string, node: Node, partition: number, last: Revision, excused: Revision = NO_REVISION): void {
+    const { seats, world } = this.#cluster;
+    const change = this.#loads.lastWrite(partition, last);
+    const has = (revision: Revision = NO_REVISION): boolean => compareRevisions(revision, change) >= 0;
+    if (
+      has(excused) ||
+      seats.some(({ node: other }) => other !== null && other !== node && has(heldBy(other)[partition]))
+    )
+      return;
+    this.#counters.count('lastStopsChecked');
+    if (seats.some(({ store }) => has(store.database.highestOf(partition)))) return;
+    const text = `partition ${partition}: ${host} was the last to hold ${revisionText(change)}, and exited without storing it or reporting that`;
+    world.fail('silent loss in an orderly stop', text);
+  }
+}
+
+/** Returns the last log entry of each partition. */
+function heldBy({ context }: Node): Revision[] {
+  return Array.from(context.replicas, (kept) => (kept ? { ...kept.replica.last } : NO_REVISION));
+}
+
+function latest(one: readonly Revision[], other: readonly Revision[] = []): Revision[] {
+  return Array.from({ length: Math.max(one.length, other.length) }, (_, partition) => {
+    const [first, second] = [one[partition] ?? NO_REVISION, other[partition] ?? NO_REVISION];
+    return compareRevisions(first, second) >= 0 ? first : second;
+  });
+}

@@ -1,0 +1,125 @@
+/** What a seed with a store has beyond others: its settings, its checks, and an operator who accepts losses that faults have caused. */
+import { compareRevisions } from '../../../src/base/revision.ts';
+import { NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
+import type { StoreChoice } from '../../../src/cluster/map-store.ts';
+import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import type { ClusterSettings } from '../../../src/testing/cluster/swarm.ts';
+import type { Counters } from '../../../src/testing/world/counters.ts';
+import { commanderOf } from '../scenario/wholeness.ts';
+import type { Workload } from '../scenario/workload.ts';
+import { CopyWatch } from './copy-watch.ts';
+import { LoadWatch } from './load-watch.ts';
+import { StopWatch } from './stop-watch.ts';
+
+const LOOK_EVERY_MS = 3000;
+/** A pause after a failure, a backup's delay, and the time until marks are read again. */
+const STORED_MS = 30_000;
+/** A store has caught up when it stores every change within `CAUGHT_UP_LAG_MS`. It may take `CATCH_UP_MS` to get there. */
+const CAUGHT_UP_LAG_MS = 3000;
+const CATCH_UP_MS = 45_000;
+/** Errors that a node may log whenever a store or other nodes are away, and those that it may only where a store was harmed. */
+const OF_TROUBLE =
+  /^(store fails|store refuses a row|stopped before everything was stored|partitions are not loaded|store is not in use|rescue file cannot be read)/;
+const OF_HARM = /^(copy is damaged|copy has gone back|store was restored|store is damaged)/;
+
+/** Nodes of the oldest version have no store, and lost partitions are loaded. */
+export function withStore(chosen: ClusterSettings, store: StoreChoice): ClusterSettings {
+  const { clusterMap } = chosen;
+  return {
+    ...chosen,
+    store,
+    isUpgraded: false,
+    clusterMap: { ...clusterMap, own: { ...clusterMap.own, onLoss: null } },
+  };
+}
+
+export class StoreRun {
+  readonly copies: CopyWatch;
+  readonly stops: StopWatch;
+  readonly #loads: LoadWatch;
+  readonly #cluster: SimCluster;
+  readonly #counters: Counters;
+
+  constructor(cluster: SimCluster, counters: Counters, load: Workload) {
+    this.#cluster = cluster;
+    this.#counters = counters;
+    this.#loads = new LoadWatch(cluster, counters, (partition) => load.forget(partition));
+    this.copies = new CopyWatch(cluster, counters, this.#loads);
+    this.stops = new StopWatch(cluster, counters, this.#loads);
+    load.recorder.onRevision = (key, revision): void =>
+      this.copies.answered(load.names.partitionOf(key), {
+        epoch: Number(revision >> 32n),
+        operation: Number(BigInt.asUintN(32, revision)),
+      });
+    this.#look();
+  }
+
+  get #wasHarmed(): boolean {
+    return this.#cluster.seats.some(({ store }) => store.database.wasHarmed);
+  }
+
+  mayLog(error: string): boolean {
+    return OF_TROUBLE.test(error) || (this.#wasHarmed && OF_HARM.test(error));
+  }
+
+  /** Where nothing was harmed the operator does nothing: a partition that waits for one then fails the run. */
+  #look(): void {
+    const cluster = this.#cluster;
+    cluster.world.schedule(null, LOOK_EVERY_MS, () => this.#look());
+    const { node, process } = commanderOf(cluster) ?? {};
+    if (!node?.clusterMap || process?.state !== 'running' || !(this.#wasHarmed || cluster.disksReplaced > 0)) return;
+    const changes = node.clusterMap.partitions.flatMap(({ primary, epoch }, partition) =>
+      primary === NO_MEMBER && node.dataPlane.durability.obstacleOf(partition)?.needsOperator
+        ? [{ partition, epoch }]
+        : [],
+    );
+    for (const { partition } of changes) this.#loads.lossAccepted(partition);
+    this.#counters.count('lossesAccepted', changes.length);
+    if (changes.length > 0) node.propose({ kind: 'ask-load', changes, acceptsLoss: true });
+  }
+
+  /** Everything has healed, and the clients are still writing. */
+  async mustCatchUp(): Promise<void> {
+    const { world, settings } = this.#cluster;
+    const untilMs = world.nowMs + CATCH_UP_MS;
+    while (world.breach === null) {
+      const changes = Array.from({ length: settings.partitions }, (_, partition) => this.#loads.lastWrite(partition));
+      await world.run(CAUGHT_UP_LAG_MS);
+      const behind = changes.findIndex(
+        (change, partition) =>
+          !this.#cluster.seats.some(
+            ({ node, store }) =>
+              node?.context.primaries[partition] && compareRevisions(store.database.highestOf(partition), change) >= 0,
+          ),
+      );
+      if (behind < 0) return;
+      if (world.nowMs > untilMs)
+        world.fail(
+          'store does not catch up',
+          `partition ${behind} still lags ${CATCH_UP_MS} ms after everything healed`,
+        );
+    }
+  }
+
+  /** Describes a node whose status reports a store lag or a store failure; null if there is none. */
+  get #reportedLag(): string | null {
+    for (const { host, node, store } of this.#cluster.seats) {
+      const status = store.choice === null ? null : node?.dataPlane.durability.facts();
+      if (status && (status.lagMs > 0 || status.backupLagMs > 0 || status.failure !== null))
+        return `${host} reports ${JSON.stringify(status)}`;
+    }
+    return null;
+  }
+
+  /** Everything has healed, and no client writes: every store must have everything, and every node must report a lag of zero. */
+  async mustStoreEverything(): Promise<void> {
+    const { world } = this.#cluster;
+    const untilMs = world.nowMs + STORED_MS;
+    while (world.breach === null) {
+      const problem = this.copies.unstored ?? this.#reportedLag;
+      if (problem === null) return;
+      if (world.nowMs > untilMs) world.fail('not stored', `${STORED_MS} ms after the last write ${problem}`);
+      await world.run(500);
+    }
+  }
+}
