@@ -2,9 +2,9 @@
 import { createHash } from 'node:crypto';
 import { performance } from 'node:perf_hooks';
 import { ThreadPool } from '../src/io/threads/worker-pool.ts';
+import { pathGroups, pathsOf } from '../tools/bench/micro/paths/groups.ts';
+import { measurePath } from '../tools/bench/micro/paths/path.ts';
 import { answerQuestions } from '../tools/child.ts';
-import { pathGroups, pathsOf } from '../tools/micro/paths/groups.ts';
-import { measurePath } from '../tools/micro/paths/path.ts';
 import { loadedAddons } from './addons.ts';
 import { openKeyvalTraffic } from './keyval-traffic.ts';
 import { framesPerCall, masking, openEcho, payloadOf, unmasking } from './web-socket.ts';

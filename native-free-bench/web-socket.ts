@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import type { Writable } from 'node:stream';
 import * as ws from 'ws';
-import { check, type HotPath } from '../tools/micro/paths/path.ts';
+import { check, type HotPath } from '../tools/bench/micro/paths/path.ts';
 
 /** What ws exports besides, without types. */
 const { Receiver, Sender } = ws as unknown as {

@@ -1,6 +1,7 @@
 /** Loaded into a node by `--import`: tells the tool that started it about its memory, CPU time and pauses, and makes CPU profiles. */
+
+import { GcWatch, settledUsage } from './bench/micro/memory/gc-watch.ts';
 import { answerQuestions } from './child.ts';
-import { GcWatch, settledUsage } from './micro/memory/gc-watch.ts';
 import { Profiler } from './profiler.ts';
 
 export type AgentQuestion =

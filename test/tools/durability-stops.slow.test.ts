@@ -1,6 +1,6 @@
 /** Real nodes with real stores, stopped in order under load: once with a healthy store and once during an outage. */
 import test from 'ava';
-import { stops } from '../../tools/durability/stops.ts';
+import { stops } from '../../tools/chaos/durability/stops.ts';
 import { needs } from '../helpers/needs.ts';
 
 for (const [store, port] of [

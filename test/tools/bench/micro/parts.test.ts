@@ -1,0 +1,43 @@
+/** The parts of the micro bench that need no process: keys and values, paths, pauses. */
+import test from 'ava';
+import { KEY_BYTES, keysOf, scattered } from '../../../../tools/bench/micro/data.ts';
+import { GcWatch } from '../../../../tools/bench/micro/memory/gc-watch.ts';
+import { pathGroups, pathsOf } from '../../../../tools/bench/micro/paths/groups.ts';
+import { check } from '../../../../tools/bench/micro/paths/path.ts';
+
+test('keys are distinct and 16 hexadecimal digits', (t) => {
+  const bytes = Buffer.from(keysOf(Uint32Array.from({ length: 20_000 }, (_, i) => i)));
+  const keys = Array.from({ length: 20_000 }, (_, i) => bytes.toString('latin1', i * KEY_BYTES, (i + 1) * KEY_BYTES));
+  t.is(new Set(keys).size, 20_000);
+  t.true(keys.every((key) => /^[0-9a-f]{16}$/.test(key)));
+});
+
+test('scattered numbers stay below their limit and meet most of it', (t) => {
+  const numbers = scattered(10_000, 1000);
+  t.true(numbers.every((number) => number < 1000));
+  t.true(new Set(numbers).size > 990);
+});
+
+for (const group of pathGroups) {
+  test(`${group}: its paths come to the right results, again and again`, (t) => {
+    const paths = pathsOf(group, 100);
+    t.true(paths.length >= 2);
+    for (const path of paths) for (let call = 0; call < 3; call++) t.notThrows(() => path.run(), path.name);
+  });
+}
+
+test('a path that computes something wrong fails', (t) => {
+  t.throws(() => check(1, 2, 'frames'), { message: 'frames: 1, not 2' });
+});
+
+test('pauses between begin and end', async (t) => {
+  const watch = new GcWatch();
+  watch.begin();
+  // A few megabytes of garbage: the young generation is collected more than once.
+  let kept: number[] = [];
+  for (let i = 0; i < 3000; i++) kept = Array.from({ length: 1000 }, (_, at) => at + i + 0.5);
+  const pauses = await watch.end();
+  t.is(kept.length, 1000);
+  t.true(pauses.count > 0);
+  t.true(pauses.medianMs <= pauses.maxMs && pauses.maxMs <= pauses.totalMs);
+});

@@ -1,0 +1,102 @@
+/**
+ * `npm run bulk-bench`: does a large import disturb small requests, with worker threads and without? Every import goes into
+ * a new cluster of three processes; which of the two comes first alternates.
+ */
+import { setTimeout as delay } from 'node:timers/promises';
+import { connect } from '../../../src/index.ts';
+import { Child } from '../../child.ts';
+import { digits, spreadOf, spreadText, table } from '../../figures.ts';
+import { flag, runTool, whole } from '../../options.ts';
+import { ServingCluster } from '../../start/serving-cluster.ts';
+import type { ImportAnswer, ImportQuestion } from './importer.ts';
+import type { SmallAnswer } from './small-requests.ts';
+
+const IDLE_MS = 3000;
+/** What is new is compiled, and threads are started. */
+const WARM_UP_ROWS = 30_000;
+
+interface Round {
+  readonly threads: string;
+  readonly imported: ImportAnswer;
+  /** Small requests alone, and during the import. */
+  readonly idle: SmallAnswer;
+  readonly during: SmallAnswer;
+  /** Of the nodes, until after the import. */
+  readonly cpuSeconds: number;
+}
+
+await runTool(
+  {
+    name: 'bulk-bench',
+    about: 'Does a large import disturb small requests, with worker threads and without?',
+    options: {
+      rows: whole('rows of an import', 400_000, 1, 100_000_000),
+      rounds: whole('rounds; in each, one import with worker threads and one without', 3),
+      threads: whole('worker threads of a node when they are on', 1, 1, 64),
+      port: whole('port of the nodes; the next free one is taken', 26_830, 1, 65_000),
+      json: flag('the figures as JSON instead of a table'),
+    },
+  },
+  async ({ rows, rounds, threads, port, json }) => {
+    const all: Round[] = [];
+    for (let round = 1; round <= rounds; round += 1) {
+      const both = round % 2 === 1 ? [threads, 0] : [0, threads];
+      for (const some of both) {
+        process.stderr.write(`round ${round} of ${rounds}, worker threads: ${some}\n`);
+        all.push(await measure(some, rows, port));
+      }
+    }
+    process.stdout.write(`${json ? JSON.stringify(all) : reportOf(all)}\n`);
+    return 0;
+  },
+);
+
+async function measure(threads: number, rows: number, port: number): Promise<Round> {
+  await using cluster = await ServingCluster.start({
+    port,
+    args: ['--worker-threads', `${threads}`, '--log-level', 'warn'],
+  });
+  await using small = new Child(new URL('./small-requests.ts', import.meta.url));
+  await using importer = new Child(new URL('./importer.ts', import.meta.url));
+  const { endpoints } = cluster;
+  const load = (question: ImportQuestion): Promise<ImportAnswer> => cluster.whileServing(importer.ask(question));
+  await cluster.whileServing(small.ask({ endpoints }));
+  await load({ endpoints, rows: Math.min(rows, WARM_UP_ROWS) });
+  await small.ask('times');
+  await delay(IDLE_MS);
+  const idle = await small.ask<SmallAnswer>('times');
+  const imported = await load({ endpoints, rows });
+  const during = await small.ask<SmallAnswer>('times');
+  await using client = await connect(endpoints);
+  const { nodes } = await client.status();
+  const cpuSeconds = nodes.reduce((sum, node) => sum + (node.state === 'up' ? node.cpuMicros / 1e6 : 0), 0);
+  return { threads: threads === 0 ? 'off' : 'on', imported, idle, during, cpuSeconds };
+}
+
+function reportOf(all: readonly Round[]): string {
+  const columns = [
+    'worker threads',
+    'rows/s',
+    'failed',
+    'idle p50 ms',
+    'p99',
+    'max',
+    'import p50 ms',
+    'p99',
+    'max',
+    'CPU s',
+  ];
+  const rows = all.map(({ threads, imported, idle, during, cpuSeconds }) => [
+    threads,
+    digits(imported.perSecond),
+    `${imported.failed + idle.failed + during.failed}`,
+    ...[idle.p50, idle.p99, idle.max, during.p50, during.p99, during.max, cpuSeconds].map(digits),
+  ]);
+  const medians = ['on', 'off'].map((threads) => {
+    const own = all.filter((one) => one.threads === threads);
+    const rate = spreadText(spreadOf(own.map(({ imported }) => imported.perSecond)));
+    const p99 = spreadText(spreadOf(own.map(({ during }) => during.p99)));
+    return `worker threads ${threads}: ${rate} rows/s, p99 of small requests meanwhile ${p99} ms`;
+  });
+  return `${table(columns, rows)}\n\n${medians.join('\n')}`;
+}

@@ -1,0 +1,43 @@
+/** A process that loads rows, some chunks under way at a time, as fast as they are taken. */
+import { performance } from 'node:perf_hooks';
+import { connect } from '../../../src/index.ts';
+import { answerQuestions } from '../../child.ts';
+
+export interface ImportQuestion {
+  readonly endpoints: readonly string[];
+  readonly rows: number;
+}
+
+export interface ImportAnswer {
+  readonly failed: number;
+  readonly perSecond: number;
+}
+
+const CHUNK_ROWS = 5000;
+const IN_FLIGHT = 6;
+const VALUE = 'v'.repeat(64);
+const LOAD_TIMEOUT_MS = 120_000;
+
+answerQuestions(async ({ endpoints, rows }: ImportQuestion): Promise<ImportAnswer> => {
+  await using client = await connect(endpoints);
+  await client.ping(); // all nodes are connected
+  const chunks = Array.from({ length: Math.ceil(rows / CHUNK_ROWS) }, (_, at) =>
+    chunkFrom(at * CHUNK_ROWS, rows),
+  ).values();
+  let failed = 0;
+  const began = performance.now();
+  const load = async (): Promise<void> => {
+    for (const chunk of chunks) failed += (await client.load(chunk, { timeoutMs: LOAD_TIMEOUT_MS })).failed;
+  };
+  await Promise.all(Array.from({ length: IN_FLIGHT }, load));
+  return { failed, perSecond: (rows / (performance.now() - began)) * 1000 };
+});
+
+function chunkFrom(first: number, rows: number): Uint8Array {
+  const length = Math.min(CHUNK_ROWS, rows - first);
+  const lines = Array.from(
+    { length },
+    (_, at) => `{"key":"import:${`${first + at}`.padStart(9, '0')}","value":"${VALUE}"}\n`,
+  );
+  return Buffer.from(lines.join(''));
+}

@@ -1,0 +1,109 @@
+/**
+ * `npm run crossover`: from which size of its input on a task is better done by a worker thread. The thresholds in
+ * src/bulk/tasks.ts come from it. What counts is how long the main thread is busy, which is what other requests wait for.
+ */
+import { performance } from 'node:perf_hooks';
+import { Piscina } from 'piscina';
+import { encodeRows } from '../../../src/bulk/row-text.ts';
+import { RowWriter } from '../../../src/bulk/rows.ts';
+import { runTask, type TaskKind } from '../../../src/bulk/tasks.ts';
+import { digits, table } from '../../figures.ts';
+import { decimal, flag, runTool, someOf, wholes } from '../../options.ts';
+
+/** An input of about so many bytes for each task. */
+const inputs = {
+  parseRows: (bytes: number) => encodeRows(packedRows(bytes)).slice(),
+  encodeRows: packedRows,
+  sha256: (bytes: number) => new Uint8Array(bytes).fill(7),
+  rowsDigest: packedRows,
+} as const satisfies Record<TaskKind, (bytes: number) => Uint8Array<ArrayBuffer>>;
+
+/** A worker must at least halve how long the main thread is busy: it costs a thread, and the caller waits longer. */
+const BUSY_RATIO_MAX = 0.5;
+const WARM_UP_PASSES = 20;
+/** Passes between two looks at the clock, so that looking is not measured where a pass is short. */
+const PASSES_AT_ONCE = 16;
+
+/** Microseconds of a pass, from the input to the output in the main thread's hands. */
+interface Figure {
+  readonly whole: number;
+  /** Processor time of the main thread. */
+  readonly busy: number;
+}
+
+interface Row {
+  readonly bytes: number;
+  readonly here: Figure;
+  readonly there: Figure;
+}
+
+await runTool(
+  {
+    name: 'crossover',
+    about: 'From which size of its input on a task is better done by a worker thread.',
+    options: {
+      only: someOf('only these tasks', Object.keys(inputs) as TaskKind[]),
+      sizes: wholes('bytes of the input', [64, 256, 1024, 4096, 16_384, 65_536, 262_144, 1_048_576], 2 ** 26),
+      milliseconds: decimal('measured time of each size, here and there', 300, 60_000),
+      json: flag('the figures as JSON instead of tables'),
+    },
+  },
+  async ({ only, sizes, milliseconds, json }) => {
+    const filename = new URL('../../../src/io/threads/worker.ts', import.meta.url).href;
+    await using threads = new Piscina({ filename, minThreads: 1, maxThreads: 1, recordTiming: false });
+    const all: Partial<Record<TaskKind, Row[]>> = {};
+    for (const kind of only) {
+      const rows: Row[] = [];
+      for (const size of sizes) {
+        const input = inputs[kind](size);
+        const here = await measure(() => runTask(kind, input), milliseconds);
+        const there = await measure(() => {
+          const sent = input.slice(); // the buffer that it came in is used again
+          return threads.run({ kind, input: sent }, { transferList: [sent.buffer] });
+        }, milliseconds);
+        rows.push({ bytes: input.length, here, there });
+      }
+      all[kind] = rows;
+      if (!json) process.stdout.write(`${reportOf(kind, rows)}\n\n`);
+    }
+    if (json) process.stdout.write(`${JSON.stringify(all, null, 2)}\n`);
+    return 0;
+  },
+);
+
+async function measure(pass: () => unknown, milliseconds: number): Promise<Figure> {
+  for (let count = 0; count < WARM_UP_PASSES; count += 1) await pass();
+  const [beganMs, before] = [performance.now(), process.threadCpuUsage()];
+  let passes = 0;
+  do {
+    for (let count = 0; count < PASSES_AT_ONCE; count += 1) await pass();
+    passes += PASSES_AT_ONCE;
+  } while (performance.now() < beganMs + milliseconds);
+  const { user, system } = process.threadCpuUsage(before);
+  return { whole: ((performance.now() - beganMs) * 1000) / passes, busy: (user + system) / passes };
+}
+
+function reportOf(kind: TaskKind, rows: readonly Row[]): string {
+  const isWorth = rows.map(({ here, there }) => there.busy <= here.busy * BUSY_RATIO_MAX);
+  const first = rows[isWorth.lastIndexOf(false) + 1];
+  const verdict = first === undefined ? 'stays on the main thread' : `a worker from ${first.bytes} bytes on`;
+  const columns = ['bytes', 'here, µs', 'by a worker, µs', 'main thread busy: here, µs', 'by a worker, µs'];
+  const cells = rows.map(({ bytes, here, there }) => [
+    `${bytes}`,
+    ...[here.whole, there.whole, here.busy, there.busy].map(digits),
+  ]);
+  return `${kind}: ${verdict}\n\n${table(columns, cells)}`;
+}
+
+/** Rows of 16-byte keys and 64-byte values, at least one. */
+function packedRows(bytes: number): Uint8Array<ArrayBuffer> {
+  const writer = new RowWriter();
+  const value = Buffer.alloc(64, 'v');
+  let written = 0;
+  do {
+    const key = Buffer.from(`key${`${written}`.padStart(13, '0')}`);
+    writer.append(key, 0, key.length, value, 0, value.length, 0, 0);
+    written += key.length + value.length;
+  } while (written < bytes);
+  return writer.take().slice();
+}

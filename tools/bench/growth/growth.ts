@@ -1,0 +1,63 @@
+/** `npm run growth`: checks that CPU time and memory grow no faster than each input that a user can scale. */
+import { Child } from '../../child.ts';
+import { machineFacts, machineText, table } from '../../figures.ts';
+import { flag, runTool, someOf, whole } from '../../options.ts';
+import { settlingArgs } from '../micro/memory/gc-watch.ts';
+import type { Question, Result } from './measure.ts';
+import { type Costs, cellOf, FACTOR, growsTooFast, RATIO_MAX, RESOLUTION } from './ratios.ts';
+import type { Row } from './row.ts';
+import { rows } from './rows.ts';
+
+const COLUMNS = [
+  'row',
+  'input',
+  'usual size',
+  'client CPU, ms',
+  'client memory, KiB',
+  'node CPU, ms',
+  'node memory, KiB',
+];
+
+/**
+ * With V8's default heap, a call of the usual size ends before its objects are collected, whereas those of a large call are copied
+ * and promoted. That is a one-time step in the cost per key. A small young generation makes both sizes pay for it.
+ */
+const SMALL_YOUNG_GENERATION = '--max-semi-space-size=1';
+
+function cellsOf(costs: Costs | null): string[] {
+  if (costs === null) return ['', ''];
+  return [cellOf(costs.cpuMs, RESOLUTION.cpuMs), cellOf(costs.kibibytes, RESOLUTION.kibibytes)];
+}
+
+await runTool(
+  {
+    name: 'growth',
+    about: `Measures CPU time and memory for each input at its usual size and at ${FACTOR} times that.`,
+    options: {
+      rows: someOf('the rows to measure', Object.keys(rows)),
+      rounds: whole('samples of CPU time per size, of which the median counts', 7),
+      smallHeap: flag('use a young generation of 1 MiB, to see whether the garbage collector explains a high ratio'),
+      port: whole('the first port to try for the node', 27_400, 1024, 65_000),
+    },
+    notes: `Exits with 1 if a ratio is above ${RATIO_MAX}.`,
+  },
+  async ({ rows: names, rounds, smallHeap, port }) => {
+    console.log(machineText(machineFacts()));
+    const execArgv = smallHeap ? [...settlingArgs, SMALL_YOUNG_GENERATION] : settlingArgs;
+    const lines: string[][] = [];
+    const failed: string[] = [];
+    for (const name of names) {
+      const { about, size, inProcess } = rows[name] as Row;
+      const startMs = performance.now();
+      await using child = new Child(new URL('measure.ts', import.meta.url), { execArgv });
+      const { client, node } = await child.ask<Result>({ name, port, rounds } satisfies Question);
+      console.error(`${name}: measured in ${Math.round((performance.now() - startMs) / 1000)} s`);
+      const input = inProcess === 'member' ? `${about}, per member` : about;
+      lines.push([name, input, size.toLocaleString('en'), ...cellsOf(client), ...cellsOf(node)]);
+      if (growsTooFast(node) || (client !== null && growsTooFast(client))) failed.push(name);
+    }
+    console.log(`\n${table(COLUMNS, lines)}\n`);
+    console.log(failed.length === 0 ? `No ratio is above ${RATIO_MAX}.` : `Above ${RATIO_MAX}: ${failed.join(', ')}.`);
+    return failed.length === 0 ? 0 : 1;
+  },
+);

@@ -1,0 +1,160 @@
+/**
+ * Measures one row, in a process of its own and against a fresh node.
+ *
+ * Memory comes first, because a node keeps the capacity that it once needed: after a warm-up at a small size, the baseline is
+ * taken once, and both peaks are compared with it. CPU time follows, when both sizes have run and the code is compiled.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { answerQuestions } from '../../child.ts';
+import { spreadOf } from '../../figures.ts';
+import { ServingCluster } from '../../start/serving-cluster.ts';
+import { settledUsage, settlingArgs, type Usage } from '../micro/memory/gc-watch.ts';
+import { type Costs, FACTOR } from './ratios.ts';
+import type { Job, Row } from './row.ts';
+import { rows } from './rows.ts';
+
+export interface Question {
+  readonly name: string;
+  readonly port: number;
+  readonly rounds: number;
+}
+
+export interface Result {
+  readonly client: Costs | null;
+  readonly node: Costs;
+}
+
+const WARM_UP_RUNS = 20;
+const IDLE_MS = 400;
+/** The least CPU time of a sample. A shorter one would depend on whether a garbage collection happens to fall into it. */
+const SAMPLE_MS = 250;
+const AGENT = new URL('../../node-agent.ts', import.meta.url).href;
+
+/** A process that is measured. */
+interface Meter {
+  cpuUsage(): Promise<NodeJS.CpuUsage>;
+  memory(): Promise<Usage>;
+}
+
+const ownMeter: Meter = {
+  cpuUsage: async () => process.cpuUsage(),
+  // It reads the memory before it yields, while requests that were just made are still in flight.
+  memory: async () => {
+    globalThis.gc?.();
+    globalThis.gc?.();
+    const { heapUsed, arrayBuffers, rss } = process.memoryUsage();
+    return { heapBytes: heapUsed, arrayBufferBytes: arrayBuffers, residentBytes: rss };
+  },
+};
+
+const noPeak = async (): Promise<void> => undefined;
+
+class Measurement {
+  readonly #row: Row;
+  readonly #endpoint: string;
+  readonly #meters: readonly Meter[];
+
+  constructor(row: Row, endpoint: string, meters: readonly Meter[]) {
+    this.#row = row;
+    this.#endpoint = endpoint;
+    this.#meters = meters;
+  }
+
+  /** Returns the costs for each meter. */
+  async take(rounds: number): Promise<Costs[]> {
+    const { size, inProcess } = this.#row;
+    await this.#warmUp(inProcess === 'member' ? size : Math.ceil(size / FACTOR));
+    await settledUsage();
+    const baseline = await this.#kibibytes();
+    const usualPeak = await this.#peak(size);
+    await settledUsage();
+    const largePeak = await this.#peak(FACTOR * size);
+    const usual = await this.#row.prepare(size, this.#endpoint);
+    const large = await this.#row.prepare(FACTOR * size, this.#endpoint);
+    await usual.run(noPeak);
+    const { cpuMs } = await this.#timed(() => large.run(noPeak));
+    const idle = await this.#idleRates();
+    const runs = Math.ceil(SAMPLE_MS / cpuMs.reduce((sum, ms) => sum + ms));
+    const samples: { usual: number[]; large: number[] }[] = [];
+    for (let round = 0; round < rounds; round += 1)
+      samples.push({
+        usual: await this.#cpuMs(usual, FACTOR * runs, idle),
+        large: await this.#cpuMs(large, runs, idle),
+      });
+    await Promise.all([usual.close?.(), large.close?.()]);
+    const [usualShare, largeShare] = inProcess === 'member' ? [size, FACTOR * size] : [1, 1];
+    return this.#meters.map((_, at) => {
+      const median = (of: 'usual' | 'large'): number => spreadOf(samples.map((one) => one[of][at] as number)).median;
+      const added = (peak: number[]): number => (peak[at] as number) - (baseline[at] as number);
+      return {
+        cpuMs: [median('usual') / usualShare, median('large') / largeShare],
+        kibibytes: [added(usualPeak) / usualShare, added(largePeak) / largeShare],
+      };
+    });
+  }
+
+  async #warmUp(size: number): Promise<void> {
+    const job = await this.#row.prepare(size, this.#endpoint);
+    for (let run = 0; run < WARM_UP_RUNS; run += 1) await job.run(noPeak);
+    await job.close?.();
+  }
+
+  async #peak(size: number): Promise<number[]> {
+    const job = await this.#row.prepare(size, this.#endpoint);
+    let peak: number[] = [];
+    await job.run(async () => {
+      peak = await this.#kibibytes();
+    });
+    await job.close?.();
+    return peak;
+  }
+
+  async #kibibytes(): Promise<number[]> {
+    const usages = await Promise.all(this.#meters.map((meter) => meter.memory()));
+    return usages.map(({ heapBytes, arrayBufferBytes }) => (heapBytes + arrayBufferBytes) / 1024);
+  }
+
+  /** Returns the CPU milliseconds that each process uses per millisecond without work: the lowest of three periods. */
+  async #idleRates(): Promise<number[]> {
+    const periods: number[][] = [];
+    while (periods.length < 3) {
+      const { cpuMs, wallMs } = await this.#timed(() => sleep(IDLE_MS / 3));
+      periods.push(cpuMs.map((ms) => ms / wallMs));
+    }
+    return this.#meters.map((_, at) => Math.min(...periods.map((rates) => rates[at] as number)));
+  }
+
+  /** Returns the CPU time of one run, less what the process would have used idling for as long. */
+  async #cpuMs(job: Job, runs: number, idleRates: readonly number[]): Promise<number[]> {
+    const { cpuMs, wallMs } = await this.#timed(async () => {
+      for (let run = 0; run < runs; run += 1) await job.run(noPeak);
+    });
+    return cpuMs.map((ms, at) => (ms - wallMs * (idleRates[at] as number)) / runs);
+  }
+
+  async #timed(work: () => Promise<void>): Promise<{ cpuMs: number[]; wallMs: number }> {
+    const read = async (): Promise<number[]> =>
+      (await Promise.all(this.#meters.map((meter) => meter.cpuUsage()))).map(
+        ({ user, system }) => (user + system) / 1000,
+      );
+    const before = await read();
+    const startMs = performance.now();
+    await work();
+    const wallMs = performance.now() - startMs;
+    return { cpuMs: (await read()).map((ms, at) => ms - (before[at] as number)), wallMs };
+  }
+}
+
+answerQuestions(async ({ name, port, rounds }: Question): Promise<Result> => {
+  const row = rows[name] as Row;
+  if (row.inProcess !== undefined) {
+    const [node] = await new Measurement(row, '', [ownMeter]).take(rounds);
+    return { client: null, node: node as Costs };
+  }
+  await using cluster = await ServingCluster.start({ port, nodes: 1, execArgv: [...settlingArgs, '--import', AGENT] });
+  const nodeProcess = cluster.nodes[0] as ServingCluster['nodes'][number];
+  const nodeMeter: Meter = { cpuUsage: () => nodeProcess.ask('cpu'), memory: () => nodeProcess.ask('memory') };
+  const measurement = new Measurement(row, nodeProcess.address, [ownMeter, nodeMeter]);
+  const [client, node] = await cluster.whileServing(measurement.take(rounds));
+  return { client: client as Costs, node: node as Costs };
+});

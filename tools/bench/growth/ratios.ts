@@ -1,0 +1,33 @@
+/** Turns the figures of a row into cells of the table and decides whether they grow too fast. */
+import { digits } from '../../figures.ts';
+
+export const FACTOR = 10;
+export const RATIO_MAX = 15;
+
+/** A figure at the usual size and at `FACTOR` times that. */
+export type Pair = readonly [usual: number, large: number];
+
+export interface Costs {
+  readonly cpuMs: Pair;
+  readonly kibibytes: Pair;
+}
+
+/** Differences below these cannot be told from noise. */
+export const RESOLUTION: Readonly<Record<keyof Costs, number>> = { cpuMs: 0.2, kibibytes: 64 };
+
+/** A usual figure below the resolution counts as the resolution. Returns null if the large figure is below it too. */
+export function ratioOf([usual, large]: Pair, resolution: number): number | null {
+  return large < resolution && usual < resolution ? null : Math.max(large, 0) / Math.max(usual, resolution);
+}
+
+export function growsTooFast({ cpuMs, kibibytes }: Costs): boolean {
+  const ratios = [ratioOf(cpuMs, RESOLUTION.cpuMs), ratioOf(kibibytes, RESOLUTION.kibibytes)];
+  return ratios.some((ratio) => ratio !== null && ratio > RATIO_MAX);
+}
+
+/** Returns, for example, `1.20 → 13.1 (10.9×)`. */
+export function cellOf(pair: Pair, resolution: number): string {
+  const ratio = ratioOf(pair, resolution);
+  const [usual, large] = pair.map((figure) => (figure < resolution ? `<${resolution}` : digits(figure)));
+  return ratio === null ? `${large}` : `${usual} → ${large} (${ratio.toFixed(1)}×)`;
+}

@@ -1,0 +1,106 @@
+/** `npm run healing-bench -- …`: how long copies take to move or to be made anew, and what requests notice of it. */
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Client } from '../../../src/index.ts';
+import { plainHosts } from '../../chaos/hosts.ts';
+import { ChaosNodes } from '../../chaos/nodes.ts';
+import { machineFacts, machineText } from '../../figures.ts';
+import { type LoadOptions, loadTool } from '../../loadgen/options.ts';
+import { plainRequests } from '../../loadgen/requests.ts';
+import { connectTo } from '../../loadgen/thread.ts';
+import { beginCounters, compareCounters, takeCounters } from '../../loadgen/verification.ts';
+import { bytes, decimal, flag, oneOf, parseOptions, runTool, whole } from '../../options.ts';
+import { lose, move, REPLACE_AFTER_MS, type Stage } from './changes.ts';
+import { PhasedLoad } from './phased-load.ts';
+
+const MIB = 1024 * 1024;
+const RUN = 'healing';
+const MACHINES = 6;
+/** Requests under way while the stored keys are written and read. */
+const CONCURRENCY = 256;
+
+const cases = { move: { founders: 3, change: move }, loss: { founders: 5, change: lose } } as const;
+
+const tool = {
+  name: 'healing-bench',
+  about: 'Members join, leave or are lost under load: how long the copying takes, and what requests notice of it.',
+  options: {
+    case: oneOf('3 → 5 → 3 members on other machines, or one of five is killed', ['move', 'loss'] as const, 'move'),
+    size: bytes('of all stored values, or 100M, 1G', 100 * MIB, 16_384 * MIB),
+    valueBytes: bytes('size of each stored value', 1024, MIB),
+    rate: whole('operations a second, as of `npm run loadgen -- --verify`', 5000),
+    seconds: decimal('of warming up, and of measuring before and after', 4, 600),
+    port: whole('of the nodes, on 127.0.0.11 and on', 27_460, 1024, 65_535),
+    logs: flag('keep the logs of the nodes also when nothing failed'),
+  },
+  notes: 'Exit codes: 0 done; 1 a request failed, or an update or a key was lost; 2 wrong options.',
+};
+
+async function forEachKey(count: number, visit: (key: string) => Promise<unknown>): Promise<void> {
+  let next = 0;
+  const loop = async (): Promise<void> => {
+    for (let index = next++; index < count; index = next++) await visit(`stored:${index}`);
+  };
+  await Promise.all(Array.from({ length: CONCURRENCY }, loop));
+}
+
+async function countWrong(client: Client, keys: number, valueBytes: number): Promise<number> {
+  let wrong = 0;
+  await forEachKey(keys, async (key) => {
+    if ((await client.get(key)) !== key.padEnd(valueBytes)) wrong += 1;
+  });
+  return wrong;
+}
+
+/** Prints the figures; true when no request failed and all updates are there. */
+async function measure(stage: Stage, change: (stage: Stage) => Promise<void>, calmMs: number): Promise<boolean> {
+  const { client, load } = stage;
+  await beginCounters(plainRequests(client), RUN);
+  const running = load.run();
+  try {
+    await delay(calmMs);
+    await load.phase('before', () => delay(calmMs));
+    await change(stage);
+    await load.phase('after', () => delay(calmMs));
+  } finally {
+    load.stop();
+    console.log(`\n${load.table}\n`);
+  }
+  const { counts, increments } = await running;
+  const { lost, surplus, unread } = compareCounters(await takeCounters(plainRequests(client), RUN), [increments]);
+  const { operations, errors } = load.progress();
+  console.log(`operations: ${operations.toLocaleString('en')}; failed: ${errors}`);
+  for (const { count, code, message } of counts.errors) console.log(`  ${count} × ${code}, first: ${message}`);
+  console.log(`lost updates: ${lost}; that nobody made: ${surplus}; counters not read: ${unread}`);
+  return errors + lost + surplus + unread === 0;
+}
+
+await runTool(tool, async ({ case: name, size, valueBytes, rate, seconds, port, logs }) => {
+  const { founders, change } = cases[name];
+  const machines = Array.from({ length: MACHINES }, (_, index) => `127.0.0.${11 + index}`);
+  const spares = plainHosts(machines, port);
+  const hosts = spares.splice(0, founders);
+  const folder = await mkdtemp(join(tmpdir(), 'keyval-healing-'));
+  console.log(`${machineText(machineFacts())}\nlogs: ${folder}`);
+  let hasHeld = false;
+  await using cleanUp = new AsyncDisposableStack();
+  cleanUp.defer(() => (hasHeld && !logs ? rm(folder, { recursive: true }) : undefined));
+  const args = ['--replace-after', `${REPLACE_AFTER_MS}`];
+  await using nodes = await ChaosNodes.start({ hosts, folder, args, isNew: true });
+  const endpoints = hosts.map(({ address }) => address).join(',');
+  const loadArgs = ['--endpoints', endpoints, '--rate', `${rate}`, '--loops', '256', '--verify'];
+  const { values: options } = (await parseOptions(loadTool, loadArgs)) as { values: LoadOptions };
+  await using client = await connectTo(options, 'operator');
+  const keys = Math.ceil(size / valueBytes);
+  await forEachKey(keys, (key) => client.put(key, key.padEnd(valueBytes)));
+  const task = { thread: 0, options, originNs: process.hrtime.bigint(), run: RUN, skipLock: false };
+  const load = new PhasedLoad(task, await connectTo(options, 'load'));
+  const isFlawless = await measure({ nodes, spares, client, load }, change, seconds * 1000);
+  const wrong = await countWrong(client, keys, valueBytes);
+  const { complaints } = nodes;
+  console.log([`stored keys: ${keys.toLocaleString('en')}; missing or wrong: ${wrong}`, ...complaints].join('\n'));
+  hasHeld = isFlawless && wrong + complaints.length === 0;
+  return hasHeld ? 0 : 1;
+});

@@ -1,0 +1,38 @@
+/** The load generator's loops with `--verify`, over one client from beginning to end, their times counted phase by phase. */
+import { createHistogram, type RecordableHistogram } from 'node:perf_hooks';
+import { digits, table } from '../../figures.ts';
+import type { Kind } from '../../loadgen/kinds.ts';
+import { LoadThread } from '../../loadgen/thread.ts';
+
+const NS_PER_MS = 1e6;
+const columns = ['phase', 'seconds', 'operations/s', 'get, put: p50 ms', 'p99 ms', 'max ms', 'all: p99 ms'];
+
+export class PhasedLoad extends LoadThread {
+  /** Operations of one request; the others have up to four, and wait for each other's locks. */
+  readonly #single: RecordableHistogram = createHistogram();
+  readonly #all: RecordableHistogram = createHistogram();
+  readonly #rows: string[][] = [];
+
+  override answered(kind: Kind, durationNs: number, accepted: boolean): void {
+    super.answered(kind, durationNs, accepted);
+    const ns = Math.max(1, Math.round(durationNs));
+    this.#all.record(ns);
+    if (kind === 'get' || kind === 'put') this.#single.record(ns);
+  }
+
+  /** What is answered during `work` makes a row of the table. */
+  async phase(name: string, work: () => Promise<unknown>): Promise<void> {
+    const [single, all] = [this.#single, this.#all];
+    single.reset();
+    all.reset();
+    const startMs = performance.now();
+    await work();
+    const seconds = (performance.now() - startMs) / 1000;
+    const times = [single.percentile(50), single.percentile(99), single.max, all.percentile(99)];
+    this.#rows.push([name, ...[seconds, all.count / seconds, ...times.map((ns) => ns / NS_PER_MS)].map(digits)]);
+  }
+
+  get table(): string {
+    return table(columns, this.#rows);
+  }
+}

@@ -1,0 +1,34 @@
+/** One measurement in a process of its own, so that nothing else is on the heap, or known to the engine. */
+import { answerQuestions } from '../../child.ts';
+import { inProcess } from './memory/in-process.ts';
+import { node, redis } from './memory/server.ts';
+import { type MemoryFigures, measureMemory, type Subject } from './memory/subject.ts';
+import { type PathGroup, pathsOf } from './paths/groups.ts';
+import { measurePath, type PathFigure } from './paths/path.ts';
+import { MapStore, TableStore } from './store.ts';
+
+export type SubjectName = 'tables' | 'one-table' | 'map' | 'node' | 'redis';
+
+const subjects: Readonly<Record<SubjectName, (stack: AsyncDisposableStack) => Promise<Subject>>> = {
+  tables: async () => inProcess(new TableStore(256)),
+  'one-table': async () => inProcess(new TableStore(1)),
+  map: async () => inProcess(new MapStore()),
+  node,
+  redis,
+};
+
+export type MicroQuestion = { readonly keys: number; readonly seconds: number } & (
+  | { readonly paths: PathGroup }
+  | { readonly memory: SubjectName }
+);
+
+answerQuestions(async (question: MicroQuestion): Promise<PathFigure[] | MemoryFigures> => {
+  const { keys, seconds } = question;
+  if ('memory' in question) {
+    await using stack = new AsyncDisposableStack();
+    return await measureMemory(await subjects[question.memory](stack), keys, seconds);
+  }
+  const figures: PathFigure[] = [];
+  for (const path of pathsOf(question.paths, keys)) figures.push(await measurePath(path, seconds));
+  return figures;
+});

@@ -1,0 +1,62 @@
+/** A store inside this process: the tables of a node, or a Map. */
+import { performance } from 'node:perf_hooks';
+import { setImmediate as turn } from 'node:timers/promises';
+import { readU32 } from '../../../../src/base/bytes.ts';
+import { KEY_BYTES, VALUE_BYTES, writeKey, writeValue } from '../data.ts';
+import { type Store, TableStore } from '../store.ts';
+import { GcWatch, settledUsage } from './gc-watch.ts';
+import type { Subject, TableParts } from './subject.ts';
+
+/** Operations of the mix between two looks at the clock. */
+const BATCH = 1000;
+
+export function inProcess(store: Store): Subject {
+  const key = store.bytes(KEY_BYTES);
+  const value = store.bytes(VALUE_BYTES);
+  return {
+    usage: settledUsage,
+    pauses: new GcWatch(),
+    fill: async (keys) => {
+      let longestPutMs = 0;
+      for (let index = 0; index < keys; index++) {
+        writeKey(key, 0, index);
+        writeValue(value, 0, index);
+        const beginMs = performance.now();
+        store.put(key, 0, value, 0);
+        longestPutMs = Math.max(longestPutMs, performance.now() - beginMs);
+      }
+      return longestPutMs;
+    },
+    mix: async (keys, seconds) => {
+      const endMs = performance.now() + seconds * 1000;
+      const next = scatteredKeys(keys);
+      let operations = 0;
+      do {
+        for (let i = 0; i < BATCH; i += 2) {
+          const index = next();
+          writeKey(key, 0, index);
+          if (!store.get(key, 0, value) || readU32(value, VALUE_BYTES - 4) !== index) throw new Error('a wrong value');
+          store.put(key, 0, value, 0);
+        }
+        operations += BATCH;
+        await turn();
+      } while (performance.now() < endMs);
+      return operations;
+    },
+    ...(store instanceof TableStore ? { parts: (keys: number) => partsOf(store, keys) } : {}),
+  };
+}
+
+function partsOf({ arena, indexBytes }: TableStore, keys: number): TableParts {
+  const data = keys * (KEY_BYTES + VALUE_BYTES);
+  return { data, blocks: arena.usedBytes - data, index: indexBytes, chunks: arena.reservedBytes - arena.usedBytes };
+}
+
+/** Numbers below `keys`, the same at every run. */
+export function scatteredKeys(keys: number): () => number {
+  let state = 1;
+  return () => {
+    state = (Math.imul(state, 1_664_525) + 1_013_904_223) >>> 0;
+    return state % keys;
+  };
+}

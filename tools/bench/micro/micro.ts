@@ -1,0 +1,67 @@
+/**
+ * `npm run micro`: what one operation of each structure on the hot paths takes, what a key takes in memory, and how long
+ * the garbage collector stops a process that holds many. Every piece is measured in a process of its own.
+ */
+import { Child } from '../../child.ts';
+import { machineFacts, spreadOf } from '../../figures.ts';
+import { decimal, flag, runTool, someOf, whole, wholes } from '../../options.ts';
+import { isRedisInstalled } from '../../redis.ts';
+import type { MicroQuestion, SubjectName } from './child.ts';
+import { settlingArgs } from './memory/gc-watch.ts';
+import type { MemoryFigures } from './memory/subject.ts';
+import { pathGroups } from './paths/groups.ts';
+import type { PathFigure } from './paths/path.ts';
+import { type MemoryResult, type MicroReport, subjects, toMarkdown } from './report.ts';
+
+const subjectNames = Object.keys(subjects) as SubjectName[];
+/** A Map of millions of Buffers needs more than the engine takes by itself on a small machine. */
+const execArgv = [...settlingArgs, '--max-old-space-size=8192'];
+const KEYS_MAX = 50_000_000;
+/** The mix of gets and puts goes on for so much longer than a path: long enough for a few collections of the whole heap. */
+const MIX_PER_PATH = 4;
+
+await runTool(
+  {
+    name: 'micro',
+    about:
+      'What operations on the hot paths take, what a key takes in memory, how long a process with many keys pauses.',
+    options: {
+      only: someOf('only these paths and holders of keys', [...new Set([...pathGroups, ...subjectNames])]),
+      sizes: wholes('keys held when memory and pauses are measured', [10_000, 1_000_000, 5_000_000], KEYS_MAX),
+      keys: whole('keys in the tables whose gets and puts are timed', 1_000_000, 1, KEYS_MAX),
+      seconds: decimal('measured time of each path and round; four times that for each mix', 0.5, 600),
+      rounds: whole('rounds of all paths', 5, 1, 1000),
+      json: flag('the figures as JSON instead of tables'),
+    },
+  },
+  async ({ only, sizes, keys, seconds, rounds, json }) => {
+    const machine = machineFacts();
+    const nanos = new Map<string, number[]>();
+    for (let round = 1; round <= rounds; round++) {
+      for (const paths of pathGroups.filter((group) => only.includes(group))) {
+        for (const figure of await ask<PathFigure[]>({ paths, keys, seconds })) {
+          nanos.set(figure.name, [...(nanos.get(figure.name) ?? []), figure.nanos]);
+        }
+      }
+    }
+    const memory: MemoryResult[] = [];
+    for (const size of sizes) {
+      for (const subject of subjectNames.filter((name) => only.includes(name))) {
+        const isAbsent = subject === 'redis' && !isRedisInstalled();
+        const question = { memory: subject, keys: size, seconds: seconds * MIX_PER_PATH };
+        const figures = isAbsent ? 'redis-server is not installed' : await ask<MemoryFigures>(question);
+        memory.push({ subject, keys: size, figures });
+      }
+    }
+    const paths = [...nanos].map(([name, values]) => ({ name, nanos: spreadOf(values) }));
+    const report: MicroReport = { machine, paths, memory };
+    process.stdout.write(json ? `${JSON.stringify(report, null, 2)}\n` : toMarkdown(report));
+    return 0;
+  },
+);
+
+async function ask<T>(question: MicroQuestion): Promise<T> {
+  process.stderr.write(`${Object.values(question)[0]}\n`);
+  await using child = new Child(new URL('./child.ts', import.meta.url), { execArgv });
+  return await child.ask<T>(question);
+}

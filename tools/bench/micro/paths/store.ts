@@ -1,0 +1,81 @@
+/**
+ * Gets and puts: slot, partition, table, value; or a Map. Keys come in scattered order, so that with many of them most
+ * look-ups miss the processor's caches, as they do in a node.
+ */
+import { readU32 } from '../../../../src/base/bytes.ts';
+import { KEY_BYTES, scattered, VALUE_BYTES, writeKey, writeValue } from '../data.ts';
+import type { Store } from '../store.ts';
+import { check, type HotPath } from './path.ts';
+
+/** Operations of one call. */
+const WINDOW = 1000;
+const WINDOWS = 64;
+
+export function storePaths(name: string, store: Store, keys: number): HotPath[] {
+  fill(store, keys);
+  const known = new Sample(store, scattered(WINDOW * WINDOWS, keys));
+  const strange = new Sample(
+    store,
+    known.indexes.map((index) => index + keys),
+  );
+  const value = store.bytes(VALUE_BYTES);
+  const path = (what: string, sample: Sample, one: (i: number) => boolean): HotPath => ({
+    name: `${name}${what.replace('…', ` of ${keys.toLocaleString('en')} keys`)}`,
+    operations: WINDOW,
+    run: () => {
+      const from = sample.next();
+      let right = 0;
+      for (let i = from; i < from + WINDOW; i++) if (one(i)) right++;
+      check(right, WINDOW, 'right answers');
+      check(store.size, keys, 'keys stored');
+    },
+  });
+  return [
+    path('get…', known, (i) => {
+      return store.get(known.keys, i * KEY_BYTES, value) && readU32(value, VALUE_BYTES - 4) === known.indexes[i];
+    }),
+    path('get…, none there', strange, (i) => !store.get(strange.keys, i * KEY_BYTES, value)),
+    path('put…, over another value', known, (i) => {
+      store.put(known.keys, i * KEY_BYTES, known.values, i * VALUE_BYTES);
+      return true;
+    }),
+    path('put of a new key, and delete…', strange, (i) => {
+      store.put(strange.keys, i * KEY_BYTES, strange.values, i * VALUE_BYTES);
+      return store.remove(strange.keys, i * KEY_BYTES);
+    }),
+  ];
+}
+
+export function fill(store: Store, keys: number): void {
+  const key = store.bytes(KEY_BYTES);
+  const value = store.bytes(VALUE_BYTES);
+  for (let index = 0; index < keys; index++) {
+    writeKey(key, 0, index);
+    writeValue(value, 0, index);
+    store.put(key, 0, value, 0);
+  }
+  check(store.size, keys, 'keys stored');
+}
+
+/** Keys and their values; each call takes the next part of them. */
+class Sample {
+  readonly indexes: Uint32Array;
+  readonly keys: Uint8Array;
+  readonly values: Uint8Array;
+  #window = 0;
+
+  constructor(store: Store, indexes: Uint32Array) {
+    this.indexes = indexes;
+    this.keys = store.bytes(indexes.length * KEY_BYTES);
+    this.values = store.bytes(indexes.length * VALUE_BYTES);
+    indexes.forEach((index, i) => {
+      writeKey(this.keys, i * KEY_BYTES, index);
+      writeValue(this.values, i * VALUE_BYTES, index);
+    });
+  }
+
+  next(): number {
+    this.#window = (this.#window + 1) % WINDOWS;
+    return this.#window * WINDOW;
+  }
+}

@@ -1,0 +1,96 @@
+/** What holds keys in this process: the tables of a node, or a Map to compare with. */
+import { Arena } from '../../../src/base/arena.ts';
+import { hashSlot, partitionShift } from '../../../src/base/hash-slot.ts';
+import { KeyTable } from '../../../src/keyspace/key-table.ts';
+import { KEY_BYTES, VALUE_BYTES } from './data.ts';
+
+export interface Store {
+  readonly size: number;
+  /** Memory as this store wants its keys and values: a node has plain arrays, a Map of Buffers is asked with Buffers. */
+  bytes(length: number): Uint8Array;
+  put(keys: Uint8Array, keyAt: number, values: Uint8Array, valueAt: number): void;
+  /** Copies the value to the start of `target`; false: no such key. */
+  get(keys: Uint8Array, keyAt: number, target: Uint8Array): boolean;
+  remove(keys: Uint8Array, keyAt: number): boolean;
+}
+
+/** The keys of a node as it keeps them: a table for each partition, all over one arena. */
+export class TableStore implements Store {
+  readonly arena: Arena = new Arena();
+  readonly #tables: readonly KeyTable[];
+  readonly #shift: number;
+  #operation = 0;
+
+  constructor(partitions: number) {
+    this.#tables = Array.from({ length: partitions }, () => new KeyTable(this.arena));
+    this.#shift = partitionShift(partitions);
+  }
+
+  get size(): number {
+    return this.#tables.reduce((sum, table) => sum + table.size, 0);
+  }
+
+  /** Of the tables, beside the arena. */
+  get indexBytes(): number {
+    return this.#tables.reduce((sum, table) => sum + table.bytes, 0) - this.arena.usedBytes;
+  }
+
+  bytes(length: number): Uint8Array {
+    return new Uint8Array(length);
+  }
+
+  #tableOf(keys: Uint8Array, at: number): KeyTable {
+    return this.#tables[hashSlot(keys, at, at + KEY_BYTES) >>> this.#shift] as KeyTable;
+  }
+
+  put(keys: Uint8Array, keyAt: number, values: Uint8Array, valueAt: number): void {
+    const operation = ++this.#operation;
+    const [keyEnd, valueEnd] = [keyAt + KEY_BYTES, valueAt + VALUE_BYTES];
+    this.#tableOf(keys, keyAt).put(keys, keyAt, keyEnd, values, valueAt, valueEnd, 1, operation, 0);
+  }
+
+  get(keys: Uint8Array, keyAt: number, target: Uint8Array): boolean {
+    const table = this.#tableOf(keys, keyAt);
+    const slot = table.find(keys, keyAt, keyAt + KEY_BYTES);
+    if (slot >= 0) table.copyValue(slot, target, 0);
+    return slot >= 0;
+  }
+
+  remove(keys: Uint8Array, keyAt: number): boolean {
+    const table = this.#tableOf(keys, keyAt);
+    const slot = table.find(keys, keyAt, keyAt + KEY_BYTES);
+    if (slot >= 0) table.remove(slot);
+    return slot >= 0;
+  }
+}
+
+/** As a server would do it with what JavaScript has: keys become strings, values are copied out of the message. */
+export class MapStore implements Store {
+  readonly #map: Map<string, Buffer> = new Map();
+
+  get size(): number {
+    return this.#map.size;
+  }
+
+  bytes(length: number): Buffer {
+    return Buffer.alloc(length);
+  }
+
+  put(keys: Buffer, keyAt: number, values: Buffer, valueAt: number): void {
+    this.#map.set(keyIn(keys, keyAt), Buffer.from(values.subarray(valueAt, valueAt + VALUE_BYTES)));
+  }
+
+  get(keys: Buffer, keyAt: number, target: Buffer): boolean {
+    const value = this.#map.get(keyIn(keys, keyAt));
+    value?.copy(target);
+    return value !== undefined;
+  }
+
+  remove(keys: Buffer, keyAt: number): boolean {
+    return this.#map.delete(keyIn(keys, keyAt));
+  }
+}
+
+function keyIn(keys: Buffer, at: number): string {
+  return keys.toString('latin1', at, at + KEY_BYTES);
+}

@@ -1,0 +1,182 @@
+/**
+ * Kills all nodes under load and starts them again, round after round. What clients wrote before and read afterwards is one
+ * history, which must be linearizable; with `behind`, writes answered after the moment that the log names count as unanswered.
+ */
+import { setTimeout } from 'node:timers/promises';
+import { type Client, connect } from '../../../src/index.ts';
+import { formatVerdict, judgeHistory } from '../../../src/testing/checkers/index.ts';
+import { fill, forEachIndex, keyOf, untilStored, valueFor } from './filling.ts';
+import { type Setup, StoredCluster } from './stored-cluster.ts';
+
+const LOOPS = 64;
+/** So many keys, spread over all, are written and judged; the others must stay as they are. */
+const WRITTEN_KEYS_MAX = 20_000;
+export const PATIENT: { readonly timeoutMs: number; readonly connectTimeoutMs: number } = {
+  timeoutMs: 120_000,
+  connectTimeoutMs: 60_000,
+};
+
+export interface CrashOptions extends Setup {
+  readonly keys: number;
+  readonly rounds: number;
+  readonly seconds: number;
+  readonly port: number;
+}
+
+export interface Round {
+  readonly answered: number;
+  /** Answered writes that are gone, and how long before the kill the oldest of them was answered. */
+  readonly lost: number;
+  readonly oldestLostMs: number;
+  /** From the start of the processes until every partition answers reads. */
+  readonly startMs: number;
+}
+
+export interface CrashReport {
+  readonly rounds: readonly Round[];
+  /** That the database's own program has read in the end. */
+  readonly rows: number;
+  readonly faults: readonly string[];
+}
+
+export interface Write {
+  readonly key: string;
+  /** Null: a deletion. */
+  readonly value: string | null;
+  /** Unix milliseconds, with a fraction; infinity: never answered. */
+  readonly calledMs: number;
+  answeredMs: number;
+}
+
+export type Values = ReadonlyMap<string, string | null>;
+
+export const nowMs = (): number => performance.timeOrigin + performance.now();
+
+export async function crashes(options: CrashOptions): Promise<CrashReport> {
+  await using cluster = await StoredCluster.prepare(options, options.port);
+  await cluster.start();
+  let kv = await connect(cluster.endpoints, PATIENT);
+  await fill(kv, options.keys);
+  const count = Math.min(options.keys, WRITTEN_KEYS_MAX);
+  const keys = Array.from({ length: count }, (_, index) => keyOf(index * Math.floor(options.keys / count)));
+  let before = await read(kv, keys);
+  const rounds: Round[] = [];
+  const faults: string[] = [];
+  while (rounds.length < options.rounds) {
+    const { writes, killedMs } = await writeUntilKilled(kv, cluster, keys, options.seconds, rounds.length);
+    const startedMs = nowMs();
+    await cluster.start();
+    kv = await connect(cluster.endpoints, PATIENT);
+    const after = await read(kv, keys);
+    const startMs = nowMs() - startedMs;
+    const promisedMs = options.mode === 'through' ? Number.POSITIVE_INFINITY : await completeUntil(cluster, kv);
+    const fault = faultOf(before, writes, after, promisedMs);
+    if (fault !== null) faults.push(`round ${rounds.length + 1}: ${fault}`);
+    const lost = lostOf(writes, after);
+    const oldestLostMs = lost.reduce((oldest, { answeredMs }) => Math.max(oldest, killedMs - answeredMs), 0);
+    rounds.push({ answered: writes.filter(isAnswered).length, lost: lost.length, oldestLostMs, startMs });
+    before = after;
+  }
+  await untilStored(kv);
+  await kv.close();
+  await cluster.stop();
+  const expected = expectedRows(options.keys, before);
+  for (const rows of await cluster.rows()) {
+    const wrong = rows.filter((row) => !expected.has(row)).length;
+    if (wrong > 0 || rows.length !== expected.size)
+      faults.push(`a store has ${rows.length} rows of ${expected.size}, ${wrong} of them wrong`);
+  }
+  return { rounds, rows: expected.size, faults };
+}
+
+export async function read(kv: Client, keys: readonly string[]): Promise<Values> {
+  const values = new Map<string, string | null>();
+  await forEachIndex(keys.length, async (index) =>
+    values.set(keys[index] as string, (await kv.get(keys[index] as string)) ?? null),
+  );
+  return values;
+}
+
+/** Each loop has keys of its own, so that the writes of one key follow each other. The time counts from the first answer. */
+async function writeUntilKilled(
+  kv: Client,
+  cluster: StoredCluster,
+  keys: readonly string[],
+  seconds: number,
+  round: number,
+): Promise<{ writes: Write[]; killedMs: number }> {
+  const writes: Write[] = [];
+  const { promise: isServing, resolve: serves } = Promise.withResolvers<void>();
+  const loop = async (_: unknown, own: number): Promise<void> => {
+    for (;;) {
+      const key = keys[Math.floor(Math.random() * Math.floor(keys.length / LOOPS)) * LOOPS + own] as string;
+      const value = Math.random() < 0.2 ? null : valueFor(`${round}-${writes.length}`);
+      const write: Write = { key, value, calledMs: nowMs(), answeredMs: Number.POSITIVE_INFINITY };
+      writes.push(write);
+      await (value === null ? kv.delete(key) : kv.put(key, value));
+      write.answeredMs = nowMs();
+      if (writes.length > 4 * LOOPS) serves();
+    }
+  };
+  const loops = Array.from({ length: LOOPS }, loop);
+  await Promise.race([isServing.then(() => setTimeout(seconds * 1000 * (0.75 + Math.random() / 2))), ...loops]);
+  const killedMs = nowMs();
+  await cluster.kill();
+  await kv.close();
+  await Promise.allSettled(loops);
+  return { writes, killedMs };
+}
+
+async function completeUntil(cluster: StoredCluster, kv: Client): Promise<number> {
+  return Math.min(...(await cluster.loads(kv)).map((line) => line.completeUntil));
+}
+
+export function isAnswered({ answeredMs }: Write): boolean {
+  return answeredMs < Number.POSITIVE_INFINITY;
+}
+
+/** Null: the history is linearizable where only the writes answered before `promisedMs` count as answered. */
+export function faultOf(before: Values, writes: readonly Write[], after: Values, promisedMs: number): string | null {
+  const beganMs = writes[0]?.calledMs ?? 0;
+  const stamp = (ms: number): number => Math.round((ms - beganMs) * 1e6);
+  const lines: object[] = [
+    { t: 'meta', fmt: 'kvh/1', init: Object.fromEntries([...before].filter(([, value]) => value !== null)) },
+  ];
+  for (const [id, { key: k, value: v, calledMs, answeredMs }] of writes.entries()) {
+    lines.push({
+      t: 'call',
+      id,
+      p: `${id}`,
+      ts: stamp(calledMs),
+      k,
+      ...(v === null ? { f: 'del', a: {} } : { f: 'put', a: { v } }),
+    });
+    if (answeredMs < promisedMs) lines.push({ t: 'ret', id, ts: stamp(answeredMs), r: 'ok', o: {} });
+  }
+  const ts = stamp(nowMs());
+  for (const [index, [k, v]] of [...after].entries()) {
+    const id = writes.length + index;
+    lines.push(
+      { t: 'call', id, p: `${id}`, ts, f: 'get', k, a: {}, lvl: 'lin' },
+      { t: 'ret', id, ts: ts + 1, r: 'ok', o: { v } },
+    );
+  }
+  const verdict = judgeHistory(lines.map((line) => JSON.stringify(line)));
+  return verdict.verdict === 'linearizable' ? null : formatVerdict(verdict);
+}
+
+/** Answered writes behind the last one of their key that agrees with what was read. */
+export function lostOf(writes: readonly Write[], after: Values): Write[] {
+  return [...Map.groupBy(writes, ({ key }) => key)].flatMap(([key, own]) => {
+    return own.slice(own.findLastIndex(({ value }) => value === after.get(key)) + 1).filter(isAnswered);
+  });
+}
+
+function expectedRows(keys: number, written: Values): Set<string> {
+  const rows = new Set<string>();
+  for (let index = 0; index < keys; index += 1) {
+    const value = written.get(keyOf(index));
+    if (value !== null) rows.add(`${keyOf(index)}|${value ?? valueFor(index)}`);
+  }
+  return rows;
+}

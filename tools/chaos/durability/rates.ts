@@ -1,0 +1,69 @@
+/** What a store costs: puts as fast as they go, and their latency at a fixed rate. The clusters run side by side and take turns. */
+import { setTimeout } from 'node:timers/promises';
+import { type Client, connect } from '../../../src/index.ts';
+import { quantile } from '../../figures.ts';
+import { fill, keyOf, untilStored, valueFor } from './filling.ts';
+import { type Setup, StoredCluster } from './stored-cluster.ts';
+
+const LOOPS = 64;
+const VALUE = valueFor('put');
+
+export interface RateOptions {
+  readonly keys: number;
+  readonly rounds: number;
+  readonly seconds: number;
+  readonly rate: number;
+  readonly port: number;
+}
+
+export interface Turn {
+  readonly perSecond: number;
+  readonly p50Ms: number;
+  readonly p99Ms: number;
+}
+
+/** For each setup its turns. */
+export async function rates(setups: readonly Setup[], options: RateOptions): Promise<Turn[][]> {
+  await using all = new AsyncDisposableStack();
+  const clients: Client[] = [];
+  for (const setup of setups) {
+    const cluster = all.use(await StoredCluster.prepare(setup, options.port));
+    await cluster.start();
+    const kv = all.use(await connect(cluster.endpoints, { timeoutMs: 120_000 }));
+    await fill(kv, options.keys);
+    clients.push(kv);
+  }
+  const turns: Turn[][] = setups.map(() => []);
+  for (let round = 0; round < options.rounds; round += 1) {
+    for (const [index, kv] of clients.entries()) {
+      const put = (): Promise<unknown> => kv.put(keyOf(Math.floor(Math.random() * options.keys)), VALUE);
+      const latencies = await paced(put, options);
+      const perSecond = await flatOut(put, options.seconds);
+      await untilStored(kv);
+      turns[index]?.push({ perSecond, p50Ms: quantile(latencies, 0.5), p99Ms: quantile(latencies, 0.99) });
+    }
+  }
+  return turns;
+}
+
+async function flatOut(put: () => Promise<unknown>, seconds: number): Promise<number> {
+  const beganMs = performance.now();
+  let done = 0;
+  const loop = async (): Promise<void> => {
+    for (; performance.now() - beganMs < seconds * 1000; done += 1) await put();
+  };
+  await Promise.all(Array.from({ length: LOOPS }, loop));
+  return (done * 1000) / (performance.now() - beganMs);
+}
+
+/** Each latency counts from when the put was due, however late it was sent. */
+async function paced(put: () => Promise<unknown>, { rate, seconds }: RateOptions): Promise<number[]> {
+  const beganMs = performance.now();
+  const latencies: Promise<number>[] = [];
+  while (latencies.length < rate * seconds) {
+    const dueMs = beganMs + (latencies.length * 1000) / rate;
+    if (dueMs > performance.now()) await setTimeout(1);
+    else latencies.push(put().then(() => performance.now() - dueMs));
+  }
+  return await Promise.all(latencies);
+}

@@ -1,0 +1,137 @@
+/**
+ * Stops all nodes with SIGTERM under load, in random order and with random gaps, and starts them again. In every second round the
+ * store fails from shortly before the first signal until the last node has exited. Every acknowledged write must be there afterwards.
+ */
+import { setTimeout } from 'node:timers/promises';
+import { Prng } from '../../../src/base/prng.ts';
+import { type Client, connect } from '../../../src/index.ts';
+import { faultOf, isAnswered, lostOf, nowMs, PATIENT, read, type Write } from './crashes.ts';
+import { fill, keyOf, untilStored, valueFor } from './filling.ts';
+import { type Setup, StoredCluster } from './stored-cluster.ts';
+
+const KEYS = 2048;
+const LOOPS = 16;
+const PAUSE_MS_MAX = 40;
+const LOAD_MS = 700;
+/** Gaps are drawn on a logarithmic scale, so that both races and complete hand-overs occur. */
+const GAP_MS_MAX = 3000;
+
+export interface StopOptions extends Setup {
+  readonly rounds: number;
+  readonly seed: number;
+  /** Whether the first node of each round is killed instead of stopped. The other two still hold every write. */
+  readonly killsFirst: boolean;
+  readonly port: number;
+}
+
+export interface StopRound {
+  readonly isOutage: boolean;
+  readonly acknowledged: number;
+  readonly lost: number;
+  /** Of the nodes that got SIGTERM, in the order of the signals. */
+  readonly exitCodes: readonly (number | null)[];
+  /** The longest time from a signal to the exit of that node. */
+  readonly slowestStopMs: number;
+  readonly rescueFilesApplied: number;
+  /** Whether every load logged that nothing was lost. */
+  readonly isKnownComplete: boolean;
+  readonly faults: readonly string[];
+}
+
+/** Runs the rounds and calls `onRound` after each. */
+export async function stops(options: StopOptions, onRound?: (round: StopRound) => void): Promise<StopRound[]> {
+  const random = new Prng(options.seed);
+  await using cluster = await StoredCluster.prepare(options, options.port);
+  await cluster.start();
+  let kv = await connect(cluster.endpoints, PATIENT);
+  await fill(kv, KEYS);
+  const keys = Array.from({ length: KEYS }, (_, index) => keyOf(index));
+  let before = await read(kv, keys);
+  const rounds: StopRound[] = [];
+  while (rounds.length < options.rounds) {
+    const isOutage = rounds.length % 2 === 1;
+    const load = startLoad(kv, keys, rounds.length);
+    await setTimeout(LOAD_MS);
+    const endOutage = isOutage ? await cluster.startOutage() : null;
+    const outageMs = nowMs();
+    await setTimeout(LOAD_MS * (0.5 + random.float()));
+    const ends = await stopAll(cluster, random, options.killsFirst);
+    const writes = await load.end();
+    await endOutage?.();
+
+    await cluster.start();
+    kv = await connect(cluster.endpoints, PATIENT);
+    const after = await read(kv, keys);
+    const loads = await cluster.loads(kv);
+    const exitCodes = ends.map(({ code }) => code);
+    const faults = [faultOf(before, writes, after, Number.POSITIVE_INFINITY) ?? []].flat();
+    if (exitCodes.some((code) => code !== 0 && code !== 1)) faults.push(`the exit codes were ${exitCodes}`);
+    const hasUnstored = isOutage && writes.some((write) => write.calledMs > outageMs && isAnswered(write));
+    if (hasUnstored && exitCodes.every((code) => code === 0))
+      faults.push('every node exited with 0, although writes were acknowledged during the outage');
+    const round = {
+      isOutage,
+      acknowledged: writes.filter(isAnswered).length,
+      lost: lostOf(writes, after).length,
+      exitCodes,
+      slowestStopMs: Math.max(...ends.map(({ tookMs }) => tookMs)),
+      rescueFilesApplied: new Set(loads.flatMap(({ rescueFiles }) => rescueFiles)).size,
+      isKnownComplete: loads.every(({ loss }) => loss === 'none'),
+      faults,
+    };
+    rounds.push(round);
+    onRound?.(round);
+    before = after;
+    await untilStored(kv);
+  }
+  await kv.close();
+  return rounds;
+}
+
+/** Puts and deletes keys until `end` is called, which closes the client. Each loop has keys of its own. */
+function startLoad(kv: Client, keys: readonly string[], round: number): { end(): Promise<Write[]> } {
+  const writes: Write[] = [];
+  let isRunning = true;
+  const loop = async (_: unknown, own: number): Promise<void> => {
+    while (isRunning) {
+      const key = keys[Math.floor(Math.random() * (keys.length / LOOPS)) * LOOPS + own] as string;
+      const value = Math.random() < 0.2 ? null : valueFor(`${round}-${writes.length}`);
+      const write: Write = { key, value, calledMs: nowMs(), answeredMs: Number.POSITIVE_INFINITY };
+      writes.push(write);
+      try {
+        await (value === null ? kv.delete(key) : kv.put(key, value));
+        write.answeredMs = nowMs();
+      } catch {
+        // The write stays unacknowledged, so it may or may not take effect.
+        await setTimeout(LOAD_MS);
+      }
+      await setTimeout(Math.random() * PAUSE_MS_MAX);
+    }
+  };
+  const loops = Array.from({ length: LOOPS }, loop);
+  return {
+    async end(): Promise<Write[]> {
+      isRunning = false;
+      await kv.close();
+      await Promise.all(loops);
+      return writes;
+    },
+  };
+}
+
+async function stopAll(
+  cluster: StoredCluster,
+  random: Prng,
+  killsFirst: boolean,
+): Promise<{ readonly code: number | null; readonly tookMs: number }[]> {
+  const remaining = [...cluster.endpoints.keys()];
+  const takeOne = (): number => remaining.splice(random.below(remaining.length), 1)[0] as number;
+  if (killsFirst) await cluster.killNode(takeOne());
+  const ends = [];
+  while (remaining.length > 0) {
+    const signalledMs = nowMs();
+    ends.push(cluster.stopNode(takeOne()).then((code) => ({ code, tookMs: nowMs() - signalledMs })));
+    await setTimeout(GAP_MS_MAX ** random.float());
+  }
+  return Promise.all(ends);
+}
