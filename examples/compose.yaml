@@ -1,4 +1,4 @@
-# Three nodes on one machine, from the image of the Containerfile. docs/deployment.md shows how to create the secret and start them.
+# Three nodes on one machine, from the image of the Containerfile. docs/operations/deployment.md shows how to create the secret and start them.
 name: keyval
 
 x-node: &node

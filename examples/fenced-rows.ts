@@ -1,5 +1,5 @@
 /**
- * PostgreSQL rows that reject writes with an outdated fencing token. See docs/fencing.md.
+ * PostgreSQL rows that reject writes with an outdated fencing token. See docs/guide/fencing.md.
  * Needs Node.js 22.20 or newer.
  */
 import type { Client, Fence } from 'keyval';

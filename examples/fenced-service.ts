@@ -1,5 +1,5 @@
 /**
- * An HTTP service that rejects requests with an outdated fencing token, and its client. See docs/fencing.md.
+ * An HTTP service that rejects requests with an outdated fencing token, and its client. See docs/guide/fencing.md.
  * Needs Node.js 24 for `await using`.
  */
 import { open, readFile, rename } from 'node:fs/promises';

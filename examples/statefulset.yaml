@@ -3,7 +3,7 @@
 #   kubectl create secret generic keyval --from-literal=secret="$(head -c 32 /dev/urandom | base64)"
 #   kubectl apply --filename examples/statefulset.yaml
 #
-# Clients in any namespace connect to keyval.NAMESPACE.svc. docs/deployment.md covers scaling and TLS.
+# Clients in any namespace connect to keyval.NAMESPACE.svc. docs/operations/deployment.md covers scaling and TLS.
 apiVersion: v1
 kind: Service
 metadata: { name: keyval }

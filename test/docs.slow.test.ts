@@ -133,6 +133,6 @@ test('every rule that the code cites is in docs/design', (t) => {
 test('the table of errors is that of the code', (t) => {
   for (const [code, { retryable, outcome, exitCode, meaning }] of Object.entries(codes)) {
     const row = `| \`${code}\` | ${retryable ? 'yes' : 'no'} | ${outcome} | ${exitCode} | ${meaning} |`;
-    t.true(pages.get('docs/errors.md')?.includes(row), row);
+    t.true(pages.get('docs/reference/errors.md')?.includes(row), row);
   }
 });

@@ -1,4 +1,4 @@
-/** Protocol versions by what came with them (docs/formats.md). What a published version writes and computes never changes (H18). */
+/** Protocol versions by what came with them (docs/reference/formats.md). What a published version writes and computes never changes (H18). */
 
 /** The cluster map has a cluster version and settings that an operator changes; each partition has its own `min`. */
 export const SETTINGS_VERSION = 2;

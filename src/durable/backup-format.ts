@@ -1,5 +1,5 @@
 /**
- * The layout of a backup file (docs/backup.md). Numbers are big-endian. Nothing points back, so it goes through a pipe.
+ * The layout of a backup file (docs/operations/backup.md). Numbers are big-endian. Nothing points back, so it goes through a pipe.
  *
  *     file    "KVBACKUP" | format u16 | head | (partition | (rows | more…)… | end)… | finish
  *     block   kind u8 | length u32 | body | CRC-32 of kind, length and body, begun with that of the block before

@@ -1,5 +1,5 @@
 /**
- * Bodies of requests and replies between a client and a node. The layout stands above each encoder; docs/protocol.md has
+ * Bodies of requests and replies between a client and a node. The layout stands above each encoder; docs/reference/protocol.md has
  * them all. Requests are read in place by the node through the offsets exported here: nothing is built per message.
  */
 import { copyBytes, writeU16, writeU32 } from '../base/bytes.ts';

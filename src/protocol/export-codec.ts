@@ -1,6 +1,6 @@
 /**
  * Bodies of what reads a partition as a whole: export in pages of NDJSON, and digests. The layout stands above each
- * group of offsets; docs/protocol.md has them in words.
+ * group of offsets; docs/reference/protocol.md has them in words.
  */
 
 /*

@@ -1,4 +1,4 @@
-/** A node's options for rotating the cluster secret (docs/rotating-the-secret.md). */
+/** A node's options for rotating the cluster secret (docs/operations/rotating-the-secret.md). */
 import { bytes, type Kinds } from '../base/option-table.ts';
 import { bareSecret } from '../base/secret.ts';
 import { KeyvalError } from '../errors.ts';

@@ -9,7 +9,7 @@ import { codeBlocks, exampleFiles, manualPages, readText } from '../helpers/manu
 import { folderFor } from '../helpers/notes.ts';
 import { describes, LOCK_EXAMPLES, printedLockExamples, TAKES_LOCK } from './support/lock-examples.ts';
 
-/** The programs of other lock services, which docs/migrating.md shows for comparison. */
+/** The programs of other lock services, which docs/guide/migrating.md shows for comparison. */
 const FOREIGN_PROGRAM = /from '(?:redlock|etcd3)'/;
 
 test('every lock example in the manual has one row in support/lock-examples.ts', (t) => {

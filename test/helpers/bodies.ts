@@ -1,5 +1,5 @@
 /**
- * Frames and bodies of requests, written down from docs/protocol.md and from nothing else: tests that speak to a node with
+ * Frames and bodies of requests, written down from docs/reference/protocol.md and from nothing else: tests that speak to a node with
  * these would notice if the code and its description drifted apart.
  */
 

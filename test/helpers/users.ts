@@ -1,4 +1,4 @@
-/** Users files, and the login of a user as docs/protocol.md has it: it shares no code with src/. All have one password. */
+/** Users files, and the login of a user as docs/reference/protocol.md has it: it shares no code with src/. All have one password. */
 import { createHmac, scryptSync } from 'node:crypto';
 import type { UserEntry } from '../../src/node/access/users-document.ts';
 import { hello, OWNER, text8 } from './bodies.ts';

@@ -35,32 +35,35 @@ async function guarded(t: ExecutionContext, options: NodeOptions = {}) {
   return { address, users, anna: as('anna'), ben: as('ben'), nobody: as('nobody'), ask: httpOf(address, { agent }) };
 }
 
-needs('curl').serial('curl puts, gets, lists and locks over HTTPS with a user, as docs/http.md shows it', async (t) => {
-  using certificates = new Certificates();
-  const { address, anna, ask } = await guarded(t, certificates.options);
-  const page = readFileSync(new URL('../../docs/http.md', import.meta.url), 'utf8');
-  const commands = page
-    .match(/(?<=```sh\n).*?(?=```)/gs)
-    ?.join('')
-    .replaceAll('http://127.0.0.1:6234', `https://${address}`);
-  const env = { PATH: process.env.PATH, CURL_CA_BUNDLE: certificates.options.tlsCa, PASSWORD };
-  const { stdout } = await run('sh', ['-ec', `curl() { command curl -u "anna:$PASSWORD" "$@"; }\n${commands}`], {
-    env,
-  });
-  t.regex(stdout, /^{"revision".*\nhello\["app\/greeting"\]\n{"revision".*\n{"released":true}\n$/);
+needs('curl').serial(
+  'curl puts, gets, lists and locks over HTTPS with a user, as docs/reference/http.md shows it',
+  async (t) => {
+    using certificates = new Certificates();
+    const { address, anna, ask } = await guarded(t, certificates.options);
+    const page = readFileSync(new URL('../../docs/reference/http.md', import.meta.url), 'utf8');
+    const commands = page
+      .match(/(?<=```sh\n).*?(?=```)/gs)
+      ?.join('')
+      .replaceAll('http://127.0.0.1:6234', `https://${address}`);
+    const env = { PATH: process.env.PATH, CURL_CA_BUNDLE: certificates.options.tlsCa, PASSWORD };
+    const { stdout } = await run('sh', ['-ec', `curl() { command curl -u "anna:$PASSWORD" "$@"; }\n${commands}`], {
+      env,
+    });
+    t.regex(stdout, /^{"revision".*\nhello\["app\/greeting"\]\n{"revision".*\n{"released":true}\n$/);
 
-  const curl = async (...args: string[]) =>
-    (await run('curl', [...args, `https://${address}/kv/app/job`], { env })).stdout;
-  const { cert, key } = certificates.authority.client('ben', 1);
-  t.is(await curl('--cert', cert, '--key', key), 'done');
-  t.regex(await curl('--cert', cert, '--key', key, '-X', 'DELETE'), /KV_FORBIDDEN/);
-  t.regex(await curl(), /KV_UNAUTHORIZED/);
-  using foreign = new Certificates();
-  const forged = foreign.authority.client('ben', 1);
-  t.regex(await curl('--cert', forged.cert, '--key', forged.key), /the client's certificate/);
-  t.like(await anna('GET /kv/app/job'), FORBIDDEN, 'plain text');
-  t.like(await ask('GET /readyz'), { status: 200 });
-});
+    const curl = async (...args: string[]) =>
+      (await run('curl', [...args, `https://${address}/kv/app/job`], { env })).stdout;
+    const { cert, key } = certificates.authority.client('ben', 1);
+    t.is(await curl('--cert', cert, '--key', key), 'done');
+    t.regex(await curl('--cert', cert, '--key', key, '-X', 'DELETE'), /KV_FORBIDDEN/);
+    t.regex(await curl(), /KV_UNAUTHORIZED/);
+    using foreign = new Certificates();
+    const forged = foreign.authority.client('ben', 1);
+    t.regex(await curl('--cert', forged.cert, '--key', forged.key), /the client's certificate/);
+    t.like(await anna('GET /kv/app/job'), FORBIDDEN, 'plain text');
+    t.like(await ask('GET /readyz'), { status: 200 });
+  },
+);
 
 test.serial('each request needs its own credentials, for as long as they are valid', async (t) => {
   const { ask, anna, nobody, users } = await guarded(t);

@@ -1,4 +1,4 @@
-/** docs/protocol.md says what the code does: its tables are compared with the code, its examples are played to a node. */
+/** docs/reference/protocol.md says what the code does: its tables are compared with the code, its examples are played to a node. */
 
 import test from 'ava';
 import { codes } from '../../src/errors.ts';

@@ -78,7 +78,7 @@ test('WLCM and TABL read back as they were written', (t) => {
 const nonce = new Uint8Array(16).fill(3);
 const members = ['10.0.0.1:6234', '10.0.0.2:6234'];
 
-test('HELO has the layout of docs/protocol.md', (t) => {
+test('HELO has the layout of docs/reference/protocol.md', (t) => {
   const fields = {
     versionOldest: 1,
     version: 2,
@@ -105,7 +105,7 @@ test('HELO of a client that says whose sessions it speaks of', (t) => {
 
 const headOfNode = { versionOldest: 1, version: 1, flags: 0, nonce, cluster: 'keyval', name: 'n', owner: null };
 
-test('HELO of a node has the layout of docs/protocol.md', (t) => {
+test('HELO of a node has the layout of docs/reference/protocol.md', (t) => {
   const peer = {
     incarnation: new Uint8Array(8).fill(9),
     address: '10.0.0.2:6234',

@@ -26,7 +26,7 @@ function numbered(bytes: number): Uint8Array {
   return Uint8Array.from({ length: bytes }, (_, index) => index % 251);
 }
 
-/** The value that the pieces carry, put together as docs/protocol.md says: `words` numbers, the offset, bytes. */
+/** The value that the pieces carry, put together as docs/reference/protocol.md says: `words` numbers, the offset, bytes. */
 function together(frames: readonly DecodedFrame[], words: number, total: number): Uint8Array {
   const value = new Uint8Array(total);
   let expected = 0;

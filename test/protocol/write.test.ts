@@ -1,4 +1,4 @@
-/** The layout of a write: docs/protocol.md has it, too. */
+/** The layout of a write: docs/reference/protocol.md has it, too. */
 import test from 'ava';
 import fc from 'fast-check';
 import { readU16, readU32, readU48 } from '../../src/base/bytes.ts';
@@ -49,7 +49,7 @@ function writeFrame(opcode: number, head: Head, key: Uint8Array, payload: Uint8A
   });
 }
 
-test('a write has the layout of docs/protocol.md', (t) => {
+test('a write has the layout of docs/reference/protocol.md', (t) => {
   fc.assert(
     fc.property(opcodesOfWrites, anyHead, anyKey, fc.uint8Array({ maxLength: 300 }), (opcode, head, key, payload) => {
       const expected = bodies.write({
@@ -106,7 +106,7 @@ test('L9: a fence is read as it was written, wherever it stands', (t) => {
     fc.bigInt({ min: 0n, max: 2n ** 63n - 1n }),
     (before, lockKey, token) => {
       const bytes = Buffer.concat([before, lockKey, fenceTail(token, lockKey.length)]);
-      t.deepEqual(bytes.subarray(before.length), bodies.fence(token, lockKey), 'as docs/protocol.md has it');
+      t.deepEqual(bytes.subarray(before.length), bodies.fence(token, lockKey), 'as docs/reference/protocol.md has it');
       t.is(fenceLength(bytes, before.length, bytes.length), bytes.length - before.length);
       t.is(lockKeyEnd(bytes.length), before.length + lockKey.length);
       const read = (BigInt(fenceEpoch(bytes, bytes.length)) << 32n) | BigInt(fenceOperation(bytes, bytes.length) >>> 0);

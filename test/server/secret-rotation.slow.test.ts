@@ -1,5 +1,5 @@
 /**
- * Rotates the secret of three real nodes as docs/rotating-the-secret.md describes, under `loadgen --verify` and while users
+ * Rotates the secret of three real nodes as docs/operations/rotating-the-secret.md describes, under `loadgen --verify` and while users
  * hold locks. Ports 26790 and 26791.
  */
 import { spawn } from 'node:child_process';

@@ -49,7 +49,7 @@ function described({ describe, kind }: ConfigOption): string {
   return kind.rule === '' || kind.isFlag ? describe : `${describe}: ${kind.rule}`;
 }
 
-/** Its row in the table of docs/configuration.md. */
+/** Its row in the table of docs/reference/configuration.md. */
 export function manualRow(option: ConfigOption): string {
   const variable = option.environment === undefined ? '' : `\`${option.environment}\``;
   const standard = standardText(option);

@@ -1,4 +1,4 @@
-/** The tables of a store (docs/store-format.md), and the rows that tell of owner and marks. */
+/** The tables of a store (docs/reference/store-format.md), and the rows that tell of owner and marks. */
 import type { Copy, Mark } from '../../durable/store-port.ts';
 
 export const STORE_FORMAT = 1;

@@ -1,5 +1,5 @@
 /**
- * What a users file holds (docs/users.md). A mistake is told by its place and never by its value, which may be a password
+ * What a users file holds (docs/operations/users.md). A mistake is told by its place and never by its value, which may be a password
  * that somebody has written there.
  */
 import * as v from 'valibot';

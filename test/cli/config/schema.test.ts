@@ -81,7 +81,7 @@ for (const [program, options] of [
 }
 
 test("the manual's table of options is that of the code", (t) => {
-  const page = readFileSync(new URL('../../../docs/configuration.md', import.meta.url), 'utf8');
+  const page = readFileSync(new URL('../../../docs/reference/configuration.md', import.meta.url), 'utf8');
   const table = /<!-- options: begin.*?-->(.*?)<!-- options: end -->/s.exec(page)?.[1] ?? '';
   const rows = table.split('\n').filter((line) => line.startsWith('| `'));
   t.deepEqual(rows, (nodeOptionTable as readonly ConfigOption[]).map(manualRow));

@@ -1,4 +1,4 @@
-/** Reads the arguments, variables and mounts of containers from examples/ and from docs/deployment.md. */
+/** Reads the arguments, variables and mounts of containers from examples/ and from docs/operations/deployment.md. */
 import { createRequire } from 'node:module';
 import { parseArgs } from 'node:util';
 import { codeBlocks, readText } from '../../helpers/manual.ts';
@@ -70,16 +70,16 @@ export function podSettings(pod: string, namespace: string): { args: string[]; e
 
 /** Returns the variables that the manual adds to the pods for TLS. */
 export function tlsVariables(): Environment {
-  const block = codeBlocks('docs/deployment.md').find(
+  const block = codeBlocks('docs/operations/deployment.md').find(
     ({ language, code }) => language === 'yaml' && /_TLS_/.test(code),
   );
   const [variables] = yaml.safeLoadAll(block?.code ?? '') as [Variable[]];
   return Object.fromEntries(variables.map(({ name, value = '' }) => [name, value]));
 }
 
-/** Returns the one shell command of docs/deployment.md that matches `pattern`, without quotes, split into words. */
+/** Returns the one shell command of docs/operations/deployment.md that matches `pattern`, without quotes, split into words. */
 export function manualCommand(pattern: RegExp): string[] {
-  const commands = codeBlocks('docs/deployment.md')
+  const commands = codeBlocks('docs/operations/deployment.md')
     .filter(({ language }) => language === 'sh')
     .flatMap(({ code }) => code.replaceAll('\\\n', ' ').split(/&&|\n/))
     .map((command) => command.trim())

@@ -29,7 +29,7 @@ const CURL_HTTP_ERROR = 22;
 const LOCK_BUSY = 6;
 
 export const LEADER: LockExample = {
-  page: 'docs/recipes.md',
+  page: 'docs/guide/recipes.md',
   marker: "'leader'",
   locks: ['leader'],
   writes: 3,
@@ -41,7 +41,7 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
   { page: 'README.md', marker: 'lock nightly', locks: ['nightly'], writes: 0, result: {} },
   { page: 'README.md', marker: '{invoices}', locks: ['{invoices}'], writes: 1, result: { '{invoices}.total': /^12$/ } },
   {
-    page: 'docs/cli.md',
+    page: 'docs/reference/cli.md',
     marker: 'put nightly done',
     locks: ['nightly'],
     writes: 1,
@@ -49,14 +49,14 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
     busyExitCode: LOCK_BUSY,
   },
   {
-    page: 'docs/fencing.md',
+    page: 'docs/guide/fencing.md',
     marker: '{orders}',
     locks: ['{orders}'],
     writes: 3,
     result: { '{orders}': /itself$/, '{orders}.total': /^12$/, '{orders}.count': /^1$/ },
   },
   {
-    page: 'docs/http.md',
+    page: 'docs/reference/http.md',
     marker: '/lock/app/job',
     locks: ['app/job'],
     writes: 1,
@@ -65,41 +65,41 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
     busyExitCode: CURL_HTTP_ERROR,
   },
   {
-    page: 'docs/locks.md',
+    page: 'docs/guide/locks.md',
     marker: "'account'",
     locks: ['invoices', 'account'],
     writes: 1,
     result: { account: /^10$/ },
   },
-  { page: 'docs/locks.md', marker: "'watched'", locks: ['watched'], writes: 0, result: {} },
+  { page: 'docs/guide/locks.md', marker: "'watched'", locks: ['watched'], writes: 0, result: {} },
   {
-    page: 'docs/locks.md',
+    page: 'docs/guide/locks.md',
     marker: 'hangBudgetMs',
     locks: ['report'],
     writes: 1,
     result: { report: /^12499997500000$/ },
   },
   {
-    page: 'docs/locks.md',
+    page: 'docs/guide/locks.md',
     marker: "'catalogue'",
     locks: ['catalogue'],
     writes: 1,
     result: { catalogue: /^first edition$/ },
   },
   {
-    page: 'docs/locks.md',
+    page: 'docs/guide/locks.md',
     marker: "'balance'",
     locks: ['balance'],
     writes: 1,
     writeRequest: /ULKK/,
     result: { balance: /^10$/ },
   },
-  { page: 'docs/locks.md', marker: "'orders'", locks: ['orders'], writes: 1, result: { orders: /^saved$/ } },
-  { page: 'docs/locks.md', marker: "'stuck'", locks: ['stuck'], writes: 0, result: {} },
-  { page: 'docs/migrating.md', marker: "'report'", locks: ['report'], writes: 1, result: { report: /^made/ } },
-  { page: 'docs/migrating.md', marker: "'scheduler'", locks: ['scheduler'], writes: 2, result: {} },
+  { page: 'docs/guide/locks.md', marker: "'orders'", locks: ['orders'], writes: 1, result: { orders: /^saved$/ } },
+  { page: 'docs/guide/locks.md', marker: "'stuck'", locks: ['stuck'], writes: 0, result: {} },
+  { page: 'docs/guide/migrating.md', marker: "'report'", locks: ['report'], writes: 1, result: { report: /^made/ } },
+  { page: 'docs/guide/migrating.md', marker: "'scheduler'", locks: ['scheduler'], writes: 2, result: {} },
   {
-    page: 'docs/recipes.md',
+    page: 'docs/guide/recipes.md',
     marker: '0 3 * * *',
     locks: ['nightly'],
     writes: 1,
@@ -108,7 +108,7 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
     keepsLock: true,
   },
   LEADER,
-  { page: 'docs/recipes.md', marker: 'cached(', locks: ['page'], writes: 1, result: { page: /^made at / } },
+  { page: 'docs/guide/recipes.md', marker: 'cached(', locks: ['page'], writes: 1, result: { page: /^made at / } },
 ];
 
 /** Matches code that takes a keyval lock through the client, the command line or HTTP. */

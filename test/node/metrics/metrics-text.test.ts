@@ -59,7 +59,9 @@ test('the expiry of the certificate is told', async (t) => {
 
 test('alert rules and the manual name only series that exist', async (t) => {
   const { text } = await scrape(await readyNode(t));
-  const names = [ALERTS, 'docs/metrics.md'].flatMap((file) => readFileSync(file, 'utf8').match(/\bkeyval_\w+/g) ?? []);
+  const names = [ALERTS, 'docs/operations/metrics.md'].flatMap(
+    (file) => readFileSync(file, 'utf8').match(/\bkeyval_\w+/g) ?? [],
+  );
   for (const name of names) t.regex(text, new RegExp(`\\b${name}\\b`));
 });
 

@@ -1,4 +1,4 @@
-/** Every request over a real socket, as docs/protocol.md has it. */
+/** Every request over a real socket, as docs/reference/protocol.md has it. */
 import test from 'ava';
 import { connect, startNode } from '../../../src/index.ts';
 import * as bodies from '../../helpers/bodies.ts';

@@ -40,7 +40,7 @@ const unauthenticated = exchangeAttack({
 
 type Prove = (secret: string, helloBody: Buffer, nonce: Buffer) => Buffer;
 
-/** As docs/protocol.md has it, whatever the product makes of it. */
+/** As docs/reference/protocol.md has it, whatever the product makes of it. */
 const prove =
   (side: string): Prove =>
   (secret, helloBody, nonce) =>

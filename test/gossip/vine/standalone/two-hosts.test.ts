@@ -20,7 +20,7 @@ ava.before('build and list', async () => {
 });
 
 test('the two programs of the manual run unchanged, the reader first', async (t) => {
-  const manual = readFileSync(join(root, 'docs/vine.md'), 'utf8');
+  const manual = readFileSync(join(root, 'docs/guide/vine.md'), 'utf8');
   const [writing = '', reading = ''] = [...manual.matchAll(/^```javascript\n(.*?)^```$/gms)].map(([, code]) => code);
   const [first, second] = await twoHosts(t, installed(t, files), ...PRIVATE);
   const reader = second(reading);
