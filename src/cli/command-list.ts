@@ -1,4 +1,7 @@
-/** The commands of `keyval` by name. Each is loaded when it is called, so that a call waits for its own code alone. */
+/**
+ * The registry of `keyval` commands. Each command is imported on demand, so that a run loads only the code that it
+ * needs.
+ */
 import { nearest } from '../base/nearest.ts';
 import type { Command } from './shared/command.ts';
 
@@ -30,7 +33,7 @@ const loaders: Readonly<Record<string, () => Promise<Command>>> = {
 
 export const commandNames: readonly string[] = Object.keys(loaders);
 
-/** Those named, by default all, in the order of the list. */
+/** Imports the named commands (by default all of them) and returns them in the order of the registry. */
 export function loadCommands(names: readonly string[] = commandNames): Promise<readonly Command[]> {
   return Promise.all(
     Object.entries(loaders)
@@ -39,7 +42,10 @@ export function loadCommands(names: readonly string[] = commandNames): Promise<r
   );
 }
 
-/** What other stores, and shells, call the same. */
+/**
+ * Maps command names from other key stores and from shells to the equivalent `keyval` command, for "did you mean"
+ * hints.
+ */
 const otherNames: ReadonlyMap<string, string> = new Map([
   ['set', 'put'],
   ['delete', 'del'],
@@ -66,7 +72,7 @@ const otherNames: ReadonlyMap<string, string> = new Map([
   ['load', 'import'],
 ]);
 
-/** The command that is probably meant by a word that is none, or null. */
+/** Returns the command that the user probably meant by the unknown command `word`, or null if nothing is similar. */
 export function commandMeant(word: string): string | null {
   const lowerCase = word.toLowerCase();
   return otherNames.get(lowerCase) ?? nearest(lowerCase, commandNames);

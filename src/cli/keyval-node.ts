@@ -1,7 +1,8 @@
-/** The command `keyval-node`: one node of a cluster, as a process. */
+/** The entry point of the `keyval-node` executable, which runs one cluster node. */
 import { followStarter } from './shared/starter.ts';
 
 followStarter();
-// Loaded afterwards: that takes longer than a launcher may live.
+// The program is imported only after `followStarter` has recorded the parent processes, because a parent could exit
+// during the slow import.
 const { program } = await import('./node/program.ts');
 process.exit(await program(process.argv.slice(2)));

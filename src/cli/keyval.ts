@@ -1,4 +1,4 @@
-/** The command `keyval`: asks a cluster, from a shell. */
+/** The entry point of the `keyval` executable, the command-line client. */
 import { rememberInheritedDescriptors } from '../io/process/inherited-descriptors.ts';
 import { keepTerminalSettings } from '../io/process/terminal.ts';
 import { reportFailure } from './shared/failure.ts';
@@ -14,5 +14,5 @@ const { program } = await import('./program.ts');
 const exitCode = await program(process.argv.slice(2)).catch((error: unknown) => reportFailure('keyval', error));
 await errorsWritten();
 keepTerminalSettings();
-// Ends at once: connections that are still being made keep no command waiting.
+// Exit explicitly, so that pending connection attempts do not keep the process alive.
 process.exit(exitCode);

@@ -1,4 +1,4 @@
-/** `keyval` and its commands: finds the command, reads its options, runs it. */
+/** The main function of the `keyval` command-line client: selects the command, parses its options and runs it. */
 
 import type { Argv } from 'yargs';
 import { withoutSecret } from '../base/secret.ts';
@@ -22,7 +22,10 @@ A failure is one line on standard error: keyval: KV_CODE: message.
 Environment: ${[...variablesOf(clientOptionTable), CLIENT_FILE_VARIABLE].join(', ')}; options come before it, a file behind it.
 Keys live in memory: stopping all nodes loses them. keyval-node starts a node.`;
 
-/** Runs one command line; gives the exit code. @throws KeyvalError, Failure, ReaderGone: see failure.ts */
+/**
+ * Runs one `keyval` command line and returns the exit code.
+ * @throws KeyvalError, Failure or ReaderGone, which `reportFailure` converts to a message and an exit code.
+ */
 export async function program(argv: readonly string[]): Promise<number> {
   const { args, rest } = splitAtDashes(exactArguments(argv));
   const chosen = await choose(args[0] === 'help' ? helpAsked(args.slice(1)) : args);
@@ -35,7 +38,10 @@ export async function program(argv: readonly string[]): Promise<number> {
   return ExitCode.ok;
 }
 
-/** `help put` is `put --help`. @throws KeyvalError KV_USAGE */
+/**
+ * Rewrites the arguments of `keyval help COMMAND` to `COMMAND --help`.
+ * @throws KeyvalError KV_USAGE if the command does not exist.
+ */
 function helpAsked(args: readonly string[]): readonly string[] {
   const [name] = args;
   if (name !== undefined && !name.startsWith('-') && !commandNames.includes(name)) throw unknownCommand(name);
@@ -43,13 +49,17 @@ function helpAsked(args: readonly string[]): readonly string[] {
 }
 
 interface Choice {
-  /** Null with --print-config, which needs none. */
+  /** The command to run. Null if `--print-config` was passed without a command. */
   readonly command: Command | null;
   readonly operands: readonly string[];
   readonly raw: RawValues;
 }
 
-/** The command and its options; null when help or the version was asked for, and printed. @throws KeyvalError KV_USAGE */
+/**
+ * Parses the arguments and returns the selected command with its operands and options. Returns null if `--help` or
+ * `--version` was passed, in which case the output has already been printed.
+ * @throws KeyvalError KV_USAGE if the command line is invalid.
+ */
 async function choose(args: readonly string[]): Promise<Choice | null> {
   let chosen: Choice | null = null;
   const choice = (command: Command, raw: RawValues): void => {
@@ -63,7 +73,10 @@ async function choose(args: readonly string[]): Promise<Choice | null> {
   throw unknownCommand(word ?? '');
 }
 
-/** The names that the line has somewhere, as a value of an option perhaps; all when it asks for help. */
+/**
+ * Returns the names of the commands that must be loaded to parse `args`: every command name that appears in `args`,
+ * even as an option value. Returns all names if none appears or if help is requested.
+ */
 function mayBeMeant(args: readonly string[]): readonly string[] {
   const named = commandNames.filter((name) => args.includes(name));
   return named.length === 0 || args.includes('--help') || args.includes('-h') ? commandNames : named;
@@ -114,7 +127,9 @@ function usageOf(command: Command): string {
   return `Usage: ${NAME} ${synopsis(command, '[options]')}\n\n${command.summary}${details}`;
 }
 
-/** Lines are broken where they are shown, not where they were written. */
+/**
+ * Joins the lines of each paragraph, so that the help text is wrapped to the terminal's width and not as in the source.
+ */
 function paragraphs(text: string): string {
   return text.replaceAll(/(?<!\n)\n(?!\n)/g, ' ');
 }
@@ -123,7 +138,10 @@ function withExamples(parser: Argv, examples: Command['examples']): Argv {
   return parser.epilogue(examplesText(examples));
 }
 
-/** Those of the command that the line names, or of all. */
+/**
+ * Returns the option names to consider for a "did you mean" hint: the shared options plus those of the command in
+ * `args`, or of all commands if `args` contains no command.
+ */
 function optionNames(args: readonly string[], commands: readonly Command[]): string[] {
   const named = commands.filter(({ name }) => args.includes(name));
   const known = (named.length === 0 ? commands : named).map(({ options }) => options);

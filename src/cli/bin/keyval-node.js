@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// The command `keyval-node`.
+// The `keyval-node` executable that npm installs.
 import { launch } from './launch.js';
 
 await launch('keyval-node');

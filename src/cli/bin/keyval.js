@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// The command `keyval`.
+// The `keyval` executable that npm installs.
 import { launch } from './launch.js';
 
 await launch('keyval');

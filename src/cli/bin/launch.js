@@ -1,7 +1,7 @@
 /**
- * What `npx keyval` and `npx keyval-node` run first. In a checkout it loads the source, so that no build can be stale;
- * an installed package has no source and loads the build. Plain JavaScript, so that a Node.js that is too old gets as
- * far as saying so.
+ * Starts `keyval` or `keyval-node`. In a checkout it loads the TypeScript source, so that a stale build is never run.
+ * An installed package has no source and loads the build. This file is plain JavaScript, so that an unsupported Node.js
+ * version can still run it and print an error.
  */
 import { existsSync } from 'node:fs';
 import * as module from 'node:module';
@@ -9,10 +9,13 @@ import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { missingBuild } from '../../entry/built.js';
 
-/** The source uses `await using`, which the build translates for Node.js 22. */
+/**
+ * The oldest major version of Node.js that can run the source. The source uses `await using`, which the build
+ * transpiles for Node.js 22.
+ */
 const SOURCE_MAJOR_MIN = 24;
 
-/** Loads `src/cli/NAME.ts` or `.dist/cli/NAME.js`; the command line is left in `process.argv` for it. */
+/** Imports `src/cli/NAME.ts` or `.dist/cli/NAME.js`, which reads its arguments from `process.argv`. */
 export async function launch(name) {
   const source = new URL(`../${name}.ts`, import.meta.url);
   const isCheckout = existsSync(source);
@@ -24,15 +27,16 @@ export async function launch(name) {
 }
 
 /**
- * Node.js keeps what it has compiled for the next start, which takes half the time then. In a folder of the user's own: what
- * lies there is run. `NODE_COMPILE_CACHE` names another one, `NODE_DISABLE_COMPILE_CACHE=1` keeps nothing.
+ * Enables the Node.js compile cache, which halves the startup time of later runs. The cache is in a per-user directory,
+ * because its contents are executed. `NODE_COMPILE_CACHE` selects another directory, and `NODE_DISABLE_COMPILE_CACHE=1`
+ * disables the cache.
  */
 function keepCompiled() {
   const folder = process.env.NODE_COMPILE_CACHE || cacheFolder();
   if (folder !== null) module.enableCompileCache(folder);
 }
 
-/** Null for a user without a home, as in some containers. */
+/** Returns the directory for the compile cache, or null if the user has no home directory, as in some containers. */
 function cacheFolder() {
   try {
     return join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'keyval');
@@ -41,7 +45,10 @@ function cacheFolder() {
   }
 }
 
-/** For the build, this is `engines` in package.json. Node.js 23 lacks parts of `node:sqlite` that 22.20 and 24 have. */
+/**
+ * Returns true if this Node.js version can run keyval. For an installed package, the check mirrors `engines` in
+ * package.json. Node.js 23 lacks parts of `node:sqlite` that 22.20 and 24 have.
+ */
 function isSupported(version, isCheckout) {
   const [major, minor] = version.split('.').map(Number);
   if (isCheckout) return major >= SOURCE_MAJOR_MIN;

@@ -1,4 +1,4 @@
-/** What an action of `keyval cluster` is. */
+/** The interface for actions (subcommands) such as `keyval cluster status` and `keyval locks ls`. */
 import type { BytesClient } from '../shared/connection.ts';
 import type { Format } from '../shared/output.ts';
 import type { Values } from '../shared/values.ts';
@@ -7,25 +7,28 @@ export interface ActionContext {
   readonly client: BytesClient;
   readonly values: Values;
   readonly format: Format;
-  /** Behind the action's name; '' none. */
+  /** The first argument after the action's name, or an empty string if there is none. */
   readonly operand: string;
-  /** The one behind that; '' none. */
+  /** The second argument after the action's name, or an empty string if there is none. */
   readonly second?: string;
 }
 
 export interface Action {
   readonly name: string;
-  /** It was called so before, and programs may call it so. */
+  /** A previous name of the action, which is still accepted so that existing scripts work. */
   readonly formerName?: string;
-  /** With its operand and options, for the help. */
+  /** The usage line for `--help`, including operands and options. */
   readonly synopsis: string;
   readonly summary: string;
-  /** Of the command's own options, those that mean something here. */
+  /** The names of the parent command's options that this action accepts. */
   readonly options: readonly string[];
   readonly takesOperand: boolean;
   readonly takesSecond?: boolean;
-  /** Complains about what no node need be asked for. @throws KeyvalError KV_USAGE */
+  /**
+   * Validates the arguments before the client connects to the cluster.
+   * @throws KeyvalError KV_USAGE if they are invalid.
+   */
   check?(values: Values, operand: string, second: string): void;
-  /** Gives the exit code. */
+  /** Runs the action and returns the exit code. */
   run(context: ActionContext): Promise<number>;
 }

@@ -1,4 +1,7 @@
-/** Hand-overs as an operator asks for them: begun one after the other, and waited for together. */
+/**
+ * Transfers the primary role of partitions for `keyval cluster transfer`. The transfers are started one at a time and
+ * then awaited together.
+ */
 import type { ClusterAdmin } from '../../client/admin/cluster-admin.ts';
 import { KeyvalError } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
@@ -9,7 +12,7 @@ import { planTransfers } from './transfer-plan.ts';
 
 const LOOK_AGAIN_MS = 50;
 
-/** One partition, or all that a node is primary of. */
+/** A transfer request, for either one partition or all partitions that have a given node as their primary. */
 export interface Transfer {
   readonly what: { readonly partition: number } | { readonly allFrom: string };
   readonly to: string | undefined;
@@ -17,15 +20,21 @@ export interface Transfer {
 
 export interface Outcome {
   readonly partition: number;
-  /** Addresses; not of one that nobody could take. */
+  /**
+   * The address of the previous primary. `to` is the address of the new primary, and is absent if no node could take
+   * over.
+   */
   readonly from?: string;
   readonly to?: string;
   readonly moved: boolean;
-  /** Why it was not. */
+  /** The reason why the partition was not moved, or null if it was. */
   readonly reason: string | null;
 }
 
-/** @throws KeyvalError KV_USAGE, and KV_NO_QUORUM for a single partition that cannot be moved */
+/**
+ * Starts the requested transfers, waits up to `waitMs` for them to finish, and returns the outcome for each partition.
+ * @throws KeyvalError KV_USAGE for an invalid request, or KV_NO_QUORUM if a single requested partition cannot be moved.
+ */
 export async function handOver(admin: ClusterAdmin, { what, to }: Transfer, waitMs: number): Promise<Outcome[]> {
   const { begun, refused } =
     'partition' in what
@@ -53,7 +62,7 @@ async function beginAll(admin: ClusterAdmin, from: string, to: string | undefine
     try {
       begun.push(await admin.transfer(move.partition, move.to));
     } catch (error) {
-      // It may have moved, or lost its copy there, since the plan was made.
+      // Since the plan was made, the partition may have moved or the target node may have lost its replica.
       if (!(error instanceof KeyvalError)) throw error;
       refused.push({ ...move, from, moved: false, reason: error.message });
     }
@@ -61,7 +70,10 @@ async function beginAll(admin: ClusterAdmin, from: string, to: string | undefine
   return { begun, refused };
 }
 
-/** Those that the cluster map does not show in time. */
+/**
+ * Polls the cluster map until it shows every new primary or `waitMs` has passed. Returns the transfers that are still
+ * unfinished.
+ */
 async function lateOnes(
   admin: ClusterAdmin,
   begun: readonly TransferAnswer[],

@@ -1,11 +1,14 @@
-/** `keyval status --hot`: the popular keys of all nodes. */
+/** Formats the hot (most frequently read) keys of all nodes for `keyval status --hot`. */
 import type { ClusterStatus } from '../../client/admin/cluster-status.ts';
 import type { HotKeyFacts } from '../../protocol/node-facts.ts';
 import { shortened, table } from '../shared/table.ts';
 
 export type HotRow = HotKeyFacts & { readonly node: string };
 
-/** One for each key and node: the most read key first, and of a key its primary. */
+/**
+ * Returns one row per hot key and node. Keys are sorted by total read rate, highest first, and each key's primary is
+ * listed before the nodes that cache it.
+ */
 export function hotRows({ nodes }: ClusterStatus): HotRow[] {
   const rows = nodes.flatMap((node) =>
     node.state === 'up' ? (node.hot ?? []).map((facts) => ({ ...facts, node: node.endpoint })) : [],

@@ -1,4 +1,4 @@
-/** `keyval cluster load`: partitions that wait for an operator are loaded from the store (S16). */
+/** `keyval cluster load` tells the cluster to load partitions that have no primary from the durable store (S16). */
 import { ExitCode } from '../../errors.ts';
 import { printResult } from '../shared/output.ts';
 import type { Action } from './action.ts';

@@ -1,4 +1,4 @@
-/** `keyval cluster members`: who belongs to the cluster, the longest-lived first. */
+/** `keyval cluster members` lists the members of the cluster, oldest first. */
 import { ExitCode } from '../../errors.ts';
 import type { MemberFacts } from '../../protocol/cluster-facts.ts';
 import { printResults } from '../shared/output.ts';
@@ -32,7 +32,7 @@ const HEADINGS = [
   'LEARNING',
   'INCARNATION',
 ];
-/** What goes first where a terminal is narrow. */
+/** The columns to drop, in this order, if the terminal is too narrow. */
 const YIELDING = ['INCARNATION', 'LEARNING', 'RAFT', 'ZONE'];
 
 export function membersText(members: readonly MemberFacts[]): string {

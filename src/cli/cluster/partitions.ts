@@ -1,4 +1,4 @@
-/** `keyval cluster partitions`: who keeps which partition. */
+/** `keyval cluster partitions` lists the primary and the replicas of each partition. */
 import { ExitCode } from '../../errors.ts';
 import type { PartitionFacts } from '../../protocol/cluster-facts.ts';
 import { printResults } from '../shared/output.ts';
@@ -26,7 +26,7 @@ export const partitionsAction: Action = {
 };
 
 const HEADINGS = ['PARTITION', 'STATE', 'EPOCH', 'VERSION', 'PRIMARY', 'IN SYNC', 'ELIGIBLE', 'TARGET'];
-/** What goes first where a terminal is narrow. */
+/** The columns to drop, in this order, if the terminal is too narrow. */
 const YIELDING = ['ELIGIBLE', 'TARGET', 'VERSION', 'EPOCH'];
 
 export function partitionsText(partitions: readonly PartitionFacts[]): string {

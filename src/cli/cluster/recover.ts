@@ -1,4 +1,7 @@
-/** `keyval cluster recover`: goes on with one voter when the majority of voters is gone for good (R9). */
+/**
+ * `keyval cluster recover` makes one node the only Raft voter after a majority of the voters has been permanently lost
+ * (R9).
+ */
 import type { ClusterView } from '../../client/admin/cluster-admin.ts';
 import { ExitCode } from '../../errors.ts';
 import type { NodeInCluster } from '../../protocol/cluster-facts.ts';
@@ -27,7 +30,11 @@ export const recoverAction: Action = {
   },
 };
 
-/** The last term decides, then the last entry: what was committed is most likely there. @throws KeyvalError KV_USAGE */
+/**
+ * Returns the address of the node with the most up-to-date Raft log, by last term and then by last index. That node is
+ * the most likely to have all committed entries.
+ * @throws KeyvalError KV_USAGE if no reachable node has cluster state on disk.
+ */
 export function longestLog(views: readonly ClusterView[]): string {
   const keepers = views.flatMap((view) =>
     'answer' in view && view.answer.cluster !== null && view.answer.node.directory !== '' ? [view.answer.node] : [],

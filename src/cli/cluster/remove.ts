@@ -1,4 +1,7 @@
-/** `keyval cluster remove` and `replace`: what a node keeps goes to others, then it belongs to the cluster no more. */
+/**
+ * `keyval cluster remove` and `keyval cluster replace` move a node's replicas to other nodes and then remove the node
+ * from the cluster.
+ */
 import type { ClusterAdmin, RemovalOptions } from '../../client/admin/cluster-admin.ts';
 import { ExitCode } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
@@ -61,7 +64,10 @@ async function remove({ client, values, format, operand }: ActionContext, option
   }
 }
 
-/** Waits until the node is gone; gives how many partitions have to go to others still, 0: it is. */
+/**
+ * Waits up to `waitMs` for a node to be removed. Returns 0 if it was removed, and otherwise the number of partitions
+ * that still have to be copied (at least 1).
+ */
 async function leaving(admin: ClusterAdmin, address: string, waitMs: number): Promise<number> {
   const untilMs = systemClock.monotonicMs() + waitMs;
   const { signal } = new AbortController();

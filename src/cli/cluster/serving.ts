@@ -1,4 +1,7 @@
-/** Which partitions accept writes, according to their primaries. `keyval status` and `keyval cluster` both report this. */
+/**
+ * Determines which partitions accept writes, according to their primaries. `keyval status` and `keyval cluster` both
+ * report this.
+ */
 import { largestOf } from '../../base/arrays.ts';
 import type { ClusterStatus, NodeStatus } from '../../client/admin/cluster-status.ts';
 

@@ -1,4 +1,7 @@
-/** The settings that `keyval cluster settings` changes: what each may be, and how it is shown. A later one is a line more here. */
+/**
+ * The settings that `keyval cluster settings` can change, with the parser and display format of each. To add a setting,
+ * add an entry to `clusterSettings`.
+ */
 
 import { durationMsOf } from '../../base/quantities.ts';
 import type { ClusterSummary, SettingsChange } from '../../protocol/cluster-facts.ts';
@@ -9,15 +12,15 @@ const MS_PER_SECOND = 1000;
 type Settings = ClusterSummary['settings'];
 
 interface ClusterSetting {
-  /** As it is typed: NAME=VALUE. */
+  /** The name of the setting, as typed in NAME=VALUE. */
   readonly name: string;
-  /** After the name and 'is'. */
+  /** A description of the valid values, which completes the sentence "NAME must be …". */
   readonly rule: string;
   readonly summary: string;
-  /** Null: that is no value of it. */
+  /** Parses a value and returns the change to send to the cluster, or null if the value is invalid. */
   change(value: string): SettingsChange | null;
   shown(settings: Settings): string;
-  /** Where its value comes from. */
+  /** Returns a note on where the current value comes from, such as an operator or a default. */
   origin(settings: Settings): string;
 }
 
@@ -28,7 +31,9 @@ function oneOf<T extends string>(
   return (value) => (choices.includes(value as T) ? change(value as T) : null);
 }
 
-/** It follows the membership as long as nobody has asked for anything. */
+/**
+ * Returns the `origin` function for a setting that is derived from the number of members unless an operator has set it.
+ */
 function askedOrNot(name: string): ClusterSetting['origin'] {
   return ({ asked = [] }) => (asked.includes(name) ? 'asked for' : 'as the number of members has it');
 }
@@ -91,7 +96,10 @@ export const clusterSettings: readonly ClusterSetting[] = [
   },
 ];
 
-/** @throws KeyvalError KV_USAGE naming what there is */
+/**
+ * Parses a NAME=VALUE operand into a change of the cluster settings.
+ * @throws KeyvalError KV_USAGE if the name or the value is invalid. The message lists the valid choices.
+ */
 export function changeIn(operand: string): SettingsChange {
   const [, name = '', value = ''] = /^\s*([^=]*?)\s*=\s*(.*?)\s*$/.exec(operand.toLowerCase()) ?? [];
   const setting = clusterSettings.find((one) => one.name === name);

@@ -1,4 +1,4 @@
-/** `keyval cluster settings`: what the cluster has agreed on, and changing it while it runs. */
+/** `keyval cluster settings` shows the cluster-wide settings and changes them at run time. */
 import { ExitCode } from '../../errors.ts';
 import type { ClusterSummary } from '../../protocol/cluster-facts.ts';
 import { printReport } from '../shared/output.ts';
@@ -49,7 +49,7 @@ export function settingsText({ settings, partitions, clusterVersion = 1 }: Clust
   ]);
 }
 
-/** What a change takes away. */
+/** Returns warnings if a change of settings weakens durability, or an empty string if it does not. */
 export function warningText(before: ClusterSummary, after: ClusterSummary): string {
   const lines: string[] = [];
   const { min } = after.settings;

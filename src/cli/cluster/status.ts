@@ -1,4 +1,7 @@
-/** `keyval cluster status`: is there a cluster, who commands it, what is amiss, and what it can stand. */
+/**
+ * `keyval cluster status` shows the commander (Raft leader), the health of members and partitions, and how many node
+ * failures the cluster tolerates.
+ */
 import { largestOf } from '../../base/arrays.ts';
 import type { ClusterView } from '../../client/admin/cluster-admin.ts';
 import type { ClusterStatus } from '../../client/admin/cluster-status.ts';
@@ -39,7 +42,10 @@ function documentOf(view: ClusterView): Record<string, unknown> {
   return { endpoint: view.endpoint, error: { code: view.error.code, message: view.error.message } };
 }
 
-/** Of the node that knows most: one with a commander before one without, then the newest cluster map. Null: none answers. */
+/**
+ * Returns the most up-to-date of the nodes' status replies, or null if no node replied. Nodes that have a commander
+ * (Raft leader) are preferred, and among them the node with the newest cluster map.
+ */
 export function bestView(views: readonly ClusterView[]): StatusAnswer | null {
   const answers = views.flatMap((view) => ('answer' in view ? [view.answer] : []));
   const rank = ({ node }: StatusAnswer): number =>
@@ -56,12 +62,15 @@ function takesWrites({ partitions }: ClusterSummary): boolean {
 
 export const NO_COMMANDER = 'no commander: a majority of the voters is not there';
 
-/** `can lose 1 node and go on, 2 without losing a key` */
+/** Describes how many node failures the cluster tolerates while staying available, and how many without losing data. */
 export function canLoseText({ canLose, goesOnWithout }: Pick<ClusterSummary, 'canLose' | 'goesOnWithout'>): string {
   return `can lose ${counted(goesOnWithout, 'node')} and go on, ${canLose} without losing a key`;
 }
 
-/** `found` adds what the cluster map does not record: primaries that reject writes, for example because they are full. */
+/**
+ * Formats the output of `keyval cluster status`. `found` adds information that the cluster map lacks: primaries that
+ * reject writes, for example because they are out of memory.
+ */
 export function statusText(views: readonly ClusterView[], found: ClusterStatus | null = null): string {
   const best = bestView(views);
   const serving = found === null ? null : countPartitions(found).serving;
@@ -81,7 +90,10 @@ export function statusText(views: readonly ClusterView[], found: ClusterStatus |
   return paragraphs.filter((paragraph) => paragraph !== '').join('\n\n');
 }
 
-/** `serving` is the number of partitions that take writes, if that is fewer than the cluster map suggests. */
+/**
+ * Formats the summary above the node table. `serving` is the number of partitions that accept writes if that is fewer
+ * than the cluster map suggests, and null otherwise.
+ */
 function headline(best: StatusAnswer | null, serving: number | null): string {
   if (best === null) return 'no node answers';
   const { node, cluster } = best;
@@ -116,7 +128,10 @@ function headline(best: StatusAnswer | null, serving: number | null): string {
   return lines.join('\n');
 }
 
-/** During an upgrade: who is still older than the others. */
+/**
+ * Describes a rolling upgrade in progress and lists the nodes that still run the older version. Returns an empty string
+ * if there is no upgrade.
+ */
 function upgradeText(views: readonly ClusterView[]): string {
   const cluster = bestView(views)?.cluster;
   const clusterVersion = cluster?.clusterVersion ?? 1;
@@ -140,11 +155,14 @@ function upgradeText(views: readonly ClusterView[]): string {
   return `${text}\na member that is down is waited for ${end}`;
 }
 
-/** What the cluster map says was decided while there was a commander: it names nobody down who has gone since. */
+/**
+ * The warning for a cluster without a commander (Raft leader). Only a commander updates the cluster map, so nodes that
+ * failed since then are still shown as up.
+ */
 const LEADERLESS = `${NO_COMMANDER}. Start them again; if they are lost for good: keyval cluster recover\nas it was when there was one:`;
 
 const HEADINGS = ['NODE', 'STATE', 'RAFT', 'TERM', 'LOG', 'MAP', 'COMMANDER', 'DIRECTORY'];
-/** What goes first where a terminal is narrow. */
+/** The columns to drop, in this order, if the terminal is too narrow. */
 const YIELDING = ['DIRECTORY', 'LOG', 'TERM', 'MAP'];
 
 function rowOf(view: ClusterView): string[] {

@@ -1,21 +1,21 @@
-/** How the cluster commands write what several of them show. */
+/** Text formatting helpers that the `keyval cluster` actions share. */
 
-/** `3 nodes`, `1 node`. */
+/** Formats a count with the singular or plural noun, such as `1 node` or `3 nodes`. */
 export function counted(count: number, noun: string, plural = `${noun}s`): string {
   return `${count} ${count === 1 ? noun : plural}`;
 }
 
-/** `a` for an empty text, so that no column of a table is empty. */
+/** Returns `text`, or `-` if it is empty, so that no table cell is blank. */
 export function orDash(text: string): string {
   return text === '' ? '-' : text;
 }
 
-/** `2026-11-21T17:58:21Z` */
+/** Formats a Unix time in milliseconds as ISO 8601 without fractions of a second, such as `2026-11-21T17:58:21Z`. */
 export function momentText(unixMs: number): string {
   return new Date(unixMs).toISOString().replace(/\.\d+Z$/, 'Z');
 }
 
-/** Items as in a sentence: `2 lost, 1 below min`; those that are 0 left out. */
+/** Formats the counts that are not zero as a list, such as `2 lost, 1 below min`. */
 export function nonZero(counts: readonly (readonly [count: number, what: string])[]): string {
   return counts
     .filter(([count]) => count > 0)

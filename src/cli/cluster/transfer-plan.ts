@@ -1,4 +1,7 @@
-/** Which primaries go where: away from one node, so that those who take them have about equally many afterwards. */
+/**
+ * Plans how to move all primaries off one node so that the remaining nodes end up with about the same number of
+ * primaries.
+ */
 import type { MemberFacts, PartitionFacts } from '../../protocol/cluster-facts.ts';
 import { usage } from '../shared/values.ts';
 
@@ -9,13 +12,14 @@ export interface Move {
 
 export interface TransferPlan {
   readonly moves: readonly Move[];
-  /** Partitions that nobody else can take now, and why. */
+  /** The partitions that no other node can take over at the moment, each with the reason. */
   readonly stuck: readonly { readonly partition: number; readonly reason: string }[];
 }
 
 /**
- * `to`: only there. Takers are members that are up and in sync; the member with the fewest primaries comes first.
- * @throws KeyvalError KV_USAGE for an address that is no member
+ * Chooses a new primary for each partition whose primary is `from`. The candidates are the in-sync replicas that are
+ * up, and the one with the fewest primaries wins. If `to` is set, it is the only candidate.
+ * @throws KeyvalError KV_USAGE if an address is not a cluster member, or if `to` equals `from`.
  */
 export function planTransfers(
   members: readonly MemberFacts[],

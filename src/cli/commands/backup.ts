@@ -1,4 +1,4 @@
-/** `keyval backup`: the keys of a cluster, or of a store, in one checksummed file. */
+/** `keyval backup` writes the keys of a running cluster, or of its durable store, to one checksummed file. */
 import { StoreError } from '../../durable/store-port.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { backUpCluster } from '../backup/from-cluster.ts';
@@ -16,7 +16,7 @@ import { formatOf, printResult } from '../shared/output.ts';
 import { unlessReaderGone } from '../shared/streams.ts';
 import { usage, type Values } from '../shared/values.ts';
 
-/** A page may hold a value of 64 MiB. */
+/** The default timeout for reading one page of keys. It is long because a page may contain a 64 MiB value. */
 const PAGE_TIMEOUT_MS = 30_000;
 
 export const backup: Command = {

@@ -1,4 +1,4 @@
-/** `keyval cas KEY REVISION VALUE`: compare and set. */
+/** `keyval cas KEY REVISION VALUE` writes a value only if the key has the expected revision (compare-and-swap). */
 import type { SwapResult } from '../../client/connection/answers.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';

@@ -1,4 +1,4 @@
-/** `keyval check`: do all replicas hold the same? */
+/** `keyval check` verifies that all replicas of each partition hold the same data. */
 import type { PartitionCheck } from '../../client/bulk/check.ts';
 import { ExitCode } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
@@ -74,16 +74,19 @@ function rowsOf({ partition, verdict, replicas }: PartitionCheck): string[][] {
 
 const REASON_HEADINGS = ['NOT COMPARED', 'FOR EXAMPLE', 'REASON'];
 
-/** A code that the message names, too. */
+/** Matches an error code that appears twice because the error message itself starts with the code. */
 const DOUBLED: RegExp = /KV_RESTARTED: (?=KV_RESTARTED: )/g;
 
-/** A line for each reason: of one node that is gone, hundreds of partitions tell the same. */
+/**
+ * Returns one table row per distinct reason why partitions could not be compared. Grouping is needed because one failed
+ * node produces the same reason for hundreds of partitions.
+ */
 function reasonRowsOf(checks: readonly PartitionCheck[]): string[][] {
   const groups = new Map<string, { readonly text: string; readonly example: number; count: number }>();
   for (const { partition, replicas, reason } of checks) {
     const clauses = (reason ?? '').replaceAll(`partition ${partition}: `, '').replaceAll(DOUBLED, '').split('; ');
     if (replicas.length > 1) clauses.push(`the other ${replicas.length} are the same`);
-    const key = [...clauses].sort().join(); // each primary tells of its backups in its own order
+    const key = [...clauses].sort().join(); // Each primary lists its backups in a different order.
     const group = groups.get(key);
     if (group === undefined) groups.set(key, { text: clauses.join('; '), example: partition, count: 1 });
     else group.count += 1;

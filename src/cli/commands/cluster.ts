@@ -1,4 +1,4 @@
-/** `keyval cluster ACTION`: the cluster as operators see it, and what they may ask of it. */
+/** `keyval cluster ACTION` lets operators inspect and administer the cluster. The actions are in src/cli/cluster. */
 
 import type { Action } from '../cluster/action.ts';
 import { loadAction } from '../cluster/load.ts';

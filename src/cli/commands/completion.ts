@@ -1,4 +1,4 @@
-/** `keyval completion SHELL`: a script that lets the shell complete `keyval` and `keyval-node`. */
+/** `keyval completion SHELL` prints a tab-completion script for `keyval` and `keyval-node`. */
 
 import { nearest } from '../../base/nearest.ts';
 import { ExitCode } from '../../errors.ts';
@@ -20,7 +20,7 @@ const scripts: ReadonlyMap<string, (programs: readonly CompletedProgram[]) => st
 
 const shells = [...scripts.keys()];
 
-/** `commands`: all that `keyval` has, this one among them. */
+/** Creates the `completion` command. `commands` loads all `keyval` commands, including this one. */
 export function completion(commands: () => Promise<readonly Command[]>): Command {
   return {
     name: 'completion',
@@ -41,7 +41,10 @@ export function completion(commands: () => Promise<readonly Command[]>): Command
   };
 }
 
-/** @throws KeyvalError KV_USAGE for a shell that has no script */
+/**
+ * Returns the completion script for `shell`.
+ * @throws KeyvalError KV_USAGE if the shell is not supported.
+ */
 export function scriptFor(shell: string, commands: readonly Command[]): string {
   const script = scripts.get(shell);
   if (script === undefined) {

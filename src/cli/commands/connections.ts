@@ -1,4 +1,4 @@
-/** `keyval connections`: who is connected to each node, and what it costs the node. */
+/** `keyval connections` lists the connections of each node with their traffic and memory use. */
 import type { NodeConnections } from '../../client/admin/cluster-status.ts';
 import { ExitCode } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
@@ -7,7 +7,7 @@ import { formatOf, printResults } from '../shared/output.ts';
 import { bytesText, fittedTable, spanText } from '../shared/table.ts';
 
 const HEADINGS = ['NODE', 'FROM', 'NAME', 'ROLE', 'AGE', 'FRAMES IN', 'BYTES IN', 'UNSENT', 'MEMORY', 'READ'];
-/** What goes first where a terminal is narrow. */
+/** The columns to drop, in this order, if the terminal is too narrow. */
 const YIELDING = ['MEMORY', 'UNSENT', 'FROM', 'BYTES IN', 'FRAMES IN'];
 
 export const connections: Command = {

@@ -1,4 +1,4 @@
-/** `keyval del KEY…`. */
+/** `keyval del KEY…` deletes one or more keys. */
 import type { Key } from '../../client/input/key-buffer.ts';
 import type { DeleteOptions } from '../../client/input/request-options.ts';
 import { throwIfAnyFailed } from '../../client/requests/many-keys.ts';
@@ -51,7 +51,8 @@ export const del: Command = {
     const settled = await withClient(values, (client) =>
       Promise.allSettled(targets.map((target) => deleteKey(client, target, prints))),
     );
-    // The results are printed even if another key failed: a value taken by --print exists nowhere else.
+    // Print the results even if deleting another key failed, because a value that --print fetched no longer exists in
+    // the cluster.
     const results = settled.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
     const absent = results.filter(({ deleted }) => !deleted);
     if (results.length > (isSingle ? absent.length : 0)) await print(outputOf(results, { format, prints, isSingle }));
@@ -69,7 +70,7 @@ interface Target {
 
 interface Result extends Target {
   readonly deleted: boolean;
-  /** Null without --print, or if the key was absent. */
+  /** The deleted value. Null without --print, or if the key did not exist. */
   readonly value: Uint8Array | null;
 }
 

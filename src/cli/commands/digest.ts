@@ -1,4 +1,4 @@
-/** `keyval digest`: SHA-256 of a value, without fetching it. */
+/** `keyval digest` prints the SHA-256 hash of a value without downloading the value. */
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { withClient } from '../shared/connection.ts';

@@ -1,4 +1,4 @@
-/** `keyval expire KEY TTL`. */
+/** `keyval expire KEY TTL` sets or removes the TTL of a key. */
 
 import { durationMsOf } from '../../base/quantities.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';

@@ -1,4 +1,4 @@
-/** `keyval export`: everything in the cluster as NDJSON. */
+/** `keyval export` writes all keys and values of the cluster as NDJSON. */
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { followLink } from '../../io/fs/long-files.ts';
 import { ClusterLife } from '../bulk/cluster-life.ts';
@@ -15,7 +15,7 @@ import { type Format, formatOf, printResult } from '../shared/output.ts';
 import { ReaderGone, unlessReaderGone } from '../shared/streams.ts';
 import { usage, type Values } from '../shared/values.ts';
 
-/** A page may hold a value of 64 MiB. */
+/** The default timeout for reading one page of keys. It is long because a page may contain a 64 MiB value. */
 const PAGE_TIMEOUT_MS = 30_000;
 
 const CONSEQUENCE =
@@ -69,7 +69,7 @@ async function run(client: BytesClient, file: string | null, values: Values): Pr
   cluster.adopt(target.before.life);
   const figures: Figures = { rows: 0, failed: 0, done: 0, total: 0, unit: 'partitions' };
   const interruption = new Interruption();
-  // A progress line would be mixed into rows that go to the terminal.
+  // Hide the progress line when the rows go to the terminal, because the two would be interleaved.
   const progress = new Progress('export', figures, file === null && process.stdout.isTTY ? NOTES_ONLY : undefined);
   const note = (line: string): void => progress.note(`keyval: ${line}`);
   const job = { client, target, prefix, pace, timeoutMs, retryForMs, figures, interruption, note };

@@ -1,4 +1,4 @@
-/** `keyval get KEY…`. */
+/** `keyval get KEY…` prints the values of one or more keys. */
 import type { Entry } from '../../client/connection/answers.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import type { ReadMode } from '../../client/input/options.ts';

@@ -1,4 +1,4 @@
-/** `keyval import`: stores the keys of a file or of standard input in the cluster. */
+/** `keyval import` loads keys from a file or from standard input into the cluster. */
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { fileFacts, readPieces } from '../../io/fs/long-files.ts';
 import type { LoadFailure } from '../../protocol/load-codec.ts';
@@ -21,7 +21,9 @@ import { formatOf, printResult } from '../shared/output.ts';
 import { note, unlessReaderGone } from '../shared/streams.ts';
 import { usage, type Values } from '../shared/values.ts';
 
-/** A chunk of thousands of rows takes longer than one request. */
+/**
+ * The default timeout for writing one chunk. A chunk has thousands of rows and takes longer than an ordinary request.
+ */
 const CHUNK_TIMEOUT_MS = 30_000;
 const DEFAULT_CONCURRENCY = 6;
 const CONCURRENCY_MAX = 32;
@@ -35,7 +37,10 @@ const CUT_SHORT = {
   message: 'the array has no closing ]: the file is cut short, and what stood behind is not there',
 } as const;
 
-/** Without this hint, users delete the member that the error names and then store base64 text. */
+/**
+ * Matches errors about JSON fields that are typical of Consul, etcd or `keyval scan` output. Such an error gets a hint
+ * about `--format`, because users would otherwise delete the field and import values that are still base64-encoded.
+ */
 const FOREIGN_MEMBER = /^there is no member '(flags|header|kvs|create_revision|mod_revision|revision)'/i;
 const FOREIGN_MEMBER_HINT =
   'this row seems to be in another format, whose values may be base64; import it with --format consul, etcd or listing';
@@ -141,7 +146,7 @@ async function run(path: string, values: Values): Promise<number> {
   return whole && figures.failed === 0 ? ExitCode.ok : ExitCode.error;
 }
 
-/** Tells wrong lines, and ends the import when they are too many. */
+/** Reports invalid input lines, and stops the import when their number exceeds `--max-errors`. */
 class LineErrors {
   readonly #max: number;
   readonly #figures: Figures;

@@ -1,4 +1,4 @@
-/** `keyval incr KEY [AMOUNT]`. */
+/** `keyval incr KEY [AMOUNT]` atomically adds to an integer value. */
 import { ExitCode } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { valued } from '../shared/command-line.ts';

@@ -1,4 +1,4 @@
-/** `keyval locate KEY`: the partition of a key and the nodes that store it. */
+/** `keyval locate KEY` shows the partition of a key and the nodes that store it. */
 import type { KeyLocation } from '../../client/admin/locate.ts';
 import { ExitCode } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';

@@ -1,6 +1,6 @@
 /**
- * `keyval lock KEY -- COMMAND…`: runs a command while holding a lock. The command gets the fencing token, is ended when
- * the lock is lost, and its exit code is ours.
+ * `keyval lock KEY -- COMMAND…` runs a command while holding a lock. The command receives the fencing token and is
+ * terminated if the lock is lost. `keyval` exits with the command's exit code.
  */
 
 import { basename } from 'node:path';
@@ -83,7 +83,10 @@ export const lock: Command = {
   },
 };
 
-/** Closing the client ends its session: that frees the lock, and leaves no wait behind, whatever else fails. */
+/**
+ * Acquires the lock, runs the command and returns its exit code. The client is closed on every path, which ends its
+ * session and so releases the lock or cancels a pending lock request.
+ */
 async function holdAndRun(
   { operands: [operand = ''], command, values }: Invocation,
   signals: Catcher,
@@ -99,7 +102,8 @@ async function holdAndRun(
   await using client = await openClient(values, {
     signal: signals.stopWaiting,
     ...(leaseMs === undefined ? {} : { leaseMs }),
-    releaseOnExit: false, // If keyval crashes, the job is still running, so the lock must be left to its lease.
+    // If keyval crashes, the job is still running, so the lock must stay held until its lease expires.
+    releaseOnExit: false,
   });
   const held = await client.lock(key, {
     fetch: false,
@@ -128,12 +132,15 @@ async function holdAndRun(
   held.signal.removeEventListener('abort', lost);
   held.assertHeld();
   await keepUntil(heldFromMs + atLeastMs, held.signal, signals);
-  // Lost since then: nothing is left to let go of, and the command had it to its end.
+  // If the lock was lost after the command exited, there is nothing to release and the run still counts as successful.
   if (held.held) await held.release();
   return exitCode;
 }
 
-/** The command has done its work: a signal, or the loss of the lock, only ends the wait. */
+/**
+ * Keeps holding the lock until `untilMs` after the command has exited, for `--at-least`. A signal or the loss of the
+ * lock ends the wait early without an error.
+ */
 async function keepUntil(untilMs: number, lost: AbortSignal, signals: Catcher): Promise<void> {
   const leftMs = untilMs - systemClock.monotonicMs();
   if (leftMs <= 0) return;
@@ -150,7 +157,10 @@ async function keepUntil(untilMs: number, lost: AbortSignal, signals: Catcher): 
   timer.cancel();
 }
 
-/** @throws KeyvalError KV_USAGE */
+/**
+ * Returns the value of `--label`, or undefined if it was not passed.
+ * @throws KeyvalError KV_USAGE if the label is too long.
+ */
 function labelIn(values: Values): string | undefined {
   const label = values.text('label');
   const bytes = Buffer.byteLength(label ?? '');
@@ -158,7 +168,10 @@ function labelIn(values: Values): string | undefined {
   throw usage(`--label is a text of at most ${LABEL_BYTES_MAX} bytes, not of ${bytes}`);
 }
 
-/** The name of its program, cut to what a label may have. */
+/**
+ * Returns the default lock label, which is the base name of the program. Returns an empty string if that name is too
+ * long for a label.
+ */
 function labelOf([program = '']: readonly string[]): string {
   const name = basename(program);
   return Buffer.byteLength(name) <= LABEL_BYTES_MAX ? name : '';
@@ -168,12 +181,15 @@ function codeOf(error: unknown): Code | null {
   return error instanceof KeyvalError ? error.code : null;
 }
 
-/** So that a caller can tell "somebody else has it" from the command's exit codes, and from a cluster that is down. */
+/**
+ * Returns true if the error means that the lock is busy or was lost. These errors exit with `--conflict-exit-code`, so
+ * that scripts can distinguish them from the command's own exit codes and from an unreachable cluster.
+ */
 function isConflict(error: unknown): error is KeyvalError {
   return error instanceof KeyvalError && codes[error.code].exitCode === ExitCode.lock;
 }
 
-/** `a, b and c` */
+/** Joins words as in "a, b and c". */
 function andMore(words: readonly string[]): string {
   return `${words.slice(0, -1).join(', ')} and ${words.at(-1)}`;
 }

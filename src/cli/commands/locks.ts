@@ -1,4 +1,7 @@
-/** `keyval locks ACTION`: what locks are held, by whom, who waits, how one was lost; and taking one away (L14). */
+/**
+ * `keyval locks ACTION` shows the holders, waiters and past losses of locks, and can forcibly release a lock (L14). The
+ * actions are in src/cli/locks.
+ */
 import type { Action } from '../cluster/action.ts';
 import { breakAction } from '../locks/break.ts';
 import { graphAction } from '../locks/graph.ts';
@@ -51,7 +54,10 @@ export const locks: Command = {
   },
 };
 
-/** Complains about a key before a node is asked for. @throws KeyvalError KV_USAGE, KV_BAD_KEY */
+/**
+ * Validates the KEY operand before connecting to the cluster.
+ * @throws KeyvalError KV_USAGE or KV_BAD_KEY if the key is missing or invalid.
+ */
 function needKey({ name }: Action, operand: string | undefined, values: Values): void {
   if (operand === undefined) throw usage(`KEY missing; write: keyval locks ${name} KEY`);
   keyOf(operand, values);

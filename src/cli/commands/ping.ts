@@ -1,4 +1,4 @@
-/** `keyval ping`: one round trip to every node. */
+/** `keyval ping` measures the round-trip time to every node. */
 import type { NodeStatus } from '../../client/admin/cluster-status.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
@@ -8,9 +8,12 @@ import { table } from '../shared/table.ts';
 
 interface Pong {
   readonly node: string;
-  /** Null when it did not answer. */
+  /** The round-trip time, or null if the node did not reply. */
   readonly roundTripMs: number | null;
-  /** The commander according to this node, or null if it knows of none. Absent if the node is down or too old to report it. */
+  /**
+   * The address of the commander (Raft leader) according to this node, or null if the node has none. Undefined if the
+   * node is down or too old to report it.
+   */
   readonly commander?: string | null;
   readonly error: { readonly code: string; readonly message: string } | null;
 }
@@ -31,7 +34,10 @@ export const ping: Command = {
   },
 };
 
-/** Status first: it tells who the nodes are, opens the connections, and lets nodes that are down fail one by one. */
+/**
+ * Pings all nodes. It requests the cluster status first, which discovers the nodes, opens the connections and reports
+ * each unreachable node separately.
+ */
 async function pingAll(client: BytesClient): Promise<Pong[]> {
   const { nodes } = await client.status();
   return Promise.all(nodes.map((node) => pingOne(client, node)));
@@ -41,7 +47,7 @@ async function pingOne(client: BytesClient, node: NodeStatus): Promise<Pong> {
   if (node.state === 'down') return { node: node.endpoint, roundTripMs: null, error: node.error };
   try {
     const [answer] = await client.ping(node.endpoint);
-    // This command has only just logged in, so the reply to HELO is current.
+    // The connection was opened just now, so the commander named in its handshake reply is still current.
     const named = client.dispatcher.links.find(({ endpoint }) => endpoint === node.endpoint)?.commanderAtLogin;
     const commander = named === undefined ? {} : { commander: named || null };
     return { node: node.endpoint, roundTripMs: answer?.roundTripMs ?? null, ...commander, error: null };

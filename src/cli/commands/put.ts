@@ -1,4 +1,4 @@
-/** `keyval put KEY VALUE`. */
+/** `keyval put KEY VALUE` writes a value, optionally with a TTL or a condition. */
 import type { PutOptions } from '../../client/input/request-options.ts';
 import { ExitCode } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
@@ -44,7 +44,7 @@ export const put: Command = {
   },
 };
 
-/** For people it says what has happened, for programs the number alone. */
+/** Formats the new revision: with a confirmation on a terminal, and as a bare number for scripts. */
 function textOf(revision: bigint): string {
   return process.stdout.isTTY ? `OK, revision ${revision}` : `${revision}`;
 }

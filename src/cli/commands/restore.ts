@@ -1,4 +1,4 @@
-/** `keyval restore`: the keys of a backup file into a cluster. */
+/** `keyval restore` writes the keys of a backup file to a cluster. */
 import type { BackupContents } from '../../durable/backup-reader.ts';
 import { ExitCode } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
@@ -17,7 +17,7 @@ import { type Document, formatOf, printResult } from '../shared/output.ts';
 import { note, unlessReaderGone } from '../shared/streams.ts';
 import type { Values } from '../shared/values.ts';
 
-/** A value may have 64 MiB. */
+/** The default timeout for one write. It is long because a value may be 64 MiB. */
 const WRITE_TIMEOUT_MS = 30_000;
 
 export const restore: Command = {
@@ -87,7 +87,7 @@ async function write(job: RestoreJob, values: Values): Promise<Result> {
   const pace = new Pace(values.whole('rate', 1));
   const timeoutMs = values.durationMs('timeout') ?? WRITE_TIMEOUT_MS;
   const retryForMs = values.durationMs('retry-for', 0) ?? DEFAULT_RETRY_FOR_MS;
-  // The signal never fires: a restore has nothing to put in order, so Ctrl-C just ends the process.
+  // This abort signal never fires. A restore needs no cleanup, so Ctrl-C simply ends the process.
   const limits = { timeoutMs, retryForMs, signal: new AbortController().signal };
   await using client = await openClient(values);
   using progress = new Progress('restore', job.figures);

@@ -1,4 +1,4 @@
-/** `keyval scan`: all keys, or those with a prefix, in no order, as they come. */
+/** `keyval scan` streams all keys, or the keys with a prefix, in no particular order. */
 import type { ScannedEntry } from '../../client/requests/scan.ts';
 import { ExitCode } from '../../errors.ts';
 import { SCAN_PAGE_ENTRIES_MAX } from '../../protocol/limits.ts';
@@ -10,9 +10,9 @@ import { print } from '../shared/streams.ts';
 
 type Scanned = ScannedEntry<Uint8Array>;
 
-/** Entries of a page when nobody asks for fewer. */
+/** The number of entries to request per page, unless `--limit` is lower. */
 const PAGE_SIZE = 1000;
-/** Lines are collected to about this many characters before they are written. */
+/** Output is buffered up to about this many characters before it is written. */
 const CHUNK_LENGTH = 64 * 1024;
 
 export const scan: Command = {

@@ -1,4 +1,4 @@
-/** `keyval status`: every node of the cluster and what it says of itself. */
+/** `keyval status` shows the state and statistics that each node reports about itself. */
 import { RECOVERY_VERSION } from '../../base/versions.ts';
 import type { ClusterStatus, NodeFacts, NodeStatus } from '../../client/admin/cluster-status.ts';
 import { ExitCode } from '../../errors.ts';
@@ -14,7 +14,10 @@ import { type Document, formatOf, printResults } from '../shared/output.ts';
 import { bytesText, fittedTable, spanText } from '../shared/table.ts';
 
 const VOLATILE = 'Keys live in memory: stopping all nodes loses them.';
-/** Nodes before RECOVERY_VERSION send no snapshot above this share of their limit. */
+/**
+ * Nodes with a protocol version below RECOVERY_VERSION do not send snapshots while their memory use is above this
+ * fraction of `--max-memory`.
+ */
 const OLDER_RELEASE_COPIES_SHARE = 0.9;
 
 export const status: Command = {
@@ -48,7 +51,10 @@ export const status: Command = {
   },
 };
 
-/** Who commands, and what the cluster can stand; null: nobody says. */
+/**
+ * Returns the JSON fields for the commander (Raft leader) and for the number of node failures that the cluster
+ * tolerates. A field is null if no node reports it.
+ */
 function standing(best: StatusAnswer | null): Document {
   const { canLose = null, goesOnWithout = null } = best?.cluster ?? {};
   return { commander: best?.node.commander || null, canLose, goesOnWithout };
@@ -100,7 +106,7 @@ const HEADINGS = [
   'UPTIME',
   'VERSION',
 ];
-/** What goes first where a terminal is narrow. */
+/** The columns to drop, in this order, if the terminal is too narrow. */
 const YIELDING = [
   'CONNECTIONS',
   'SESSIONS',
@@ -116,7 +122,7 @@ const YIELDING = [
 function rowOf(node: NodeStatus): string[] {
   if (node.state === 'down') return [node.endpoint, 'down', ...HEADINGS.slice(2).map(() => '-')];
   const { primary, backup, serving } = node.partitions;
-  // An older node reports only the keys of its primaries.
+  // An older node counts only the keys of the partitions for which it is the primary.
   const held = node.heldKeys ?? (backup === 0 ? node.keys : '-');
   return [
     node.endpoint,
@@ -152,7 +158,10 @@ function memoryWarningsOf({ endpoint, memory, protocol }: UpNode): string[] {
   return lines;
 }
 
-/** What its worker threads have done; tasks on the main thread are not timed. */
+/**
+ * Returns a line with the worker-thread statistics of a node. Tasks that ran on the main thread are counted but not
+ * timed.
+ */
 function workersOf({ endpoint, workers }: UpNode): string {
   if (workers === undefined) return `${endpoint}: of an older version, which has no worker threads`;
   const { threads, threadsMax, tasks, failed, refused, inline, queued, queueMs, runMs } = workers;
@@ -166,7 +175,7 @@ function workersOf({ endpoint, workers }: UpNode): string {
   return `${endpoint}: ${counts}; ${queued} queued; waited ${spreadText(queueMs)}; ran ${spreadText(runMs)}`;
 }
 
-/** Only where gossip is in use. */
+/** Returns a line with the gossip statistics of a node, or no line if the node holds no gossip keys. */
 function gossipOf({ endpoint, gossip }: UpNode): string[] {
   if (gossip === undefined || gossip.keys === 0) return [];
   const { members, keys, bytes, udp } = gossip;
@@ -191,7 +200,7 @@ function spreadText({ p50, p99, max }: SpreadMs): string {
   return `${p50.toFixed(1)} ms (p99 ${p99.toFixed(1)}, max ${max.toFixed(1)})`;
 }
 
-/** Why a node is down or does not take writes; null when all is well. */
+/** Returns why a node is down or rejects writes, or null if the node is healthy. */
 function problemOf(node: NodeStatus): string | null {
   if (node.state === 'down') return `${node.endpoint} is down: ${node.error.code}: ${node.error.message}`;
   return obstacleText(node);

@@ -1,4 +1,7 @@
-/** `keyval tls init|issue FOLDER`: an authority and certificates for a first cluster. It asks no node. */
+/**
+ * `keyval tls init|issue FOLDER` creates a certificate authority and issues node and client certificates. It works
+ * offline and does not contact the cluster.
+ */
 import { parseAddress } from '../../base/address.ts';
 import { ExitCode } from '../../errors.ts';
 import { AUTHORITY_DAYS, CertificateAuthority, type Issued } from '../../io/tls/certificate-authority.ts';
@@ -12,7 +15,10 @@ import { usage, type Values } from '../shared/values.ts';
 const actions = ['init', 'issue'];
 const DAYS = 730;
 const DAY_MS = 86_400_000;
-/** So that `keyval` and curl work on the node's own machine. */
+/**
+ * Host names that are added to every node certificate, so that `keyval` and curl can connect from the node's own
+ * machine.
+ */
 const LOOPBACK = ['localhost', '127.0.0.1', '::1'];
 /** OpenSSL matches a wildcard only if two or more labels of letters, digits and inner hyphens follow it. */
 const WILDCARD_DOMAIN = /^(?!-)[a-z\d-]+(?<!-)(?:\.(?!-)[a-z\d-]+(?<!-))+$/i;
@@ -75,7 +81,7 @@ function warnOfExpiry({ expiry }: CertificateAuthority, days: number): void {
   );
 }
 
-/** Without their ports, each once. */
+/** Parses an option with a list of hosts. Returns the hosts in lower case, without ports and without duplicates. */
 function hostsOf(values: Values, option: string): string[] {
   const hosts = (values.list(option) ?? []).map((text) => {
     const wildcard = /^\*\.[^:]+$/.test(text) ? '*.' : '';

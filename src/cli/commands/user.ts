@@ -1,4 +1,7 @@
-/** `keyval user ACTION`: edits the file that nodes are given with --users. It asks no node. */
+/**
+ * `keyval user ACTION` edits the users file that nodes read with `--users`. It works offline and does not contact the
+ * cluster.
+ */
 import { ExitCode } from '../../errors.ts';
 import { USER_NAME_FORM, USER_NAME_RULE } from '../../protocol/password-proofs.ts';
 import { chosenAction } from '../shared/action-command.ts';
@@ -23,7 +26,8 @@ export const user: Command = {
   name: 'user',
   operands: ['ACTION', 'NAME'],
   optionalOperands: 2,
-  // A surplus word is refused here, without being shown: it is most likely a password.
+  // Extra arguments are accepted here so that `run` can reject them without printing them. An extra argument is most
+  // likely a password.
   takesMore: true,
   choices: { ACTION: names },
   summary: `edit a file of users and their rights: ${names.join(', ')}`,

@@ -1,6 +1,6 @@
 /**
- * Completion for bash, 3.2 and newer. The script holds all it needs: a tab starts no process. bash takes `--name=value`
- * apart into three words.
+ * Generates the completion script for bash 3.2 and newer. The script is self-contained, so pressing Tab does not start
+ * `keyval`. It has to allow for bash splitting `--name=value` into three words.
  */
 import type { Completes } from '../shared/command-line.ts';
 import type { CompletedCommand, CompletedOption, CompletedProgram } from './model.ts';
@@ -14,7 +14,10 @@ export function bashScript(programs: readonly CompletedProgram[]): string {
   ].join('\n\n');
 }
 
-/** Where bash can do it, its own completion of names offers them: it knows ~ and quotes. */
+/**
+ * A shell function that completes file names. It prefers the built-in completion of bash, which handles `~` and
+ * quoting.
+ */
 const FILES = `_keyval_offer_files() {
   local file
   compopt -o default 2>/dev/null && return
@@ -70,7 +73,10 @@ function optionWord({ name }: CompletedOption): string {
   return `--${name}`;
 }
 
-/** Behind `--` stands a command line of its own, or operands. */
+/**
+ * Returns the part of the script that handles the words after `--`. They are completed only for commands that run
+ * another program.
+ */
 function behindDashes(commands: readonly CompletedCommand[]): string {
   const running = commands.filter((one) => one.takesCommand).map(({ name }) => name);
   const own = `    case "$command" in

@@ -1,4 +1,4 @@
-/** Completion for fish: one `complete` per word that can stand somewhere. */
+/** Generates the completion script for fish, with one `complete` line per command, option and operand. */
 import type { CompletedOption, CompletedProgram } from './model.ts';
 
 export function fishScript(programs: readonly CompletedProgram[]): string {

@@ -1,4 +1,4 @@
-/** What completion knows of a command line, whatever the shell. */
+/** A shell-independent description of the commands and options, from which the completion scripts are generated. */
 import type { Command } from '../shared/command.ts';
 import type { Completes, OptionTable } from '../shared/command-line.ts';
 
@@ -6,25 +6,25 @@ export interface CompletedOption {
   readonly name: string;
   readonly describe: string;
   readonly takesValue: boolean;
-  /** What to offer as its value. */
+  /** The suggestions for the option's value. */
   readonly completes: Completes;
 }
 
 export interface CompletedCommand {
   readonly name: string;
   readonly summary: string;
-  /** Its own, not those that all share. */
+  /** The command's own options, without the options that all commands share. */
   readonly options: readonly CompletedOption[];
-  /** What to offer for each operand in turn. */
+  /** The suggestions for each operand, by position. */
   readonly operands: readonly Completes[];
-  /** Whether a command line of its own follows `--`. */
+  /** True if the arguments after `--` are a program to run. */
   readonly takesCommand: boolean;
 }
 
 export interface CompletedProgram {
   readonly name: string;
   readonly options: readonly CompletedOption[];
-  /** None for a program that has options only. */
+  /** The subcommands. Empty for a program that has only options, such as `keyval-node`. */
   readonly commands: readonly CompletedCommand[];
 }
 

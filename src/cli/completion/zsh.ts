@@ -1,4 +1,7 @@
-/** Completion for zsh, by its `_arguments`: to be sourced, or kept as `_keyval` in a folder of `$fpath`. */
+/**
+ * Generates the completion script for zsh, based on `_arguments`. The script can be sourced, or saved as `_keyval` in a
+ * directory on `$fpath`.
+ */
 import type { Completes } from '../shared/command-line.ts';
 import type { CompletedCommand, CompletedOption, CompletedProgram } from './model.ts';
 

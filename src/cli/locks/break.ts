@@ -1,4 +1,4 @@
-/** `keyval locks break`: takes a lock away from its holder. */
+/** `keyval locks break` forcibly releases a lock that a client holds. */
 import type { BrokenLock, LockInfo } from '../../client/admin/lock-admin.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';

@@ -1,4 +1,4 @@
-/** `keyval locks graph`: who waits for whom, as text or for Graphviz. */
+/** `keyval locks graph` prints the wait-for graph of all locks, as a table, as JSON or for Graphviz. */
 
 import type { LockList } from '../../client/admin/lock-admin.ts';
 import { isCut } from '../../client/admin/lock-pages.ts';
@@ -41,7 +41,10 @@ export const graphAction: Action = {
   },
 };
 
-/** Builds only the form that is printed, because a graph can have hundreds of thousands of edges. */
+/**
+ * Prints the wait-for graph. Only the requested format is built, because a graph can have hundreds of thousands of
+ * edges.
+ */
 function printGraph(format: Format, graph: WaitGraph, found: LockList): Promise<void> {
   if (format === 'table')
     return printResults(format, { document: {}, lines: [], text: graphText(graph, !found.truncated) });
@@ -74,13 +77,13 @@ function ownerDocument({ id, name, flow }: Owner): Document {
   return { id, name, flow };
 }
 
-/** Returns the number of the cycle that `wait` is part of, from 1, or 0 if there is none. */
+/** Returns the 1-based number of the cycle that contains the edge `wait`, or 0 if the edge is not in a cycle. */
 function cycleOf({ cycleNumbers }: WaitGraph, wait: Wait): number {
   return cycleNumbers.size === 0 ? 0 : (cycleNumbers.get(edgeId(wait)) ?? 0);
 }
 
 const HEADINGS = ['WHO', 'WAITS FOR', 'LOCK', 'WANTED', 'HELD', 'SINCE', 'CYCLE'];
-/** What goes first where a terminal is narrow. */
+/** The columns to drop, in this order, if the terminal is too narrow. */
 const YIELDING = ['CYCLE', 'HELD', 'WANTED'];
 
 export function graphText(graph: WaitGraph, isComplete = true): string {
@@ -116,7 +119,7 @@ function cycleText(cycle: readonly Wait[], graph: WaitGraph): string {
   return `${[...steps, last].join(' → ')}${doubt === null ? '' : ` (perhaps: ${doubt})`}`;
 }
 
-/** https://graphviz.org/doc/info/lang.html */
+/** Formats the wait-for graph in the Graphviz DOT language (https://graphviz.org/doc/info/lang.html). */
 export function dotText(graph: WaitGraph, isComplete = true): string {
   const owners = new Map(graph.waits.flatMap(({ from, to }) => [from, to]).map((owner) => [owner.id, owner]));
   const inCycle = new Set(graph.cycles.flat().flatMap(({ from, to }) => [from.id, to.id]));

@@ -1,22 +1,25 @@
-/** A lock of a listing as the wait-for graph sees it: which holders block which waiters, and the edges between them. */
+/** Derives the edges of the wait-for graph from one lock: which holders and earlier waiters block each waiter. */
 import { isCompatible } from '../../base/lock-mode.ts';
 import type { LockHolder, LockInfo, LockWaiter } from '../../client/admin/lock-admin.ts';
 import { type FullLockModeName, modeOf } from '../../client/input/lock-options.ts';
 import { keyText } from './text.ts';
 
-/** A flow of a session. Everything that a session does outside flows counts as its flow 0. */
+/**
+ * A lock owner in the wait-for graph: one flow (an independent task within a client session). Locks that a session
+ * takes outside any flow belong to its flow 0.
+ */
 export interface Owner {
   readonly id: string;
-  /** The name of the session. It is empty for a lock-delay, which has no holder. */
+  /** The name of the session. It is empty if the key is blocked by a lock-delay, which has no holder. */
   readonly name: string;
   readonly flow: number;
 }
 
-/** An edge of the graph. */
+/** An edge of the wait-for graph: `from` waits for a lock that `to` holds or is queued for. */
 export interface Wait {
   readonly from: Owner;
   readonly to: Owner;
-  /** The key of the lock, on one line. */
+  /** The key of the lock, escaped to fit on one line. */
   readonly key: string;
   readonly wanted: FullLockModeName;
   /** The mode in which `to` holds the lock, and for how long. Both are null if `to` is ahead in the queue. */
@@ -29,7 +32,7 @@ export function ownerId({ session, flow }: LockWaiter | LockHolder): string {
   return `${session} ${flow}`;
 }
 
-/** Identifies the grant that `party` has under `token`. */
+/** Returns an ID for one grant of a lock, made of the owner and the fencing token. */
 export function grantId(party: LockWaiter | LockHolder, token: bigint | null): string {
   return `${ownerId(party)} ${token}`;
 }
@@ -59,14 +62,20 @@ export class ListedLock {
     return blockers;
   }
 
-  /** Returns the grant that `waiter` wants to convert, if any. */
+  /**
+   * Returns the grant that `waiter` already holds and wants to convert to another mode, or undefined if the request is
+   * not a conversion.
+   */
   grantOf(waiter: LockWaiter): LockHolder | undefined {
     if (waiter.holds === null) return undefined;
     this.#grants ??= new Map(this.#holders.map((holder) => [grantId(holder, holder.token), holder]));
     return this.#grants.get(grantId(waiter, waiter.holds));
   }
 
-  /** Whether `waiter` waits for the waiter before it. A conversion bypasses the queue, unless it is from the null mode. */
+  /**
+   * Returns true if `waiter` must wait for the request ahead of it in the queue. A mode conversion bypasses the queue,
+   * unless it converts from the null mode.
+   */
   isQueued(waiter: LockWaiter): boolean {
     return waiter.holds === null || this.grantOf(waiter)?.mode === 'null';
   }

@@ -1,4 +1,4 @@
-/** `keyval locks ls`: the locks that are held, over all nodes. */
+/** `keyval locks ls` lists the locks that are currently held anywhere in the cluster. */
 import type { LockInfo, LockList } from '../../client/admin/lock-admin.ts';
 import { ExitCode } from '../../errors.ts';
 import { LOCKS_LISTED_MAX } from '../../protocol/lock-facts.ts';
@@ -47,7 +47,7 @@ export const lsAction: Action = {
 };
 
 const HEADINGS = ['KEY', 'MODE', 'HOLDER', 'TOKEN', 'HELD', 'LEASE LEFT', 'WAITERS', 'LABEL'];
-/** What goes first where a terminal is narrow. */
+/** The columns to drop, in this order, if the terminal is too narrow. */
 const YIELDING = ['LEASE LEFT', 'MODE', 'TOKEN', 'LABEL'];
 
 export function lsText(locks: readonly LockInfo[]): string {

@@ -1,4 +1,7 @@
-/** `keyval locks show` and `why`: everything of one lock, and how it was lost. */
+/**
+ * `keyval locks show` prints the holders and waiters of one lock, and `keyval locks why` prints how previous holders
+ * lost it.
+ */
 import type { LockHolder, LockInfo, LockState, LockWaiter } from '../../client/admin/lock-admin.ts';
 import { ExitCode } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
@@ -72,7 +75,7 @@ function nameOf({ key }: LockState): Pick<LockInfo, 'key' | 'keyBytes'> {
   return { key, keyBytes: 0 };
 }
 
-/** What goes first where a terminal is narrow. */
+/** The columns to drop, in this order, if the terminal is too narrow. */
 const YIELDING = ['SESSION', 'FROM', 'FLOW', 'DELAY', 'LEASE', 'HOLDS TOKEN', 'LABEL'];
 
 const HOLDER_HEADINGS = [

@@ -1,4 +1,4 @@
-/** How the commands about locks write what several of them show, for people and as documents. */
+/** Text and JSON formatting helpers that the `keyval locks` actions share. */
 
 import type { LockHolder, LockInfo, LockList, LockWaiter, PastLoss } from '../../client/admin/lock-admin.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
@@ -10,12 +10,12 @@ import { spanText } from '../shared/table.ts';
 const SECOND_MS = 1000;
 const encoder = new TextEncoder();
 
-/** `350ms`, `4s`, `3m 4s`. */
+/** Formats a duration, such as `350ms`, `4s` or `3m 4s`. */
 export function timeText(ms: number): string {
   return ms < SECOND_MS ? `${Math.round(ms)}ms` : spanText(ms);
 }
 
-/** A key on one line, without quotes. */
+/** Formats a lock's key on one line, without quotes. Appends `…` if the node sent only the start of the key. */
 export function keyText({ key, keyBytes }: Pick<LockInfo, 'key' | 'keyBytes'>): string {
   const bytes = bytesOf(key);
   return bytes.length < keyBytes ? `${oneLine(bytes)}…` : oneLine(bytes);
@@ -25,7 +25,9 @@ function bytesOf(key: Key): Uint8Array {
   return typeof key === 'string' ? encoder.encode(key) : key;
 }
 
-/** What clients call themselves and their locks is text of theirs: control characters are written as in keys. */
+/**
+ * Escapes control characters in client-supplied text, such as a session name or lock label. Returns `-` for empty text.
+ */
 export function shownText(text: string): string {
   return orDash(oneLine(encoder.encode(text)));
 }
@@ -34,7 +36,7 @@ export function flowText(flow: number): string {
   return flow === 0 ? '-' : `${flow}`;
 }
 
-/** Of a holder: how long its lease lasts still, or its lock-delay. */
+/** Formats the remaining lease time of a holder. If the holder was lost, formats the remaining lock-delay instead. */
 export function leaseText({ leaseLeftMs, abandonedForMs }: LockHolder): string {
   if (abandonedForMs !== null) return `lost; free in ${timeText(abandonedForMs)}`;
   return leaseLeftMs === null ? '-' : timeText(leaseLeftMs);
@@ -61,13 +63,16 @@ export function lockDocument({ key, holders, waiters, ...lock }: LockInfo): Docu
   };
 }
 
-/** As `scan` has it; in base64 also where control characters are in it, which a command line does not take or mangles. */
+/**
+ * Returns the JSON field for a key, as `keyval scan` does. A key with control characters also gets `keyBase64`, because
+ * it cannot be passed back reliably as a command-line argument.
+ */
 function keyFieldToHandOn(key: Key): Document {
   if (typeof key !== 'string' || !/\p{Cc}/u.test(key)) return keyField(key);
   return { ...keyField(key), keyBase64: Buffer.from(key).toString('base64') };
 }
 
-/** When it was, by the clock of the caller. */
+/** Converts the record of a lost lock to JSON. The `lostAt` timestamp is computed from the local time `nowMs`. */
 export function lossDocument({ token, ...loss }: PastLoss, nowMs: number): Document {
   return { ...loss, token: `${token}`, lostAt: momentOf(loss, nowMs) };
 }
@@ -76,7 +81,7 @@ function momentOf({ lostMs }: Pick<PastLoss, 'lostMs'>, nowMs: number): string {
   return new Date(nowMs - lostMs).toISOString().replace(/\.\d+Z$/, 'Z');
 }
 
-/** One sentence: when, who, and why. */
+/** Formats the record of a lost lock as one line: when it was lost, by which holder, and why. */
 export function lossText(loss: PastLoss, nowMs: number): string {
   const { lostMs, name, mode, token, label, heldMs } = loss;
   const what = `${mode}, token ${token}${label === '' ? '' : `, ${shownText(label)}`}, held ${timeText(heldMs)}`;
@@ -103,7 +108,10 @@ function reasonOf({ cause, by, delayMs }: PastLoss): string {
   }
 }
 
-/** What is wrong with a listing, a line each, and whether it is complete all the same. Empty: every node has answered. */
+/**
+ * Returns one line for each node that did not reply to a lock listing, plus a line that states whether the listing is
+ * still complete. Returns an empty array if every node replied.
+ */
 export function missingLines({ silentPartitions, errors }: LockList): string[] {
   if (silentPartitions === 0 && errors.length === 0) return [];
   const verdict =

@@ -17,24 +17,33 @@ type Vertex =
 
 const GROUP: Vertex = { kind: 'group' };
 
-/** The holders that block one mode of a lock. The two chains of groups let a wait reach all holders except one. */
+/**
+ * The holders that block one mode of a lock. The prefix and suffix chains (`upTo` and `from`) let a waiter reach all
+ * holders except itself with only two edges.
+ */
 interface Blockers {
-  /** By `selfId`: the index of the holder. */
+  /** Maps the `selfId` of each holder to its index in `upTo` and `from`. */
   readonly indexes: ReadonlyMap<string, number>;
-  /** By index: a vertex that leads to this holder and all before it, and one that leads to it and all after it. */
+  /**
+   * `upTo[i]` is a vertex that leads to holders 0 to i. `from[i]` is a vertex that leads to holder i and all later
+   * holders.
+   */
   readonly upTo: readonly number[];
   readonly from: readonly number[];
 }
 
 /**
- * Returns one cycle for each group of owners that wait for each other. Cycles of flows take precedence over cycles through a
- * session without flows, which may not be deadlocks.
+ * Returns one cycle for each group of lock owners that wait for each other. Cycles made only of flows (tasks within a
+ * session) are preferred, because a cycle through a session that does not use flows may not be a deadlock.
  */
 export function cyclesIn(locks: readonly ListedLock[]): Wait[][] {
   return new CycleSearch(locks).cycles();
 }
 
-/** A wait is not blocked by the grant that it converts. A session without flows is never considered to block itself. */
+/**
+ * Returns an ID that is equal for a waiter and the holder that must not count as blocking it. A conversion is not
+ * blocked by the grant that it converts, and a session that does not use flows is never considered to block itself.
+ */
 function selfId(party: LockHolder | LockWaiter, token: bigint | null): string {
   return party.flow === 0 ? ownerId(party) : grantId(party, token);
 }
@@ -54,7 +63,7 @@ class CycleSearch {
     for (const lock of locks) this.#addLock(lock);
   }
 
-  /** Adds a vertex with edges to those of `targets` that exist. */
+  /** Adds a vertex with an edge to each defined element of `targets`, and returns the vertex number. */
   #add(vertex: Vertex, targets: readonly (number | undefined)[] = []): number {
     const added = this.#graph.addVertex();
     this.#vertices.push(vertex);
@@ -75,7 +84,10 @@ class CycleSearch {
     }
   }
 
-  /** Holders that wait for nothing cannot be part of a cycle and are left out. */
+  /**
+   * Adds vertices for the holders that block a lock mode. Holders that are not waiting for any lock are skipped,
+   * because they cannot be part of a cycle.
+   */
   #addBlockers(holders: readonly LockHolder[]): Blockers {
     const indexes: Map<string, number> = new Map();
     const vertices: number[] = [];
@@ -111,7 +123,10 @@ class CycleSearch {
       .map(({ component, start }) => this.#waitsOf(finish(graph.shortestCycle(start, component))));
   }
 
-  /** `cycle` starts with an owner, because owners have the lowest numbers. So each wait is followed by a wait or a holder. */
+  /**
+   * Converts a cycle of vertices to wait-for edges. The cycle starts with an owner, because owners have the lowest
+   * vertex numbers, so each wait vertex is followed by a wait or a holder vertex.
+   */
   #waitsOf(cycle: readonly number[]): Wait[] {
     const steps = cycle.map((vertex) => this.#vertices[vertex] as Vertex).filter(({ kind }) => kind !== 'group');
     return steps.flatMap((step, at) => {

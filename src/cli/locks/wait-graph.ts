@@ -11,13 +11,13 @@ export const HOLDERS_REPEATED_MAX = 8;
 
 export interface WaitGraph {
   readonly waits: readonly Wait[];
-  /** The number of edges to holders that `waits` does not repeat for later waiters. */
+  /** The number of edges omitted from `waits` because the same holders are already listed for an earlier waiter. */
   readonly repeatedEdges: number;
   /** The edges of each cycle. There is one cycle for each group of owners that wait for each other. */
   readonly cycles: readonly (readonly Wait[])[];
-  /** By `edgeId`: the number of the edge's cycle, from 1. */
+  /** Maps the `edgeId` of each edge in a cycle to the 1-based number of that cycle. */
   readonly cycleNumbers: ReadonlyMap<string, number>;
-  /** How long it took to read the locks. */
+  /** The time that it took to read the locks from the cluster, in milliseconds. */
   readonly readMs: number;
 }
 
@@ -41,7 +41,7 @@ export function edgeId({ from, to, key, held }: Wait): string {
   return `${from.id}\n${to.id}\n${held}\n${key}`;
 }
 
-/** Appends the edges of `lock` to `waits`. Returns the number of edges that it did not repeat. */
+/** Appends the edges of `lock` to `waits`. Returns the number of edges omitted because of HOLDERS_REPEATED_MAX. */
 function addEdges(lock: ListedLock, waits: Wait[]): number {
   const listedModes: Set<string> = new Set();
   let repeated = 0;
@@ -60,8 +60,8 @@ function addEdges(lock: ListedLock, waits: Wait[]): number {
 }
 
 /**
- * Returns why `cycle` may not be a deadlock, or null if it is one. The locks are not read at one moment, but every wait and grant
- * that is older than the read took already existed when the read started.
+ * Returns why `cycle` may not be a deadlock, or null if it certainly is one. The locks are not read atomically, so a
+ * cycle is certain only if all its waits and grants existed before the read started.
  */
 export function doubtOf(cycle: readonly Wait[], { readMs }: WaitGraph): string | null {
   if (cycle.some(({ from }) => from.flow === 0)) return 'a session takes locks outside flows, so it may not be blocked';

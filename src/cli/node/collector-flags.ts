@@ -1,21 +1,26 @@
 /**
- * Two settings of the garbage collector for a process that is only a node. The V8 of Node.js 24 lets short-lived buffers (large
- * values, TLS, HTTP bodies) pile up to 128 MiB before a scavenge, but counts them against the old generation, which it lets grow
- * by some 10 MiB: so it marks the whole heap several times a second. Both settings are numbers that this V8 reads anew at each
- * decision, which makes it safe to change them while it runs. Other versions are left alone.
+ * Tunes the garbage collector of a `keyval-node` process. The V8 version in Node.js 24 lets up to 128 MiB of
+ * short-lived buffers (large values, TLS, HTTP bodies) accumulate before a scavenge. It counts them against the old
+ * generation, whose limit grows by only about 10 MiB at a time, so it marks the entire heap several times per second.
+ *
+ * This V8 version rereads both flags whenever it uses them, so they are safe to change at run time. Other versions are
+ * not tuned.
  */
 import { setFlagsFromString } from 'node:v8';
 
 const AFFECTED_V8 = '13.6.';
 
 const FLAGS: Readonly<Record<string, number>> = {
-  // A scavenge after 16 MiB of new buffers. This thread's young generation keeps its size.
+  // Triggers a scavenge after 16 MiB of new buffers. It does not change the size of this thread's young generation.
   '--scavenger-max-new-space-capacity-mb': 4,
-  // Keys lie outside the heap, so letting it double takes little.
+  // Keys are stored outside the JavaScript heap, so letting the heap double costs little memory.
   '--heap-growing-percent': 100,
 };
 
-/** What was given to Node.js itself (`execArgv`) stays. */
+/**
+ * Returns the V8 flags to set for this V8 version. Flags that the user passed to Node.js (`execArgv`) are not
+ * overridden.
+ */
 export function collectorFlags(v8Version: string, execArgv: readonly string[]): string[] {
   if (!v8Version.startsWith(AFFECTED_V8)) return [];
   return Object.entries(FLAGS)
@@ -23,7 +28,10 @@ export function collectorFlags(v8Version: string, execArgv: readonly string[]): 
     .map(([name, value]) => `${name}=${value}`);
 }
 
-/** Call it when the code is loaded: V8 refuses cached code that was compiled under other flags. */
+/**
+ * Applies the garbage collector flags. Call it after all modules are loaded, because V8 rejects cached code that was
+ * compiled with different flags.
+ */
 export function tuneCollector(): void {
   for (const flag of collectorFlags(process.versions.v8, process.execArgv)) setFlagsFromString(flag);
 }

@@ -1,7 +1,7 @@
 /**
- * The process that started this node and wants to know how that went (`npm start`, tests), over the IPC channel of
- * `child_process.fork`: `{type: 'ready', address}` when it serves, `{type: 'failed', code, message}` when it cannot
- * start. With KEYVAL_EXIT_WITH_PARENT=1 the end of the channel, however it came about, stops the node.
+ * Reports the outcome of a node's startup to the parent process (`npm start` or a test) over the IPC channel of
+ * `child_process.fork`. The node sends `{type: 'ready', address}` once it serves requests, or `{type: 'failed', code,
+ * message}` if it cannot start. With KEYVAL_EXIT_WITH_PARENT=1, the node stops when the channel closes for any reason.
  */
 import type { KeyvalError } from '../../errors.ts';
 
@@ -17,7 +17,7 @@ export class Launcher {
     this.#process = process;
   }
 
-  /** Calls `gone` when the launcher is gone, if the node is to end with it. */
+  /** Calls `gone` when the parent process disconnects. Does nothing unless KEYVAL_EXIT_WITH_PARENT=1 is set. */
   onGone(gone: () => void): void {
     const { env, send, connected } = this.#process;
     if (env.KEYVAL_EXIT_WITH_PARENT !== '1' || send === undefined) return;
@@ -30,12 +30,14 @@ export class Launcher {
     return this.#send({ type: 'ready', address });
   }
 
-  /** Once it has been ready, a failure is no longer one to start. */
+  /**
+   * Reports a startup failure to the parent process. Does nothing if the node has already reported that it is ready.
+   */
   async failed({ code, message }: KeyvalError): Promise<void> {
     if (!this.#isReady) await this.#send({ type: 'failed', code, message });
   }
 
-  /** Resolves when the message is gone, or nobody is there to take it. */
+  /** Sends a message to the parent process. Resolves once it is sent, or immediately if there is no IPC channel. */
   #send(message: LauncherMessage): Promise<void> {
     const { connected } = this.#process;
     return new Promise((resolve) => {

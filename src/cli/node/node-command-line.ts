@@ -1,4 +1,4 @@
-/** What `keyval-node` is told: by its command line, by the variables of its table, by a file. */
+/** Parses the command line of `keyval-node` and handles the flags that print something instead of starting a node. */
 import { DEFAULT_PORT } from '../../base/address.ts';
 import { withoutSecret } from '../../base/secret.ts';
 import { ExitCode } from '../../errors.ts';
@@ -25,8 +25,9 @@ Keys live in memory: stopping all nodes loses them. With --store they come back;
 Writes that do not reach the store in that time go to a rescue file, which the next start applies.`;
 
 /**
- * The options to start a node with; an exit code when the command line asked for something else, and got it.
- * @throws KeyvalError KV_USAGE
+ * Returns the options with which to start the node. If the command line requests something else, such as `--help` or
+ * `--check-config`, does that and returns the exit code.
+ * @throws KeyvalError KV_USAGE if the configuration is invalid.
  */
 export async function nodeCommandLine(
   argv: readonly string[],
@@ -76,7 +77,10 @@ function jsonText(document: unknown): string {
   return `${JSON.stringify(document, null, 2)}\n`;
 }
 
-/** One line on standard output, or each problem on one of standard error. */
+/**
+ * Prints the result of `--check-config` and returns the exit code. A valid configuration gets a summary on standard
+ * output. Warnings and errors go to standard error, one per line.
+ */
 function checked({ problems, warnings, summary }: NodeConfiguration): Promise<number> {
   for (const warning of warnings) printErrorLine(`${NODE_PROGRAM}: warning: ${warning}`);
   if (problems.length === 0) return printed(`the configuration is in order: ${summary}\n`);

@@ -1,6 +1,7 @@
 /**
- * The configuration of a node, from all its sources and checked as a whole: each option for itself, the secret's file,
- * what the options mean together, and whether the address is this machine's.
+ * Builds a node's configuration from the command line, the environment and the configuration file. It validates each
+ * option, the files that options refer to, the combination of options, and whether the listen address belongs to this
+ * machine.
  */
 import { resolve } from 'node:path';
 import { formatAddress } from '../../base/address.ts';
@@ -22,20 +23,29 @@ import { tlsProblems } from './tls-option-table.ts';
 import { usersProblems } from './users-option.ts';
 
 export interface NodeConfiguration {
-  /** For `startNode`; of use when there are no problems. */
+  /** The options for `startNode`. They are valid only if `problems` is empty. */
   readonly options: NodeOptions;
-  /** Every option; what nobody says as it follows from the others, where it does. */
+  /**
+   * Every option with its value and source, for `--print-config`. Unset options show the value derived from the other
+   * options, if there is one.
+   */
   readonly found: readonly Found[];
   readonly problems: readonly string[];
-  /** Settings that work, but perhaps not as intended. A node that starts logs them itself. */
+  /**
+   * Warnings about settings that are valid but may not work as intended. Only `--check-config` prints these; a starting
+   * node logs its own.
+   */
   readonly warnings: readonly string[];
-  /** One line about a configuration without problems. */
+  /** A one-line description of the configuration, for `--check-config`. Meaningful only if `problems` is empty. */
   readonly summary: string;
 }
 
 type FoundByName = ReadonlyMap<string, Found>;
 
-/** `tryAddress`: whether to find out if the address is this machine's; a node that starts finds out anyway. */
+/**
+ * Reads and validates the node's configuration. If `tryAddress` is true, also checks that the listen address belongs to
+ * this machine. A starting node skips that check, because binding the port fails anyway.
+ */
 export async function nodeConfiguration(
   raw: RawValues,
   environment: Readonly<Record<string, string | undefined>>,
@@ -52,7 +62,7 @@ export async function nodeConfiguration(
   const secrets = await readSecrets(found);
   const options = { ...optionsOf(found), ...secrets.options };
   const single = [...problems, ...secrets.problems, ...usersProblems(options.users), ...tooLittleMemory(found)];
-  // What options mean together cannot be said of options that are wrong by themselves.
+  // The combination of options can only be validated if each option is valid by itself.
   const whole = problems.length > 0 ? { checked: null, problems: [] } : await checkTogether(options, found);
   const foreign = whole.checked === null || !tryAddress ? [] : await foreignAddress(whole.checked.listen, found);
   const store = checkStoreSettings(whole.checked, environment);
@@ -77,7 +87,7 @@ function withoutInheritedStore(found: FoundByName): FoundByName {
   return result;
 }
 
-/** Those that somebody gave; the defaults are for `checkNodeOptions`. */
+/** Returns the options that the user set explicitly. `checkNodeOptions` applies the defaults later. */
 function optionsOf(found: FoundByName): NodeOptions {
   const given = nodeOptionTable.flatMap(({ name, field }) => {
     const one = found.get(name);
@@ -86,10 +96,10 @@ function optionsOf(found: FoundByName): NodeOptions {
   return Object.fromEntries(given) as NodeOptions;
 }
 
-/** What stands for a secret that cannot be read, so that one mistake is not reported as two. */
+/** A placeholder for a secret whose file cannot be read. It prevents a second error about a missing secret. */
 const UNREAD = Uint8Array.of(0);
 
-/** The options whose files hold a secret, by the member of NodeOptions that receives it. */
+/** Maps each secret field of NodeOptions to the option that names the file with that secret. */
 const SECRET_FILES = { secret: 'secret-file', acceptSecret: 'accept-secret-file', sessionKey: 'session-key-file' };
 
 async function readSecrets(found: FoundByName): Promise<{ options: NodeOptions; problems: readonly string[] }> {
@@ -108,7 +118,10 @@ async function readSecrets(found: FoundByName): Promise<{ options: NodeOptions; 
   return { options, problems };
 }
 
-/** Keys and all around them: a node without any needs a part of it. Programs that start nodes may know better. */
+/**
+ * The lowest `--max-memory` that the CLI accepts, because even an empty node uses part of the limit for overhead.
+ * Programs that call `startNode` directly may set less.
+ */
 const MEMORY_BYTES_MIN: number = 16 * 1024 * 1024;
 
 function tooLittleMemory(found: FoundByName): readonly string[] {
@@ -131,7 +144,10 @@ async function checkTogether(options: NodeOptions, found: FoundByName): Promise<
   return { checked: null, problems: all.map((problem) => withOrigins(problem, found)) };
 }
 
-/** What is wrong with listening where it is told to, which a mistake about the peers hides. */
+/**
+ * Validates the options again without the peers, to find an error in `--listen` that an error in `--peers` would hide.
+ * Returns the error message, or null.
+ */
 async function withoutPeers({ advertise: _, witness: _witness, ...options }: NodeOptions): Promise<string | null> {
   if (options.listen === undefined) return null;
   const result = await attempt({ ...options, peers: [] });
@@ -146,7 +162,10 @@ async function attempt(options: NodeOptions): Promise<CheckedNodeOptions | strin
   }
 }
 
-/** Behind a sentence about --options, where those stand that are on no command line. */
+/**
+ * Appends to an error message the source of each option that it mentions, if that option was set in the environment or
+ * the configuration file.
+ */
 function withOrigins(problem: string, found: FoundByName): string {
   const names = new Set(problem.match(/(?<=--)[a-z-]+/g));
   const origins = [...names].flatMap((name) => {
@@ -162,7 +181,7 @@ async function foreignAddress(listen: Address, found: FoundByName): Promise<read
   return [withOrigins(`--listen ${formatAddress(listen)} is not an address of this machine`, found)];
 }
 
-/** With the values that follow from the other options and the machine. */
+/** Returns all options, filling in unset ones with the values derived from the other options and from the machine. */
 function withDerived(
   found: FoundByName,
   { listen, settings, data, store, workerThreads }: CheckedNodeOptions,

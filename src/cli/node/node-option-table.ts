@@ -1,4 +1,7 @@
-/** The options of `keyval-node`: the one table from which command line, variables, file, help and completion derive. */
+/**
+ * The options of `keyval-node`. The command-line flags, environment variables, configuration file schema, help text and
+ * shell completion are all derived from this table.
+ */
 
 import { DEFAULT_PORT } from '../../base/address.ts';
 import { SLOTS } from '../../base/hash-slot.ts';
@@ -53,7 +56,10 @@ import { httpOptionTable } from './http-option-table.ts';
 import { tlsOptionTable } from './tls-option-table.ts';
 import { usersOption } from './users-option.ts';
 
-/** An option and the member of NodeOptions that it gives. Secrets have none: they are read from their files. */
+/**
+ * A node option and the NodeOptions field that it sets. `field` is null for options that name a secret file, because
+ * the field receives the file's contents.
+ */
 export interface NodeOption extends ConfigOption {
   readonly field: Exclude<keyof NodeOptions, 'secret' | 'acceptSecret' | 'sessionKey'> | null;
   readonly environment: string;
@@ -61,7 +67,7 @@ export interface NodeOption extends ConfigOption {
 
 export const NODE_PROGRAM = 'keyval-node';
 
-/** The variable that names the file. */
+/** The environment variable with the path of the node's configuration file. */
 export const NODE_FILE_VARIABLE = 'KEYVAL_CONFIG';
 
 export const nodeOptionTable: readonly NodeOption[] = [
@@ -371,7 +377,9 @@ export const nodeOptionTable: readonly NodeOption[] = [
   },
 ];
 
-/** All that the command line takes. */
+/**
+ * All command-line flags of `keyval-node`: the option table plus the flags that select and inspect the configuration.
+ */
 export const nodeCommandOptions: OptionTable = {
   ...yargsOptions(nodeOptionTable),
   config: valued('file with options: a JSON object with their names as members', undefined, 'files'),

@@ -1,4 +1,4 @@
-/** All of `keyval-node` but its first step: command line, life, and how a failure is told. */
+/** The main function of `keyval-node`: parses the command line, runs the node and reports failures. */
 
 import { KeyvalError } from '../../errors.ts';
 import { exactArguments } from '../shared/argument-bytes.ts';
@@ -9,7 +9,7 @@ import { nodeCommandLine } from './node-command-line.ts';
 import { serve } from './serve.ts';
 import { endAtUncaught } from './uncaught.ts';
 
-/** Resolves with the exit code. */
+/** Runs `keyval-node` with the given arguments and returns the exit code. */
 export async function program(argv: readonly string[]): Promise<number> {
   const launcher = new Launcher(process);
   surviveClosedPipes();

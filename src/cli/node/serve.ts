@@ -1,4 +1,7 @@
-/** The life of a `keyval-node` process: start, tell the log and the launcher, serve until asked to stop, stop. */
+/**
+ * The lifecycle of a `keyval-node` process: starts the node, reports readiness to the log and the parent process, and
+ * shuts the node down on request.
+ */
 import { redactStoreUrl } from '../../durable/store-url.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { type NodeOptions, type RunningNode, startNode, version } from '../../index.ts';
@@ -10,7 +13,10 @@ import { tuneCollector } from './collector-flags.ts';
 import type { Launcher } from './launcher.ts';
 import { StopRequest } from './stop-request.ts';
 
-/** Runs a node to its end; gives the exit code. @throws KeyvalError KV_USAGE, KV_ADDRESS_IN_USE when it cannot start */
+/**
+ * Runs a node until it is stopped or fails, and returns the exit code.
+ * @throws KeyvalError KV_USAGE or KV_ADDRESS_IN_USE if the node cannot start.
+ */
 export async function serve(options: NodeOptions, launcher: Launcher): Promise<number> {
   const stop = new StopRequest();
   stop.listen();
@@ -22,7 +28,7 @@ export async function serve(options: NodeOptions, launcher: Launcher): Promise<n
       tuneCollector();
       await announce(node, launcher);
     },
-    () => undefined, // `node.failed` reports the same error below
+    () => undefined, // `node.failed` reports the same error below.
   );
   const reason = await Promise.race([stop.asked, node.failed]);
   const failure = reason instanceof KeyvalError ? reason : null;
@@ -32,7 +38,7 @@ export async function serve(options: NodeOptions, launcher: Launcher): Promise<n
   return (failure ?? node.closeError)?.exitCode ?? ExitCode.ok;
 }
 
-/** What of `status` stands in the start log. */
+/** The fields of the node's status that are logged at startup. */
 interface StartFacts {
   readonly cluster: string;
   readonly members: readonly string[];

@@ -1,11 +1,14 @@
-/** SIGTERM, SIGINT and SIGHUP: the first asks the node to finish and stop, the second ends the process at once with 128 + n. */
+/**
+ * Handles SIGTERM, SIGINT and SIGHUP for a node. The first signal requests a graceful shutdown. A second signal exits
+ * immediately with 128 plus the signal number.
+ */
 import { signalExitCode } from '../shared/signal-exit-code.ts';
 import { heeded } from '../shared/starter.ts';
 
 const SIGNALS = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const;
 
 export class StopRequest {
-  /** Resolves with what asked: the name of a signal, or the reason given to `ask`. */
+  /** Resolves when a shutdown is requested, with the name of the signal or another reason. */
   readonly asked: Promise<string>;
   readonly #resolve: (reason: string) => void;
   #signalled = false;

@@ -1,4 +1,4 @@
-/** The options of `keyval-node` for TLS, and the check of their files. */
+/** Defines the TLS options of `keyval-node` and validates the certificate files that they name. */
 import { KeyvalError } from '../../errors.ts';
 import { readNamedFile } from '../../io/fs/watched-file.ts';
 import { namedFilesOf, nodeCertificate } from '../../io/tls/node-certificate.ts';

@@ -1,13 +1,13 @@
 /**
- * An error that nobody caught leaves the process in a state that nobody knows: one structured line, exit code 70, and
- * never limp on.
+ * Handles uncaught errors in `keyval-node`. The state of the process is unknown after such an error, so the node logs
+ * one line and exits with code 70 instead of continuing.
  */
 import { ExitCode } from '../../errors.ts';
 import { createLog } from '../../io/process/log.ts';
 import { bugOf } from '../shared/failure.ts';
 import type { Launcher } from './launcher.ts';
 
-/** The line is written whatever --log-level says. */
+/** Installs the handler for uncaught errors. The error is logged regardless of `--log-level`. */
 export function endAtUncaught(launcher: Launcher): void {
   process.on('uncaughtException', (cause, origin) => {
     const error = bugOf(cause);

@@ -1,4 +1,4 @@
-/** `--users` of `keyval-node`, and the check of its file. */
+/** Defines the `--users` option of `keyval-node` and validates the users file. */
 import { KeyvalError } from '../../errors.ts';
 import { readNamedFile } from '../../io/fs/watched-file.ts';
 import { parseUsers } from '../../node/access/users-document.ts';

@@ -1,11 +1,13 @@
-/** Commands that have actions, `keyval cluster ACTION` and `keyval locks ACTION`: which one is meant, and what it takes. */
+/**
+ * Selects and validates the action (subcommand) of commands such as `keyval cluster ACTION` and `keyval locks ACTION`.
+ */
 
 import { nearest } from '../../base/nearest.ts';
 import type { Action } from '../cluster/action.ts';
 import type { OptionTable } from './command-line.ts';
 import { usage, type Values } from './values.ts';
 
-/** An action without what it does. */
+/** The syntax and help text of an action, without its `run` method. */
 export type ActionWords = Omit<Action, 'run'>;
 
 export interface ActionCommand<A extends ActionWords = ActionWords> {
@@ -14,7 +16,10 @@ export interface ActionCommand<A extends ActionWords = ActionWords> {
   readonly options: OptionTable;
 }
 
-/** The action, when operand and options fit it. @throws KeyvalError KV_USAGE */
+/**
+ * Returns the action called `name`, after validating its operands and options.
+ * @throws KeyvalError KV_USAGE if the action is unknown or does not accept the arguments.
+ */
 export function chosenAction<A extends ActionWords>(
   command: ActionCommand<A>,
   name: string,
@@ -40,7 +45,9 @@ function actionOf<A extends ActionWords>({ actions }: ActionCommand<A>, name: st
   throw usage(`unknown action '${name}'; ${near === null ? `there are ${names.join(', ')}` : `did you mean ${near}?`}`);
 }
 
-/** An option of another action would be passed over in silence. */
+/**
+ * Rejects an option that belongs to another action of the same command, because it would otherwise be silently ignored.
+ */
 function checkOptions({ name, actions, options }: ActionCommand, action: ActionWords, values: Values): void {
   const foreign = Object.keys(options).find((option) => values.isGiven(option) && !action.options.includes(option));
   if (foreign === undefined) return;

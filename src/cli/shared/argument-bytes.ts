@@ -1,7 +1,7 @@
 /**
- * Arguments and environment variables that are not valid UTF-8. Node.js decodes them with U+FFFD in place of the invalid bytes,
- * which would turn two different keys into one. This file recovers the original bytes. Keys and values use them as they are,
- * and everything else rejects them.
+ * Handles arguments and environment variables that are not valid UTF-8. Node.js decodes them with U+FFFD in place of
+ * the invalid bytes, which could turn two different keys into the same key. This file recovers the original bytes. Keys
+ * and values may contain such bytes, and all other arguments are rejected if they do.
  */
 import { withoutSecret } from '../../base/secret.ts';
 import { processStrings } from '../../io/process/process-strings.ts';
@@ -53,7 +53,10 @@ function restore(decoded: string, original: Buffer | undefined, name: string, en
   return exact;
 }
 
-/** `name` identifies the argument in the error. @throws KeyvalError KV_USAGE if `argument` is not valid UTF-8 */
+/**
+ * Checks that a command-line argument is valid UTF-8. `name` identifies the argument in the error message.
+ * @throws KeyvalError KV_USAGE if it is not.
+ */
 export function requireUtf8(name: string, argument: string, fix = 'convert it to UTF-8'): void {
   if (!argument.isWellFormed()) throw usage(`${name} is not valid UTF-8: '${withoutSecret(argument)}'; ${fix}`);
 }

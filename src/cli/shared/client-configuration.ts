@@ -1,4 +1,7 @@
-/** What the commands of `keyval` share, from command line, environment and file. */
+/**
+ * Resolves the options that all `keyval` commands share from the command line, the environment and the configuration
+ * file.
+ */
 import { configurationOf, type Found, printedConfiguration } from '../config/configuration.ts';
 import type { Setting } from '../config/kinds.ts';
 import { yargsOptions } from '../config/option.ts';
@@ -13,13 +16,19 @@ export const sharedOptions: OptionTable = {
 };
 
 export interface ClientConfiguration {
-  /** The values of a command, those that it shares with the others from all their sources. */
+  /**
+   * The option values for the command. The shared options also include values from the environment and the
+   * configuration file.
+   */
   readonly values: Values;
-  /** What --print-config prints. */
+  /** The output of `--print-config`. */
   readonly printed: string;
 }
 
-/** @throws KeyvalError KV_USAGE that names every mistake */
+/**
+ * Merges the command line, the environment and the configuration file, in that order of precedence.
+ * @throws KeyvalError KV_USAGE with a message that lists every invalid setting.
+ */
 export async function clientConfiguration(
   raw: RawValues,
   environment: Readonly<Record<string, string | undefined>> = process.env,
@@ -30,7 +39,7 @@ export async function clientConfiguration(
   return { values: new Values(raw, elsewhere(found.values())), printed: printedConfiguration(found.values()) };
 }
 
-/** As text, the way a command line would have it. */
+/** Returns the settings that came from the environment or the configuration file, formatted as command-line values. */
 function elsewhere(found: Iterable<Found>): Record<string, string> {
   const said = [...found].filter(({ source: { from } }) => from === 'environment' || from === 'file');
   return Object.fromEntries(said.map(({ option, value }) => [option.name, textOf(value as Setting)]));

@@ -1,4 +1,4 @@
-/** The options that all commands of `keyval` share, and that its configuration file may hold. */
+/** The options that all `keyval` commands share. They can also be set in the client's configuration file. */
 
 import { DEFAULT_ENDPOINT } from '../../base/address.ts';
 import { DEFAULT_CLUSTER } from '../../node/settings.ts';
@@ -9,7 +9,10 @@ import { clientTlsOptions } from './client-tls.ts';
 import { formats } from './output.ts';
 import { userOptions } from './user-options.ts';
 
-/** The variable that names the file: not that of the nodes, whose file has other members. */
+/**
+ * The environment variable with the path of the client's configuration file. Nodes use a different variable, because
+ * their file has different options.
+ */
 export const CLIENT_FILE_VARIABLE = 'KEYVAL_CLIENT_CONFIG';
 
 export const clientOptionTable: readonly ConfigOption[] = [

@@ -1,4 +1,7 @@
-/** The options of `keyval` for TLS. Its certificate has variables of its own, so that it never takes a node's. */
+/**
+ * The TLS options of the `keyval` client. The client certificate has its own environment variables, so that the client
+ * never picks up the certificate of a node that runs in the same environment.
+ */
 import type { ConnectOptions } from '../../client/input/options.ts';
 import { path } from '../config/kinds.ts';
 import type { ConfigOption } from '../config/option.ts';

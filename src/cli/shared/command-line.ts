@@ -1,7 +1,9 @@
 /**
- * yargs as both commands use it: flat options in kebab-case, kept as text, in English, every mistake an error. Operands
- * (KEY, VALUE) are taken from `_` and not declared to yargs, which reads declared ones a second time and would make an
- * empty value of `-` and lose what stands behind `--`.
+ * The yargs setup that `keyval` and `keyval-node` share: flat kebab-case options, values left as strings, English
+ * messages, and an exception for every invalid argument.
+ *
+ * Operands such as KEY and VALUE are read from `_` instead of being declared as positionals. yargs parses declared
+ * positionals a second time, which would turn `-` into an empty string and drop the arguments after `--`.
  */
 import yargs, { type Argv, type Options } from 'yargs';
 import { nearest } from '../../base/nearest.ts';
@@ -9,10 +11,10 @@ import { version } from '../../version.ts';
 import { formats } from './output.ts';
 import { usage } from './values.ts';
 
-/** What a shell can offer as a value: names of files, some words, or nothing. */
+/** The suggestions that shell completion offers for a value: file names, a fixed list of words, or nothing. */
 export type Completes = 'files' | 'nothing' | readonly string[];
 
-/** An option as yargs takes it, and what completion offers as its value. */
+/** A yargs option definition, extended with the suggestions for shell completion. */
 export interface CommandOption extends Options {
   readonly completes?: Completes;
 }
@@ -21,13 +23,13 @@ export type OptionTable = Readonly<Record<string, CommandOption>>;
 
 const LINE_LENGTH_MAX = 110;
 
-/** An option that takes a value. `standard` is its default, for the help. */
+/** Defines an option that takes a value. `defaultText` describes its default in `--help`. */
 export function valued(describe: string, standard?: string, completes: Completes = 'nothing'): CommandOption {
   const shown = standard === undefined ? {} : { defaultDescription: standard };
   return { type: 'string', requiresArg: true, describe, completes, ...shown };
 }
 
-/** An option that stands alone. */
+/** Defines a boolean option that takes no value. */
 export function flag(describe: string): CommandOption {
   return { type: 'boolean', describe };
 }
@@ -55,18 +57,24 @@ export function commandLine(program: string, args: readonly string[]): Argv {
     .fail(false);
 }
 
-/** Examples, each with what it does below it, so that a long one stays on a line and can be copied. */
+/**
+ * Formats the examples section of `--help`. Each description goes below its command, so that a long command stays on
+ * one line and can be copied.
+ */
 export function examplesText(examples: readonly (readonly [line: string, what: string])[]): string {
   return ['Examples:', ...examples.flatMap(([line, what]) => [`  ${line}`, `      ${what}`])].join('\n');
 }
 
-/** `args` up to the first `--`, and what follows it; null when there is none. */
+/** Splits `args` at the first `--`. `rest` contains the arguments after it, or is null if there is no `--`. */
 export function splitAtDashes(args: readonly string[]): { args: readonly string[]; rest: readonly string[] | null } {
   const at = args.indexOf('--');
   return at < 0 ? { args, rest: null } : { args: args.slice(0, at), rest: args.slice(at + 1) };
 }
 
-/** What yargs complains about, in our words. `options`: the names that may be meant by a mistyped one. */
+/**
+ * Converts a yargs parse error to a KV_USAGE error with a more helpful message. `options` lists the valid option names,
+ * which are used to suggest a correction for a typo.
+ */
 export function explainMistake(
   program: string,
   args: readonly string[],

@@ -1,4 +1,4 @@
-/** What a command of `keyval` is: its words, its options and what it does. */
+/** Defines the interface that every `keyval` command implements, and validates a command's operands. */
 
 import { withoutSecret } from '../../base/secret.ts';
 import { requireUtf8 } from './argument-bytes.ts';
@@ -7,36 +7,36 @@ import { usage, type Values } from './values.ts';
 
 export interface Command {
   readonly name: string;
-  /** Names of what it takes: `KEY`, `VALUE`. */
+  /** The names of the positional arguments, such as `KEY` and `VALUE`. */
   readonly operands: readonly string[];
-  /** How many of them, the last ones, may be left out; default 0. */
+  /** The number of trailing operands that may be omitted. Defaults to 0. */
   readonly optionalOperands?: number;
-  /** True when the last operand may be given several times. */
+  /** True if the last operand may be repeated. */
   readonly takesMore?: boolean;
-  /** Words that an operand is one of, for completion. One that is named FILE is completed with names of files. */
+  /** The allowed values of each operand, for shell completion. An operand named FILE is completed with file names. */
   readonly choices?: Readonly<Record<string, readonly string[]>>;
-  /** One line for the list of commands. */
+  /** A one-line description for the command list in `keyval --help`. */
   readonly summary: string;
-  /** More for its own help. */
+  /** A longer description for `keyval COMMAND --help`. */
   readonly details?: string;
   readonly options: OptionTable;
-  /** Command lines and what they do. */
+  /** The examples for `--help`, as pairs of a command line and its description. */
   readonly examples: readonly (readonly [string, string])[];
-  /** True when what follows `--` is a command line of its own, not operands. */
+  /** True if the arguments after `--` are a program to run, not further operands. */
   readonly takesCommand?: boolean;
-  /** Does it; gives the exit code. */
+  /** Runs the command and returns the exit code. */
   run(invocation: Invocation): Promise<number>;
 }
 
 export interface Invocation {
-  /** As many as the command has operands, less those left out; more where it takes more. */
+  /** The positional arguments. Optional operands may be missing, and a repeatable last operand may add more. */
   readonly operands: readonly string[];
-  /** What follows `--`, for a command that runs another. */
+  /** The program and arguments after `--`. Empty unless the command runs another program, as `keyval lock` does. */
   readonly command: readonly string[];
   readonly values: Values;
 }
 
-/** As its usage line has it: `put [options] KEY VALUE`, `lock [options] KEY -- COMMAND…`. */
+/** Returns the usage line of a command, such as `put [options] KEY VALUE` or `lock [options] KEY -- COMMAND…`. */
 export function synopsis(command: Command, options = ''): string {
   const { name, operands, takesCommand, takesMore } = command;
   const words = operands.map((operand, at) => (at < requiredOperands(command) ? operand : `[${operand}]`));
@@ -49,8 +49,10 @@ function requiredOperands({ operands, optionalOperands = 0 }: Command): number {
 }
 
 /**
- * `found` stands before `--`, `rest` behind it.
- * @throws KeyvalError KV_USAGE when operands are missing or too many, or are not valid UTF-8 where text is required
+ * Validates the operands of a command and builds its invocation. `found` holds the operands before `--`, and `rest` the
+ * arguments after it.
+ * @throws KeyvalError KV_USAGE if there are too few or too many operands, or if an operand that must be text is not
+ *   valid UTF-8.
  */
 export function invocationOf(
   command: Command,
@@ -69,12 +71,15 @@ export function invocationOf(
   return invocation;
 }
 
-/** Keys and values may be any bytes. Node.js can only pass UTF-8 to the file system and to other programs. */
+/**
+ * Rejects arguments that are not valid UTF-8, because Node.js can only pass UTF-8 to the file system and to other
+ * programs. Keys and values may contain any bytes.
+ */
 function checkEncoding({ operands: names, takesCommand }: Command, { operands, command }: Invocation): void {
   for (const [at, operand] of operands.entries()) {
     const name = names[Math.min(at, names.length - 1)] as string;
     if (name !== 'KEY' && name !== 'VALUE') requireUtf8(name, operand);
-    // The command receives the key in an environment variable.
+    // `keyval lock` passes the key to the child process in an environment variable, so the key must be UTF-8 too.
     else if (takesCommand) requireUtf8(name, operand, 'pass it with --base64-key');
   }
   for (const word of command) requireUtf8('an argument of COMMAND', word, 'put the command into a script');

@@ -1,4 +1,4 @@
-/** How the commands of `keyval` reach the cluster: a client for as long as a command runs. */
+/** Creates the client through which a `keyval` command connects to the cluster. */
 import { DEFAULT_ENDPOINT } from '../../base/address.ts';
 import { isWeakSecret, WEAK_SECRET } from '../../base/weak-secret.ts';
 import type { Client } from '../../client/client.ts';
@@ -10,15 +10,21 @@ import { note } from './streams.ts';
 import { userOptionsOf } from './user-options.ts';
 import type { Values } from './values.ts';
 
-/** Without --timeout: long enough for a node that is just starting, short enough for a person. */
+/**
+ * The connection timeout if `--timeout` is not set. It is long enough for a node that is just starting, and short
+ * enough for interactive use.
+ */
 const CONNECT_TIMEOUT_MS = 2000;
 
-/** Values are bytes: a command line hands them on as they are. */
+/** A client that treats values as raw bytes, so that the CLI passes them through unchanged. */
 export type BytesClient = Client<Uint8Array>;
 
 type Extras = Pick<ConnectOptions<Uint8Array>, 'leaseMs' | 'releaseOnExit' | 'signal'>;
 
-/** A client as the options say; close it. @throws KeyvalError KV_UNREACHABLE, KV_UNAUTHORIZED, KV_WRONG_CLUSTER, KV_USAGE */
+/**
+ * Connects to the cluster with the shared command-line options. The caller must close the client.
+ * @throws KeyvalError KV_UNREACHABLE, KV_UNAUTHORIZED, KV_WRONG_CLUSTER or KV_USAGE.
+ */
 export async function openClient(values: Values, extras: Extras = {}): Promise<BytesClient> {
   const endpoints = values.list('endpoints')?.join(',') ?? DEFAULT_ENDPOINT;
   const timeoutMs = values.durationMs('timeout');
@@ -26,7 +32,7 @@ export async function openClient(values: Values, extras: Extras = {}): Promise<B
   const directRouting = values.oneOf('direct-routing', ['on', 'off']);
   const secretFile = values.text('secret-file');
   const secret = secretFile === undefined ? null : await readSecretFile(secretFile);
-  // Scripts are not to find a new line in what they read.
+  // Warn only on a terminal, so that scripts that read standard error see no unexpected line.
   if (secret !== null && process.stderr.isTTY && isWeakSecret(secret)) note(WEAK_SECRET);
   return connect(endpoints, {
     codec: 'buffer',
@@ -41,7 +47,7 @@ export async function openClient(values: Values, extras: Extras = {}): Promise<B
   });
 }
 
-/** Runs `body` with a client and closes it, whatever happens. */
+/** Runs `body` with a connected client, and closes the client afterwards even if `body` throws. */
 export async function withClient<T>(values: Values, body: (client: BytesClient) => Promise<T>): Promise<T> {
   await using client = await openClient(values);
   return await body(client);

@@ -1,8 +1,10 @@
-/** How a command says that it failed: one line, `keyval: KV_CODE: message`, and an exit code. Never a stack. */
+/**
+ * Reports a failed command as one line, `keyval: KV_CODE: message`, and an exit code. Stack traces are never printed.
+ */
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { printErrorLine, ReaderGone } from './streams.ts';
 
-/** A failure that has an exit code of its own and not that of its KeyvalError. */
+/** Wraps a KeyvalError to override the exit code that its error code would produce. */
 export class Failure extends Error {
   readonly error: KeyvalError;
   readonly exitCode: number;
@@ -14,7 +16,7 @@ export class Failure extends Error {
   }
 }
 
-/** Says on standard error what went wrong; returns the exit code. `program`: `keyval` or `keyval-node`. */
+/** Prints an error to standard error and returns the exit code for it. `program` is `keyval` or `keyval-node`. */
 export function reportFailure(program: string, failure: unknown): number {
   if (failure instanceof ReaderGone) return ExitCode.ok;
   const { error, exitCode } = failure instanceof Failure ? failure : known(failure);
@@ -22,7 +24,9 @@ export function reportFailure(program: string, failure: unknown): number {
   return exitCode;
 }
 
-/** What is thrown and is no KeyvalError is a bug. */
+/**
+ * Returns the error to report and its exit code. Anything other than a KeyvalError is a bug and becomes KV_INTERNAL.
+ */
 function known(failure: unknown): { error: KeyvalError; exitCode: number } {
   const error = failure instanceof KeyvalError ? failure : bugOf(failure);
   return { error, exitCode: error.exitCode };

@@ -1,4 +1,7 @@
-/** The lock that guards a write of the command line (L9): `--fence TOKEN`, of the key's own lock or of that of `--lock-key`. */
+/**
+ * The `--fence` and `--lock-key` options, which make a write succeed only while a lock is held with the given fencing
+ * token (L9). The lock is on the key being written, unless `--lock-key` names another key.
+ */
 
 import type { Fence } from '../../client/input/fence.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
@@ -11,7 +14,10 @@ export const fenceOptions: OptionTable = {
   'lock-key': valued('with --fence: the key of that lock', 'KEY'),
 };
 
-/** @throws KeyvalError KV_USAGE */
+/**
+ * Returns the `fence` option for a write to `key`, or an empty object if `--fence` was not passed.
+ * @throws KeyvalError KV_USAGE if the token is invalid, or if `--lock-key` was passed without `--fence`.
+ */
 export function fenceOf(key: Key, values: Values): { readonly fence?: Fence } {
   const token = tokenOf(values.text('fence'));
   const lockKey = values.text('lock-key');

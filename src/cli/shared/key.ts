@@ -1,4 +1,4 @@
-/** KEY on the command line: text, or base64 for keys that are none. */
+/** Parses and prints the KEY operand, which is text or, with `--base64-key`, a base64-encoded binary key. */
 import { printable } from '../../base/printable.ts';
 import { emptyKey, type Key } from '../../client/input/key-buffer.ts';
 import { flag, type OptionTable } from './command-line.ts';
@@ -8,7 +8,10 @@ import { usage, type Values } from './values.ts';
 
 export const keyOptions: OptionTable = { 'base64-key': flag('KEY is base64, as scan prints keys that are no text') };
 
-/** @throws KeyvalError KV_USAGE for bad base64, KV_BAD_KEY when it is empty */
+/**
+ * Converts the KEY operand to a key, decoding it if `--base64-key` is set.
+ * @throws KeyvalError KV_USAGE if the base64 is invalid, or KV_BAD_KEY if the operand is empty.
+ */
 export function keyOf(operand: string, values: Values): Key {
   if (operand === '') throw emptyKey();
   if (!values.flag('base64-key')) return literalKey(operand);
@@ -17,19 +20,22 @@ export function keyOf(operand: string, values: Values): Key {
   throw usage(`KEY is not base64: '${operand}'`);
 }
 
-/** Returns the key that an argument spells: its text, or its bytes if they are not valid UTF-8. */
+/**
+ * Converts an argument to a key without base64 decoding. Returns a string, or the raw bytes if they are not valid
+ * UTF-8.
+ */
 export function literalKey(argument: string): Key {
   return argument.isWellFormed() ? argument : encodeLosslessly(argument);
 }
 
-/** The key in a document. */
+/** Returns the key as a field for JSON output: `key`, or `keyBase64` if the key is not valid UTF-8. */
 export function keyField(key: Key): Document {
   return typeof key === 'string' ? { key } : bytesField('key', key);
 }
 
 const SHOWN_LENGTH_MAX = 100;
 
-/** The key in a sentence, in quotes and not too long. */
+/** Formats a key for use in a message: quoted, escaped, and truncated if it is long. */
 export function quoted(operand: string): string {
   return `'${printable(operand.length > SHOWN_LENGTH_MAX ? `${operand.slice(0, SHOWN_LENGTH_MAX)}…` : operand)}'`;
 }

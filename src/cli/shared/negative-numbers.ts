@@ -12,7 +12,7 @@ export function maskNegativeNumbers(args: readonly string[]): string[] {
   return args.map((arg) => (NEGATIVE_NUMBER.test(arg) ? `${MASK}${arg}` : arg));
 }
 
-/** Restores the operands and the option values. */
+/** Removes the mask that `maskNegativeNumbers` added from all operands and option values. */
 export function unmaskNegativeNumbers(raw: RawValues): RawValues {
   return Object.fromEntries(Object.entries(raw).map(([name, value]) => [name, unmask(value)])) as RawValues;
 }

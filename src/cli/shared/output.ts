@@ -1,6 +1,7 @@
 /**
- * `--output`: `table` is for people and shell scripts, `json` one document, `ndjson` one document a line. In documents a
- * 64-bit number is text, and bytes that are no UTF-8 are base64 under a name that says so.
+ * Prints results in the format that `--output` selects: `table` is plain text for people and shell scripts, `json` is
+ * one document, and `ndjson` is one document per line. In JSON, 64-bit numbers are strings, and bytes that are not
+ * valid UTF-8 are base64-encoded in a field whose name ends in `Base64`.
  */
 
 import { isUtf8 } from 'node:buffer';
@@ -16,20 +17,28 @@ export function formatOf(values: Values): Format {
   return values.oneOf('output', formats) ?? 'table';
 }
 
-/** Anything that JSON can hold. */
+/** An object to be printed as JSON. */
 export type Document = Readonly<Record<string, unknown>>;
 
-/** Prints one result: `document`, or `line` and a line feed. Line feeds inside `line` are escaped. */
+/**
+ * Prints a single result: `document` in the JSON formats, or `line` in the table format. Newlines inside `line` are
+ * escaped.
+ */
 export function printResult(format: Format, document: Document, line: string): Promise<void> {
   return printReport(format, document, printable(line));
 }
 
-/** Prints one result whose text has several lines. User text in it must have passed through `table`, `oneLine` or `printable`. */
+/**
+ * Prints a single result whose text form has several lines. The caller must escape user-supplied text with `table`,
+ * `oneLine` or `printable`.
+ */
 export function printReport(format: Format, document: Document, text: string): Promise<void> {
   return print(format === 'table' ? `${text}\n` : `${documentText(format, document)}\n`);
 }
 
-/** Prints several: `text`, or all in `document`, or one a line. */
+/**
+ * Prints a list of results: `text` for the table format, `document` for JSON, or each element of `lines` for NDJSON.
+ */
 export function printResults(
   format: Format,
   { document, lines, text }: { document: Document; lines: readonly Document[]; text: string },
@@ -42,7 +51,7 @@ export function documentText(format: Format, document: Document): string {
   return format === 'ndjson' ? JSON.stringify(document) : JSON.stringify(document, null, 2);
 }
 
-/** `{name: text}`, or `{nameBase64: …}` when the bytes are no UTF-8. */
+/** Returns a JSON field for `bytes`: `{name: text}`, or `{nameBase64: …}` if the bytes are not valid UTF-8. */
 export function bytesField(name: string, bytes: Uint8Array): Document {
   if (isUtf8(bytes)) return { [name]: viewOf(bytes).toString('utf8') };
   return { [`${name}Base64`]: viewOf(bytes).toString('base64') };

@@ -1,4 +1,4 @@
-/** The exit code by which shells tell that signal n ended a process: 128 + n. */
+/** Computes the exit code that shells use for a process that was killed by a signal: 128 plus the signal number. */
 import { constants } from 'node:os';
 
 const FIRST = 128;

@@ -1,18 +1,22 @@
 /**
- * What the process that started this one means for its end. It ends with the npm that started it, as if it had got SIGTERM.
- * A hang-up (SIGHUP) counts as SIGTERM, too, but not under `nohup`.
+ * Ties the lifetime of this process to the process that started it. If npm started this process and then exits, this
+ * process sends itself SIGTERM. SIGHUP is treated like SIGTERM, except under `nohup`.
  */
 import { outlivesHangUp } from '../../io/process/nohup.ts';
 import { npmParents, watchParents } from '../../io/process/npm-parent.ts';
 
 let isHangUpIgnored = false;
 
-/** To be called first, while they all live. */
+/**
+ * Starts watching the parent npm processes and detects `nohup`. Call it first at startup, while the parents are still
+ * alive.
+ */
 export function followStarter(): void {
   const parents = npmParents();
   const leave = watchParents(parents, () => process.kill(process.pid, 'SIGTERM'));
   isHangUpIgnored = outlivesHangUp(parents);
-  // Node.js would end on it. The same hang-up ends npm, which is no reason any more.
+  // Without a handler, Node.js would exit on SIGHUP. The same hang-up also kills npm, so the handler stops watching the
+  // parents.
   if (isHangUpIgnored) process.on('SIGHUP', leave);
 }
 
@@ -21,7 +25,7 @@ export function ignoresHangUp(): boolean {
   return isHangUpIgnored;
 }
 
-/** Those of `signals` that mean something here: without SIGHUP under `nohup`. */
+/** Returns the signals that this process should react to: all of `signals`, except SIGHUP under `nohup`. */
 export function heeded<Signal extends NodeJS.Signals>(signals: readonly Signal[]): readonly Signal[] {
   return isHangUpIgnored ? signals.filter((signal) => signal !== 'SIGHUP') : signals;
 }

@@ -1,6 +1,7 @@
 /**
- * Standard output and errors. The reader may stop reading (`keyval scan | head`): that ends the command, quietly and
- * with exit code 0, and is no error; unless the exit code has something else to say (`unlessReaderGone`).
+ * Reads and writes the standard streams for the CLI. If the reader closes the pipe (`keyval scan | head`), the command
+ * ends quietly with exit code 0. Commands whose exit code reports an outcome use `unlessReaderGone` to preserve that
+ * code.
  *
  * Commands write only through this file and `Progress`. Both escape control characters, so a command cannot forget to.
  */
@@ -8,26 +9,26 @@ import { printable } from '../../base/printable.ts';
 import { KeyvalError } from '../../errors.ts';
 import { decodeLosslessly } from './raw-bytes.ts';
 
-/** Keeps a closed pipe from ending the process with a stack. Call once, before anything is written. */
+/** Prevents a closed pipe from crashing the process with a stack trace. Call it once, before anything is written. */
 export function surviveClosedPipes(): void {
   const ignore = (): void => undefined;
   process.stdout.on('error', ignore);
   process.stderr.on('error', ignore);
 }
 
-/** Resolves when what was written to standard error is gone, or nobody reads it. */
+/** Resolves when all pending output to standard error has been flushed, or the stream has been closed. */
 export function errorsWritten(): Promise<void> {
   return new Promise((resolve) => {
     process.stderr.write('', () => resolve());
   });
 }
 
-/** Columns of the terminal that standard output is; without end where a program or a file reads it. */
+/** Returns the width of the terminal in columns, or Infinity if standard output is a pipe or a file. */
 export function terminalWidth(): number {
   return (process.stdout.isTTY && process.stdout.columns) || Number.POSITIVE_INFINITY;
 }
 
-/** Something to know that is no result and no failure: a line on standard error. */
+/** Prints an informational line to standard error, where it does not mix with the command's results. */
 export function note(text: string): void {
   printErrorLine(`keyval: ${text}`);
 }
@@ -37,13 +38,15 @@ export function printErrorLine(text: string): void {
   process.stderr.write(`${printable(text)}\n`);
 }
 
-/** Thrown by `print` when nobody reads any more. */
+/** Thrown by `print` when the process that reads standard output has closed the pipe. */
 export class ReaderGone extends Error {}
 
 /**
- * Writes to standard output; resolves when it is gone, so that a slow reader slows the writer. Control characters other
- * than line feeds and tabs are escaped in text, and in bytes that go to a terminal. JSON keeps its value.
- * @throws ReaderGone; KeyvalError KV_CLOSED when it cannot be written, for example to a full disk
+ * Writes to standard output and resolves once the data is flushed, so that a slow reader applies backpressure. Control
+ * characters other than newlines and tabs are escaped in strings, and in bytes that go to a terminal. The escaping does
+ * not change the value of JSON text.
+ * @throws ReaderGone if the pipe is closed.
+ * @throws KeyvalError KV_CLOSED if the write fails for another reason, such as a full disk.
  */
 export function print(data: string | Uint8Array): Promise<void> {
   if (typeof data === 'string') return printRaw(printable(data, 'lines'));
@@ -65,7 +68,10 @@ function unwritable(error: NodeJS.ErrnoException): Error {
   return new KeyvalError('KV_CLOSED', `standard output cannot be written: ${error.message}`, { cause: error });
 }
 
-/** For commands whose exit code tells what became of their work: it does whether or not somebody reads the result. */
+/**
+ * Waits for a `print` call and ignores a closed pipe. Use it in commands whose exit code must report the outcome of
+ * their work even if the output is not read.
+ */
 export async function unlessReaderGone(printed: Promise<void>): Promise<void> {
   try {
     await printed;
@@ -74,7 +80,10 @@ export async function unlessReaderGone(printed: Promise<void>): Promise<void> {
   }
 }
 
-/** Everything on standard input, at most `bytesMax`. @throws KeyvalError KV_TOO_LARGE */
+/**
+ * Reads standard input to its end.
+ * @throws KeyvalError KV_TOO_LARGE if the input is longer than `bytesMax`.
+ */
 export async function readInput(bytesMax: number): Promise<Uint8Array> {
   const chunks: Buffer[] = [];
   let length = 0;

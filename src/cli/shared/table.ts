@@ -1,8 +1,11 @@
-/** Columns for people, and numbers as they read them. */
+/** Formats tables, byte sizes and durations for human-readable output. */
 import { printable } from '../../base/printable.ts';
 import { terminalWidth } from './streams.ts';
 
-/** Cells as wide as the widest of their column, two blanks between; the last column is not filled up. Cells are escaped. */
+/**
+ * Formats rows as left-aligned columns separated by two spaces. The last column is not padded. Control characters in
+ * cells are escaped.
+ */
 export function table(cells: readonly (readonly string[])[]): string {
   const rows = cells.map((row) => row.map((cell) => printable(cell)));
   const widths: number[] = [];
@@ -14,8 +17,8 @@ export function table(cells: readonly (readonly string[])[]): string {
 }
 
 /**
- * A table for people: where `width` is that of a terminal, columns go until a line fits, those of `yielding` in their order,
- * and a line below names them. The first row holds the headings.
+ * Formats a table that fits the terminal. While the table is wider than `width`, the columns in `optionalColumns` are
+ * dropped in that order, and a footer lists the dropped columns. The first row holds the headings.
  */
 export function fittedTable(
   rows: readonly (readonly string[])[],
@@ -42,7 +45,7 @@ function widthOf(text: string): number {
 
 const CELL_LENGTH_MAX = 64;
 
-/** What may be long, for a cell: cut with `…`, so that one does not push all others out of sight. */
+/** Truncates long text with `…`, so that one table cell does not push the other columns off the screen. */
 export function shortened(text: string): string {
   const characters = [...text.slice(0, 2 * CELL_LENGTH_MAX + 1)];
   return characters.length > CELL_LENGTH_MAX ? `${characters.slice(0, CELL_LENGTH_MAX - 1).join('')}…` : text;
@@ -51,7 +54,7 @@ export function shortened(text: string): string {
 const UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
 const STEP = 1024;
 
-/** `794640` → `776.0 KiB`. */
+/** Formats a byte count with a binary unit, for example 794640 as `776.0 KiB`. */
 export function bytesText(bytes: number): string {
   let size = bytes;
   let unit = 0;
@@ -69,7 +72,7 @@ const SPANS = [
   ['s', 1],
 ] as const;
 
-/** `184000` → `3m 4s`: the largest unit that fits and the next. */
+/** Formats a duration with its two most significant units, for example 184000 as `3m 4s`. */
 export function spanText(ms: number): string {
   let seconds = Math.floor(ms / 1000);
   const parts: string[] = [];

@@ -1,4 +1,7 @@
-/** As whom `keyval` logs in. A password is never an option's value, which every process on the machine could read. */
+/**
+ * The login options of the `keyval` client. The password is never passed as an argument, because every process on the
+ * machine could read it there.
+ */
 import { bareSecret } from '../../base/secret.ts';
 import type { ConnectOptions } from '../../client/input/options.ts';
 import { readSecretFile } from '../../io/fs/files.ts';
@@ -13,7 +16,8 @@ export const userOptions: readonly ConfigOption[] = [
   {
     name: 'user',
     environment: 'KEYVAL_USER',
-    // The client checks the form: a complaint from here would show NAME:PASSWORD to whoever reads the log.
+    // The client library validates the name. An error from the option parser would quote the value, which leaks the
+    // password if someone passes NAME:PASSWORD.
     kind: text(USER_NAME_RULE, /./),
     standard: null,
     describe: 'user to log in as',
@@ -27,7 +31,11 @@ export const userOptions: readonly ConfigOption[] = [
   },
 ];
 
-/** @throws KeyvalError KV_USAGE */
+/**
+ * Returns the user name and password for `connect`. The password comes from `--password-file` or else from
+ * KEYVAL_PASSWORD.
+ * @throws KeyvalError KV_USAGE if the password file is unreadable or invalid.
+ */
 export async function userOptionsOf(values: Values): Promise<Pick<ConnectOptions, 'user' | 'password'>> {
   const user = values.text('user');
   const file = values.text('password-file');
@@ -39,7 +47,11 @@ export async function readPasswordFile(file: string): Promise<string> {
   return passwordIn(await readSecretFile(file, '--password-file'));
 }
 
-/** Without what editors and shells add. @throws KeyvalError KV_USAGE */
+/**
+ * Decodes a password from the contents of a file or standard input, without the trailing newline that editors and
+ * shells add.
+ * @throws KeyvalError KV_USAGE if the password is not a single line of UTF-8.
+ */
 export function passwordIn(bytes: Uint8Array): string {
   const password = new TextDecoder().decode(bareSecret(bytes));
   if (/[\ufffd\n]/.test(password)) throw usage('a password is one line of text in UTF-8');

@@ -1,11 +1,11 @@
 /**
- * The values of options, read from text. yargs keeps them as text, so that a mistake gets a sentence that names the
- * option and what it takes.
+ * Typed accessors for command-line options. yargs leaves all values as strings and this file parses them, so that an
+ * error can name the option and the expected format.
  */
 import { bytesOf, durationMsOf } from '../../base/quantities.ts';
 import { KeyvalError } from '../../errors.ts';
 
-/** What yargs made of a command line: operands, and options as text, true, or a list when given more than once. */
+/** The output of yargs. `_` holds the operands. Each option is a string, a boolean, or an array if it was repeated. */
 export interface RawValues {
   readonly _: readonly string[];
   readonly [name: string]: unknown;
@@ -15,13 +15,18 @@ export class Values {
   readonly #raw: RawValues;
   readonly #elsewhere: Readonly<Record<string, unknown>>;
 
-  /** `elsewhere`: what the environment and a file say, for options that the command line does not give. */
+  /**
+   * `fallbacks` holds the values from the environment and the configuration file. They apply to options that are not on
+   * the command line.
+   */
   constructor(raw: RawValues, elsewhere: Readonly<Record<string, unknown>> = {}) {
     this.#raw = raw;
     this.#elsewhere = elsewhere;
   }
 
-  /** Whether the command line itself gives it. */
+  /**
+   * Returns true if the option was passed on the command line, as opposed to the environment or the configuration file.
+   */
   isGiven(name: string): boolean {
     return this.#raw[name] !== undefined;
   }
@@ -30,13 +35,13 @@ export class Values {
     return this.#last(name) === true;
   }
 
-  /** The text of an option; the last one counts when it was given more than once. */
+  /** Returns the value of an option as a string. If the option was repeated, the last value wins. */
   text(name: string): string | undefined {
     const value = this.#last(name);
     return typeof value === 'string' ? value : undefined;
   }
 
-  /** The entries of a list with commas; several lists are one. */
+  /** Returns the entries of a comma-separated option. If the option was repeated, the lists are concatenated. */
   list(name: string): string[] | undefined {
     const value = this.#raw[name] ?? this.#elsewhere[name];
     if (value === undefined) return undefined;
@@ -51,7 +56,7 @@ export class Values {
     return choice;
   }
 
-  /** A whole number from `least` to `most`. */
+  /** Parses an option as a non-negative integer from `min` to `max`. */
   whole(name: string, least = 0, most: number = Number.MAX_SAFE_INTEGER): number | undefined {
     const text = this.text(name);
     if (text === undefined) return undefined;
@@ -61,7 +66,7 @@ export class Values {
     throw usage(`--${name} is a whole number${range}, not '${text}'`);
   }
 
-  /** A 64-bit integer with an optional sign. */
+  /** Parses an option as a bigint with an optional sign. */
   integer(name: string): bigint | undefined {
     const text = this.text(name);
     if (text === undefined) return undefined;
@@ -69,13 +74,16 @@ export class Values {
     throw usage(`--${name} is a whole number, not '${text}'`);
   }
 
-  /** A revision: decimal digits. */
+  /** Parses an option as a key revision in decimal digits. */
   revision(name: string): bigint | undefined {
     const text = this.text(name);
     return text === undefined ? undefined : revisionOf(`--${name}`, text);
   }
 
-  /** Milliseconds, from `250`, `250ms`, `1.5s`, `10m`, `1h`; at least `least`, at most `most`. */
+  /**
+   * Parses a duration such as `250`, `250ms`, `1.5s`, `10m` or `1h` and returns milliseconds. The result must be from
+   * `min` to `max`.
+   */
   durationMs(name: string, least = 1, most: number = Number.MAX_SAFE_INTEGER): number | undefined {
     const text = this.text(name);
     if (text === undefined) return undefined;
@@ -85,7 +93,7 @@ export class Values {
     throw usage(`--${name} is a time in milliseconds (or 1.5s, 10m, 1h), ${range}, not '${text}'`);
   }
 
-  /** Bytes, from `1048576`, `1024K`, `1M`, `1.5G`: multiples of 1024. */
+  /** Parses a size such as `1048576`, `1024K` or `1.5G` and returns bytes. The suffixes are powers of 1024. */
   byteSize(name: string): number | undefined {
     const text = this.text(name);
     if (text === undefined) return undefined;
@@ -100,7 +108,7 @@ export class Values {
   }
 }
 
-/** A revision as it is printed; `what` names it in the error. */
+/** Parses a key revision in decimal digits. `name` identifies the argument in the error message. */
 export function revisionOf(what: string, text: string): bigint {
   if (/^\d{1,20}$/.test(text)) return BigInt(text);
   throw usage(

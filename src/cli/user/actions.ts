@@ -1,4 +1,4 @@
-/** What `keyval user` does to a users file. */
+/** The actions of `keyval user`, which add, change, remove and list the users in a users file. */
 import { randomUUID } from 'node:crypto';
 import { KeyvalError } from '../../errors.ts';
 import { editFile } from '../../io/fs/edited-file.ts';
@@ -94,7 +94,10 @@ function rowOf(user: UserEntry): string[] {
   return [user.name, logins.filter(Boolean).join(', '), ...rights].map((cell) => cell || '-');
 }
 
-/** All keys are `*` here: an empty prefix is more often a stray comma or an unset variable. */
+/**
+ * Parses the key prefixes of `--read`, `--write`, `--lock` and `--admin`. Access to all keys must be written as `*`. An
+ * empty prefix is rejected, because it is usually a stray comma or an unset shell variable.
+ */
 function grantsOf(values: Values): Grants {
   const granted = RIGHTS.filter((right) => values.isGiven(right)).map((right) => {
     const prefixes = values.list(right) ?? [];

@@ -1,4 +1,4 @@
-/** The password that a user is to get: from --password-file, from standard input, or typed twice at a terminal. */
+/** Reads a user's new password from `--password-file`, from standard input, or from a prompt on the terminal. */
 import { createInterface } from 'node:readline';
 import { mustBePassword } from '../../client/input/user-login.ts';
 import { systemCrypto, systemRandom } from '../../io/process/random.ts';
@@ -8,7 +8,10 @@ import { readInput } from '../shared/streams.ts';
 import { passwordIn, readPasswordFile } from '../shared/user-options.ts';
 import { usage, type Values } from '../shared/values.ts';
 
-/** @throws KeyvalError KV_USAGE */
+/**
+ * Reads the new password and returns its salted hash in the format of the users file.
+ * @throws KeyvalError KV_USAGE if the password is empty or invalid.
+ */
 export async function newPasswordHash(values: Values): Promise<string> {
   const password = await newPassword(values);
   if (password === '') throw usage('the password is empty; give it on standard input or with --password-file');
@@ -18,13 +21,14 @@ export async function newPasswordHash(values: Values): Promise<string> {
 }
 
 async function newPassword(values: Values): Promise<string> {
-  // What a variable or a configuration file names is the caller's own password.
+  // Only the command-line flag counts. A password file set in the environment or the configuration file holds the
+  // caller's own password.
   if (values.isGiven('password-file')) return await readPasswordFile(values.text('password-file') as string);
   return process.stdin.isTTY ? await typedTwice() : passwordIn(await readInput(4 * PASSWORD_BYTES_MAX));
 }
 
 async function typedTwice(): Promise<string> {
-  // Without an output nothing is echoed.
+  // The readline interface has no output stream, so the typed password is not echoed.
   using reader = createInterface({ input: process.stdin, terminal: true, historySize: 0 });
   const lines = reader[Symbol.asyncIterator]();
   const ask = async (prompt: string): Promise<string> => {
