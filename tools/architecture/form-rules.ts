@@ -1,8 +1,9 @@
 /** The rules about form: an opening comment, files of readable size, a tidy top level. */
+import { blank } from './blank.ts';
 import { at, type SourceTree, type Violation } from './source-tree.ts';
 
-/** Files should have one idea and 100 to 200 lines; past this the idea is certainly not one. */
-const linesMax = 500;
+/** A longer file almost certainly has more than one job. Comments and blank lines do not count. */
+const linesMax = 420;
 
 /** Every file says in a comment at its top what it is. */
 export function openingCommentRule(tree: SourceTree): Violation[] {
@@ -13,9 +14,9 @@ export function openingCommentRule(tree: SourceTree): Violation[] {
 
 export function lengthRule(tree: SourceTree): Violation[] {
   return [...tree.values()]
-    .map((file) => ({ file, lines: file.text.trimEnd().split('\n').length }))
+    .map((file) => ({ file, lines: blank(file.text).match(/^ *\S/gm)?.length ?? 0 }))
     .filter(({ lines }) => lines > linesMax)
-    .map(({ file, lines }) => at(file, 0, `has ${lines} lines, at most ${linesMax} are allowed`));
+    .map(({ file, lines }) => at(file, 0, `has ${lines} lines of code, at most ${linesMax} are allowed`));
 }
 
 /** Matches a spread among the arguments of these calls, up to the first argument that has brackets. */

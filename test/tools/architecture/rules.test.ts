@@ -11,8 +11,8 @@ const stubs = [
   'index.ts',
   'base/ports.ts',
   'base/prng.ts',
-  'store/table.ts',
-  'store/messages.ts',
+  'keyspace/table.ts',
+  'keyspace/messages.ts',
   'lock/table.ts',
   'raft/raft.ts',
   'protocol/opcode.ts',
@@ -41,41 +41,49 @@ test('the clean tree breaks no rule', (t) => {
 /** A file, one line of it, and a part of what must be said. */
 const violations: readonly [path: string, line: string, said: string][] = [
   ['base/prng.ts', `import { a } from '../errors.ts';`, 'base/ may not import errors.ts'],
-  ['base/prng.ts', `import type { A } from '../store/table.ts';`, 'base/ may not import store/table.ts'],
+  ['base/prng.ts', `import type { A } from '../keyspace/table.ts';`, 'base/ may not import keyspace/table.ts'],
   ['base/prng.ts', `import { a } from 'node:crypto';`, 'base/ may not import node:crypto'],
   ['errors.ts', `import { a } from './base/prng.ts';`, 'errors.ts may not import base/prng.ts'],
-  ['lock/table.ts', `import { a } from '../store/table.ts';`, 'lock/ may not import store/table.ts'],
-  ['lock/table.ts', `import type { A } from '../store/messages.ts';`, 'lock/ may not import store/messages.ts'],
-  ['store/table.ts', `import { a } from '../protocol/opcode.ts';`, 'store/ may not import protocol/opcode.ts'],
+  ['lock/table.ts', `import { a } from '../keyspace/table.ts';`, 'lock/ may not import keyspace/table.ts'],
+  ['lock/table.ts', `import type { A } from '../keyspace/messages.ts';`, 'lock/ may not import keyspace/messages.ts'],
+  ['keyspace/table.ts', `import { a } from '../protocol/opcode.ts';`, 'keyspace/ may not import protocol/opcode.ts'],
   ['raft/raft.ts', `import { a } from '../node/node.ts';`, 'raft/ may not import node/node.ts'],
   ['raft/raft.ts', `import { a } from 'pino';`, 'raft/ may not use packages: pino'],
-  ['protocol/opcode.ts', `import { A } from '../store/messages.ts';`, '`import type` only'],
-  ['protocol/opcode.ts', `import type { A } from '../store/table.ts';`, 'protocol/ may not import store/table.ts'],
+  ['protocol/opcode.ts', `import { A } from '../keyspace/messages.ts';`, '`import type` only'],
+  [
+    'protocol/opcode.ts',
+    `import type { A } from '../keyspace/table.ts';`,
+    'protocol/ may not import keyspace/table.ts',
+  ],
   ['protocol/opcode.ts', `import { a } from 'node:fs';`, 'protocol/ may not import node:fs'],
-  ['node/node.ts', `import { a } from '../io/acceptor.ts';`, 'node/ may not import io/net/acceptor.ts'],
-  ['node/node.ts', `import type { A } from '../io/acceptor.ts';`, 'node/ may not import io/net/acceptor.ts'],
+  ['node/node.ts', `import { a } from '../io/net/acceptor.ts';`, 'node/ may not import io/net/acceptor.ts'],
+  ['node/node.ts', `import type { A } from '../io/net/acceptor.ts';`, 'node/ may not import io/net/acceptor.ts'],
   ['node/node.ts', `import { a } from 'node:net';`, 'node/ may not import node:net'],
   ['node/node.ts', `import { a } from 'node:timers/promises';`, 'node/ may not import node:timers/promises'],
   ['node/node.ts', `import { a } from 'fs';`, 'write node:fs'],
   ['node/node.ts', `import { a } from 'lodash';`, 'lodash is not in the dependencies'],
   ['node/node.ts', `import { a } from '@scope/a/b';`, '@scope/a/b is not in the dependencies'],
   ['node/node.ts', `import { a } from './gone.ts';`, 'node/gone.ts, which does not exist'],
-  ['io/net/acceptor.ts', `import { a } from '../base/prng.ts';`, 'io/ may not import base/prng.ts'],
-  ['io/net/acceptor.ts', `import { a } from '../node/node.ts';`, 'io/ may not import node/node.ts'],
+  ['io/net/acceptor.ts', `import { a } from '../../base/prng.ts';`, 'io/ may not import base/prng.ts'],
+  ['io/net/acceptor.ts', `import { a } from '../../node/node.ts';`, 'io/ may not import node/node.ts'],
   [
     'io/net/tcp-transport.ts',
     `import { a } from './acceptor.ts';`,
     'io/net/tcp-transport.ts may not import io/net/acceptor.ts',
   ],
-  ['client/router.ts', `import { a } from '../io/tcp-transport.ts';`, 'client/ may not import io/net/tcp-transport.ts'],
+  [
+    'client/router.ts',
+    `import { a } from '../io/net/tcp-transport.ts';`,
+    'client/ may not import io/net/tcp-transport.ts',
+  ],
   [
     'client/index.ts',
-    `import { a } from '../io/acceptor.ts';`,
+    `import { a } from '../io/net/acceptor.ts';`,
     "the client's entry point would load io/net/acceptor.ts",
   ],
   ['client/index.ts', `import { a } from 'pino';`, "the client's entry point would load pino"],
-  ['client/router.ts', `import { a } from '../store/table.ts';`, 'client/ may not import store/table.ts'],
-  ['http/resp.ts', `import { a } from '../store/table.ts';`, 'http/ may not import store/table.ts'],
+  ['client/router.ts', `import { a } from '../keyspace/table.ts';`, 'client/ may not import keyspace/table.ts'],
+  ['http/resp.ts', `import { a } from '../keyspace/table.ts';`, 'http/ may not import keyspace/table.ts'],
   ['testing/simulator.ts', `import { a } from '../lock/table.ts';`, 'testing/ may not import lock/table.ts'],
   ['testing/checkers/a.ts', `import { a } from '../../node/node.ts';`, 'testing/checkers/ may not import node/node.ts'],
   ['index.ts', `import { a } from './cli/keyval.ts';`, 'index.ts may not import cli/keyval.ts'],
@@ -83,19 +91,19 @@ const violations: readonly [path: string, line: string, said: string][] = [
   ['cli/keyval.ts', `import { a } from 'node:fs';`, 'cli/ may not import node:fs'],
   ['helpers/a.ts', '', 'is in no layer'],
   ['base/prng.ts', 'const a = Date.now();', 'base/ may not use Date'],
-  ['store/table.ts', 'const a = performance.now();', 'store/ may not use performance'],
+  ['keyspace/table.ts', 'const a = performance.now();', 'keyspace/ may not use performance'],
   ['lock/table.ts', 'const a = Math.random();', 'lock/ may not use Math.random'],
   ['lock/table.ts', 'const a = Math\n  .random();', 'lock/ may not use Math\n  .random'],
   ['replication/log.ts', 'setTimeout(() => {}, 1);', 'replication/ may not use setTimeout'],
   ['cluster/cluster-map.ts', 'queueMicrotask(() => {});', 'cluster/ may not use queueMicrotask'],
   ['raft/raft.ts', 'const a: Promise<void> | null = null;', 'raft/ may not use Promise'],
-  ['store/table.ts', 'const a = process.pid;', 'store/ may not use process'],
-  ['store/table.ts', 'const a = `${process.pid}`;', 'store/ may not use process'],
-  ['store/table.ts', 'const a = Math.exp(1);', 'store/ may not use Math.exp'],
-  ['store/table.ts', 'const a = Math.pow(1, 2);', 'store/ may not use Math.pow'],
-  ['store/table.ts', 'const a = Math.log(1);', 'store/ may not use Math.log'],
-  ['store/table.ts', 'const a = Buffer.alloc(1);', 'store/ may not use Buffer'],
-  ['store/table.ts', 'const a = globalThis;', 'store/ may not use globalThis'],
+  ['keyspace/table.ts', 'const a = process.pid;', 'keyspace/ may not use process'],
+  ['keyspace/table.ts', 'const a = `${process.pid}`;', 'keyspace/ may not use process'],
+  ['keyspace/table.ts', 'const a = Math.exp(1);', 'keyspace/ may not use Math.exp'],
+  ['keyspace/table.ts', 'const a = Math.pow(1, 2);', 'keyspace/ may not use Math.pow'],
+  ['keyspace/table.ts', 'const a = Math.log(1);', 'keyspace/ may not use Math.log'],
+  ['keyspace/table.ts', 'const a = Buffer.alloc(1);', 'keyspace/ may not use Buffer'],
+  ['keyspace/table.ts', 'const a = globalThis;', 'keyspace/ may not use globalThis'],
   ['base/ports.ts', 'const a = Date.now();', 'base/ may not use Date'],
   ['node/node.ts', 'const a = Date.now();', 'node/ may not use Date'],
   ['client/router.ts', 'const a = Math.random();', 'client/ may not use Math.random'],
@@ -115,13 +123,16 @@ for (const [path, line, said] of violations) {
 
 /** The other side of the rules: what they must let pass. */
 const granted: readonly [path: string, line: string][] = [
-  ['store/table.ts', `import { a } from '../base/prng.ts';\nimport { b } from '../errors.ts';`],
-  ['store/table.ts', `// Date.now() and await\nconst a = 'process';\nconst b = entry.process + Math.sqrt(2);`],
-  ['store/table.ts', 'const updateDate = 1;\nconst asynchronous = 2;'],
-  ['protocol/opcode.ts', `import type { A } from '../store/messages.ts';`],
-  ['node/node.ts', `import { a } from '../store/table.ts';\nimport { b } from 'pino';\nimport c from 'node:crypto';`],
+  ['keyspace/table.ts', `import { a } from '../base/prng.ts';\nimport { b } from '../errors.ts';`],
+  ['keyspace/table.ts', `// Date.now() and await\nconst a = 'process';\nconst b = entry.process + Math.sqrt(2);`],
+  ['keyspace/table.ts', 'const updateDate = 1;\nconst asynchronous = 2;'],
+  ['protocol/opcode.ts', `import type { A } from '../keyspace/messages.ts';`],
+  [
+    'node/node.ts',
+    `import { a } from '../keyspace/table.ts';\nimport { b } from 'pino';\nimport c from 'node:crypto';`,
+  ],
   ['io/net/acceptor.ts', `import { a } from 'node:net';\nsetTimeout(() => {}, Date.now());`],
-  ['client/index.ts', `import { a } from '../io/tcp-transport.ts';\nimport { b } from './router.ts';`],
+  ['client/index.ts', `import { a } from '../io/net/tcp-transport.ts';\nimport { b } from './router.ts';`],
   ['cli/keyval.ts', `import { a } from '../index.ts';\nimport info from '../../package.json' with { type: 'json' };`],
   ['base/ports.ts', 'export interface A { a(): Promise<void> }'],
 ];
@@ -175,8 +186,9 @@ test('a file without an opening comment', (t) => {
 });
 
 test('a file that is too long', (t) => {
-  t.deepEqual(judge({ 'lock/a.ts': comment.repeat(500) }), []);
-  t.deepEqual(judge({ 'lock/a.ts': comment.repeat(501) }), ['src/lock/a.ts:1 has 501 lines, at most 500 are allowed']);
+  const linesOfCode = (count: number) => ({ 'lock/a.ts': `${comment}\nrun();\n`.repeat(count) });
+  t.deepEqual(judge(linesOfCode(420)), []);
+  t.deepEqual(judge(linesOfCode(421)), ['src/lock/a.ts:1 has 421 lines of code, at most 420 are allowed']);
 });
 
 test('the top-level directory', (t) => {
