@@ -5,6 +5,7 @@
  * stopped. A restarted node has a new incarnation, which it reports at login, so the client sees a restart before it receives any
  * reply from the new process.
  */
+import { smallestOf } from '../../base/arrays.ts';
 import type { ClusterStatus } from '../../client/admin/cluster-status.ts';
 import { KeyvalError } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
@@ -49,7 +50,7 @@ export class ClusterLife {
     const options = { timeoutMs: Math.min(timeoutMs, LOOK_MS) };
     const [status, views] = await Promise.all([client.status(options), client.admin(options).views()]);
     const minimums = views.flatMap((view) => ('answer' in view ? (view.answer.cluster?.settings.min ?? []) : []));
-    const copiesMin = minimums.length === 0 ? 1 : Math.min(...minimums);
+    const copiesMin = minimums.length === 0 ? 1 : smallestOf(minimums);
     return new ClusterLife(client, status.cluster, obstacleOf(status), copiesMin);
   }
 

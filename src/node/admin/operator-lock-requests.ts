@@ -19,7 +19,6 @@ import type { NodeContext } from '../context.ts';
 import { keyBytesOf, keyNameOf, lockFacts, lossFacts, tokenText, WHOLE } from '../locks/lock-facts.ts';
 import { lockPage } from '../locks/lock-pages.ts';
 import { answersForLocks, surveyLocks } from '../locks/lock-survey.ts';
-import { isBackedUp } from '../partition/admission.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 
 /** The caller; `name`: of its connection. */
@@ -122,8 +121,7 @@ export class OperatorLockRequests {
     messageId: number,
   ): void {
     if (!partition.writable) throw new KeyvalError('KV_NO_QUORUM', partition.obstacle());
-    if (isBackedUp(partition.log, partition.applied))
-      throw new KeyvalError('KV_OVERLOADED', refusalText('KV_OVERLOADED'));
+    if (partition.isBackedUp) throw new KeyvalError('KV_OVERLOADED', refusalText('KV_OVERLOADED'));
     const by = to.name ?? '';
     const begun = partition.locks.breaks.begin(key, tokens, by, (losses) => {
       if (losses === null) return replyFail(to, messageId, 'KV_AMBIGUOUS', 'the primary changed meanwhile; look again');

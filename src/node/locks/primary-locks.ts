@@ -16,7 +16,6 @@ import { unitsOfRequests } from '../connection/fair-share.ts';
 import { type ReplyTarget, replyDone, replyFail } from '../connection/reply.ts';
 import { attachmentIn, refusedAsForeign } from '../connection/session-ownership.ts';
 import { NO_SESSION_TEXT, NOT_HELD_TEXT, refusalText } from '../connection/texts.ts';
-import { isBackedUp } from '../partition/admission.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import { fetchesAt, GrantReplies } from './grant-replies.ts';
@@ -41,6 +40,8 @@ export interface LockingPartition {
   readonly lease: { readonly holds: boolean };
   logTimeMs(): number;
   changed(): void;
+  /** Whether too many entries are uncommitted to accept another one. */
+  readonly isBackedUp: boolean;
   hasRoomForRecord(attachment: number, sequence: number, lowestUnanswered: number): boolean;
   refuseNow(to: ReplyTarget, messageId: number): false;
   connectionOf(id: number): ReplyTarget | null;
@@ -99,10 +100,7 @@ export class PrimaryLocks {
     to.units += unitsOfRequests(locks.looksFor(slot));
     const sequence = readI32(bytes, end - 4);
     const firstKept = (sequence - RECORDS_MAX + 1) | 0;
-    if (
-      isBackedUp(partition.log, partition.applied) ||
-      !partition.hasRoomForRecord(attachment.slot, sequence, firstKept)
-    )
+    if (partition.isBackedUp || !partition.hasRoomForRecord(attachment.slot, sequence, firstKept))
       return replyFail(to, messageId, 'KV_OVERLOADED', refusalText('KV_OVERLOADED'));
     const position = this.#appendCancel(attachment, sequence, true);
     partition.log.own(position, to, messageId);

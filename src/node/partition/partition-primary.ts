@@ -134,6 +134,10 @@ export class PartitionPrimary {
     return this.kept.applied;
   }
 
+  get isBackedUp(): boolean {
+    return isBackedUp(this.log, this.applied);
+  }
+
   get nowMs(): number {
     return this.#context.nowMs;
   }
@@ -287,7 +291,7 @@ export class PartitionPrimary {
     end: number,
   ): Code | null {
     if (isBeyondWindow(sequence, lowestUnanswered)) return 'KV_OVERLOADED';
-    if (isBackedUp(this.log, this.applied)) return 'KV_OVERLOADED';
+    if (this.isBackedUp) return 'KV_OVERLOADED';
     if (!this.hasRoomForRecord(attachment, sequence, lowestUnanswered)) return 'KV_OUT_OF_MEMORY';
     if (kind === EntryKind.acquire && converts(bytes, start)) return null; // of a lock that is there
     if (kind === EntryKind.acquire && this.#context.nowMs < this.locksFromMs) return 'KV_NO_QUORUM';
@@ -400,7 +404,7 @@ export class PartitionPrimary {
   attach(to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number): void {
     if (!this.writable) return void this.refuseNow(to, messageId);
     const { size } = this.state.attachments;
-    if (size >= ATTACHMENTS_MAX || isBackedUp(this.log, this.applied)) {
+    if (size >= ATTACHMENTS_MAX || this.isBackedUp) {
       return replyFail(to, messageId, 'KV_OVERLOADED', sessionsText(this.id, size));
     }
     if (!this.#host.followers.hasRoomForSession(this)) {
