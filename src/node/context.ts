@@ -1,6 +1,7 @@
 /**
- * What all parts of one node share, made once before them. Each part keeps the context and asks the object that knows: who is
- * in a slot (`members`), whether there is room (`memory`), what this node is primary of (`primaries`). The turn's clock is here, too.
+ * Holds the state that all components of a node share: the settings, the cluster map, the members, the partition
+ * replicas, the memory accounting and a cached clock reading. The context is created first and passed to each
+ * component.
  */
 import { Arena } from '../base/arena.ts';
 import type { Log, Random } from '../base/ports.ts';
@@ -21,11 +22,12 @@ import type { NodePorts } from './ports.ts';
 import { tableOf } from './requests/routing-table.ts';
 import type { NodeSettings } from './settings.ts';
 
-/** Ticks come every HEARTBEAT_MS; when none has come for so long, this process has stood still. */
+/** If the periodic tick (every HEARTBEAT_MS) has not run for this long, the process is assumed to have been paused. */
 const OVERDUE_MS = 1000;
 /**
- * A node that has heard no commander for so long serves nothing any more: others may have gone on without it (R9). They wait
- * for ALL_STOPPED_MS by their own clocks, and this node may notice it a second late.
+ * A node stops serving after this long without contact with a commander (the Raft leader), because the cluster may have
+ * been recovered without it (R9). A recovery waits for ALL_STOPPED_MS, which allows for clock drift and for this node
+ * noticing the timeout a second late.
  */
 export const NO_COMMANDER_MS = 25_000;
 
@@ -34,33 +36,45 @@ export class NodeContext {
   readonly ports: NodePorts;
   readonly log: Log;
   readonly random: Random;
-  /** Names this process: another one at the same address is another member as far as memory goes (R3). */
+  /**
+   * A random ID for this run of the process. A restarted node has a new incarnation, which tells other nodes that it
+   * has lost its in-memory data (R3).
+   */
   readonly incarnation: Uint8Array;
-  /** Raft and the cluster: whoever wants the cluster map changed proposes it there. */
+  /** The control plane, which runs Raft. All changes to the cluster map are proposed through it. */
   readonly control: ControlPlane;
   readonly arena: Arena;
   readonly memory: NodeMemory;
   readonly access: Access;
 
-  /** All other nodes that have ever been linked, by their index (links.ts adds them). */
+  /** Every other node to which this node has ever had a link, indexed by peer index. `Links` adds the entries. */
   readonly peers: Peer[] = [];
-  /** Which of them the cluster map names, and the own slot. */
+  /** Maps the member slots of the cluster map to peers, and holds this node's own slot. */
   readonly members: KnownMembers;
 
-  /** The cluster map that the partitions here follow; null: none yet. `Partitions` keeps it and the four below. */
+  /**
+   * The cluster map that the local partitions currently follow, or null before the first map arrives. `Partitions`
+   * maintains this field and the next four.
+   */
   clusterMap: ClusterMap | null = null;
-  /** By partition; null: nothing is kept. */
+  /**
+   * The local replicas and their roles. Each array is indexed by partition ID, with null where this node has no such
+   * replica or role.
+   */
   readonly replicas: (PartitionReplica | null)[] = [];
   readonly primaries: (PartitionPrimary | null)[] = [];
   readonly backups: (PartitionBackup | null)[] = [];
-  /** Partitions of which this node is to be primary, and is about to. */
+  /** The partitions for which this node has been elected primary but has not yet started its epoch. */
   readonly elected: Set<number> = new Set();
 
   readonly startedAtMs: number;
-  /** Monotonic milliseconds, as of the start of this turn's work. */
+  /**
+   * The cached reading of the monotonic clock, in milliseconds. `touch()` updates it when the node starts processing an
+   * event.
+   */
   nowMs: number;
   #tickedAtMs: number;
-  /** This node is on its way out, and begins nothing new. */
+  /** True while the node is shutting down and accepts no new work. */
   stopping = false;
   #table: RoutingTable | null = null;
   #tableOf: ClusterMap | null = null;
@@ -85,31 +99,34 @@ export class NodeContext {
 
   // ---- time
 
-  /** Reads the clock. */
+  /** Updates `nowMs` from the monotonic clock and returns it. Also detects whether the process was paused. */
   touch(): number {
     this.nowMs = this.ports.clock.monotonicMs();
     if (this.nowMs - this.#tickedAtMs > OVERDUE_MS) this.#awoken();
     return this.nowMs;
   }
 
-  /** To be called with each tick, when the clock has been read. */
+  /** Records that the periodic tick has run. Call it on every tick, after `touch()`. */
   ticked(): void {
     this.#tickedAtMs = this.nowMs;
   }
 
-  /** This process has stood still: others may have gone on without it, and nothing is answered before that is looked at. */
+  /**
+   * Handles a resume after a process pause. The cluster may have continued without this node, so the primaries must
+   * stop serving right away if the commander timeout has passed.
+   */
   #awoken(): void {
     this.#tickedAtMs = this.nowMs;
     if (!this.lacksCommander) return;
     for (const partition of this.primaries) if (partition !== null) partition.lacksCommander = true;
   }
 
-  /** No commander has been heard for too long (R9). */
+  /** True if this node has had no contact with a commander for longer than NO_COMMANDER_MS (R9). */
   get lacksCommander(): boolean {
     return this.nowMs - Math.max(this.control.commanderHeardMs, this.startedAtMs) > NO_COMMANDER_MS;
   }
 
-  /** Resolves after `ms`. */
+  /** Returns a promise that resolves after `ms` milliseconds. */
   pause(ms: number): Promise<void> {
     return new Promise((resolve) => {
       this.ports.timers.after(ms, resolve);
@@ -118,17 +135,17 @@ export class NodeContext {
 
   // ---- the cluster
 
-  /** How many partitions the cluster has, or is to have. */
+  /** The number of partitions in the cluster map, or the configured number if there is no map yet. */
   get partitionCount(): number {
     return this.clusterMap?.partitions.length ?? this.settings.partitions;
   }
 
-  /** Slot of the primary that the cluster map names. */
+  /** Returns the member slot of the partition's primary according to the cluster map, or NO_MEMBER if there is none. */
   primaryOf(partition: number): number {
     return this.clusterMap?.partitions[partition]?.primary ?? NO_MEMBER;
   }
 
-  /** What clients are told of the cluster map: one object for as long as that is the same. */
+  /** The routing table that is sent to clients. It is cached until the cluster map changes. */
   get table(): RoutingTable {
     if (this.#table === null || this.#tableOf !== this.clusterMap) {
       this.#tableOf = this.clusterMap;
@@ -137,7 +154,7 @@ export class NodeContext {
     return this.#table;
   }
 
-  /** Who this node says that it is when it meets another one. */
+  /** The identity that this node presents to other nodes during login. */
   get identity(): PeerIdentity {
     return identityOf(this.settings, this.incarnation, this.control);
   }

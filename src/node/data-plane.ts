@@ -1,6 +1,7 @@
 /**
- * Everything a node does with partitions, put together: roles and epochs (partitions.ts), entries and acknowledgements
- * (replicator.ts), catching up, in-sync sets, hand-overs, reads that wait. It knows the peers, and no socket.
+ * Wires together the components that operate on a node's partitions: roles and epochs, log replication, snapshots,
+ * in-sync sets, hand-overs, reads, locks and persistence. It forwards cluster map changes, peer events and ticks to
+ * these components and does no socket I/O itself.
  */
 
 import { type ClusterMap, NO_MEMBER } from '../cluster/cluster-map.ts';
@@ -31,10 +32,13 @@ import { InSyncKeeper, type ReportUnreachable } from './replication/in-sync-keep
 import { LargeWrites } from './replication/large-writes.ts';
 import { Replicator } from './replication/replicator.ts';
 
-/** A primary that says nothing may not have known this incarnation of this node when it was told: it is told again. */
+/**
+ * How long a backup waits for its primary to respond before it announces its log position again. The primary ignores an
+ * announcement from an incarnation that it does not know yet.
+ */
 const ANNOUNCE_AGAIN_MS = 500;
 
-/** What the data plane asks of those who come after it. */
+/** Callbacks from the data plane into components that are constructed after it. */
 export interface DataPlaneHost {
   readonly handleAgain: HandleAgain;
   readonly reportUnreachable: ReportUnreachable;
@@ -43,29 +47,29 @@ export interface DataPlaneHost {
 
 export class DataPlane implements PrimaryHost, PartitionsHost {
   readonly connections: Pick<Connections, 'of'>;
-  /** Roles: what this node is primary of, and what it follows. */
+  /** Partition roles: which partitions this node serves as primary and which as backup. */
   readonly partitions: Partitions;
   readonly handOvers: HandOvers;
   readonly leases: Leases;
-  /** Replication: entries, values too large for them, snapshots; and who holds what. */
+  /** Replication of log entries, large values and snapshots, and the state of the followers. */
   readonly replicator: Replicator;
   readonly largeWrites: LargeWrites;
   readonly catchUp: CatchUp;
   readonly followers: Followers;
-  /** Reads, and what has to wait before it is answered. */
+  /** Read handling, and requests that must wait before they can be served. */
   readonly leasedAnswers: LeasedAnswers;
   readonly strictReads: StrictReads;
   readonly staleReads: StaleReads;
   readonly popularKeys: PopularKeys;
   readonly parked: ParkedRequests;
-  /** What time ends, and locks that are lost or wait for each other. */
+  /** Cleanup of expired state, notifications about lost locks, deadlock detection and lease bounds. */
   readonly clearance: Clearance;
   readonly losses: LockLosses;
   readonly deadlocks: Deadlocks;
   readonly leaseBounds: LeaseBoundKeeper;
-  /** The store behind the memory. */
+  /** Persists the keys to the durable store. */
   readonly durability: Durability;
-  /** Epochs begun here so far, and those ended by the cluster map. */
+  /** The number of epochs that this node has started as primary, and the number of those that have ended. */
   epochsBegun = 0;
   epochsEnded = 0;
   readonly #context: NodeContext;
@@ -132,7 +136,10 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.#roles.began(partition.id);
   }
 
-  /** R17: the next primary need not wait for leases to run out. */
+  /**
+   * Cleans up after this node stops being a partition's primary. It also releases its leases, so that the next primary
+   * does not have to wait for them to expire (R17).
+   */
   epochEnded(partition: PartitionPrimary): void {
     this.epochsEnded += 1;
     this.leaseBounds.epochEnded(partition.id);
@@ -150,7 +157,10 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
 
   // ---- peers
 
-  /** A peer is another incarnation than before: nothing of it counts (R3, R4). */
+  /**
+   * Handles a peer that has a new incarnation. The peer has restarted and lost its data, so everything that it
+   * acknowledged before is discarded (R3, R4).
+   */
   met(peer: Peer): void {
     peer.closedTimestamp.void(this.#context.nowMs);
     peer.pieceDrops.clear();
@@ -164,7 +174,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     }
   }
 
-  /** What was sent and not acknowledged goes out again (R15). */
+  /** Handles a new control link to a peer by resending everything that the peer has not acknowledged (R15). */
   linked(peer: Peer): void {
     peer.closedTimestamp.linkChanged();
     peer.entryDrops.linkChanged();
@@ -172,7 +182,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
       const follower = partition?.primary.follower(peer.slot) ?? null;
       if (partition === null || follower === null) continue;
       partition.primary.resend(follower);
-      partition.commitTold = 0; // the link that broke may have taken it along
+      partition.commitTold = 0; // The last commit notification may have been lost with the previous link.
       partition.changed();
     }
     for (const backup of this.#context.backups) {
@@ -187,7 +197,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.catchUp.linkLost(peer);
   }
 
-  /** A heartbeat: `sent` and `echo` are microseconds, as in BEAT. */
+  /** Handles a heartbeat from a peer. `sent` and `echo` are the timestamps from the BEAT frame, in microseconds. */
   beaten(peer: Peer, vouches: boolean, version: number, sent: number, echo: number): void {
     this.staleReads.beaten(peer, vouches, version, sent, echo);
     this.largeWrites.beaten(peer, echo / 1000);
@@ -195,7 +205,10 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     if (this.parked.size > 0) this.#context.ports.turn.wake();
   }
 
-  /** R10: answers only where nothing is known of a later epoch. */
+  /**
+   * Replies to a primary that asks whether its epoch is still current, as it does for strict reads. Sends no reply if
+   * this node knows of a later epoch (R10).
+   */
   confirmEpoch(peer: Peer, connection: Connection, partition: number, epoch: number, round: number): void {
     const { clusterMap, members, replicas } = this.#context;
     const entry = clusterMap?.partitions[partition];
@@ -207,7 +220,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     connection.frames.end();
   }
 
-  /** Leases that were granted to this node count no more: a clock here cannot be trusted. */
+  /** Invalidates all leases that were granted to this node, because the local clock has proved unreliable. */
   #voidLeases(): void {
     this.leasedAnswers.void();
     this.staleReads.void();
@@ -215,7 +228,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     for (const partition of this.#context.primaries) partition?.lease.void();
   }
 
-  /** What is held for requests and copies on their way. */
+  /** The memory held by in-flight requests, uploads, snapshots, store batches and hot-key copies, in bytes. */
   get bytesOnTheWay(): number {
     let bytes = this.largeWrites.bytes + this.catchUp.bytes + this.parked.bytes + this.strictReads.bytes;
     for (const { uploads } of this.#context.peers) bytes += uploads.bytes;

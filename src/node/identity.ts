@@ -1,10 +1,13 @@
-/** Who a node says that it is: to its peers, and to its control plane. */
+/** Builds the identity that a node presents to its peers and to its own control plane. */
 import type { PeerIdentity } from './connection/peer-hello.ts';
 import type { ControlPlane } from './control/control-plane.ts';
 import type { ControlIdentity } from './control/host.ts';
 import type { NodeSettings } from './settings.ts';
 
-/** `control` is null while that is being made. */
+/**
+ * Returns the node's identity and its configured cluster settings. `control` is null while the control plane is being
+ * constructed.
+ */
 export function identityOf(
   settings: NodeSettings,
   incarnation: Uint8Array,

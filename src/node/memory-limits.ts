@@ -1,39 +1,48 @@
 /**
- * The thresholds that follow from --max-memory. The option limits what clients write. Everything that a full node needs in
- * order to stay usable and to recover has a bounded reserve above it (H9).
+ * Derives a node's memory thresholds from --max-memory. The option limits what clients can write. Everything that a
+ * full node needs in order to stay usable and to recover has a bounded reserve above that limit (H9).
  */
 
 const MIB = 1024 * 1024;
 
-/** A process needs at least this multiple of its limit in order to use the reserves. */
+/** The process needs at least this multiple of --max-memory in order to use all reserves. */
 export const PROCESS_BYTES_PER_LIMIT = 1.5;
 
 export interface MemoryLimits {
-  /** Status and log warn from here on. */
+  /** Above this usage, the node's status and log show a warning. */
   readonly warning: number;
-  /** Copies of popular keys stop here, so that they never cause a write to be rejected. */
+  /** Copies of hot keys are created only below this usage, so that they never cause a write to be rejected. */
   readonly spare: number;
-  /** A node takes over additional partitions up to here, so that its own partitions still accept writes. */
+  /**
+   * The node accepts partitions beyond its normal share only below this usage, so that its own partitions still accept
+   * writes.
+   */
   readonly takeover: number;
-  /** From here on the node tells its primaries to reject writes. */
+  /** At this usage, the node reports that it is full, and the primaries that replicate to it reject writes. */
   readonly full: number;
-  /** --max-memory itself. */
+  /** The limit for client writes, which equals --max-memory. */
   readonly writes: number;
-  /** Existing keys can be given a TTL up to here. */
+  /** A TTL can be set on an existing key up to this usage. */
   readonly deadlines: number;
-  /** A node receives its own share of the partitions up to here. */
+  /** The node accepts snapshots for its normal share of the partitions up to this usage. */
   readonly recovery: number;
   /**
-   * The same for data that cannot be served otherwise, or that comes from a full primary. It differs from `recovery` only for
-   * limits below 256 MiB, which a burst of writes can overshoot by more than a quarter.
+   * Replaces `recovery` for snapshots of partitions that cannot be served otherwise, or that come from a full primary.
+   * It is higher than `recovery` only for limits below 256 MiB, which a burst of writes can overshoot by more than a
+   * quarter.
    */
   readonly emergency: number;
-  /** Locks and sessions may use this much each, however much the keys use. */
+  /** The memory that locks and sessions may each use, even if the keys have reached the limit. */
   readonly lockReserve: number;
   readonly sessionReserve: number;
-  /** The same for export pages and for the old values that snapshots, exports and digests retain while keys change. */
+  /**
+   * The reserve for export pages, and for the old values that snapshots, exports and digests retain while keys change.
+   */
   readonly copyReserve: number;
-  /** The same for batches of the store. It is larger than `copyReserve`, so that exports cannot block the store. */
+  /**
+   * The reserve for batches that are written to the durable store. It is larger than `copyReserve`, so that exports
+   * cannot block persistence.
+   */
   readonly storeReserve: number;
 }
 

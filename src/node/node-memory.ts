@@ -8,7 +8,10 @@
 import type { Arena } from '../base/arena.ts';
 import { type MemoryLimits, memoryLimitsOf } from './memory-limits.ts';
 
-/** A measurement visits every partition. It runs on every tick near the limit and after the start, otherwise on every fourth. */
+/**
+ * A memory measurement visits every partition, so it normally runs only on every fourth tick. It runs on every tick
+ * shortly after startup and once half of the limit is used.
+ */
 const TICKS_BETWEEN = 4;
 const TICKS_AT_FIRST = 50;
 const NEAR_SHARE = 0.5;
@@ -24,16 +27,16 @@ interface Measured {
 }
 
 export class NodeMemory {
-  /** The node has reached its limit, as of the last measurement. */
+  /** True if the node had reached its memory limit at the last measurement. */
   full = false;
   readonly limits: MemoryLimits;
   /** Calls `measure` with the current state of the node. */
   remeasure: () => void = () => undefined;
   readonly #arena: Arena;
   #otherBytes = 0;
-  /** Upper estimate of what was admitted since the last measurement. */
+  /** An upper estimate of the bytes admitted since the last measurement. */
   #admittedBytes = 0;
-  // Parts of `usedBytes` that have a reserve.
+  // The parts of `usedBytes` that have their own reserve.
   #sessionBytes = 0;
   #lockBytes = 0;
   #copyBytes = 0;
@@ -49,17 +52,25 @@ export class NodeMemory {
     return this.#arena.usedBytes + this.#otherBytes;
   }
 
-  /** Memory of arena chunks that holds no block. It is reused for later keys and does not count against the limit. */
+  /**
+   * The free bytes inside allocated arena chunks. They are reused for later keys and do not count against the limit.
+   */
   get fragmentedBytes(): number {
     return this.#arena.reservedBytes - this.#arena.usedBytes;
   }
 
-  /** What is compared with the thresholds: copies within their reserve must not cause anything else to be rejected. */
+  /**
+   * The usage that is compared with the thresholds. It excludes the memory that snapshots, exports and store batches
+   * use within their reserve, so that they never cause a request to be rejected.
+   */
   get chargedBytes(): number {
     return this.usedBytes - Math.min(this.#copyBytes, this.limits.storeReserve);
   }
 
-  /** Returns whether `bytes` more fit below --max-memory, as of the last measurement. It counts nothing. */
+  /**
+   * Returns whether `bytes` more fit below --max-memory, as of the last measurement. Unlike `admit`, it does not
+   * reserve the bytes.
+   */
   hasRoom(bytes: number): boolean {
     return this.chargedBytes + bytes <= this.limits.writes;
   }
@@ -94,27 +105,30 @@ export class NodeMemory {
     return true;
   }
 
-  /** Whether the reserve for sessions is not exhausted. New clients need a session in order to lock or delete. */
+  /**
+   * True if the memory reserve for sessions is not exhausted. A new client needs a session before it can lock or delete
+   * keys.
+   */
   get hasRoomForSession(): boolean {
     return this.#sessionBytes < this.limits.sessionReserve;
   }
 
-  /** Reserves memory for a copy of a popular key. Returns false near the limit. */
+  /** Reserves memory for a copy of a hot key. Returns false if the node is close to its memory limit. */
   reserveSpare(bytes: number): boolean {
     if (this.usedBytes + bytes > this.limits.spare) return false;
     this.#otherBytes += bytes;
     return true;
   }
 
-  /** Whether a snapshot, export or digest may use `bytes` more: from spare memory, or else from `reserve`. */
+  /** Returns whether a snapshot, export or digest may use `bytes` more, either from spare memory or from `reserve`. */
   hasRoomForCopy(bytes: number, reserve: number = this.limits.copyReserve): boolean {
     return this.usedBytes + bytes <= this.limits.spare || this.#copyBytes + bytes <= reserve;
   }
 
-  /** Counts `bytes` for a snapshot, export or digest if `hasRoomForCopy` allows them. Returns whether it did. */
+  /** Reserves `bytes` for a snapshot, export or digest. Returns false if there is not enough memory. */
   reserveForCopy(bytes: number, reserve: number = this.limits.copyReserve): boolean {
     if (!this.hasRoomForCopy(bytes, reserve)) {
-      // Copies free memory as they proceed, and only a measurement notices that.
+      // Snapshots and exports free memory as they progress, which only a new measurement detects.
       this.remeasure();
       if (!this.hasRoomForCopy(bytes, reserve)) return false;
     }
@@ -130,7 +144,10 @@ export class NodeMemory {
     return isNear || this.#ticks <= TICKS_AT_FIRST || this.#ticks % TICKS_BETWEEN === 0;
   }
 
-  /** `inFlightBytes` is memory that belongs to no partition. `exportBytes` is the part of it that export pages use. */
+  /**
+   * Recomputes the node's memory usage. `inFlightBytes` is the memory that belongs to no partition, and `exportBytes`
+   * is the part of it that export pages use.
+   */
   measure(partitions: readonly (Measured | null)[], inFlightBytes: number, exportBytes = 0): void {
     let bytes = inFlightBytes;
     let sessions = 0;

@@ -1,6 +1,7 @@
 /**
- * One node, put together: what all parts share (context.ts), the control plane, connections and links, the partitions it keeps,
- * and the clock that drives them. It knows no socket, no file and no timer of the system; `io/` and the simulator bring those.
+ * Assembles a node from its shared context, control plane, data plane, client connections and peer links, and drives
+ * them with a periodic tick. The node reaches sockets, files and timers only through `NodePorts`, which `io/` or the
+ * simulator implements.
  */
 
 import type { Channel, ChannelHandler, TimerHandle } from '../base/ports.ts';
@@ -39,7 +40,10 @@ import { TablePushes } from './requests/table-pushes.ts';
 import { UserGate } from './requests/user-gate.ts';
 import type { NodeSettings } from './settings.ts';
 
-/** The last frames get this long to leave, even if storing has used up the grace period. */
+/**
+ * The time allowed for sending the last frames at shutdown, even if flushing to the durable store has used up the grace
+ * period.
+ */
 const DRAIN_MS = 200;
 
 export class Node implements ControlHost, PeerHost, RequestHost {
@@ -50,9 +54,9 @@ export class Node implements ControlHost, PeerHost, RequestHost {
   readonly dataPlane: DataPlane;
   readonly requestStats: RequestStats;
   readonly memoryReport: MemoryReport;
-  /** Told when this node cannot go on by itself; the program that runs it ends it. */
+  /** Called when the node hits a fatal error. The program that runs the node is responsible for stopping it. */
   onFailure: ((error: KeyvalError) => void) | null = null;
-  /** Null: it is off. */
+  /** The gossip service, or null if gossip is disabled. */
   gossip: GossipService | null = null;
   readonly #duties: CommanderDuties;
   readonly #requests: RequestHandler;
@@ -63,7 +67,10 @@ export class Node implements ControlHost, PeerHost, RequestHost {
   #tickTimer: TimerHandle | null = null;
   readonly #whenServing: (() => void)[] = [];
 
-  /** @throws KeyvalError when the state directory cannot be used */
+  /**
+   * Creates the node's components. Call `start()` to run the node.
+   * @throws KeyvalError if the state directory cannot be used.
+   */
   constructor(settings: NodeSettings, ports: NodePorts) {
     const incarnation = new Uint8Array(INCARNATION_BYTES);
     ports.random.fill(incarnation);
@@ -104,7 +111,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     for (const address of settings.members) if (address !== settings.address) this.#links.to(address);
   }
 
-  // ---- from its start to its end
+  // ---- lifecycle
 
   start(): void {
     const { ports, control } = this.context;
@@ -116,7 +123,10 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     ports.turn.wake();
   }
 
-  /** Resolves when every partition that this node is to keep is in sync here, and those it is primary of take writes. */
+  /**
+   * Resolves when all replicas assigned to this node are in sync and all partitions of which it is primary accept
+   * writes.
+   */
   serving(): Promise<void> {
     return new Promise((resolve) => {
       this.#whenServing.push(resolve);
@@ -128,7 +138,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     return !this.context.stopping && this.obstacles().length === 0;
   }
 
-  /** Why it is not ready, in words. */
+  /** Returns human-readable reasons why the node is not ready, or an empty array if it is ready. */
   obstacles(): string[] {
     const loading = this.dataPlane.durability.startObstacle();
     return [...(loading === null ? [] : [loading]), ...this.memoryReport.copyObstacles(), ...readiness(this.context)];
@@ -139,15 +149,17 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     for (const resolve of this.#whenServing.splice(0)) resolve();
   }
 
-  /** The control plane cannot go on. */
+  /** Logs a fatal error of the control plane and passes it to `onFailure`. */
   failed(error: KeyvalError): void {
     this.context.log.write('fatal', 'this node cannot go on', { code: error.code, message: error.message });
     this.onFailure?.(error);
   }
 
   /**
-   * Leaves in order: hands its partitions and the lead over, refuses what is new, answers what is under way, all for at
-   * most `graceMs`, stores what is not stored yet, then closes everything.
+   * Shuts the node down gracefully. Within `graceMs`, it hands over its partitions and the Raft leadership, stops
+   * accepting requests and finishes those in flight. It then flushes pending writes to the durable store and closes all
+   * connections.
+   *
    * Resolves with null, or with a `KV_STORE` error if acknowledged writes did not reach the store (S31).
    */
   async stop(graceMs: number): Promise<KeyvalError | null> {
@@ -184,14 +196,17 @@ export class Node implements ControlHost, PeerHost, RequestHost {
 
   // ---- connections
 
-  /** Someone has connected. */
+  /** Accepts an incoming connection and starts its login timeout. */
   accept(channel: Channel): ChannelHandler {
     const connection = this.connections.accept(channel, this.#login);
     connection.loginTimer = this.context.ports.timers.after(LOGIN_TIMEOUT_MS, () => this.#login.tooLate(connection));
     return connection;
   }
 
-  /** It was not accepted, or had to make room, because there are too many. */
+  /**
+   * Records that a connection from the address `from` was rejected or evicted because the node has too many
+   * connections.
+   */
   turnedAway(from: string): void {
     this.#login.turnedAway(from);
   }
@@ -234,7 +249,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     this.gossip?.tick();
   }
 
-  /** R18: another primary cannot reach the members in `slots`. */
+  /** Handles a primary's report that it cannot reach the members in `slots` (R18). */
   reported(peer: Peer, partition: number, epoch: number, slots: readonly number[]): void {
     this.#duties.report(peer.slot, partition, epoch, slots);
   }
@@ -269,7 +284,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     this.#checkServing();
   }
 
-  // ---- for operators
+  // ---- administration
 
   status(user: User | null = null): string {
     return JSON.stringify(nodeStatus(this, user));
@@ -299,7 +314,12 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     return this.#duties.transfer(partition, to);
   }
 
-  /** Connected clients come back to another history of the cluster, or not at all (control/forced-recovery.ts). */
+  /**
+   * Forces the recovery of a cluster that has lost its Raft quorum (see control/forced-recovery.ts). The recovered
+   * cluster has a new ID, so all connections are closed. With `isTrial`, only checks whether recovery is possible.
+   *
+   * Returns the reason why recovery is not possible, or null on success.
+   */
   recover(isTrial: boolean): string | null {
     const { control } = this.context;
     return isTrial ? control.obstacleToRecovery() : control.recover(() => this.connections.endAll());

@@ -1,4 +1,4 @@
-/** Where a node listens, and the address by which the others know it, as they follow from its options and its machine. */
+/** Determines a node's listen address and advertised address from its options and the machine's network interfaces. */
 import { networkInterfaces } from 'node:os';
 import { formatAddress, isLoopback, isWildcard, parseAddress } from '../base/address.ts';
 import type { JoinSource } from '../base/join-source.ts';
@@ -9,10 +9,10 @@ import { KeyvalError } from '../errors.ts';
 export interface PlaceOptions {
   readonly listen?: string;
   readonly advertise?: string;
-  /** Of `--peers`; none: they were not named. */
+  /** The addresses from `--peers`. Empty if the option is not set. */
   readonly members: readonly string[];
   readonly joins: readonly JoinSource[];
-  /** Of addresses that name none. */
+  /** The port for addresses that do not specify one. */
   readonly port: number;
 }
 
@@ -20,9 +20,15 @@ export interface Place {
   readonly listen: Address;
   /** The address that the node advertises. It is never a wildcard. */
   readonly address: string;
-  /** The node's address as its options spell it, which may be a wildcard. The default state directory is named after it. */
+  /**
+   * The node's address as written in its options, which may be a wildcard. The default state directory is named after
+   * it.
+   */
   readonly configured: string;
-  /** The nodes with which this node may bootstrap a cluster, sorted. Empty without `--peers`, and if it is not one of them. */
+  /**
+   * The sorted addresses of the nodes with which this node may bootstrap a cluster. Empty if `--peers` is not set or
+   * does not include this node.
+   */
   readonly members: readonly string[];
 }
 
@@ -54,7 +60,10 @@ function withoutWildcard(address: string, listenHost: string | null, machine: re
   return formatAddress({ host: isIpv6 ? '::1' : '127.0.0.1', port });
 }
 
-/** @throws KeyvalError KV_USAGE */
+/**
+ * Parses the address given for `--<option>`, using `port` if the text specifies none.
+ * @throws KeyvalError KV_USAGE if the text is not a valid address.
+ */
 export function addressOf(option: string, text: string, port: number): Address {
   const address = parseAddress(text, port);
   if (address !== null) return address;
@@ -70,7 +79,7 @@ function addressesOfMachine(): readonly string[] {
   return cards.map(({ address }) => address);
 }
 
-// ── with --peers, or alone ──
+// ---- with --peers, or as a single node
 
 function placeOfMember(options: PlaceOptions, machine: readonly string[]): ConfiguredPlace {
   const listen = listenAddress(options, machine);
@@ -111,9 +120,12 @@ function ownAddress({ advertise, members, joins, port }: PlaceOptions, listen: A
   return address;
 }
 
-// ── with --join alone ──
+// ---- with only --join
 
-/** Whoever looks for nodes on this machine alone is found there; all others under what leads to this machine. */
+/**
+ * Determines the addresses of a node that has `--join` but no `--peers`. If all join sources are loopback addresses,
+ * the node defaults to loopback too. Otherwise it defaults to the machine's external address.
+ */
 function placeOfJoining(options: PlaceOptions, machine: readonly string[]): ConfiguredPlace {
   const { joins, port } = options;
   const advertise = options.advertise === undefined ? null : addressOf('advertise', options.advertise, port);
@@ -132,13 +144,19 @@ function placeOfJoining(options: PlaceOptions, machine: readonly string[]): Conf
   return { listen, configured: formatAddress(own) };
 }
 
-/** A name, or an address that something else hands on to this machine: then it listens on all there are. */
+/**
+ * Returns the address to listen on for the advertised address `own`. If `own` is a host name or a forwarded address
+ * that belongs to no local interface, the node listens on all interfaces.
+ */
 function listenFor(own: Address, machine: readonly string[]): Address {
   if (machine.includes(own.host) || isLoopback(own.host)) return own;
   return { host: machine.some((address) => address.includes(':')) ? '::' : '0.0.0.0', port: own.port };
 }
 
-/** Addresses that every machine gives itself lead nowhere from others. */
+/**
+ * Returns the machine's only external address, preferring IPv4. Loopback and link-local addresses do not count.
+ * @throws KeyvalError KV_USAGE if the machine has no such address or several.
+ */
 function outwardHost(machine: readonly string[]): string {
   const outward = machine.filter((host) => !isLoopback(host) && !/^(?:169\.254\.|fe[89ab].:)/i.test(host));
   const v4 = outward.filter((host) => !host.includes(':'));

@@ -1,4 +1,7 @@
-/** The edges a node runs on: real ones in `io/`, simulated ones in the simulator. */
+/**
+ * The interfaces through which a node uses clocks, the network, disks and threads. `io/` provides the real
+ * implementations, and the simulator provides simulated ones.
+ */
 
 import type { Clock, Crypto, Disk, Log, LookUps, Multicast, Random, Timers, Transport } from '../base/ports.ts';
 import type { Turn } from '../base/turn.ts';
@@ -16,47 +19,53 @@ export interface NodePorts {
   readonly log: Log;
   readonly turn: Turn;
   readonly workers: WorkerPool;
-  /** Without it nobody is told of a main thread that stands still. */
+  /** Notifies other nodes when the main thread stalls. If it is absent, a stall looks like a crash to them. */
   readonly liveness?: LivenessPort;
-  /** Without it other nodes are found by their addresses only. */
+  /** DNS lookups for node discovery. If absent, `dns:` and `srv:` join sources find no nodes. */
   readonly lookUps?: LookUps;
-  /** Without it nobody is found by `--join multicast`. */
+  /** Multicast for node discovery. If absent, `--join multicast` finds no nodes. */
   readonly multicast?: Multicast;
-  /** Where the node keeps what must outlive it; null: nowhere. */
+  /** The state directory, which holds the node's identity and Raft state. Null if the node persists nothing. */
   readonly disk: Disk | null;
-  /** Where keys outlive the cluster. The node opens it; the program that made it closes it. */
+  /** The durable store for keys. The node opens the store, and the code that created the store closes it. */
   readonly store?: Store;
-  /** Without it the log cannot say how much a load from the store lacks. */
+  /**
+   * Records how far the partitions have progressed, so that the node can log how many writes are missing after a load
+   * from the durable store.
+   */
   readonly progressFile?: ProgressFile;
-  /** Where a stopping node saves the writes that are not in the store. */
+  /** The folder in which a stopping node saves writes that did not reach the durable store. */
   readonly rescueFolder?: RescueFolder;
-  /** Of TLS, the one in force. Milliseconds since 1970. */
+  /** The current TLS certificate. `expiresAtMs` is a Unix time in milliseconds. */
   readonly certificate?: { readonly expiresAtMs: number };
-  /** A way to write keys wherever they belong, as a client of the cluster would. Asked for at the first bulk load. */
+  /** Opens a writer that routes each key to its primary, as a client does. It is called on the first bulk import. */
   openBulkWriter(): Promise<BulkWriter>;
-  /** For status. */
+  /** Returns the process ID, CPU time and resident memory for the node's status. */
   processFacts(): ProcessFacts;
 }
 
-/** Speaks for this node to others while its main thread stands still; see links.ts. */
+/** Tells other nodes that this process is still alive while its main thread is stalled. See peers/links.ts. */
 export interface LivenessPort {
-  /** The main thread comes round: to be said with every tick. */
+  /** Signals that the main thread is responsive. Call it on every tick. */
   ticked(): void;
-  /** Who is to be told if it does not, and how to log in there. */
+  /** Sets the nodes to notify during a stall, and the HELO fields for logging in to them. */
   peers(addresses: readonly string[], hello: HelloFields): void;
-  /** From now on nobody is told anything. */
+  /** Stops all notifications. */
   close(): Promise<void>;
 }
 
 export interface BulkWriter {
-  /** Stores a value whatever the key held, with retries. `ttlMs` 0: until deleted. The bytes stay as they are meanwhile. */
+  /**
+   * Writes a value unconditionally, with retries. A `ttlMs` of 0 means no expiry. The caller must not modify `key` or
+   * `value` until the promise settles.
+   */
   put(key: Uint8Array, value: Uint8Array, ttlMs: number, timeoutMs: number): Promise<unknown>;
   close(): Promise<void>;
 }
 
 export interface ProcessFacts {
   readonly pid: number;
-  /** Processor time used so far, user and system. */
+  /** The user and system CPU time used so far, in microseconds. */
   readonly cpuMicros: number;
   readonly residentBytes: number;
 }

@@ -1,64 +1,97 @@
-/** What a node is told when it starts, after the command line or the program has been checked. */
+/** Defines the validated settings with which a node starts, and their defaults. */
 import type { JoinSource } from '../base/join-source.ts';
 import type { LossPolicy } from '../cluster/cluster-map.ts';
 import type { OwnOptions } from '../cluster/silence.ts';
 import { LEASE_MS_MAX, PROTOCOL_VERSION } from '../protocol/limits.ts';
 import { type HotOptions, usualHotSettings } from './popular/hot-options.ts';
 
-/** What becomes of partitions that nobody holds any more: they wait for an operator, or begin anew and empty. */
+/**
+ * The policy for a partition whose replicas are all lost: wait for an operator (`stop`) or restart it without keys
+ * (`empty`).
+ */
 export type OnLoss = LossPolicy;
 
-/** How reads are served that do not say it: confirmed by a majority, or under the primary's lease. */
+/**
+ * How a primary ensures that a read is current: by confirming its epoch with the other replicas (`strict`) or by
+ * relying on its lease (`lease`).
+ */
 export type Reads = 'strict' | 'lease';
 
 export interface RotationSettings {
-  /** A second secret that callers may prove. The node itself always calls with `secret`. */
+  /** A second secret that the node accepts for logins. The node itself always logs in with `secret`. */
   readonly acceptSecret?: Uint8Array;
-  /** The key from which the owners of users' sessions are derived. Default: `secret`. */
+  /** The key from which the session ID prefixes of users are derived. Default: `secret`. */
   readonly sessionKey?: Uint8Array;
 }
 
 export interface NodeSettings extends Required<HotOptions>, RotationSettings {
   readonly cluster: string;
-  /** Own address, as the others know it: `host:port`. */
+  /** This node's advertised address, as `host:port`. */
   readonly address: string;
-  /** Addresses of all nodes that are to found the cluster, own included, sorted; none: this one only joins. */
+  /**
+   * The sorted addresses of the nodes that bootstrap the cluster, including this node. Empty if this node has no
+   * `--peers` to bootstrap with.
+   */
   readonly members: readonly string[];
-  /** Without members: how many nodes found a cluster together, whoever they are; absent, or 0: none is founded. */
+  /**
+   * The number of discovered nodes that bootstrap a cluster together when `members` is empty. If it is absent or 0, the
+   * node only joins an existing cluster.
+   */
   readonly expect?: number;
-  /** Where else to look for other nodes; absent: nowhere. */
+  /** The sources for discovering other nodes (`--join`). If absent, there is no discovery. */
   readonly joins?: readonly JoinSource[];
   readonly partitions: number;
   readonly replicas: number;
   readonly secret: Uint8Array | null;
-  /** 0: no limit. */
+  /** The memory limit in bytes, or 0 for no limit. */
   readonly memoryBytesMax: number;
   readonly connectionsMax: number;
-  /** So many connections of clients the system lets the node have (`ulimit -n`); absent: any number. */
+  /**
+   * The number of client connections that fit within the open-file limit (`ulimit -n`). If absent, there is no such
+   * limit.
+   */
   readonly connectionsFit?: number;
-  /** Least in-sync members of a partition that take writes; capped by the number of members that keep keys (R8). */
+  /**
+   * The minimum number of in-sync replicas that a partition needs to accept writes. It is capped by the number of data
+   * nodes (R8).
+   */
   readonly minInSync: number;
-  /** There was no cluster of this name before: it is founded at once, also without a directory, and grants locks at once. */
+  /**
+   * True if the cluster has never run before. It is then bootstrapped even without a state directory, and grants locks
+   * without waiting for old leases to expire.
+   */
   readonly isNew: boolean;
   readonly onLoss: OnLoss;
   readonly reads: Reads;
-  /** With a store: whether writes are answered before they are stored, as usual, or after. */
+  /**
+   * Whether writes are acknowledged before they are persisted (`behind`, the default) or after (`through`). Absent if
+   * the node has no durable store.
+   */
   readonly storeMode?: 'behind' | 'through';
-  /** The number of keys that closes a batch of comparisons (S4). The simulator lowers it, because its partitions are small. */
+  /**
+   * The maximum number of keys per batch when a partition is compared with its copy in the durable store (S4). The
+   * simulator lowers it, because its partitions are small.
+   */
   readonly comparedKeysMax?: number;
-  /** Where it stands, for listings; placement does not look at it yet. '' for none. */
+  /** The node's failure domain, which is used to spread replicas and Raft voters. Empty if no zone is set. */
   readonly zone: string;
-  /** It votes and keeps no keys. */
+  /** True if the node votes in Raft but holds no keys. */
   readonly isWitness: boolean;
-  /** Longest lease of a session; for as long no lock is granted where holders of a former incarnation may believe in theirs. */
+  /**
+   * The longest lease that a session may have. It also bounds how long a partition that has lost its lock state must
+   * wait before it grants locks again.
+   */
   readonly maxLeaseMs: number;
-  /** How often deadlocks are looked for (L10), milliseconds; 0: never. Counts at the commander. */
+  /** The interval between deadlock searches, or 0 to disable them (L10). Only the commander's value takes effect. */
   readonly deadlockPeriodMs: number;
-  /** Waits that have not lasted so long are no part of any. Counts at the commander. */
+  /**
+   * The minimum time that a lock request must have waited before deadlock detection considers it. Only the commander's
+   * value takes effect.
+   */
   readonly deadlockAfterMs: number;
-  /** What this node speaks, and what was asked for when it was started. */
+  /** This node's protocol version, and the cluster-wide settings that were explicitly specified when it was started. */
   readonly own: OwnOptions;
-  /** Version of the package, for status. */
+  /** The package version, which is shown in the node's status. */
   readonly version: string;
 }
 
@@ -77,8 +110,10 @@ const PARTITIONS_MIN = 32;
 const PARTITIONS_PER_NODE = 8;
 
 /**
- * How many partitions a cluster begins with where nobody says. Each costs every turn something, and they stay as many for
- * life: enough that each node is primary of several, so that all have about as much to do.
+ * Returns the default number of partitions for a cluster of `nodes` nodes.
+ *
+ * Each partition adds some overhead and the number can never change. The default is therefore just large enough to make
+ * each node the primary of several partitions, which balances the load.
  */
 export function usualPartitions(nodes: number): number {
   let partitions = PARTITIONS_MIN;
@@ -86,7 +121,7 @@ export function usualPartitions(nodes: number): number {
   return partitions;
 }
 
-/** For programs that put nodes together themselves: a cluster without a past, everything else as nobody says otherwise. */
+/** Default settings for a new cluster, for tests and tools that construct a `Node` directly. */
 export const usualSettings: Pick<
   NodeSettings,
   | 'minInSync'

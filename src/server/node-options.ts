@@ -1,4 +1,7 @@
-/** What `startNode` and `keyval-node` take, checked and with its defaults. Every mistake is KV_USAGE and names the option. */
+/**
+ * Defines the options of `startNode` and `keyval-node`, validates them and fills in the defaults. An invalid option
+ * causes a KV_USAGE error that names the option.
+ */
 
 import { availableParallelism } from 'node:os';
 import { DEFAULT_PORT, formatAddress, isLoopback, parseAddress } from '../base/address.ts';
@@ -35,110 +38,170 @@ import { type GossipMode, type GossipOptions, gossipModeOf } from './gossip-opti
 import { type RotationOptions, rotationKinds, rotationSettingsOf } from './rotation-options.ts';
 import { type NodeTlsOptions, tlsFilesOf, tlsKinds } from './tls-options.ts';
 
+/** The options of `startNode`. Most of them correspond to a `keyval-node` flag of the same name. */
 export interface NodeOptions extends RotationOptions, NodeTlsOptions, HttpOptions, HotOptions, GossipOptions {
-  /** All members, own address included: `host`, `host:port`, `[v6]:port`. None: a cluster of one. */
+  /**
+   * The addresses of all initial members of the cluster, including this node. Each is `host`, `host:port` or
+   * `[v6]:port`. Default: none, which starts a single-node cluster unless `join` is set.
+   */
   readonly peers?: readonly string[];
   /**
-   * Where to look for other nodes: addresses, `dns:NAME[:PORT]`, `srv:NAME`, `multicast[:GROUP:PORT]`. Of a cluster that is found the node
-   * becomes a member; it founds none by this, unless `expect` says so.
+   * Where to discover other nodes. Each entry is an address, `dns:NAME[:PORT]`, `srv:NAME` or `multicast[:GROUP:PORT]`.
+   * The node joins the cluster that it discovers. Discovery bootstraps a new cluster only if `expect` is set. Default:
+   * no discovery.
    */
   readonly join?: readonly string[];
   /**
-   * With `join` and without `peers`: as soon as so many nodes have found each other, and no cluster, they found one. Fewer than
-   * twice as many may be started before that. Default: none is founded.
+   * Bootstraps a cluster once this many nodes (2 to 100) have discovered each other through `join` and found no
+   * existing cluster. Until the cluster exists, start fewer than twice this number of nodes, or two clusters may form.
+   * Requires `join` and cannot be combined with `peers`. Default: the node only joins an existing cluster.
    */
   readonly expect?: number;
-  /** Name servers for `join`, by their addresses: `ip`, `ip:port`, `[v6]:port`; default: as the system is set up. */
+  /**
+   * The DNS servers that resolve the names in `join`. Each is `ip`, `ip:port` or `[v6]:port`. Default: the system's DNS
+   * servers.
+   */
   readonly dnsServers?: readonly string[];
   /**
-   * Where to listen. Default: the only entry of `peers` that is this machine's; with `join` this machine's only address that
-   * others can reach; 127.0.0.1 without both.
+   * The address to listen on: `host`, `host:port` or `[v6]:port`.
+   *
+   * Default: the entry of `peers` that belongs to this machine. With only `join`, the default is the machine's external
+   * address, or 127.0.0.1 if all `join` entries are loopback addresses. With neither option, it is 127.0.0.1.
    */
   readonly listen?: string;
-  /** The address that other nodes and clients dial. Default: as `listen`. A wildcard is replaced by the loopback address. */
+  /**
+   * The address at which other nodes and clients connect to this node. A wildcard host such as 0.0.0.0 is replaced with
+   * a specific address. Default: the `listen` address.
+   */
   readonly advertise?: string;
-  /** Port of all addresses that name none; default 6234. */
+  /**
+   * The port for every address that does not specify one. With 0, the operating system picks a free port. Default:
+   * 6234.
+   */
   readonly port?: number;
-  /** Name of the cluster; default `keyval`. */
+  /** The name of the cluster: 1 to 64 letters, digits, dots, dashes or underscores. Default: `keyval`. */
   readonly cluster?: string;
-  /** Shared secret of nodes and clients. */
+  /**
+   * The shared secret with which nodes and clients authenticate. It is required for listening on a non-loopback
+   * address, unless `insecure` is set. Default: no authentication.
+   */
   readonly secret?: string | Uint8Array;
-  /** Path of a file with users and their rights, read again when it changes. Needs `secret`. */
+  /**
+   * The path of a file that defines users and their permissions. The node reloads the file when it changes. Requires
+   * `secret`. Default: no users.
+   */
   readonly users?: string;
-  /** Allows listening beyond this machine without a secret. */
+  /** Allows the node to listen on a non-loopback address without a `secret`. Default: false. */
   readonly insecure?: boolean;
-  /** Copies of each partition; default 3, capped by the number of members. */
+  /**
+   * The number of replicas of each partition, from 1 to 7. A node holds at most one replica of a partition, so small
+   * clusters have fewer. Default: 3.
+   */
   readonly replicas?: number;
   /**
-   * Least copies, the primary's included, that must hold a write. Default: 2 from three members with keys on, 1 below. It
-   * belongs to the cluster and counts where that is founded.
+   * The minimum number of in-sync replicas, including the primary, that a partition needs to accept writes. This is a
+   * cluster-wide setting that is taken from the options when the cluster is bootstrapped. Default: 2 if the cluster has
+   * at least three data nodes, otherwise 1.
    */
   readonly min?: number;
   /**
-   * Partitions, a power of two from 1 to 16,384, fixed for the life of the cluster. Default: 32 with up to four `peers`, 64 with
-   * up to eight, and so on.
+   * The number of partitions, a power of two from 1 to 16,384. It cannot change after the cluster is bootstrapped.
+   * Default: 32 for up to four initial members, 64 for up to eight, and so on.
    */
   readonly partitions?: number;
   /**
-   * Directory for what must outlive the node: which cluster it belongs to and how it has voted; the keys live in memory.
-   * `none`: nothing is kept, and the node joins a cluster but founds none unless it is `new`. Default:
-   * `./keyval-data/HOST-PORT` with `peers`, `join` or `store`; without them `none`.
+   * The state directory, in which the node persists its identity and its Raft state. Keys are held in memory and are
+   * not written there.
+   *
+   * With `none`, the node persists nothing. It can then join a cluster, but it bootstraps one only if `new` is set.
+   *
+   * Default: `./keyval-data/HOST-PORT` if `peers` lists other nodes or if `join` or `store` is set, otherwise `none`.
    */
   readonly data?: string;
   /**
-   * Where keys are stored, so that they outlive all nodes: `sqlite:PATH`, a file of this node's own, or
-   * `postgres://USER@HOST:PORT/DATABASE`, one for the cluster, which needs the package `pg`. Default: nowhere.
+   * The database that persists the keys, so that they survive a restart of all nodes. Use `sqlite:PATH` for one file
+   * per node, or `postgres://USER@HOST:PORT/DATABASE` for one database per cluster. PostgreSQL requires the `pg`
+   * package. Default: keys are held only in memory.
    */
   readonly store?: string;
-  /** Whether a write is stored `behind` its answer, the default, or written `through` before it. */
+  /**
+   * When writes are persisted to the `store`: after they are acknowledged (`behind`, write-behind) or before
+   * (`through`, write-through). Default: `behind`.
+   */
   readonly storeMode?: 'behind' | 'through';
-  /** Id of a cluster that is gone for good: its store is taken over, with its keys. */
+  /**
+   * The ID of a cluster that no longer exists. This cluster takes over that cluster's `store`, including its keys.
+   * Default: none, so a store that belongs to another cluster is rejected.
+   */
   readonly storeAdopt?: string;
   /**
-   * There was no such cluster before, so that no client believes in a lock of it: it is founded, and grants locks, at once.
-   * Default: false; true for a node without `peers` and without a directory.
+   * Declares that this cluster has never run before, so no client can still hold one of its locks. The cluster is then
+   * bootstrapped and grants locks immediately, without waiting for old leases to expire. Default: true for a single
+   * node without a state directory, otherwise false.
    */
   readonly new?: boolean;
   /**
-   * What becomes of partitions whose every copy is gone: they `stop` until an operator decides, begin anew, `empty`, or
-   * `load` from the store. Default: `load` with a store; else `stop`, and `empty` in a cluster of one.
-   * It belongs to the cluster and counts where that is founded.
+   * What happens to a partition when all of its replicas are lost. `stop` leaves it unavailable until an operator
+   * intervenes, `empty` restarts it without keys, and `load` reloads it from the `store`.
+   *
+   * This is a cluster-wide setting that is taken from the options when the cluster is bootstrapped.
+   *
+   * Default: `load` with a store. Without a store, `empty` for a single node and `stop` for a larger cluster.
    */
   readonly onLoss?: OnLoss | 'load';
   /**
-   * Milliseconds that a member may be away before others take over what it kept; default 60,000. It belongs to the cluster and
-   * counts where nobody has said otherwise.
+   * How long a member may be down before its replicas are moved to other members, in milliseconds (1 second to 30
+   * days). This is a cluster-wide setting, and the option applies only if the cluster has no explicit value yet.
+   * Default: 60,000.
    */
   readonly replaceAfterMs?: number;
-  /** How reads are served that do not say it; default `lease`. */
+  /**
+   * The consistency mode for reads that do not specify one. With `strict`, the primary confirms with the other replicas
+   * that it is still the primary. With `lease`, it relies on its lease and saves that round trip. Default: `lease`.
+   */
   readonly reads?: Reads;
-  /** Name of the place where it stands, so that copies of a key go to different ones; default none. */
+  /**
+   * The failure domain of this node, such as a rack or an availability zone. The replicas of a partition are spread
+   * over different zones. Default: no zone.
+   */
   readonly zone?: string;
-  /** It votes and keeps no keys; default false. */
+  /** Runs the node as a witness, which votes in Raft but holds no keys. Default: false. */
   readonly witness?: boolean;
-  /** Longest lease of a lock or session; default 60,000. */
+  /** The longest lease that a lock or session may have, in milliseconds (1,000 to 60,000). Default: 60,000. */
   readonly maxLeaseMs?: number;
-  /** How often deadlocks are looked for, milliseconds; default 1,000; 0: never. Of the node that leads the cluster. */
+  /**
+   * The interval between deadlock searches, in milliseconds. 0 disables deadlock detection. Only the value on the
+   * current Raft leader takes effect. Default: 1,000.
+   */
   readonly deadlockPeriodMs?: number;
-  /** Only waits that have lasted so long are looked at, milliseconds; default 500. Of the node that leads the cluster. */
+  /**
+   * How long a lock request must have waited before deadlock detection considers it, in milliseconds. Only the value on
+   * the current Raft leader takes effect. Default: 500.
+   */
   readonly deadlockAfterMs?: number;
   /**
-   * Memory for keys and everything around them; 0: no limit. Default: half of what the machine has, or the container around the
-   * process, less where that is little.
+   * The memory limit for keys, values and their overhead, in bytes. The node rejects writes above the limit. 0 means no
+   * limit. Default: half of the memory of the machine or container, and less than half if that has under 512 MiB.
    */
   readonly maxMemoryBytes?: number;
-  /** Clients at a time; default 10,000. */
+  /**
+   * The maximum number of clients that can be connected at the same time. Each client may use two connections. Default:
+   * 10,000.
+   */
   readonly maxConnections?: number;
   /**
-   * Threads for what is large: chunks of rows, exports, digests; 0: none, the main thread does it. Default: none with one
-   * or two processors, otherwise one less than there are, at most 4.
+   * The number of worker threads for imports, exports and digests, from 0 to 64. With 0, the main thread does this
+   * work. Default: 0 with one or two CPUs, otherwise the number of CPUs minus one, up to 4.
    */
   readonly workerThreads?: number;
-  /** Default: `info`. */
+  /** The lowest severity that is logged. `silent` disables logging. Default: `info`. */
   readonly logLevel?: LogLevel | 'silent';
 }
 
-/** Numbers are looked at by `whole`. */
+/**
+ * The expected type of each option. Numeric options accept anything here, because `checkNodeOptions` validates them
+ * together with their ranges.
+ */
 const startNodeTable: OptionTable<NodeOptions> = new OptionTable('startNode', {
   peers: texts,
   join: texts,
@@ -184,10 +247,10 @@ export interface CheckedNodeOptions {
   readonly http: HttpSettings;
   readonly gossip: GossipMode;
   readonly tls: ReturnType<typeof tlsFilesOf>;
-  /** The state directory; null: none. */
+  /** The path of the state directory, or null if the node has none. */
   readonly data: string | null;
   readonly store: { readonly place: StorePlace; readonly adopt: string | null } | null;
-  /** To be asked instead of the system's; none: those. */
+  /** The DNS servers to use for discovery. Empty if the system's servers are used. */
   readonly dnsServers: readonly string[];
   readonly workerThreads: number;
   readonly users?: string | undefined;
@@ -195,19 +258,22 @@ export interface CheckedNodeOptions {
 }
 
 export const MEMBERS_MAX = 100;
-/** Each of several nodes that expect none but themselves would found a cluster of its own. */
+/** The lowest value of `--expect`. With 1, every node would bootstrap a cluster of its own. */
 export const EXPECT_MIN = 2;
-/** Nodes tell each other all addresses before they are logged in, in a frame of at most 4 KiB. */
+/**
+ * The maximum total length of the `--peers` addresses, in characters. Nodes exchange the list during login, in a frame
+ * of at most 4 KiB.
+ */
 const MEMBERS_TEXT_MAX = 3400;
 
 export { REPLICAS_MAX };
 export const CONNECTIONS_MAX = 1_000_000;
-/** From a second, in which nobody restarts a node, to thirty days. */
+/** `--replace-after` ranges from one second, which is already too short for a restart, to 30 days. */
 const REPLACE_AFTER_MS_MIN = 1_000;
 const REPLACE_AFTER_MS_MAX: number = 30 * 86_400_000;
 export const PORT_MAX = 65_535;
 export const WORKER_THREADS_MAX = 64;
-/** In place of a directory: nothing is kept. */
+/** The value of `--data` that disables the state directory. */
 export const NO_DATA = 'none';
 export const lossPolicies: readonly (OnLoss | 'load')[] = ['stop', 'empty', 'load'];
 export const storeModes: readonly ('behind' | 'through')[] = ['behind', 'through'];
@@ -215,8 +281,10 @@ export const logLevels: readonly (LogLevel | 'silent')[] = ['silent', 'fatal', '
 export const readModes: readonly Reads[] = ['strict', 'lease'];
 
 /**
- * One processor is left to the main thread. With two a thread takes from everybody what it saves the main thread: with
- * three nodes on two processors small requests waited longer during an import (`npm run bulk-bench`, p99 20 ms against 9).
+ * Returns the default number of worker threads, which leaves one CPU for the main thread.
+ *
+ * With two CPUs, a worker thread does more harm than good. With three nodes on two CPUs, it raised the p99 latency of
+ * small requests during an import from 9 ms to 20 ms (`npm run bulk-bench`).
  */
 export function defaultWorkerThreads(processors: number = availableParallelism()): number {
   return processors <= 2 ? 0 : Math.min(4, processors - 1);
@@ -228,7 +296,7 @@ export const CLUSTER_ID_RULE = 'the id of a cluster';
 export const ZONE_FORM: RegExp = CLUSTER_FORM;
 export const ZONE_RULE: string = CLUSTER_RULE;
 
-/** Where a node keeps its state unless somebody says so: beside it, under a name of its own. */
+/** Returns the default state directory for a node address: `./keyval-data/HOST-PORT`. */
 export function defaultDataDirectory(address: string): string {
   return `./keyval-data/${address
     .replaceAll(/[[\]]/g, '')
@@ -237,8 +305,9 @@ export function defaultDataDirectory(address: string): string {
 }
 
 /**
- * As `keyval-node` takes them: a process keeps its state also when it is alone; but not one whose port the system chooses,
- * which nobody, itself included, would find again.
+ * Applies the default of `keyval-node` for `data`. Unlike an embedded node, a standalone process gets a state directory
+ * even in a single-node cluster. The exception is port 0: the address changes with every start, so the directory would
+ * never be used again.
  */
 export function optionsOfProcess(options: NodeOptions): NodeOptions {
   if (options.data !== undefined) return options;
@@ -247,7 +316,10 @@ export function optionsOfProcess(options: NodeOptions): NodeOptions {
   return { ...options, data: configured.endsWith(':0') ? NO_DATA : defaultDataDirectory(configured) };
 }
 
-/** `peerCount` is the length of `--peers`, whether or not this node is among them. */
+/**
+ * Parses the address options. In the result, `peerCount` is the length of `--peers`, whether or not the list includes
+ * this node.
+ */
 function addressesOf(options: NodeOptions): Place & { readonly joins: JoinSource[]; readonly peerCount: number } {
   const port = whole('port', options.port ?? DEFAULT_PORT, 0, PORT_MAX);
   const members = membersOf(options.peers ?? [], port);
@@ -255,7 +327,10 @@ function addressesOf(options: NodeOptions): Place & { readonly joins: JoinSource
   return { ...placeOf({ ...options, members, joins, port }), joins, peerCount: members.length };
 }
 
-/** @throws KeyvalError KV_USAGE */
+/**
+ * Validates the options of a node and returns them with all defaults filled in.
+ * @throws KeyvalError KV_USAGE if an option is invalid or conflicts with another option.
+ */
 export function checkNodeOptions(options: NodeOptions, version: string): CheckedNodeOptions {
   const fault = startNodeTable.fault(options);
   if (fault !== null) throw usage(fault);
@@ -352,7 +427,10 @@ function oneOf<T extends string>(name: string, value: T, choices: readonly T[]):
   throw usage(`--${name} is ${choices.join(', ')}, not '${value}'`);
 }
 
-/** More than there are copies can never hold a write. What nobody asked for is capped instead. */
+/**
+ * Returns the minimum size of the in-sync set. An explicit `--min` above `--replicas` is an error, because no write
+ * could succeed. The default is capped at `replicas` instead.
+ */
 function minOf(min: number | undefined, replicas: number): number {
   if (min === undefined) return Math.min(DEFAULT_MIN_IN_SYNC, replicas);
   whole('min', min, 1, REPLICAS_MAX);
@@ -385,7 +463,10 @@ function storeOf({ store, storeMode, storeAdopt, onLoss, witness }: NodeOptions)
   throw usage(`--store-adopt is ${CLUSTER_ID_RULE}, not '${withoutSecret(storeAdopt)}'`);
 }
 
-/** A cluster with a store loads unless something else was asked for. */
+/**
+ * Returns the explicit `--on-loss` policy. Returns null if the option is unset or `load`, because loading is what a
+ * cluster with a store does by default.
+ */
 function askedOnLoss({ onLoss }: NodeOptions): OnLoss | null {
   const policy = oneOf('on-loss', onLoss ?? 'load', lossPolicies);
   return policy === 'load' ? null : policy;
@@ -406,7 +487,7 @@ interface Beginning {
   readonly data: string | null;
 }
 
-/** What could never begin to serve. */
+/** Throws KV_USAGE for combinations of options with which the node could never start serving. */
 function checkBeginning({ isAlone, isNew, isWitness, data }: Beginning): void {
   if (isWitness && isAlone) {
     throw usage('--witness votes and keeps no keys: name the nodes that keep them with --peers, this one included');
@@ -469,7 +550,7 @@ function isIp(host: string): boolean {
   return host.includes(':') || /^[\d.]+$/.test(host);
 }
 
-/** Sorted, as all nodes must see them the same. */
+/** Validates and normalizes the `--peers` addresses. The result is sorted so that all nodes have the same list. */
 function membersOf(peers: readonly string[], port: number): string[] {
   const members = peers.map((text) => formatAddress(addressOf('peers', text, port)));
   const twice = members.find((member, index) => members.indexOf(member) !== index);

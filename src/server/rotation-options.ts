@@ -5,7 +5,10 @@ import { KeyvalError } from '../errors.ts';
 import type { RotationSettings } from '../node/settings.ts';
 
 export interface RotationOptions {
-  /** A second secret that the node accepts from clients and other nodes during a rotation. It logs in with `secret` only. */
+  /**
+   * A second secret that the node accepts from clients and other nodes while the secret is being rotated. The node
+   * itself always logs in with `secret`. Default: only `secret` is accepted.
+   */
   readonly acceptSecret?: string | Uint8Array;
   /**
    * The key from which the session IDs of users are derived. It must be the same on all nodes, and users lose their locks
@@ -16,7 +19,10 @@ export interface RotationOptions {
 
 export const rotationKinds: Kinds<RotationOptions> = { acceptSecret: bytes, sessionKey: bytes };
 
-/** @throws KeyvalError KV_USAGE */
+/**
+ * Validates the options for secret rotation and converts them to bytes.
+ * @throws KeyvalError KV_USAGE if a value is empty or another option that it requires is missing.
+ */
 export function rotationSettingsOf(
   { acceptSecret, sessionKey, users }: RotationOptions & { readonly users?: string },
   secret: Uint8Array | null,

@@ -1,4 +1,7 @@
-/** `RunningNode`: what a program holds of a node that it has started. It loads the client, and nothing of the server. */
+/**
+ * Defines `RunningNode`, the handle that `startNode` returns. This module imports only types from the server, so
+ * loading it does not load the server's code.
+ */
 import { formatAddress } from '../base/address.ts';
 import type { Address, Channel, ChannelHandler, Log, Transport } from '../base/ports.ts';
 import type { Turn } from '../base/turn.ts';
@@ -20,28 +23,36 @@ import { loadTls } from '../io/tls/tls-client.ts';
 import type { Node } from '../node/node.ts';
 import type { NodeGossip } from './start-gossip.ts';
 
-/** Requests under way get this long when a node closes. */
+/** How long in-flight requests may take to finish when the node closes. */
 const CLOSE_GRACE_MS = 5000;
 
-/** A node that runs in this program. */
+/** A keyval node that runs inside this process. Create one with `startNode`. */
 export class RunningNode implements AsyncDisposable {
-  /** Where it is reached: `host:port`. */
+  /** The address at which clients and other nodes reach this node, as `host:port`. */
   readonly address: string;
+  /** The node's logger. Entries below the `logLevel` option are discarded. */
   readonly log: Log;
   /**
-   * Resolves with the reason when the node cannot continue: its state directory is full or damaged, or its store belongs to another
-   * cluster. The program should then close the node.
+   * Resolves with the error when the node cannot continue, for example because its state directory is full or damaged,
+   * or because its durable store belongs to another cluster. The program should then close the node.
+   *
+   * @example
+   * node.failed.then((error) => {
+   *   console.error(error.message);
+   *   return node.close();
+   * });
    */
   readonly failed: Promise<KeyvalError>;
   /**
-   * Set when `close()` resolves: a `KV_STORE` error if acknowledged writes did not reach the store, otherwise null. The message
-   * names the rescue file, which the next start applies.
+   * The outcome of `close()`: a `KV_STORE` error if acknowledged writes did not reach the durable store, otherwise
+   * null. The error message names the rescue file, from which the node restores those writes on its next start.
+   *
    * @example
    * await node.close();
    * if (node.closeError !== null) process.exitCode = node.closeError.exitCode;
    */
   closeError: KeyvalError | null = null;
-  /** @internal The watch on its users file. */
+  /** @internal The watcher of the users file, or null if the node has no such file. */
   users: { close(): void } | null = null;
   /** @internal */
   http: { close(): Promise<void> } | null = null;
@@ -84,9 +95,9 @@ export class RunningNode implements AsyncDisposable {
   }
 
   /**
-   * Resolves when every partition of this node accepts writes.
+   * Resolves when all replicas on this node are in sync and the partitions of which it is primary accept writes.
    *
-   * @throws KeyvalError the error of `failed`, such as KV_STORE or KV_STATE, if the node has failed or fails before it is ready
+   * @throws KeyvalError KV_STORE, KV_STATE or another fatal error if the node fails before it is ready; see `failed`.
    * @example
    * await using node = await startNode({ port: 7101, store: 'sqlite:keys.db' });
    * await node.ready();
@@ -96,12 +107,26 @@ export class RunningNode implements AsyncDisposable {
     if (this.#failure !== null) throw this.#failure;
   }
 
-  /** What `status` says of this node. */
+  /**
+   * Returns a snapshot of this node's status, including its version, uptime, memory usage and numbers of keys and
+   * locks.
+   *
+   * @example
+   * const { keys, memory } = node.status();
+   * console.log(keys, memory);
+   */
   status(): Record<string, unknown> {
     return JSON.parse(this.#node.status()) as Record<string, unknown>;
   }
 
-  /** The map that the nodes gossip, as this one has it, and elections. @throws KeyvalError KV_USAGE where gossip is off */
+  /**
+   * This node's view of the vine, an eventually consistent map that the nodes share by gossip. The vine also offers
+   * leader elections.
+   *
+   * @throws KeyvalError KV_USAGE if the node was started with `gossip: 'off'`.
+   * @example
+   * node.vine.set('motd', 'hello, world');
+   */
   get vine(): SharedVine<false> {
     if (this.gossip !== null) return this.gossip.vine;
     throw new KeyvalError(
@@ -110,7 +135,16 @@ export class RunningNode implements AsyncDisposable {
     );
   }
 
-  /** A client in this program; requests for this node's own partitions pass through no socket. */
+  /**
+   * Creates a client that is connected to this node's cluster. Requests to this node bypass the network, and requests
+   * to other nodes use TCP. By default, the client uses the node's cluster name, secret and TLS settings.
+   *
+   * @throws KeyvalError KV_USAGE if an option is invalid, KV_UNREACHABLE if the client cannot connect within
+   *   `connectTimeoutMs`, KV_ABORTED if `signal` is aborted, or the node's error if it rejects the login.
+   * @example
+   * await using kv = await node.client();
+   * await kv.put('greeting', 'hello');
+   */
   async client<V = string>(options: ConnectOptions<V> = {}): Promise<Client<V>> {
     const settings = this.#settingsOf(options);
     const client = new Client<V>(settings, this.#ports());
@@ -118,7 +152,10 @@ export class RunningNode implements AsyncDisposable {
     return client;
   }
 
-  /** @internal The same at once. `owner`: with which the ids of its sessions begin; null: drawn by chance. */
+  /**
+   * @internal Creates a client like `client()`, but returns without waiting for the connection. `owner` is the prefix
+   *   of the client's session IDs, or null for a random prefix.
+   */
   connecting<V>(options: ConnectOptions<V>, owner: Uint8Array | null): Client<V> {
     const ports = this.#ports();
     const flows = new Flows(ports.random);
@@ -139,15 +176,16 @@ export class RunningNode implements AsyncDisposable {
     return { ...systemPorts(), transport: this.#transport(), turn: this.#turn };
   }
 
-  /** A client without TLS options of its own calls other nodes as this node does. */
+  /** Adds the node's TLS settings to the settings of a client that has no TLS options of its own. */
   #withTls<V>(settings: ClientSettings<V>): ClientSettings<V> {
     if (settings.tls !== null) loadTls(settings.tls);
     if (settings.tls !== null || this.#tls === null) return settings;
-    // The renewal thread reaches even this node through a socket.
+    // The lease renewal thread uses a socket even for this node, so it works only if the node trusts its own
+    // certificate.
     return { ...settings, tls: this.#tls.settings(), renewal: this.#tls.trustsItself ? settings.renewal : 'main' };
   }
 
-  /** Memory for the own address, TCP for all others. */
+  /** Returns a transport that connects to this node in memory and to all other nodes over TCP. */
   #transport(): Transport {
     const accept = (channel: Channel): ChannelHandler => this.#node.accept(channel);
     return {
@@ -160,8 +198,16 @@ export class RunningNode implements AsyncDisposable {
   }
 
   /**
-   * Stops the node. It finishes the requests in flight (at most 5 s), stores the remaining writes (at most 30 s more) and closes
-   * every connection. Writes that did not reach the store go to a rescue file; see `closeError`.
+   * Stops the node gracefully. The node hands over its partitions and finishes the requests in flight (at most 5 s),
+   * persists the remaining writes (at most 30 s more) and closes every connection. Repeated calls return the same
+   * promise.
+   *
+   * The promise also resolves if some writes did not reach the durable store. The node saves those writes in a rescue
+   * file and sets `closeError`.
+   *
+   * @example
+   * await node.close();
+   * if (node.closeError !== null) console.error(node.closeError.message);
    */
   close(): Promise<void> {
     this.#closing ??= this.#close();
@@ -183,6 +229,7 @@ export class RunningNode implements AsyncDisposable {
     await this.#directory?.close();
   }
 
+  /** Calls `close()` at the end of an `await using` block. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }

@@ -1,4 +1,4 @@
-/** Puts the gossip of a node together, beside the node: its member, its sockets and `node.vine`. */
+/** Sets up gossip for a node: the gossip member, its sockets and `node.vine`. */
 import type { Address, Channel, ChannelHandler } from '../base/ports.ts';
 import type { Client } from '../client/client.ts';
 import { ClusterElections } from '../client/vine/cluster-elections.ts';
@@ -10,20 +10,23 @@ import { SharedVine } from '../gossip/vine/shared-vine.ts';
 import type { Node } from '../node/node.ts';
 import type { CheckedNodeOptions } from './node-options.ts';
 
-/** The hand-over of the last writes runs while the node stops, and gets at least this long. */
+/**
+ * The minimum time allowed for passing the last gossip writes to other members during shutdown. The transfer may also
+ * continue for as long as the node takes to stop.
+ */
 const HAND_OVER_MS = 250;
 
 export interface NodeGossip {
   readonly vine: SharedVine<false>;
-  /** The node's copy of the map, with encoded values. */
+  /** The node's copy of the gossiped map. Its values are in encoded form. */
   readonly map: MemberMap;
-  /** Null: the connection is not wanted. */
+  /** Returns the handler for an incoming gossip connection, or null to reject the connection. */
   accept(channel: Channel): ChannelHandler | null;
-  /** Never rejects. */
+  /** Passes the last writes to other members and stops gossiping. The promise never rejects. */
   close(nodeStopped: Promise<unknown>): Promise<void>;
 }
 
-/** Null: gossip is off. `bound`: where the node listens. */
+/** Starts gossip for a node that listens on the address `bound`. Returns null if gossip is disabled. */
 export function startGossip(
   node: Node,
   { gossip: mode, tls }: CheckedNodeOptions,
@@ -36,7 +39,8 @@ export function startGossip(
   const map = new MemberMap(timers);
   const edges = new RealEdges(context, bound, tls !== null);
   const member = new NodeMember(context, edges, map);
-  // Only the secret encrypts datagrams.
+  // Datagrams are encrypted with the secret, not with TLS. If TLS is required and there is no secret, UDP must stay
+  // off.
   const wouldBypassTls = tls?.isRequired === true && context.settings.secret === null;
   edges.open(member, mode === 'on' && !wouldBypassTls);
   node.gossip = member;

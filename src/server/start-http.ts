@@ -1,4 +1,4 @@
-/** Puts the HTTP server of a node and its routes together. */
+/** Sets up a node's HTTP server and connects it to the HTTP routes and the WebSocket endpoint. */
 
 import type { MemberMap } from '../gossip/vine/member/member-map.ts';
 import type { OpenClient } from '../http/clients.ts';
@@ -10,7 +10,7 @@ import { HttpServer } from '../io/http/http-server.ts';
 import type { OnHttp } from '../io/net/acceptor.ts';
 import type { Node } from '../node/node.ts';
 
-/** Requests under way get this long when the node closes. */
+/** How long in-flight HTTP requests may take to finish when the node closes. */
 const CLOSE_GRACE_MS = 2000;
 
 export interface NodeHttp {
@@ -24,7 +24,7 @@ export function startHttp(
   openClient: OpenClient,
   gossipMap: MemberMap | null,
 ): NodeHttp {
-  // Most open files stay for clients and other nodes.
+  // HTTP gets at most a quarter of the file descriptors, so that most remain for native clients and other nodes.
   const files = node.context.settings.connectionsFit ?? Number.POSITIVE_INFINITY;
   const connectionsMax = Math.min(usualHttpLimits.connectionsMax, Math.ceil(files / 4));
   const strangersMax = Math.min(usualHttpLimits.strangersMax, Math.ceil(files / 8));

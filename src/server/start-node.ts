@@ -1,4 +1,7 @@
-/** `startNode`: a node inside this program, on real sockets. `keyval-node` is this with a command line around it. */
+/**
+ * Implements `startNode`, which runs a node in this process with real sockets, files and clocks. `keyval-node` is a
+ * command-line wrapper around it.
+ */
 import { resolve } from 'node:path';
 import { formatAddress } from '../base/address.ts';
 import type { Address, Log } from '../base/ports.ts';
@@ -33,15 +36,18 @@ import { type NodeGossip, startGossip } from './start-gossip.ts';
 import { type NodeHttp, startHttp } from './start-http.ts';
 import { WatchedUsers } from './start-users.ts';
 
-/** So often a state directory is asked for again whose holder may be ending. */
+/** The interval between attempts to lock a state directory that is held by a process that may be exiting. */
 const LET_GO_AGAIN_MS = 50;
 
-/** A turn with this much work is busy: more is about to arrive. */
+/**
+ * An event-loop turn with at least this many units of work counts as busy. A busy turn delays its flush briefly,
+ * because more work is likely to arrive.
+ */
 const BUSY_TURN = 4;
 
 /**
- * Starts a node. It serves a partition as soon as all replicas of it are there; `ready()` waits for that.
- * @throws KeyvalError KV_USAGE, KV_ADDRESS_IN_USE
+ * Starts a node in this process and resolves once it is listening. The public wrapper in index.ts documents the errors
+ * and has an example.
  */
 export async function startNode(options: NodeOptions = {}): Promise<RunningNode> {
   const checked = limited(checkNodeOptions(await withOwnPeer(options), version), options.maxMemoryBytes);
@@ -55,7 +61,7 @@ export async function startNode(options: NodeOptions = {}): Promise<RunningNode>
   }
 }
 
-/** Waits for a state directory whose holder may be ending. */
+/** Starts the node. If another process holds the state directory and may be exiting, retries for a limited time. */
 async function startWhenFree(checked: CheckedNodeOptions, log: Log, tls: NodeTls | null): Promise<RunningNode> {
   const beganMs = systemClock.monotonicMs();
   for (let isTold = false; ; isTold = true) {
@@ -71,7 +77,10 @@ async function startWhenFree(checked: CheckedNodeOptions, log: Log, tls: NodeTls
   }
 }
 
-/** A node without a memory option gets a limit by which writes are refused before the system ends the process. */
+/**
+ * Applies the default memory limit if none was specified, so that the node rejects writes before the operating system
+ * kills it for lack of memory.
+ */
 function limited(checked: CheckedNodeOptions, asked: number | undefined): CheckedNodeOptions {
   if (asked !== undefined) return checked;
   return { ...checked, settings: { ...checked.settings, memoryBytesMax: usualMemoryLimit(machineMemoryBytes()) } };
@@ -93,7 +102,7 @@ async function start(asked: CheckedNodeOptions, log: Log, tls: NodeTls | null): 
     tls?.server,
     (channel) => early.gossip?.accept(channel) ?? null,
   );
-  // A client that connects from here on is accepted behind this turn: up to there nothing may wait.
+  // Connections can arrive from the next event-loop turn on, so nothing may be awaited until `early` is filled in.
   const opened: { directory: StateDirectory | null; users: WatchedUsers | null } = { directory: null, users: null };
   try {
     opened.users = checked.users === undefined ? null : new WatchedUsers(checked.users, log);
@@ -124,7 +133,10 @@ async function start(asked: CheckedNodeOptions, log: Log, tls: NodeTls | null): 
   }
 }
 
-/** Connections of clients: each other node gets up to two here, and two there. */
+/**
+ * Returns how many client connections fit within the open-file limit. Four connections are reserved for each other node
+ * (two incoming and two outgoing), up to half of the total.
+ */
 function fitting({ connectionsMax }: OpenFiles, { members }: NodeSettings): number {
   const links = 4 * Math.max(0, members.length - 1);
   return connectionsMax - Math.min(links, Math.floor(connectionsMax / 2));
@@ -132,7 +144,7 @@ function fitting({ connectionsMax }: OpenFiles, { members }: NodeSettings): numb
 
 function logOpenFiles({ filesMax }: OpenFiles, settings: NodeSettings, log: Log): void {
   const { connectionsMax, connectionsFit = Infinity } = settings;
-  // Clients that hold locks have two connections.
+  // A client that holds locks uses two connections.
   if (connectionsFit >= 2 * connectionsMax) return;
   const text = '--max-connections needs more open files than this process may have: raise ulimit -n';
   const fields = { openFiles: filesMax, connections: connectionsFit, maxConnections: connectionsMax };
@@ -152,7 +164,7 @@ function run(
     threadsMax: checked.workerThreads,
     onFailure: (message) => log.write('error', 'worker thread failed', { message }),
   });
-  // It starts when there is somebody to tell: not in a cluster of one.
+  // The thread starts only when there are other nodes to notify, so a single-node cluster does not run it.
   const liveness = new LivenessThread({
     host: checked.listen.host,
     secret: checked.settings.secret,
@@ -204,7 +216,7 @@ function logBeginning({ settings }: CheckedNodeOptions, directory: StateDirector
   }
 }
 
-/** Writes the rows of bulk loads: a client in this process. */
+/** Creates the in-process client that writes the rows of bulk imports. */
 async function bulkWriter(node: RunningNode): Promise<BulkWriter> {
   const client = await node.client<Uint8Array>({ codec: 'buffer', name: `${node.address} (bulk loads)` });
   return {
@@ -213,7 +225,7 @@ async function bulkWriter(node: RunningNode): Promise<BulkWriter> {
   };
 }
 
-/** Port 0 became a real one: a cluster of one is known by that. */
+/** Replaces port 0 in the node's address with the port that the operating system assigned. */
 function withRealPort(settings: NodeSettings, asked: Address, bound: Address): NodeSettings {
   if (asked.port !== 0 || !settings.address.endsWith(':0')) return settings;
   const isBoundHost = settings.address === formatAddress(asked);

@@ -1,4 +1,4 @@
-/** `--users`: the file is read when the node starts, and again whenever it changes. */
+/** Loads the `--users` file when the node starts, and reloads it whenever it changes. */
 import { resolve } from 'node:path';
 import type { Log } from '../base/ports.ts';
 import { WatchedFiles } from '../io/fs/watched-file.ts';
@@ -12,7 +12,10 @@ export class WatchedUsers {
   readonly #file: WatchedFiles<UsersDocument>;
   #access: Access | null = null;
 
-  /** @throws KeyvalError KV_USAGE when the file cannot be read or has a mistake */
+  /**
+   * Reads the users file and starts watching it.
+   * @throws KeyvalError KV_USAGE if the file is unreadable or invalid.
+   */
   constructor(given: string, log: Log) {
     const path = resolve(given);
     this.#path = path;
@@ -20,7 +23,8 @@ export class WatchedUsers {
     this.#file = new WatchedFiles({
       files: [{ option: '--users', path }],
       parse: ([text = '']) => parseUsers(text, path),
-      // A large file takes longer to load than a short lease lasts, so a running node loads it in slices.
+      // Parsing a large file can take longer than a short lease, so a running node yields to the event loop while it
+      // parses.
       parseAsync: ([text = '']) => inSlices(parseUsersInSteps(text, path)),
       changed: async (users) => {
         if (this.#access !== null) await inSlices(this.#access.replaceInSteps(users));
@@ -30,7 +34,7 @@ export class WatchedUsers {
     });
   }
 
-  /** `access` has the users of the file from now on. */
+  /** Loads the current users into `access`, and keeps it up to date when the file changes. */
   feed(access: Access): void {
     this.#access = access;
     access.replace(this.#file.current);

@@ -1,23 +1,36 @@
-/** A node's options for TLS, and what they mean together. */
+/** Defines a node's TLS options and checks that they are consistent. */
 import { type Kinds, text } from '../base/option-table.ts';
 import type { NodeTlsFiles } from '../base/ports.ts';
 import { KeyvalError } from '../errors.ts';
 
 export interface NodeTlsOptions {
-  /** PEM file with the node's certificate and those of intermediate authorities. All three files are read again when they change. */
+  /**
+   * The path of a PEM file with the node's certificate, followed by any intermediate CA certificates. Setting it
+   * enables TLS and requires `tlsKey`. The node reloads the certificate, key and CA files when they change. Default: no
+   * TLS.
+   */
   readonly tlsCert?: string;
-  /** PEM file with its private key. */
+  /** The path of a PEM file with the private key for `tlsCert`. Default: none. */
   readonly tlsKey?: string;
-  /** PEM file with the authorities that sign nodes and clients. Default: those of Node.js for nodes, none for clients. */
+  /**
+   * The path of a PEM file with the CA certificates that are trusted to sign the certificates of nodes and clients.
+   * Default: nodes are verified against the root CAs of Node.js, and no CA is trusted for client certificates.
+   */
   readonly tlsCa?: string;
-  /** `require`, the default with a certificate; or `allow`: also clients and nodes without TLS, while a cluster goes over to it. */
+  /**
+   * Whether TLS is mandatory. `require` rejects plaintext connections. `allow` also accepts them, which lets a running
+   * cluster migrate to TLS. Default: `require` if `tlsCert` is set.
+   */
   readonly tls?: 'require' | 'allow';
 }
 
 export const tlsModes: readonly string[] = ['require', 'allow'];
 export const tlsKinds: Kinds<NodeTlsOptions> = { tlsCert: text, tlsKey: text, tlsCa: text, tls: text };
 
-/** Null: no TLS. @throws KeyvalError KV_USAGE */
+/**
+ * Returns the paths of the TLS files and whether TLS is required, or null if TLS is not configured.
+ * @throws KeyvalError KV_USAGE if the TLS options are invalid or incomplete.
+ */
 export function tlsFilesOf({ tlsCert: cert, tlsKey: key, tlsCa: ca, tls }: NodeTlsOptions): NodeTlsFiles | null {
   if (tls !== undefined && !tlsModes.includes(tls)) {
     throw new KeyvalError('KV_USAGE', `--tls is ${tlsModes.join(', ')}, not '${tls}'`);

@@ -1,7 +1,9 @@
 /**
- * Bringing a follower that lacks more than the log has to where the log goes on (R21): its primary sends it a snapshot over
- * the bulk link, slice by slice, as fast as leaves requests undisturbed (H8); snapshot-receiver.ts puts it together. The log
- * behind the snapshot is kept meanwhile (followers.ts). One that cannot succeed is given up, and tried again later (H7).
+ * Sends snapshots to followers that are too far behind to catch up from the partition's log (R21).
+ *
+ * The primary sends a snapshot in slices over the bulk link, paced so that it does not delay client requests (H8).
+ * snapshot-receiver.ts assembles the slices. Meanwhile, the primary retains the log entries that follow the snapshot
+ * (followers.ts). A transfer that cannot finish is aborted and retried later (H7).
  */
 import { readU32 } from '../../base/bytes.ts';
 import type { TimerHandle } from '../../base/ports.ts';
@@ -17,10 +19,10 @@ import type { Replicator } from './replicator.ts';
 import { SLICES_MAX, SliceWindow } from './slice-window.ts';
 import { SnapshotReceiver, STALLED_FILL_MS } from './snapshot-receiver.ts';
 
-/** Snapshots that a node sends at a time. */
+/** The maximum number of snapshots that a node sends concurrently. */
 const SENDING_MAX = 2;
 const SLICE_BYTES = 64 * 1024;
-/** The wait after a snapshot that was given up; it doubles each time. */
+/** The initial delay before an aborted snapshot is retried. It doubles with each failure. */
 const RETRY_MS = 1000;
 const RETRY_MS_MAX = 60_000;
 
@@ -32,24 +34,30 @@ interface Sending {
   readonly position: number;
   readonly snapshot: StateSnapshot;
   readonly window: SliceWindow;
-  /** When the slices on their way were sent. */
+  /** The send times of the unacknowledged slices, oldest first. */
   readonly open: number[];
-  /** Slices that the follower has taken, and when the last one was, or the snapshot began. */
+  /**
+   * The number of slices that the follower has acknowledged. `progressAtMs` is the time of the last acknowledgement, or
+   * of the start of the transfer.
+   */
   taken: number;
   progressAtMs: number;
   pause: TimerHandle | null;
-  /** All slices have left. */
+  /** True once the last slice has been sent. */
   sentAll: boolean;
 }
 
-/** When a follower may be sent a snapshot again, and how long it waits if that fails, too. */
+/**
+ * The backoff state of a follower: the earliest time for the next snapshot, and the delay to use if that snapshot also
+ * fails.
+ */
 interface Retry {
   readonly atMs: number;
   readonly nextMs: number;
 }
 
 export class CatchUp {
-  /** Snapshots sent so far. */
+  /** The number of snapshots that this node has sent successfully. */
   sent = 0;
   readonly #context: NodeContext;
   readonly #receiver: SnapshotReceiver;
@@ -57,7 +65,7 @@ export class CatchUp {
   readonly #windows: WeakMap<Peer, SliceWindow> = new WeakMap();
   readonly #retries: WeakMap<Follower, Retry> = new WeakMap();
   #lastNumber = 0;
-  /** Where the next look begins: no partition waits for all those before it. */
+  /** The partition at which the next scan for lagging followers starts. It rotates so that no partition is starved. */
   #from = 0;
 
   constructor(context: NodeContext, replicator: Replicator) {
@@ -65,7 +73,7 @@ export class CatchUp {
     this.#receiver = new SnapshotReceiver(context, replicator);
   }
 
-  /** Snapshots installed here so far. */
+  /** The number of snapshots that this node has received and installed. */
   get installed(): number {
     return this.#receiver.installed;
   }
@@ -75,7 +83,7 @@ export class CatchUp {
     return this.#receiver.lastSliceMs;
   }
 
-  /** The number of partitions that this node is assigned and has rejected for lack of memory. */
+  /** The number of partitions assigned to this node whose last snapshot it rejected for lack of memory. */
   get partitionsWithoutMemory(): number {
     return this.#receiver.partitionsWithoutMemory;
   }
@@ -88,7 +96,10 @@ export class CatchUp {
 
   // ---- at the primary
 
-  /** To be called often: begins what is due, and ends what has no sense any more. */
+  /**
+   * Cancels snapshot transfers that are obsolete or stalled, and starts transfers for followers that need one. Call it
+   * on every tick.
+   */
   tick(): void {
     this.#receiver.tick();
     for (const one of [...this.#sending]) this.#look(one);
@@ -159,7 +170,10 @@ export class CatchUp {
     this.#send(one);
   }
 
-  /** H8: writes stand still until it has come, or soon will; or it has failed before. */
+  /**
+   * Returns whether the snapshot should be sent at full speed: writes are blocked until it arrives, they soon will be,
+   * or an earlier attempt failed (H8).
+   */
   #isUrgent({ partition, follower }: Sending): boolean {
     return (
       partition.primary.frozen ||
@@ -182,7 +196,7 @@ export class CatchUp {
   #send(one: Sending): void {
     const { peer, snapshot, partition, number } = one;
     const slices = this.#isUrgent(one) ? SLICES_MAX : one.window.slices;
-    // The first slice goes alone: the follower may refuse it.
+    // Only one slice is sent until the first acknowledgement, because the follower may reject the snapshot.
     while (one.open.length < (one.taken === 0 ? 1 : slices) && !one.sentAll) {
       if (peer.bulk === null) return this.#end(one);
       const slice = snapshot.next(SLICE_BYTES);
@@ -209,7 +223,7 @@ export class CatchUp {
     this.#end(one);
     const againInMs = this.#retries.get(follower)?.nextMs ?? RETRY_MS;
     this.#retries.set(follower, { atMs: nowMs + againInMs, nextMs: Math.min(RETRY_MS_MAX, 2 * againInMs) });
-    // Once is usual: the receiver may know of a new primary before this node does.
+    // A single failure is normal, because the receiver may learn about a new primary before this node does.
     log.write(againInMs > RETRY_MS ? 'warn' : 'info', 'snapshot given up', {
       partition: partition.id,
       to: peer.name,
@@ -225,7 +239,7 @@ export class CatchUp {
     this.#sending.delete(one);
   }
 
-  /** A follower has taken a slice. False: malformed. */
+  /** Handles a follower's reply to a snapshot slice (SNPD). Returns false if the frame is malformed. */
   received(peer: Peer, bytes: Uint8Array, start: number, end: number): boolean {
     if (end - start < codec.SNAPPED_BYTES) return false;
     const number = readU32(bytes, start + codec.SNAP_NUMBER);
@@ -239,7 +253,8 @@ export class CatchUp {
   #goOn(one: Sending, status: number): void {
     if (status === codec.SnapStatus.more) return this.#taken(one);
     if (status === codec.SnapStatus.noMemory) return this.#giveUp(one, 'the receiver lacks the memory for it');
-    // A refusal of the first slice has cost little: the follower is busy, say, and is asked again with the next tick.
+    // A rejected first slice is cheap and may only mean that the follower is busy, so it is retried on the next tick
+    // without backoff.
     if (status !== codec.SnapStatus.installed && one.taken > 0)
       return this.#giveUp(one, 'the receiver has refused it; see its log');
     const { follower, partition, position, peer } = one;
@@ -247,7 +262,7 @@ export class CatchUp {
     if (status !== codec.SnapStatus.installed) return;
     this.sent += 1;
     this.#retries.delete(follower);
-    // It may have said already what it holds now: that comes over another link.
+    // The follower's new log position arrives over the control link, so it may have been processed already.
     if (follower.state === FollowerState.needsSnapshot) {
       follower.state = FollowerState.unknown;
       follower.sent = position;
@@ -269,7 +284,7 @@ export class CatchUp {
 
   // ---- at the follower
 
-  /** A slice has come. False: malformed. */
+  /** Handles an incoming snapshot slice (SNAP). Returns false if the frame is malformed. */
   slice(peer: Peer, bytes: Uint8Array, start: number, end: number): boolean {
     return this.#receiver.slice(peer, bytes, start, end);
   }

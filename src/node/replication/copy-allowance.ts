@@ -10,7 +10,9 @@ import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/clu
 import { dataMembers, electorateOf, minOf } from '../../cluster/electorate.ts';
 import type { NodeContext } from '../context.ts';
 
-/** The partitions of a node have grown when they use this much more of its limit. */
+/**
+ * The node's partitions count as having grown once their total size has increased by this fraction of the memory limit.
+ */
 const GROWTH_SHARE = 0.05;
 
 export class CopyAllowance {
@@ -34,7 +36,7 @@ export class CopyAllowance {
     const isInSync = clusterMap.partitions.map(({ isr }) => isr.includes(members.self));
     const largest = largestShareOf(clusterMap);
     if (dataMembers(clusterMap).every(({ health }) => health !== 'down')) this.#setShare(largest);
-    // A node that has just started may never have seen the cluster complete.
+    // A node that has just started may never have seen the cluster with all members up.
     else if (!isInSync.includes(true)) this.#setShare(Math.max(this.#share, largest));
     for (const [id, replica] of replicas.entries()) {
       if (replica === null || !isInSync[id]) this.#sizes.delete(id);
@@ -50,7 +52,10 @@ export class CopyAllowance {
     this.#share = share;
   }
 
-  /** The number of partitions that is known to fit. Adding a node lowers the share, but the previous one fits until the data grows. */
+  /**
+   * The number of partitions that is known to fit in memory. Adding a node lowers each node's share, but the previous
+   * share still fits until the data grows.
+   */
   get #provenShare(): number {
     const { replicas, memory } = this.#context;
     let growth = 0;
@@ -70,7 +75,7 @@ export class CopyAllowance {
     return isPrimaryFull ? memory.limits.emergency : memory.limits.recovery;
   }
 
-  /** Counts the other partitions that this node holds and is to go on holding. */
+  /** Counts the partitions, other than `except`, that this node holds and that remain assigned to it. */
   #countHeld(partitions: readonly MapPartition[], except: number): number {
     const { members, replicas } = this.#context;
     let held = 0;

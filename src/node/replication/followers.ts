@@ -1,22 +1,31 @@
-/** What this node knows of the members that follow the partitions it is primary of: whether they can be counted on, and have room. */
+/**
+ * Evaluates the followers of the partitions of which this node is primary: whether they are available, whether they
+ * have free memory, and how much of the log to retain for them.
+ */
 import { type Follower, FollowerState } from '../../replication/follower.ts';
 import type { NodeContext } from '../context.ts';
 import { PENDING_BYTES_MAX } from '../partition/admission.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Peer } from '../peers/peer.ts';
 
-/** A follower whose link broke is waited for so long, and no longer than this much of the log. */
+/**
+ * The primary retains log entries for a disconnected follower for this long, but only while the log is within
+ * KEPT_FOR_ABSENT_BYTES.
+ */
 const EXPECTED_BACK_MS = 30_000;
 const KEPT_FOR_ABSENT_BYTES: number = 256 * 1024;
-/** With a log so long, writes are about to outrun the follower that it is kept for. */
+/** The log size at which writes are about to outrun a follower that is catching up. */
 export const LONG_LOG_BYTES: number = PENDING_BYTES_MAX / 4;
-/** Writes are held back for a fill for so long, well within the deadline of a request; twice as long each time that was not enough. */
+/**
+ * How long writes may be held back so that a follower can catch up from a snapshot. The initial value is well below the
+ * request timeout, and it doubles with each failed attempt.
+ */
 const HOLD_MS = 2000;
 const HOLD_MS_MAX = 60_000;
 const FORGET_MS = 300_000;
 
 interface Hold {
-  /** Position of the snapshot that it is for. */
+  /** The log position of the snapshot for which writes are held back. */
   readonly snapshotAt: number;
   readonly lastsMs: number;
   readonly untilMs: number;
@@ -30,26 +39,32 @@ export class Followers {
     this.#context = context;
   }
 
-  /** Returns whether the partition may grow by `bytes`, here and at its in-sync replicas. If so, the bytes are counted. */
+  /**
+   * Returns whether the partition may grow by `bytes` on this node and on its in-sync replicas. If so, the bytes are
+   * counted against this node's memory limit.
+   */
   hasRoom(bytes: number, partition: PartitionPrimary): boolean {
     const { memory, members } = this.#context;
     return fullFollowerOf(partition, members) === null && memory.admit(bytes);
   }
 
-  /** The same for a lock request, which may use the reserve for locks when the memory is full. */
+  /** Like `hasRoom`, but for a lock request, which may use the memory reserve for locks when the node is full. */
   hasRoomForLock(bytes: number, partition: PartitionPrimary): boolean {
     return this.hasRoom(bytes, partition) || this.#context.memory.admitLock(bytes);
   }
 
   /**
-   * Whether one more session, or more records of one, may be kept: while memory is used up, too, so that clients that are new can
-   * delete.
+   * Returns whether there is memory for another session or for more request records of a session. Sessions have their
+   * own reserve, so that new clients can still delete keys on a full node.
    */
   hasRoomForSession(partition: PartitionPrimary): boolean {
     return this.hasRoom(0, partition) || this.#context.memory.hasRoomForSession;
   }
 
-  /** Why one of those that must hold what is written cannot be counted on now, in words; or null. */
+  /**
+   * Returns a human-readable reason why a follower that must acknowledge writes is unavailable. Returns null if the
+   * follower is available or its acknowledgement is not required.
+   */
   obstacle({ member, mustHold, state }: Follower): string | null {
     if (!mustHold) return null;
     const peer = this.#context.members.anyPeerOf(member);
@@ -59,7 +74,10 @@ export class Followers {
     return state === FollowerState.following ? null : `replica ${peer.name} has not joined yet`;
   }
 
-  /** Whether what it lacks of the partition's log is kept for it: it is there, or was until a moment ago. */
+  /**
+   * Returns whether the primary should retain the log entries that the follower is missing. It does so, within size
+   * limits, while the follower is connected or has only recently disconnected.
+   */
   isWaitedFor(follower: Follower, { log }: PartitionPrimary): boolean {
     const logBytes = log.usedBytes;
     const peer = this.#context.members.peerOf(follower.member);
@@ -72,8 +90,9 @@ export class Followers {
   }
 
   /**
-   * H7: while a full log is kept, writes are refused (`isBackedUp`) and their clients repeat them. That lets a fill gain on them
-   * which would otherwise begin anew for ever.
+   * Returns whether to retain an oversized log for a follower that is catching up from a snapshot. While the log is
+   * retained, the primary rejects writes (`isBackedUp`) and clients retry them. Without this pause, a high write rate
+   * could force the snapshot to restart forever (H7).
    */
   #holdsWritesFor(follower: Follower): boolean {
     const { nowMs } = this.#context;

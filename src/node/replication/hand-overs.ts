@@ -1,7 +1,10 @@
 /**
- * Planned hand-over (R17): new requests wait, the target gets everything, then the cluster map names it; the clients are sent
- * there. When nobody knows what became of the proposal, the primary goes on only after an own change of the same version
- * has committed, which ends the proposal.
+ * Performs planned hand-overs of the primary role (R17). The primary holds back new requests, waits until the target
+ * replica has the entire log, and proposes the target as the new primary. Once the cluster map has changed, clients are
+ * redirected.
+ *
+ * If the outcome of the proposal is unknown, the primary cannot simply resume. It first commits a no-op change
+ * (`touch`) on the same partition version, which invalidates the proposal.
  */
 
 import type { MapPartition } from '../../cluster/cluster-map.ts';
@@ -12,11 +15,16 @@ import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { InSyncKeeper } from './in-sync-keeper.ts';
 import type { Replicator } from './replicator.ts';
 
-/** The target must hold everything within this, or it is given up: nothing was proposed. */
+/**
+ * The time within which the target must catch up. After that, the hand-over is cancelled without having been proposed.
+ */
 const DRAIN_MS = 2000;
-/** The last batch for the store is waited for so long; then it is left to the next primary (S5). */
+/**
+ * How long a hand-over waits for the batch that is being written to the durable store. After that, the next primary
+ * stores those writes (S5).
+ */
 const STORING_MS = 1000;
-/** Of a proposal nothing was heard for so long: it is ended. */
+/** If a hand-over proposal has not been applied after this long, the primary withdraws it. */
 const UNKNOWN_MS = 1000;
 const AGAIN_MS = 300;
 const REASON = 'it is being handed over to another node';
@@ -25,14 +33,14 @@ interface HandOver {
   readonly partition: PartitionPrimary;
   readonly to: number;
   readonly beganMs: number;
-  /** Version of the entry it was proposed on; −1: it waits for the target to hold everything. */
+  /** The partition version on which the hand-over was proposed, or −1 while the target is still catching up. */
   version: number;
   proposedMs: number;
   sentMs: number;
 }
 
 export class HandOvers {
-  /** Partitions handed over so far. */
+  /** The number of hand-overs that this node has completed. */
   done = 0;
   readonly #context: NodeContext;
   readonly #inSync: Pick<InSyncKeeper, 'isProposing'>;
@@ -56,7 +64,10 @@ export class HandOvers {
     return this.#under.size;
   }
 
-  /** Why the partition cannot be handed to the member in slot `to` now; null: it has begun. */
+  /**
+   * Starts handing the partition over to the member in slot `to`. Returns null if the hand-over has started, or the
+   * reason why it cannot start now.
+   */
   begin(id: number, to: number): string | null {
     const partition = this.#context.primaries[id] ?? null;
     if (partition === null) return 'this node is not its primary';
@@ -75,7 +86,7 @@ export class HandOvers {
     return null;
   }
 
-  /** To be called often, and when something was acknowledged. */
+  /** Advances all hand-overs in progress. Call it on every tick and after acknowledgements arrive. */
   tick(): void {
     for (const id of [...this.#under.keys()]) this.#look(id);
   }
@@ -89,7 +100,7 @@ export class HandOvers {
     else this.#askAgain(id, one);
   }
 
-  /** Proposes as soon as the target holds everything. */
+  /** Proposes the hand-over once the target has the entire log, or cancels it after DRAIN_MS. */
   #drain(id: number, one: HandOver, entry: MapPartition): void {
     const { partition, to } = one;
     if (this.#context.nowMs - one.beganMs < STORING_MS && this.#durability.isStoring(id)) return;
@@ -97,7 +108,8 @@ export class HandOvers {
     const { next } = partition.log;
     const isThere = to === this.#context.members.self || (follower !== null && follower.match === next);
     if (isThere && partition.applied === next) {
-      // The successor may never commit its barrier. Followers that know the commit point can store the last writes anyway (S30).
+      // The next primary may never commit the first entry of its epoch. Followers that know the commit point can
+      // persist the last writes anyway (S30).
       this.#replicator.tellCommit(partition);
       this.#replicator.batchesTold();
       one.version = entry.version;
@@ -127,7 +139,7 @@ export class HandOvers {
     if (version >= 0) this.done += 1;
   }
 
-  /** It stays here. */
+  /** Cancels the hand-over and resumes serving the partition on this node. */
   #goOn(id: number, { partition }: HandOver): void {
     this.#under.delete(id);
     partition.closedFor = null;

@@ -1,8 +1,10 @@
 /**
- * Keeps the in-sync sets of the partitions of which this node is primary: proposes to go on without members that it cannot
- * reach (R18), and with those that have caught up (R19). Only the cluster map decides; until it has, a member that was to go is
- * waited for, and a member that was to come must hold everything. A proposal ends when the cluster map has passed the version it
- * named; so one that is wanted no more, as a member is back, is withdrawn by moving the version on.
+ * Maintains the in-sync sets of the partitions of which this node is primary. It proposes removing followers that are
+ * unreachable or too slow (R18), and adding followers that have caught up (R19).
+ *
+ * A change takes effect only through the cluster map. Until then, writes wait both for the followers being removed and
+ * for those being added. A proposal is valid for one version of the partition's map entry, so the primary withdraws an
+ * obsolete proposal by advancing that version.
  */
 import type { ClusterMap, MapPartition } from '../../cluster/cluster-map.ts';
 import type { Command } from '../../cluster/commands.ts';
@@ -14,16 +16,21 @@ import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { SILENCE_MS } from '../peers/peer.ts';
 import { IN_FLIGHT_PER_FOLLOWER_MAX, SlowFollowers } from './slow-followers.ts';
 
-/** A proposal of which nothing is heard is repeated: it may be lost, or the commander was another. */
+/**
+ * The interval at which a pending proposal is resent, because it may have been lost or sent to a previous commander.
+ */
 const AGAIN_MS = 400;
 
-/** Tells the commander whom a primary cannot reach, where it may not go on without them (R18). */
+/**
+ * Reports unreachable followers to the commander when removing them would shrink the in-sync set below its minimum size
+ * (R18).
+ */
 export type ReportUnreachable = (partition: PartitionPrimary, unreachable: readonly number[]) => void;
 
 interface Proposal {
   readonly version: number;
   readonly command: Command;
-  /** Those that it goes on without because they could not be reached. */
+  /** The followers that the proposal removes because they were unreachable. */
   readonly gone: readonly Follower[];
   sentAtMs: number;
 }
@@ -32,7 +39,7 @@ export class InSyncKeeper {
   readonly #context: NodeContext;
   readonly #report: ReportUnreachable;
   readonly #slow: SlowFollowers = new SlowFollowers();
-  /** By partition. */
+  /** The pending proposals, by partition ID. */
   readonly #proposals: Map<number, Proposal> = new Map();
   #reportedAtMs = 0;
 
@@ -41,7 +48,7 @@ export class InSyncKeeper {
     this.#report = report;
   }
 
-  /** Some proposal of this node on the partition is under way. */
+  /** Returns whether this node has a pending proposal to change the partition's in-sync set. */
   isProposing(partition: number): boolean {
     return this.#proposals.has(partition);
   }
@@ -67,17 +74,18 @@ export class InSyncKeeper {
       (one) => one.inSync && this.#slow.isTooSlow(one, partition.log, nowMs),
     );
     const mayLose = entry.isr.length - minOf(clusterMap, entry);
-    // Those behind must not keep those that are gone, nor the other way round: each kind goes by itself.
+    // Unreachable and slow followers are removed in separate proposals, so that neither group blocks the removal of the
+    // other.
     if (gone.length > 0 && gone.length <= mayLose)
       return this.#propose('shrink', partition, clusterMap, entry, gone, gone);
     if (slow.length > 0 && slow.length <= mayLose) {
       for (const { member } of slow) this.#slow.punish(member, nowMs);
       return this.#propose('shrink', partition, clusterMap, entry, slow);
     }
-    // With one more, those may go that may not go now.
+    // Adding a follower may make it possible to remove followers that the minimum size currently protects.
     const ready = partition.primary.followers.filter((one) => this.#hasCaughtUp(partition, entry, one));
     if (ready.length > 0) return this.#with(partition, clusterMap, entry, ready);
-    // R18: it does not fall below min on its own.
+    // A primary never shrinks the in-sync set below the minimum itself. It leaves the decision to the commander (R18).
     if (gone.length > 0 && reports) {
       const unreachable = partition.primary.followers.filter((one) => !this.#isReachable(one));
       this.#report(
@@ -87,18 +95,25 @@ export class InSyncKeeper {
     }
   }
 
-  /** The usual case, without making anything: who is in sync is there and keeps up, and nobody is about to be. */
+  /**
+   * Returns true if the in-sync set needs no attention: all in-sync followers are reachable and up to date, and no
+   * other follower is about to join. This check covers the common case without allocating.
+   */
   #isCalm({ primary, log }: PartitionPrimary): boolean {
     const { followers } = primary;
     for (let index = 0; index < followers.length; index += 1) {
       const follower = followers[index] as Follower;
       if (follower.inSync ? !this.#isReachable(follower) : follower.state === FollowerState.following) return false;
-      if (follower.inSync && follower.match < log.next) return false; // whether it gets there has to be watched
+      // A follower that is behind must be monitored for slowness.
+      if (follower.inSync && follower.match < log.next) return false;
     }
     return log.usedBytes <= IN_FLIGHT_PER_FOLLOWER_MAX;
   }
 
-  /** Nothing that was proposed is under way any more. */
+  /**
+   * Returns true if the partition has no pending proposal. Otherwise resends or withdraws the proposal when that is
+   * due, and returns false.
+   */
   #isSettled(id: number, entry: MapPartition): boolean {
     const proposal = this.#proposals.get(id);
     if (proposal === undefined) return true;
@@ -117,7 +132,10 @@ export class InSyncKeeper {
     return false;
   }
 
-  /** While there is no commander a proposal may wait for long: a member that is back by then is not to go. */
+  /**
+   * Returns false if a follower that the proposal removes has become reachable again. This can happen because a
+   * proposal may be pending for a long time while there is no commander.
+   */
   #isWanted({ gone }: Proposal): boolean {
     return !gone.some((follower) => this.#isReachable(follower));
   }
@@ -125,19 +143,22 @@ export class InSyncKeeper {
   #isReachable({ member }: Follower): boolean {
     const peer = this.#context.members.peerOf(member);
     if (peer === null) {
-      // Another incarnation than the cluster map names: the cluster map will know soon.
+      // The peer's incarnation differs from the one in the cluster map, which will be updated soon.
       const other = this.#context.members.anyPeerOf(member);
       return other !== null && this.#context.nowMs - other.lostAtMs <= SILENCE_MS;
     }
     if (peer.control === null) return this.#context.nowMs - peer.lostAtMs <= SILENCE_MS;
-    // The commander is as patient.
+    // A peer whose main thread is stalled gets the same extra time that the commander gives it.
     const { nowMs } = this.#context;
     return peer.state !== 'silent' || (peer.isStalled(nowMs) && nowMs - peer.heardAtMs < STALLED_MS);
   }
 
   /**
-   * R19: at the commit point and behind the start of this epoch, committed or not, and heard in this epoch; and since it knows that it
-   * has a place here: one that lost its place and was given it again has dropped what it had acknowledged.
+   * Returns whether a follower may be added to the in-sync set (R19). It must have acknowledged the log in this epoch,
+   * up to the commit point and including the epoch's first entry.
+   *
+   * It must also have applied the partition's current map entry, because a member that was unassigned and then
+   * reassigned has discarded the entries that it acknowledged earlier.
    */
   #hasCaughtUp({ primary }: PartitionPrimary, entry: MapPartition, follower: Follower): boolean {
     if (follower.inSync || follower.state !== FollowerState.following) return false;
@@ -148,7 +169,9 @@ export class InSyncKeeper {
     return isWanted && peer?.healthy === true && peer.settledVersion >= entry.version;
   }
 
-  /** From now on the members to come must hold every write. */
+  /**
+   * Proposes adding the `ready` followers to the in-sync set. From this point on, they must acknowledge every write.
+   */
   #with(partition: PartitionPrimary, clusterMap: ClusterMap, entry: MapPartition, ready: readonly Follower[]): void {
     for (const follower of ready) follower.proposed = true;
     partition.lease.needs([...new Set([...partition.lease.grantors, ...ready.map(({ member }) => member)])]);

@@ -1,8 +1,10 @@
 /**
- * Writes of values too large for one frame. The value first goes to every replica that must hold it, in pieces on the bulk
- * link; when all of them have it whole, one small entry of the log names it and commits like any other. Until then nothing
- * is appended: a replica that is lost on the way means "not done". A follower that comes later gets the value before the
- * entry that names it, too.
+ * Replicates writes whose value is too large for one frame.
+ *
+ * The primary first uploads the value in chunks, over the bulk link, to every replica that must acknowledge the write.
+ * Once all of them have the complete value, it appends a small log entry that refers to the upload and commits like any
+ * other entry. If a replica fails before that, nothing has been appended, so the write definitely did not happen. A
+ * follower that catches up later also receives the value before the entry.
  */
 import type { KeyvalError } from '../../errors.ts';
 import { sendUpload } from '../../protocol/pieces.ts';
@@ -23,27 +25,33 @@ interface LargeWrite {
   readonly messageId: number;
   readonly body: Uint8Array;
   readonly value: Uint8Array;
-  /** Slots of those that are to have the value. */
+  /** The member slots of the followers that must receive the value. */
   readonly members: readonly number[];
-  /** Of them, those that have not yet said that they have it. */
+  /** The member slots of the followers that have not yet acknowledged the value. */
   readonly missing: Set<number>;
-  /** Peers to which pieces are still on their way. */
+  /** The peers to which chunks are still being sent. */
   readonly sending: Set<Peer>;
-  /** Peers to which some have left, with how many drops they had been told of before. */
+  /**
+   * The peers that have been sent at least one chunk. Each maps to the number of drop notices (requests to discard an
+   * upload) that had been issued to that peer before the first chunk.
+   */
   readonly begun: Map<Peer, number>;
   failed: boolean;
 }
 
-/** A value that a follower needs before an entry that is in the log already. */
+/** The upload of a large value to a lagging follower, for an entry that is already in the log. */
 interface Carried {
   readonly peer: Peer;
   readonly upload: number;
   readonly partition: PartitionPrimary;
   readonly position: number;
   readonly member: number;
-  /** Drops that the peer had been told of before the first piece left; −1: none has. */
+  /**
+   * The number of drop notices (requests to discard an upload) that had been issued to the peer before the first chunk,
+   * or −1 if no chunk has been sent.
+   */
   begunAt: number;
-  /** Pieces may still be on their way. */
+  /** True while chunks are still being sent. */
   sending: boolean;
   ended: boolean;
 }
@@ -58,7 +66,7 @@ export class LargeWrites {
     this.#context = context;
   }
 
-  /** Memory held by values that no entry names yet. */
+  /** The total size of the large values that have no log entry yet, in bytes. */
   get bytes(): number {
     return this.#bytes;
   }
@@ -93,7 +101,7 @@ export class LargeWrites {
     for (const member of members) if (!write.failed) this.#send(write, member);
   }
 
-  /** Numbers of several primaries may meet in one log: chance keeps them apart. */
+  /** Returns an unused upload ID. IDs are random because one log can contain uploads from several primaries. */
   #newUpload(partition: PartitionPrimary): number {
     for (;;) {
       const upload = this.#context.random.u32();
@@ -113,7 +121,7 @@ export class LargeWrites {
       .catch((error: unknown) => this.#notSent(peer, link, error));
   }
 
-  /** Asked before each piece. */
+  /** Called before each chunk is sent. Returns false if the write is no longer pending, which stops the upload. */
   #goesOn(write: LargeWrite, peer: Peer): boolean {
     if (!this.#writes.has(write.upload)) return false;
     if (!write.begun.has(peer)) write.begun.set(peer, peer.pieceDrops.added);
@@ -125,13 +133,16 @@ export class LargeWrites {
     link.destroy();
   }
 
-  /** All pieces have left, or the write has failed meanwhile: then the peer is told to forget what it got. */
+  /**
+   * Called when the upload to a peer has ended. If the write has failed in the meantime, tells the peer to discard the
+   * chunks that it received.
+   */
   #sentTo(write: LargeWrite, peer: Peer): void {
     write.sending.delete(peer);
     if (write.failed) this.#drop(write, peer);
   }
 
-  /** A peer has the whole value, or could not take it. */
+  /** Handles a peer's reply to an upload. `error` is null if the peer has the complete value. */
   uploaded(peer: Peer, upload: number, error: KeyvalError | null): void {
     const write = this.#writes.get(upload);
     if (write === undefined) return this.#cameLater(peer, upload, error);
@@ -159,7 +170,8 @@ export class LargeWrites {
     }
     if (partition.applied < partition.log.next) return;
     partition.kept.letGo(upload);
-    this.gone(upload, new Set(members)); // they stopped following while the value was on its way
+    // The entry is already applied, so these members stopped following during the upload.
+    this.gone(upload, new Set(members));
   }
 
   #fail(write: LargeWrite, reason: string): void {
@@ -181,9 +193,12 @@ export class LargeWrites {
     if (begun.has(peer)) peer.pieceDrops.add(upload, peer.bulk);
   }
 
-  // ---- followers that come later
+  // ---- followers that catch up later
 
-  /** True when `follower` may be sent the entry at `position`; otherwise its value is on the way, and comes first. */
+  /**
+   * Returns true if the entry at `position` can be sent to `follower`. Returns false if the follower first needs the
+   * entry's large value, and starts uploading that value.
+   */
   hasLarge(partition: PartitionPrimary, follower: Follower, position: number): boolean {
     const holders = partition.holders.get(position);
     if (holders === undefined || holders.has(follower.member)) return true;
@@ -197,7 +212,7 @@ export class LargeWrites {
     const link = peer?.bulk ?? null;
     const value = partition.kept.named(upload);
     if (peer === null || link === null || value === null) return;
-    if (peer.entryDrops.has(upload)) return; // what it is told to forget would be this one
+    if (peer.entryDrops.has(upload)) return; // A pending drop notice for this ID would discard the new upload.
     for (const one of this.#carried) if (one.peer === peer && one.upload === upload) return;
     peer.pieceDrops.takeBack(upload);
     const carried: Carried = { peer, upload, partition, position, member, begunAt: -1, sending: true, ended: false };
@@ -223,14 +238,18 @@ export class LargeWrites {
       peer.pieceDrops.answered(carried.begunAt);
       const holders = carried.partition.holders.get(carried.position);
       if (error === null && holders !== undefined) holders.add(carried.member);
-      else if (error === null) peer.pieceDrops.add(upload, peer.bulk); // too late: the entry has left the log
+      // The entry has already been trimmed from the log.
+      else if (error === null) peer.pieceDrops.add(upload, peer.bulk);
       carried.partition.changed();
     }
   }
 
-  // ---- ends
+  // ---- cleanup
 
-  /** The primary's epoch is over: what was not appended is certainly not done, and no entry is sent any more. */
+  /**
+   * Cancels the partition's uploads when this node stops being its primary. Writes without a log entry definitely did
+   * not happen, so their clients are redirected to the new primary.
+   */
   epochEnded(partition: PartitionPrimary): void {
     for (const write of [...this.#writes.values()]) {
       if (write.partition !== partition) continue;
@@ -245,27 +264,31 @@ export class LargeWrites {
   }
 
   /**
-   * An entry will not be sent any more. Who has its value, and was not sent it, is to forget the value; so is who had the entry
-   * already when the value came. All are told: to the others it is nothing.
+   * Tells the members in `holders` to discard an uploaded value, because its log entry will not be sent again. This
+   * matters for members that never received the entry, or received it before the value. For all others, the notice has
+   * no effect.
    */
   gone(upload: number, holders: ReadonlySet<number>): void {
     if (upload < 0) return;
     for (const member of holders) this.#context.members.peerOf(member)?.entryDrops.add(upload);
   }
 
-  /** To be called with each heartbeat. */
+  /** Sends pending drop notices to peers and discards abandoned uploads. Call it on every tick. */
   tick(): void {
     const { peers, backups, nowMs } = this.#context;
     for (const { entryDrops, control } of peers) if (control !== null) entryDrops.tell(control, nowMs);
     dropLeftUploads(peers, backups, nowMs);
   }
 
-  /** A peer has answered the heartbeat that left at `sentMs`. */
+  /**
+   * Handles a peer's echo of the heartbeat that was sent at `sentMs`. The echo confirms the drop notices sent before
+   * that heartbeat.
+   */
   beaten({ entryDrops }: Peer, sentMs: number): void {
     if (entryDrops.answered(sentMs)) this.goOn();
   }
 
-  /** Values that could not be sent to followers may now go. */
+  /** Resumes replication for partitions that may be waiting to upload a large value to a follower. */
   goOn(): void {
     for (const partition of this.#context.primaries)
       if (partition !== null && partition.holders.size > 0) partition.changed();
@@ -279,7 +302,10 @@ export class LargeWrites {
     }
   }
 
-  /** Behind the last piece; until then the value cannot be sent again. */
+  /**
+   * Tells the peer to discard a cancelled upload. Call it only after the last chunk was sent. Until then, the same
+   * value cannot be uploaded again.
+   */
   #dropCarried(carried: Carried): void {
     const { peer, upload, begunAt } = carried;
     this.#carried.delete(carried);
@@ -291,14 +317,17 @@ export class LargeWrites {
     this.goOn();
   }
 
-  /** A member is another incarnation than before, which has nothing of what the former one had confirmed. */
+  /**
+   * Fails the pending large writes that involve a restarted member, because the member has lost the values that it
+   * acknowledged.
+   */
   forgotten(member: number): void {
     for (const write of [...this.#writes.values()]) {
       if (write.members.includes(member)) this.#fail(write, `the member in slot ${member} was restarted`);
     }
   }
 
-  /** The bulk link of a peer broke: what it had not confirmed is not done. */
+  /** Handles the loss of a peer's bulk link by failing the large writes that the peer has not acknowledged. */
   linkLost(peer: Peer): void {
     for (const write of [...this.#writes.values()]) {
       if (write.missing.has(peer.slot)) this.#fail(write, `the bulk link to ${peer.name} broke`);

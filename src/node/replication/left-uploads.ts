@@ -1,14 +1,14 @@
 /**
- * Values that a primary has uploaded here for entries that will never come, because it is gone for good. While it is there it
- * says itself what is to be forgotten (upload-drops.ts).
+ * Discards large values that a former primary uploaded to this node but whose log entries will never arrive. A primary
+ * that is still connected requests such cleanup itself (upload-drops.ts).
  */
 import { UPLOAD_IDLE_MS } from '../connection/client-uploads.ts';
 import type { PartitionBackup } from '../partition/partition-backup.ts';
 import type { Peer } from '../peers/peer.ts';
 
 /**
- * To be called often. A primary that is away may come back, and still be primary as far as is known here: then its entries come,
- * too.
+ * Discards idle uploads from disconnected peers. A peer that is still the primary of a local backup is skipped, because
+ * it may reconnect and send the log entries. Call it on every tick.
  */
 export function dropLeftUploads(
   peers: readonly Peer[],

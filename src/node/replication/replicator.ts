@@ -1,6 +1,7 @@
 /**
- * The end of a turn: everything appended since the last one goes to those who follow, one batch per peer, and everything
- * taken from primaries is acknowledged, one batch per peer. Batches are encoded straight into the links' writers.
+ * Sends replication traffic at the end of each event-loop turn: new log entries from primaries to their followers
+ * (APND), and acknowledgements from backups to their primaries (ACKN). Both are batched per peer and encoded directly
+ * into the link's frame writer.
  */
 import { copyBytes, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
@@ -15,9 +16,11 @@ import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Peer } from '../peers/peer.ts';
 import type { LargeWrites } from './large-writes.ts';
 
-/** A batch is closed and another one begun above this, so that a frame stays far below its limit. */
+/**
+ * The size above which a batch is closed and a new one is started, so that frames stay well below the frame size limit.
+ */
 const BATCH_BYTES_MAX = 256 * 1024;
-/** More than this unsent on a link: the rest waits for the next turn. */
+/** If more than this many bytes are queued on a link, the remaining entries wait for a later event-loop turn. */
 export const IN_FLIGHT_BYTES_MAX: number = 8 * 1024 * 1024;
 
 export class Replicator {
@@ -34,7 +37,7 @@ export class Replicator {
     this.#largeWrites = largeWrites;
   }
 
-  /** The partition has entries to send at the end of the turn. */
+  /** Schedules the partition's new log entries to be sent at the end of the event-loop turn. */
   replicate(partition: PartitionPrimary): void {
     this.#changes(partition);
     const { turn } = this.#context.ports;
@@ -49,7 +52,7 @@ export class Replicator {
     this.#changed.push(partition);
   }
 
-  /** The partition has something to tell its primary at the end of the turn. */
+  /** Schedules an acknowledgement to the partition's primary for the end of the event-loop turn. */
   acknowledge(partition: PartitionBackup): void {
     this.#context.ports.turn.wake();
     if (partition.dirty) return;
@@ -57,7 +60,7 @@ export class Replicator {
     this.#taken.push(partition);
   }
 
-  /** True when something is left for the next turn, because a link is full. */
+  /** True if some partition still has entries to send, for example because a link was full. */
   get pending(): boolean {
     return this.#changed.length > 0;
   }
@@ -82,13 +85,14 @@ export class Replicator {
     partition.advance();
     const { primary, log } = partition;
     const { followers } = primary;
-    let allTold = true; // by the entries: who gets none is told by tellCommit
+    let allTold = true; // Entries carry the commit point. Followers that get no entry need a separate notification.
     for (let index = 0; index < followers.length; index += 1) {
       const follower = followers[index] as Follower;
       const peer = this.#context.members.peerOf(follower.member);
       if (follower.sent === log.next) allTold = false;
       if (peer !== null && peer.control !== null) this.#sendTo(partition, follower, peer, peer.control.frames);
-      if (follower.sent < log.next) allTold = false; // some are held back, and with them what they would tell
+      // The follower's remaining entries are delayed, and so is the commit point.
+      if (follower.sent < log.next) allTold = false;
     }
     if (allTold) partition.commitTold = primary.commit;
   }
@@ -157,7 +161,7 @@ export class Replicator {
     peer.control?.frames.end();
   }
 
-  /** Tells the followers of `partition` how far it is committed, when no entry has told them. */
+  /** Sends the partition's commit point to its followers, unless a log entry has already carried it. */
   tellCommit(partition: PartitionPrimary): void {
     const { primary } = partition;
     if (partition.commitTold === primary.commit || primary.commitOperation === 0) return;
@@ -179,7 +183,7 @@ export class Replicator {
     }
   }
 
-  /** Closes the batches that are open. */
+  /** Finishes all open APND frames so that they can be sent. */
   batchesTold(): void {
     const { peers } = this.#context;
     for (let index = 0; index < peers.length; index += 1) {
@@ -201,7 +205,10 @@ export class Replicator {
     }
   }
 
-  /** A partition whose role has changed meanwhile has nothing to say any more: `ended`. */
+  /**
+   * Writes the acknowledgement for one backup. Writes nothing if the backup role has ended or the primary is not
+   * connected.
+   */
   #acknowledge(partition: PartitionBackup): void {
     partition.dirty = false;
     const peer = this.#context.members.peerOf(partition.primaryMember);
@@ -238,5 +245,5 @@ export class Replicator {
   }
 }
 
-/** An entry head without an entry: kind 0 and a time nobody reads. */
+/** The header of a record that carries only the commit point: the entry kind, followed by 6 bytes for the log time. */
 const COMMIT_ONLY: Uint8Array = new Uint8Array([EntryKind.commitOnly, 0, 0, 0, 0, 0, 0]);

@@ -1,18 +1,18 @@
 /**
- * Followers that do not keep up: what is on the way to each is bounded, and one that stays above the bound is to leave the
- * in-sync set where enough remain, so that it holds up nobody. It is let in again when it has caught up, and each time
- * later than before.
+ * Detects followers that cannot keep up with their primary. A follower whose backlog stays too large is removed from
+ * the in-sync set, if enough replicas remain, so that it does not delay writes. It may rejoin once it has caught up and
+ * a penalty delay has passed. The delay doubles with each removal.
  */
 import type { Follower } from '../../replication/follower.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 
-/** Bytes of a partition's log that a follower has not acknowledged. */
+/** The number of unacknowledged log bytes per partition above which a follower counts as lagging. */
 export const IN_FLIGHT_PER_FOLLOWER_MAX: number = 8 * 1024 * 1024;
 const PATIENCE_MS = 1000;
 const STUCK_MS = 2000;
 const DELAY_MS = 1000;
 const DELAY_MS_MAX = 60_000;
-/** Who was not slow for so long begins with the first delay again. */
+/** The penalty delay is reset for a member that has not been slow for this long. */
 const FORGET_MS = 300_000;
 
 interface Penalty {
@@ -21,14 +21,19 @@ interface Penalty {
 }
 
 export class SlowFollowers {
-  /** What a follower is to have acknowledged, and since when that is waited for. */
+  /**
+   * For each follower, the log position that it is expected to acknowledge next, and the time at which the wait
+   * started.
+   */
   readonly #goals: WeakMap<Follower, { goal: number; sinceMs: number }> = new WeakMap();
-  /** Since when a follower has been above the bound. */
+  /** For each lagging follower, the time at which its backlog exceeded the limit. */
   readonly #since: WeakMap<Follower, number> = new WeakMap();
-  /** By slot of the member. */
+  /** The current penalties, by member slot. */
   readonly #penalties: Map<number, Penalty> = new Map();
 
-  /** Whether the follower has been above the bound for too long. To be asked with every tick. */
+  /**
+   * Returns whether the follower is stuck or its backlog has exceeded the limit for too long. Call it on every tick.
+   */
   isTooSlow(follower: Follower, log: ReplicationLog, nowMs: number): boolean {
     if (this.#isStuck(follower, log, nowMs)) return true;
     const isAbove = log.bytesFrom(Math.max(log.first, follower.match)) > IN_FLIGHT_PER_FOLLOWER_MAX;
@@ -41,7 +46,10 @@ export class SlowFollowers {
     return nowMs - since > PATIENCE_MS;
   }
 
-  /** Its process lives and is heard, and still it has not acknowledged for long what it was to hold: its disk hangs, perhaps. */
+  /**
+   * Returns whether the follower has left an entry unacknowledged for longer than STUCK_MS. This can happen even while
+   * it sends heartbeats, for example if its disk hangs.
+   */
   #isStuck(follower: Follower, log: ReplicationLog, nowMs: number): boolean {
     const waited = this.#goals.get(follower);
     if (waited === undefined || follower.match >= waited.goal) {
@@ -51,16 +59,17 @@ export class SlowFollowers {
     return nowMs - waited.sinceMs > STUCK_MS;
   }
 
-  /** It is taken out of an in-sync set for being slow. */
+  /** Starts the penalty delay for a member that is being removed from an in-sync set for being slow. */
   punish(member: number, nowMs: number): void {
     const before = this.#penalties.get(member);
-    if (before !== undefined && nowMs < before.untilMs) return; // for several partitions at once
+    // Removals from several partitions at the same time count as one.
+    if (before !== undefined && nowMs < before.untilMs) return;
     const isFresh = before === undefined || nowMs - before.untilMs > FORGET_MS;
     const delayMs = isFresh ? DELAY_MS : Math.min(DELAY_MS_MAX, before.delayMs * 2);
     this.#penalties.set(member, { delayMs, untilMs: nowMs + delayMs });
   }
 
-  /** Whether it may be let in. */
+  /** Returns whether the member has no active penalty and may rejoin an in-sync set. */
   mayReturn(member: number, nowMs: number): boolean {
     return nowMs >= (this.#penalties.get(member)?.untilMs ?? Number.NEGATIVE_INFINITY);
   }

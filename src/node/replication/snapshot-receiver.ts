@@ -1,6 +1,7 @@
 /**
- * Snapshots at the follower (R21): each is put together beside what the follower has, and switched in at once. The receiver has
- * the last word on whether there is room (H6), and on how many come at a time (H8).
+ * Receives partition snapshots on a follower (R21). Each snapshot is loaded alongside the current state and then
+ * swapped in atomically. The receiver decides whether a snapshot fits in memory (H6) and how many snapshots it accepts
+ * concurrently (H8).
  */
 import { readU16, readU32 } from '../../base/bytes.ts';
 import { RECOVERY_VERSION } from '../../base/versions.ts';
@@ -16,9 +17,12 @@ import type { SnapshotHead } from '../snapshot/state-snapshot.ts';
 import { CopyAllowance } from './copy-allowance.ts';
 import type { Replicator } from './replicator.ts';
 
-/** H7: a snapshot that has made no progress for so long is given up, at both ends. */
+/** Both the sender and the receiver abort a snapshot transfer that has made no progress for this long (H7). */
 export const STALLED_FILL_MS = 30_000;
-/** Snapshots that come at a time. One of which nothing came lately does not count. */
+/**
+ * The maximum number of snapshots that a node receives concurrently. A transfer that has been idle for LATELY_MS does
+ * not count.
+ */
 const LOADING_MAX = 4;
 const LATELY_MS = 1000;
 const WARN_AGAIN_MS = 10_000;
@@ -28,7 +32,7 @@ interface Loading {
   readonly peer: Peer;
   readonly backup: PartitionBackup;
   readonly loader: StateLoader;
-  /** The memory usage of the node up to which it may be loaded. */
+  /** The node's memory usage, in bytes, above which this snapshot is rejected. */
   readonly limitBytes: number;
   heardAtMs: number;
 }
@@ -38,10 +42,10 @@ export class SnapshotReceiver {
   lastSliceMs: number = Number.NEGATIVE_INFINITY;
   readonly #context: NodeContext;
   readonly #replicator: Replicator;
-  /** By partition. */
+  /** The snapshots being received, by partition ID. */
   readonly #loading: Map<number, Loading> = new Map();
   readonly #allowance: CopyAllowance;
-  /** Partitions whose last snapshot did not fit. */
+  /** The partitions whose last snapshot did not fit in memory. */
   readonly #withoutMemory: Set<number> = new Set();
   #warnedAtMs: number = Number.NEGATIVE_INFINITY;
 
@@ -67,7 +71,7 @@ export class SnapshotReceiver {
       if (this.#context.nowMs - one.heardAtMs > STALLED_FILL_MS) this.#giveUp(one);
   }
 
-  /** A slice has come. False: malformed. */
+  /** Handles an incoming snapshot slice (SNAP) and replies with a status. Returns false if the frame is malformed. */
   slice(peer: Peer, bytes: Uint8Array, start: number, end: number): boolean {
     if (end - start < codec.SNAP_SLICE) return false;
     const partition = readU16(bytes, start + codec.SNAP_PARTITION);
@@ -96,7 +100,7 @@ export class SnapshotReceiver {
   #take(peer: Peer, backup: PartitionBackup, number: number, slice: Uint8Array): number {
     const known = this.#loading.get(backup.id);
     const goesOn = known !== undefined && known.number === number && known.peer === peer && known.backup === backup;
-    if (!goesOn && isLaterSlice(slice)) return codec.SnapStatus.again; // of one that was given up
+    if (!goesOn && isLaterSlice(slice)) return codec.SnapStatus.again; // The slice belongs to an aborted snapshot.
     const loading = goesOn ? known : this.#begin(peer, backup, number);
     loading.heardAtMs = this.#context.nowMs;
     if (!goesOn && this.#isCrowded()) {
@@ -124,21 +128,27 @@ export class SnapshotReceiver {
     return isInstalled ? codec.SnapStatus.installed : codec.SnapStatus.again;
   }
 
-  /** A node that is nearly full receives one snapshot at a time, because each lies beside the state that it replaces. */
+  /**
+   * Returns whether too many snapshots are being received. A nearly full node accepts only one at a time, because each
+   * needs memory in addition to the state that it replaces.
+   */
   #isCrowded(): boolean {
     const { nowMs, memory } = this.#context;
     const most = memory.chargedBytes > memory.limits.spare ? 1 : LOADING_MAX;
     return [...this.#loading.values()].filter(({ heardAtMs }) => nowMs - heardAtMs < LATELY_MS).length > most;
   }
 
-  /** The states that the current snapshots will replace count as free. */
+  /**
+   * Reserves `bytes` for a snapshot and returns whether they fit. The partition states that incoming snapshots will
+   * replace count as free memory.
+   */
   #hasRoom({ limitBytes }: Loading, bytes: number): boolean {
     let replacedBytes = 0;
     for (const { backup } of this.#loading.values()) replacedBytes += backup.kept.state.bytes;
     return this.#context.memory.admit(bytes, limitBytes + replacedBytes);
   }
 
-  /** Gives a snapshot up for lack of memory, logs that, and returns the status for its sender. */
+  /** Aborts a snapshot for lack of memory, logs a warning and returns the status to send to the primary. */
   #reject(loading: Loading): number {
     const { memory, settings, log, nowMs, clusterMap } = this.#context;
     if (nowMs - this.#warnedAtMs >= WARN_AGAIN_MS) {
@@ -171,7 +181,10 @@ export class SnapshotReceiver {
     return loading;
   }
 
-  /** R21: switched in at once. False: it is not newer than what is here. */
+  /**
+   * Atomically replaces the backup's state with the loaded snapshot (R21). Returns false if the snapshot is outdated or
+   * the backup role has ended.
+   */
   #install({ loader, backup }: Loading): boolean {
     const { head } = loader;
     const { kept } = backup;
@@ -190,7 +203,7 @@ export class SnapshotReceiver {
     return true;
   }
 
-  /** The role for which a snapshot is being loaded is over. */
+  /** Handles a change of the partition's configuration. Aborts the incoming snapshot if its backup role has ended. */
   configured(partition: number): void {
     const { backups, clusterMap, members } = this.#context;
     if (!backups[partition] || clusterMap?.partitions[partition]?.isr.includes(members.self))
@@ -205,8 +218,9 @@ export class SnapshotReceiver {
 }
 
 /**
- * R6: the log has come as far by itself while the snapshot was on its way, over another link: what was acknowledged behind
- * it is not given up for it.
+ * Returns whether the replica's log already contains the snapshot's last entry. Entries arrive over a different link,
+ * so the log can catch up during the transfer. Installing the snapshot would then discard entries that were already
+ * acknowledged (R6).
  */
 function holdsAlready({ replica }: PartitionReplica, { epoch, operation, position }: SnapshotHead): boolean {
   return replica.epochs.after(epoch, operation, replica.log.next) === position;
