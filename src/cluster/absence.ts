@@ -1,28 +1,36 @@
 /**
- * For how long a member has been away (H3). The time adds up while it is down, and shrinks at a tenth of that speed while it is
- * there: one that is back for a second each minute is away all the same. It stands in the cluster map by the wall clock; the
- * commander counts on by its own monotonic clock, and acts on nobody whom it has not missed itself for a while.
+ * Tracks how long each member has been absent, which decides when its replicas are reassigned (H3).
+ *
+ * Absence accumulates while a member is down and decays at a tenth of that rate while it is up, so a member that
+ * returns for one second every minute still counts as absent. The cluster map records absence in wall-clock time. The
+ * commander continues the count on its own monotonic clock, and replaces a member only after it has itself observed the
+ * absence for a while.
  */
 import type { ClusterMap, MapMember } from './cluster-map.ts';
 
-/** Of a member that has not been missed yet, and is to stay. */
+/** The initial values for a member that has never been down and is not being removed. */
 export const NEVER_ABSENT: Pick<MapMember, 'absentMs' | 'healthSinceMs' | 'drainTo'> = {
   absentMs: 0,
   healthSinceMs: 0,
   drainTo: null,
 };
 
-/** So much faster absence grows than it shrinks. */
+/** Accumulated absence decays this many times more slowly than it grows. */
 const SHRINKS_SLOWER = 10;
 
-/** What the member's absence amounts to at `unixMs`, by what the cluster map says. */
+/** Returns the member's accumulated absence at `unixMs` in milliseconds, according to the cluster map. */
 export function absenceOf({ health, absentMs, healthSinceMs }: MapMember, unixMs: number): number {
-  // 0: it dates from before cluster version 3, when nobody counted.
+  // A `healthSinceMs` of 0 means that no health change was recorded. Cluster versions below 3 do not record any.
   const passedMs = healthSinceMs === 0 ? 0 : Math.max(0, unixMs - healthSinceMs);
   return health === 'down' ? absentMs + passedMs : Math.max(0, absentMs - Math.floor(passedMs / SHRINKS_SLOWER));
 }
 
-/** The member under another health from `unixMs` on. Before cluster version 3 nobody counts, so that all have the same map. */
+/**
+ * Returns a copy of the member whose health changed to `health` at `unixMs`.
+ *
+ * @param isCounted false below cluster version 3, where absence is not tracked so that older nodes compute the same
+ *   cluster map
+ */
 export function withHealthAt(
   member: MapMember,
   health: MapMember['health'],
@@ -33,12 +41,12 @@ export function withHealthAt(
   return { ...member, health, absentMs: absenceOf(member, unixMs), healthSinceMs: unixMs };
 }
 
-/** A member that is down, as one commander sees it. */
+/** A member that is down, with the duration of its absence. */
 export interface Absentee {
   readonly member: MapMember;
-  /** In all. */
+  /** The total accumulated absence, in milliseconds. */
   readonly absentMs: number;
-  /** As far as this commander has seen it. */
+  /** The part of the absence that the current commander has observed itself, in milliseconds. */
   readonly missedMs: number;
 }
 
@@ -49,10 +57,10 @@ interface Missed {
 }
 
 export class Absences {
-  /** By slot. */
+  /** The members that are down, by slot. */
   readonly #missed = new Map<number, Missed>();
 
-  /** Those that are down, in the order of their slots. */
+  /** Updates the tracked absences from the cluster map and returns the members that are down, in slot order. */
   look({ members }: Pick<ClusterMap, 'members'>, nowMs: number, unixMs: number): Absentee[] {
     const absent = members.filter((member): member is MapMember => member?.health === 'down');
     const slots = new Set(absent.map(({ slot }) => slot));

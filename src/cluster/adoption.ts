@@ -1,9 +1,10 @@
 /**
- * S29: decides whether a copy written by another cluster is known to be that cluster's latest (`--store-adopt`). The cluster map of
- * the previous cluster is lost, so the evidence comes from the stores alone.
+ * Decides whether a stored partition that another cluster wrote is known to be that cluster's latest copy
+ * (`--store-adopt`, S29). The cluster map of the previous cluster is lost, so the evidence comes from the stores alone.
  *
- * A shared store holds the only copy of each partition. Local stores are complete once the file of every member in the previous
- * cluster's last roster is present. Files from before cluster version 5 have no roster, and their marks are the only evidence.
+ * A shared store holds the only copy of each partition. Each local store holds a roster, the list of members that had
+ * data, and the local stores are complete once the file of every member in the newest roster is present. Files from
+ * before cluster version 5 have no roster, so the times of their last checkpoints (marks) are the only evidence.
  */
 import { compareRanks } from '../base/ranks.ts';
 import type { ClusterMap, NodeId } from './cluster-map.ts';
@@ -26,17 +27,23 @@ export interface AdoptionEvidence {
   readonly hasRoster: boolean;
   /** Addresses of the previous members whose files no current member has. */
   readonly missingMembers: readonly string[];
-  /** Whether some partition has no copy in any file. */
+  /** True if some partition has no copy in any file. */
   readonly lacksPartitions: boolean;
   /** The latest time at which the previous cluster is known to have stored anything, in Unix milliseconds. */
   readonly lastStoredUnixMs: number;
 }
 
-/** Without a roster, a copy counts as current if its mark is at most this much older than the newest mark of all. */
+/**
+ * Without a roster, a copy counts as current if it was last written at most this long before the newest copy of any
+ * partition.
+ */
 const CURRENT_WITHIN_MS = 2000;
 const START_ALL = 'start a node with --store-adopt on every SQLite file of the previous cluster';
 
-/** Combines the rosters and copy reports of all members. */
+/**
+ * Combines the members' reports about their stores into the evidence on whether all of the previous cluster's data is
+ * present.
+ */
 export function adoptionEvidence(
   { partitions, store }: ClusterMap,
   rosters: readonly ReportedRoster[],
@@ -62,7 +69,10 @@ export function adoptionEvidence(
   };
 }
 
-/** Returns the addresses of the members in the newest of one cluster's rosters that have written none of these rosters. */
+/**
+ * Takes the member lists (rosters) found in the files of one previous cluster, and returns the addresses of the members
+ * that appear in the newest list but whose own file is missing.
+ */
 function missingMembersOf(rosters: readonly ReportedRoster[]): string[] {
   const rank = ({ recoveries, mapVersion }: ReportedRoster): number[] => [recoveries, mapVersion];
   const newest = rosters.reduce((one, other) => (compareRanks(rank(other), rank(one)) > 0 ? other : one));
@@ -70,10 +80,11 @@ function missingMembersOf(rosters: readonly ReportedRoster[]): string[] {
 }
 
 /**
- * Returns why a partition must not be loaded from the best local copy of the previous cluster yet, and what to do; null if it may.
+ * Returns why a partition must not be loaded from the previous cluster's best local copy yet, and what the operator
+ * should do. Returns null if the partition can be loaded.
  *
- * @param markUnixMs the time in the mark of that copy
- * @param isConfirmed an operator has run `keyval cluster load`, which confirms that all files are present
+ * @param markUnixMs the time of that copy's last checkpoint
+ * @param isConfirmed true if an operator has run `keyval cluster load`, which confirms that all files are present
  */
 export function adoptionDoubt(evidence: AdoptionEvidence, markUnixMs: number, isConfirmed: boolean): string | null {
   const { hasRoster, missingMembers, lacksPartitions, lastStoredUnixMs } = evidence;
@@ -90,7 +101,10 @@ export function adoptionDoubt(evidence: AdoptionEvidence, markUnixMs: number, is
   return `the adopted files do not list the previous cluster's members and ${sign}, so a newer copy may exist; ${START_ALL}, then run keyval cluster load`;
 }
 
-/** Returns why an adopted partition without any copy stays closed, and what to do. */
+/**
+ * Returns the message for a partition that is unavailable because the adopted store has no copy of it, including the
+ * fix.
+ */
 export function missingCopyText({ store }: ClusterMap, { missingMembers }: AdoptionEvidence): string {
   const others = missingMembers.length > 0 ? ` (missing: ${missingMembers.join(', ')})` : '';
   const fix =

@@ -1,24 +1,27 @@
 /**
- * Who is primary, among the members that keep a partition: the first by preference with room under its cap, and where
- * none has room, an augmenting path (Kuhn 1955; Berge 1957): a member of the partition passes one of its primaries to
- * another replica of that partition, which passes one on, until one is reached that has room.
+ * Chooses a primary for each partition from its replicas, so that no member exceeds its limit of primaries.
  *
- *     partition 9 ─► member a (full) ── partition 4 ─► member c (full) ── partition 7 ─► member b (room)
+ * A partition goes to its most preferred member with spare capacity. If all of its members are full, the algorithm
+ * looks for an augmenting path (Kuhn 1955; Berge 1957): a full member passes one of its primaries to another replica of
+ * that partition, and so on, until a member with spare capacity is reached.
  *
- * So a cap is exceeded only if no choice of primaries keeps all of them.
+ *     partition 9 ─► member a (full) ── partition 4 ─► member c (full) ── partition 7 ─► member b (not full)
  *
- * With equal weights one exists (Hall's theorem): the partitions kept within a set M of members are at most
- * |M|·⌈P·k/N⌉/k, which is at most |M|·⌈P/N⌉, what M may take.
+ * A limit is therefore exceeded only if no assignment satisfies all limits.
+ *
+ * With P partitions of k replicas spread evenly over N members, such an assignment exists (Hall's theorem): at most
+ * |M|·⌈P·k/N⌉/k partitions have all their replicas within a set M of members, which is no more than M's combined limit
+ * of |M|·⌈P/N⌉.
  */
 
-/** No partition, no member. */
+/** The placeholder for an unset partition or member index. */
 const NONE = -1;
 
 /**
  * Picks the primary of each partition.
- * @param candidates for each partition the members that keep it, best first, none empty
- * @param caps for each member the most primaries it should have
- * @returns for each partition its primary
+ * @param candidates for each partition, a non-empty list of the members that host it, in order of preference
+ * @param caps for each member, the maximum number of primaries
+ * @returns the primary of each partition
  */
 export function balancePrimaries(candidates: readonly (readonly number[])[], caps: readonly number[]): number[] {
   const assignment = new Assignment(candidates, caps);
@@ -28,8 +31,8 @@ export function balancePrimaries(candidates: readonly (readonly number[])[], cap
 
 class Assignment {
   readonly #candidates: readonly (readonly number[])[];
-  readonly #room: number[]; // by member: cap - primaries
-  readonly primaries: number[]; // by partition
+  readonly #room: number[]; // remaining capacity for primaries, by member
+  readonly primaries: number[]; // the chosen member, by partition
 
   constructor(candidates: readonly (readonly number[])[], caps: readonly number[]) {
     this.#candidates = candidates;
@@ -44,9 +47,12 @@ class Assignment {
     else if (!this.#makeRoom(partition)) this.#give(partition, candidates[0] as number);
   }
 
-  /** Breadth first from the partition's members to the nearest one with room, then shifts along the way there. */
+  /**
+   * Searches breadth-first from the partition's members for the nearest member with spare capacity, then shifts
+   * primaries along that path. Returns false if there is no such member.
+   */
   #makeRoom(partition: number): boolean {
-    const cameBy = new Array<number>(this.#room.length).fill(NONE); // by member: the partition it would take over
+    const cameBy = new Array<number>(this.#room.length).fill(NONE); // the partition that each member would take over
     const reached: number[] = [];
     const reach = (member: number, by: number): void => {
       if (cameBy[member] !== NONE) return;
@@ -63,7 +69,10 @@ class Assignment {
     return false;
   }
 
-  /** From the member with room back to the new partition: each takes over what it was reached by. */
+  /**
+   * Walks the augmenting path backwards from the member with spare capacity, making each member primary of the
+   * partition that led to it.
+   */
   #shift(roomy: number, cameBy: readonly number[], partition: number): true {
     let taker = roomy;
     for (;;) {

@@ -1,7 +1,7 @@
 /**
- * The first cluster map of a cluster: the founders in the order of their addresses, partitions where placement puts them, all
- * in sync since nothing was written yet. The first epochs are the time of the bootstrap in seconds, so that tokens grow
- * even over a new bootstrap.
+ * Builds the first cluster map of a new cluster. The initial members get their slots in address order, and all replicas
+ * start in sync because nothing has been written yet. The first epoch of every partition is the bootstrap time in Unix
+ * seconds, so fencing tokens keep increasing even if the cluster is bootstrapped again.
  */
 
 import { assert } from '../base/assert.ts';
@@ -26,16 +26,22 @@ export type Founder = Pick<MapMember, 'id' | 'incarnation' | 'address' | 'zone' 
 
 export interface Bootstrap extends Omit<MapSettings, 'primaries' | 'replaceAfterMs' | 'countsDowntime'> {
   readonly primaries?: PrimaryChoice;
-  /** There was no cluster here before, so nobody believes in a lock of it: `--new`, or state directories that are all empty. */
+  /**
+   * True if no earlier cluster existed, so no client can still hold one of its locks. Set by `--new`, or if all state
+   * directories are empty.
+   */
   readonly isNew: boolean;
-  /** Sorted by address, addresses and ids distinct. */
+  /** The initial members, sorted by address. Their addresses and IDs are unique. */
   readonly members: readonly Founder[];
 }
 
 /** The version of the first cluster map, and so the `joinedAt` of the processes that bootstrapped the cluster. */
 export const FIRST_VERSION = 1;
 
-/** @throws KeyvalError KV_USAGE if nobody would keep keys. */
+/**
+ * Returns the first cluster map of a new cluster.
+ * @throws KeyvalError KV_USAGE if all members are witnesses.
+ */
 export function bootstrapMap(bootstrap: Bootstrap): ClusterMap {
   const { isNew, members: founders } = bootstrap;
   assert(new Set(founders.map((founder) => founder.address)).size === founders.length, 'founders differ in address');

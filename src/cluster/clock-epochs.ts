@@ -12,16 +12,25 @@ import { EPOCH_MAX } from './record-fields.ts';
 
 const MS_PER_SECOND = 1000;
 
-/** A clock that is further ahead of the cluster's epochs than this (ten years) is taken to be wrong. */
+/** A clock that is further ahead of the cluster's epochs than this (ten years) is assumed to be wrong. */
 const JUMP_SECONDS_MAX = 10 * 365 * 86_400;
-/** 2026-01-01. A cluster with lower epochs was bootstrapped with an unset clock, so jumps are measured from here. */
+/**
+ * 2026-01-01 in Unix seconds. A cluster with lower epochs was bootstrapped with an unset clock, so clock jumps are
+ * measured from this date instead.
+ */
 const EARLIEST_SECONDS = 1_767_225_600;
-/** No clock raises an epoch above this (the year 2097), which leaves 268 million epochs for failovers. */
+/**
+ * The highest epoch that can be derived from the wall clock (the year 2097). It leaves 268 million epochs for
+ * failovers.
+ */
 const CLOCK_EPOCH_MAX = EPOCH_MAX - 2 ** 28;
 
-/** If an epoch is further ahead than this, two clocks disagree, and waiting would only block the partition. */
+/**
+ * The longest time that a primary waits for its clock to reach a new epoch. A larger gap means that two clocks
+ * disagree, and waiting would only block the partition.
+ */
 const EPOCH_WAIT_MS_MAX = 3000;
-/** Epochs that are further ahead of a node's clock than this are reported. */
+/** The commander reports a clock problem if an epoch is more than this many seconds ahead of its wall clock. */
 const REPORTED_LEAD_SECONDS = 60;
 
 /**
@@ -41,7 +50,10 @@ export function epochWaitMs(epoch: number, unixMs: number): number {
   return waitMs > 0 && waitMs <= EPOCH_WAIT_MS_MAX ? waitMs : 0;
 }
 
-/** Returns why a commander with this wall clock cannot protect tokens against a restored state directory, or null if it can. */
+/**
+ * Returns why a commander with this wall clock cannot keep fencing tokens increasing after a state directory is
+ * restored from a backup, or null if the clock is fine.
+ */
 export function clockProblem(clusterMap: Pick<ClusterMap, 'partitions'>, unixMs: number): string | null {
   const seconds = Math.floor(unixMs / MS_PER_SECOND);
   const highest = clusterMap.partitions.reduce((max, { epoch }) => Math.max(max, epoch), 0);

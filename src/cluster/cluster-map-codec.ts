@@ -1,7 +1,10 @@
 /**
- * The cluster map as the bytes of a Raft snapshot: JSON of arrays, the same bytes for the same cluster map. What is read is
- * checked whole, also for what the reducer relies on: who is named is there. A format has the number of the cluster version from
- * which on it is written, and adds fields at the end of settings, members, partitions and the whole.
+ * Encodes and decodes the cluster map for Raft snapshots, as nested JSON arrays. Equal maps always produce identical
+ * bytes.
+ *
+ * Decoding validates every field and the invariants that the reducer relies on, for example that every referenced
+ * member exists. Each format is numbered after the cluster version that introduced it, and only appends fields to the
+ * settings, the members, the partitions and the top-level array.
  */
 
 import { HEALING_VERSION, RECOVERY_VERSION, STORE_VERSION } from '../base/versions.ts';
@@ -56,7 +59,7 @@ export function encodeMap(clusterMap: ClusterMap): Uint8Array {
   return bytesOfJson([...items, clusterMap.unplacedSince, clusterMap.removed, ...store, ...leases]);
 }
 
-/** Null for anything that is no cluster map. */
+/** Decodes a cluster map from a Raft snapshot. Returns null if the bytes are malformed or the map is inconsistent. */
 export function decodeMap(bytes: Uint8Array): ClusterMap | null {
   const fields = new JsonFields(jsonOfBytes(bytes));
   const format = fields.whole(FORMAT, FORMAT_OLDEST);
@@ -111,7 +114,7 @@ function readSettings(value: unknown, format: number): MapSettings | null {
   return fields.isComplete ? settings : null;
 }
 
-/** The slot is the place in the list. */
+/** Encodes a member as an array. The slot is omitted because it equals the member's index in the list. */
 function itemsOfMember(member: MapMember, format: number): readonly unknown[] {
   const { id, incarnation, former, address, zone, role, joinedAt, health, failuresMs } = member;
   const items = [id, incarnation, former, address, zone, role, joinedAt, health, failuresMs];
@@ -120,7 +123,9 @@ function itemsOfMember(member: MapMember, format: number): readonly unknown[] {
   return [...items, member.protocolVersion, member.absentMs, member.healthSinceMs, member.drainTo ?? ''];
 }
 
-/** A slot of the cluster map, free or not; null: neither. */
+/**
+ * Decodes one entry of the member list. Returns `{ member: null }` for a free slot, and null if the entry is malformed.
+ */
 function readRow(value: unknown, slot: number, format: number): { readonly member: MapMember | null } | null {
   if (value === 0) return { member: null };
   const fields = new JsonFields(value);

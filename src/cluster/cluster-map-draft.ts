@@ -1,6 +1,6 @@
 /**
- * The next cluster map while one command on a member is applied: changed in place here and nowhere else, then finished into a
- * value. Partitions that do not change are shared with the cluster map before.
+ * A mutable draft of the next cluster map, used while a single command is applied. `finish` turns the draft into an
+ * immutable map, which shares its unchanged partitions with the previous map.
  */
 import { HEALING_VERSION } from '../base/versions.ts';
 import type { ClusterMap, MapMember, MapPartition, MapSettings } from './cluster-map.ts';
@@ -10,11 +10,11 @@ import { placeTargets, withTarget } from './targets.ts';
 export class MapDraft {
   readonly before: ClusterMap;
   settings: MapSettings;
-  /** Of the cluster map that this becomes. */
+  /** The version that the finished cluster map will have. */
   readonly version: number;
   readonly members: (MapMember | null)[];
   #partitions: readonly MapPartition[];
-  /** As in the cluster map. */
+  /** See `ClusterMap.unplacedSince`. */
   unplacedSince: number;
   removed: ClusterMap['removed'];
 
@@ -28,12 +28,15 @@ export class MapDraft {
     this.removed = before.removed;
   }
 
-  /** Members first, then partitions: what becomes of these depends on who is there. */
+  /**
+   * Replaces each partition with the result of `change`. Update `members` first, because partition changes depend on
+   * the membership.
+   */
   changePartitions(change: (partition: MapPartition, index: number) => MapPartition): void {
     this.#partitions = this.#partitions.map(change);
   }
 
-  /** The very cluster map before, if nothing was changed. */
+  /** Returns the finished cluster map, or the original map object if nothing changed. */
   finish(): ClusterMap {
     if (!this.#hasSameKeepers()) this.#keepersChanged();
     const partitions = this.#partitions.map((partition, i) => {
@@ -50,7 +53,10 @@ export class MapDraft {
     return { ...this.before, version, settings, members, partitions, unplacedSince, removed };
   }
 
-  /** Who comes and who goes for good changes the placement; who is only silent does not. */
+  /**
+   * Returns true if no data member was added, removed or replaced. Health changes are ignored because they do not
+   * affect placement.
+   */
   #hasSameKeepers(): boolean {
     const isKeeper = (member: MapMember | null | undefined): boolean => member?.role === 'data';
     return this.members.every((member, slot) => {
@@ -59,7 +65,11 @@ export class MapDraft {
     });
   }
 
-  /** Versions 1 and 2 place at once; since then it is for the commander to say what lies where. */
+  /**
+   * Updates the replica assignments after the set of data members changed. Cluster versions 1 and 2 recompute the
+   * placement immediately. Later versions only drop departed members and flag the map, and the commander proposes the
+   * new placement.
+   */
   #keepersChanged(): void {
     if (this.settings.clusterVersion < HEALING_VERSION) {
       const targets = placeTargets(this);

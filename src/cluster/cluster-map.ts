@@ -1,14 +1,18 @@
 /**
- * The cluster map: who belongs to the cluster and who keeps which partition, as committed by Raft. Plain values that are never
- * changed in place; reducer.ts makes the next one from a command. Members are named by *slot*, their place in
- * `members`; a slot that is free again may be given to somebody else.
+ * The types of the cluster map, the Raft-replicated record of the cluster's members and of the members that host each
+ * partition.
+ *
+ * A map is immutable; reducer.ts computes the next map from a command. Members are referred to by *slot*, their index
+ * in `members`. The slot of a removed member can be reused by another node.
  */
 import type { MapStore } from './map-store.ts';
 
-/** 48 bits, kept in the state directory; a node without one draws it anew for each incarnation. */
+/**
+ * A 48-bit node ID, stored in the state directory. A node without a state directory generates a new ID at every start.
+ */
 export type NodeId = number;
 
-/** In place of a slot: nobody. */
+/** The slot value that means "no member". */
 export const NO_MEMBER = 0xffff;
 
 export type MemberHealth = 'up' | 'down' | 'leaving';
@@ -16,79 +20,123 @@ export type MemberHealth = 'up' | 'down' | 'leaving';
 export interface MapMember {
   readonly slot: number;
   readonly id: NodeId;
-  /** The incarnation that counts, 16 hexadecimal digits: of any other nothing is believed (R3). */
+  /**
+   * The ID of the member's current process run, as 16 hexadecimal digits. Messages from any other incarnation are
+   * ignored (R3).
+   */
   readonly incarnation: string;
-  /** The incarnation before it, '' none: it cannot come back, not even by a command that was under way for long. */
+  /**
+   * The member's previous incarnation, or '' if there was none. It is recorded so that a delayed join command cannot
+   * reinstate it.
+   */
   readonly former: string;
   readonly address: string;
-  /** '' none. */
+  /** The member's availability zone, or '' if none is configured. */
   readonly zone: string;
   /** A witness votes and hosts no keys. A standby member hosts none until it has the cluster's store (standby.ts). */
   readonly role: 'data' | 'witness' | 'standby';
-  /** Version of the cluster map in which this incarnation came: the smaller, the longer it has lived. */
+  /** The cluster map version in which this incarnation joined. A lower value means a longer uptime. */
   readonly joinedAt: number;
   readonly health: MemberHealth;
-  /** When it failed lately, Unix milliseconds: three within five minutes keep primaries away for as long. */
+  /**
+   * The Unix times of the member's recent failures, in milliseconds. After three failures within five minutes, the
+   * member is avoided as a primary for five minutes.
+   */
   readonly failuresMs: readonly number[];
-  /** Newest protocol version that this incarnation speaks; 1 as long as the cluster version is 1. */
+  /** The newest protocol version that this incarnation supports. Always 1 while the cluster version is 1. */
   readonly protocolVersion: number;
-  /** For how long it had been away when `health` changed last, at `healthSinceMs`, Unix milliseconds (absence.ts); 0 before version 3. */
+  /**
+   * The member's accumulated downtime in milliseconds as of `healthSinceMs`, the Unix time of its last health change
+   * (absence.ts). Both are 0 below cluster version 3.
+   */
   readonly absentMs: number;
   readonly healthSinceMs: number;
-  /** An operator removes it: what it keeps goes to that slot where it can, NO_MEMBER: to any other; null: it stays. */
+  /**
+   * Null unless an operator is removing the member. During a removal, the slot of the member that should preferably
+   * take over its replicas, or NO_MEMBER for no preference.
+   */
   readonly drainTo: number | null;
 }
 
-/** Why a partition has nobody who could go on from what was committed (R9). */
+/** Describes a lost partition, that is, a partition with no remaining replica that holds all committed entries (R9). */
 export interface LostPartition {
-  /** Unix milliseconds. */
+  /** The time at which the partition was lost, in Unix milliseconds. */
   readonly sinceMs: number;
-  /** Addresses of those who kept it last. */
+  /** The addresses of the last members that held the partition. */
   readonly keepers: readonly string[];
-  /** How long after that it may begin anew: so long a former keeper that is cut off may go on serving. */
+  /**
+   * How long to wait after the loss before the partition may be restarted. A previous replica that is cut off from the
+   * cluster can keep serving for this long.
+   */
   readonly waitMs: number;
 }
 
 export interface MapPartition {
-  /** Of the cluster map, when this entry changed last: every change names the version it is based on. */
+  /**
+   * The cluster map version in which this partition last changed. Commands include it as a compare-and-set condition.
+   */
   readonly version: number;
-  /** Number of the configuration that has, or had, a primary. */
+  /** The partition's epoch, which increases whenever a primary is appointed. */
   readonly epoch: number;
-  /** Epoch in which the partition began, or began anew: what is older does not belong to it (R9). */
+  /**
+   * The epoch in which the partition was created or last restarted after a loss. Log entries from earlier epochs are
+   * not part of its history (R9).
+   */
   readonly firstEpoch: number;
-  /** NO_MEMBER: nobody can be at present. */
+  /** The slot of the primary, or NO_MEMBER if no replica can currently be primary. */
   readonly primary: number;
-  /** In-sync set, the primary included. */
+  /** The slots of the in-sync set, including the primary. */
   readonly isr: readonly number[];
-  /** Taken out of the in-sync set while commits were frozen below `min`: they hold all that is committed (R8). */
+  /**
+   * The slots of replicas that left the in-sync set when it was too small to commit. They still hold every committed
+   * entry, so they can become primary (R8).
+   */
   readonly eligible: readonly number[];
-  /** Members that are to keep it, the preferred primary first. */
+  /** The slots of the members assigned to host the partition, with the preferred primary first. */
   readonly target: readonly number[];
-  /** Null, unless all who held it are gone. */
+  /** Null unless every replica that held the partition's data is gone. */
   readonly lost: LostPartition | null;
-  /** No lock is granted before this moment, Unix milliseconds: after a partition began anew (R9). 0: at once. */
+  /**
+   * The Unix time in milliseconds before which no lock is granted, because the partition was restarted after a loss
+   * (R9). 0 means no delay.
+   */
   readonly locksFromMs: number;
-  /** Least in-sync members that may commit (R8): see `minOf`. 0 as long as the cluster version is 1. */
+  /**
+   * The minimum size of the in-sync set for commits (R8). Read it through `minOf`, because it is 0 while the cluster
+   * version is 1.
+   */
   readonly min: number;
 }
 
-/** L15: how long the leases of a partition's locks can be. */
+/** An upper bound on the lease duration of a partition's locks (L15). */
 export interface LeaseBound {
-  /** No lock has a longer lease plus lock-delay, unless this is `maxLeaseMs`. 0: there are no locks. */
+  /**
+   * No lock's lease plus lock-delay exceeds this value, unless the value is `maxLeaseMs`. 0 means that the partition
+   * has no locks.
+   */
   readonly leaseMs: number;
-  /** The bound at the time of the last load or empty start, which new locks must outlast. 0: that wait has ended. */
+  /**
+   * The value of `leaseMs` when the partition was last loaded from the store or restarted empty. New locks wait until
+   * leases of this length have expired. 0 once that wait has ended.
+   */
   readonly formerLeaseMs: number;
   /** The version of the cluster map in which this bound last changed. */
   readonly version: number;
 }
 
-/** What becomes of partitions whose every copy is gone: they wait for an operator, or begin anew. */
+/**
+ * What happens to a partition that has lost all its replicas: `stop` waits for an operator, and `empty` restarts it
+ * without data.
+ */
 export type LossPolicy = 'stop' | 'empty';
 
-/** Whether members that keep partitions together have one primary, or share that work: fewer messages, or more processors. */
+/**
+ * How primaries are distributed among members that host the same partitions. `together` puts them all on one member,
+ * which needs fewer messages. `spread` divides them evenly, which uses more CPU cores.
+ */
 export type PrimaryChoice = 'together' | 'spread';
 
-/** Where nobody has asked for anything else. */
+/** The default for the `primaries` setting. */
 export const USUAL_PRIMARIES: PrimaryChoice = 'together';
 
 export interface MapSettings {
@@ -96,53 +144,70 @@ export interface MapSettings {
   readonly clusterName: string;
   readonly foundedAtSeconds: number;
   /**
-   * A protocol version that every member speaks. What all must understand alike, new commands and entries and new rules of
-   * the reducer, is used from the version on that brought it. It only rises, and no older node is let in from then on.
+   * A protocol version that every member supports. New commands, log entries and reducer rules are used only once the
+   * cluster version has reached the version that introduced them. It never decreases, and older nodes cannot join.
    */
   readonly clusterVersion: number;
   readonly partitions: number;
   readonly replicas: number;
-  /** Least in-sync members that may commit, as asked for; 0: nobody has, it follows the membership (`wantedMin`). */
+  /**
+   * The configured minimum size of the in-sync set for commits. 0 means that it is derived from the number of members
+   * (`wantedMin`).
+   */
   readonly min: number;
-  /** Longest lease of a session, and how long no lock is granted where holders of a former incarnation may believe in theirs. */
+  /**
+   * The maximum session lease. It is also the longest time that lock grants are suspended after a data loss, while
+   * previous holders may still assume that they hold their locks.
+   */
   readonly maxLeaseMs: number;
-  /** `auto`: nobody has said, it follows the membership (`lossPolicyOf`). */
+  /**
+   * What happens to a partition that has lost all its replicas. `auto`, the default, derives the policy from the
+   * membership and the store (`lossPolicyOf`).
+   */
   readonly onLoss: LossPolicy | 'auto';
-  /** `spread` before cluster version 3. */
+  /** How primaries are distributed among the members. Always `spread` below cluster version 3. */
   readonly primaries: PrimaryChoice;
-  /** Milliseconds after which the places of an absent member go to others; 0: nobody has said (healing.ts). */
+  /**
+   * How long a member may be down before its replicas are reassigned, in milliseconds. 0 selects the default
+   * (healing.ts).
+   */
   readonly replaceAfterMs: number;
   /**
-   * S18: TTLs keep running while a partition waits to be loaded from the store (`ttl-downtime=count`). If absent, they are paused,
-   * as in every cluster that was bootstrapped before version 5 until an operator changes the setting.
+   * If true, TTLs keep running while a partition waits to be loaded from the store (`ttl-downtime=count`, S18). If
+   * absent, they are paused, which is the initial setting of clusters that were bootstrapped before version 5.
    */
   readonly countsDowntime?: true;
 }
 
-/** What became of a command. */
+/** The result of applying a command to the cluster map. */
 export interface Applied {
-  /** The very cluster map that was given, if nothing has changed. */
+  /** The resulting map. It is the same object as the input if nothing changed. */
   readonly clusterMap: ClusterMap;
-  /** Why the command was refused; null: it was done, or there was nothing left to do. */
+  /** The reason why the command was rejected, or null if it was applied or had nothing to change. */
   readonly refused: string | null;
 }
 
 export interface ClusterMap {
-  /** Counts the changes. */
+  /** A counter that increases with every change to the map. */
   readonly version: number;
   readonly settings: MapSettings;
-  /** By slot; null: free. */
+  /** The members, indexed by slot. A free slot is null. */
   readonly members: readonly (MapMember | null)[];
   readonly partitions: readonly MapPartition[];
   /**
-   * Version in which something changed that places go by, members or settings, and nobody has placed the partitions since; 0:
-   * they are placed.
+   * The map version in which a change of members or settings made a new replica placement necessary, or 0 if the
+   * placement is up to date.
    */
   readonly unplacedSince: number;
-  /** The durable store, once every member that keeps keys has offered it (S25). */
+  /**
+   * The state of the durable store. Absent until every data member has been started with the same kind of store (S25).
+   */
   readonly store?: MapStore;
-  /** By partition, from cluster version 5 on. If it is absent, the bounds are not known (lease-bounds.ts). */
+  /**
+   * The upper bound on lock leases for each partition, from cluster version 5 on. If absent, the bounds are unknown
+   * (lease-bounds.ts).
+   */
   readonly leases?: readonly LeaseBound[];
-  /** H12: the nodes that operators removed last, the oldest first. None of them joins again. */
+  /** The IDs of the nodes that operators removed most recently, oldest first. These nodes cannot rejoin (H12). */
   readonly removed: readonly NodeId[];
 }

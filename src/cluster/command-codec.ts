@@ -1,7 +1,9 @@
 /**
- * A command as the bytes of a Raft entry: a JSON array, the kind first, then the fields in the order in which
- * commands.ts names them. Old entries are read for ever: what is added stands at the end, and is written only where the
- * cluster version says that everybody knows it.
+ * Encodes and decodes cluster map commands for the Raft log. A command is a JSON array of its kind followed by its
+ * fields, in the order in which commands.ts declares them.
+ *
+ * Old log entries must stay readable. New fields are therefore appended at the end, and are written only once the
+ * cluster version guarantees that every member understands them.
  */
 
 import { HEALING_VERSION } from '../base/versions.ts';
@@ -32,7 +34,7 @@ export function encodeCommand(command: Command): Uint8Array {
   return bytesOfJson(itemsOf(command));
 }
 
-/** Null for anything that is no command. */
+/** Decodes a command from a Raft log entry. Returns null if the bytes are not a valid command. */
 export function decodeCommand(bytes: Uint8Array): Command | null {
   const fields = new JsonFields(jsonOfBytes(bytes));
   const command = readCommand(fields);

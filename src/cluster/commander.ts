@@ -1,7 +1,10 @@
 /**
- * What the commander, the leader of Raft, wants changed: who is down and up again, whose partitions cannot go on, what
- * begins anew, which primaries should move back. Policy only: the reducer refuses whatever would be unsafe, so a wrong
- * decision here costs time, not data. The driver asks at every tick while it may act, and proposes what it is told.
+ * The decision logic of the commander, the Raft leader. It decides which members to mark down or up, which partitions
+ * need a new primary or a restart, and which replicas and primaries should move.
+ *
+ * This is policy only. The reducer rejects any unsafe command, so a wrong decision here costs time but never data. The
+ * control plane calls `decide` on every tick while the node is allowed to act as commander, and proposes the returned
+ * commands.
  */
 
 import { HEALING_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
@@ -23,13 +26,13 @@ export type { HeardMember, Observation } from './silence.ts';
 export type { TransferRequest } from './transfer-requests.ts';
 
 export interface Decision {
-  /** To be proposed. */
+  /** The commands to propose through Raft. */
   readonly commands: readonly Command[];
-  /** To be told to the primaries of these partitions, once each. */
+  /** The hand-over requests to send, once each, to the current primaries of the partitions. */
   readonly transferRequests: readonly TransferRequest[];
 }
 
-/** A proposal may be lost on its way: it is made again after this time, or when the cluster map has changed. */
+/** A proposal can be lost, so it is repeated after this interval or as soon as the cluster map changes. */
 const AGAIN_MS = 1_000;
 
 interface Proposed {
@@ -37,7 +40,10 @@ interface Proposed {
   readonly atMs: number;
 }
 
-/** One for each time that a node is leader: what it saw before that counts no more. */
+/**
+ * The commander's state for one term of Raft leadership. Each term gets a new instance, so that old observations are
+ * discarded.
+ */
 export class Commander {
   readonly #silence = new Silence();
   readonly #cutOffs = new CutOffs();
@@ -51,7 +57,10 @@ export class Commander {
     commands: [],
   };
 
-  /** A primary cannot reach so many that it would fall below `min`; it says so again while that lasts. */
+  /**
+   * Records a primary's report that it cannot reach enough replicas to commit. The primary repeats the report while the
+   * problem lasts.
+   */
   report(report: CutOffReport, nowMs: number): void {
     this.#cutOffs.report(report, nowMs);
   }
@@ -63,7 +72,8 @@ export class Commander {
     const wanted: Command[] = [
       ...this.#healthCommands(clusterMap, observation),
       ...this.#cutOffs.commands(clusterMap, observation, this.#silence),
-      // The upgrade comes first, because only version 5 gives a revived partition its epoch from the wall clock (L2).
+      // The upgrade comes first, because only cluster version 5 derives the epoch of a restarted partition from the
+      // wall clock (L2).
       ...upgradeOf(clusterMap, observation, this.#absences.look(clusterMap, nowMs, unixMs)),
       ...this.#revivals.commands(clusterMap, nowMs, unixMs, lossPolicy(clusterMap, observation)),
       ...this.#placing(clusterMap, withoutStore),
@@ -77,7 +87,10 @@ export class Commander {
     };
   }
 
-  /** Worked out once for each cluster map: that takes a while where there are many partitions. */
+  /**
+   * Returns the pending placement command, if any. The result is cached per cluster map because placing many partitions
+   * is expensive.
+   */
   #placing(clusterMap: ClusterMap, withoutStore: readonly number[]): Command[] {
     if (this.#placed.clusterMap !== clusterMap)
       this.#placed = { clusterMap, commands: placingOf(clusterMap, withoutStore) };
@@ -88,7 +101,7 @@ export class Commander {
     return clusterMap.members.flatMap((member) => {
       const kind = member === null ? null : this.#healthChange(member, observation.self);
       if (member === null || kind === null) return [];
-      // H19: an upgrade has left it out, and its link is from before that.
+      // The cluster was upgraded without this member, which still has an old connection, so it must stay down (H19).
       if (kind === 'up' && versionOf(member, observation) < clusterMap.settings.clusterVersion) return [];
       return [{ kind, slot: member.slot, incarnation: member.incarnation, nowMs: observation.unixMs }];
     });
@@ -96,7 +109,7 @@ export class Commander {
 
   #healthChange(member: MapMember, self: number): 'down' | 'up' | null {
     if (member.health === 'down') {
-      // A stall that was told late excuses silence, but is no word of the member itself.
+      // A late stall report extends the timeout, but does not show that the member's main thread is running again.
       const isHeard = this.#silence.wasHeard(member) && this.#silence.of(member) < SILENT_MS;
       const isBack = member.slot === self || isHeard;
       return isBack ? 'up' : null;
@@ -112,19 +125,25 @@ export class Commander {
   }
 }
 
-/** What the commander was started with counts where nobody has said anything. */
+/**
+ * Returns a command that makes the commander's own `--replace-after` option the cluster setting, if the cluster has
+ * none yet.
+ */
 function ownSettings({ settings }: ClusterMap, { own }: Observation): Command[] {
   const { replaceAfterMs = null } = own;
   if (replaceAfterMs === null || settings.replaceAfterMs !== 0 || settings.clusterVersion < HEALING_VERSION) return [];
   return [{ kind: 'settings', min: null, onLoss: null, primaries: null, replaceAfterMs }];
 }
 
-/** Before cluster version 2 it was that of the commander. */
+/**
+ * Returns the policy for lost partitions. Below cluster version 2, the commander's own `--on-loss` option takes
+ * precedence.
+ */
 function lossPolicy(clusterMap: ClusterMap, { own }: Observation): LossPolicy | 'load' {
   return (clusterMap.settings.clusterVersion < SETTINGS_VERSION ? own.onLoss : null) ?? lossPolicyOf(clusterMap);
 }
 
-/** What two proposals of the same change have in common, though they were made at different times. */
+/** Returns a key that identifies repeated proposals of the same change, regardless of their timestamps. */
 function keyOf(command: Command): string {
   if ('partition' in command) return `${command.kind} ${command.partition} ${command.version}`;
   if (!('incarnation' in command)) return command.kind;

@@ -1,6 +1,7 @@
 /**
- * What changes the cluster map: the entries of the Raft log, each applied by reducer.ts on every node alike. Times are carried by
- * the commands (R23); a partition is named with the version that the proposer has seen (R1).
+ * The commands that change the cluster map. Each command is an entry of the Raft log, which reducer.ts applies
+ * identically on every node. Commands carry their own timestamps, so the reducer never reads a clock (R23). A command
+ * on a partition includes the partition version that its proposer saw (R1).
  */
 
 import { HEALING_VERSION, RECOVERY_VERSION, SETTINGS_VERSION, STORE_VERSION } from '../base/versions.ts';
@@ -8,7 +9,10 @@ import type { MapSettings, NodeId } from './cluster-map.ts';
 import type { LeaseBoundsCommand } from './lease-bounds.ts';
 import { isStoreCommand, type StoreCommand } from './map-store.ts';
 
-/** A node comes in for the first time, or in a new incarnation: then its former one is fenced (R3, R4). */
+/**
+ * Adds a node to the cluster, or registers the new incarnation of a restarted member and fences off the previous one
+ * (R3, R4).
+ */
 export interface JoinCommand {
   readonly kind: 'join';
   readonly id: NodeId;
@@ -17,11 +21,14 @@ export interface JoinCommand {
   readonly zone: string;
   readonly role: 'data' | 'witness';
   readonly nowMs: number;
-  /** Newest that it speaks; 1 as long as the cluster version is 1. */
+  /** The newest protocol version that the node supports. Always 1 while the cluster version is 1. */
   readonly protocolVersion: number;
 }
 
-/** The commander has not heard it for too long (R14, R8), or hears it again. Of another incarnation it says nothing. */
+/**
+ * Marks a member down after a heartbeat timeout (R8, R14), or up when its heartbeats resume. It applies only to the
+ * named incarnation.
+ */
 export interface HealthCommand {
   readonly kind: 'down' | 'up';
   readonly slot: number;
@@ -29,7 +36,10 @@ export interface HealthCommand {
   readonly nowMs: number;
 }
 
-/** A member stops on purpose: it gets no primaries any more. Or it is taken off the cluster map, when it keeps nothing. */
+/**
+ * `leaving` marks a member that is shutting down, so that it gets no new primaries. `remove` deletes a member from the
+ * cluster map, provided that it is down or holds no partitions.
+ */
 export interface LeaveCommand {
   readonly kind: 'leaving' | 'remove';
   readonly slot: number;
@@ -37,25 +47,28 @@ export interface LeaveCommand {
   readonly nowMs: number;
 }
 
-/** S27: a standby member has reported that it has the cluster's store, and becomes a data member. */
+/** Promotes a standby member to a data member after it has reported that it has the cluster's kind of store (S27). */
 export interface AdmitCommand {
   readonly kind: 'admit';
   readonly slot: number;
   readonly incarnation: string;
 }
 
-/** An operator removes a member: what it keeps goes to others first. Null: it is to stay after all. */
+/**
+ * Starts or cancels an operator's removal of a member. The member's replicas move to other members before it is
+ * removed.
+ */
 export interface DrainCommand {
   readonly kind: 'drain';
   readonly slot: number;
   readonly incarnation: string;
-  /** Who is to take its places where that is possible; NO_MEMBER: any other. */
+  /** The slot of the preferred successor, NO_MEMBER for no preference, or null to cancel the removal. */
   readonly to: number | null;
 }
 
 /**
- * An operator takes a member that is down off the cluster map at once. Refused where it alone holds something, unless `mayLose`:
- * then those partitions are lost (R9).
+ * Immediately removes a member that is down, at an operator's request. If the member holds the only replica of any
+ * partition, the command is rejected unless `mayLose` is set, in which case those partitions are lost (R9).
  */
 export interface DropCommand {
   readonly kind: 'drop';
@@ -65,22 +78,26 @@ export interface DropCommand {
   readonly mayLose: boolean;
 }
 
-/** The primary asks to go on without members that it cannot reach (R18), or with one that has caught up (R19). */
+/**
+ * A primary's request to remove unreachable replicas from the in-sync set (R18), or to add replicas that have caught up
+ * (R19).
+ */
 export interface InSyncCommand {
   readonly kind: 'shrink' | 'expand';
   readonly partition: number;
   readonly version: number;
-  /** Of the primary that proposes. */
+  /** The epoch of the proposing primary, whose slot is `by`. */
   readonly epoch: number;
   readonly by: number;
-  /** Slots, with the incarnations that were measured. */
+  /** The replicas to add or remove, each with the incarnation whose progress the primary observed. */
   readonly members: readonly { readonly slot: number; readonly incarnation: string }[];
 }
 
 /**
- * Another primary, and a new epoch: planned hand-over (R17, `by` the present primary, which has made sure that `to` holds
- * everything), or the commander's choice where the primary cannot go on (R18, `by` NO_MEMBER). `to` may be the primary
- * itself: a new epoch for one whose operation numbers run out.
+ * Makes `to` the primary of a partition in a new epoch. In a planned hand-over, `by` is the current primary, which has
+ * verified that `to` holds its entire log (R17). If the commander replaces a primary that cannot reach its backups,
+ * `by` is NO_MEMBER (R18). A primary can also hand over to itself to get a new epoch before its operation numbers
+ * overflow.
  */
 export interface HandOverCommand {
   readonly kind: 'hand-over';
@@ -91,7 +108,7 @@ export interface HandOverCommand {
   readonly to: number;
 }
 
-/** Other members are to keep the partition (R20). */
+/** Changes the members that are assigned to host a partition (R20). */
 export interface RetargetCommand {
   readonly kind: 'retarget';
   readonly partition: number;
@@ -100,17 +117,17 @@ export interface RetargetCommand {
 }
 
 /**
- * The commander has placed partitions after a change of members or settings: as many changes of targets (R20) in one entry. What
- * has changed meanwhile stays as it is, and the commander places again.
+ * Changes the replica assignments of many partitions in one log entry, after members or settings changed (R20).
+ * Partitions that changed in the meantime are skipped, and the commander then computes the placement again.
  */
 export interface PlaceCommand {
   readonly kind: 'place';
-  /** `unplacedSince` of the cluster map that it was made of. */
+  /** The `unplacedSince` value of the cluster map from which this placement was computed. */
   readonly since: number;
   readonly targets: readonly Pick<RetargetCommand, 'partition' | 'version' | 'target'>[];
 }
 
-/** A lost partition begins anew and empty (R9): an operator's act, or that of `--on-loss empty`. */
+/** Restarts a lost partition without data, at an operator's request or because of `--on-loss empty` (R9). */
 export interface ReviveCommand {
   readonly kind: 'revive';
   readonly partition: number;
@@ -118,31 +135,40 @@ export interface ReviveCommand {
   readonly nowMs: number;
 }
 
-/** Ends whatever was proposed on this version of the partition: it only moves the version on (R17). */
+/**
+ * Advances the partition's version and changes nothing else, which invalidates all pending proposals based on that
+ * version (R17).
+ */
 export interface TouchCommand {
   readonly kind: 'touch';
   readonly partition: number;
   readonly version: number;
 }
 
-/** Every member speaks the version: it becomes the cluster's, with all that came with it. */
+/** Raises the cluster version once every member supports the new version, which enables that version's features. */
 export interface UpgradeCommand {
   readonly kind: 'upgrade';
   readonly clusterVersion: number;
-  /** All but the lost ones, in the incarnations that advertised their versions. */
+  /** The members and the protocol version that each incarnation advertised. Members listed in `without` are omitted. */
   readonly members: readonly {
     readonly slot: number;
     readonly incarnation: string;
     readonly protocolVersion: number;
   }[];
-  /** From version 1, which did not tell what was asked for from what is usual: `min` and `onLoss` of the settings. */
+  /**
+   * The values of the `min` and `onLoss` settings after an upgrade from version 1, which did not distinguish configured
+   * values from defaults. Other upgrades ignore both fields.
+   */
   readonly min: number;
   readonly onLoss: MapSettings['onLoss'];
-  /** H19: incarnations that are lost, and not waited for. Towards version 3 and later. */
+  /**
+   * The incarnations of members that have been down for so long that the upgrade does not wait for them (H19). Used
+   * only for upgrades to version 3 or later.
+   */
   readonly without?: readonly string[];
 }
 
-/** An operator's choice; what is not named stays. */
+/** Changes cluster settings. A field that is null or absent leaves its setting unchanged. */
 export interface SettingsCommand {
   readonly kind: 'settings';
   readonly min: number | null;
@@ -154,7 +180,7 @@ export interface SettingsCommand {
   readonly countsDowntime?: boolean;
 }
 
-/** S26: every partition whose epoch is lower continues in this epoch, under the same primary. */
+/** Raises the epoch of every partition to at least `epoch`, without changing its primary (S26). */
 export interface RaiseEpochsCommand {
   readonly kind: 'raise-epochs';
   readonly epoch: number;
@@ -179,7 +205,10 @@ export type Command =
   | SettingsCommand
   | StoreCommand;
 
-/** H19: the cluster version from which on every member can read the command. An older node would stop at it, at every start. */
+/**
+ * Returns the lowest cluster version that supports the command (H19). Proposing the command any earlier would make
+ * older nodes stop at that log entry on every start.
+ */
 export function versionNeededBy(command: Command): number {
   if (isStoreCommand(command)) return STORE_VERSION;
   switch (command.kind) {

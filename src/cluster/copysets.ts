@@ -1,20 +1,26 @@
 /**
- * Which sets of members keep partitions together: copysets (Cidon et al. 2013). If each partition chose its members for itself,
- * every member would replicate with every other one, and any few that are lost together would take some partition with them.
- * So the members stand in a row, cut into groups of as many as there are copies, each group one set. Who is left over belongs to
- * the last group; its sets go round, so that each of its members keeps as much as anybody else:
+ * Divides the members into copysets, the sets of members that host partitions together (Cidon et al. 2013).
  *
- *     0 1 2 │ 3 4 5 │ 6 7 8        012 345 678                  each replicates with two others
- *     0 1 2 │ 3 4 5 6              012 345 456 563 634          each with two or three
+ * If each partition chose its members independently, every member would replicate with every other member, and almost
+ * any simultaneous failure of a few members would lose a partition. Instead, the member list is cut into groups of the
+ * replication factor, and each group is one copyset. Leftover members join the last group, whose copysets rotate
+ * through its members so that all members host equally many replicas:
+ *
+ *     0 1 2 │ 3 4 5 │ 6 7 8        012 345 678                  each member replicates with two others
+ *     0 1 2 │ 3 4 5 6              012 345 456 563 634          each member replicates with two or three others
  */
 
 export interface Copyset {
   readonly members: readonly number[];
-  /** So many partitions are to lie there. */
+  /** The number of partitions that this set of members should host. */
   readonly partitions: number;
 }
 
-/** At most as many sets as members. `row`: the members; `copies`: of each partition, no more than there are members. */
+/**
+ * Returns the copysets for a list of members. There are at most as many copysets as members.
+ * @param row the slots of the members, in the order in which they are grouped
+ * @param copies the number of replicas per partition, which must not exceed the number of members
+ */
 export function copysetsOf(row: readonly number[], copies: number, partitions: number): Copyset[] {
   const groups = Math.floor(row.length / copies);
   const sets: Copyset[] = [];
@@ -32,7 +38,7 @@ export function copysetsOf(row: readonly number[], copies: number, partitions: n
   return sets;
 }
 
-/** `count` members from place `at` on, and on from the first behind the last. */
+/** Returns `count` members starting at index `at`, wrapping around at the end of the list. */
 function around(members: readonly number[], at: number, count: number): number[] {
   return Array.from({ length: count }, (_, step) => members[(at + step) % members.length] as number);
 }

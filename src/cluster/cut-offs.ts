@@ -1,30 +1,38 @@
 /**
- * R18: a primary that cannot reach so many members that it would fall below `min` reports it, and the commander passes
- * the partition to a member of the electorate that reaches enough others, as far as anybody has told. If there is none,
- * nothing changes until somebody is down.
+ * Replaces primaries that a partial network failure has cut off from their backups (R18).
+ *
+ * A primary that cannot reach enough replicas to commit reports this to the commander. The commander hands the
+ * partition to an up-to-date replica that, according to all reports, can reach enough others. If there is no such
+ * replica, nothing changes until a member is marked down.
  */
 import { type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import type { HandOverCommand } from './commands.ts';
 import { electorateOf, isFlapping, isUpKeeper, memberIn, minOf } from './electorate.ts';
 import type { Observation, Silence } from './silence.ts';
 
-/** What a primary tells of a partition that it cannot go on with. */
+/** A primary's report that it cannot reach enough replicas of a partition to commit writes. */
 export interface CutOffReport {
   readonly partition: number;
   readonly epoch: number;
-  /** The primary that reports. */
+  /** The slot of the reporting primary. */
   readonly by: number;
-  /** Slots of all it cannot reach, learners too. */
+  /** The slots of all replicas that the primary cannot reach, including those that are still catching up. */
   readonly unreachable: readonly number[];
 }
 
-/** A report counts as long as this; it is made again while it lasts. */
+/** A report expires after this time. The primary repeats it while the problem lasts. */
 const REPORT_MS = 2_000;
-/** Who could not reach whom is remembered longer, so that a partition is not passed to and fro. */
+/**
+ * How long a broken link between two members is remembered. This outlasts the report, so that a partition does not
+ * bounce between primaries.
+ */
 const BROKEN_MS = 10_000;
-/** So long a primary that reaches enough others is left to let them in. */
+/**
+ * The grace period in which a primary that can reach enough other replicas may add them to its in-sync set instead of
+ * being replaced.
+ */
 const HELP_ITSELF_MS = 2_000;
-/** A member not heard for longer, or not yet by this commander, may be dead: nothing is passed to it. */
+/** A member must have sent the commander a heartbeat within this time to be made primary. Otherwise it may be dead. */
 const HEARD_LATELY_MS = 300;
 
 interface Reported extends CutOffReport {
@@ -33,9 +41,9 @@ interface Reported extends CutOffReport {
 }
 
 export class CutOffs {
-  /** By partition. */
+  /** The current reports, by partition. */
   readonly #reports = new Map<number, Reported>();
-  /** When it was told last that two members do not reach each other. */
+  /** For each pair of members, the last time at which the link between them was reported broken. */
   readonly #broken = new Map<string, number>();
 
   report(report: CutOffReport, nowMs: number): void {

@@ -1,43 +1,60 @@
 /**
- * Who is primary next (R14), and what the in-sync and eligible sets are then.
+ * Elects the next primary of a partition and computes its new in-sync and eligible sets (R14).
  *
- * Why nobody who lacks a committed entry is ever in the electorate (in-sync ∪ eligible):
+ * The union of these two sets is the *electorate*. Every member of the electorate holds every committed entry, for
+ * these reasons:
  *
- * 1. *What a primary needs to commit.* A primary acts on the newest version it has applied, v. It commits only if
- *    |in-sync of v| ≥ min of v, and only what all of in-sync of v hold, and all of any in-sync set it has proposed (R5).
- * 2. *Within an epoch the electorate of the newest version n ≥ v is part of what it needs, or it commits nothing.* From v
- *    to n in-sync sets grow only by what it has proposed itself, by compare-and-set (R1). Members become eligible only in
- *    an entry after which |in-sync| < min, and they were in the set until then; eligible members stay only while that
- *    lasts, or while there is no primary. So an eligible member of n was in the set of every version before it was taken
- *    out, and at every version since then the primary, if there is one, commits nothing.
- * 3. *Who is let in* has reached the commit point in this epoch and from the proposal on must hold every entry (R19), in
- *    the incarnation that was measured (R3).
- * 4. *A new epoch.* Any subset of the electorate may be the next one, as each of them holds all that is committed by now.
- *    What the former primary still commits later, on an old version, every member of the electorate has acknowledged
- *    (2.), the new primary included: before it knew of the new epoch, for afterwards it acknowledges no old one (R2). So
- *    it is in its log, which it keeps whole (R15), and others are truncated only where they differ from it.
- * 5. *Who lost its memory* comes back in another incarnation, which is in no set until it is let in again (R3, R4).
+ * 1. *Commit rule.* A primary acts on the newest map version that it has applied, v. It commits only if the in-sync set
+ *    of v has at least `min` members, and only entries that are held by that entire set and by every in-sync set that
+ *    it has proposed (R5).
  *
- * Therefore the last member of an electorate is never taken out because it is silent: it may come back with everything.
+ * 2. *Within an epoch, a commit needs the entire electorate of the newest version n ≥ v.* Between v and n, the in-sync
+ *    set grows only through the primary's own compare-and-set proposals (R1). A member becomes eligible only through an
+ *    entry that leaves fewer than `min` members in sync, and it was in sync until then. It stays eligible only while
+ *    the set is that small or there is no primary. So a member that is eligible in n was in sync in every version
+ *    before its removal, and the primary commits nothing in any version since.
+ *
+ * 3. *Adding a replica.* A replica is added only after it has reached the commit point in the current epoch, and must
+ *    acknowledge every entry from the proposal on (R19). This applies only to the incarnation that the primary observed
+ *    (R3).
+ *
+ * 4. *A new epoch.* Any subset of the electorate can be the next electorate, because each member holds everything
+ *    committed so far. If the previous primary commits an entry later, based on an old version, then by point 2 the
+ *    entire electorate has acknowledged that entry. The new primary did so before it learned of the new epoch, because
+ *    it acknowledges no older epoch afterwards (R2). The entry is therefore in the new primary's log, which is never
+ *    truncated (R15), and other replicas are truncated only where they differ from that log.
+ *
+ * 5. *Restarts.* A member that has lost its memory returns as a new incarnation, which is in neither set until it has
+ *    caught up and is added again (R3, R4).
+ *
+ * For the same reasons, the last member of an electorate is never removed for being unresponsive: it may return with
+ * all the data.
  */
 import { compareRanks } from '../base/ranks.ts';
 import { type MapMember, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import { electorateOf, isAlive, isFlapping, memberIn, type Roll } from './electorate.ts';
 
-/** The partition with the best primary that its electorate has, in a new epoch; without any, if nobody is there. */
+/**
+ * Returns the partition in a new epoch with the best available up-to-date replica as primary, or without a primary if
+ * no such replica is alive.
+ */
 export function elect(partition: MapPartition, roll: Roll, nowMs: number): MapPartition {
   const primary = choosePrimary(partition, roll, nowMs);
   return primary === NO_MEMBER ? withoutPrimary(partition) : primaryEpoch(partition, roll, primary);
 }
 
-/** Nobody can be primary at present. The sets stay: a member that comes back in the same incarnation has everything. */
+/**
+ * Returns the partition without a primary. The in-sync and eligible sets are retained, because a member that returns
+ * without having restarted still has all the data.
+ */
 function withoutPrimary(partition: MapPartition): MapPartition {
   return partition.primary === NO_MEMBER ? partition : { ...partition, primary: NO_MEMBER };
 }
 
 /**
- * A new epoch under `primary`, a member of the electorate. The same entry takes out of the in-sync set who is down, and
- * `ousted`; they stay eligible, unless `min` remain: that is for `settle` to see.
+ * Returns the partition in a new epoch with `primary` as its primary, which must be in sync or eligible. Members that
+ * are down, and the `ousted` member, move from the in-sync set to the eligible set. `settle` clears the eligible set
+ * afterwards if at least `min` members remain in sync.
  */
 export function primaryEpoch(
   partition: MapPartition,
@@ -51,7 +68,11 @@ export function primaryEpoch(
   return { ...partition, epoch: partition.epoch + 1, primary, isr, eligible };
 }
 
-/** R14: in-sync before eligible, then placement's choice, then the longest-lived; flapping or leaving ones last of all. */
+/**
+ * Returns the slot of the best candidate for primary, or NO_MEMBER if there is none (R14). In-sync replicas are
+ * preferred to eligible ones, then the placement order decides, then the longest uptime. Members that are leaving or
+ * flapping come last.
+ */
 export function choosePrimary(partition: MapPartition, roll: Roll, nowMs: number): number {
   let best: readonly number[] | null = null;
   let chosen = NO_MEMBER;
@@ -66,7 +87,7 @@ export function choosePrimary(partition: MapPartition, roll: Roll, nowMs: number
   return chosen;
 }
 
-/** The lower, the better, from the first number that differs on. */
+/** Returns the member's rank as a candidate for primary. Ranks are compared lexicographically, and lower is better. */
 function rankOf(member: MapMember, partition: MapPartition, nowMs: number): readonly number[] {
   const place = partition.target.indexOf(member.slot);
   return [

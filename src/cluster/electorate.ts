@@ -1,13 +1,17 @@
 /**
- * Questions to the cluster map that everybody asks: who is who, who holds all that is committed, how many must.
+ * Common queries on the cluster map: member lookups, the replicas that hold all committed entries of a partition (its
+ * *electorate*), and the number of replicas that a commit requires.
  */
 import { SETTINGS_VERSION } from '../base/versions.ts';
 import type { ClusterMap, LossPolicy, MapMember, MapPartition, NodeId } from './cluster-map.ts';
 
-/** The members and what was agreed, without the partitions. */
+/** The members and settings of a cluster map, without the partitions. */
 export type Roll = Pick<ClusterMap, 'members' | 'settings'>;
 
-/** Three failures within this time keep primaries away for as long. */
+/**
+ * A member that fails three times within this window counts as flapping, and is avoided as a primary for the same
+ * duration.
+ */
 export const FLAPPING_MS = 300_000;
 export const FLAPPING_FAILURES = 3;
 
@@ -27,13 +31,13 @@ export function dataMembers(roll: Pick<ClusterMap, 'members'>): MapMember[] {
   return roll.members.filter((member): member is MapMember => member?.role === 'data');
 }
 
-/** From so many members with keys on a write is held by two of them, where nobody asked for anything else. */
+/** With at least this many data members, a write needs two in-sync replicas by default. */
 const MEMBERS_FOR_TWO = 3;
 
 /**
- * Least size of an in-sync set that may commit, as the membership has it (R8): never more than there are replicas, or
- * members to keep them. Where nobody has asked for a number it is 1 with one or two members that keep keys, so that of two
- * one can go on alone, and 2 from three on. Who is down is a member still.
+ * Returns the minimum in-sync set size for commits that follows from the settings and the membership (R8). It never
+ * exceeds the replication factor or the number of data members, including those that are down. The default is 2, or 1
+ * with fewer than three data members so that a two-node cluster survives the loss of one node.
  */
 export function wantedMin(roll: Roll): number {
   const { min, replicas } = roll.settings;
@@ -42,44 +46,57 @@ export function wantedMin(roll: Roll): number {
   return Math.max(1, Math.min(asked, replicas, keepers));
 }
 
-/** The same for one partition, where it rises only once so many are in sync (settle.ts). */
+/**
+ * Returns the minimum in-sync set size that currently applies to a partition. It rises to `wantedMin` only once that
+ * many replicas are in sync (settle.ts).
+ */
 export function minOf(roll: Roll, partition: MapPartition): number {
   return roll.settings.clusterVersion < SETTINGS_VERSION ? wantedMin(roll) : partition.min;
 }
 
-/** With a store partitions are loaded. Else a node that is alone begins anew by itself; where others may still hold something, an operator is to look. */
+/**
+ * Returns the effective policy for partitions that have lost all replicas. With the `auto` setting, a cluster with a
+ * store loads them and a single node restarts them empty. Any other cluster waits for an operator, because another node
+ * may still have the data.
+ */
 export function lossPolicyOf({ members, settings, store }: Roll & Pick<ClusterMap, 'store'>): LossPolicy | 'load' {
   if (settings.onLoss !== 'auto') return settings.onLoss;
   if (store !== undefined) return 'load';
   return members.filter((member) => member !== null).length > 1 ? 'stop' : 'empty';
 }
 
-/** Slots of those who hold all that is committed: any of them can be primary (R14). In-sync members come first. */
+/**
+ * Returns the slots of the replicas that hold all committed entries and can therefore become primary, in-sync replicas
+ * first (R14).
+ */
 export function electorateOf(partition: MapPartition): readonly number[] {
   return partition.eligible.length === 0 ? partition.isr : [...partition.isr, ...partition.eligible];
 }
 
-/** Whether it can answer: it is not down, and it is there at all. One that is leaving still can. */
+/** Returns true if the slot has a member that is not down. A member that is shutting down still counts as alive. */
 export function isAlive(roll: Pick<ClusterMap, 'members'>, slot: number): boolean {
   const member = memberIn(roll, slot);
   return member !== null && member.health !== 'down';
 }
 
-/** Whether it is there to stay and keeps keys. */
+/** Returns true if the slot has a data member that is up and not shutting down. */
 export function isUpKeeper(roll: Pick<ClusterMap, 'members'>, slot: number): boolean {
   const member = memberIn(roll, slot);
   return member !== null && member.health === 'up' && member.role === 'data';
 }
 
-/** Slots of those who are to catch up: up, wanted by placement or still eligible, and not in sync. */
+/**
+ * Returns the slots of the replicas that need to catch up: members that are up and either assigned to the partition or
+ * eligible, but not in sync.
+ */
 export function learnersOf(clusterMap: Pick<ClusterMap, 'members'>, partition: MapPartition): number[] {
   const wanted = [...partition.target, ...partition.eligible.filter((slot) => !partition.target.includes(slot))];
   return wanted.filter((slot) => !partition.isr.includes(slot) && isUpKeeper(clusterMap, slot));
 }
 
 /**
- * Failures so close to each other, the last of them so recent, that it should not be primary where another can be. The
- * clock may have been set meanwhile, so distances count whatever their direction.
+ * Returns true if the member has failed so often recently that it should not be primary if there is an alternative.
+ * Time differences are compared as absolute values because the wall clock may have been adjusted.
  */
 export function isFlapping(member: MapMember, nowMs: number): boolean {
   const { failuresMs } = member;
@@ -92,10 +109,12 @@ export function isFlapping(member: MapMember, nowMs: number): boolean {
 }
 
 /**
- * How many members can be lost from now on, whichever they are and in whatever order, without losing anything committed:
- * everything committed is held by each member of the electorate, so all but one of those that are there may go. Members
- * that are down or leaving are not counted on. Whether the cluster goes on *serving* is another question: a partition
- * takes no writes below `minOf`, and Raft needs a majority of its voters.
+ * Returns how many members can be lost, in the worst case, without losing committed data. Every in-sync or eligible
+ * replica holds all committed entries, so each partition can lose all but one of them. Members that are down or
+ * shutting down are not counted.
+ *
+ * This says nothing about availability: a partition rejects writes below `minOf`, and Raft needs a majority of its
+ * voters.
  */
 export function canLose(clusterMap: ClusterMap): number {
   const spares = clusterMap.partitions.map(
@@ -104,12 +123,12 @@ export function canLose(clusterMap: ClusterMap): number {
   return spares.reduce((least, spare) => Math.max(0, Math.min(least, spare)), dataMembers(clusterMap).length);
 }
 
-/** What clients need to find the primaries. */
+/** The routing table that clients use to find the primary of each partition. */
 export interface Routing {
   readonly version: number;
-  /** By slot; '' a free one. */
+  /** The address of each member, indexed by slot. A free slot has an empty string. */
   readonly addresses: readonly string[];
-  /** By partition: a slot, or NO_MEMBER. */
+  /** The slot of each partition's primary, or NO_MEMBER if the partition has none. */
   readonly primaries: Uint16Array;
 }
 

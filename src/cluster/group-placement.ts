@@ -1,7 +1,10 @@
 /**
- * Where partitions lie from cluster version 3 on: in few sets of members (copysets.ts), changed no more than is needed. The first
- * cluster map is made of it by every founder alike, so what it gives for a cluster without partitions is fixed with the
- * version; all later placing is the commander's, which tells the others the outcome (placing.ts).
+ * Replica placement for cluster version 3 and later. It assigns the partitions to a small number of member sets
+ * (copysets.ts) and moves as few replicas as possible.
+ *
+ * Every initial member computes the first cluster map on its own, so the result for an empty cluster must not change
+ * within a cluster version. All later placements are computed by the commander alone and replicated as commands
+ * (placing.ts).
  */
 
 import { pushAll } from '../base/arrays.ts';
@@ -15,13 +18,17 @@ import { copysetsByZone, placesByZone, zoneOf, zonesIn } from './zones.ts';
 
 type Target = readonly number[];
 
-/** More or fewer places than the fair share, as they come from rounding: no reason to move anything. */
+/**
+ * A member's replica count may differ from its fair share by less than this, due to rounding, without triggering a
+ * rebalance.
+ */
 const UNEVEN = 2;
 
 /**
- * For each partition the slots that are to keep it, the preferred primary first; none, if no member keeps keys.
- * @param present the same as it is now, members that are gone left out; at bootstrap nothing for each
- * @param tolerance nothing is moved while every member differs from its share by less than this
+ * Returns the slots assigned to each partition, with the preferred primary first. The lists are empty if there are no
+ * data members.
+ * @param present the current assignments without departed members; at bootstrap, an empty list for each partition
+ * @param tolerance no replica is moved while every member's replica count differs from its fair share by less than this
  */
 export function placeInGroups(roll: Roll, present: readonly Target[], tolerance: number = UNEVEN): readonly Target[] {
   const keepers = dataMembers(roll);
@@ -32,12 +39,16 @@ export function placeInGroups(roll: Roll, present: readonly Target[], tolerance:
   const primaries = isTogether ? leadersOf(kept, present) : spreadPrimaries(kept, present, keepers);
   return kept.map((target, index) => {
     const others = target.filter((slot) => slot !== primaries[index]);
-    // What a primary leaves when it fails goes to one member, too, or is shared by the others.
+    // The order of the backups decides who takes over from a failed primary: one member with `together`, or several
+    // members with `spread`.
     return [primaries[index] as number, ...(isTogether || index % 2 === 0 ? others.reverse() : others)];
   });
 }
 
-/** As it is, where that will do; else in even groups; else, where those would leave zones out, by zones (H15). */
+/**
+ * Returns the members for each partition. Retains the current assignment if it is balanced and spans enough zones.
+ * Otherwise uses equally sized groups, or a zone-by-zone layout if those groups would span too few zones (H15).
+ */
 function keepersOf(
   roll: Roll,
   present: readonly Target[],
@@ -61,7 +72,10 @@ function sorted(target: Target): number[] {
   return [...target].sort((one, other) => one - other);
 }
 
-/** Whether everybody keeps about its share, in no more sets than there are members. */
+/**
+ * Returns true if every partition has all its replicas, every member hosts about its fair share, and there are no more
+ * distinct member sets than members.
+ */
 function isInOrder(
   present: readonly Target[],
   keepers: readonly MapMember[],
@@ -81,7 +95,7 @@ function countsOf(targets: readonly Target[]): Map<number, number> {
   return places;
 }
 
-/** By the members of each set, in order. */
+/** Counts the partitions of each distinct member set. The key is the set's sorted, comma-separated slots. */
 function countsOfSets(targets: readonly Target[]): Map<string, { readonly target: Target; count: number }> {
   const sets = new Map<string, { readonly target: Target; count: number }>();
   for (const target of targets.map(sorted)) {
@@ -93,7 +107,9 @@ function countsOfSets(targets: readonly Target[]): Map<string, { readonly target
   return sets;
 }
 
-/** Each partition goes to the set that has most of its members, as long as that has room. */
+/**
+ * Assigns each partition to the copyset that shares the most members with its current replicas and still has capacity.
+ */
 function regrouped(
   present: readonly Target[],
   keepers: readonly MapMember[],
@@ -131,7 +147,10 @@ function indexesOf<T>(items: readonly T[], isWanted: (item: T) => boolean): numb
   return items.flatMap((item, index) => (isWanted(item) ? [index] : []));
 }
 
-/** Groups that are whole stay; the others are made anew of whoever is left. */
+/**
+ * Returns the members in the order in which they are cut into groups. Existing complete groups stay together, and the
+ * remaining members form new groups.
+ */
 function rowOf(present: readonly Target[], keepers: readonly MapMember[], copies: number): number[] {
   const whole = [...countsOfSets(present.filter((target) => target.length === copies)).values()];
   const row: number[] = [];
@@ -143,8 +162,8 @@ function rowOf(present: readonly Target[], keepers: readonly MapMember[], copies
 }
 
 /**
- * Neighbours by zone and slot, the order of their addresses at bootstrap, get into different groups: machines of one place fail
- * together.
+ * Orders the members so that neighbors by zone and slot end up in different groups. Slots follow the address order at
+ * bootstrap, and nearby machines tend to fail together.
  */
 function dealt(members: readonly MapMember[], copies: number): number[] {
   const inOrder = [...members].sort((one, other) => {
@@ -158,7 +177,7 @@ function dealt(members: readonly MapMember[], copies: number): number[] {
   return [...dealtOut.filter((slot) => slot !== undefined), ...slots.slice(groups * copies)];
 }
 
-/** As many for each member, those that have one now where that is possible. */
+/** Chooses the primaries so that every member has about the same number, retaining current primaries where possible. */
 function spreadPrimaries(
   kept: readonly Target[],
   present: readonly Target[],
@@ -179,8 +198,9 @@ function spreadPrimaries(
 }
 
 /**
- * As few primaries as there can be: again and again whoever is in most of the sets that have none yet; of equals the one that is
- * primary of more, else the last one: the first ones lead the cluster, and a machine that fails should not be both.
+ * Chooses the primaries so that as few members as possible have any. It repeatedly picks the member that is in the most
+ * replica sets without a primary. Ties go to the member with more current primaries, then to the highest slot, because
+ * the commander usually has a low slot and a single failure should not take out both roles.
  */
 function leadersOf(kept: readonly Target[], present: readonly Target[]): number[] {
   const leads = countsOf(present.map((target) => target.slice(0, 1)));

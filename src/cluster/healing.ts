@@ -1,15 +1,17 @@
 /**
- * Which places in partitions go to other members, because the one that has them is away for too long, or is to leave. Only
- * targets change (H1); in-sync sets and epochs follow by their own rules, so a wrong guess costs copying, not data. A member
- * that is given a place is filled, and the replica that it replaces stays until it is in sync (H5).
+ * Reassigns the replicas of members that have been down for too long or that an operator is removing.
  *
- *     waits for   replace-after / 6    places in partitions below their `min`: their writes stand still
- *                 replace-after        all other places
- *                 10 × replace-after   where many fell silent together, a zone or a third of all: that is a switch, mostly (H2)
- *                 nothing              places of a member that an operator removes
+ * Only the assignments (`target`) change. In-sync sets and epochs follow their own rules, so a wrong decision causes
+ * unnecessary copying but no data loss (H1). The replaced replica is retained until the new one is in sync (H5). The
+ * delay before a replica is reassigned depends on the situation (H2):
  *
- * A place is given away when its fill can begin, not before (H4): a member that is back after a minute finds most places as
- * they were. The most endangered partitions come first.
+ *     replace-after / 6    the partition has fewer than `min` replicas in sync, so its writes are blocked
+ *     replace-after        the normal case
+ *     10 × replace-after   a zone or a third of the members failed together, which usually means a network outage
+ *     no delay             an operator is removing the member
+ *
+ * A replica is reassigned only when copying can start, so a member that returns after a minute still has most of its
+ * assignments. The partitions with the fewest live replicas go first (H4).
  */
 
 import { compareRanks } from '../base/ranks.ts';
@@ -20,23 +22,29 @@ import type { RetargetCommand } from './commands.ts';
 import { dataMembers, electorateOf, isFlapping, isUpKeeper, learnersOf, memberIn, minOf } from './electorate.ts';
 import { StalledRemoval } from './stalled-removal.ts';
 
-/** Where nobody has asked for another time. */
+/** The default for `replace-after`, the time that a member may be down before its replicas are reassigned. */
 export const REPLACE_AFTER_MS = 60_000;
-/** The part of it after which partitions whose writes stand still get help, and votes go to others. */
+/**
+ * The fraction of `replace-after` that passes before an absent member is replaced as a Raft voter, and in partitions
+ * whose writes are blocked.
+ */
 export const ENDANGERED_PART: number = 1 / 6;
-/** As much longer for members that fell silent together. */
+/** `replace-after` is multiplied by this factor for members that failed together. */
 const TOGETHER = 10;
 const TOGETHER_MS = 10_000;
-/** Fills at a time: out of a member, and into one. */
+/**
+ * The maximum number of concurrent partition copies that a member sends (`FILLS_OUT_MAX`) and receives
+ * (`FILLS_IN_MAX`).
+ */
 const FILLS_OUT_MAX = 2;
 const FILLS_IN_MAX = 4;
 
 interface Vacancy {
   readonly index: number;
   readonly partition: MapPartition;
-  /** The member whose place is free. */
+  /** The member whose replica is being reassigned. */
   readonly from: MapMember;
-  /** Live members that hold everything committed. */
+  /** The number of live replicas that hold all committed entries. */
   readonly alive: number;
 }
 
@@ -64,13 +72,16 @@ export function replaceAfterOf({ settings }: Pick<ClusterMap, 'settings'>): numb
   return settings.replaceAfterMs === 0 ? REPLACE_AFTER_MS : settings.replaceAfterMs;
 }
 
-/** Whether its absence is long enough for `part` of the time that a member may be away. */
+/**
+ * Returns true if the member has been absent for at least `part` times `replace-after`, and the current commander has
+ * observed enough of that absence itself.
+ */
 export function isAwayFor({ absentMs, missedMs }: Absentee, clusterMap: ClusterMap, part: number): boolean {
   const waitMs = replaceAfterOf(clusterMap) * part;
   return absentMs >= waitMs && missedMs >= Math.min(waitMs, replaceAfterOf(clusterMap) * ENDANGERED_PART);
 }
 
-/** Places that are to go to somebody else, one in each partition at most: the most endangered first. */
+/** Returns the replicas to reassign, at most one per partition, starting with the partitions that are most at risk. */
 function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[]): Vacancy[] {
   const isTogether = fellTogether(clusterMap, absentees);
   const away = new Map(absentees.map((one) => [one.member.slot, one]));
@@ -83,10 +94,10 @@ function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[]): Va
       if (absentee.member.drainTo !== null) return true;
       return isAwayFor(absentee, clusterMap, isBelowMin ? ENDANGERED_PART : isTogether(slot) ? TOGETHER : 1);
     };
-    // Those that are away before those that only are to leave.
+    // Replace members that are down before members that are only being removed.
     const free = partition.target.filter(isFree).sort((one, other) => Number(away.has(other)) - Number(away.has(one)));
     const from = memberIn(clusterMap, free[0] ?? NO_MEMBER);
-    // R9: a partition that nobody holds any more waits for its members, or for an operator.
+    // A partition without a primary has no source to copy from, so it waits for its members or for an operator (R9).
     if (from === null || partition.lost !== null || partition.primary === NO_MEMBER) continue;
     const alive = electorateOf(partition).filter((slot) => isUpKeeper(clusterMap, slot)).length;
     vacancies.push({ index, partition, from, alive });
@@ -95,7 +106,10 @@ function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[]): Va
   return vacancies.sort((one, other) => rank(one) - rank(other) || one.index - other.index);
 }
 
-/** H2: a whole zone of two or more, or a third of all members and at least three, silent within seconds. */
+/**
+ * Returns a predicate for the members that failed within seconds of each other, either as an entire zone of at least
+ * two members, or as a group of at least three that makes up a third of the data members (H2).
+ */
 function fellTogether(clusterMap: ClusterMap, absentees: readonly Absentee[]): (slot: number) => boolean {
   const keepers = dataMembers(clusterMap);
   const together = new Set<number>();
@@ -109,18 +123,21 @@ function fellTogether(clusterMap: ClusterMap, absentees: readonly Absentee[]): (
   return (slot) => together.has(slot);
 }
 
-/** Gives free places to members, as far as their fills can begin now. */
+/** Picks new members for the replicas that need reassigning, within the limits on concurrent copies. */
 class Assignment {
   readonly #clusterMap: ClusterMap;
   readonly #candidates: readonly MapMember[];
   readonly #withoutStore: readonly number[];
-  /** Places, by slot. */
+  /** The number of replicas assigned to each member, by slot. */
   readonly #places = new Map<number, number>();
   readonly #fillsOut = new Map<number, number>();
   readonly #fillsIn = new Map<number, number>();
-  /** Sets of members that keep partitions together. */
+  /** The distinct sets of members that host partitions together. */
   readonly #sets = new Set<string>();
-  /** By set and the member that leaves it: who takes its places, so that the set stays one (H24). */
+  /**
+   * The successor chosen for each combination of member set and departing member. All partitions of a set get the same
+   * successor, so that the set does not split (H24).
+   */
   readonly #successors = new Map<string, number>();
 
   constructor(clusterMap: ClusterMap, unixMs: number, withoutStore: readonly number[]) {
@@ -145,7 +162,7 @@ class Assignment {
     const commands: RetargetCommand[] = [];
     for (const { index, partition, from } of vacancies) {
       const { primary, target, version } = partition;
-      if (learnersOf(this.#clusterMap, partition).length > 0) continue; // one fill at a time
+      if (learnersOf(this.#clusterMap, partition).length > 0) continue; // Copy to one new replica at a time.
       const to = this.#successor(partition, from);
       if (to === NO_MEMBER) continue;
       if (!partition.isr.includes(to)) {
@@ -153,7 +170,7 @@ class Assignment {
           continue;
         this.#begin(primary, to);
       }
-      // The one that comes is last: it is primary only once the others are not.
+      // The new member goes last, which makes it the least preferred primary.
       const next = [...target.filter((slot) => slot !== from.slot), to];
       commands.push({ kind: 'retarget', partition: index, version, target: next });
     }
@@ -161,8 +178,10 @@ class Assignment {
   }
 
   /**
-   * H6, in this order: it has the cluster's store (S27), it has the partition already, its zone is no other's, its set is there
-   * already, it has fewest places.
+   * Returns the slot of the best member to take over the replica of `from`, or NO_MEMBER if there is none (H6). In
+   * order of priority, it prefers the successor that the operator named, a member with the cluster's store (S27), one
+   * that already holds the partition, one in a different zone, one that completes an existing member set, and the one
+   * with the fewest replicas.
    */
   #successor(partition: MapPartition, from: MapMember): number {
     const { target } = partition;

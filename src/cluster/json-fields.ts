@@ -1,11 +1,12 @@
 /**
- * Reads the fields of a JSON array front to back, each checked for its type and range. What is not as it should be gives
- * a value of the right type and is remembered in `isBad`: who reads a whole record asks once, at its end.
+ * Reads the elements of a JSON array in order and validates the type and range of each. An invalid element sets `isBad`
+ * and yields a placeholder of the expected type, so the caller checks for errors only once, after reading the entire
+ * record.
  */
 export class JsonFields {
   readonly #items: readonly unknown[];
   #at = 0;
-  /** Something was missing, or not what it has to be. */
+  /** True if an element was missing or invalid. */
   isBad: boolean;
 
   constructor(value: unknown) {
@@ -13,17 +14,17 @@ export class JsonFields {
     this.#items = Array.isArray(value) ? value : [];
   }
 
-  /** Everything was as it should be, and nothing is left over. */
+  /** True if all elements have been read and all were valid. */
   get isComplete(): boolean {
     return !this.isBad && this.#at === this.#items.length;
   }
 
-  /** Nothing is left: what later versions have added is not there. */
+  /** True if no elements remain. Used to detect that optional fields from later versions are absent. */
   get isAtEnd(): boolean {
     return this.#at === this.#items.length;
   }
 
-  /** A whole number in a range. */
+  /** Reads an integer from `min` to `max`, inclusive. */
   whole(max: number = Number.MAX_SAFE_INTEGER, min = 0): number {
     const value = this.any();
     return this.#check(isWhole(value, min, max), value, min);
@@ -43,7 +44,7 @@ export class JsonFields {
     return this.#check(choices.includes(value as T), value, choices[0]);
   }
 
-  /** A list of anything; `read` tells with null that an item is bad. */
+  /** Reads a nested array, converting each item with `read`, which returns null for an invalid item. */
   list<T>(lengthMax: number, read: (item: unknown, at: number) => T | null): T[] {
     const value = this.any();
     const items = this.#check<readonly unknown[]>(Array.isArray(value) && value.length <= lengthMax, value, []);
@@ -56,12 +57,12 @@ export class JsonFields {
     return good;
   }
 
-  /** 0 or 1. */
+  /** Reads a boolean that is encoded as 0 or 1. */
   flag(): boolean {
     return this.whole(1) === 1;
   }
 
-  /** A list of arrays, each of exactly the fields that `read` takes. */
+  /** Reads a list of nested arrays. `read` must consume every element of each array. */
   records<T>(lengthMax: number, read: (fields: JsonFields) => T): T[] {
     return this.list(lengthMax, (item) => {
       const fields = new JsonFields(item);
@@ -70,7 +71,10 @@ export class JsonFields {
     });
   }
 
-  /** What `read` finds; null where an empty text stands for nothing. */
+  /**
+   * Returns null if the next element is an empty string, which encodes a missing value. Otherwise returns the result of
+   * `read`.
+   */
   optional<T>(read: () => T): T | null {
     if (this.#items[this.#at] !== '') return read();
     this.#at += 1;
@@ -100,7 +104,7 @@ export function bytesOfJson(value: unknown): Uint8Array {
   return encoder.encode(JSON.stringify(value));
 }
 
-/** Undefined, which no JSON is, for bytes that are none. */
+/** Parses UTF-8 JSON. Returns undefined if the input is invalid. */
 export function jsonOfBytes(bytes: Uint8Array): unknown {
   try {
     return JSON.parse(decoder.decode(bytes));

@@ -1,7 +1,8 @@
 /**
- * The lease bound of a partition (L15): a durable upper limit on the leases of its locks. Locks exist only in memory, so after
- * all replicas are lost, the bound is what tells the next primary how long previous holders can still believe in their locks.
- * The primary raises the bound before it accepts a longer lease, and lowers it when no lock needs it (node/locks/lease-gate.ts).
+ * Maintains the lease bound of each partition, a durable upper limit on the leases of its locks (L15). Locks exist only
+ * in memory, so after all replicas are lost, the next primary needs the bound to know how long previous holders may
+ * still assume that they hold their locks. The primary raises the bound before it accepts a longer lease, and lowers it
+ * when no lock needs it (node/locks/lease-gate.ts).
  */
 import { RECOVERY_VERSION } from '../base/versions.ts';
 import { type Applied, type ClusterMap, type LeaseBound, type MapPartition, NO_MEMBER } from './cluster-map.ts';
@@ -17,13 +18,19 @@ export interface LeaseBoundChange {
   readonly leaseMs: number;
 }
 
-/** Primaries set the bounds of their partitions. A primary does so only after its wait for previous holders has ended. */
+/**
+ * Sets the lease bounds of partitions. A primary proposes this only after it has waited for the leases of previous lock
+ * holders to expire.
+ */
 export interface LeaseBoundsCommand {
   readonly kind: 'lease-bounds';
   readonly changes: readonly LeaseBoundChange[];
 }
 
-/** Returns the bound of a partition. If the cluster map has none, any lease that the cluster allows may be outstanding. */
+/**
+ * Returns the upper bound on a partition's lock leases. If the cluster map records none, it returns the longest lease
+ * that the cluster allows.
+ */
 export function leaseBoundOf({ leases, settings }: ClusterMap, partition: number): LeaseBound {
   return leases?.[partition] ?? { leaseMs: settings.maxLeaseMs, formerLeaseMs: settings.maxLeaseMs, version: 0 };
 }
@@ -32,7 +39,7 @@ function leaseBoundsOf(clusterMap: ClusterMap): LeaseBound[] {
   return clusterMap.partitions.map((_, partition) => leaseBoundOf(clusterMap, partition));
 }
 
-/** Applies each change whose epoch and version are current, and ignores the others. */
+/** Applies each lease bound change whose epoch and version are current, and ignores the others. */
 export function changeLeaseBounds(clusterMap: ClusterMap, { changes }: LeaseBoundsCommand): Applied {
   const version = clusterMap.version + 1;
   const leases = leaseBoundsOf(clusterMap);
@@ -48,7 +55,10 @@ export function changeLeaseBounds(clusterMap: ClusterMap, { changes }: LeaseBoun
   return { clusterMap: isChanged ? { ...clusterMap, version, leases } : clusterMap, refused: null };
 }
 
-/** Returns `after` with the wait for previous holders set in every partition that was loaded or started empty since `before`. */
+/**
+ * Returns `after` with `formerLeaseMs` set for every partition that was loaded or restarted empty since `before`, so
+ * that new locks wait for the previous leases to expire.
+ */
 export function withFormerLeases(before: ClusterMap, after: ClusterMap): ClusterMap {
   const isRestarted = (partition: number): boolean =>
     after.partitions[partition]?.firstEpoch !== before.partitions[partition]?.firstEpoch;
@@ -56,7 +66,8 @@ export function withFormerLeases(before: ClusterMap, after: ClusterMap): Cluster
   const leases = after.leases.map((bound, partition) => {
     if (!isRestarted(partition)) return bound;
     const old = before.partitions[partition] as MapPartition;
-    // A copy from an epoch that the cluster map has never seen shows that the map is out of date, and so is its bound.
+    // A stored copy from a later epoch than the cluster map's shows that the map is out of date, and so is its lease
+    // bound.
     const isStale = (after.store?.partitions[partition]?.source?.epoch ?? 0) > old.epoch;
     const leaseMs = isStale ? after.settings.maxLeaseMs : bound.leaseMs;
     return { leaseMs, formerLeaseMs: leaseMs, version: after.version };
@@ -64,7 +75,10 @@ export function withFormerLeases(before: ClusterMap, after: ClusterMap): Cluster
   return { ...after, leases };
 }
 
-/** Returns the cluster map with all bounds at the maximum, for cases in which nodes outside this map may have granted locks. */
+/**
+ * Returns the cluster map with all lease bounds at the maximum, for cases in which nodes outside this map may have
+ * granted locks.
+ */
 export function withLongestLeases(clusterMap: ClusterMap): ClusterMap {
   const { leases, settings, version } = clusterMap;
   if (leases === undefined) return clusterMap;
@@ -72,7 +86,7 @@ export function withLongestLeases(clusterMap: ClusterMap): ClusterMap {
   return { ...clusterMap, leases: leases.map(() => bound) };
 }
 
-/** Returns the bounds of a cluster that had no predecessor, as a field of its first cluster map. */
+/** Returns the `leases` field for the first cluster map of a brand-new cluster, in which no locks exist yet. */
 export function firstLeaseBounds(clusterVersion: number, partitions: number): Pick<ClusterMap, 'leases'> {
   if (clusterVersion < RECOVERY_VERSION) return {};
   return { leases: Array.from({ length: partitions }, () => ({ leaseMs: 0, formerLeaseMs: 0, version: 0 })) };

@@ -1,4 +1,7 @@
-/** Which copy a partition without a primary is loaded from, or what stands in the way (S14 to S18). The commander's policy. */
+/**
+ * The commander's policy for loading a partition without a primary from the durable store. It chooses the stored copy
+ * to load, or explains why the load is blocked (S14 to S18).
+ */
 
 import { largestOf } from '../base/arrays.ts';
 import { describeWrongClock } from '../base/downtime.ts';
@@ -20,48 +23,54 @@ import {
 } from './map-store.ts';
 import { ALL_STOPPED_MS } from './membership-changes.ts';
 
-/** S15: members that may have a better copy are waited for so long. */
+/** How long the commander waits for reports from members that may have a newer stored copy (S15). */
 export const REPORTS_MS = 30_000;
 
-/** A state of a partition, as a mark or a progress file names it. */
+/** A point in a partition's log, as recorded by a store checkpoint (mark) or a progress file. */
 export interface Reached extends Revision {
   readonly position: number;
   readonly logMs: number;
   readonly unixMs: number;
 }
 
-/** S18: by the member's wall clock, which shows `unixMs`, the copy is from the future or implausibly old. */
+/**
+ * Reports that a stored copy is from the future or implausibly old according to the member's wall clock, which shows
+ * `unixMs` (S18).
+ */
 export interface ClockDoubt {
   readonly unixMs: number;
   /** The member has read the copy, found keys with a TTL, and rejected the load. */
   readonly isBlocking: boolean;
 }
 
-/** What one member knows of a partition. */
+/** A member's report about its stored copy of a partition. */
 export interface CopyReport extends InEpoch {
   readonly writerEpoch: number;
   readonly mark: Reached | null;
-  /** The copy, or the whole file, has failed a check. */
+  /** True if the copy or its database file has failed an integrity check. */
   readonly isDamaged: boolean;
-  /** Another cluster wrote it. */
+  /** True if the copy was written by another cluster. */
   readonly isAdopted: boolean;
-  /** S21: how far the member had got in memory; `position` is that of the last change of a key. */
+  /**
+   * How far the member had applied the partition's log in memory, according to its progress file (S21). `position`
+   * refers to the last change to a key.
+   */
   readonly progress: Reached | null;
   readonly clockDoubt?: ClockDoubt;
 }
 
 export interface Obstacle {
   readonly why: string;
-  /** Time alone does not end it. */
+  /** True if waiting will not resolve the problem, so an operator must act. */
   readonly needsOperator: boolean;
 }
 
 export interface LoadQuestion {
   readonly clusterMap: ClusterMap;
   readonly partition: number;
-  /** By slot. */
+  /** The members' reports about their stored copies, by slot. */
   readonly reports: ReadonlyMap<number, CopyReport>;
-  /** For how long this commander has seen the partition as it is. */
+  /** How long the current commander has observed the partition in its current state, in milliseconds. */
   readonly waitedMs: number;
   readonly unixMs: number;
   readonly adoption: AdoptionEvidence;
@@ -106,10 +115,11 @@ export function chooseLoad(question: LoadQuestion): Load | Obstacle {
       why: describeWrongClock(best.member.address, best.mark.unixMs, best.clockDoubt.unixMs),
       needsOperator: true,
     };
-  // A member that has not read a shared copy yet does not know that it is damaged.
+  // A member that has not read a copy in a shared store yet cannot know whether it is damaged.
   const isSalvaged = best.isDamaged || (acceptsLoss && clusterMap.store?.kind === 'shared');
   const storedEpochs = candidates.map(({ mark, writerEpoch }) => Math.max(writerEpoch, mark?.epoch ?? 0));
-  // L2: the cluster map and the stores may all have been restored. A load takes two epochs and serves in the second one.
+  // The cluster map and the stores may all have been restored from backups, so the wall clock also bounds the epoch
+  // (L2). A load uses two epochs and serves in the second.
   const aboveEpoch = largestOf(storedEpochs, epochAtClock(clusterMap, question.unixMs) - 1);
   return {
     partition,
@@ -120,7 +130,10 @@ export function chooseLoad(question: LoadQuestion): Load | Obstacle {
   };
 }
 
-/** R9, S14: a former holder may be serving, or may come back with everything. */
+/**
+ * Returns why the partition must not be loaded yet, or null. The loss policy may require an operator, and a previous
+ * replica may still be serving or may return with all the data (R9, S14).
+ */
 function tooEarly(
   { clusterMap, waitedMs }: LoadQuestion,
   entry: MapPartition,
@@ -140,7 +153,10 @@ function tooEarly(
   };
 }
 
-/** Members that have not reported, and may have a better copy. Of a shared store all say the same. */
+/**
+ * Returns the members that have not reported yet and may have a newer copy. With a shared store there are none, because
+ * all members see the same copy.
+ */
 function awaitedOf(
   { clusterMap, reports }: LoadQuestion,
   { durable }: StoredPartition,
@@ -153,7 +169,10 @@ function awaitedOf(
   });
 }
 
-/** The lower, the better: a sound copy of this cluster with the highest mark, at the preferred primary. */
+/**
+ * Returns the rank of a stored copy; lower is better. It prefers a copy written by this cluster, then an undamaged one,
+ * the highest revision, a plausible clock, and the preferred primary.
+ */
 function rankOf(
   { mark, isDamaged, isAdopted, clockDoubt, member }: Candidate,
   { target }: MapPartition,
@@ -171,12 +190,18 @@ function rankOf(
   ];
 }
 
-/** This cluster has written copies of its own: those of the cluster that it adopted are outdated. */
+/**
+ * Returns true if this cluster has stored the partition itself, which makes any copies from an adopted cluster
+ * obsolete.
+ */
 function isOwn({ durable, floor }: StoredPartition): boolean {
   return durable.length > 0 || floor.operation > 0;
 }
 
-/** S29: returns why the adopted store may lack the partition's latest state, and what to do; null if nothing suggests that. */
+/**
+ * Returns why a store adopted from another cluster may lack the partition's latest state, and what to do. Returns null
+ * if there is no sign of that (S29).
+ */
 function adoptionObstacle(
   { clusterMap, adoption }: LoadQuestion,
   { mark, isAdopted, isDamaged }: Candidate,
@@ -192,7 +217,10 @@ function adoptionObstacle(
   return `the newest copy, on ${newer.member.address}, is damaged; restore that file, or run keyval cluster load --accept-loss to load an older copy`;
 }
 
-/** S14, S16, S24: why the best copy may lack what was promised; null: it does not. */
+/**
+ * Returns why the best stored copy may lack writes that the cluster recorded as stored, or null if it is safe to load
+ * (S14, S16, S24).
+ */
 function doubtOf(
   best: Candidate,
   all: readonly Candidate[],
@@ -235,7 +263,7 @@ function sourceOf(
     progress !== null && compareRevisions(progress, mark) >= 0 ? [progress] : [],
   );
   const [furthest = mark] = later.sort((one, other) => compareRevisions(other, one) || other.unixMs - one.unixMs);
-  // Positions begin anew with each load, and what was loaded is the first.
+  // Log positions restart with each load, and the loaded state has position 1.
   const isFormer = forks.some(({ firstEpoch }) => mark.epoch < firstEpoch && firstEpoch <= furthest.epoch);
   const missing = Math.max(
     compareRevisions(mark, floor) < 0 && floor.operation > 0 ? 1 : 0,
@@ -244,7 +272,8 @@ function sourceOf(
   return {
     epoch: mark.epoch,
     operation: mark.operation,
-    // R23: a floor of an earlier epoch may hold the time of a primary whose clock was ahead of the copy's.
+    // Ignore the log time recorded for an earlier epoch, because that primary's clock may have been ahead of the copy's
+    // (R23).
     logMs: Math.max(mark.logMs, floor.epoch < mark.epoch ? 0 : floor.logMs, furthest.logMs),
     untilUnixMs: missing > 0 || isFormer ? mark.unixMs : Math.max(mark.unixMs, furthest.unixMs),
     missing,

@@ -1,4 +1,7 @@
-/** What the cluster map says of the durable store (docs/design/store.md), the commands that change it, and questions to it. */
+/**
+ * The part of the cluster map that describes the durable store, with its commands and queries. See
+ * docs/design/store.md.
+ */
 import type { Revision } from '../base/revision.ts';
 import type { MapSettings, NodeId } from './cluster-map.ts';
 
@@ -14,25 +17,34 @@ export interface MapStore extends StoreChoice {
   readonly partitions: readonly StoredPartition[];
 }
 
-/** S16, S18. Operation 0: no mark was entered yet; the epoch is that in which the store was taken into use. */
+/**
+ * The revision and log time that every healthy stored copy of a partition has reached (S16, S18). Operation 0 means
+ * that no revision has been recorded yet; the epoch is then the one in which the store was enabled.
+ */
 export interface Floor extends Revision {
   readonly logMs: number;
 }
 
-/** The copy that a partition began anew from. */
+/** The stored copy from which a partition was last loaded. */
 export interface Source extends Revision {
-  /** Log time goes on from here (S18). */
+  /** The value from which the partition's clock (log time) resumes after the load (S18). */
   readonly logMs: number;
-  /** It has every write that was answered before this moment, and lacks at least so many operations (S21). */
+  /**
+   * The copy contains every write acknowledged before this time. `missing` is a lower bound on the number of later
+   * operations that it lacks (S21).
+   */
   readonly untilUnixMs: number;
   readonly missing: number;
-  /** An operator wants its sound rows if it is damaged. */
+  /** True if an operator has allowed loading only the intact rows of a damaged copy. */
   readonly isSalvaged: boolean;
-  /** S33: it is known to contain every acknowledged write. Since version 5. */
+  /** True if the copy is known to contain every acknowledged write (S33). Since cluster version 5. */
   readonly isComplete?: true;
 }
 
-/** The history that begins with `firstEpoch` went on from this revision; from 0/0 where it began empty. */
+/**
+ * Records that a partition was restarted in `firstEpoch` from the stored state at this revision. The revision is 0/0 if
+ * it restarted empty.
+ */
 export interface Fork extends Revision {
   readonly firstEpoch: number;
 }
@@ -40,51 +52,75 @@ export interface Fork extends Revision {
 export const FORKS_MAX = 4;
 
 export interface StoredPartition {
-  /** The durable set (S12), and the version of the cluster map in which a proposal of it ended last. */
+  /**
+   * The durable set, which lists the members whose stored copies count as up to date (S12). `durableVersion` is the map
+   * version in which the last proposal to change the set was decided.
+   */
   readonly durable: readonly NodeId[];
   readonly durableVersion: number;
   readonly floor: Floor;
-  /** Null: the partition began empty. */
+  /** The stored copy from which the partition was last loaded, or null if it started empty. */
   readonly source: Source | null;
-  /** An operator asked for a load while the partition had this epoch; in any other it means nothing. */
+  /**
+   * The partition's epoch when an operator last requested a load. The request applies only while the partition is in
+   * that epoch.
+   */
   readonly askedAt: number;
   readonly acceptsLoss: boolean;
-  /** S19: the last times that it began anew, the oldest first. A member may have been away for several. */
+  /**
+   * The partition's most recent restarts, oldest first. Several are retained because a member may have missed more than
+   * one (S19).
+   */
   readonly forks: readonly Fork[];
 }
 
-/** S25: every member that keeps keys was started with this store; null: with none. */
+/**
+ * Sets the cluster's durable store once every data member has been started with it (S25). A null `choice` disables the
+ * store.
+ */
 export interface UseStoreCommand {
   readonly kind: 'use-store';
   readonly choice: StoreChoice | null;
-  /** The store was another cluster's, and this one has not served yet: every partition is to be loaded (S9). */
+  /**
+   * True if a cluster that has not served requests yet takes over another cluster's store, so that every partition must
+   * be loaded (S9).
+   */
   readonly adopts: boolean;
   readonly onLoss: MapSettings['onLoss'];
   readonly nowMs: number;
 }
 
-/** A change that counts only while the partition has this epoch. */
+/**
+ * Identifies a partition in a specific epoch. A change that carries these fields is ignored if the epoch is no longer
+ * current.
+ */
 export interface InEpoch {
   readonly partition: number;
   readonly epoch: number;
 }
 
-/** S12, by primaries; each on the `durableVersion` that it has seen. */
+/**
+ * A primary's change to the set of members whose stored copies count as up to date (S12). Each change is conditional on
+ * the `durableVersion` that the primary saw.
+ */
 export interface DurableSetsCommand {
   readonly kind: 'durable-sets';
   readonly changes: readonly (InEpoch & { readonly version: number; readonly members: readonly NodeId[] })[];
 }
 
-/** S16, by primaries. */
+/** A primary's update of the revision that every healthy stored copy of its partitions has reached (S16). */
 export interface FloorsCommand {
   readonly kind: 'floors';
   readonly changes: readonly (InEpoch & { readonly floor: Floor })[];
 }
 
-/** S15, S17: a partition without a primary begins anew at the member in `slot`, from its copy or, without a source, empty. */
+/**
+ * Restarts a partition that has no primary on the member in `slot`, from that member's stored copy, or empty if
+ * `source` is null (S15, S17).
+ */
 export interface Load extends InEpoch {
   readonly slot: number;
-  /** The highest epoch that any store knows. */
+  /** The partition restarts above this epoch, which is at least the highest epoch recorded in any store. */
   readonly aboveEpoch: number;
   readonly source: Source | null;
 }
@@ -95,14 +131,14 @@ export interface LoadCommand {
   readonly nowMs: number;
 }
 
-/** S24: the primary cannot load its copy; the partition is lost again. */
+/** Reports that a primary cannot load its stored copy, which marks the partition as lost again (S24). */
 export interface GiveUpLoadCommand {
   readonly kind: 'give-up-load';
   readonly changes: readonly InEpoch[];
   readonly nowMs: number;
 }
 
-/** `keyval cluster load`. */
+/** An operator's request to load partitions from the store, made with `keyval cluster load`. */
 export interface AskLoadCommand {
   readonly kind: 'ask-load';
   readonly changes: readonly InEpoch[];
@@ -126,19 +162,22 @@ const KINDS: ReadonlySet<unknown> = new Set([
   'ask-load',
 ]);
 
-/** Changes in one command, which is one entry of the Raft log. */
+/** The maximum number of partition changes in one command, which limits the size of a Raft log entry. */
 export const CHANGES_MAX = 256;
 
 export function isStoreCommand(command: { readonly kind: unknown }): command is StoreCommand {
   return KINDS.has(command.kind);
 }
 
-/** Whether the cluster map knows that a copy has been written. */
+/** Returns true if the cluster map records that the partition has been written to the store. */
 export function wasStored({ durable, floor, source }: StoredPartition): boolean {
   return durable.length > 0 || floor.operation > 0 || source !== null;
 }
 
-/** S29: the epoch of the floor from the adoption of a store until this cluster has entered a floor of its own. */
+/**
+ * A special epoch for `StoredPartition.floor`. It marks a partition whose store was adopted from another cluster, until
+ * this cluster records a stored revision of its own (S29).
+ */
 export const ADOPTING_EPOCH = 0;
 
 /** Returns whether the partition's keys are still expected in the copies of the cluster whose store was adopted. */

@@ -1,7 +1,9 @@
 /**
- * Commands on a member: it comes, comes again, falls silent, is heard again, leaves, is gone. Each is one entry that
- * changes the member and whatever partitions it has a part in.
- * A function here returns null, or why it refuses; then it has not touched the draft.
+ * Applies the commands that change a member: joining, rejoining after a restart, going down, coming up, leaving and
+ * removal. Each command updates the member and all partitions in which it takes part.
+ *
+ * The command handlers return null on success. Otherwise they return the reason for the rejection and leave the draft
+ * unchanged.
  */
 
 import { HEALING_VERSION } from '../base/versions.ts';
@@ -17,15 +19,19 @@ import { zonesIn } from './zones.ts';
 
 const FAILURES_KEPT = 10;
 
-/** Everybody gets the log of Raft, which counts them in a byte. */
+/** The maximum number of members. Every member receives the Raft log, and Raft encodes the member count in one byte. */
 export const MEMBERS_MAX = 255;
 
 /**
- * A former keeper that was taken off the cluster map while it was only silent may serve until it notices that it hears no
- * commander (R9): so long at most. All replicas of the cluster map share it: it is part of what a loss says.
+ * The longest time for which a member that was removed while unreachable can keep serving, before it notices that it
+ * has no commander (R9). This value is written into the cluster map when a partition is lost, so it must be the same on
+ * all nodes.
  */
 export const ALL_STOPPED_MS = 32_000;
-/** One that restarted serves no more; a lease it had granted may still run this long (R12). */
+/**
+ * How long to wait after a partition is lost through a restart. The old process no longer serves, but a read lease that
+ * it granted can remain valid for this long (R12).
+ */
 const GRANTS_GONE_MS = 1_000;
 
 export function join(draft: MapDraft, command: JoinCommand): string | null {
@@ -66,11 +72,14 @@ function newcomer(draft: MapDraft, command: JoinCommand, slot: number): MapMembe
   return { ...identity, joinedAt, health: 'up', failuresMs: [], protocolVersion, ...NEVER_ABSENT };
 }
 
-/** R3: one entry fences the former incarnation: it is in no set any more, and where it was primary a new epoch begins. */
+/**
+ * Registers a restarted member. The same log entry fences off its previous incarnation by removing it from all in-sync
+ * and eligible sets and electing new primaries for its partitions (R3).
+ */
 function comeAgain(draft: MapDraft, known: MapMember, command: JoinCommand): void {
   const { slot, incarnation: former } = known;
   const failuresMs = known.health === 'up' ? withFailure(known.failuresMs, command.nowMs) : known.failuresMs;
-  // H3, H10: a restart neither ends its absence nor a removal.
+  // A restart neither resets the member's accumulated absence nor cancels its removal (H3, H10).
   const { absentMs, healthSinceMs } = withHealthAt(known, 'up', command.nowMs, isCounted(draft));
   const { drainTo } = known;
   draft.members[slot] = { ...newcomer(draft, command, slot), former, failuresMs, absentMs, healthSinceMs, drainTo };
@@ -79,7 +88,7 @@ function comeAgain(draft: MapDraft, known: MapMember, command: JoinCommand): voi
   draft.changePartitions((partition) => fenced(partition, draft, known, command.nowMs, GRANTS_GONE_MS));
 }
 
-/** The lowest that is free, and named by no partition any more. */
+/** Returns the lowest slot that is free and not referenced by any partition, or NO_MEMBER if there is none. */
 function freeSlot(draft: MapDraft): number {
   const named = new Set(
     draft.before.partitions.flatMap((partition) => [...electorateOf(partition), ...partition.target]),
@@ -90,7 +99,10 @@ function freeSlot(draft: MapDraft): number {
   return NO_MEMBER;
 }
 
-/** The partition without a member whose copy is gone for good. */
+/**
+ * Returns the partition without a member whose replica is permanently gone. Marks the partition as lost if that was its
+ * last up-to-date replica.
+ */
 function fenced(
   partition: MapPartition,
   draft: MapDraft,
@@ -110,7 +122,7 @@ function fenced(
   return partition.primary === slot ? elect(rest, draft, nowMs) : rest;
 }
 
-/** S27: makes a standby member a data member. The draft then marks the partitions to be placed again. */
+/** Promotes a standby member to a data member (S27). The draft then flags the map for a new replica placement. */
 export function admit(draft: MapDraft, command: AdmitCommand): string | null {
   const member = named(draft, command);
   if (typeof member === 'string') return member;
@@ -126,7 +138,7 @@ export function changeHealth(draft: MapDraft, command: HealthCommand): string | 
   return null;
 }
 
-/** The member as the command names it, or why it cannot be. */
+/** Returns the member that has the command's slot and incarnation, or an error message if there is none. */
 export function named(draft: MapDraft, command: Pick<LeaveCommand, 'slot' | 'incarnation'>): MapMember | string {
   const member = memberIn(draft, command.slot);
   if (member === null) return `nobody has slot ${command.slot}`;
@@ -141,7 +153,10 @@ function goDown(draft: MapDraft, member: MapMember, nowMs: number): void {
   draft.changePartitions((partition) => silenced(partition, draft, member.slot, nowMs));
 }
 
-/** The partition when a member is silent: it goes out of the in-sync set, and `settle` decides whether it stays eligible. */
+/**
+ * Returns the partition after a member went down. The member moves from the in-sync set to the eligible set, and a new
+ * primary is elected if necessary. `settle` later decides whether the member stays eligible.
+ */
 function silenced(partition: MapPartition, draft: MapDraft, slot: number, nowMs: number): MapPartition {
   if (partition.primary === slot) return elect(partition, draft, nowMs);
   if (partition.primary === NO_MEMBER || !partition.isr.includes(slot)) return partition;
@@ -149,7 +164,10 @@ function silenced(partition: MapPartition, draft: MapDraft, slot: number, nowMs:
   return { ...partition, isr, eligible: [...partition.eligible, slot] };
 }
 
-/** It is back, or to stay after all, and others have taken all its places, or one that its zone needs (H15): placing is due. */
+/**
+ * Requests a new replica placement after a member has returned or its removal was canceled. This is needed only if the
+ * member has no assignments left, or if its zone would improve a partition's zone coverage (H15).
+ */
 export function placeAgain(draft: MapDraft, slot: number): void {
   const isKeeper = isCounted(draft) && draft.members[slot]?.role === 'data' && draft.members[slot]?.drainTo === null;
   if (!isKeeper) return;
@@ -190,14 +208,17 @@ export function leave(draft: MapDraft, command: LeaveCommand): string | null {
   return null;
 }
 
-/** Why the member cannot be taken off the cluster map; null: it can. */
+/** Returns why the member cannot be removed from the cluster map, or null if it can. */
 function removal(draft: MapDraft, member: MapMember): string | null {
   if (member.health === 'down') return null;
   const isKeeper = draft.before.partitions.some((partition) => electorateOf(partition).includes(member.slot));
   return isKeeper ? `${member.address} still keeps partitions` : null;
 }
 
-/** `isFinal`: an operator wanted it, so the node is not let in again (H12). */
+/**
+ * Removes the member from the cluster map and from all partitions.
+ * @param isFinal true if an operator requested the removal, which bars the node from rejoining (H12)
+ */
 export function takeOff(
   draft: MapDraft,
   member: MapMember,

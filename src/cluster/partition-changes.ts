@@ -1,6 +1,6 @@
 /**
- * Commands on a partition, each on the version that its proposer has seen (R1). A function here returns the partition as
- * it becomes, or why it refuses.
+ * Applies the commands that change a partition. Each command is conditional on the partition version that its proposer
+ * saw (R1). The handlers return the updated partition, or a string with the reason for the rejection.
  */
 import { RECOVERY_VERSION } from '../base/versions.ts';
 import { epochAtClock } from './clock-epochs.ts';
@@ -38,14 +38,20 @@ export function changePartition(clusterMap: ClusterMap, partition: MapPartition,
   }
 }
 
-/** Why `by` may not speak for the partition: only its primary may, in the epoch in which it is primary. */
+/**
+ * Returns an error message unless `by` is the partition's primary and `epoch` is its current epoch. Otherwise returns
+ * null.
+ */
 function impostor(partition: MapPartition, by: number, epoch: number): string | null {
   if (by === NO_MEMBER || by !== partition.primary) return 'only the present primary may propose this';
   if (epoch !== partition.epoch) return `the epoch is ${partition.epoch} by now`;
   return null;
 }
 
-/** R18: a primary goes on without others, but never below `min`: then it is for the commander to see who can. */
+/**
+ * Removes replicas from the in-sync set at the primary's request. The set cannot shrink below `min`; in that case the
+ * commander looks for a better primary instead (R18).
+ */
 function shrink(clusterMap: ClusterMap, partition: MapPartition, command: InSyncCommand): Changed {
   const refusal = impostor(partition, command.by, command.epoch);
   if (refusal !== null) return refusal;
@@ -58,7 +64,10 @@ function shrink(clusterMap: ClusterMap, partition: MapPartition, command: InSync
   return { ...partition, isr };
 }
 
-/** R19: who has caught up is let in, in the incarnation that was measured. */
+/**
+ * Adds replicas that have caught up to the in-sync set, unless they have restarted since the primary observed their
+ * progress (R19).
+ */
 function expand(clusterMap: ClusterMap, partition: MapPartition, command: InSyncCommand): Changed {
   const refusal = impostor(partition, command.by, command.epoch);
   if (refusal !== null) return refusal;
@@ -82,9 +91,9 @@ function objectionTo(member: MapMember, incarnation: string, partition: MapParti
 }
 
 /**
- * R17: the primary passes its partition to another in-sync member. R18: where it reported that it cannot go on, the
- * commander passes it to any member of the electorate that is up; the former primary, cut off from the others, goes out of
- * the in-sync set, so that the new one does not depend on it.
+ * Changes the primary of a partition. The current primary can hand over to an in-sync replica (R17). The commander can
+ * replace a primary that is cut off from its backups with any in-sync or eligible replica that is up (R18). In that
+ * case the previous primary leaves the in-sync set, so that the new primary does not wait for it.
  */
 function handOver(clusterMap: ClusterMap, partition: MapPartition, command: HandOverCommand): Changed {
   const { by, to, epoch } = command;
@@ -101,7 +110,7 @@ function handOver(clusterMap: ClusterMap, partition: MapPartition, command: Hand
   return primaryEpoch(partition, clusterMap, to);
 }
 
-/** R20: others are to keep it. Who keeps it now stays until they have caught up. */
+/** Assigns the partition to different members. The current replicas remain until the new ones have caught up (R20). */
 function retarget(
   clusterMap: ClusterMap,
   partition: MapPartition,
@@ -114,7 +123,10 @@ function retarget(
   return { ...partition, target: [...target] };
 }
 
-/** Many of them in one entry, after members or settings have changed; gives why it refuses, then nothing was touched. */
+/**
+ * Applies new replica assignments to many partitions after a change of members or settings. Returns null on success, or
+ * the reason for the rejection, in which case the draft is unchanged.
+ */
 export function place(draft: MapDraft, { since, targets }: PlaceCommand): string | null {
   const { before } = draft;
   if (since === 0 || since !== before.unplacedSince) return 'something else has changed that places go by';
@@ -132,14 +144,18 @@ export function place(draft: MapDraft, { since, targets }: PlaceCommand): string
   return null;
 }
 
-/** R9: it begins anew and empty, in a new epoch; locks wait until nobody can believe in one of before. */
+/**
+ * Restarts a lost partition without data in a new epoch. No lock is granted until all previous leases have expired
+ * (R9).
+ */
 function revive(clusterMap: ClusterMap, partition: MapPartition, command: ReviveCommand): Changed {
   if (partition.lost === null) return 'the partition is not lost';
   if (clusterMap.store !== undefined && clusterMap.settings.onLoss !== 'empty')
     return 'it is to be loaded from the store';
   const primary = partition.target.find((slot) => isUpKeeper(clusterMap, slot)) ?? anyKeeper(clusterMap);
   if (primary === NO_MEMBER) return 'no member that keeps keys is up';
-  // L2: the cluster map may have been restored, in which case higher epochs than it knows were used.
+  // The cluster map may have been restored from a backup, in which case higher epochs than it records were already used
+  // (L2).
   const usedEpoch = clusterMap.settings.clusterVersion < RECOVERY_VERSION ? 0 : epochAtClock(clusterMap, command.nowMs);
   return begunAnew(clusterMap, { ...partition, epoch: Math.max(partition.epoch, usedEpoch) }, primary, command.nowMs);
 }

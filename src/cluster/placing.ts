@@ -1,7 +1,7 @@
 /**
- * The commander's answer to members that came or went, and to another choice of primaries: it says what is to lie where, in one
- * command. The cluster map says whether that is due, so a commander that fails meanwhile leaves it to the next one. What an
- * operator has moved since stays where it is until then.
+ * Computes the commander's new replica placement after members joined or left, or placement settings changed, and
+ * returns it as a single command. The cluster map records that a placement is pending, so the next commander finishes
+ * the job if this one fails. Replicas that an operator moved manually stay where they are until the next placement.
  */
 import type { ClusterMap, MapMember } from './cluster-map.ts';
 import type { PlaceCommand } from './commands.ts';
@@ -13,8 +13,8 @@ export function placingOf(clusterMap: ClusterMap, withoutStore: readonly number[
 }
 
 /**
- * Returns the changes that spread the partitions evenly over the members that stay. A partition that has all its replicas is not
- * moved to a member in `withoutStore` (S27).
+ * Returns the assignment changes that spread the partitions evenly over the remaining members. A partition that has all
+ * its replicas is not moved to a member in `withoutStore` (S27).
  */
 export function balancedTargets(
   clusterMap: ClusterMap,
@@ -36,7 +36,10 @@ export function balancedTargets(
   });
 }
 
-/** Not who is to leave, nor who is away and has been replaced already (healing.ts). */
+/**
+ * Returns true if the member should be assigned replicas. This excludes members that are being removed, and members
+ * that are down and have already been replaced (healing.ts).
+ */
 function takesPart({ partitions }: ClusterMap, member: MapMember | null): boolean {
   if (member === null || member.drainTo !== null) return false;
   return member.health !== 'down' || partitions.some(({ target }) => target.includes(member.slot));

@@ -1,27 +1,27 @@
-/** Ranges of what stands in cluster maps and commands, and the fields that both have. */
+/** The valid ranges and patterns for the fields of encoded cluster maps and commands. */
 import { NO_MEMBER } from './cluster-map.ts';
 
 export const SLOT_MAX: number = NO_MEMBER - 1;
 export const NODE_ID_MAX: number = 2 ** 48 - 1;
-/** Ids of removed nodes that a cluster map keeps. */
+/** The maximum number of removed node IDs that the cluster map retains. */
 export const REMOVED_MAX = 1000;
 export const EPOCH_MAX = 0xffff_ffff;
 export const PARTITIONS_MAX = 16_384;
-/** Milliseconds of wall time that fit a wire field of 48 bits. */
+/** The largest Unix time in milliseconds that fits a 48-bit wire field. */
 export const UNIX_MS_MAX: number = 2 ** 48 - 1;
 export const UNIX_SECONDS_MAX: number = EPOCH_MAX;
 export const WAIT_MS_MAX = 0xffff_ffff;
 
 export const INCARNATION: RegExp = /^[0-9a-f]{16}$/;
-/** One incarnation before, or none. */
+/** Matches a member's previous incarnation, or the empty string if there was none. */
 export const FORMER: RegExp = /^(?:[0-9a-f]{16})?$/;
-/** What a host and a port can be; who connects to it finds out the rest. */
+/** A loose check for `host:port`. The address is fully validated only when a node connects to it. */
 export const ADDRESS: RegExp = /^[!-~]{1,300}$/;
 export const ZONE: RegExp = /^.{0,255}$/su;
 export const CLUSTER_TEXT: RegExp = /^.{0,255}$/su;
 
 export const ROLES = ['data', 'witness'] as const;
-/** From cluster version 5 on. A node never requests the role `standby`; the reducer assigns it. */
+/** The member roles from cluster version 5 on. A node never requests the role `standby`; the reducer assigns it. */
 export const MEMBER_ROLES = ['data', 'witness', 'standby'] as const;
 export const HEALTHS = ['up', 'down', 'leaving'] as const;
 export const LOSS_CHOICES = ['stop', 'empty'] as const;

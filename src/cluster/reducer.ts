@@ -1,10 +1,11 @@
 /**
- * The cluster map after a command: pure, so that every node comes to the same one from the same Raft log. It is the gate of the
- * rules: whatever a commander or a primary proposes, a change that could lose what is committed is refused here.
+ * Computes the next cluster map from a command. The reducer is a pure function, so every node derives the same map from
+ * the same Raft log. It also enforces the safety rules: it rejects any change that could lose committed data,
+ * regardless of which node proposed it.
  *
- * A command on a partition names the version its proposer has seen. If that is not the present one, nothing changes. If
- * it is, the version moves on even when the change is refused: so a proposal has ended, one way or the other, as soon as
- * the partition's version has passed the one it named (R1, R17).
+ * A command on a partition includes the version that its proposer saw. If that version is stale, nothing changes.
+ * Otherwise the version advances even if the change is rejected, so a proposer knows that its proposal has been decided
+ * as soon as the partition's version has advanced (R1, R17).
  */
 
 import { STORE_VERSION } from '../base/versions.ts';
@@ -33,7 +34,7 @@ import { changeStore, withoutCopies } from './store-changes.ts';
 
 export function applyCommand(before: ClusterMap, command: Command): Applied {
   const { clusterMap, refused } = change(before, command);
-  // L15: clients of the cluster that wrote an adopted store may still hold locks, with any lease.
+  // Clients of the cluster that wrote an adopted store may still hold locks, with leases of any length (L15).
   const isAdoption = command.kind === 'use-store' && command.adopts && clusterMap !== before;
   return { clusterMap: isAdoption ? withLongestLeases(clusterMap) : withFormerLeases(before, clusterMap), refused };
 }
@@ -113,7 +114,10 @@ function applyToPartition(clusterMap: ClusterMap, command: PartitionCommand): Ap
   return { clusterMap: isLate ? { ...after, unplacedSince: after.version } : after, refused };
 }
 
-/** H15: a member that came back while its place was being given away has missed the placing that follows a return. */
+/**
+ * Returns true if the member is up again after a recent absence. If its replica was being reassigned when it returned,
+ * the placement that followed its return missed that change and must be repeated (H15).
+ */
 function isBack({ members, settings }: ClusterMap, slot: number): boolean {
   const member = settings.clusterVersion < STORE_VERSION ? null : members[slot];
   return member?.health === 'up' && member.drainTo === null && member.absentMs > 0;

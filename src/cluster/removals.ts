@@ -1,6 +1,9 @@
 /**
- * Members that an operator removes (H10, H11). Judged when the command is applied: of two removals, each harmless alone, the second
- * one may have to wait. A function here returns null, or why it refuses and what to do; then it has not touched the draft.
+ * Applies an operator's removal of members (H10, H11). A removal is validated when its command is applied, because two
+ * removals that are each safe on their own may be unsafe together.
+ *
+ * The command handlers return null on success. Otherwise they return the reason for the rejection and leave the draft
+ * unchanged.
  */
 import { type ClusterMap, type MapMember, NO_MEMBER } from './cluster-map.ts';
 import type { MapDraft } from './cluster-map-draft.ts';
@@ -9,7 +12,10 @@ import { dataMembers, electorateOf, isUpKeeper, memberIn, memberOf, wantedMin } 
 import { named, placeAgain, takeOff } from './membership-changes.ts';
 import type { Observation } from './silence.ts';
 
-/** What it keeps is to go to others; it stays in every in-sync set until they hold it. */
+/**
+ * Starts or cancels moving a member's replicas to other members. The member stays in its in-sync sets until its
+ * successors have caught up.
+ */
 export function drain(draft: MapDraft, command: DrainCommand): string | null {
   const member = named(draft, command);
   if (typeof member === 'string') return member;
@@ -22,13 +28,16 @@ export function drain(draft: MapDraft, command: DrainCommand): string | null {
   return null;
 }
 
-/** Fewer members stay than there are copies: nobody can take the places of one that leaves, so targets have to become shorter. */
+/**
+ * Returns true if fewer data members remain than the replication factor. No member can then take over the departing
+ * replicas, so the partitions must be placed again with fewer replicas.
+ */
 function isWithoutSuccessor(draft: MapDraft): boolean {
   const staying = dataMembers(draft).filter(({ slot, drainTo }) => drainTo === null && isUpKeeper(draft, slot));
   return staying.length < draft.settings.replicas;
 }
 
-/** Fewer members than a write needs would stay. */
+/** Returns an error message if removing the member would leave too few members to commit writes, or null otherwise. */
 function needed(draft: MapDraft, { slot, role, address }: MapMember): string | null {
   if (role !== 'data') return null;
   const staying = dataMembers(draft).filter((one) => one.slot !== slot && one.drainTo === null);
@@ -47,7 +56,7 @@ function unfit(draft: MapDraft, member: MapMember, to: number): string | null {
   return successor.drainTo === null ? null : `${successor.address} is to leave itself`;
 }
 
-/** Off the cluster map at once: it is down, and does not come back. */
+/** Immediately and permanently removes a member that is down. */
 export function drop(draft: MapDraft, command: DropCommand): string | null {
   const member = named(draft, command);
   if (typeof member === 'string') return member;
@@ -63,7 +72,10 @@ export function drop(draft: MapDraft, command: DropCommand): string | null {
   return null;
 }
 
-/** Members that were to be removed, and keep nothing any more. The commander itself is for the next one to remove. */
+/**
+ * Returns `remove` commands for the members that are being removed and no longer hold any data. The commander skips
+ * itself and is removed by its successor.
+ */
 export function drainedMembers(clusterMap: ClusterMap, { self, unixMs }: Observation): LeaveCommand[] {
   const leavers = clusterMap.members.filter((member): member is MapMember => member?.drainTo != null);
   return leavers
@@ -72,7 +84,10 @@ export function drainedMembers(clusterMap: ClusterMap, { self, unixMs }: Observa
     .map(({ slot, incarnation }) => ({ kind: 'remove', slot, incarnation, nowMs: unixMs }));
 }
 
-/** S12: a member that is stopped while it is being removed may have the only file from which a partition can be loaded. */
+/**
+ * Returns true if the member has the only up-to-date stored copy of some partition. This can happen if it is stopped
+ * while it is being removed (S12).
+ */
 function hasLastDurableCopy(clusterMap: ClusterMap, { id }: MapMember): boolean {
   const isSubstitute = (other: number): boolean => other !== id && memberOf(clusterMap, other) !== null;
   return (
@@ -82,7 +97,7 @@ function hasLastDurableCopy(clusterMap: ClusterMap, { id }: MapMember): boolean 
 
 export function isDrained(clusterMap: ClusterMap, slot: number): boolean {
   const member = memberIn(clusterMap, slot);
-  // S12: its file counts until others have stored as much.
+  // The member's stored copies are needed until other members have stored the same data (S12).
   if (member?.health === 'up' && clusterMap.store?.partitions.some(({ durable }) => durable.includes(member.id)))
     return false;
   return !clusterMap.partitions.some(

@@ -1,18 +1,18 @@
 /**
- * Lost partitions that begin anew by themselves (`--on-loss empty`, R9), when no former keeper can be serving any more.
- * The wait is measured by the commander's own monotonic clock, from when it saw the loss: a clock that was set back must
- * not make it longer, nor one set forward shorter.
+ * Automatically restarts lost partitions without data (`--on-loss empty`), once no previous replica can still be
+ * serving (R9). The wait is measured on the commander's monotonic clock from the moment it saw the loss, so that
+ * wall-clock adjustments can neither extend nor shorten it.
  */
 import type { ClusterMap, MapPartition } from './cluster-map.ts';
 import type { ReviveCommand } from './commands.ts';
 import { isUpKeeper } from './electorate.ts';
 import { isAdopting, type StoredPartition } from './map-store.ts';
 
-/** At a time: each is an entry of the Raft log. */
+/** The maximum number of partitions restarted per tick. Each restart is one Raft log entry. */
 export const REVIVALS_MAX = 256;
 
 export class Revivals {
-  /** By partition: when the loss was seen. */
+  /** The monotonic time at which the commander first saw each partition as lost. */
   readonly #seenMs = new Map<number, number>();
   #clusterMap: ClusterMap | null = null;
 
@@ -24,7 +24,7 @@ export class Revivals {
     for (const [partition, seenMs] of this.#seenMs) {
       if (due.length === REVIVALS_MAX) break;
       const { version, lost } = clusterMap.partitions[partition] as MapPartition;
-      // S29: an adopted partition is loaded whatever `on-loss` says.
+      // A partition in a store adopted from another cluster is loaded regardless of `on-loss` (S29).
       if (clusterMap.store !== undefined && isAdopting(clusterMap.store.partitions[partition] as StoredPartition))
         continue;
       const isDue = lost !== null && nowMs - seenMs >= lost.waitMs;

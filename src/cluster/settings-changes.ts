@@ -1,4 +1,6 @@
-/** Commands on what the whole cluster has agreed on: the protocol version that all speak, and an operator's choices. */
+/**
+ * Applies the commands that change cluster-wide settings: the cluster version and the options that an operator can set.
+ */
 
 import { HEALING_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
 import { type Applied, type ClusterMap, type MapMember, type MapSettings, USUAL_PRIMARIES } from './cluster-map.ts';
@@ -7,7 +9,10 @@ import type { SettingsCommand, UpgradeCommand } from './commands.ts';
 import { dataMembers, wantedMin } from './electorate.ts';
 import { canBeLeftOut } from './upgrade.ts';
 
-/** It names every member in its present incarnation: a member that came in between may be older. */
+/**
+ * Raises the cluster version. The command must list the current incarnation of every member that it does not explicitly
+ * skip, because a node that joined after the proposal may run an older version.
+ */
 export function upgrade(clusterMap: ClusterMap, command: UpgradeCommand): Applied {
   const { clusterVersion } = command;
   const { settings } = clusterMap;
@@ -32,7 +37,7 @@ export function upgrade(clusterMap: ClusterMap, command: UpgradeCommand): Applie
     draft.changePartitions((partition) => ({ ...partition, min }));
   }
   if (settings.clusterVersion < HEALING_VERSION && clusterVersion >= HEALING_VERSION) {
-    // An upgrade copies nothing: where members keep only a part of the partitions, these stay where they are.
+    // An upgrade must not copy data, so the placement changes only if every member already hosts every partition.
     const keepAll = dataMembers(clusterMap).length <= settings.replicas;
     const primaries = keepAll ? USUAL_PRIMARIES : settings.primaries;
     draft.settings = { ...draft.settings, primaries };

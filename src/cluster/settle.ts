@@ -1,18 +1,26 @@
 /**
- * What follows from every change of a partition: `min` follows the membership, members that need not be in sync any more go,
- * never below it (R17, R20), and once there are `min` under a primary nobody else is eligible (R8), since from now on
- * entries may commit without them.
+ * Restores a partition's invariants after any change:
+ *
+ * - `min`, the minimum size of the in-sync set, is adjusted to the membership.
+ *
+ * - Replicas that are shutting down or no longer assigned leave the in-sync set, as long as `min` remain (R17, R20).
+ *
+ * - Once the partition has a primary and `min` in-sync replicas, the eligible set is cleared, because entries can now
+ *   commit without those replicas (R8).
  */
 import { HEALING_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
 import { type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import { isUpKeeper, memberIn, type Roll, wantedMin } from './electorate.ts';
 
-/** To be done after every change, with the members as they are then: only here is anybody's eligibility ended by R8. */
+/**
+ * Returns the partition with its `min`, in-sync set and eligible set brought up to date. Call it after every change,
+ * with the updated membership. No other code clears the eligible set when commits resume (R8).
+ */
 export function settle(before: MapPartition, roll: Roll): MapPartition {
   const isVersion1 = roll.settings.clusterVersion < SETTINGS_VERSION;
   const min = nextMin(before, roll);
   const partition = isVersion1 || min === before.min ? before : { ...before, min };
-  // Nothing commits meanwhile: the first member to come back has everything, also where `min` has fallen.
+  // Nothing commits without a primary, so the eligible replicas stay up to date even if `min` has decreased.
   if (partition.primary === NO_MEMBER && !isVersion1) return partition;
   const trimmed =
     partition.primary === NO_MEMBER ? partition : withoutMoved(withoutLeaving(partition, roll, min), roll, min);
@@ -20,13 +28,16 @@ export function settle(before: MapPartition, roll: Roll): MapPartition {
   return { ...trimmed, eligible: [] };
 }
 
-/** It falls at once, and rises as far as there are members in sync: a partition that serves goes on serving. */
+/**
+ * Returns the partition's next minimum in-sync set size. It decreases immediately, but increases only as far as
+ * replicas are in sync, so that an available partition stays available.
+ */
 function nextMin({ min, isr }: MapPartition, roll: Roll): number {
   const wanted = wantedMin(roll);
   return roll.settings.clusterVersion < SETTINGS_VERSION ? wanted : Math.min(wanted, Math.max(min, isr.length));
 }
 
-/** R17: who leaves goes out of the in-sync set where it is not primary, as long as `min` remain. */
+/** Removes backups that are shutting down from the in-sync set, as long as at least `min` replicas remain (R17). */
 function withoutLeaving(partition: MapPartition, roll: Roll, min: number): MapPartition {
   let isr = partition.isr;
   for (const slot of partition.isr) {
@@ -37,8 +48,9 @@ function withoutLeaving(partition: MapPartition, roll: Roll, min: number): MapPa
 }
 
 /**
- * R20: who is not to keep the partition goes when those who are have caught up, and `min` at least. H5: from cluster version 3 on
- * that means all of them: one that is down, or was lost while it was filled, replaces nobody.
+ * Removes replicas that are no longer assigned to the partition from the in-sync set, once the assigned replicas have
+ * caught up and number at least `min` (R20). From cluster version 3 on, this also waits for assigned members that are
+ * down (H5).
  */
 function withoutMoved(partition: MapPartition, roll: Roll, min: number): MapPartition {
   const { isr, target, primary } = partition;

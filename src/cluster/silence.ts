@@ -1,45 +1,54 @@
 /**
- * How long the members have been silent, each in the incarnation that the cluster map names: what another incarnation says is no
- * sign of it. Silence is counted from when it was heard last by this node, or else from when its watch began.
+ * The commander's failure detector. It tracks the time since each member's last heartbeat, or since monitoring started
+ * if none has arrived. Only heartbeats from the incarnation recorded in the cluster map count.
  */
 import type { ClusterMap, LossPolicy, MapMember } from './cluster-map.ts';
 
 export interface HeardMember {
-  /** Monotonic, when it was heard last, or watching began; after a pause of one's own the driver begins anew (R12). */
+  /**
+   * The monotonic time of the member's last heartbeat, or of the start of monitoring. It is reset after this process
+   * was paused (R12).
+   */
   readonly heardMs: number;
-  /** The incarnation that was heard; null: none yet, or none any more. */
+  /** The incarnation that sent the last heartbeat, or null if none is currently known. */
   readonly incarnation: string | null;
-  /** Its liveness thread told that its main thread stands still. */
+  /** True if the member's liveness thread has reported that its main thread is blocked. */
   readonly isStalled: boolean;
-  /** Newest protocol version that it and the commander both speak. */
+  /** The newest protocol version that both the member and the commander support. */
   readonly protocolVersion: number;
 }
 
 export interface OwnOptions {
-  /** Newest that it speaks. */
+  /** The newest protocol version that this node supports. */
   readonly protocolVersion: number;
-  /** As asked for; null: nobody has. */
+  /** The node's `--min` option, or null if it was not specified. */
   readonly min: number | null;
   readonly onLoss: LossPolicy | null;
   readonly replaceAfterMs?: number | null;
 }
 
-/** What a commander sees besides the cluster map. */
+/** The inputs to the commander's decisions, other than the cluster map. */
 export interface Observation {
-  /** Monotonic. */
+  /** The current monotonic time. */
   readonly nowMs: number;
   readonly unixMs: number;
-  /** How the commander's own process was started. */
+  /** The options with which the commander's own process was started. */
   readonly own: OwnOptions;
   /** The commander's own slot. */
   readonly self: number;
-  /** By slot. Null or missing: nothing known, so silent since its watch began. */
+  /**
+   * The heartbeat state of each member, by slot. A null or missing entry means that no heartbeat has arrived since
+   * monitoring started.
+   */
   readonly members: readonly (HeardMember | null | undefined)[];
-  /** S27: slots of the members that have reported that they run without the cluster's store. */
+  /** The slots of the members that have reported that they run without the cluster's store (S27). */
   readonly withoutStore?: readonly number[];
 }
 
-/** Silence is death at this age, and when a stall was told, at this one. */
+/**
+ * A member is considered down after this long without a heartbeat, or after `STALLED_MS` if it has reported that its
+ * main thread is blocked.
+ */
 export const SILENT_MS = 600;
 export const STALLED_MS = 2_000;
 
@@ -49,7 +58,7 @@ interface Watched {
 }
 
 export class Silence {
-  /** By slot. */
+  /** The incarnation and last heartbeat time of each member, by slot. */
   readonly #watched = new Map<number, Watched>();
   #observation: Observation | null = null;
 
@@ -58,7 +67,7 @@ export class Silence {
     for (const member of clusterMap.members) if (member !== null) this.#watch(member, observation);
   }
 
-  /** Since when nothing was heard of this incarnation, in milliseconds. */
+  /** Returns the milliseconds since the member's last heartbeat. Returns 0 for the commander itself. */
   of(member: MapMember): number {
     const observation = this.#observation;
     const watched = this.#watched.get(member.slot);
@@ -66,12 +75,15 @@ export class Silence {
     return observation.nowMs - watched.heardMs;
   }
 
-  /** Whether this very incarnation was heard, and not only the watch begun. */
+  /** Returns true if a heartbeat has been received from the member's current incarnation. */
   wasHeard(member: MapMember): boolean {
     return this.#observation?.members[member.slot]?.incarnation === member.incarnation;
   }
 
-  /** Heard in this very incarnation within `ms`, or the commander itself. */
+  /**
+   * Returns true if the member's current incarnation sent a heartbeat within the last `ms` milliseconds, or if the
+   * member is the commander itself.
+   */
   isHeardWithin(ms: number, member: MapMember): boolean {
     if (member.slot === this.#observation?.self) return true;
     return this.wasHeard(member) && this.of(member) <= ms;

@@ -1,7 +1,8 @@
 /**
- * Unblocks a removal whose successor has no memory for what it was assigned (H10). A successor takes the partitions of the
- * leaving member in addition to its own, and in a full cluster that sum may not fit. The partitions are rebalanced after the
- * removal anyway, so the commander does it early when the removal stalls.
+ * Unblocks a member removal that has stalled because the successor lacks the memory for its new replicas (H10). A
+ * successor takes the partitions of the departing member in addition to its own, which may not fit in a nearly full
+ * cluster. The partitions are rebalanced after the removal anyway, so the commander rebalances early when the removal
+ * stalls.
  */
 import type { ClusterMap } from './cluster-map.ts';
 import type { RetargetCommand } from './commands.ts';
@@ -10,14 +11,17 @@ import { balancedTargets } from './placing.ts';
 
 /** A removal has stalled when no partition has changed for this long. */
 export const STALLED_MS = 10_000;
-/** Members may differ from an even share only by rounding. */
+/** The tolerance for the rebalance. Members may differ from an even share only by rounding. */
 const ROUNDING = 1;
 
 export class StalledRemoval {
   #partitions: ClusterMap['partitions'] = [];
   #changedAtMs = 0;
 
-  /** Call this regularly while a member is being removed and all its partitions have been reassigned. */
+  /**
+   * Returns the commands that rebalance the partitions if the removal has stalled. Call it regularly while a member is
+   * being removed and all its partitions have been reassigned.
+   */
   commands(clusterMap: ClusterMap, nowMs: number, withoutStore: readonly number[]): RetargetCommand[] {
     if (clusterMap.partitions !== this.#partitions) {
       this.#partitions = clusterMap.partitions;
@@ -29,7 +33,10 @@ export class StalledRemoval {
   }
 }
 
-/** Returns whether a member that still waits for a partition is assigned more than an even share. */
+/**
+ * Returns true if a member that is still catching up on a partition is assigned more than an even share of the
+ * replicas.
+ */
 function hasOverloadedLearner(clusterMap: ClusterMap): boolean {
   const assigned = clusterMap.partitions.flatMap(({ target }) => target);
   const share = Math.ceil(assigned.length / dataMembers(clusterMap).filter(({ drainTo }) => drainTo === null).length);

@@ -1,8 +1,10 @@
 /**
- * S27: a node without the cluster's store is assigned no partitions. A node that joins a cluster with a store starts as a standby
- * member, and the commander admits it as a data member once it has reported a store of the same kind.
+ * Ensures that a node without the cluster's durable store is assigned no partitions (S27). A node that joins a cluster
+ * with a store starts as a standby member, and the commander admits it as a data member once it has reported a store of
+ * the same kind.
  *
- * A member that restarts retains its assignments whatever its store, because that is how a rolling restart changes or removes the store.
+ * A member that restarts retains its assignments regardless of its store, because a rolling restart is how the store is
+ * changed or removed.
  */
 import { RECOVERY_VERSION } from '../base/versions.ts';
 import type { ClusterMap, MapMember } from './cluster-map.ts';
@@ -18,7 +20,10 @@ export function roleAtJoin(clusterMap: ClusterMap, { id, address, role }: JoinCo
   return previous?.role === 'data' && hasData(clusterMap, previous) ? 'data' : 'standby';
 }
 
-/** Returns whether the member is assigned a partition, holds one, or has a copy that counts in a durable set. */
+/**
+ * Returns true if the member is assigned a partition, holds one in memory, or has a stored copy that the cluster relies
+ * on.
+ */
 export function hasData({ partitions, store }: ClusterMap, { slot, id }: MapMember): boolean {
   return (
     partitions.some((partition) => partition.target.includes(slot) || electorateOf(partition).includes(slot)) ||
@@ -26,7 +31,10 @@ export function hasData({ partitions, store }: ClusterMap, { slot, id }: MapMemb
   );
 }
 
-/** Returns whether a node started with `choice` can store the cluster's partitions. The mode does not matter. */
+/**
+ * Returns true if a node started with the store `choice` can store the cluster's partitions. Only the kind of store
+ * must match, not its mode.
+ */
 export function canStore({ store }: ClusterMap, choice: StoreChoice | null): boolean {
   return store === undefined || store.kind === choice?.kind;
 }

@@ -1,6 +1,7 @@
 /**
- * Checks the commander's choice of a copy against what the members recorded when they last stopped (S32, S33). A load must not
- * pass over a rescue file, and it is called complete only if that can be proven.
+ * Checks the stored copy that the commander chose to load against what the members recorded at their last shutdown
+ * (S32, S33). A load must not skip newer writes in a rescue file, which a node writes when it cannot reach its store at
+ * shutdown. A load is reported as complete only if that can be proven.
  */
 import { compareRevisions, type Revision } from '../base/revision.ts';
 import type { MapMember, MapPartition } from './cluster-map.ts';
@@ -15,18 +16,24 @@ export interface LogEnd extends Revision {
   readonly lastChange: number;
 }
 
-/** What one member knows about a partition from earlier orderly stops. */
+/** What a member recorded about a partition during earlier graceful shutdowns. */
 export interface StopReport {
   readonly partition: number;
-  /** What the member's previous incarnation held. Null if it held nothing or did not stop in order. */
+  /**
+   * The end of the log that the member's previous incarnation held. Null if it had no replica or did not shut down
+   * gracefully.
+   */
   readonly held: LogEnd | null;
-  /** The newest state in the member's rescue files. */
+  /**
+   * The newest state in the member's rescue files, which hold writes that could not be stored at shutdown. Null if
+   * there is none.
+   */
   readonly rescued: LogEnd | null;
   /** Why the member cannot load `rescued`. Null if it can, or if it does not know yet. */
   readonly problem: string | null;
 }
 
-/** The reports of one member, by partition. */
+/** One member's shutdown reports, by partition. */
 export type StopReports = ReadonlyMap<number, StopReport>;
 
 /**
@@ -57,7 +64,7 @@ export function checkLoad(
   if (newer !== undefined) return rescueObstacle(newer, problemOf(newer));
   if (load.source === null || isDamaged) return load;
 
-  // The last member of the electorate held every committed entry, so its record is an upper bound for what was acknowledged.
+  // The last up-to-date replica held every committed entry, so its record is an upper bound on the acknowledged writes.
   const keeper = members.find(({ address }) => entry.lost?.keepers.includes(address));
   const held = keeper && reportOf(keeper)?.held;
   if (held?.firstEpoch === entry.firstEpoch && !lacks(held))
@@ -67,8 +74,9 @@ export function checkLoad(
 }
 
 /**
- * Returns whether the state at `mark` contains every write up to `end`. An older mark does if no key changed after it. That test
- * compares positions, so it is not valid for a rescued state of an earlier epoch, whose last entries may have been overwritten.
+ * Returns true if the stored state at checkpoint `mark` contains every write up to `end`. An older checkpoint qualifies
+ * if no key changed after it. That test compares log positions, so it is not valid for a rescued state from an earlier
+ * epoch, whose last entries may have been overwritten.
  */
 function contains(mark: Reached | null, end: LogEnd, isFromRescue: boolean): boolean {
   if (mark === null) return false;

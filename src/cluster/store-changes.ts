@@ -1,4 +1,7 @@
-/** The reducer's part for the durable store. Of the changes in one command each counts, or does not, by itself. */
+/**
+ * Applies the cluster map commands that concern the durable store. If a command contains changes for several
+ * partitions, each change is applied or ignored independently.
+ */
 import { compareRevisions, NO_REVISION, type Revision } from '../base/revision.ts';
 import { RECOVERY_VERSION } from '../base/versions.ts';
 import { type Applied, type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts';
@@ -20,7 +23,7 @@ import { begunAnew } from './partition-changes.ts';
 import { EPOCH_MAX } from './record-fields.ts';
 import { settle } from './settle.ts';
 
-/** What becomes of one partition; null: nothing. */
+/** The new state of one partition, or null if it is unchanged. */
 type Changed = { readonly entry?: MapPartition; readonly stored?: StoredPartition } | null;
 
 export function changeStore(clusterMap: ClusterMap, command: StoreCommand): Applied {
@@ -36,7 +39,8 @@ export function changeStore(clusterMap: ClusterMap, command: StoreCommand): Appl
     case 'floors':
       return changeEach(clusterMap, command.changes, ({ floor }, _, stored) => {
         const higher = compareRevisions(floor, stored.floor) > 0 ? floor : stored.floor;
-        // R23: the clock of a previous primary may be ahead of the keys that the current one has written.
+        // Replace the log time even with a lower value, because a previous primary's clock may have been ahead of the
+        // current one's (R23).
         const isReplaced = clusterMap.settings.clusterVersion >= RECOVERY_VERSION;
         const logMs = isReplaced ? floor.logMs : Math.max(floor.logMs, stored.floor.logMs);
         return { stored: { ...stored, floor: { ...higher, logMs } } };
@@ -59,7 +63,10 @@ export function changeStore(clusterMap: ClusterMap, command: StoreCommand): Appl
   }
 }
 
-/** An operator's request, for the partitions that have no primary and of which the cluster map does not say it yet. */
+/**
+ * Builds the command for an operator's load request. It covers the partitions that have no primary and for which the
+ * same request is not recorded yet.
+ */
 export function loadAsked({ partitions, store }: ClusterMap, acceptsLoss: boolean): AskLoadCommand {
   const changes = partitions.flatMap(({ primary, epoch }, partition) => {
     const stored = store?.partitions[partition];
@@ -92,8 +99,9 @@ function changeEach<T extends InEpoch>(
 }
 
 /**
- * S17: what is loaded counts as the only entry of the first epoch, and the primary has the next. Durable set and floor stay, so that
- * they still vouch for a copy if this load fails; unless an operator has given up what they stand for.
+ * Returns the state of a partition that is loaded from the store (S17). The loaded data counts as the only log entry of
+ * a new first epoch, and the primary serves in the epoch after it. The record of what was stored (`durable` and
+ * `floor`) is retained to validate another copy if this load fails, unless an operator has accepted data loss.
  */
 function loaded(
   clusterMap: ClusterMap,
@@ -119,7 +127,7 @@ function withFork({ forks }: StoredPartition, firstEpoch: number, { epoch, opera
   return [...forks, { epoch, operation, firstEpoch }].slice(-FORKS_MAX);
 }
 
-/** No member has served it in this history, so none has to be waited for. */
+/** Marks the partition as lost. No member has served it since it was last restarted, so no waiting period is added. */
 function lost(clusterMap: ClusterMap, entry: MapPartition, sinceMs: number): MapPartition {
   const keepers = entry.isr.flatMap((slot) => memberIn(clusterMap, slot)?.address ?? []);
   return { ...entry, primary: NO_MEMBER, isr: [], eligible: [], lost: entry.lost ?? { sinceMs, keepers, waitMs: 0 } };
@@ -130,7 +138,10 @@ function neverStored({ version }: ClusterMap, epoch: number): StoredPartition {
   return { durable: [], durableVersion: version + 1, floor, source: null, askedAt: 0, acceptsLoss: false, forks: [] };
 }
 
-/** R9: the partition has begun anew and empty, although there is a store: its copies are given up. */
+/**
+ * Returns the cluster map with the stored copies of a partition marked as obsolete, because the partition was restarted
+ * empty (R9).
+ */
 export function withoutCopies(clusterMap: ClusterMap, partition: number): ClusterMap {
   const { store } = clusterMap;
   if (store === undefined) return clusterMap;
@@ -152,7 +163,8 @@ function useStore(clusterMap: ClusterMap, { choice, adopts, onLoss, nowMs }: Use
     return { clusterMap, refused: 'partitions wait to be loaded from the former store' };
   }
   if (choice === null) return { clusterMap: { ...rest, version }, refused: null };
-  // S14: what the former store has must not begin empty because the new one has no copy yet.
+  // When switching stores, mark each partition as stored, so that it does not restart empty just because the new store
+  // has no copy yet (S14).
   const operation = before === undefined ? 0 : 1;
   const isAdopted = adopts && before === undefined;
   const isMarked = isAdopted && rest.settings.clusterVersion >= RECOVERY_VERSION;

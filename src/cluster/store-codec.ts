@@ -1,4 +1,7 @@
-/** The store's part of the cluster map, and its commands, as JSON arrays: fields in the order in which map-store.ts names them. */
+/**
+ * Encodes and decodes the durable store's part of the cluster map, and its commands, as JSON arrays. Fields appear in
+ * the order in which map-store.ts declares them.
+ */
 import type { Revision } from '../base/revision.ts';
 import type { JsonFields } from './json-fields.ts';
 import {
@@ -14,7 +17,7 @@ import {
 } from './map-store.ts';
 import { EPOCH_MAX, LOSS_SETTINGS, NODE_ID_MAX, PARTITIONS_MAX, SLOT_MAX, UNIX_MS_MAX } from './record-fields.ts';
 
-/** The flags of a source share one item. */
+/** The bits that encode a source's `isSalvaged` and `isComplete` flags in one array element. */
 const SALVAGED = 1;
 const COMPLETE = 2;
 
@@ -76,7 +79,7 @@ export function itemsOfStoreCommand(command: StoreCommand): unknown[] {
   }
 }
 
-/** Null: no such kind. */
+/** Decodes the fields of a store command. Returns null if `kind` is not a store command. */
 export function readStoreCommand(kind: StoreCommand['kind'], fields: JsonFields): StoreCommand | null {
   switch (kind) {
     case 'use-store':

@@ -1,11 +1,17 @@
-/** Which members are to keep each partition: placement (placement.ts) in slots. Members stand for their addresses. */
+/**
+ * Adapts the replica placement of cluster versions 1 and 2 (placement.ts) to the cluster map. Members are hashed by
+ * address, and the result is translated to slots.
+ */
 import type { MapPartition } from './cluster-map.ts';
 import { dataMembers, type Roll } from './electorate.ts';
 import { place } from './placement.ts';
 
 const WEIGHT = 1;
 
-/** For each partition the slots that are to keep it, the preferred primary first; none, if no member keeps keys. */
+/**
+ * Returns the slots assigned to each partition, with the preferred primary first. The lists are empty if there are no
+ * data members.
+ */
 export function placeTargets(roll: Roll): readonly (readonly number[])[] {
   const keepers = dataMembers(roll);
   const { partitions, replicas } = roll.settings;

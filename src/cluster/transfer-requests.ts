@@ -1,7 +1,7 @@
 /**
- * Which partitions should be passed to a member that is to be their primary: that is placement's choice when it is back,
- * so that primaries are spread again after a failure. A transfer request goes to the present primary, which hands over when it is
- * ready (R17). Few at a time, and only to members that have been in sync for a while.
+ * Moves partitions back to their preferred primaries, which restores the intended distribution after a failure. The
+ * commander sends a transfer request to the current primary, which hands over when it is ready (R17). Only a few
+ * transfers run at a time, and only to members that have been in sync for a while.
  */
 import { type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import { isFlapping, isUpKeeper, memberIn } from './electorate.ts';
@@ -13,25 +13,30 @@ export interface TransferRequest {
 
 const IN_SYNC_FOR_MS = 2_000;
 export const TRANSFER_REQUESTS_MAX = 8;
-/** A transfer request without effect so long makes room for others, and waits again. */
+/**
+ * A transfer request that has had no effect for this long goes to the back of the queue, so that others can proceed.
+ */
 const WISH_MS = 5_000;
-/** Who is flapping depends on the time, not only on the cluster map. */
+/**
+ * The interval for re-evaluating an unchanged cluster map, which is needed because a member's flapping status expires
+ * over time.
+ */
 const LOOK_AGAIN_MS = 1_000;
 
 interface Waiting {
   readonly to: number;
   sinceMs: number;
-  /** Null: not told yet. */
+  /** The time at which the request was sent, or null if it has not been sent yet. */
   sentMs: number | null;
 }
 
 export class TransferRequests {
-  /** By partition, the one that waits longest first. */
+  /** The pending transfers by partition, oldest first. */
   readonly #waiting = new Map<number, Waiting>();
   #clusterMap: ClusterMap | null = null;
   #lookedMs = Number.NEGATIVE_INFINITY;
 
-  /** Those to be told now. */
+  /** Returns the transfer requests to send now. */
   next(clusterMap: ClusterMap, nowMs: number, unixMs: number): TransferRequest[] {
     if (clusterMap !== this.#clusterMap || nowMs - this.#lookedMs >= LOOK_AGAIN_MS)
       this.#look(clusterMap, nowMs, unixMs);
@@ -68,7 +73,7 @@ export class TransferRequests {
   }
 }
 
-/** Who should be primary instead of the one that is; NO_MEMBER: nobody. */
+/** Returns the slot of the member that should replace the current primary, or NO_MEMBER if the primary should stay. */
 function betterPrimary(clusterMap: ClusterMap, partition: MapPartition, unixMs: number): number {
   const { primary, target, isr } = partition;
   if (primary === NO_MEMBER || primary === target[0]) return NO_MEMBER;

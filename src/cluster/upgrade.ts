@@ -1,7 +1,10 @@
 /**
- * When the cluster may go over to a newer protocol version: as soon as every member has told
- * in its present incarnation that it speaks it. So a cluster is upgraded node by node, and while one is older it can go back.
- * A member that is down is waited for as long as `replace-after`, or while it holds the last replica of a partition (H19).
+ * Decides when to raise the cluster version, which happens as soon as the current incarnation of every member has
+ * advertised a newer protocol version. A cluster can therefore be upgraded node by node, and rolled back as long as one
+ * node runs the old version.
+ *
+ * The upgrade waits for a member that is down until `replace-after` has passed, and for as long as that member holds
+ * the last replica of a partition (H19).
  */
 import { smallestOf } from '../base/arrays.ts';
 import { HEALING_VERSION } from '../base/versions.ts';
@@ -12,7 +15,7 @@ import { electorateOf, isAlive } from './electorate.ts';
 import { REPLACE_AFTER_MS } from './healing.ts';
 import type { Observation } from './silence.ts';
 
-/** What a node of version 1 takes for `--min` where nobody gives one; capped by the copies there are. */
+/** The default of `--min` on version 1 nodes, before it is capped at the replication factor. */
 const USUAL_MIN = 2;
 
 export function upgradeOf(
@@ -43,7 +46,10 @@ export function upgradeOf(
   return clusterVersion < HEALING_VERSION ? [] : [{ ...command, without }];
 }
 
-/** Incarnations that hold up the upgrade, and are not waited for any more. */
+/**
+ * Returns the incarnations of the members that block the upgrade but have been down for so long that it proceeds
+ * without them.
+ */
 function lostOlder(clusterMap: ClusterMap, observation: Observation, absentees: readonly Absentee[]): string[] {
   const { replaceAfterMs, clusterVersion } = clusterMap.settings;
   const waitMs = replaceAfterMs || observation.own.replaceAfterMs || REPLACE_AFTER_MS;
@@ -52,14 +58,19 @@ function lostOlder(clusterMap: ClusterMap, observation: Observation, absentees: 
     .flatMap(({ member }) => (canBeLeftOut(clusterMap, member) ? [member.incarnation] : []));
 }
 
-/** An older node that is left out can only come back restarted, and empty: so live members must have all that it has. */
+/**
+ * Returns true if an upgrade can proceed without this member. A skipped node can only return by restarting, which
+ * empties it, so it must be down and live members must hold all its partitions.
+ */
 export function canBeLeftOut(clusterMap: ClusterMap, { slot, health }: MapMember): boolean {
   const isNeeded = (holders: readonly number[]): boolean =>
     holders.includes(slot) && !holders.some((one) => isAlive(clusterMap, one));
   return health === 'down' && !clusterMap.partitions.map(electorateOf).some(isNeeded);
 }
 
-/** 0: this incarnation has not told yet. */
+/**
+ * Returns the protocol version that the member's current incarnation has advertised, or 0 if it has not done so yet.
+ */
 export function versionOf(member: MapMember, { self, own, members }: Observation): number {
   if (member.slot === self) return own.protocolVersion;
   const heard = members[member.slot] ?? null;

@@ -1,7 +1,9 @@
 /**
- * H15: copies in as many zones as there are, also where zones differ in size. The places of all members stand in one line, zone by
- * zone, which is cut into a row for each copy; a column is a partition. A zone that is no longer than a row is in no column twice,
- * and one that is no shorter is in each:
+ * Spreads the replicas of each partition over as many zones as possible, even if the zones differ in size (H15).
+ *
+ * All replica assignments are listed zone by zone, and the list is cut into one row per replica. Each column is then a
+ * partition. A zone that fills at most one row never appears twice in a column, and a zone that fills at least one row
+ * appears in every column:
  *
  *     a1 a1 a2 a2 a3 a3
  *     b1 b1 b1 b2 b2 b2
@@ -10,22 +12,26 @@
 import type { ClusterMap, MapMember } from './cluster-map.ts';
 import type { Copyset } from './copysets.ts';
 
-/** A member without a zone is a zone of its own. */
+/** Returns a key for the member's zone. A member without a configured zone counts as a separate zone. */
 export function zoneOf({ zone, slot }: MapMember): string | number {
   return zone === '' ? slot : zone;
 }
 
-/** In how many zones the members in these slots lie. */
+/** Returns the number of distinct zones among the members in `slots`. */
 export function zonesIn({ members }: Pick<ClusterMap, 'members'>, slots: readonly number[]): number {
   return new Set(slots.flatMap((slot) => members[slot] ?? []).map(zoneOf)).size;
 }
 
-/** Places by slot, zone by zone: as even as the zones allow. */
+/**
+ * Returns the number of replicas for each member, keyed by slot and ordered by zone. The numbers are as even as the
+ * zones allow.
+ */
 export function placesByZone(keepers: readonly MapMember[], copies: number, partitions: number): Map<number, number> {
   const zones = [...Map.groupBy(keepers, zoneOf).values()];
   const places = new Map<number, number>();
   const isInEach = zones.length <= copies;
-  // What each member has when its zone keeps one copy of everything: the least where zones are few, else the most.
+  // A member's share if its zone hosts exactly one replica of every partition. This is a lower bound if there are no
+  // more zones than replicas, and an upper bound otherwise.
   const shares = zones.flatMap((zone) =>
     zone.map(({ slot }, at) => ({ slot, share: Math.floor((partitions + at) / zone.length) })),
   );
@@ -41,7 +47,10 @@ export function placesByZone(keepers: readonly MapMember[], copies: number, part
   return places;
 }
 
-/** At most as many sets as members (H24): a new one begins only where a member's places end. */
+/**
+ * Builds the copysets from the replica counts of `placesByZone`. There are at most as many sets as members, because a
+ * new set starts only where a member's replicas end (H24).
+ */
 export function copysetsByZone(places: ReadonlyMap<number, number>, partitions: number): Copyset[] {
   const line = [...places].flatMap(([slot, count]) => new Array<number>(count).fill(slot));
   const sets: { readonly members: number[]; partitions: number }[] = [];
