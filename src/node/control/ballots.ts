@@ -1,15 +1,16 @@
 /**
- * One decision of Paxos among nodes that see no cluster, as a function of votes. A vote is all that a node says: its promise,
- * and the set that it has accepted last. Everybody tells its vote to everybody, again and again, so that nothing has to be
- * answered, and no message counts more than another. Any two groups of `quorum` have a node in common as long as fewer than
- * twice as many take part: what one group has decided the other finds, and decides, too.
+ * Single-decree Paxos for bootstrapping a cluster, written as pure functions of the nodes' votes.
+ *
+ * A vote consists of the ballot that a node has promised and the proposal that it last accepted. Every node repeatedly
+ * broadcasts its vote, so there are no replies and any message may be lost. Any two groups of `quorum` nodes overlap as
+ * long as fewer than 2 × `quorum` nodes take part, so all groups reach the same decision.
  */
 import type { BootstrapSet } from '../../protocol/control-codec.ts';
 import type { Ballot, Vote } from '../../protocol/vote-codec.ts';
 
 export const noVote: Vote = { promised: { round: 0, nodeId: 0 }, accepted: null };
 
-/** By node id: one's own, and those of all others. */
+/** The votes of all nodes, including this one, by node ID. */
 export type Votes = ReadonlyMap<number, Vote>;
 
 function isLater(one: Ballot, other: Ballot): boolean {
@@ -20,7 +21,10 @@ function isSame(one: Ballot, other: Ballot): boolean {
   return one.round === other.round && one.nodeId === other.nodeId;
 }
 
-/** The own vote after what `other` says; the same object: it stays as it is. */
+/**
+ * Returns this node's vote, updated with the promise and accepted proposal in another node's vote. Returns `own` itself
+ * if nothing changes.
+ */
 export function following(own: Vote, { promised, accepted }: Vote): Vote {
   let vote = own;
   const isNews = accepted !== null && (own.accepted === null || isLater(accepted.ballot, own.accepted.ballot));
@@ -28,14 +32,15 @@ export function following(own: Vote, { promised, accepted }: Vote): Vote {
   return isLater(promised, vote.promised) ? { ...vote, promised } : vote;
 }
 
-/** A later ballot than any that was heard of, to be led by `nodeId`. */
+/** Returns a ballot led by `nodeId` that is higher than any this node has seen. */
 export function nextBallot({ promised }: Vote, nodeId: number): Ballot {
   return { round: promised.round + 1, nodeId };
 }
 
 /**
- * The own vote for a set in the ballot that this node leads, once enough have promised it; null: not yet, or it has proposed one
- * already. What was accepted last among them has to be proposed again; only where there is nothing `newSet` may choose.
+ * Returns the vote with which this node proposes a bootstrap configuration in its own ballot. Returns null if a quorum
+ * has not promised that ballot yet, or if the node has already proposed. As Paxos requires, the most recently accepted
+ * proposal is reused, and `newSet` is called only if there is none.
  */
 export function proposal(
   votes: Votes,
@@ -54,7 +59,7 @@ export function proposal(
   return { promised: ballot, accepted: { ballot, set } };
 }
 
-/** The set that so many have accepted in one ballot; null: there is none yet. */
+/** Returns the bootstrap configuration that a quorum has accepted in the same ballot, or null if there is none yet. */
 export function decidedSet(votes: Votes, quorum: number): BootstrapSet | null {
   const accepted = [...votes.values()].flatMap((vote) => (vote.accepted === null ? [] : [vote.accepted]));
   const decided = accepted.find(({ ballot }) => accepted.filter((one) => isSame(one.ballot, ballot)).length >= quorum);

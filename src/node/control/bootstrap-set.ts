@@ -1,4 +1,8 @@
-/** Bootstrap sets: making one, comparing it with what this node was started with, and when a promise binds no longer. */
+/**
+ * Helpers for bootstrap sets. A bootstrap set is a proposal for a new cluster: its ID, settings and initial members. A
+ * node promises at most one set at a time. The functions here build a set, compare it with the node's own options, and
+ * decide when a promise is no longer binding.
+ */
 import { hexOf } from '../../base/bytes.ts';
 import type { Random } from '../../base/ports.ts';
 import {
@@ -11,7 +15,7 @@ import type { Configuration } from '../../raft/messages.ts';
 import type { ControlIdentity } from './host.ts';
 import type { LinkedPeer, LinkedPeers } from './linked-peers.ts';
 
-/** More voters would not survive more, but make every entry wait for more of them. */
+/** The maximum number of Raft voters. More voters would slow down every commit for little gain in fault tolerance. */
 const VOTERS_MAX = 7;
 
 export interface Own {
@@ -47,7 +51,9 @@ function addressesOf({ founders }: BootstrapSet): string[] {
   return founders.map(({ address }) => address);
 }
 
-/** Which settings of a bootstrap set are not those of this node; '' none. */
+/**
+ * Describes the settings of a bootstrap proposal that differ from this node's options. Returns '' if they all match.
+ */
 export function differingSettings({ settings }: Pick<BootstrapSet, 'settings'>, identity: ControlIdentity): string {
   const own = settingsOf(identity);
   const options = [
@@ -62,7 +68,10 @@ export function differingSettings({ settings }: Pick<BootstrapSet, 'settings'>, 
   return differing.map(([option, theirs, ours]) => `${option} ${theirs} there, ${ours} here`).join('; ');
 }
 
-/** Whether the promise of the asker itself is still what it would ask for now. */
+/**
+ * Returns true if this node's earlier bootstrap proposal still matches its current options and peers, so that it does
+ * not need to propose again.
+ */
 export function isCurrent(set: BootstrapSet, own: Own, peers: LinkedPeers): boolean {
   const { identity } = own;
   if (!isEqualList(addressesOf(set), identity.founders)) return false;
@@ -78,7 +87,7 @@ function nodeAt(address: string, { identity, nodeId }: Own, peers: LinkedPeers):
   return address === identity.address ? nodeId : (peers.at(address)?.nodeId ?? null);
 }
 
-/** Why this node does not promise `set` to the node that asks for it; '' it may. */
+/** Returns why this node rejects the bootstrap proposal `set` from `asker`, or '' if it can accept it. */
 export function objection(set: BootstrapSet, asker: LinkedPeer, own: Own): string {
   const { identity, nodeId } = own;
   if (!founderOf(own).mayVote) return 'it has no state directory and was not started with --new';
@@ -99,9 +108,10 @@ export function objection(set: BootstrapSet, asker: LinkedPeer, own: Own): strin
 }
 
 /**
- * Whether a promise may give way to another one, because what it promised was not founded and never will be: only the
- * asker founds first, so it is free until it does, and so is every node that it asks again. An asker without a directory has
- * forgotten everything with its incarnation.
+ * Returns true if the bootstrap proposal `set` may replace the earlier `promise`, because the promised cluster was
+ * never created and never will be. The proposer is always the first to create the cluster, so until it does, it can
+ * withdraw its proposal by making a new one. A proposer without a state directory also forgets its proposal when it
+ * restarts.
  */
 export function givesWay(promise: BootstrapSet, set: BootstrapSet, own: Own): boolean {
   const asker = promise.founders[0];
@@ -113,8 +123,9 @@ export function givesWay(promise: BootstrapSet, set: BootstrapSet, own: Own): bo
 }
 
 /**
- * Whether a promise binds no longer when others belong to a cluster already. A founder of the set that belongs to
- * another cluster has not promised it, or was free to break the promise: either way nobody can have founded the set.
+ * Returns true if this node may ignore its bootstrap promise and join an existing cluster. That is safe if the node
+ * made the proposal itself, or if one of the proposed members belongs to a different cluster. In both cases the
+ * promised cluster cannot have been created.
  */
 export function isVoid(promise: BootstrapSet, own: Own, peers: LinkedPeers): boolean {
   if (promise.founders[0]?.nodeId === own.nodeId) return true;
@@ -124,7 +135,10 @@ export function isVoid(promise: BootstrapSet, own: Own, peers: LinkedPeers): boo
   });
 }
 
-/** All witnesses and as many of the others as make seven, in order of their addresses, vote; the others learn. */
+/**
+ * Returns the first Raft configuration. Up to seven initial members vote, witnesses first and then the others in
+ * address order. The rest are learners.
+ */
 export function firstConfiguration({ founders }: BootstrapSet): Configuration {
   const witnesses = founders.filter(({ role }) => role === 'witness');
   const others = founders.filter(({ role }) => role !== 'witness');

@@ -1,7 +1,7 @@
 /**
- * `--expect N`: nodes that do not know beforehand with whom agree on one cluster, by a decision of Paxos (ballots.ts). Who has
- * no state directory takes no part, for it would forget what it has said. What was decided is founded by all who had promised,
- * N or more: whichever N of them are left, they have the majority of its votes.
+ * Implements `--expect N`, with which nodes that have no fixed peer list agree on one new cluster using Paxos
+ * (ballots.ts). Nodes without a state directory do not take part, because they would forget their votes. All nodes that
+ * promised the winning ballot, N or more, become the initial members, and any N of them form a Raft majority.
  */
 
 import { ByteWriter } from '../../base/byte-writer.ts';
@@ -14,21 +14,27 @@ import type { BootstrapHost } from './bootstrap.ts';
 import { differingSettings, drawClusterId, founderOf, settingsOf } from './bootstrap-set.ts';
 
 const TELL_AGAIN_MS = 500;
-/** Who was overtaken by another ballot waits for so long, and up to as long again, before it begins the next one. */
+/**
+ * A node whose ballot was superseded waits for a random time between one and two times this value before it starts
+ * another.
+ */
 const BEGIN_AGAIN_MS = 1000;
 
 export class BootstrapVote {
   readonly #host: BootstrapHost;
   readonly #found: (set: BootstrapSet) => void;
   #vote: Vote;
-  /** By address, what others without a cluster have told last. */
+  /** The latest vote message from each peer that has no cluster yet, by address. */
   readonly #told = new Map<string, Told>();
-  /** The cluster that was agreed on, once this node sees that; '' not yet. */
+  /** The ID of the cluster that the nodes agreed on, or '' until this node has learned the decision. */
   #decidedId = '';
   #toldMs = Number.NEGATIVE_INFINITY;
   #beginMs = Number.NEGATIVE_INFINITY;
 
-  /** `vote`: as the state directory has it; null: none. `found` is called with what was decided. */
+  /**
+   * @param vote the vote saved in the state directory, or null if there is none
+   * @param found called with the agreed bootstrap set to create the cluster
+   */
   constructor(host: BootstrapHost, vote: Vote | null, found: (set: BootstrapSet) => void) {
     this.#host = host;
     this.#vote = vote ?? noVote;
@@ -45,7 +51,10 @@ export class BootstrapVote {
     this.#told.delete(address);
   }
 
-  /** The set of a cluster that somebody has founded; null: it is not known here, or this node is no founder of it. */
+  /**
+   * Returns the bootstrap proposal from which the cluster `clusterId` was created. Returns null if this node has not
+   * seen the proposal or is not one of its initial members.
+   */
   setOf(clusterId: string): BootstrapSet | null {
     const votes = [this.#vote, ...[...this.#told.values()].map(({ vote }) => vote)];
     const accepted = votes.find((vote) => vote.accepted?.set.clusterId === clusterId)?.accepted;
@@ -56,7 +65,7 @@ export class BootstrapVote {
     return founders.some(({ nodeId }) => nodeId === this.#host.keeper.nodeId);
   }
 
-  /** Nobody in sight belongs to a cluster. */
+  /** Advances the vote and broadcasts it. Called only while no connected peer belongs to a cluster. */
   consider(): void {
     const { keeper, peers, waiting } = this.#host;
     if (keeper.clusterId !== '' || keeper.isBusy) return;
@@ -67,7 +76,7 @@ export class BootstrapVote {
     this.#tell();
   }
 
-  /** Why nothing may be agreed on with these; '' nothing. */
+  /** Returns why this node cannot safely bootstrap a cluster with these peers, or '' if it can. */
   #obstacle(others: readonly Told[]): string {
     const { identity } = this.#host;
     const { expect } = identity;
@@ -120,7 +129,10 @@ export class BootstrapVote {
     return searchReport === '' ? text + found : `${text}${found}; ${searchReport}`;
   }
 
-  /** The lowest address begins a ballot, and whoever leads one proposes what it has to. */
+  /**
+   * Proposes a cluster if this node leads a ballot that a quorum has promised. Otherwise starts a new ballot if this
+   * node has the lowest address.
+   */
   #propose(votes: Votes, others: readonly Told[]): void {
     const { keeper, identity, ports } = this.#host;
     const { nodeId } = keeper;
@@ -148,7 +160,7 @@ export class BootstrapVote {
     };
   }
 
-  /** It counts, and is told, once it is kept. */
+  /** Persists a new vote. The vote takes effect and is sent to the peers only once it is on disk. */
   #keep(vote: Vote): void {
     const writer = new ByteWriter();
     encodeVote(writer, vote);

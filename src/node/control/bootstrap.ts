@@ -1,17 +1,19 @@
 /**
- * Bootstrap, exactly once (shared design, "The control plane"). Only a node that never belonged to a cluster takes part:
+ * Bootstraps a cluster exactly once from the nodes listed in `--peers`. Only nodes that have never belonged to a
+ * cluster take part.
  *
- *     asker (lowest address)                        the others
- *     all linked, none in a cluster
- *     makes one set, keeps it as its own promise
- *                       FNDQ set ───────────────►   same list, same options, nothing else promised: keeps the promise
+ *     proposer (lowest address)                     other nodes
+ *     all peers connected, none in a cluster
+ *     builds a proposal and persists it
+ *                       FNDQ proposal ──────────►   same peers and options, no other promise: persist the promise
  *                       ◄─────────────── FNDA
- *     all have promised: founds
- *                       FNDC cluster ───────────►   found the same from their promise
+ *     all have promised: creates the cluster
+ *                       FNDC cluster ID ────────►   create the same cluster from the promise
  *
- * Each arrow may be lost and each side may die between any two steps: what was promised and founded is kept before it is
- * told. The set is founded by the asker first, and by others only once they hear of somebody who belongs to its cluster.
- * So as long as the asker has not founded nobody has; that is why it may ask for another set, and why nobody else may.
+ * Any message may be lost and any node may crash between two steps, so each step is persisted before it is announced.
+ * The proposer creates the cluster first, and the other nodes do so only after they have seen a member of that cluster.
+ * As long as the proposer has not created the cluster, no node has. That is why the proposer, and only the proposer,
+ * may replace its proposal.
  */
 import { ByteWriter } from '../../base/byte-writer.ts';
 import type { TimerHandle } from '../../base/ports.ts';
@@ -49,32 +51,38 @@ export interface BootstrapHost {
   readonly keeper: StateKeeper;
   readonly peers: LinkedPeers;
   readonly waiting: Waiting;
-  /** What stands in the way of finding other nodes; '' nothing. */
+  /** A description of what prevents the discovery of other nodes, or '' if nothing does. */
   readonly searchReport: string;
   send(address: string, opcode: number, encode: (frames: FrameWriter) => void): boolean;
-  /** All have promised the set, or somebody has founded it. */
+  /**
+   * Creates the cluster. Called once all initial members have accepted the proposal, or another node has created the
+   * cluster.
+   */
   found(set: BootstrapSet): void;
-  /** A member of this cluster is linked: it is to be asked to take this node in. */
+  /** Requests to join an existing cluster. Called when this node is connected to one of its members. */
   join(clusterId: string): void;
 }
 
 export class Bootstrap {
   readonly #host: BootstrapHost;
   #promise: BootstrapSet | null;
-  /** Null: this node founds a cluster with those of a list, or none. */
+  /** The Paxos vote for `--expect`. Null if the node bootstraps from a `--peers` list or only joins. */
   readonly #vote: BootstrapVote | null;
-  /** Addresses of those who have told that they keep the present promise. */
+  /** The addresses of the peers that have accepted this node's current bootstrap proposal. */
   readonly #promised = new Set<string>();
-  /** By address, how the others were started, as they tell. */
+  /** The identity and options that each peer without a cluster has reported, by address. */
   readonly #candidates = new Map<string, codec.Founder>();
-  /** By address, why not. */
+  /** The reason that each peer gave for rejecting the current proposal, by address. */
   readonly #refused = new Map<string, string>();
   #askedMs = Number.NEGATIVE_INFINITY;
   #loggedObjection = '';
-  /** Looks again when the second of the bootstrap has come. */
+  /** The timer that resumes the bootstrap once the wall clock reaches the proposed start time. */
   #timer: TimerHandle | null = null;
 
-  /** @throws KeyvalError when the promise in the directory cannot be read */
+  /**
+   * @throws KeyvalError if the bootstrap promise in the state directory is damaged or conflicts with the node's
+   *   options.
+   */
   constructor(host: BootstrapHost) {
     this.#host = host;
     const { promise, path } = host.keeper;
@@ -96,7 +104,10 @@ export class Bootstrap {
     return { identity, nodeId: keeper.nodeId, isVolatile: keeper.isVolatile };
   }
 
-  /** Something has changed, or time has passed. */
+  /**
+   * Takes the next step towards bootstrapping or joining a cluster. Called on every tick and after every relevant
+   * event.
+   */
   consider(): void {
     const { keeper, peers, waiting } = this.#host;
     if (keeper.clusterId !== '' || keeper.isBusy) return;
@@ -126,7 +137,7 @@ export class Bootstrap {
     );
   }
 
-  // ── the one who asks ──
+  // ── proposer ──
 
   #found(): void {
     const { identity, peers, waiting } = this.#host;
@@ -153,7 +164,10 @@ export class Bootstrap {
     this.#ask();
   }
 
-  /** `--join` alone: whoever is found, nothing is founded with them. */
+  /**
+   * Describes what a node is waiting for if it was started with `--join` only, and therefore never bootstraps a
+   * cluster.
+   */
   #searchText(): string {
     const { peers, searchReport } = this.#host;
     const found = peers.all.map(({ address }) => address).join(', ');
@@ -191,13 +205,14 @@ export class Bootstrap {
   }
 
   /**
-   * Epochs begin with the second of the bootstrap: where no directory says so, a cluster knows nothing of the one before it, and
-   * of two that were founded in the same second tokens would be the same (L2).
+   * Creates the cluster once the wall clock has reached the proposal's start second. The first epoch equals that
+   * second, so without the wait, two clusters bootstrapped within one second would issue the same fencing tokens (L2).
    */
   #foundInTime(promise: BootstrapSet): void {
     const { timers, clock } = this.#host.ports;
     const earlyMs = promise.foundedAtSeconds * MS_PER_SECOND - clock.unixMs();
-    if (earlyMs <= 0 || earlyMs > MS_PER_SECOND) return this.#host.found(promise); // more: the clock was set back
+    // A longer wait means that the clock was set back.
+    if (earlyMs <= 0 || earlyMs > MS_PER_SECOND) return this.#host.found(promise);
     this.#timer?.cancel();
     this.#timer = timers.after(earlyMs, () => this.consider());
   }
@@ -206,7 +221,7 @@ export class Bootstrap {
     this.#timer?.cancel();
   }
 
-  /** Makes a new set; it counts once it is kept. */
+  /** Creates a new bootstrap proposal, which takes effect once it has been persisted. */
   #propose(attempt: number): void {
     const { identity, ports } = this.#host;
     const founders = identity.founders.map((address) => this.#candidates.get(address) ?? this.#self);
@@ -221,7 +236,7 @@ export class Bootstrap {
     codec.encodeBootstrapSet(writer, set);
     this.#host.keeper.keepPromise(writer.finish(), () => {
       this.#promise = set;
-      // Answers that came in the meantime were about the former one.
+      // Replies received in the meantime refer to the previous proposal.
       this.#promised.clear();
       this.#refused.clear();
       this.#askedMs = Number.NEGATIVE_INFINITY;
@@ -229,7 +244,7 @@ export class Bootstrap {
     });
   }
 
-  /** A node without a cluster tells how it was started. */
+  /** Records the identity and options that a peer without a cluster has reported. */
   candidate(address: string, founder: codec.Founder): void {
     const peer = this.#host.peers.at(address);
     if (peer === null || founder.address !== address || founder.nodeId !== peer.nodeId) return;
@@ -237,31 +252,31 @@ export class Bootstrap {
     this.consider();
   }
 
-  /** Another node that expects some tells how it votes. */
+  /** Handles a bootstrap vote from a peer that was started with `--expect`. */
   told(address: string, told: Told): void {
     this.#vote?.told(address, told);
     this.consider();
   }
 
-  /** The link to it is gone, or leads to another incarnation of it. */
+  /** Forgets a peer's bootstrap state because its connection was closed or it has restarted. */
   unlinked(address: string): void {
     this.#vote?.unlinked(address);
     this.#candidates.delete(address);
   }
 
   answered(address: string, { clusterId, isPromised, why }: codec.BootstrapAnswer): void {
-    if (clusterId !== this.#promise?.clusterId) return; // of an attempt that is over
+    if (clusterId !== this.#promise?.clusterId) return; // The reply is for an earlier proposal.
     if (isPromised) this.#promised.add(address);
     else this.#refused.set(address, why);
     this.consider();
   }
 
-  // ── those who are asked ──
+  // ── acceptors ──
 
   asked(address: string, set: BootstrapSet): void {
     const { keeper, peers } = this.#host;
     const asker = peers.at(address);
-    if (asker === null || keeper.clusterId !== '' || keeper.isBusy) return; // it asks again
+    if (asker === null || keeper.clusterId !== '' || keeper.isBusy) return; // The proposer will retry.
     const why = this.#objection(set, asker);
     if (why !== '') return this.#refuse(address, set, why);
     if (set.clusterId === this.#promise?.clusterId) return this.#answer(address, set, true, '');

@@ -1,4 +1,7 @@
-/** The state machine that Raft replicates: the cluster map, changed by commands. What this folder needs of cluster/. */
+/**
+ * The control plane's interface to the state machine that Raft replicates: the cluster map and the commands that change
+ * it (src/cluster).
+ */
 
 import { smallestOf } from '../../base/arrays.ts';
 import { SETTINGS_VERSION } from '../../base/versions.ts';
@@ -10,7 +13,7 @@ import type { BootstrapSet } from '../../protocol/control-codec.ts';
 
 export { applyCommand, decodeCommand, decodeMap, encodeCommand, encodeMap };
 
-/** The first cluster map of a cluster: every founder makes the same one of the set it has promised. */
+/** Builds the first cluster map from the agreed bootstrap proposal. Every initial member computes the same map. */
 export function firstMap({ clusterId, foundedAtSeconds, settings, founders }: BootstrapSet): ClusterMap {
   const clusterVersion = smallestOf(founders.map(({ protocolVersion }) => protocolVersion));
   const members = founders.map(({ nodeId: id, incarnation, address, zone, role, protocolVersion }) => {
@@ -23,11 +26,12 @@ export function firstMap({ clusterId, foundedAtSeconds, settings, founders }: Bo
       protocolVersion: clusterVersion < SETTINGS_VERSION ? 1 : protocolVersion,
     };
   });
-  // Version 1 does not tell what was asked for from what is usual.
+  // Cluster version 1 does not distinguish configured values from defaults.
   const { isOnLossAsked, ...chosen } = settings;
   const min = clusterVersion < SETTINGS_VERSION || founders.some(({ isMinAsked }) => isMinAsked) ? settings.min : 0;
   const onLoss = clusterVersion < SETTINGS_VERSION || isOnLossAsked ? settings.onLoss : 'auto';
-  // Who belonged to a cluster and has its directory still founds none: theirs are all empty.
+  // A node with an earlier cluster in its state directory never bootstraps. So if all initial members have state
+  // directories, they were empty and the cluster is new.
   const isNew =
     settings.isNew || (clusterVersion >= SETTINGS_VERSION && founders.every(({ isVolatile }) => !isVolatile));
   return bootstrapMap({ clusterId, foundedAtSeconds, ...chosen, min, onLoss, isNew, clusterVersion, members });

@@ -1,6 +1,6 @@
 /**
- * This node as a member of a cluster: its copy of the Raft log, the cluster map that follows from it, and at the leader the care
- * for who gets the log and who votes.
+ * The node's role as a cluster member. It runs the Raft node and applies the log to the cluster map. On the leader, it
+ * also admits joining nodes and maintains the set of Raft voters and learners.
  */
 
 import { assert } from '../../base/assert.ts';
@@ -33,7 +33,7 @@ export interface MemberHost {
   readonly keeper: StateKeeper;
   readonly peers: LinkedPeers;
   readonly waiting: Waiting;
-  /** This node, as it asks to be taken in. */
+  /** This node's identity, as sent in its join requests. */
   readonly self: Founder;
   send(address: string, opcode: number, encode: (frames: FrameWriter) => void): boolean;
   clusterMapChanged(clusterMap: ClusterMap, before: ClusterMap | null): void;
@@ -48,16 +48,16 @@ export class ClusterMember implements DriverHost {
   readonly #absences: Absences = new Absences();
   readonly #joinRequests: JoinRequests;
   readonly #notices: RemovalNotices;
-  /** It was removed, and follows the log no more. */
+  /** True once this node has been removed from the cluster and has stopped following the Raft log. */
   #hasLeft = false;
   readonly leadership: Leadership;
   #seniority: readonly NodeId[] = [];
   #leader: NodeId = NOBODY;
-  /** When this node was the commander last: Raft tells only when it heard others. */
+  /** The last time at which this node acted as commander. Raft itself records only messages from other leaders. */
   #actedMs = Number.NEGATIVE_INFINITY;
   clusterMap: ClusterMap | null = null;
 
-  /** @throws KeyvalError when the cluster map in the directory is of a newer version */
+  /** @throws KeyvalError KV_VERSION if the cluster map in the state directory was written by a newer version. */
   constructor(host: MemberHost, opened: Opened) {
     const { ports, keeper, peers, self } = host;
     this.ports = ports;
@@ -74,8 +74,9 @@ export class ClusterMember implements DriverHost {
   }
 
   /**
-   * `isFirst`: it has just founded the cluster, before all others, so that nobody can be leading. `before`: the cluster map that
-   * is known to the node, of the history that was recovered by force.
+   * Starts the Raft node and publishes the current cluster map, if there is one.
+   * @param isFirst true if this node was the first to create the cluster, so that it can start an election immediately
+   * @param before after a forced recovery, the last cluster map from before the recovery
    */
   start(isFirst: boolean, before: ClusterMap | null = null): void {
     const { self } = this.#host;
@@ -96,7 +97,7 @@ export class ClusterMember implements DriverHost {
     return this.#driver.status;
   }
 
-  /** Behind the last entry applied; and the term of the last one. */
+  /** The Raft log entries that have not been applied yet. */
   get unapplied(): readonly Entry[] {
     return this.#driver.raft.unapplied;
   }
@@ -109,23 +110,26 @@ export class ClusterMember implements DriverHost {
     return this.#driver.raft.configuration;
   }
 
-  /** '' unknown. */
+  /** The address of the Raft leader, or '' if it is unknown. */
   get leaderAddress(): string {
     const { leader } = this.raft;
     return leader === NOBODY || this.#hasLeft ? '' : this.addressOf(leader);
   }
 
-  /** By an operator, as far as this node knows. */
+  /** True if the local cluster map shows that an operator has removed this node. */
   get isRemoved(): boolean {
     return this.clusterMap?.removed.includes(this.#host.self.nodeId) ?? false;
   }
 
-  /** This incarnation was taken off the cluster map. */
+  /** True if this process was in the cluster map and has since been removed or replaced. */
   get isOver(): boolean {
     return this.#joining.isOver(this.clusterMap);
   }
 
-  /** When a commander was heard last, this node included; −∞ never. */
+  /**
+   * The monotonic time of the last contact with a commander, which may be this node itself. −Infinity if there has been
+   * none.
+   */
   get commanderHeardMs(): number {
     const { leaderHeardMs, mayAct } = this.raft;
     return mayAct ? this.ports.clock.monotonicMs() : Math.max(leaderHeardMs, this.#actedMs);
@@ -135,7 +139,7 @@ export class ClusterMember implements DriverHost {
     return this.#joining.isTakenIn(this.clusterMap);
   }
 
-  /** '' unknown. */
+  /** Returns the address of a node, or '' if it is unknown. */
   addressOf(id: NodeId): string {
     const { self, peers } = this.#host;
     if (id === self.nodeId) return self.address;
@@ -148,20 +152,20 @@ export class ClusterMember implements DriverHost {
     return address === '' ? `node ${id.toString(16).padStart(12, '0')}` : address;
   }
 
-  // ── in ──
+  // ── incoming events ──
 
   step(message: Message): void {
     this.#driver.step(message);
   }
 
-  /** At the leader at once, elsewhere passed on to it. */
+  /** Proposes a command if this node is the Raft leader, and forwards it to the leader otherwise. */
   propose(command: Command): void {
     if (this.raft.role === 'leader') return this.#propose(command);
     const bytes = encodeCommand(command);
     this.#host.send(this.leaderAddress, op.PROP, (frames) => frames.bytes(bytes, 0, bytes.length));
   }
 
-  /** A proposal that another node has passed on; false: it is none. */
+  /** Handles a proposal that another node has forwarded. Returns false if it is malformed. */
   proposed(bytes: Uint8Array): boolean {
     const command = decodeCommand(bytes);
     if (command === null) return false;
@@ -171,13 +175,16 @@ export class ClusterMember implements DriverHost {
 
   #propose(command: Command): void {
     const bytes = encodeCommand(command);
-    // An entry that cannot be read would stop every member, at every start.
+    // An entry that cannot be decoded would stop every member, and again after each restart.
     const result = decodeCommand(bytes) === null ? { refused: 'a field is out of range' } : this.#driver.propose(bytes);
     if ('refused' in result)
       this.ports.log.write('debug', 'proposal lost', { kind: command.kind, why: result.refused });
   }
 
-  /** A node asks to be taken in, or for a vote; by itself, or through another member. */
+  /**
+   * Handles a node's request to join the cluster or to become a voter. A follower forwards the request to the leader,
+   * unless it has been forwarded already.
+   */
   joinAsked(from: string, founder: Founder): void {
     if (this.raft.role === 'leader') return this.#joinRequests.asked(founder, this.clusterMap);
     const leader = this.leaderAddress;
@@ -185,7 +192,10 @@ export class ClusterMember implements DriverHost {
     this.#host.send(leader, op.JOIN, (frames) => encodeFounder(frames, founder));
   }
 
-  /** H12: a member sends the cluster map that has removed this node. A node that was started since then ends; others stop serving. */
+  /**
+   * Handles a cluster map that shows that an operator has removed this node (H12). A process that was started after the
+   * removal fails with KV_STATE. One that was running at the time stops serving.
+   */
   removedBy(clusterMap: ClusterMap): void {
     if (!this.#joining.isOver(clusterMap))
       return this.#host.failed(new KeyvalError('KV_STATE', removalText(this.#host.keeper.path)));
@@ -194,7 +204,10 @@ export class ClusterMember implements DriverHost {
     if (clusterMap.version > (this.clusterMap?.version ?? 0)) this.#changed(clusterMap, this.clusterMap);
   }
 
-  /** The link to node `id` is up. Earlier requests may not have arrived, and the node may have an older log than before. */
+  /**
+   * Handles a new connection to node `id`. Earlier requests may have been lost, and the node may have an older log than
+   * before.
+   */
   linked(id: NodeId): void {
     this.#driver.raft.reconnected(id);
     this.#joining.hurry();
@@ -221,7 +234,7 @@ export class ClusterMember implements DriverHost {
     this.#driver.transfer(best);
   }
 
-  // ── time ──
+  // ── periodic work ──
 
   tick(): void {
     this.#askToBeTakenIn();
@@ -283,7 +296,7 @@ export class ClusterMember implements DriverHost {
     });
     if (change === null) return;
     const result = this.#driver.proposeChange(change);
-    if ('refused' in result) return; // it is tried again
+    if ('refused' in result) return; // The next tick retries.
     this.ports.log.write('info', 'configuration', { change: change.kind, node: this.nameOf(change.id) });
   }
 
@@ -292,7 +305,7 @@ export class ClusterMember implements DriverHost {
     return this.ports.clock.monotonicMs() - heardMs < defaultRaftSettings.electionMs;
   }
 
-  // ── what the driver does ──
+  // ── callbacks of the Raft driver ──
 
   send(message: Message): void {
     const opcode = raftOpcodes.get(message.type);
@@ -319,7 +332,7 @@ export class ClusterMember implements DriverHost {
   }
 
   #tellRefused(command: Command, why: string): void {
-    // Of two proposals for one version of a partition one is refused: that is how it is meant to be.
+    // Conflicts between proposals for the same partition version are normal, so they are logged only at debug level.
     const isWorthTelling = this.raft.role === 'leader' && !('partition' in command);
     this.ports.log.write(isWorthTelling ? 'info' : 'debug', 'command refused', { ...command, why });
   }
@@ -351,7 +364,10 @@ export class ClusterMember implements DriverHost {
     this.#host.clusterMapChanged(clusterMap, before);
   }
 
-  /** Who is down does not stand for election: nobody is to wait for it. */
+  /**
+   * Gives Raft the members that are up, longest uptime first, as the order in which they start elections. Members that
+   * are down are omitted so that no node waits for their turn.
+   */
   #followSeniority({ members }: ClusterMap): void {
     const up = members
       .filter((member) => member !== null && member.health === 'up')

@@ -1,7 +1,7 @@
 /**
- * What a node does while it leads Raft: it watches the members, asks the policy (cluster/commander.ts) what to change,
- * proposes that, and tells primaries what it wishes. Each leadership begins with a new policy: what was seen before counts
- * no more.
+ * Runs the commander's policy while this node is the Raft leader. On every tick it passes the members' heartbeat state
+ * to the policy (cluster/commander.ts), proposes the resulting commands, and sends hand-over requests to primaries.
+ * Each term of leadership starts with a new policy object, which discards earlier observations.
  */
 import { hexOf } from '../../base/bytes.ts';
 import { clockProblem } from '../../cluster/clock-epochs.ts';
@@ -13,7 +13,7 @@ import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { HandOvers } from '../replication/hand-overs.ts';
 
-/** Another may not have taken the lead. */
+/** The retry interval for transferring leadership away from a commander that is being removed. */
 const LEAVE_AGAIN_MS = 1_000;
 
 export class CommanderDuties {
@@ -27,7 +27,7 @@ export class CommanderDuties {
     this.#handOvers = handOvers;
   }
 
-  /** R18, at a primary that cannot reach the members in `slots`: the commander is told, wherever it is. */
+  /** Reports to the commander that this node, as a partition's primary, cannot reach the replicas in `slots` (R18). */
   reportUnreachable({ id, epoch }: PartitionPrimary, slots: readonly number[]): void {
     const { control, members, peers } = this.#context;
     if (control.isCommander) return this.report(members.self, id, epoch, slots);
@@ -41,13 +41,19 @@ export class CommanderDuties {
     frames.end();
   }
 
-  /** The same, at the commander: the member in slot `by` has told it. */
+  /**
+   * Handles a report from the primary in slot `by` that it cannot reach the replicas in `slots`. Has no effect unless
+   * this node is the commander.
+   */
   report(by: number, partition: number, epoch: number, slots: readonly number[]): void {
     if (partition >= (this.#context.clusterMap?.partitions.length ?? 0)) return;
     this.#policy?.report({ partition, epoch, by, unreachable: slots }, this.#context.nowMs);
   }
 
-  /** `withoutStore`: slots of the members that run without the cluster's store. */
+  /**
+   * Runs one round of the commander's policy, if this node is the commander.
+   * @param withoutStore the slots of the members that run without the cluster's store
+   */
   tick(withoutStore: readonly number[]): void {
     const { clusterMap, control, ports, nowMs, members: known } = this.#context;
     if (!control.isCommander || clusterMap === null) {
@@ -79,7 +85,10 @@ export class CommanderDuties {
     log.write('warn', 'wall clock does not match the epochs', { why, unixMs, advice });
   }
 
-  /** H10: a commander that is removed and keeps nothing any more leaves the last step to the next one. */
+  /**
+   * Transfers Raft leadership if this node is being removed and holds no more data, so that the next commander can
+   * complete the removal (H10).
+   */
   #leave(clusterMap: ClusterMap): void {
     const { control, members, nowMs } = this.#context;
     const drainTo = clusterMap.members[members.self]?.drainTo ?? null;
@@ -93,14 +102,16 @@ export class CommanderDuties {
     if (peer === null) return null;
     const { heardAtMs: heardMs, protocolVersion } = peer;
     const isStalled = peer.isStalled(this.#context.nowMs);
-    // After a pause of this node nobody is down at once; but nobody is back, either, before it says something.
+    // After this process was paused, the peers' timeouts are reset. That must not count as a heartbeat, or a member
+    // that is down would be marked up.
     const incarnation = peer.isPresumed && (isDown || !isStalled) ? null : peer.incarnation;
     return { heardMs, incarnation: incarnation === null ? null : hexOf(incarnation), isStalled, protocolVersion };
   }
 
   /**
-   * Asks for a planned hand-over (R17), for good: the member becomes the preferred primary, so that the commander does not
-   * move the partition back. Gives why not, or null.
+   * Permanently moves a partition's primary to the member in slot `to` with a planned hand-over (R17). The member also
+   * becomes the preferred primary, so that the commander does not move the partition back. Returns an error message, or
+   * null on success.
    */
   transfer(partition: number, to: number): string | null {
     const { clusterMap } = this.#context;
@@ -110,11 +121,14 @@ export class CommanderDuties {
     const target = [to, ...entry.target.filter((slot) => slot !== to)];
     if (entry.target[0] !== to)
       this.#context.control.propose({ kind: 'retarget', partition, version: entry.version, target });
-    // What does not come about now the commander asks for when the member has been in sync for a while.
+    // If the hand-over fails now, the commander requests it again once the member has been in sync for a while.
     return entry.primary === to ? null : this.requestTransfer(clusterMap, partition, to);
   }
 
-  /** Asks the primary of `partition` to hand it over to the member in slot `to`. */
+  /**
+   * Requests that the primary of `partition` hand it over to the member in slot `to`. Returns an error message, or null
+   * on success.
+   */
   requestTransfer(clusterMap: ClusterMap, partition: number, to: number): string | null {
     const entry = clusterMap.partitions[partition];
     if (entry === undefined) return `there is no partition ${partition}`;

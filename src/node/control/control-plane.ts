@@ -1,10 +1,10 @@
 /**
- * The control plane of one node (shared design): it founds a cluster with the others or joins the one they have, keeps a
- * copy of the cluster map by following the Raft log, and leads where it is elected.
+ * A node's control plane. It bootstraps a new cluster with its peers or joins an existing one, maintains a copy of the
+ * cluster map by following the Raft log, and acts as the Raft leader if elected.
  *
- *     no cluster yet ── Bootstrap ── all have promised ────► ClusterMember: Raft, cluster map
- *            └───────── JOIN ────── a leader sends entries ──►      ▲
- *     directory that names a cluster ───────────────────────────────┘
+ *     no cluster yet ── Bootstrap ── all peers have agreed ────► ClusterMember: Raft, cluster map
+ *            └───────── JOIN ─────── the leader sends entries ──►      ▲
+ *     state directory of an existing member ───────────────────────────┘
  */
 
 import { outlasting } from '../../base/clock-drift.ts';
@@ -33,7 +33,7 @@ import { controlStatus } from './status.ts';
 import { Waiting } from './waiting.ts';
 
 const TICK_MS = 100;
-/** Those who found tell each other how they were started, this often. */
+/** The interval at which a node without a cluster resends its identity and options to its peers. */
 const INTRODUCE_AGAIN_MS = 500;
 
 const FOUNDED = 'cluster founded';
@@ -49,18 +49,24 @@ export class ControlPlane implements BootstrapHost {
   readonly peers: LinkedPeers = new LinkedPeers();
   readonly waiting: Waiting;
   readonly self: codec.Founder;
-  /** What stands in the way of finding other nodes, for people; '' nothing. Who looks for them keeps it. */
+  /**
+   * A message for operators about what prevents the discovery of other nodes, or '' if nothing does. Peer discovery
+   * updates it.
+   */
   searchReport = '';
-  /** L15: the state directory is a copy or its log ends in a torn record, so the cluster map may have gone back in time. */
+  /**
+   * True if the state directory is a copy or its log ends in a torn record, so that the cluster map may be out of date
+   * (L15).
+   */
   mayBeRestored = false;
   readonly #host: ControlHost;
   readonly #bootstrap: Bootstrap;
   #member: ClusterMember | null = null;
   #opened: Opened | null = null;
   readonly #startedMs: number;
-  /** When a member of the own cluster was linked last. */
+  /** The last time at which this node was connected to another member of its cluster. */
   #linkedMs = Number.NEGATIVE_INFINITY;
-  /** The cluster that this node asks to be taken into; '' none. */
+  /** The ID of the cluster that this node is trying to join, or '' if there is none. */
   #joins = '';
   #introducedMs = Number.NEGATIVE_INFINITY;
   #timer: TimerHandle | null = null;
@@ -68,9 +74,9 @@ export class ControlPlane implements BootstrapHost {
   #hasFailed = false;
 
   /**
-   * `disk` null: this node keeps nothing; another incarnation of it is another node.
-   *
-   * @throws KeyvalError when the directory cannot be used: damaged, newer, or of another cluster
+   * @param disk the state directory, or null if the node persists nothing and gets a new node ID at every start
+   * @throws KeyvalError if the state directory is damaged, was written by a newer version, or belongs to another
+   *   cluster.
    */
   constructor(ports: ControlPorts, disk: Disk | null, identity: ControlIdentity, host: ControlHost) {
     this.#host = host;
@@ -122,7 +128,7 @@ export class ControlPlane implements BootstrapHost {
 
   // ── links ──
 
-  /** The control link to `address` is up, for the first time or again. */
+  /** Handles a new or re-established control connection to `address`. */
   linked(address: string, facts: PeerFacts): void {
     this.#bootstrap.unlinked(address);
     const peer = this.peers.add(address, facts);
@@ -139,7 +145,10 @@ export class ControlPlane implements BootstrapHost {
     this.#member?.linked(peer.nodeId);
   }
 
-  /** A state directory was copied: two nodes under one id could vote twice. */
+  /**
+   * Handles a peer that has this node's ID, which means that a state directory was copied. Two nodes with one ID could
+   * vote twice, so this node fails unless the cluster map lists it at its own address.
+   */
   #sameNode(address: string): void {
     this.peers.remove(address);
     const entitled = this.clusterMap?.members.find((member) => member?.id === this.nodeId)?.address;
@@ -163,7 +172,10 @@ export class ControlPlane implements BootstrapHost {
     this.send(address, op.FNDC, (frames) => codec.encodeClusterId(frames, this.keeper.clusterId));
   }
 
-  /** Without a cluster: tells those who are to found how this node was started, or asks a member to take it in. */
+  /**
+   * While this node has no cluster, sends its identity and options to the peers it may bootstrap with, or to the
+   * members of the cluster that it is joining.
+   */
   #introduce(): void {
     const { keeper, ports, peers, self } = this;
     const nowMs = ports.clock.monotonicMs();
@@ -180,7 +192,7 @@ export class ControlPlane implements BootstrapHost {
 
   // ── frames ──
 
-  /** @returns false: malformed */
+  /** Handles a control plane frame from the peer at `address`. Returns false if the frame is malformed. */
   frame(address: string, opcode: number, bytes: Uint8Array, start: number, end: number): boolean {
     if (this.#isStopped) return true;
     const type = codec.raftTypes.get(opcode);
@@ -247,7 +259,8 @@ export class ControlPlane implements BootstrapHost {
 
   #joinAsked(address: string, founder: codec.Founder): void {
     const theirs = this.peers.at(address)?.clusterId ?? '';
-    if (theirs !== '' && theirs !== this.clusterId) return; // of another history
+    // The peer is in another cluster, or a forced recovery has separated it from this one.
+    if (theirs !== '' && theirs !== this.clusterId) return;
     if (this.#member === null) this.#bootstrap.candidate(address, founder);
     else this.#member.joinAsked(address, founder);
   }
@@ -268,7 +281,8 @@ export class ControlPlane implements BootstrapHost {
   found(set: codec.BootstrapSet): void {
     const { clusterId } = set;
     const configuration = firstConfiguration(set);
-    // Not at index 0, where an empty log begins: who joins is to see that it lacks this snapshot.
+    // The snapshot has index 1 because an empty log is at index 0, and a joining node must notice that it lacks the
+    // snapshot.
     const clusterMap = firstMap(set);
     const snapshot = { index: 1, term: 1, configuration, data: encodeMap(clusterMap) };
     const founders = set.founders.map(({ address }) => address);
@@ -276,9 +290,12 @@ export class ControlPlane implements BootstrapHost {
     this.#belong(clusterId, snapshot, FOUNDED, { founders, locksAfterMs });
   }
 
-  /** The cluster counts this node among its own: a member sends it what only those get. */
+  /**
+   * Records that this node has joined the cluster. Called on the first Raft message from that cluster, which only
+   * members receive.
+   */
   #takenIn(clusterId: string): void {
-    if (this.keeper.isBusy) return; // it is sent again
+    if (this.keeper.isBusy) return; // Raft will resend the message.
     const snapshot = { index: 0, term: 0, configuration: noMembers, data: NOTHING };
     this.#belong(clusterId, snapshot, 'cluster joined', {});
   }
@@ -299,8 +316,9 @@ export class ControlPlane implements BootstrapHost {
   // ── forced recovery ──
 
   /**
-   * Makes this node the only voter of a new history of the cluster (forced-recovery.ts), whatever the others say. Gives why not, or
-   * null: it has begun; `done` when it is durable, and every link and connection belongs to the former history.
+   * Starts a forced recovery, which makes this node the only Raft voter under a new cluster ID (forced-recovery.ts).
+   * Returns an error message if the recovery is not allowed, or null if it has started.
+   * @param done called once the new state is durable; all existing connections then still use the old cluster ID
    */
   recover(done: () => void): string | null {
     const member = this.#member;
@@ -340,7 +358,7 @@ export class ControlPlane implements BootstrapHost {
     return null;
   }
 
-  /** Why `recover` would not begin now; null: it would. */
+  /** Returns why a forced recovery cannot start now, or null if it can. */
   obstacleToRecovery(): string | null {
     const { keeper, ports, peers, commanderHeardMs } = this;
     if (this.#isStopped) return 'this node is stopping';
@@ -357,7 +375,7 @@ export class ControlPlane implements BootstrapHost {
     });
   }
 
-  // ── for the node ──
+  // ── interface for the rest of the node ──
 
   send(address: string, opcode: number, encode: (frames: FrameWriter) => void): boolean {
     return !this.#isStopped && this.#host.send(address, opcode, encode);
@@ -368,7 +386,7 @@ export class ControlPlane implements BootstrapHost {
     this.#host.clusterMapChanged(clusterMap, before);
   }
 
-  /** A cluster keeps what it was founded with. */
+  /** Logs a warning for each command-line option that is ignored because it differs from the cluster's setting. */
   #compareOptions({ settings }: ClusterMap): void {
     const { partitions, replicas, own } = this.identity;
     const options = [
@@ -391,12 +409,18 @@ export class ControlPlane implements BootstrapHost {
     this.#host.failed(error);
   }
 
-  /** Lost without a word when there is no leader, or it leads no more: callers repeat what has not come about. */
+  /**
+   * Proposes a change to the cluster map. The proposal is silently lost if there is no leader or the leader changes, so
+   * callers must retry until they see its effect.
+   */
   propose(command: Command): void {
     if (!this.#isStopped) this.#member?.propose(command);
   }
 
-  /** To the voter best suited, where this node leads; the leader has changed when `isCommander` is false. */
+  /**
+   * Transfers Raft leadership to the most suitable voter, if this node is the leader. The transfer has taken effect
+   * once `isCommander` is false.
+   */
   transferLeadership(): void {
     if (!this.#isStopped) this.#member?.transferLeadership();
   }
@@ -405,7 +429,7 @@ export class ControlPlane implements BootstrapHost {
     return this.keeper.nodeId;
   }
 
-  /** '' none yet. */
+  /** The ID of this node's cluster, or '' if it has none yet. */
   get clusterId(): string {
     return this.keeper.clusterId;
   }
@@ -414,12 +438,15 @@ export class ControlPlane implements BootstrapHost {
     return this.#member?.clusterMap ?? null;
   }
 
-  /** R3: the cluster map as applied here names this incarnation of this node. Before that it answers no peer. */
+  /**
+   * True if the local cluster map lists this node's current incarnation. Until then, the node does not reply to
+   * replication requests from peers (R3).
+   */
   get isMember(): boolean {
     return this.#member?.isTakenIn ?? false;
   }
 
-  /** Leads, and has the word of a majority for it. */
+  /** True if this node is the Raft leader and a majority of the voters has confirmed its leadership. */
   get isCommander(): boolean {
     return !this.#isStopped && (this.#member?.raft.mayAct ?? false);
   }
@@ -429,7 +456,10 @@ export class ControlPlane implements BootstrapHost {
     return address === '' ? null : address;
   }
 
-  /** When a commander was heard last, this node included, on the monotonic clock; −∞ never. */
+  /**
+   * The monotonic time of the last contact with a commander, which may be this node itself. −Infinity if there has been
+   * none.
+   */
   get commanderHeardMs(): number {
     return this.#member?.commanderHeardMs ?? Number.NEGATIVE_INFINITY;
   }
@@ -438,7 +468,7 @@ export class ControlPlane implements BootstrapHost {
     return controlStatus(this, this.#member, this.#hasFailed);
   }
 
-  /** Resolves when nothing is being written any more. */
+  /** Stops the control plane. Resolves when no disk write is in progress. */
   stop(): Promise<void> {
     this.#isStopped = true;
     this.#timer?.cancel();
@@ -448,7 +478,7 @@ export class ControlPlane implements BootstrapHost {
   }
 }
 
-/** Whether there is something, which is then taken. */
+/** Calls `take` with the value unless it is null. Returns true if it was called. */
 function given<T>(value: T | null, take: (value: T) => void): boolean {
   if (value === null) return false;
   take(value);

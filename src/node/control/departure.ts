@@ -1,20 +1,20 @@
 /**
- * Leaving in order (R17): the node says that it goes, hands its partitions to members in sync, the lead of Raft to another
- * voter, and is taken out of the in-sync sets where enough remain. Clients see redirects. What cannot be handed over
- * stays: the others notice that it is gone.
+ * Performs the cluster side of a graceful shutdown (R17). The node announces that it is leaving, hands its partitions
+ * to in-sync replicas, transfers Raft leadership, and leaves every in-sync set that is large enough without it. Clients
+ * only see redirects. Partitions that cannot be handed over are left to normal failure detection.
  */
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { isUpKeeper, minOf } from '../../cluster/electorate.ts';
 import type { NodeContext } from '../context.ts';
 import type { HandOvers } from '../replication/hand-overs.ts';
 
-/** So often it is looked at how far it has come. */
+/** The interval at which the progress of the shutdown is checked. */
 const STEP_MS = 20;
-/** A proposal without effect is made again. */
+/** The retry interval for the proposal that marks this node as leaving. */
 const AGAIN_MS = 500;
-/** The longest wait for the commander to replace a primary that is silent. */
+/** The longest wait for the commander to replace an unresponsive primary. */
 const FAILOVER_MS = 2000;
-/** Hand-overs under way at a time. */
+/** The maximum number of concurrent hand-overs. */
 const AT_ONCE = 64;
 
 export class Departure {
@@ -40,8 +40,9 @@ export class Departure {
   }
 
   /**
-   * Returns whether a primary of this node's partitions has sent nothing since `sinceMs`. It may have crashed. Its successor can
-   * commit and store its last writes only if this node is still in the in-sync set (S30).
+   * Returns true if the primary of any partition that this node backs up has sent nothing since `sinceMs`. That primary
+   * may have crashed, and its successor can commit and store the last writes only if this node is still in the in-sync
+   * set (S30).
    */
   #followsSilentPrimary(sinceMs: number): boolean {
     const { clusterMap, members } = this.#context;
@@ -53,7 +54,7 @@ export class Departure {
     });
   }
 
-  /** True while something is left to do that others could take. */
+  /** Starts the next hand-overs. Returns true while this node still has duties that other members can take over. */
   #step(nowMs: number): boolean {
     const { clusterMap, members, control } = this.#context;
     if (clusterMap === null || members.self === NO_MEMBER || !this.#hasOthers(clusterMap)) return false;
@@ -72,7 +73,10 @@ export class Departure {
     return given.length > 0 || leads || this.#isNeeded(clusterMap, self);
   }
 
-  /** Somebody is there to hand over to: the cluster map may not have noticed yet that all others have gone, too. */
+  /**
+   * Returns true if another member is up and connected. The connection is checked because the cluster map may not show
+   * yet that all other members have stopped too.
+   */
   #hasOthers(clusterMap: ClusterMap): boolean {
     const { members } = this.#context;
     return clusterMap.members.some(
@@ -88,7 +92,7 @@ export class Departure {
     this.#context.control.propose({ kind: 'leaving', slot, incarnation, nowMs: unixMs });
   }
 
-  /** It is still in an in-sync set that could do without it. */
+  /** Returns true if this node is still in an in-sync set that is large enough to commit without it. */
   #isNeeded(clusterMap: ClusterMap, self: number): boolean {
     return clusterMap.partitions.some(
       (entry) => entry.isr.includes(self) && entry.isr.length > minOf(clusterMap, entry),
@@ -96,7 +100,10 @@ export class Departure {
   }
 }
 
-/** Who takes the partition over: the first in sync that stays, placement's choice before others. */
+/**
+ * Returns the slot of the member that should become primary: the first other in-sync replica that is up, in placement
+ * order. Returns NO_MEMBER if there is none.
+ */
 function heirOf(clusterMap: ClusterMap, { isr, target }: MapPartition, self: number): number {
   const heirs = [...target.filter((slot) => isr.includes(slot)), ...isr].filter((slot) => slot !== self);
   return heirs.find((slot) => isUpKeeper(clusterMap, slot)) ?? NO_MEMBER;

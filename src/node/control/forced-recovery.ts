@@ -1,8 +1,9 @@
 /**
- * Forced recovery of a cluster whose voters are lost for good (`keyval cluster recover`): an operator's act, which makes one node
- * the only voter. It goes on with everything that stands in its log, committed or not, as a new leader of the former cluster
- * would have done. From then on it is another history of the same cluster, under another id: a node that belongs to the former
- * one is refused at the login and cannot win against it, however many come back.
+ * Forced recovery of a cluster that has permanently lost its Raft majority (`keyval cluster recover`).
+ *
+ * An operator makes one node the only voter. That node applies its entire log, committed or not, as a newly elected
+ * leader would. The recovered cluster gets a new cluster ID, so nodes that still have the old ID are rejected at login
+ * and cannot outvote it, however many of them return.
  */
 import { hexOf } from '../../base/bytes.ts';
 import type { Random } from '../../base/ports.ts';
@@ -15,25 +16,25 @@ import { type DurableState, type Entry, EntryKind, NOBODY, type NodeId, type Rea
 import type { RaftStatus } from '../../raft/raft.ts';
 import { applyCommand, decodeCommand, encodeMap } from './cluster-map-machine.ts';
 
-/** Two forced recoveries of one cluster are told apart. */
+/** The length of the random suffix that distinguishes two independent forced recoveries of one cluster. */
 const RANDOM_BYTES = 4;
 
-/** What is known of the others; monotonic milliseconds. */
+/** This node's most recent contacts with the rest of the cluster. Times are monotonic milliseconds. */
 export interface Silence {
   readonly nowMs: number;
-  /** When this node began to listen. */
+  /** The time at which this node started. */
   readonly startedMs: number;
-  /** When a commander was heard last; −∞: never. */
+  /** The time of the last contact with a commander, or −Infinity if there has been none. */
   readonly commanderHeardMs: number;
-  /** When a member was linked last; −∞: never. */
+  /** The last time at which another member was connected, or −Infinity if none has been. */
   readonly linkedMs: number;
-  /** Addresses of members that are linked now. */
+  /** The addresses of the members that are currently connected. */
   readonly linked: readonly string[];
 }
 
 /**
- * R9: why it must not be yet, in words; null: it may. A member that still hears a commander, or thinks that it did a
- * moment ago, may be serving what would be begun anew here.
+ * Returns why a forced recovery is not safe yet, or null if it is. A member that recently had contact with a commander
+ * may still be serving the partitions that the recovery would take over (R9).
  */
 export function obstacleToRecovery({ nowMs, startedMs, commanderHeardMs, linkedMs, linked }: Silence): string | null {
   if (linked.length > 0) {
@@ -49,7 +50,10 @@ export function obstacleToRecovery({ nowMs, startedMs, commanderHeardMs, linkedM
   );
 }
 
-/** `0e0f101112131415~1-4f2a90c3`: the first forced recovery of cluster 0e0f101112131415. */
+/**
+ * Returns the cluster ID to use after a forced recovery. For example, `0e0f101112131415~1-4f2a90c3` is the first
+ * recovery of cluster 0e0f101112131415.
+ */
 export function nextClusterId(clusterId: string, random: Random): string {
   const [first = '', count = ''] = clusterId.split(RECOVERY_MARK);
   const bytes = new Uint8Array(RANDOM_BYTES);
@@ -58,13 +62,16 @@ export function nextClusterId(clusterId: string, random: Random): string {
 }
 
 export interface RecoveredCluster {
-  /** Everybody else is down from now on: they have been silent for so long, or are stopped for good. */
+  /** The ID of the surviving node. All other members are marked down. */
   readonly self: NodeId;
   readonly clusterId: string;
   readonly unixMs: number;
 }
 
-/** The cluster map with all that the log says, changed to begin the new history; null: an entry is of a newer version. */
+/**
+ * Returns the cluster map after a forced recovery, including all unapplied log entries. Returns null if an entry was
+ * written by a newer version.
+ */
 export function recoveredMap(
   clusterMap: ClusterMap,
   unapplied: readonly Entry[],
@@ -80,7 +87,10 @@ export function recoveredMap(
   return newHistory(withoutOthers(last, recovered), recovered);
 }
 
-/** In one step with the rest: for a moment a new commander would think that they are there, and may give them partitions. */
+/**
+ * Marks all other members down. This is part of the recovery itself, because the new commander would otherwise briefly
+ * consider them up and could assign them partitions.
+ */
 function withoutOthers(clusterMap: ClusterMap, { self, unixMs }: RecoveredCluster): ClusterMap {
   const others = clusterMap.members.filter((member) => member !== null).filter(({ id }) => id !== self);
   const nowMs = Math.floor(unixMs);
@@ -91,8 +101,9 @@ function withoutOthers(clusterMap: ClusterMap, { self, unixMs }: RecoveredCluste
 }
 
 /**
- * Epochs go on from the present time, as those of a bootstrap do: whatever tokens the lost ones have granted without this
- * node, later ones are larger. And what locks they have granted nobody knows: no lock before the longest lease is over.
+ * Gives the cluster map its new ID and raises all epochs to the current time, so that new fencing tokens exceed any
+ * that the lost members issued. Their locks are unknown, so no lock is granted until the longest possible lease has
+ * expired.
  */
 function newHistory(clusterMap: ClusterMap, { clusterId, unixMs }: RecoveredCluster): ClusterMap {
   const version = clusterMap.version + 1;
@@ -105,7 +116,7 @@ function newHistory(clusterMap: ClusterMap, { clusterId, unixMs }: RecoveredClus
   return withLongestLeases({ ...clusterMap, version, settings: { ...clusterMap.settings, clusterId }, partitions });
 }
 
-/** The state of the only voter: everything up to its last entry is in the snapshot, and a new term begins. */
+/** Returns the Raft state of the sole remaining voter: a snapshot that covers its entire log, and a new term. */
 export function recoveredState(
   clusterMap: ClusterMap,
   { term, lastIndex }: RaftStatus,
@@ -117,7 +128,9 @@ export function recoveredState(
   return { hardState: { term: term + 1, vote: NOBODY, commit: lastIndex }, snapshot, entries: [] };
 }
 
-/** As if a leader had sent it: one step on the disk, and the former log is gone. */
+/**
+ * Wraps the recovered state like a snapshot from a leader, so that the storage replaces the old log in one atomic step.
+ */
 export function readyOf({ hardState, snapshot }: DurableState): Ready {
   return { hardState, snapshot, isInstalled: true, entries: [], messages: [], committed: [], reads: [] };
 }

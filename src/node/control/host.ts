@@ -1,4 +1,7 @@
-/** What the control plane asks of its node, and what it shows to people. */
+/**
+ * The interfaces between the control plane and the rest of the node, and the status that the control plane reports to
+ * operators.
+ */
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { OwnOptions } from '../../cluster/silence.ts';
 import type { KeyvalError } from '../../errors.ts';
@@ -8,18 +11,21 @@ import type { NodePorts } from '../ports.ts';
 
 export type ControlPorts = Pick<NodePorts, 'clock' | 'timers' | 'random' | 'log'>;
 
-/** How this node was started. */
+/** The identity and options with which this node was started. */
 export interface ControlIdentity {
-  /** Name of the cluster. */
+  /** The name of the cluster. */
   readonly cluster: string;
-  /** Own address, as the others know it. */
+  /** The address that this node advertises to its peers. */
   readonly address: string;
   readonly zone: string;
   readonly role: 'data' | 'witness';
   readonly incarnation: Uint8Array;
-  /** Addresses of all that are to found the cluster, own included, sorted. */
+  /** The sorted addresses of all initial members (`--peers`), including this node. */
   readonly founders: readonly string[];
-  /** Without such a list: how many must be there before they found one; 0: it only joins. */
+  /**
+   * The number of nodes needed to bootstrap a cluster if `founders` is empty (`--expect`). 0 means that the node only
+   * joins existing clusters.
+   */
   readonly expect: number;
   readonly partitions: number;
   readonly replicas: number;
@@ -30,38 +36,44 @@ export interface ControlIdentity {
   readonly own: OwnOptions;
 }
 
-/** What the control plane tells its node. */
+/** The callbacks through which the control plane sends frames and notifies its node. */
 export interface ControlHost {
-  /** Sends one frame on the control link of the node at `address`; false: there is no link now. */
+  /** Sends one frame on the control connection to the node at `address`. Returns false if there is no connection. */
   send(address: string, opcode: number, encode: (frames: FrameWriter) => void): boolean;
-  /** The cluster map has changed: called once for each change, in order, and once after the start when a cluster map is known. */
+  /** Called once for each change of the cluster map, in order, and once at startup if a map is already known. */
   clusterMapChanged(clusterMap: ClusterMap, before: ClusterMap | null): void;
-  /** This node cannot go on. It answers nobody from now on; the node logs the error and ends. */
+  /** Called on a fatal error. The control plane has stopped, and the node should log the error and exit. */
   failed(error: KeyvalError): void;
 }
 
-/** What the login has told of the other side. */
+/** Information about a peer from its login handshake. */
 export interface PeerFacts {
   readonly nodeId: number;
-  /** '' none yet. */
+  /** The ID of the peer's cluster, or '' if it has none yet. */
   readonly clusterId: string;
   readonly incarnation: Uint8Array;
-  /** Newest that both speak. */
+  /** The newest protocol version that both nodes support. */
   readonly protocolVersion: number;
 }
 
 export interface ControlStatus {
   readonly nodeId: number;
   readonly clusterId: string;
-  /** bootstrap: no cluster yet. joining: the cluster has not taken this incarnation of this node in yet. */
+  /**
+   * `founding` means that the node has no cluster yet. `joining` means that the cluster map does not list the node's
+   * current incarnation yet.
+   */
   readonly state: 'founding' | 'joining' | 'member' | 'failed';
-  /** What a bootstrap or joining node waits for; '' nothing. */
+  /** What a bootstrapping or joining node is waiting for, or '' if it is not waiting. */
   readonly waitsFor: string;
-  /** Path of the state directory; '' none. */
+  /** The path of the state directory, or '' if the node has none. */
   readonly directory: string;
   readonly role: RoleName | 'none';
   readonly term: number;
-  /** Addresses; a node that the cluster map does not know is shown by its id. */
+  /**
+   * The address of the Raft leader, or '' if it is unknown. `voters` and `learners` are addresses too, or node IDs
+   * where the address is unknown.
+   */
   readonly leader: string;
   readonly voters: readonly string[];
   readonly learners: readonly string[];
@@ -71,7 +83,10 @@ export interface ControlStatus {
   readonly lastIndex: number;
   readonly lastTerm: number;
   readonly logBytes: number;
-  /** Changes of leadership seen in this incarnation, and the time spent without a leader in all, the present spell included. */
+  /**
+   * The number of leader changes since this process started. `withoutLeaderMs` is the total time without a leader,
+   * including any current outage.
+   */
   readonly leaderChanges: number;
   readonly withoutLeaderMs: number;
 }

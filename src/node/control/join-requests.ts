@@ -1,4 +1,4 @@
-/** At the leader: who asks to be taken in, and who wants a vote. */
+/** Handles, on the Raft leader, the requests of nodes to join the cluster or to become voters. */
 
 import type { Clock, Log } from '../../base/ports.ts';
 import { SETTINGS_VERSION } from '../../base/versions.ts';
@@ -10,11 +10,11 @@ import { applyCommand } from './cluster-map-machine.ts';
 import type { ControlPorts } from './host.ts';
 import type { LinkedPeers } from './linked-peers.ts';
 
-/** A proposal that was not applied within this time may be lost. */
+/** A join proposal that has not been applied within this time is assumed to be lost. */
 const PROPOSE_AGAIN_MS = 1000;
-/** Who wants a vote repeats it every two seconds. */
+/** How long a node's request to become a voter stays valid. The node repeats it every two seconds. */
 const VOTE_REQUEST_MS = 10_000;
-/** Former incarnations that are remembered. */
+/** The maximum number of replaced incarnations to remember. */
 const FORMER_MAX = 1000;
 
 export class JoinRequests {
@@ -22,13 +22,15 @@ export class JoinRequests {
   readonly #log: Log;
   readonly #peers: LinkedPeers;
   readonly #propose: (command: Command) => void;
-  /** By node: the incarnation proposed, and when. */
+  /** The incarnation and time of the last join proposal for each node. */
   readonly #proposed = new Map<NodeId, { readonly incarnation: string; readonly atMs: number }>();
   readonly #voteAskedMs = new Map<NodeId, number>();
-  /** Lives that the cluster map has named and that gave way to later ones: a late word of theirs must not bring them back. */
+  /**
+   * The incarnations that have been replaced or removed. A delayed join request from one of them must not reinstate it.
+   */
   readonly #former = new Set<string>();
 
-  /** By address, why it is not taken in, as was told last. */
+  /** The last logged reason for deferring each node's join, by address. */
   readonly #loggedWhy = new Map<string, string>();
 
   constructor({ clock, log }: ControlPorts, peers: LinkedPeers, propose: (command: Command) => void) {
@@ -38,7 +40,7 @@ export class JoinRequests {
     this.#propose = propose;
   }
 
-  /** Another leads: what was proposed may be lost. */
+  /** Forgets all pending requests after a leader change, because their proposals may have been lost. */
   reset(): void {
     this.#proposed.clear();
     this.#loggedWhy.clear();
@@ -51,7 +53,7 @@ export class JoinRequests {
   ): void {
     const linked = this.#peers.at(address);
     const isOther = linked !== null && (linked.incarnation !== incarnation || linked.nodeId !== id);
-    if (isOther || this.#former.has(incarnation)) return; // said in a former incarnation
+    if (isOther || this.#former.has(incarnation)) return; // The request is from a previous incarnation.
     const nowMs = this.#clock.monotonicMs();
     if (mayVote) this.#voteAskedMs.set(id, nowMs);
     const member = clusterMap?.members.find((one) => one?.id === id);
@@ -68,7 +70,7 @@ export class JoinRequests {
       nowMs: Math.floor(this.#clock.unixMs()),
       protocolVersion: (clusterMap?.settings.clusterVersion ?? 1) < SETTINGS_VERSION ? 1 : founder.protocolVersion,
     } as const;
-    // What would be refused is not worth an entry of the log, time and again.
+    // Try the command locally first, so that repeated requests do not fill the Raft log with rejected entries.
     const why = clusterMap === null ? 'there is no cluster map yet' : (applyCommand(clusterMap, command).refused ?? '');
     this.#tell(address, why);
     if (why !== '') return;

@@ -1,9 +1,10 @@
 /**
- * Being taken in: a node without a cluster by the cluster it sees, a member in its new incarnation (R3), and a learner that
- * wants a vote. All three ask by JOIN, again and again, until the cluster map or the configuration names what they ask for.
+ * The requesting side of the join protocol. A JOIN request is sent by a node without a cluster, by a member that has
+ * restarted (R3), and by a Raft learner that wants to vote. The node repeats it until the cluster map or the Raft
+ * configuration reflects the change.
  *
- * A directory names the cluster only once the leader sends this node entries as one of its own: asking binds nobody, and
- * what is asked by mistake, of the wrong cluster, leaves no trace.
+ * The cluster ID is written to the state directory only once the leader sends this node log entries, so a request to
+ * the wrong cluster leaves no trace.
  */
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { Founder } from '../../protocol/control-codec.ts';
@@ -11,7 +12,7 @@ import type { Configuration } from '../../raft/messages.ts';
 import type { LinkedPeers } from './linked-peers.ts';
 
 const ASK_AGAIN_MS = 300;
-/** A vote is nothing that anybody waits for. */
+/** The retry interval for a request to become a Raft voter. It is long because nothing is blocked in the meantime. */
 const ASK_VOTE_AGAIN_MS = 2000;
 
 export class Joining {
@@ -26,12 +27,12 @@ export class Joining {
     this.#self = self;
   }
 
-  /** Asks at the next opportunity, however short ago the last time was. */
+  /** Makes the next join request due immediately, regardless of the retry interval. */
   hurry(): void {
     this.#askedMs = Number.NEGATIVE_INFINITY;
   }
 
-  /** The cluster map names this incarnation of this node. */
+  /** Returns true if the cluster map lists this node's current incarnation. */
   isTakenIn(clusterMap: ClusterMap | null): boolean {
     const { nodeId, incarnation, address } = this.#self;
     const own = clusterMap?.members.find((member) => member?.id === nodeId);
@@ -41,8 +42,8 @@ export class Joining {
   }
 
   /**
-   * The cluster map has named this incarnation and does so no more: nobody believes it any more, only another incarnation may
-   * come back.
+   * Returns true if the cluster map listed this node's current incarnation earlier but no longer does. The node must
+   * then restart to rejoin.
    */
   isOver(clusterMap: ClusterMap | null): boolean {
     return !this.isTakenIn(clusterMap) && this.#wasTakenIn;
@@ -52,14 +53,17 @@ export class Joining {
     return this.#self.mayVote && learners.includes(this.#self.nodeId);
   }
 
-  /** Whether it is time to ask; counts as asked. */
+  /** Returns true if it is time to send another join request, and records the request as sent. */
   isDue(nowMs: number, isTakenIn: boolean): boolean {
     if (nowMs - this.#askedMs < (isTakenIn ? ASK_VOTE_AGAIN_MS : ASK_AGAIN_MS)) return false;
     this.#askedMs = nowMs;
     return true;
   }
 
-  /** Address of the one to ask: the leader, or one member after the other, which passes it on; '' nobody is linked. */
+  /**
+   * Returns the address to send the join request to: the leader if it is connected, otherwise each connected member in
+   * turn, which forwards it. Returns '' if no member is connected.
+   */
   whom(clusterId: string, leader: string): string {
     if (leader !== '' && this.#peers.at(leader) !== null) return leader;
     const members = this.#peers.membersOf(clusterId);

@@ -1,12 +1,12 @@
 /**
- * Who leads, as people are told: every change with its cause, and the time without a leader. Looks at the status of Raft
- * after each turn and at what was done in between.
+ * Logs every change of the Raft leader with its cause, and measures the time spent without a leader. It works by
+ * comparing the Raft status after each processing step with the previous one.
  */
 import type { Clock, Log } from '../../base/ports.ts';
 import { NOBODY, type NodeId } from '../../raft/messages.ts';
 import type { RaftStatus } from '../../raft/raft.ts';
 
-/** Without a leader for so long it is worth a line, and again after as long. */
+/** A warning is logged after this long without a leader, and repeated at the same interval. */
 const TELL_AFTER_MS = 5000;
 
 export class Leadership {
@@ -19,7 +19,10 @@ export class Leadership {
   #lostMs: number;
   #loggedMs: number;
   #withoutMs = 0;
-  /** Since a leader was known last it was told that this node stands; it may have to do so many times. */
+  /**
+   * True if this node's candidacy has been logged since a leader was last known. Further attempts are logged at debug
+   * level.
+   */
   #isStandingTold = false;
   changes = 0;
 
@@ -33,7 +36,7 @@ export class Leadership {
     this.#loggedMs = this.#lostMs;
   }
 
-  /** Time spent without a leader in all. */
+  /** The total time spent without a leader, in milliseconds. */
   get withoutLeaderMs(): number {
     const present = this.#leader === NOBODY ? this.#clock.monotonicMs() - this.#lostMs : 0;
     return Math.round(this.#withoutMs + present);
@@ -71,7 +74,7 @@ export class Leadership {
     const former = this.#leader;
     this.#leader = leader;
     if (leader === NOBODY) {
-      // It was lost when it was heard last, not when that was noticed.
+      // Count the outage from the leader's last message, not from when it was detected.
       this.#lostMs = Number.isFinite(leaderHeardMs) ? leaderHeardMs : nowMs;
       this.#loggedMs = nowMs;
       return;
@@ -93,7 +96,7 @@ export class Leadership {
   }
 }
 
-/** Why a node stands that waited for nobody's silence. */
+/** Returns the cause to log for an election that was not triggered by a timeout. */
 function asked(leader: NodeId): string {
   return leader === NOBODY ? 'nobody can be leading' : 'the leader hands over';
 }

@@ -1,14 +1,17 @@
-/** Who is linked now, as the logins told: by address, by node id, by cluster. */
+/**
+ * The peers that are currently connected, with the information from their logins. They can be looked up by address,
+ * node ID or cluster.
+ */
 import { hexOf } from '../../base/bytes.ts';
 import type { PeerFacts } from './host.ts';
 
 export interface LinkedPeer {
   readonly address: string;
   readonly nodeId: number;
-  /** '' none yet; it may come to have one while it is linked. */
+  /** The ID of the peer's cluster, or '' if it has none yet. It can change while the peer is connected. */
   clusterId: string;
   readonly incarnation: string;
-  /** Newest that both speak. */
+  /** The newest protocol version that both nodes support. */
   readonly protocolVersion: number;
 }
 
@@ -39,7 +42,7 @@ export class LinkedPeers {
     return this.#byNode.get(nodeId) ?? null;
   }
 
-  /** By address. */
+  /** All connected peers, sorted by address. */
   get all(): LinkedPeer[] {
     return [...this.#byAddress.values()].sort((one, other) => (one.address < other.address ? -1 : 1));
   }
@@ -48,7 +51,7 @@ export class LinkedPeers {
     return this.all.filter((peer) => peer.clusterId === clusterId);
   }
 
-  /** The clusters that linked nodes belong to. */
+  /** The IDs of the clusters that the connected peers belong to. */
   get clusters(): string[] {
     return [...new Set(this.all.flatMap(({ clusterId }) => (clusterId === '' ? [] : [clusterId])))];
   }

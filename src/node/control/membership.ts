@@ -1,16 +1,16 @@
 /**
- * Who gets the log, and who votes: the next change of the Raft configuration that the leader is to make, one at a time.
+ * Decides the next change to the Raft configuration, that is, to the voters and learners. The leader makes one change
+ * at a time:
  *
- *     in the cluster map, not in the log's configuration     learns
- *     gone from the cluster map                              is taken out, the leader itself last
- *     votes, and is away or to leave                         is taken out where another can vote in its place, or three are left
- *     a witness that learns                           votes
- *     nodes that learn and may vote                   vote, as long as that makes an odd number of voters,
- *                                                     three, or five where five or more nodes are up
- *     votes lie unevenly in zones                     one node of another zone votes, then one of the fullest is taken out
+ *     member missing from the configuration   is added as a learner
+ *     node no longer in the cluster map       is removed, the leader itself last
+ *     voter that is absent or being removed   is removed if another node can replace it or three voters remain
+ *     witness that is a learner               is promoted to voter
+ *     other learners that may vote            are promoted until there are three voters, or five with five or more nodes up
+ *     voters spread unevenly over zones       a node in another zone is promoted, then one in the fullest zone is removed
  *
- * An even number would survive no more failures than one less, and a single voter that has only one other to share with
- * would then stop with either of the two.
+ * The target number of voters is always odd. An even number tolerates no more failures than the odd number below it,
+ * and a cluster with two voters would stop when either of them fails.
  */
 import { compareRanks } from '../../base/ranks.ts';
 import type { ClusterMap, MapMember } from '../../cluster/cluster-map.ts';
@@ -20,20 +20,25 @@ import type { Configuration, NodeId } from '../../raft/messages.ts';
 
 const FEW_VOTERS = 3;
 const MORE_VOTERS = 5;
-/** Witnesses are asked for by name; still, each one makes every entry wait. */
+/**
+ * The maximum number of voters. Witnesses are promoted beyond the usual five, but each additional voter slows down
+ * commits.
+ */
 const VOTERS_MAX = 7;
 
 export interface MembershipView {
   readonly self: NodeId;
   readonly configuration: Configuration;
   readonly clusterMap: ClusterMap;
-  /** Heard a moment ago, by Raft. */
+  /** Returns true if Raft has recently received a message from the node. */
   isHeard(id: NodeId): boolean;
-  /** It is down for so long that somebody else may vote in its place. */
+  /** Returns true if the node has been down for so long that another node may replace it as a voter. */
   isAway(id: NodeId): boolean;
-  /** It is down for so long that nobody waits for it any more. */
+  /**
+   * Returns true if the node has been down for so long that it may be removed as a voter even without a replacement.
+   */
   isLost(id: NodeId): boolean;
-  /** It has asked for a vote, and holds what is committed. */
+  /** Returns true if the node has requested to become a voter and has caught up with the Raft log. */
   isReadyToVote(id: NodeId): boolean;
 }
 
@@ -54,13 +59,14 @@ function removal({ self, configuration, clusterMap, isHeard }: MembershipView): 
   if (voter === undefined) return null;
   const remaining = voters.filter((id) => id !== voter);
   const heard = remaining.filter((id) => id === self || isHeard(id));
-  // Those who remain must be able to commit, and to go on, without the one that is taken out.
+  // A majority of the remaining voters must be responsive, or Raft could not commit after the removal.
   return heard.length > remaining.length / 2 ? { kind: 'remove', id: voter } : null;
 }
 
 /**
- * H14: of five voters that are lost one by one the last two would stand still; three that were left over in time go on. The absent
- * one goes first, so that no majority ever depends on the newcomer.
+ * Returns the removal of a voter that is absent or being removed, or null if there is none (H14). Removing absent
+ * voters in time lets a cluster survive successive failures that would otherwise cost it its majority. The old voter is
+ * removed before its successor is added, so that no majority depends on the new node.
  */
 function replacement(view: MembershipView): Change | null {
   const { self, configuration, isHeard, isAway, isLost } = view;
@@ -82,7 +88,7 @@ function addition({ configuration, clusterMap }: MembershipView): Change | null 
   return member === null || member === undefined ? null : { kind: 'add-learner', id: member.id };
 }
 
-/** It is a member, and nobody removes it. */
+/** Returns true if the node is a member and is not being removed. */
 function stays({ clusterMap }: MembershipView, id: NodeId): boolean {
   return clusterMap.members.find((member) => member?.id === id)?.drainTo === null;
 }
@@ -103,12 +109,15 @@ function promotion(view: MembershipView): Change | null {
   const up = members.filter(({ health, role }) => health === 'up' && role === 'data');
   const wanted = Math.min(up.length >= MORE_VOTERS ? MORE_VOTERS : FEW_VOTERS, voters.length + candidates.length);
   const odd = wanted % 2 === 0 ? wanted - 1 : wanted;
-  // The longest-lived first: they are the ones that will lead.
+  // Promote the member with the longest uptime first, because those are preferred as leaders.
   const [first] = up.filter(({ id }) => candidates.includes(id)).sort((one, other) => one.joinedAt - other.joinedAt);
   return first !== undefined && voters.length < odd ? { kind: 'add-voter', id: first.id } : null;
 }
 
-/** H15: who should vote, zone after zone in turn; fewer where else one of three zones would have a majority. Null: zones do not matter. */
+/**
+ * Returns the nodes that should be voters, picked from each zone in turn, or null if zones make no difference (H15).
+ * With three or more zones, it picks fewer voters if one zone would otherwise have a majority.
+ */
 function votersByZone(view: MembershipView): NodeId[] | null {
   const {
     self,
@@ -138,7 +147,10 @@ function votersByZone(view: MembershipView): NodeId[] | null {
   return line.slice(0, count).map(({ member }) => member.id);
 }
 
-/** Votes move only while all voters are heard, and the new one comes first: so the cluster can lose as many nodes all the time. */
+/**
+ * Returns the next configuration change towards the `wanted` voters, or null. Votes are moved only while all voters are
+ * responsive, and the new voter is added first, so that fault tolerance never drops.
+ */
 function stepTowards(
   wanted: readonly NodeId[],
   { self, configuration: { voters }, isHeard }: MembershipView,

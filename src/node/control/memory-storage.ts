@@ -1,4 +1,7 @@
-/** Where the Raft state of a node without a directory lives: with the node. Its next incarnation has another id. */
+/**
+ * The Raft storage of a node without a state directory. It persists nothing, which is safe because the node gets a new
+ * ID when it restarts.
+ */
 import type { RaftStorage, Ready } from '../../raft/messages.ts';
 
 export class MemoryStorage implements RaftStorage {

@@ -1,6 +1,7 @@
 /**
- * Drives one Raft node (raft/raft.ts, its contract): what happens in a turn is taken in at once; at the end of the turn
- * everything that is ready is persisted, then sent, then applied; one timer stands at the next moment Raft asks for.
+ * Connects the Raft state machine (raft/raft.ts) to storage, the network and timers. Inputs are passed to Raft
+ * immediately. At the end of the event-loop turn, the driver persists Raft's output, then sends its messages, then
+ * applies committed entries. A single timer is set for Raft's next deadline.
  */
 import type { TimerHandle } from '../../base/ports.ts';
 import type { Change } from '../../raft/configuration.ts';
@@ -21,12 +22,12 @@ import type { Opened } from './state-keeper.ts';
 export interface DriverHost {
   readonly ports: ControlPorts;
   send(message: Message): void;
-  /** The state is that of the leader's snapshot from now on. */
+  /** Replaces the replicated state with a snapshot from the leader. */
   load(snapshot: Snapshot): void;
   apply(entry: Entry): void;
-  /** The state as a snapshot, everything applied so far. */
+  /** Returns a snapshot of the state that includes all applied entries. */
   save(): Uint8Array;
-  /** Everything that was ready is done, or waits for the disk. */
+  /** Called after each processing step, when all of Raft's output has been handled or is waiting for the disk. */
   turned(): void;
   failed(error: Error): void;
 }
@@ -56,7 +57,7 @@ export class RaftDriver {
     return this.raft.status;
   }
 
-  // ── in ──
+  // ── input ──
 
   step(message: Message): void {
     this.raft.step(message, this.#nowMs);
@@ -80,12 +81,12 @@ export class RaftDriver {
     this.wake();
   }
 
-  /** Stands for election without waiting for anybody's silence: where there cannot be a leader yet. */
+  /** Starts an election without waiting for a timeout. Used when there cannot be a leader yet. */
   stand(id: NodeId): void {
     this.step({ type: 'time-out-now', from: NOBODY, to: id, term: this.status.term });
   }
 
-  /** Makes sure that a turn follows. */
+  /** Schedules the processing of Raft's output for the end of the current event-loop turn. */
   wake(): void {
     if (this.#isTurnDue || this.#isStopped) return;
     this.#isTurnDue = true;
@@ -95,7 +96,7 @@ export class RaftDriver {
     });
   }
 
-  // ── out ──
+  // ── output ──
 
   #turn(): void {
     if (this.#isStopped) return;
@@ -141,7 +142,10 @@ export class RaftDriver {
     this.#host.ports.log.write('error', 'snapshot too large', { bytes: state.length });
   }
 
-  /** A timer that fires too early does no harm; it is replaced only by an earlier one. */
+  /**
+   * Sets the timer for Raft's next deadline. An existing timer is replaced only by an earlier one, because firing too
+   * early is harmless.
+   */
   #arm(): void {
     const dueMs = this.raft.nextTimerMs;
     if (this.#timer !== null && this.#timerDueMs <= dueMs) return;

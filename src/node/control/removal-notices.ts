@@ -1,6 +1,7 @@
 /**
- * H12: a node that an operator removed gets the log no more, and may have missed its removal. Each member that it is linked with
- * sends it the cluster map (GONE), and newer ones as long as it runs, so that it can show its clients where the cluster is.
+ * Notifies nodes that an operator has removed (H12). A removed node no longer receives the Raft log and may have missed
+ * its removal. Every connected member therefore sends it the cluster map in a GONE frame, and later versions too, so
+ * that the node can redirect its clients to the cluster.
  */
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { isMember } from '../../raft/configuration.ts';
@@ -11,7 +12,7 @@ const LOOK_AGAIN_MS = 500;
 
 export class RemovalNotices {
   readonly #peers: LinkedPeers;
-  /** Version of the cluster map that was sent over this link last. */
+  /** The version of the cluster map that was last sent on each connection. */
   readonly #sent = new WeakMap<LinkedPeer, number>();
   #lookedMs = Number.NEGATIVE_INFINITY;
 
@@ -19,7 +20,10 @@ export class RemovalNotices {
     this.#peers = peers;
   }
 
-  /** Addresses to send the cluster map to; counts as sent. None that the committed `configuration` has: its vote may be needed. */
+  /**
+   * Returns the addresses of the removed nodes that need the current cluster map, and records it as sent. Nodes that
+   * are still in the committed Raft `configuration` are skipped, because their votes may be needed.
+   */
   due({ removed, version }: ClusterMap, configuration: Configuration, nowMs: number): string[] {
     if (nowMs - this.#lookedMs < LOOK_AGAIN_MS) return [];
     this.#lookedMs = nowMs;
@@ -31,7 +35,10 @@ export class RemovalNotices {
   }
 }
 
-/** With the way back. `directory` '': the node has none. */
+/**
+ * Returns the message for a removed node, including how to rejoin. `directory` is '' if the node has no state
+ * directory.
+ */
 export function removalText(directory: string): string {
   const way =
     directory === '' ? 'start it again' : `move its state directory ${directory} away (--data) and start it again`;

@@ -1,6 +1,6 @@
 /**
- * What this node is, and remembers: its id, its cluster, what it has promised before there was one, and its Raft state.
- * In a directory, or in memory for a node without one. One write at a time.
+ * Stores the node's persistent state: its ID, its cluster ID, its bootstrap promise and its Raft state. The state is in
+ * the state directory, or in memory if the node has none. Only one write runs at a time.
  */
 import { assert } from '../../base/assert.ts';
 import type { Disk, Random } from '../../base/ports.ts';
@@ -17,7 +17,9 @@ const NOTHING: Uint8Array = new Uint8Array(0);
 export interface Opened {
   readonly storage: RaftStorage;
   readonly state: DurableState;
-  /** Bytes of a last record that a crash has cut; they were never answered for. */
+  /**
+   * The size of an incomplete last record that was discarded after a crash. That record had never been acknowledged.
+   */
   readonly tornBytes: number;
 }
 
@@ -26,13 +28,17 @@ export class StateKeeper {
   readonly #failed: (error: KeyvalError) => void;
   #identity: Identity;
   /**
-   * '' the one of the directory; else the one that the cluster map names since a forced recovery: the directory keeps the former.
+   * The cluster ID according to the cluster map, or '' until it is known. After a forced recovery it differs from the
+   * ID in the identity file.
    */
   #recovered = '';
-  /** The directory does not know the node id yet. */
+  /** True until the node ID has been written to the state directory. */
   #isFresh = false;
 
-  /** @throws KeyvalError when the directory is damaged, newer, or no directory of keyval */
+  /**
+   * @throws KeyvalError if the directory is damaged, was written by a newer version, or is not a keyval state
+   *   directory.
+   */
   constructor(disk: Disk | null, random: Random, failed: (error: KeyvalError) => void) {
     this.#disk = disk === null ? null : new WatchedDisk(disk);
     this.#failed = failed;
@@ -45,18 +51,20 @@ export class StateKeeper {
     return this.#identity.node;
   }
 
-  /** '' none yet. */
+  /** The ID of this node's cluster, or '' if it has none yet. */
   get clusterId(): string {
     return this.#recovered === '' ? this.#identity.cluster : this.#recovered;
   }
 
-  /** The cluster map says which history of the cluster it is (forced-recovery.ts). */
+  /**
+   * Sets the cluster ID from the cluster map, which includes the suffix of any forced recovery (forced-recovery.ts).
+   */
   belongsTo(clusterId: string): void {
     assert(areOfOneCluster(clusterId, this.#identity.cluster), 'control: a directory keeps one cluster');
     this.#recovered = clusterId;
   }
 
-  /** Empty: nothing is promised. */
+  /** The encoded bootstrap promise or vote. Empty if the node has made none. */
   get promise(): Uint8Array {
     return this.#identity.promise;
   }
@@ -73,7 +81,7 @@ export class StateKeeper {
     return this.#disk?.isWriting ?? false;
   }
 
-  /** Writes the node id into a new directory; `done` at once where it stands there already. */
+  /** Writes the node ID to a new state directory. Calls `done` immediately if the ID is already stored. */
   start(done: () => void): void {
     if (!this.#isFresh) return done();
     this.#isFresh = false;
@@ -95,7 +103,7 @@ export class StateKeeper {
     this.#disk.write([identityStep(identity)], (error) => (error === null ? kept() : this.#fail(error)));
   }
 
-  /** From now on, and for good, this node belongs to the cluster; `snapshot` is where its log begins. */
+  /** Permanently records that this node belongs to the cluster, and creates its Raft log starting at `snapshot`. */
   found(clusterId: string, snapshot: Snapshot, done: (opened: Opened) => void): void {
     assert(this.clusterId === '', 'control: a directory names one cluster, once');
     const identity = { node: this.nodeId, cluster: clusterId, promise: NOTHING };
@@ -113,7 +121,10 @@ export class StateKeeper {
     });
   }
 
-  /** @throws KeyvalError when the log is damaged or newer */
+  /**
+   * Opens the Raft log in the state directory.
+   * @throws KeyvalError if the log is damaged or was written by a newer version.
+   */
   open(): Opened {
     assert(this.#disk !== null && this.clusterId !== '', 'control: there is a log to open');
     const { log, state, tornBytes } = DurableLog.open(this.#disk, this.#identity);
@@ -129,7 +140,7 @@ export class StateKeeper {
   }
 }
 
-/** What a disk reports, in words for people. */
+/** Converts a disk error into a KV_STATE error with advice for the operator. A KeyvalError is returned unchanged. */
 export function stateError(error: Error, path: string): KeyvalError {
   if (error instanceof KeyvalError) return error;
   const text = `the state directory ${path} could not be written: ${error.message}`;
@@ -138,7 +149,7 @@ export function stateError(error: Error, path: string): KeyvalError {
   });
 }
 
-/** 48 random bits, never 0. */
+/** Returns a random, non-zero 48-bit node ID. */
 function drawNodeId(random: Random): number {
   const bytes = new Uint8Array(6);
   do random.fill(bytes);

@@ -1,4 +1,4 @@
-/** The control plane as people see it. */
+/** Builds the control plane's part of the node status that operators see. */
 import type { ClusterMember } from './cluster-member.ts';
 import type { ControlStatus } from './host.ts';
 import type { StateKeeper } from './state-keeper.ts';

@@ -1,10 +1,10 @@
 /**
- * What this node waits for, told to people: once it has waited for two seconds, then when the cause changes, and now and
- * then while it stays the same.
+ * Logs what the node is waiting for while it bootstraps or joins a cluster. The first message comes after two seconds,
+ * and further ones when the cause changes or every 30 seconds.
  */
 import type { Clock, Log } from '../../base/ports.ts';
 
-/** Shorter waits are part of every start. */
+/** Shorter waits are normal at startup and are not logged. */
 const TELL_AFTER_MS = 2000;
 const TELL_AGAIN_MS = 30_000;
 
@@ -14,7 +14,7 @@ export class Waiting {
   #sinceMs = 0;
   #loggedMs = Number.NEGATIVE_INFINITY;
   #loggedCause = '';
-  /** '' nothing. */
+  /** What the node is waiting for, or '' if it is not waiting. */
   cause = '';
 
   constructor(clock: Clock, log: Log) {
@@ -22,7 +22,7 @@ export class Waiting {
     this.#log = log;
   }
 
-  /** Called as long as the wait lasts. */
+  /** Records what the node is waiting for, and logs it when due. Call it repeatedly while the wait lasts. */
   for(cause: string): void {
     const nowMs = this.#clock.monotonicMs();
     if (this.cause === '') this.#sinceMs = nowMs;

@@ -1,4 +1,6 @@
-/** A disk that is asked for one thing at a time, and that falls silent when the node stops. */
+/**
+ * Wraps a disk to ensure that only one write runs at a time, and to suppress write callbacks once the node has stopped.
+ */
 import { assert } from '../../base/assert.ts';
 import type { Disk, DiskStep } from '../../base/ports.ts';
 
@@ -43,7 +45,7 @@ export class WatchedDisk implements Disk {
     });
   }
 
-  /** Takes no more; resolves when nothing is being written. */
+  /** Ignores all further writes. Resolves when no write is in progress. */
   stop(): Promise<void> {
     this.#isStopped = true;
     if (!this.#isWriting) return Promise.resolve();
