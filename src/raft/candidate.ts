@@ -1,8 +1,10 @@
 /**
- * Standing for election, in two steps. The pre-candidate asks whether it would be elected, without entering a new term
- * (thesis 9.6): one that was cut off comes back without disturbing anybody. The candidate then enters the term, votes for
- * itself and asks for votes (Raft §5.2). Requests are repeated every heartbeat: what was lost, or ignored by a follower
- * that had just heard the leader, need not wait for another time-out.
+ * The two Raft roles of an election. A pre-candidate checks whether it could win without incrementing its term (Raft
+ * thesis 9.6), so a node that was partitioned away does not disrupt the cluster when it returns. A candidate then
+ * increments the term, votes for itself and requests votes (Raft §5.2).
+ *
+ * Both roles resend their requests every heartbeat interval. A request that was lost, or ignored by a follower that had
+ * just received a message from the leader, therefore does not cost another election timeout.
  */
 
 import type { Core, Role } from './core.ts';
@@ -19,7 +21,7 @@ abstract class Campaign implements Role {
     this.core = core;
   }
 
-  /** Restarts the clock, votes for itself where it has a vote, and asks the others. */
+  /** Restarts the election timer, records this node's own vote and requests votes from the other voters. */
   begin(): void {
     this.core.clock.restart(this.core.rank);
     this.#votes.set(this.core.id, true);
@@ -50,7 +52,7 @@ abstract class Campaign implements Role {
       return this.#judge();
     }
     if (message.type !== 'append' && message.type !== 'heartbeat' && message.type !== 'snapshot') return;
-    // Another was elected in this term.
+    // Only a leader sends these messages, so another node has won the election for this term.
     this.core.turnInto.follow(this.core.term, message.from);
     this.core.turnInto.step(message);
   }

@@ -1,7 +1,8 @@
 /**
- * Who votes: voters and learners, changed one node at a time (thesis 4.1), so that any two majorities, one of the old and
- * one of the new configuration, have a node in common. A configuration counts as soon as it stands in the log, committed
- * or not; cutting the log takes it back.
+ * The Raft membership configuration, which lists the voters and learners. Membership changes by one node at a time
+ * (Raft thesis 4.1), so any majority of the old configuration overlaps any majority of the new one. A configuration
+ * takes effect as soon as it is appended to the log, before it is committed, and is rolled back if the log is
+ * truncated.
  */
 
 import { assert } from '../base/assert.ts';
@@ -9,11 +10,14 @@ import { ByteReader } from '../base/byte-reader.ts';
 import { ByteWriter } from '../base/byte-writer.ts';
 import { type Configuration, type Entry, EntryKind, type NodeId } from './messages.ts';
 
-/** All members get the log, and the first release reads the count as a byte. */
+/** The maximum number of voters plus learners. The encoded configuration stores each count in one byte. */
 export const MEMBERS_MAX = 255;
 
 export interface Change {
-  /** `add-learner`: gets all entries, has no vote. `add-voter`: a learner that has caught up gets its vote. */
+  /**
+   * `add-learner` adds a node that receives all log entries but does not vote. `add-voter` promotes a learner that has
+   * caught up. `remove` removes a voter or a learner.
+   */
   readonly kind: 'add-learner' | 'add-voter' | 'remove';
   readonly id: NodeId;
 }
@@ -24,7 +28,10 @@ export function isMember({ voters, learners }: Configuration, id: NodeId): boole
   return voters.includes(id) || learners.includes(id);
 }
 
-/** The configuration after `change`, or null where it changes nothing or must not be. */
+/**
+ * Returns the configuration that results from a membership change. Returns null if the change has no effect or is not
+ * allowed, such as removing the last voter or exceeding MEMBERS_MAX.
+ */
 export function changed(configuration: Configuration, { kind, id }: Change): Configuration | null {
   const { voters, learners } = configuration;
   const others = learners.filter((learner) => learner !== id);
@@ -38,7 +45,11 @@ export function changed(configuration: Configuration, { kind, id }: Change): Con
   return remaining.length === voters.length || remaining.length === 0 ? null : { voters: remaining, learners };
 }
 
-/** voterCount u8 | id u48 × voterCount | learnerCount u8 | id u48 × learnerCount */
+/**
+ * Encodes a membership configuration in this layout:
+ *
+ *     voterCount u8 | id u48 × voterCount | learnerCount u8 | id u48 × learnerCount
+ */
 export function encodeConfiguration({ voters, learners }: Configuration): Uint8Array {
   const writer = new ByteWriter();
   for (const ids of [voters, learners]) {
@@ -48,7 +59,7 @@ export function encodeConfiguration({ voters, learners }: Configuration): Uint8A
   return writer.finish();
 }
 
-/** Null: these bytes are no configuration. */
+/** Decodes a membership configuration. Returns null if the bytes are malformed. */
 export function decodeConfiguration(bytes: Uint8Array): Configuration | null {
   const reader = new ByteReader(bytes);
   const voters = readIds(reader);
@@ -67,15 +78,18 @@ interface Known {
   readonly configuration: Configuration;
 }
 
-/** The configurations in the log, the one that counts last; before the first stands the snapshot's. */
+/**
+ * Tracks the membership configurations in the Raft log, starting with the one from the snapshot. The newest
+ * configuration is the one in effect.
+ */
 export class ConfigurationHistory {
-  #known: Known[]; // indexes grow; never empty
+  #known: Known[]; // Sorted by log index and never empty.
 
   constructor(index: number, configuration: Configuration) {
     this.#known = [{ index, configuration }];
   }
 
-  /** The one that counts. */
+  /** The configuration in effect, which may not be committed yet. */
   get newest(): Configuration {
     return (this.#known.at(-1) as Known).configuration;
   }
@@ -84,13 +98,13 @@ export class ConfigurationHistory {
     return (this.#known.at(-1) as Known).index;
   }
 
-  /** The one that counted when the log ended at `index`. */
+  /** Returns the configuration that was in effect at log index `index`. */
   at(index: number): Configuration {
     const found = this.#known.findLast((known) => known.index <= index) ?? this.#known[0];
     return (found as Known).configuration;
   }
 
-  /** Takes in an entry that was appended to the log. */
+  /** Records the configuration in a newly appended log entry. Ignores entries of other kinds. */
   appended(entry: Entry): void {
     if (entry.kind !== EntryKind.configuration) return;
     const configuration = decodeConfiguration(entry.data);
@@ -99,12 +113,12 @@ export class ConfigurationHistory {
     this.#known.push({ index: entry.index, configuration });
   }
 
-  /** The log was cut: `firstGone` and all behind it are no more. */
+  /** Discards the configurations at log index `firstGone` and later, after the log was truncated there. */
   cut(firstGone: number): void {
     this.#known = this.#known.filter((known, place) => place === 0 || known.index < firstGone);
   }
 
-  /** The log before `index` was dropped. */
+  /** Discards the configurations that were superseded at or before `index`, after the log was compacted. */
   compact(index: number): void {
     const from = this.#known.findLastIndex((known) => known.index <= index);
     if (from > 0) this.#known = this.#known.slice(from);

@@ -1,6 +1,7 @@
 /**
- * What all roles share: term, vote, log, configurations, the clock, and what waits to leave. The role itself is one
- * object, exchanged as a whole; the exchange is done by raft.ts, which knows all of them.
+ * The state that all Raft roles share: term, vote, log, membership, election timer and outgoing messages. Each role
+ * (follower, candidate, leader) is a separate object that works on this state. raft.ts replaces the role object on
+ * every transition.
  */
 
 import { assert } from '../base/assert.ts';
@@ -23,30 +24,30 @@ export type RoleName = 'follower' | 'pre-candidate' | 'candidate' | 'leader';
 
 export interface Role {
   readonly name: RoleName;
-  /** Takes a message of the present term that is no request for a vote. */
+  /** Handles a message of the current term. Vote requests never arrive here, because voting.ts handles them. */
   step(message: Message): void;
-  /** Does what is due at `core.nowMs`. */
+  /** Runs the timeouts that are due at `core.nowMs`. */
   tick(): void;
-  /** When `tick` has something to do. */
+  /** The time at which `tick` next has work to do. */
   readonly dueMs: number;
-  /** The process was paused; clocks have started anew. */
+  /** Called when the process resumes after a pause. The election timer has already been restarted. */
   woke(): void;
-  /** Makes the messages that were put off to the end of the turn. */
+  /** Sends the messages that the role batches until the end of the event-loop turn. */
   flush(): void;
-  /** More of the log is durable, or applied. */
+  /** Called after more log entries have been persisted or applied. */
   advanced(): void;
-  /** Another role follows. */
+  /** Called just before the node switches to another role. */
   left(): void;
 }
 
-/** How one role gives way to another. */
+/** The callbacks with which a Raft role switches the node to another role. */
 export interface Transitions {
   follow(term: number, leader: NodeId): void;
-  /** Asks first whether an election would be won (thesis 9.6). */
+  /** Becomes a pre-candidate, which checks whether it could win an election before it starts one (Raft thesis 9.6). */
   preCampaign(): void;
   campaign(isTransfer: boolean): void;
   lead(): void;
-  /** Hands a message to the role of now. */
+  /** Passes a message to the current role. */
   step(message: Message): void;
 }
 
@@ -59,14 +60,14 @@ export class Core {
   readonly clock: ElectionClock;
   term: number;
   vote: NodeId;
-  /** Of the present term; NOBODY while unknown. */
+  /** The leader of the current term, or NOBODY if it is unknown. */
   leader: NodeId = NOBODY;
-  /** The last one known, whatever the term: the one whose silence is waited for. */
+  /** The most recent known leader of any term. It is excluded when the voters are ranked for the next election. */
   lastLeader: NodeId = NOBODY;
-  /** The longest-lived first. */
+  /** The node IDs ordered by uptime, longest first. Nodes earlier in the list get shorter election timeouts. */
   seniority: readonly NodeId[] = [];
   snapshot: Snapshot;
-  /** The snapshot above has yet to be written; and it came from the leader. */
+  /** True if `snapshot` has not been persisted yet. `isSnapshotInstalled` is also true if the leader sent it. */
   isSnapshotNew = false;
   isSnapshotInstalled = false;
   outbox: Message[] = [];
@@ -109,20 +110,20 @@ export class Core {
     return seniorityRank(seniority, voters, this.id, this.lastLeader);
   }
 
-  /** Whether this node has a vote in the configuration that counts. */
+  /** True if this node is a voter in the current membership configuration. */
   get isVoter(): boolean {
     return this.configurations.newest.voters.includes(this.id);
   }
 
   /**
-   * Whether it may stand for election. A voter whose removal is not committed yet may still be needed (thesis 4.2.2); its
-   * own vote does not count then.
+   * True if this node may start an election. A voter whose removal is not committed yet may still be needed as leader
+   * (Raft thesis 4.2.2), although its own vote does not count.
    */
   get mayCampaign(): boolean {
     return this.isVoter || this.configurations.at(this.log.committed).voters.includes(this.id);
   }
 
-  /** A new term: the vote and the leader of the former one mean nothing any more. */
+  /** Sets the current term, and clears this node's vote if the term has increased. */
   enterTerm(term: number): void {
     assert(term >= this.term, 'terms never go back');
     if (term > this.term) this.vote = NOBODY;
@@ -140,13 +141,13 @@ export class Core {
     else this.droppedMessages += 1;
   }
 
-  /** Appends one of the leader's own entries. */
+  /** Appends an entry that this node created as leader. */
   append(entry: Entry): void {
     this.log.append(entry);
     this.configurations.appended(entry);
   }
 
-  /** Takes in the leader's entries, with the configurations among them. */
+  /** Merges entries received from the leader into the log and applies any membership changes among them. */
   merge(entries: readonly Entry[]): void {
     const first = this.log.merge(entries);
     if (first === 0) return;
@@ -156,7 +157,7 @@ export class Core {
     if (this.configurations.newestIndex !== before) this.clock.draw(this.rank);
   }
 
-  /** Everything gives way to the leader's snapshot. */
+  /** Replaces the log and the membership configuration with a snapshot received from the leader. */
   install(snapshot: Snapshot): void {
     this.log.restore(snapshot);
     this.configurations.reset(snapshot.index, snapshot.configuration);

@@ -1,13 +1,13 @@
 /**
- * The durable log: term, vote, entries and snapshot of one node in its state directory, over any `Disk`.
+ * Persists a node's Raft term, vote, log entries and snapshot in its state directory, through the `Disk` interface.
  *
- *     identity            whose directory it is (identity.ts); written last when a directory is founded
- *     log-00000007        the one segment in use: header, then records (segment.ts); its first record says everything
- *     snapshot-00000005   the state up to the index that the segment's first record names
+ *     identity            the node ID and cluster (identity.ts); written last when the directory is initialized
+ *     log-00000007        the active segment: a header, then records (segment.ts); the first holds the full state
+ *     snapshot-00000005   the snapshot that the segment's first record refers to
  *
- * One `Ready` is one record, appended and synced. A snapshot, or a segment that has grown too long, begins the next
- * segment, which repeats what still counts; the former one is marked as moved, then removed. So at any moment one file
- * holds everything, and a file that is gone is noticed.
+ * Each `Ready` batch is appended as one record and synced. A new snapshot, or a segment that has grown too large,
+ * starts a new segment that begins with a copy of all live state. The old segment is marked as moved and then deleted.
+ * One segment therefore always holds the complete log, and recovery detects a missing file.
  */
 
 import { pushAll } from '../base/arrays.ts';
@@ -20,7 +20,7 @@ import type { DurableState, Entry, HardState, RaftStorage, Ready, Snapshot } fro
 import { type Recovered, recover, segmentName, snapshotName } from './recovery.ts';
 import { DISK_FORMAT, encodeRecord, encodeSegmentHeader } from './segment.ts';
 
-/** A segment is followed by the next once it is longer than this and twice as long as it began. */
+/** The size at which the log switches to a new segment file, provided the segment has also doubled its initial size. */
 export const SEGMENT_BYTES_MAX: number = 4 * 1024 * 1024;
 
 type Done = (error: Error | null) => void;
@@ -35,9 +35,9 @@ export class DurableLog implements RaftStorage {
   #bytesAtFirst: number;
   #hardState: HardState;
   #reference: SnapshotReference;
-  /** Those behind the snapshot: the same objects as in the log in memory. */
+  /** The entries after the snapshot. The objects are shared with the in-memory log. */
   #entries: Entry[];
-  /** To be done together with the next write. */
+  /** Cleanup steps from crash recovery, which run together with the next write. */
   #repairs: readonly DiskStep[];
   #isBusy = false;
   #failure: Error | null = null;
@@ -57,8 +57,8 @@ export class DurableLog implements RaftStorage {
   }
 
   /**
-   * Founds the log of a directory whose identity names a cluster from now on. Nothing counts before `done(null)`: a crash
-   * leaves a directory that never named a cluster.
+   * Initializes the Raft log in a state directory and records the cluster in its identity file. The identity is written
+   * last, so a crash before that leaves a directory that does not belong to any cluster.
    */
   static found(disk: Disk, identity: Identity, snapshot: Snapshot, done: Done): void {
     assert(identity.cluster !== '', 'a log belongs to a cluster');
@@ -72,8 +72,9 @@ export class DurableLog implements RaftStorage {
   }
 
   /**
-   * Opens the log of a directory whose identity names a cluster.
-   * @throws KeyvalError KV_STATE, KV_VERSION, KV_WRONG_CLUSTER: this node must not vote or lead
+   * Opens the Raft log of a state directory that already belongs to a cluster.
+   * @throws KeyvalError KV_STATE, KV_VERSION or KV_WRONG_CLUSTER if the log is unusable. The node must then not vote or
+   *   lead.
    */
   static open(
     disk: Disk,
@@ -111,7 +112,7 @@ export class DurableLog implements RaftStorage {
     return [{ kind: 'append', name: segmentName(this.#segment), bytes: record }];
   }
 
-  /** @returns the first entry that is replaced, 0 when none is */
+  /** Adds entries to the cached copy of the log. Returns the index of the first overwritten entry, or 0 if none. */
   #takeEntries(entries: readonly Entry[]): number {
     const [first] = entries;
     if (first === undefined) return 0;

@@ -1,13 +1,14 @@
 /**
- * When to stand for election: after 600 ms of silence, 100 ms more per older voter, and 0 to 50 ms at random. Silence
- * counts from the last heartbeat heard, and only while the own loop ticks: a process that wakes from a pause starts to
- * count anew. Safety never rests on any of this.
+ * The Raft election timer. By default, a follower starts an election after 600 ms without a message from the leader,
+ * plus 100 ms for each voter with a longer uptime, plus a random 0 to 50 ms. The timer restarts when the process
+ * resumes from a pause, because the node could not receive heartbeats during the pause. Timing affects only
+ * availability, never safety.
  */
 
 import type { NodeId } from './messages.ts';
 import { pauseMs, type RaftSettings, stickyMs } from './settings.ts';
 
-/** A source of 32 random bits: the Random port, or a stream with a seed. */
+/** A source of random 32-bit integers, such as the system's generator or a seeded generator in tests. */
 export interface Dice {
   u32(): number;
 }
@@ -15,8 +16,8 @@ export interface Dice {
 const TWO_TO_32 = 0x1_0000_0000;
 
 /**
- * How many voters are to stand before `self`: its place among them, the longest-lived first, without the leader whose
- * silence this is about. Who is not listed comes behind those who are.
+ * Returns the number of voters that should try to become leader before `self`. Voters are ranked in `seniority` order
+ * (longest uptime first), followed by the voters that are not in that list. The previous `leader` is excluded.
  */
 export function seniorityRank(
   seniority: readonly NodeId[],
@@ -30,7 +31,7 @@ export function seniorityRank(
   return place < 0 ? ordered.length : place;
 }
 
-/** electionMs + seniorityMs · rank + 0…jitterMs */
+/** Returns a randomized election timeout: electionMs + seniorityMs × rank + a jitter of 0 to jitterMs. */
 export function electionTimeoutMs(settings: RaftSettings, rank: number, dice: Dice): number {
   const jitter = Math.floor((dice.u32() / TWO_TO_32) * (settings.jitterMs + 1));
   return settings.electionMs + settings.seniorityMs * rank + jitter;
@@ -39,9 +40,9 @@ export function electionTimeoutMs(settings: RaftSettings, rank: number, dice: Di
 export class ElectionClock {
   readonly #settings: RaftSettings;
   readonly #dice: Dice;
-  /** The present time: never goes back. */
+  /** The current time, which never decreases. */
   nowMs: number;
-  /** Last sign of life of a leader of the present term. −∞: none yet. */
+  /** The time of the last message from a leader, or -Infinity if there has been none. */
   heardMs: number;
   #countingFromMs: number;
   #timeoutMs = 0;
@@ -54,7 +55,10 @@ export class ElectionClock {
     this.#countingFromMs = nowMs;
   }
 
-  /** Takes in the present time; true: this process was paused, and all clocks start anew. */
+  /**
+   * Updates the current time. Returns true, and restarts the election timer, if the gap since the last update shows
+   * that the process was paused.
+   */
   observe(nowMs: number): boolean {
     const gapMs = nowMs - this.nowMs;
     this.nowMs = Math.max(this.nowMs, nowMs);
@@ -63,19 +67,21 @@ export class ElectionClock {
     return true;
   }
 
-  /** The leader was heard. */
+  /** Records that a message from the leader has arrived, and restarts the election timer. */
   heard(): void {
     this.heardMs = this.nowMs;
     this.#countingFromMs = this.nowMs;
   }
 
-  /** A vote was given, or an election began: wait as long again. */
+  /**
+   * Restarts the election timer with a new random timeout, for example after granting a vote or starting an election.
+   */
   restart(rank: number): void {
     this.#countingFromMs = this.nowMs;
     this.draw(rank);
   }
 
-  /** Draws the length of the time-out; from when it counts stays as it is. */
+  /** Picks a new random election timeout without changing the time at which the timer started. */
   draw(rank: number): void {
     this.#timeoutMs = electionTimeoutMs(this.#settings, rank, this.#dice);
   }
@@ -88,7 +94,7 @@ export class ElectionClock {
     return this.nowMs >= this.dueMs;
   }
 
-  /** The leader was heard so recently that nobody else is to be helped to its place. */
+  /** True if the leader's last message is so recent that this node ignores vote requests (leader stickiness). */
   get isSticky(): boolean {
     return this.nowMs - this.heardMs < stickyMs(this.#settings);
   }

@@ -1,6 +1,7 @@
 /**
- * The follower (Raft §5.2, §5.3, §7): takes the leader's entries where they follow on its log, says where they do not, and
- * stands for election when the leader has been silent for too long. Learners are followers that never stand.
+ * The Raft follower role (Raft §5.2, §5.3, §7). A follower appends the leader's entries if they match its log, and
+ * otherwise replies with a hint about where the logs diverge. It starts an election when the leader has been silent for
+ * too long. Learners use this role too, but never start an election.
  */
 
 import type { Core, Role } from './core.ts';
@@ -45,7 +46,7 @@ export class Follower implements Role {
       case 'read-reply':
         return this.#onReadReply(message);
       default:
-        return; // an answer to a role that was left meanwhile
+        return; // Ignore late replies to requests that this node sent in a previous role.
     }
   }
 
@@ -61,7 +62,7 @@ export class Follower implements Role {
     this.#heard(message);
     const { previousIndex, previousTerm, entries, commit } = message;
     const { log } = this.#core;
-    if (previousIndex < log.committed) return this.#accept(log.committed); // late or doubled: held already
+    if (previousIndex < log.committed) return this.#accept(log.committed); // A late or duplicate append.
     if (!log.has({ index: previousIndex, term: previousTerm })) return this.#reject(previousIndex, previousTerm);
     this.#core.merge(entries);
     const lastEqual = previousIndex + entries.length;
@@ -69,7 +70,7 @@ export class Follower implements Role {
     this.#accept(lastEqual);
   }
 
-  /** Everything through `index` is held as the leader has it. */
+  /** Acknowledges to the leader that this node's log matches the leader's up to and including `index`. */
   #accept(index: number): void {
     this.#reply(index, false, 0, 0);
   }
@@ -88,7 +89,8 @@ export class Follower implements Role {
     this.#heard(message);
     const { commit, round } = message;
     const { id, leader, term, log } = this.#core;
-    // The leader names no more than this node has acknowledged; were the log shorter, it would be another disk.
+    // The leader never sends a commit index beyond what this node has acknowledged. The log can only be shorter than
+    // that if the state directory was replaced.
     log.commitTo(Math.min(commit, log.lastIndex));
     this.#core.send({ type: 'heartbeat-reply', from: id, to: leader, term, round });
   }
@@ -97,7 +99,7 @@ export class Follower implements Role {
     this.#heard(message);
     const { snapshot } = message;
     const { log } = this.#core;
-    // The log reaches beyond it already: there is nothing to load (Raft §7, rule 6).
+    // If the log already contains the snapshot's last entry, the snapshot does not need to be loaded (Raft §7).
     if (snapshot.index > log.committed && log.has(snapshot)) log.commitTo(snapshot.index);
     if (snapshot.index <= log.committed) return this.#accept(log.committed);
     this.#core.install(snapshot);

@@ -1,6 +1,7 @@
 /**
- * Whose state directory it is: a small file, always replaced as a whole. The node id is drawn once; the cluster stays
- * empty until one was founded or joined; `promise` is what bootstrap had to remember before that.
+ * Reads and writes the identity file, which records the node and the cluster that own a state directory. The file is
+ * always replaced atomically. The node ID is generated randomly once. The cluster is empty until the node bootstraps or
+ * joins a cluster, and `promise` holds the state that the bootstrap protocol must persist until then.
  *
  *     "KVIDEN" | format u16 | node u48 | cluster length u8, UTF-8 | promise length u32, bytes | checksum u32
  */
@@ -17,7 +18,7 @@ export const IDENTITY_FILE = 'identity';
 
 export interface Identity {
   readonly node: NodeId;
-  /** Empty: it never named a cluster, and only then may it found one. */
+  /** The cluster that the node belongs to, or '' if it has never been in one. Only then may it bootstrap a cluster. */
   readonly cluster: string;
   readonly promise: Uint8Array;
 }
@@ -46,8 +47,9 @@ export function identityStep(identity: Identity): DiskStep {
 }
 
 /**
- * The identity in a state directory, durable from now on; null: nothing was ever kept there.
- * @throws KeyvalError KV_STATE when it is damaged or gone, KV_USAGE when the directory is used for something else
+ * Reads the identity file of a state directory and syncs it to disk. Returns null if the directory is unused.
+ * @throws KeyvalError KV_STATE if the file is corrupt, or missing although a log exists; KV_VERSION if its format is
+ *   unsupported; KV_USAGE if the directory contains unrelated files instead.
  */
 export function readIdentity(disk: Disk): Identity | null {
   const names = disk.list();
@@ -82,7 +84,10 @@ function decodeIdentity(path: string, bytes: Uint8Array): Identity {
   return { node, cluster, promise };
 }
 
-/** Files that keyval makes in a state directory; `.part`: one being written when the process ended. */
+/**
+ * Returns true if keyval creates files with this name in a state directory. The suffix `.part` marks a file that was
+ * still being written when the process exited.
+ */
 function isOurs(name: string): boolean {
   return /^(?:identity|lock.*|progress|rescued-.*|(?:log|snapshot)-\d{8})(?:\.part)?$/.test(name);
 }

@@ -1,6 +1,6 @@
 /**
- * Appends sent to one follower and not yet answered: last index and bytes of each, in the order sent. Bounded in number
- * and bytes; one that is larger than the bound goes alone.
+ * Flow control for Raft replication. Tracks the append messages that the leader has sent to one follower and that are
+ * not acknowledged yet, and limits their number and total size. A message larger than the byte limit can still be sent.
  */
 
 import { assert } from '../base/assert.ts';
@@ -38,14 +38,14 @@ export class InFlight {
     this.#bytes += bytes;
   }
 
-  /** Everything through `index` has arrived. */
+  /** Releases the in-flight messages whose entries the follower has acknowledged, up to and including `index`. */
   freeTo(index: number): void {
     for (let oldest = this.#sent.peek(); oldest !== null && oldest.lastIndex <= index; oldest = this.#sent.peek()) {
       this.#drop();
     }
   }
 
-  /** Takes the oldest as lost, so that a follower whose answers were lost is not waited for without end. */
+  /** Treats the oldest in-flight message as lost, so that lost replies cannot block replication forever. */
   freeOldest(): void {
     if (this.#sent.size > 0) this.#drop();
   }

@@ -1,13 +1,13 @@
 /**
- * The pieces of a record in the durable log. A record is written at once and is whole or absent; it brings the items of
- * one `Ready`, in this order, numbers big-endian:
+ * Encodes and decodes the body of a record in the on-disk Raft log. A record is written atomically and holds the items
+ * of one `Ready` batch in the following order. Numbers are big-endian.
  *
  *     1 hard state   term u48 | vote u48 | commit u48
  *     2 snapshot     index u48 | term u48 | file u32 | checksum u32 | bytes u32 | configuration length u16, bytes
- *                    names the snapshot's file; everything up to its index is gone from the log
- *     3 truncate     first u48                       this entry and all behind it are gone
+ *                    refers to the snapshot file, which replaces all entries up to the index
+ *     3 truncate     first u48                       deletes this entry and all later entries
  *     4 entries      first u48 | count u32, then each: term u48 | kind u8 | length u32 | data
- *     5 moved        segment u32                     the last item of a segment: the log goes on in that one
+ *     5 moved        segment u32                     ends a segment; the log continues in the given segment
  */
 
 import type { ByteReader } from '../base/byte-reader.ts';
@@ -19,11 +19,11 @@ export const ItemKind = { hardState: 1, snapshot: 2, truncate: 3, entries: 4, mo
 
 const ENTRY_KIND_MAX = 2;
 
-/** Where a snapshot lies, and how to tell that it is whole. */
+/** Identifies a snapshot file, with the size and checksum needed to verify it. */
 export interface SnapshotReference {
   readonly index: number;
   readonly term: number;
-  /** Number of its file; 0: the snapshot is empty and has none. */
+  /** The number in the snapshot's file name, or 0 if the snapshot is empty and has no file. */
   readonly file: number;
   readonly checksum: number;
   readonly bytes: number;
@@ -33,10 +33,10 @@ export interface SnapshotReference {
 export interface Items {
   readonly hardState: HardState | null;
   readonly snapshot: SnapshotReference | null;
-  /** 0: nothing is cut. */
+  /** The index of the first log entry to delete, or 0 if the record does not truncate the log. */
   readonly truncateFrom: number;
   readonly entries: readonly Entry[];
-  /** 0: the log does not move. */
+  /** The number of the segment in which the log continues, or 0 if it continues in this segment. */
   readonly movedTo: number;
 }
 
@@ -86,7 +86,7 @@ function writeEntries(writer: ByteWriter, entries: readonly Entry[]): void {
   }
 }
 
-/** Null: whole by its checksum, and yet no record of this format. */
+/** Decodes the items of a record body. Returns null if the body is malformed. */
 export function readItems(reader: ByteReader): Items | null {
   let { hardState, snapshot, truncateFrom, entries, movedTo } = noItems;
   while (reader.left > 0 && !reader.isShort) {

@@ -1,6 +1,7 @@
 /**
- * The leader (Raft §5.3, §5.4, §8): brings its log to all others, commits what a majority holds and what its own term has
- * entries of, and steps down as soon as a majority is no longer heard (thesis 6.2).
+ * The Raft leader role (Raft §5.3, §5.4, §8). The leader replicates its log to all other members and commits an entry
+ * of its own term once a majority has stored it. It steps down if a majority has not replied within the election
+ * timeout (Raft thesis 6.2).
  */
 
 import { assert } from '../base/assert.ts';
@@ -27,13 +28,16 @@ import { Transfer } from './transfer.ts';
 export class Leader implements Role {
   readonly name = 'leader';
   readonly #core: Core;
-  /** Of all members but this one. */
+  /** The replication progress of every other member. */
   readonly #progress = new Map<NodeId, Progress>();
   readonly #reads: ReadIndex;
   #transfer: Transfer | null = null;
   #uncommittedBytes = 0;
   #round = 0;
-  /** It acts only once a majority has answered this round: after a pause others may lead. */
+  /**
+   * The heartbeat round that a majority must acknowledge before this leader accepts proposals. It is raised after a
+   * process pause, during which another leader may have been elected.
+   */
   #actsFromRound = 0;
   #heartbeatDueMs: number;
 
@@ -44,7 +48,7 @@ export class Leader implements Role {
     for (let index = core.log.committed + 1; index <= core.log.lastIndex; index += 1) this.#count(index);
   }
 
-  /** Takes the lead: an entry of the own term comes first, it commits what former leaders left (Raft §8). */
+  /** Starts the term by appending a no-op entry. Committing it also commits the entries of earlier terms (Raft §8). */
   begin(): void {
     this.#append(EntryKind.nothing, new Uint8Array(0));
     this.#followConfiguration();
@@ -58,7 +62,9 @@ export class Leader implements Role {
     return this.#uncommittedBytes;
   }
 
-  /** Whether a majority was heard since the last pause, and the state is that of its own term. */
+  /**
+   * True if a majority has confirmed this leader since its last process pause and an entry of its term is committed.
+   */
   get mayAct(): boolean {
     return this.#isConfirmed && this.#isTermCommitted;
   }
@@ -90,7 +96,8 @@ export class Leader implements Role {
     const { configurations, log } = this.#core;
     if (this.#transfer !== null) return 'transferring';
     if (!this.#isConfirmed) return 'unconfirmed';
-    // Ongaro's correction of 2015: before that, two leaders could hold configurations without a common majority.
+    // A leader must commit an entry of its own term before it changes the membership. Otherwise two leaders could use
+    // configurations whose majorities do not overlap (Ongaro's 2015 correction to the Raft thesis).
     if (!this.#isTermCommitted) return 'term-not-committed';
     if (configurations.newestIndex > log.committed) return 'change-pending';
     const next = changed(configurations.newest, change);
@@ -101,7 +108,9 @@ export class Leader implements Role {
     return null;
   }
 
-  /** A new voter must not hold up commits until it has the log (thesis 4.2.1). */
+  /**
+   * Returns true if a learner has all committed entries, so that promoting it cannot stall commits (Raft thesis 4.2.1).
+   */
   #hasCaughtUp(id: NodeId): boolean {
     const progress = this.#progress.get(id);
     return progress !== undefined && progress.state === 'replicate' && progress.match >= this.#core.log.committed;
@@ -118,7 +127,7 @@ export class Leader implements Role {
     if (entry !== undefined) this.#uncommittedBytes += bytesOf(entry);
   }
 
-  /** Followers come and go with the configuration that stands last in the log. */
+  /** Adds and removes progress trackers so that they match the newest membership configuration in the log. */
   #followConfiguration(): void {
     const { id, configurations, log, settings, nowMs } = this.#core;
     const { voters, learners } = configurations.newest;
@@ -126,7 +135,7 @@ export class Leader implements Role {
     for (const known of this.#progress.keys()) if (!members.includes(known)) this.#progress.delete(known);
     for (const member of members) {
       if (this.#progress.has(member)) continue;
-      // The entry just appended is sent with the first probe.
+      // Start at the last index, so that the first probe carries the entry that was just appended.
       this.#progress.set(member, new Progress(member, log.lastIndex, settings, nowMs));
     }
   }
@@ -135,7 +144,7 @@ export class Leader implements Role {
     if (id !== this.#core.id) this.#progress.get(id)?.reset(this.#core.log.lastIndex);
   }
 
-  // ── answers ──
+  // ── replies ──
 
   step(message: Message): void {
     switch (message.type) {
@@ -150,7 +159,7 @@ export class Leader implements Role {
       case 'snapshot':
         return assert(false, 'two leaders in one term');
       default:
-        return; // an answer to a role that was left meanwhile
+        return; // Ignore late replies to requests that this node sent in a previous role.
     }
   }
 
@@ -182,12 +191,15 @@ export class Leader implements Role {
     this.#answerReads();
     const isLost = this.#core.nowMs - progress.snapshotSentMs >= snapshotRetryMs(this.#core.settings);
     if (progress.state === 'snapshot' && isLost) progress.probeFrom(progress.match + 1);
-    // Something it should have acknowledged by now may be lost: an append, empty if need be, finds out.
+    // The follower is behind, so an append may have been lost. Another append, even an empty one, detects the gap.
     if (!progress.isPaused && progress.match < this.#core.log.lastIndex) sendNext(this.#core, progress);
     this.#continueTransfer(progress);
   }
 
-  /** Only an entry of the own term is committed by counting; what lies before it is committed with it (Raft §5.4.2). */
+  /**
+   * Advances the commit index to the highest entry that a majority has stored, if that entry is from the current term.
+   * Entries of earlier terms are only committed together with such an entry (Raft §5.4.2).
+   */
   #commit(): void {
     const { id, log, configurations, term } = this.#core;
     const before = log.committed;
@@ -200,12 +212,15 @@ export class Leader implements Role {
     if (!this.#core.mayCampaign) this.#leaveRemoved();
   }
 
-  /** The configuration without this node is committed: it steps down (thesis 4.2.2), and names the one most advanced. */
+  /**
+   * Steps down after this node's removal from the cluster has been committed (Raft thesis 4.2.2), and asks the most
+   * up-to-date voter to start an election.
+   */
   #leaveRemoved(): void {
     const { id, term, configurations } = this.#core;
     const voters = [...this.#progress.values()].filter(({ id }) => configurations.newest.voters.includes(id));
     const best = voters.reduce<Progress | null>((a, b) => (a === null || b.match > a.match ? b : a), null);
-    this.#heartbeat(); // tells what is committed now
+    this.#heartbeat(); // Sends the final commit index to the followers.
     if (best !== null) {
       this.#core.send({ type: 'time-out-now', from: id, to: best.id, term });
     }
@@ -261,7 +276,7 @@ export class Leader implements Role {
     this.#core.send({ type: 'time-out-now', from: id, to: progress.id, term });
   }
 
-  // ── time ──
+  // ── timers ──
 
   get dueMs(): number {
     return Math.min(this.#heartbeatDueMs, this.#transfer?.dueMs ?? Number.POSITIVE_INFINITY);
@@ -288,7 +303,8 @@ export class Leader implements Role {
     this.#heartbeatDueMs = nowMs + settings.heartbeatMs;
     for (const progress of this.#progress.values()) {
       progress.roundSent = this.#round;
-      // No more than is known to be held: an entry that was lost must not be taken as committed.
+      // Cap the commit index at the follower's match index, so that it never commits an entry that may differ from the
+      // leader's.
       const commit = Math.min(progress.match, log.committed);
       this.#core.send({ type: 'heartbeat', from: id, to: progress.id, term, commit, round: this.#round });
     }

@@ -1,21 +1,24 @@
 /**
- * What a Raft node takes in and gives out: entries, messages, and one `Ready` at a time (etcd-io/raft). Plain data
- * without behaviour; the codec of the wire is protocol/raft-codec.ts, the one of the disk is items.ts. Terms, indexes and
- * node ids are whole numbers below 2⁴⁸.
+ * The data types that a Raft node consumes and produces: log entries, messages and `Ready` batches (modelled on
+ * etcd-io/raft). protocol/raft-codec.ts encodes them for the network, and items.ts for the disk. Terms, indexes and
+ * node IDs are integers below 2⁴⁸.
  */
 
-/** Kept in the state directory, drawn at random when that is founded; a wiped directory is another node. */
+/**
+ * A random ID that is generated when a state directory is created and is stored there. A node whose directory is wiped
+ * gets a new ID.
+ */
 export type NodeId = number;
 
-/** In place of a node id: none. */
+/** The node ID that means "no node", for example when the leader is unknown. */
 export const NOBODY: NodeId = 0;
 
 export const EntryKind = {
-  /** The first entry of a leader: it commits what former terms left (Raft §8). */
+  /** The no-op entry that a new leader appends in order to commit the entries of earlier terms (Raft §8). */
   nothing: 0,
-  /** A command of the cluster map. */
+  /** A command that changes the cluster map. */
   command: 1,
-  /** A configuration; it counts from the moment it stands in the log (thesis 4.1). */
+  /** A membership configuration. It takes effect as soon as it is appended to the log (Raft thesis 4.1). */
   configuration: 2,
 } as const;
 export type EntryKind = (typeof EntryKind)[keyof typeof EntryKind];
@@ -27,20 +30,23 @@ export interface Entry {
   readonly data: Uint8Array;
 }
 
-/** Voters and learners, each in the order in which they joined. Nobody is both. */
+/** The voters and learners of the Raft group, each in the order in which they joined. No node is in both lists. */
 export interface Configuration {
   readonly voters: readonly NodeId[];
   readonly learners: readonly NodeId[];
 }
 
-/** What must be durable before anything is answered (Raft figure 2); the commit index only saves work after a restart. */
+/**
+ * The Raft state that must be on disk before the node replies to a message (Raft figure 2). The commit index is not
+ * needed for safety, but speeds up a restart.
+ */
 export interface HardState {
   readonly term: number;
   readonly vote: NodeId;
   readonly commit: number;
 }
 
-/** The applied state at one index; it stands for all entries up to there. */
+/** The state machine's contents at log index `index`. A snapshot replaces all log entries up to that index. */
 export interface Snapshot {
   readonly index: number;
   readonly term: number;
@@ -51,7 +57,7 @@ export interface Snapshot {
 interface Between {
   readonly from: NodeId;
   readonly to: NodeId;
-  /** The sender's term; in `pre-vote` and a granted `pre-vote-reply` the term it would be. */
+  /** The sender's term. In a `pre-vote` and a granted `pre-vote-reply`, the term that the election would start. */
   readonly term: number;
 }
 
@@ -65,7 +71,9 @@ export interface VoteRequest extends Between {
   readonly type: 'vote';
   readonly lastIndex: number;
   readonly lastTerm: number;
-  /** The leader asked for this election: a follower that hears it votes all the same (thesis 4.2.3). */
+  /**
+   * True if the leader requested this election. Followers then vote even if the leader is alive (Raft thesis 4.2.3).
+   */
   readonly isTransfer: boolean;
 }
 
@@ -85,9 +93,15 @@ export interface Append extends Between {
 export interface AppendReply extends Between {
   readonly type: 'append-reply';
   readonly isRejected: boolean;
-  /** Accepted: everything through here is held and equal. Rejected: the `previousIndex` that did not fit. */
+  /**
+   * If the append was accepted, the last index at which the follower's log matches the leader's. If it was rejected,
+   * the `previousIndex` of the rejected append.
+   */
   readonly index: number;
-  /** Rejected: the last place where the logs may agree, and the term there. */
+  /**
+   * For a rejected append, the last index at which the two logs may still match. `hintTerm` is the follower's term at
+   * that index.
+   */
   readonly hintIndex: number;
   readonly hintTerm: number;
 }
@@ -95,7 +109,7 @@ export interface AppendReply extends Between {
 export interface Heartbeat extends Between {
   readonly type: 'heartbeat';
   readonly commit: number;
-  /** Counts the leader's heartbeats: a reply confirms its leadership as of the moment the round was sent. */
+  /** The heartbeat's sequence number. A reply confirms that the sender was still leader when it sent this round. */
   readonly round: number;
 }
 
@@ -109,7 +123,7 @@ export interface InstallSnapshot extends Between {
   readonly snapshot: Snapshot;
 }
 
-/** Stand for election at once (thesis 3.10). */
+/** Asks a follower to start an election immediately, as part of a leadership transfer (Raft thesis 3.10). */
 export interface TimeOutNow extends Between {
   readonly type: 'time-out-now';
 }
@@ -145,35 +159,37 @@ export interface ReadState {
 }
 
 /**
- * What the driver has to do, in this order: make `hardState`, `snapshot` and `entries` durable in one step, send
- * `messages`, load `snapshot` if `isInstalled`, apply `committed`, answer `reads`; then call `advance()`.
+ * A batch of work that Raft passes to its caller. The caller must, in this order: persist `hardState`, `snapshot` and
+ * `entries` atomically, send `messages`, load `snapshot` if `isInstalled` is set, apply `committed`, and call
+ * `advance()`.
  */
 export interface Ready {
   readonly hardState: HardState | null;
   readonly snapshot: Snapshot | null;
-  /** The snapshot came from the leader and replaces the state; otherwise it is this node's own. */
+  /** True if the snapshot came from the leader and must replace the state machine. False if this node created it. */
   readonly isInstalled: boolean;
-  /** Replace everything in the durable log from the first of them on. */
+  /** The entries to persist. They overwrite any stored entries from the first one's index onwards. */
   readonly entries: readonly Entry[];
   readonly messages: readonly Message[];
   readonly committed: readonly Entry[];
   readonly reads: readonly ReadState[];
 }
 
-/** What a state directory holds: where a node starts from. */
+/** The persisted Raft state from which a node starts. */
 export interface DurableState {
   readonly hardState: HardState;
-  /** At index 0 for a cluster just founded: it brings the first configuration. */
+  /** The latest snapshot. In a newly bootstrapped cluster it has index 0 and supplies the initial membership. */
   readonly snapshot: Snapshot;
-  /** Those behind the snapshot. */
+  /** The log entries after the snapshot. */
   readonly entries: readonly Entry[];
 }
 
-/** Makes what a `Ready` brings durable. One at a time. */
+/** Persists Raft state. Only one write may be in progress at a time. */
 export interface RaftStorage {
   /**
-   * `done(null)`: hard state, snapshot and entries will be there after a power cut. `done(error)`: nobody knows, and the
-   * storage takes no more; the node must not answer anybody before it was started anew.
+   * Writes the hard state, snapshot and entries of `ready`, and calls `done(null)` once they would survive a power
+   * failure. After `done(error)` the state on disk is unknown: the storage rejects further writes, and the node must
+   * not reply to any Raft message until it has been restarted.
    */
   persist(ready: Ready, done: (error: Error | null) => void): void;
 }

@@ -1,9 +1,12 @@
 /**
- * What the leader knows of one follower, in one of three states (etcd-io/raft `tracker/progress.go`):
+ * The Raft leader's record of one follower's replication progress (modelled on `tracker/progress.go` in etcd-io/raft).
+ * A follower is in one of three states:
  *
- *     probe ──accepted──► replicate      probe: one append at a time until a place is found where the logs agree
- *       ▲ ◄──rejected───────┘            replicate: appends follow one another unanswered, as many as `InFlight` allows
- *       └──accepted or given up── snapshot ◄── the log no longer reaches back to what it needs
+ *     probe       The leader sends one append at a time until it finds the index at which the logs match.
+ *                 An accepted append switches to `replicate`.
+ *     replicate   The leader pipelines appends, up to the limits of `InFlight`. A rejection switches to `probe`.
+ *     snapshot    The follower needs entries that have been compacted, so the leader has sent it a snapshot.
+ *                 An acknowledgement switches to `replicate`, and a timeout to `probe`.
  */
 
 import { InFlight } from './in-flight.ts';
@@ -15,23 +18,25 @@ export type ProgressState = 'probe' | 'replicate' | 'snapshot';
 
 export class Progress {
   readonly id: NodeId;
-  /** Highest index known to be held by the follower as here. */
-  match = 0; // match < next
-  /** First index to send next. */
+  /** The highest index at which the follower's log is known to match the leader's. */
+  match = 0; // Always less than `next`.
+  /** The index of the next entry to send to the follower. */
   next: number;
   state: ProgressState = 'probe';
-  /** A probe is under way: nothing is sent before its answer or the next heartbeat. */
+  /**
+   * True while a probe is in flight. No append is sent until the follower replies to the probe or to a later heartbeat.
+   */
   isWaiting = false;
-  /** When the snapshot under way was sent. */
+  /** The time at which the pending snapshot was sent. */
   snapshotSentMs = 0;
-  /** Last answer of any kind in this term. */
+  /** The time of the follower's last reply of any kind in this term. */
   heardMs: number;
-  /** Highest round of heartbeats it has answered. */
+  /** The highest heartbeat round that the follower has acknowledged. */
   round = 0;
-  /** Last round of heartbeats sent to it, and the one before the probe under way. */
+  /** The last heartbeat round sent to the follower. `#roundBeforeProbe` is its value when the last probe was sent. */
   roundSent = 0;
   #roundBeforeProbe = 0;
-  /** Highest commit index it has been told. */
+  /** The highest commit index sent to the follower in an append. */
   commitTold = 0;
   readonly inFlight: InFlight;
 
@@ -42,7 +47,7 @@ export class Progress {
     this.inFlight = new InFlight(settings.inFlightMessagesMax, settings.inFlightBytesMax);
   }
 
-  /** Nothing may be sent now but heartbeats. */
+  /** True if the leader may currently send only heartbeats to this follower. */
   get isPaused(): boolean {
     if (this.state === 'replicate') return this.inFlight.isFull;
     return this.state === 'snapshot' || this.isWaiting;
@@ -62,7 +67,7 @@ export class Progress {
     this.inFlight.add(last.index, bytes);
   }
 
-  /** It has answered a heartbeat: a probe sent before that, and still unanswered, is taken as lost. */
+  /** Records a heartbeat reply. A probe that was sent before that heartbeat and has no reply yet is treated as lost. */
   answeredRound(round: number): void {
     this.round = Math.max(this.round, round);
     if (round > this.#roundBeforeProbe) this.isWaiting = false;
@@ -75,20 +80,22 @@ export class Progress {
     this.snapshotSentMs = nowMs;
   }
 
-  /** The follower holds everything through `index`. */
+  /** Records that the follower has acknowledged all entries up to and including `index`. */
   accepted(index: number, baseIndex: number): void {
     this.match = Math.max(this.match, index);
     this.next = Math.max(this.next, this.match + 1);
     if (this.state === 'replicate') return this.inFlight.freeTo(index);
-    // Out of a snapshot once the log reaches back to what is needed next; whether it was this snapshot does not matter.
+    // Stay in the snapshot state until the leader's log contains the next entry that the follower needs. It does not
+    // matter which snapshot brought the follower that far.
     if (this.state === 'snapshot' && this.match < baseIndex) return;
     this.#enter('replicate');
     this.next = this.match + 1;
   }
 
   /**
-   * The append behind `index` did not fit; the logs may agree at `hint`.
-   * @returns false for an answer that later ones have overtaken
+   * Records that the follower rejected the append that follows `index`. `hint` is the last index at which the logs may
+   * match.
+   * @returns false if the rejection is stale and was ignored.
    */
   rejected(index: number, hint: number): boolean {
     if (index <= this.match || this.state === 'snapshot') return false;
@@ -103,7 +110,7 @@ export class Progress {
     this.probeFrom(lastIndex + 1);
   }
 
-  /** Looks for the place where the logs agree, from `next` down. */
+  /** Switches to the probe state, which searches backwards from `next` for the index at which the logs match. */
   probeFrom(next: number): void {
     this.#enter('probe');
     this.next = Math.max(next, this.match + 1);

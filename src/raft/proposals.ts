@@ -1,30 +1,36 @@
-/** Why a node did not take what its driver asked of it. Values, not errors: most pass by themselves. */
+/**
+ * The results of Raft proposals and leadership transfers. Rejections are returned as values instead of being thrown,
+ * because most are temporary.
+ */
 
 export type ProposeRefusal =
-  /** Ask the leader. */
+  /** This node is not the leader. */
   | 'not-leader'
-  /** More than `entryBytesMax`. */
+  /** The proposal is larger than `entryBytesMax`. */
   | 'too-large'
-  /** Too much is uncommitted, or not yet compacted. */
+  /** The uncommitted entries, or the log as a whole, have reached their size limit. */
   | 'full'
-  /** Leadership is being handed over. */
+  /** A leadership transfer is in progress. */
   | 'transferring'
-  /** The process was paused, and no majority has answered since. */
+  /** The process was paused, and a majority has not confirmed its leadership since. */
   | 'unconfirmed'
-  /** A change of members: no entry of this leader's term is committed yet. */
+  /** A membership change must wait until an entry of the leader's term is committed. */
   | 'term-not-committed'
-  /** A change of members: the one before is not committed yet. */
+  /** The previous membership change is not committed yet. */
   | 'change-pending'
-  /** A change of members: it is so already, or it would leave no voter. */
+  /** The membership change has no effect or is not allowed, such as removing the last voter. */
   | 'no-change'
-  /** A change of members: the learner lacks too much to get a vote. */
+  /** The learner is too far behind to be promoted to voter. */
   | 'not-caught-up';
 
 export type TransferRefusal = 'not-leader' | 'not-a-voter' | 'transferring';
 
 export type ReadRefusal = 'no-leader' | 'full';
 
-/** Where an accepted proposal stands: committed if an entry of this term is applied at this index, lost if of another. */
+/**
+ * The log position of an accepted proposal. The proposal is committed if the entry applied at `index` has this `term`,
+ * and was lost if that entry has another term.
+ */
 export interface Accepted {
   readonly index: number;
   readonly term: number;

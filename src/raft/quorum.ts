@@ -1,7 +1,7 @@
 /**
- * Majorities. Each question about one is the same question: the largest value that more than half of the voters have
- * reached. For match indexes it is the commit index (Raft §5.4), for rounds of heartbeats what is confirmed (thesis 6.4),
- * for the times they were last heard when a majority was there (thesis 6.2).
+ * Quorum calculations for Raft. Most of them find the largest value that a majority of voters has reached. Applied to
+ * match indexes, this yields the commit index (Raft §5.4). Applied to heartbeat rounds, it yields the last confirmed
+ * round, and applied to reply times, the last time at which the leader had a quorum (Raft thesis 6.2).
  */
 
 import type { NodeId } from './messages.ts';
@@ -10,7 +10,7 @@ export function majorityOf(voters: number): number {
   return Math.floor(voters / 2) + 1;
 }
 
-/** The largest value that a majority of `voters` has reached; −∞ where there are none: nobody decides nothing. */
+/** Returns the largest value that a majority of `voters` has reached, or -Infinity if there are no voters. */
 export function reachedByMajority(voters: readonly NodeId[], reached: (voter: NodeId) => number): number {
   if (voters.length === 0) return Number.NEGATIVE_INFINITY;
   const values = voters.map(reached).sort((a, b) => b - a);
@@ -19,7 +19,7 @@ export function reachedByMajority(voters: readonly NodeId[], reached: (voter: No
 
 export type Tally = 'won' | 'lost' | 'open';
 
-/** How an election stands; `votes` may hold nodes that have no vote, they do not count. */
+/** Counts the votes and returns whether the election is won, lost or still open. Ignores votes from non-voters. */
 export function tally(voters: readonly NodeId[], votes: ReadonlyMap<NodeId, boolean>): Tally {
   const needed = majorityOf(voters.length);
   const granted = voters.filter((voter) => votes.get(voter) === true).length;

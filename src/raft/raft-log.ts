@@ -1,21 +1,22 @@
 /**
- * The log in memory: all entries behind the last compaction.
+ * The in-memory Raft log, which holds all entries after the last compaction.
  *
  *       base │ base+1 …        applied        committed          stable               lastIndex
  *     ───────┼───────────────────┴────────────────┴─────────────────┴─────────────────────┴──
- *     dropped│                                    (stable may also lie before committed)
+ *     dropped│                                    (stable may also be less than committed)
  *
- * Entries behind `stable` have yet to be written; what is committed is never cut. After a conflict the follower tells
- * where the logs may still agree, by term (Raft §5.3, end), so that one round per term suffices.
+ * Entries after `stable` have not been persisted yet. Committed entries are never truncated. After a conflict, the
+ * follower uses terms to report the last index at which the logs may match (end of Raft §5.3), so the leader needs only
+ * one round trip per conflicting term.
  */
 
 import { assert } from '../base/assert.ts';
 import type { Entry, Snapshot } from './messages.ts';
 
-/** What an entry costs beside its data, in memory, on the wire and on disk, about. */
+/** The approximate size of a log entry excluding its data, in memory, on the wire and on disk. */
 export const ENTRY_OVERHEAD_BYTES = 64;
 
-/** `termAt` for an index that is compacted, or not there yet. */
+/** Returned by `termAt` for an index that has been compacted or is beyond the end of the log. */
 export const UNKNOWN_TERM = -1;
 
 export interface Place {
@@ -68,7 +69,7 @@ export class RaftLog {
     return this.#applied;
   }
 
-  /** Memory of all entries, about. */
+  /** The approximate memory used by all entries, in bytes. */
   get bytes(): number {
     return this.#bytes;
   }
@@ -82,20 +83,20 @@ export class RaftLog {
     return this.termAt(index) === term;
   }
 
-  /** Whether a log that ends at `last` holds at least what this one holds (Raft §5.4.1). */
+  /** Returns true if a log that ends at `last` is at least as up to date as this log (Raft §5.4.1). */
   isCoveredBy(last: Place): boolean {
     return last.term > this.lastTerm || (last.term === this.lastTerm && last.index >= this.lastIndex);
   }
 
-  /** Appends at the end: the leader's own entries. */
+  /** Appends an entry that this node created as leader. */
   append(entry: Entry): void {
     this.#push(entry);
   }
 
   /**
-   * Takes the leader's entries, which must follow on what this log has. Entries that are here already stay; from the
-   * first that differs on, the leader's replace what is here.
-   * @returns the first index that is new, or 0 when all were here already
+   * Merges entries received from the leader, which must not leave a gap in this log. Matching entries are retained. The
+   * first conflicting entry and all later entries are replaced.
+   * @returns the index of the first new entry, or 0 if the log already contained all of them.
    */
   merge(entries: readonly Entry[]): number {
     const fresh = entries.findIndex((entry) => !this.has(entry));
@@ -120,7 +121,10 @@ export class RaftLog {
     this.#bytes += bytesOf(entry);
   }
 
-  /** The last place at or before `index` whose term is not above `term`: there two logs may still agree. */
+  /**
+   * Returns the last position at or before `index` whose term is at most `term`. This is the last position at which
+   * this log can match a log that has `term` at `index`.
+   */
   lastNotAbove(index: number, term: number): Place {
     let at = Math.min(index, this.lastIndex);
     while (at > this.#base.index && this.termAt(at) > term) at -= 1;
@@ -128,7 +132,10 @@ export class RaftLog {
     return { index: at, term: this.termAt(at) };
   }
 
-  /** Entries from `first` on, at least one if there is one, in all at most `bytesMax`. */
+  /**
+   * Returns the entries from index `first` to `last`, up to a total of `bytesMax` bytes. The first entry is returned
+   * even if it exceeds that limit.
+   */
   from(first: number, bytesMax: number, last: number = this.lastIndex): Entry[] {
     const found: Entry[] = [];
     let left = bytesMax;
@@ -141,12 +148,12 @@ export class RaftLog {
     return found;
   }
 
-  /** Those that have yet to be written. */
+  /** Returns the entries that have not been persisted yet. */
   unstable(): Entry[] {
     return this.#entries.slice(this.#stable - this.#base.index);
   }
 
-  /** Everything up to this place is on disk, unless it was replaced meanwhile. */
+  /** Marks the log as persisted up to the given position, unless that entry has been replaced in the meantime. */
   stableTo(place: Place): void {
     if (this.has(place) && place.index > this.#stable) this.#stable = place.index;
   }
@@ -158,7 +165,7 @@ export class RaftLog {
     return true;
   }
 
-  /** Committed and not yet applied, a bounded piece. */
+  /** Returns the committed entries that have not been applied yet, up to about `bytesMax` bytes. */
   toApply(bytesMax: number): Entry[] {
     return this.from(this.#applied + 1, bytesMax, this.#committed);
   }
@@ -168,7 +175,7 @@ export class RaftLog {
     this.#applied = index;
   }
 
-  /** Drops everything up to `index`, which must be applied. */
+  /** Discards the entries up to and including `index`, which must already be applied and persisted. */
   compact(index: number): void {
     if (index <= this.#base.index) return;
     assert(index <= this.#applied && index <= this.#stable, 'only what is applied and stored is dropped');
@@ -177,7 +184,7 @@ export class RaftLog {
     this.#base = { index, term };
   }
 
-  /** Everything here gives way to a snapshot. */
+  /** Discards all entries and restarts the log at the snapshot's index. */
   restore({ index, term }: Snapshot): void {
     assert(index > this.#committed, 'a snapshot must not take back what is committed');
     this.#base = { index, term };

@@ -1,12 +1,16 @@
 /**
- * One node of a Raft group (Ongaro & Ousterhout 2014, "the paper"; Ongaro's thesis), as a state machine without time,
- * chance or devices: messages and the present time go in, one `Ready` comes out (after etcd-io/raft's RawNode). Its driver
+ * One node of a Raft group, written as a deterministic state machine that does no I/O (modelled on RawNode in
+ * etcd-io/raft). The caller passes in messages and the current time, and receives the resulting work as a `Ready`
+ * batch:
  *
- *     step(message, nowMs) · tick(nowMs) · propose(…)     as things happen
- *     ready() ─► persist ─► send ─► load, apply ─► answer reads ─► advance()    at the end of a turn
- *     one timer at nextTimerMs
+ *     step(message, nowMs), tick(nowMs), propose(…)              as events occur
+ *     ready() ─► persist ─► send ─► load, apply ─► advance()     at the end of each event-loop turn
+ *     tick(nowMs)                                                from a timer, at `nextTimerMs`
  *
- * Nothing leaves before the `Ready` that persists what it rests on; while one is out there is no other.
+ * A message is never sent before the state it depends on is persisted. At most one `Ready` is outstanding at a time.
+ *
+ * In this folder, "Raft §N" refers to the Raft paper (Ongaro and Ousterhout, 2014) and "Raft thesis N" to Ongaro's
+ * dissertation.
  */
 
 import { assert } from '../base/assert.ts';
@@ -31,9 +35,9 @@ import { answerVote, isIgnored } from './voting.ts';
 
 export interface RaftOptions {
   readonly id: NodeId;
-  /** What the state directory holds. */
+  /** The state recovered from the node's state directory. */
   readonly restored: DurableState;
-  /** Of the own stream: two nodes with the same one would tie for ever. */
+  /** The random source for election timeouts. Each node needs a different sequence, or elections could tie forever. */
   readonly dice: Dice;
   readonly nowMs: number;
   readonly settings?: RaftSettings;
@@ -47,16 +51,19 @@ export interface RaftStatus {
   readonly applied: number;
   readonly lastIndex: number;
   readonly logBytes: number;
-  /** Leads, has an entry of its term committed, and has heard a majority since its last pause. */
+  /**
+   * True if this node is the leader, has committed an entry of its term, and has been confirmed by a majority since its
+   * last process pause.
+   */
   readonly mayAct: boolean;
-  /** When the leader, this one or the last one known, was heard; −∞: never. */
+  /** The time of the last message from a leader, or -Infinity if there was none. On the leader, the current time. */
   readonly leaderHeardMs: number;
 }
 
 export class Raft {
   readonly #core: Core;
   #role: Role;
-  /** As in the last `Ready`. */
+  /** The hard state as of the last `Ready`. */
   #saved: HardState;
   #out: Ready | null = null;
 
@@ -74,12 +81,12 @@ export class Raft {
     this.#role = new Follower(this.#core);
   }
 
-  // ── in ──
+  // ── input ──
 
   step(message: Message, nowMs: number): void {
     const core = this.#core;
     this.#observe(nowMs);
-    if (message.to !== core.id || message.from === core.id) return; // lost its way
+    if (message.to !== core.id || message.from === core.id) return; // The message was misrouted.
     const isRequest = message.type === 'vote' || message.type === 'pre-vote';
     if (isRequest && message.term >= core.term && isIgnored(core, message)) return;
     if (message.term > core.term) this.#onHigherTerm(message);
@@ -89,13 +96,16 @@ export class Raft {
   }
 
   #onHigherTerm(message: Message): void {
-    // Neither asking for a vote-to-be nor granting one is a claim that the term has begun.
+    // Pre-vote requests and granted pre-votes carry a term that has not started yet, so the node must not adopt it.
     if (message.type === 'pre-vote' || (message.type === 'pre-vote-reply' && message.isGranted)) return;
     const isFromLeader = message.type === 'append' || message.type === 'heartbeat' || message.type === 'snapshot';
     this.#follow(message.term, isFromLeader ? message.from : NOBODY);
   }
 
-  /** A leader of a former term learns from the answer that it is over. */
+  /**
+   * Rejects a message from the leader of an earlier term. The reply carries the current term, so that leader steps
+   * down.
+   */
   #onLowerTerm({ type, from }: Message): void {
     if (type !== 'append' && type !== 'heartbeat' && type !== 'snapshot') return;
     const { id, term } = this.#core;
@@ -103,7 +113,7 @@ export class Raft {
     this.#core.send({ type: 'append-reply', from: id, to: from, term, ...nowhere });
   }
 
-  /** The timer has fired, or anything else happened. */
+  /** Updates the current time and runs any timeouts that are due. It is safe to call at any time. */
   tick(nowMs: number): void {
     this.#observe(nowMs);
     this.#role.tick();
@@ -148,14 +158,18 @@ export class Raft {
   }
 
   /**
-   * Tells a leader that node `id` has reconnected. The node may have restarted from a restored or truncated log, so the leader
-   * no longer relies on what it acknowledged before. Otherwise the leader would never resend the entries that it lost.
+   * Notifies the leader that node `id` has reconnected. The node may have restarted from a restored or truncated log,
+   * so the leader no longer relies on its earlier acknowledgements. Otherwise the leader would never resend the lost
+   * entries.
    */
   reconnected(id: NodeId): void {
     if (this.#role instanceof Leader) this.#role.resetProgress(id);
   }
 
-  /** The longest-lived first, as the cluster map knows them; before that the order of the configuration counts. */
+  /**
+   * Sets the order in which nodes start elections: longest uptime first, according to the cluster map. Until this is
+   * called, the order of the voters in the configuration is used.
+   */
   setSeniority(ids: readonly NodeId[]): void {
     this.#core.seniority = [...ids];
     this.#core.clock.draw(this.#core.rank);
@@ -204,9 +218,12 @@ export class Raft {
     role.tick();
   }
 
-  // ── out ──
+  // ── output ──
 
-  /** What is to be done now, or null: nothing, or the last one is not done yet. */
+  /**
+   * Returns the next batch of work. Returns null if there is none, or if `advance()` is still due for the previous
+   * batch.
+   */
   ready(): Ready | null {
     if (this.#out !== null) return null;
     this.#role.flush();
@@ -236,7 +253,7 @@ export class Raft {
     return this.#out;
   }
 
-  /** The last `Ready` is done: durable, sent, applied. */
+  /** Reports that the caller has persisted, sent and applied the last `Ready` batch. */
   advance(): void {
     const ready = this.#out;
     assert(ready !== null, 'there is nothing to advance over');
@@ -245,20 +262,20 @@ export class Raft {
     const written = ready.entries.at(-1);
     if (written !== undefined) log.stableTo(written);
     const applied = ready.committed.at(-1);
-    // A snapshot taken in meanwhile has carried the log beyond it.
+    // A snapshot installed in the meantime may already have moved the applied index past this entry.
     if (applied !== undefined && applied.index > log.applied) log.appliedTo(applied.index);
     this.#role.advanced();
   }
 
-  /** When `tick` is to be called at the latest. */
+  /** The latest time at which the caller must call `tick`. */
   get nextTimerMs(): number {
-    // Its own ticks tell a node that it runs: they never lie further apart than a heartbeat.
+    // Tick at least once per heartbeat interval, because a longer gap between ticks is how a process pause is detected.
     return Math.min(this.#role.dueMs, this.#core.nowMs + this.#core.settings.heartbeatMs);
   }
 
   // ── snapshots ──
 
-  /** Whether so much was applied since the last snapshot that another is worth its cost. */
+  /** True if enough entries or bytes have been applied since the last snapshot to justify a new one. */
   get wantsSnapshot(): boolean {
     const { log, snapshot, settings } = this.#core;
     const entries = log.applied - snapshot.index;
@@ -266,8 +283,9 @@ export class Raft {
   }
 
   /**
-   * Takes `data`, the state after applying everything up to now, as the snapshot; the next `Ready` stores it.
-   * @returns false: it is larger than a snapshot may be, or a `Ready` is out
+   * Stores `data`, the state machine's contents at the applied index, as the new snapshot and compacts the log. The
+   * next `Ready` persists the snapshot.
+   * @returns false if the snapshot is too large or a `Ready` is outstanding.
    */
   compact(data: Uint8Array): boolean {
     const core = this.#core;
@@ -304,18 +322,18 @@ export class Raft {
     return this.#core.configurations.newest;
   }
 
-  /** Behind the last entry applied, committed or not: what only a new leader could say more about. */
+  /** The log entries that have not been applied yet, both committed and uncommitted. */
   get unapplied(): readonly Entry[] {
     const { log } = this.#core;
     return log.from(log.applied + 1, Number.POSITIVE_INFINITY);
   }
 
-  /** Term of the last entry. */
+  /** The term of the last log entry. */
   get lastTerm(): number {
     return this.#core.log.lastTerm;
   }
 
-  /** For tests and status: what the leader knows of its followers; empty elsewhere. */
+  /** The replication progress of each follower, for tests and status reports. Empty unless this node is the leader. */
   get progress(): Leader['progress'] {
     return this.#role instanceof Leader ? this.#role.progress : new Map();
   }

@@ -1,7 +1,9 @@
 /**
- * Reading a durable log after a start, stopped or crashed. What a crash can leave is repaired: a torn last record, the
- * former segment beside the new one. Everything else is damage, and refused with the file and the place. What was read
- * is synced before anybody is answered for it: a killed process may have written a vote or an entry that no disk has yet.
+ * Recovers the on-disk Raft log at startup. The expected results of a crash are repaired: a torn last record, or an old
+ * segment left next to the new one. Any other inconsistency is reported as corruption, with the file name and offset.
+ *
+ * The recovered files are synced before the node acts on them, because a killed process may have written a vote or an
+ * entry that is still only in the page cache.
  */
 
 import { crc32 } from '../base/crc32.ts';
@@ -26,13 +28,17 @@ export interface Recovered {
   readonly segment: number;
   readonly segmentBytes: number;
   readonly records: number;
-  /** What is to be done before anything is written. */
+  /** The cleanup steps that must run before the next write, such as truncating a torn record. */
   readonly repairs: readonly DiskStep[];
-  /** Bytes of a torn tail; 0: there was none. */
+  /** The size of the partially written record at the end of the log, or 0 if there was none. */
   readonly tornBytes: number;
 }
 
-/** @throws KeyvalError KV_STATE, KV_VERSION, KV_WRONG_CLUSTER: this node must not vote or lead */
+/**
+ * Reads and validates the Raft log and snapshot in a state directory.
+ * @throws KeyvalError KV_STATE, KV_VERSION or KV_WRONG_CLUSTER if the log is unusable. The node must then not vote or
+ *   lead.
+ */
 export function recover(disk: Disk, identity: Identity): Recovered {
   const names = disk.list();
   const newest = names
@@ -46,7 +52,7 @@ export function recover(disk: Disk, identity: Identity): Recovered {
   const { records, end, tail, damagedAt } = scanRecords(bytes, start);
   if (tail === 'damaged')
     throw damaged(disk.path, newest, damagedAt, 'it is neither a whole record nor a torn last one');
-  // A segment comes into being with its first record.
+  // A segment file is created atomically with its first record, so an empty segment is corrupt.
   if (records.length === 0) throw damaged(disk.path, newest, start, 'its first record is not there');
   const folded = fold(disk.path, newest, records);
   const data = readSnapshot(disk, folded.reference);
@@ -87,7 +93,7 @@ interface Folded {
   readonly entries: readonly Entry[];
 }
 
-/** All records of a segment one after another. */
+/** Replays the records of a segment in order and returns the resulting Raft state. */
 function fold(path: string, name: string, records: readonly Items[]): Folded {
   const [first] = records;
   let hardState = first?.hardState ?? null;

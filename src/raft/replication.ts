@@ -1,13 +1,17 @@
 /**
- * What the leader sends to one follower: as many appends as may be in flight, or a snapshot where the log no longer reaches
- * back (Raft §5.3, §7). Entries of one turn leave together, since this runs once per turn.
+ * Sends the Raft leader's log to one follower: as many appends as flow control allows, or a snapshot if the entries
+ * that the follower needs have been compacted (Raft §5.3, §7). This runs once per event-loop turn, so the entries
+ * proposed during a turn are batched.
  */
 
 import type { Core } from './core.ts';
 import type { Progress } from './progress.ts';
 import { UNKNOWN_TERM } from './raft-log.ts';
 
-/** Sends everything that is new to the follower and may be sent now; an empty append where only the commit index is. */
+/**
+ * Sends the follower the entries it lacks, as far as flow control allows. Sends an empty append if only the commit
+ * index has changed.
+ */
 export function replicate(core: Core, progress: Progress): void {
   const { log } = core;
   const isTold = (): boolean => progress.commitTold >= log.committed;
@@ -16,7 +20,10 @@ export function replicate(core: Core, progress: Progress): void {
   }
 }
 
-/** Sends the next piece of the log; an empty one tells whether it would follow on. */
+/**
+ * Sends the follower its next batch of entries, or a snapshot if they have been compacted. An empty batch still checks
+ * whether the logs match.
+ */
 export function sendNext(core: Core, progress: Progress): void {
   const { id, term, log, settings } = core;
   const previousIndex = progress.next - 1;

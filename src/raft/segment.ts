@@ -1,14 +1,14 @@
 /**
- * One file of the durable log: a header that says whose it is, and records one after another. Pure: bytes in, records out.
+ * Encodes and decodes a segment, which is one file of the on-disk Raft log. A segment has a header that identifies the
+ * node and cluster, followed by records. This module does no I/O.
  *
  *     header   "KVRAFT" | format u16 | segment u32 | length u16 | cluster length u8, UTF-8 | node u48 | checksum u32
  *     record   "KVRR" | sequence u48 | length u32 | checksum of these 14 u32 | checksum of the body u32 | body … | 0xFF
  *
- * `sequence` counts the records of a segment from 1. Each record is appended and synced before the next, so only the last
- * one can be torn. A tail that is no whole record was *torn* by a crash if it could look like that after one: it ends
- * early, or sectors of it never reached the disk and read as zeros. Anything else, a flipped bit for one, in the last
- * record too, is *damage*: what was there may have been promised to others (Alagappan et al., FAST '18; the test for
- * sectors is etcd's).
+ * `sequence` numbers the records of a segment from 1. Each record is synced before the next is appended, so a crash can
+ * tear only the last record. An invalid last record counts as torn if it ends early or contains a sector of zeros (the
+ * test that etcd uses). Anything else, such as a flipped bit, counts as corruption, even in the last record, because
+ * the node may already have acknowledged that data to other nodes (Alagappan et al., FAST '18).
  */
 
 import { ByteReader } from '../base/byte-reader.ts';
@@ -18,7 +18,7 @@ import { crc32 } from '../base/crc32.ts';
 import { type Items, readItems, writeItems } from './items.ts';
 import type { NodeId } from './messages.ts';
 
-/** Format of the state directory that this code writes, and the only one it reads. */
+/** The format version of the state directory. This code reads and writes only this version. */
 export const DISK_FORMAT = 1;
 
 const encoder = new TextEncoder();
@@ -32,10 +32,10 @@ const RECORD_HEADER_CHECKSUM_AT = 14;
 const RECORD_BODY_CHECKSUM_AT = 18;
 export const RECORD_HEADER_BYTES = 22;
 
-/** Ends each body: its last bytes are never all zeros, and a tail of zeros was never written. */
+/** The last byte of every record body. Because it is not zero, a record that ends in zeros was not fully written. */
 const BODY_END = 0xff;
 
-/** A disk writes a sector whole or not at all. */
+/** The unit that a disk is assumed to write atomically. */
 const SECTOR_BYTES = 512;
 
 export interface SegmentHeader {
@@ -59,7 +59,10 @@ export function encodeSegmentHeader({ format, segment, cluster, node }: SegmentH
   return writer.finish();
 }
 
-/** The header and where the records begin. Null: damaged, or no segment at all. */
+/**
+ * Decodes a segment header and returns it with the offset of the first record. Returns null if the header is corrupt or
+ * the file is not a segment.
+ */
 export function decodeSegmentHeader(bytes: Uint8Array): { header: SegmentHeader; end: number } | null {
   const reader = new ByteReader(bytes);
   const mark = reader.bytes(FILE_MARK.length);
@@ -71,7 +74,8 @@ export function decodeSegmentHeader(bytes: Uint8Array): { header: SegmentHeader;
   const checksum = reader.u32();
   const end = FILE_MARK.length + 8 + rest + 4;
   if (reader.isShort || mark.some((byte, at) => byte !== FILE_MARK[at])) return null;
-  // A later format may have more in its header: then it says so, before anything else is judged.
+  // A newer format may have a longer header. Skip the length check for it, so that the caller reports an unsupported
+  // version instead of corruption.
   if (format === DISK_FORMAT && bytes.length - reader.left !== end) return null;
   if (
     end > bytes.length ||
@@ -98,14 +102,14 @@ export function encodeRecord(sequence: number, items: Items): Uint8Array {
 
 export interface ScannedSegment {
   readonly records: readonly Items[];
-  /** Where the next record belongs: behind the last whole one. */
+  /** The offset just after the last intact record, where the next record will be written. */
   readonly end: number;
-  /** What stands behind `end`: nothing, a record that a crash cut short, or damage at `damagedAt`. */
+  /** What follows `end`: nothing (`clean`), a record cut short by a crash (`torn`), or corruption at `damagedAt`. */
   readonly tail: 'clean' | 'torn' | 'damaged';
   readonly damagedAt: number;
 }
 
-/** Reads the records from `start` on, as far as they are whole. */
+/** Decodes the records from offset `start` until the end of the segment or the first invalid record. */
 export function scanRecords(bytes: Uint8Array, start: number): ScannedSegment {
   const records: Items[] = [];
   let at = start;
@@ -123,7 +127,7 @@ export function scanRecords(bytes: Uint8Array, start: number): ScannedSegment {
   return { records, end: at, tail: 'clean', damagedAt: 0 };
 }
 
-/** Length of the body of the record at `at`; −1 where there is no whole one. */
+/** Returns the body length of the record at offset `at`, or -1 if the record is incomplete or invalid. */
 function wholeRecordAt(bytes: Uint8Array, at: number, sequence: number): number {
   if (!isHeaderAt(bytes, at) || sequenceAt(bytes, at) !== sequence) return -1;
   const length = readU32(bytes, at + RECORD_LENGTH_AT);
@@ -143,7 +147,7 @@ function sequenceAt(bytes: Uint8Array, at: number): number {
 
 function couldBeTorn(bytes: Uint8Array, at: number, sequence: number): boolean {
   for (let later = at + 1; later + RECORD_HEADER_BYTES <= bytes.length; later += 1) {
-    // Only what was synced is followed by anything.
+    // If a later record exists, this record had been synced and cannot have been torn by a crash.
     if (isHeaderAt(bytes, later) && sequenceAt(bytes, later) > sequence) return false;
   }
   const isHeaderWhole = isHeaderAt(bytes, at) && sequenceAt(bytes, at) === sequence;
@@ -152,7 +156,7 @@ function couldBeTorn(bytes: Uint8Array, at: number, sequence: number): boolean {
   return isShort ? isPartOfHeader(bytes, at, sequence) || hasEmptySector(bytes, at) : hasEmptySector(bytes, at);
 }
 
-/** Whether the few bytes from `at` on begin like the record that belongs there. */
+/** Returns true if the bytes from offset `at` match the start of the header expected for record `sequence`. */
 function isPartOfHeader(bytes: Uint8Array, at: number, sequence: number): boolean {
   const begin = new ByteWriter();
   begin.u32(RECORD_MARK);
@@ -162,7 +166,7 @@ function isPartOfHeader(bytes: Uint8Array, at: number, sequence: number): boolea
   return bytes.subarray(at, at + known).every((byte, place) => byte === expected[place]);
 }
 
-/** Whether some sector, as far as it lies behind `at`, is nothing but zeros. */
+/** Returns true if any disk sector after offset `at`, including a partial first or last sector, contains only zeros. */
 function hasEmptySector(bytes: Uint8Array, at: number): boolean {
   for (let start = at; start < bytes.length; ) {
     const end = Math.min(bytes.length, start - (start % SECTOR_BYTES) + SECTOR_BYTES);

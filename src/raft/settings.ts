@@ -1,39 +1,45 @@
-/** The numbers of Raft, in one place (shared design, "The control plane" and "Defaults"). */
+/** The timeouts and size limits of Raft, with their defaults. */
 
 import { assert } from '../base/assert.ts';
 
 export interface RaftSettings {
-  /** The leader is heard this often; a node whose own ticks are further apart than two of these was paused. */
+  /**
+   * The interval between the leader's heartbeats. A gap of more than two intervals between a node's own ticks counts as
+   * a process pause.
+   */
   readonly heartbeatMs: number;
-  /** Least silence before an election, and the time in which a leader must hear a majority. */
+  /** The minimum election timeout. A leader also steps down if a majority has not replied for this long. */
   readonly electionMs: number;
-  /** Added to the election time-out per older voter. */
+  /** The time added to a node's election timeout for each voter with a longer uptime. */
   readonly seniorityMs: number;
-  /** Up to this much is added at random, so that two who tie do not tie again. */
+  /** The maximum random time added to the election timeout, so that a split vote is unlikely to repeat. */
   readonly jitterMs: number;
-  /** A larger proposal is refused. */
+  /** The maximum size of one proposal. Larger proposals are rejected. */
   readonly entryBytesMax: number;
-  /** Bytes of entries in one append; a single entry may be larger. */
+  /** The maximum total size of the entries in one append message. A single entry may exceed it. */
   readonly messageBytesMax: number;
-  /** Appends sent to a follower and not yet answered, and the bytes in them. */
+  /** The maximum number of unacknowledged append messages per follower. `inFlightBytesMax` limits their total size. */
   readonly inFlightMessagesMax: number;
   readonly inFlightBytesMax: number;
-  /** Bytes proposed and not yet committed; further proposals are refused. */
+  /** The maximum total size of uncommitted entries. Further proposals are rejected. */
   readonly uncommittedBytesMax: number;
-  /** Bytes of the whole log in memory; further proposals are refused until it has been compacted. */
+  /** The maximum size of the in-memory log. Further proposals are rejected until the log has been compacted. */
   readonly logBytesMax: number;
-  /** Largest state in a snapshot: it travels in one frame. */
+  /** The maximum size of a snapshot, which must fit into one network frame. */
   readonly snapshotBytesMax: number;
-  /** Entries kept behind a snapshot, for followers that are a little late. */
+  /** The number of entries retained after compaction, so that a slightly lagging follower does not need a snapshot. */
   readonly keptEntries: number;
-  /** From this many applied entries or bytes on, a snapshot is worth its cost. */
+  /** A snapshot is taken after this many entries have been applied, or when the log reaches `compactBytes`. */
   readonly compactEntries: number;
   readonly compactBytes: number;
-  /** Bytes of committed entries in one `Ready`; a single entry may be larger. */
+  /** The maximum total size of the committed entries in one `Ready` batch. A single entry may exceed it. */
   readonly applyBytesMax: number;
   /** Reads that wait for their round; further ones are refused. */
   readonly readsMax: number;
-  /** Messages that wait for the disk; further ones are dropped, as a network would. */
+  /**
+   * The maximum number of outgoing messages queued while a disk write is pending. Further messages are dropped, which
+   * Raft tolerates like packet loss.
+   */
   readonly outboxMax: number;
 }
 
@@ -61,20 +67,23 @@ export const defaultRaftSettings: RaftSettings = {
 };
 
 /**
- * A follower that heard its leader within this time ignores requests for votes (thesis 4.2.3). Less than the shortest
- * election time-out by one heartbeat: voters heard the last one at slightly different times, and the first candidate
- * must not be ignored by those that heard it last.
+ * Returns how long a follower ignores vote requests after a message from its leader (Raft thesis 4.2.3). This is one
+ * heartbeat interval less than the minimum election timeout. Voters receive the last heartbeat at slightly different
+ * times, and those that received it last must not ignore the first candidate.
  */
 export function stickyMs(settings: RaftSettings): number {
   return settings.electionMs - settings.heartbeatMs;
 }
 
-/** Own ticks further apart than this: the process was paused. One heartbeat is the distance kept, one more the pause. */
+/**
+ * Returns the gap between two ticks above which the process is considered to have been paused: the normal interval of
+ * one heartbeat, plus one more.
+ */
 export function pauseMs(settings: RaftSettings): number {
   return 2 * settings.heartbeatMs;
 }
 
-/** An answer to a snapshot may take this long before it is sent again. */
+/** Returns how long the leader waits for a follower to acknowledge a snapshot before it retries. */
 export function snapshotRetryMs(settings: RaftSettings): number {
   return 3 * settings.electionMs;
 }

@@ -1,19 +1,19 @@
 /**
- * Why a state directory cannot be used, in words that say what to do. A node whose log is damaged may have promised a vote
- * or an entry that it no longer knows of: it must not vote or lead again under its id.
+ * Builds the errors that explain why a state directory is unusable and how to fix it. A node with a corrupt Raft log
+ * may have lost a vote or an entry that it had acknowledged, so it must not vote or lead again under the same node ID.
  */
 
 import { type Code, KeyvalError } from '../errors.ts';
 
-/** Of a directory that is damaged: only an operator can help, and starting again does not. */
+/** The error code for a corrupt state directory. Restarting does not help; an operator must intervene. */
 const UNUSABLE: Code = 'KV_STATE';
 
-/** The way out that is always safe: the others have what this one has lost. */
+/** The recovery advice added to each error. Rejoining is safe because the other nodes still have the lost data. */
 const REPLACE =
   'This node may have forgotten a vote or an entry it promised, so it neither votes nor leads. Take it out of the cluster, ' +
   'move the directory away, and let it join again as a new node; or restore the directory from a copy made while it was stopped.';
 
-/** `offset`: where in the file. */
+/** Returns the error for a corrupt file. `offset` is the byte position of the corruption. */
 export function damaged(path: string, file: string, offset: number, why: string): KeyvalError {
   return new KeyvalError(UNUSABLE, `${path}/${file} is damaged at offset ${offset}: ${why}. ${REPLACE}`);
 }

@@ -1,6 +1,7 @@
 /**
- * Handing leadership to a chosen voter (thesis 3.10): the leader takes no more proposals, waits until the target holds its
- * whole log, and tells it to stand for election at once. After an election time-out it gives up and leads on.
+ * Tracks a Raft leadership transfer (Raft thesis 3.10). The leader stops accepting proposals, waits until the target
+ * has its entire log, and then asks the target to start an election immediately. If the transfer has not completed
+ * within one election timeout, the leader aborts it and continues to lead.
  */
 
 import type { NodeId } from './messages.ts';
@@ -23,7 +24,7 @@ export class Transfer {
     return nowMs >= this.#giveUpMs;
   }
 
-  /** True once, when the target holds everything: it is to be told. */
+  /** Returns true the first time the target has the leader's entire log. The caller must then send `time-out-now`. */
   isReady(match: number, lastIndex: number): boolean {
     if (this.#isTold || match < lastIndex) return false;
     this.#isTold = true;

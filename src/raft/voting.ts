@@ -1,24 +1,25 @@
 /**
- * Requests for votes, which every role answers alike: one vote per term, for a log that holds at least what the own log
- * holds (Raft §5.2, §5.4.1), and none while the leader is heard (thesis 4.2.3). A node that votes restarts its own clock.
+ * Handles Raft vote requests, which all roles treat the same way. A node grants one vote per term, and only to a
+ * candidate whose log is at least as up to date as its own (Raft §5.2, §5.4.1). It grants none while its leader is
+ * alive (Raft thesis 4.2.3). Granting a vote restarts the node's election timer.
  */
 
 import type { Core } from './core.ts';
 import { NOBODY, type PreVoteRequest, type VoteRequest } from './messages.ts';
 
-/** Whether a request is to be left unanswered, its term not even looked at: the leader was heard a moment ago. */
+/** Returns true if a vote request must be dropped, without adopting its term, because the current leader is alive. */
 export function isIgnored(core: Core, request: PreVoteRequest | VoteRequest): boolean {
   if (request.type === 'vote' && request.isTransfer) return false;
-  if (core.leader === core.id) return true; // it steps down by itself once it hears no majority
+  if (core.leader === core.id) return true; // A leader steps down on its own when it loses its quorum.
   return core.leader !== NOBODY && core.clock.isSticky;
 }
 
-/** Answers a request of the present term, or of any other if it is a `pre-vote`. */
+/** Grants or denies a vote or pre-vote request and sends the reply. */
 export function answerVote(core: Core, request: PreVoteRequest | VoteRequest): void {
   const isGranted = mayGrant(core, request);
   const { from } = request;
   if (request.type === 'pre-vote') {
-    // A granted one names the term asked for, so that it counts only for this question.
+    // A granted pre-vote echoes the requested term, so that the candidate cannot count it in another election.
     const term = isGranted ? request.term : core.term;
     core.send({ type: 'pre-vote-reply', from: core.id, to: from, term, isGranted });
     return;
