@@ -1,38 +1,45 @@
 /**
- * Which keys of a table have changed, and at which position of the log (S3): slots of written keys, names of removed ones, no
- * values. A key that is written a thousand times has one note. Positions count applied entries: a state at position p has every
- * change noted with p or less.
+ * Tracks which keys of a key table have changed and at which log position, so that only those keys need to be written
+ * to the durable store (S3). It records the slots of written keys and the names of removed keys, but no values. A key
+ * that is written many times has a single record. Positions count applied log entries, so the state at position p
+ * includes every change recorded at p or earlier.
  */
 import { copyBytes, readU16, readU48, writeU16, writeU48 } from '../base/bytes.ts';
 import { RemovedKeys } from './removed-keys.ts';
 
-/** A removal: position u48 | key length u16 | key. */
+/** The offset of the key in a removal record, whose layout is: position u48 | key length u16 | key. */
 export const REMOVAL_KEY = 8;
 const REMOVAL_KEY_LENGTH = 6;
 const SPARE_BYTES = 4096;
 const NOTES_AT_FIRST = 64;
 
 export class ChangeNotes {
-  /** Of the changes to come. */
+  /** The log position that is recorded for subsequent changes. */
   position: number;
-  /** Every change after this position is noted in full, so a difference can start here. */
+  /** All changes after this log position are fully recorded, so an incremental write to the store can start here. */
   since: number;
-  /** No key has changed after this position. */
+  /** The log position of the most recent change. */
   lastChange: number;
   #slots: Int32Array = new Int32Array(0);
   #positions: Float64Array = new Float64Array(0);
   #count = 0;
-  /** By slot: its place in the two above, plus 1; 0: it has no note. */
+  /** For each slot, its index in `#slots` and `#positions` plus 1, or 0 if no change is recorded for it. */
   #places: Int32Array = new Int32Array(0);
-  /** Oldest first, in `[#removalsStart, #removalsEnd)`. Never written over: a batch reads them while more come. */
+  /**
+   * The removal records, oldest first, in `[#removalsStart, #removalsEnd)`. Records are never overwritten, because a
+   * batch for the durable store may still be reading them while new ones are appended.
+   */
   #removals: Uint8Array = new Uint8Array(0);
   #removalsStart = 0;
   #removalsEnd = 0;
-  /** Whether a given key has changed is known after this position. It is below `since` after `forgetNames`. */
+  /**
+   * The log position after which `isWrittenAfter` and `isRemovedAfter` are precise. `forgetNames` advances only
+   * `since`, so this position can be lower.
+   */
   #knownSince: number;
   readonly #removedKeys: RemovedKeys | null;
 
-  /** Without `indexesRemovals`, `isRemovedAfter` is true for every key. */
+  /** If `indexesRemovals` is false, removed keys are not indexed and `isRemovedAfter` returns true for every key. */
   constructor(position: number, indexesRemovals: boolean) {
     this.#knownSince = position;
     this.#removedKeys = indexesRemovals ? new RemovedKeys() : null;
@@ -41,7 +48,7 @@ export class ChangeNotes {
     this.lastChange = position;
   }
 
-  /** Returns empty notes of the same kind, for a table that replaces this one at `position`. */
+  /** Returns an empty change tracker with the same options, for a table that replaces this one at `position`. */
   restartedAt(position: number): ChangeNotes {
     return new ChangeNotes(position, this.#removedKeys !== null);
   }
@@ -51,12 +58,12 @@ export class ChangeNotes {
     return written + this.#removals.length + (this.#removedKeys?.bytes ?? 0);
   }
 
-  /** The part of it that `forget` can end. */
+  /** The part of `bytes` that `forget` can release. */
   get notedBytes(): number {
     return this.#count * 12 + this.#removalsEnd - this.#removalsStart;
   }
 
-  /** `capacity`: every slot of the table is below it. */
+  /** Records a write to the key in `slot`. `capacity` is the key table's current number of slots. */
   written(slot: number, capacity: number): void {
     this.lastChange = this.position;
     if (slot >= this.#places.length) this.#places = filled(new Int32Array(capacity), this.#places);
@@ -94,19 +101,19 @@ export class ChangeNotes {
     this.#removalsEnd = kept.length;
   }
 
-  /** Whether the key in `slot` may have changed after `position`. */
+  /** Returns true if the key in `slot` may have changed after log position `position`. */
   isWrittenAfter(position: number, slot: number): boolean {
     const place = slot < this.#places.length ? (this.#places[slot] as number) : 0;
     return position < (place === 0 ? this.#knownSince : (this.#positions[place - 1] as number));
   }
 
-  /** Whether a key that is not there may have been removed after `position`. */
+  /** Returns true if a key that does not exist now may have been removed after log position `position`. */
   isRemovedAfter(position: number, key: Uint8Array, start: number, end: number): boolean {
     if (position < this.#knownSince || this.#removedKeys === null) return true;
     return position < this.#removedKeys.positionOf(key, start, end);
   }
 
-  /** Slots written after `position`, ascending; some may be free by now. */
+  /** Returns the slots written after log position `position`, in ascending order. Some may have been freed since. */
   slotsAfter(position: number): Int32Array {
     const slots = new Int32Array(this.#count);
     let count = 0;
@@ -116,7 +123,10 @@ export class ChangeNotes {
     return slots.subarray(0, count).sort();
   }
 
-  /** Removals after `position`, to be walked with `removalEnd`; some of the keys may be there again. */
+  /**
+   * Returns the records of the keys removed after log position `position`. Use `removalEnd` to iterate over them. Some
+   * of the keys may have been written again since.
+   */
   removalsAfter(position: number): Uint8Array {
     return this.#removals.subarray(this.#firstRemovalAfter(position), this.#removalsEnd);
   }
@@ -127,7 +137,7 @@ export class ChangeNotes {
     return at;
   }
 
-  /** Drops the notes up to `position`. */
+  /** Discards the recorded changes up to and including log position `position`. */
   forget(position: number): void {
     const since = Math.min(position, this.lastChange);
     if (since <= this.#knownSince) return;
@@ -148,7 +158,10 @@ export class ChangeNotes {
     if (this.#slots.length > 4 * (this.#count + NOTES_AT_FIRST)) this.#resize();
   }
 
-  /** Drops only the names of the keys removed up to `position`. `isWrittenAfter` and `isRemovedAfter` return the same as before. */
+  /**
+   * Discards only the names of the keys removed up to log position `position`. The results of `isWrittenAfter` and
+   * `isRemovedAfter` do not change.
+   */
   forgetNames(position: number): void {
     const since = Math.min(position, this.lastChange);
     if (since <= this.since) return;
@@ -158,7 +171,7 @@ export class ChangeNotes {
   }
 }
 
-/** Where the removal that begins at `at` ends, and its key with it. */
+/** Returns the end offset of the removal record that starts at offset `at`. This is also the end of its key. */
 export function removalEnd(removals: Uint8Array, at: number): number {
   return at + REMOVAL_KEY + readU16(removals, at + REMOVAL_KEY_LENGTH);
 }

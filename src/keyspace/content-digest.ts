@@ -1,7 +1,8 @@
 /**
- * One number for what a table holds, the same in whatever order and slots it came: replicas at the same operation must
- * agree on it. A sum of one hash per entry (incremental hashing: Bellare & Micciancio 1997, AdHash), in two lanes of 32
- * bits. It finds mistakes, not adversaries. Reads every byte: for the simulator and for checks in the background.
+ * Computes a checksum of a key table's contents, which is used to verify that replicas at the same revision hold the
+ * same data. The digest is the sum of one hash per entry, in two 32-bit lanes, so it does not depend on insertion order
+ * or slot numbers (AdHash, Bellare and Micciancio 1997). It detects bugs and corruption but is not cryptographic. It
+ * reads every byte, so it is meant for the simulator and for background checks.
  */
 
 import { hashBytes } from '../base/bytes.ts';
@@ -10,20 +11,23 @@ import type { KeyTable } from './key-table.ts';
 
 const TWO_TO_32 = 0x1_0000_0000;
 
-/** Seeds of the lanes: the golden ratio and π. */
+/** The hash seeds of the two 32-bit lanes, taken from the golden ratio and π. */
 const LANE_HIGH = 0x9e3779b9;
 const LANE_LOW = 0x243f6a88;
 
-/** A value is hashed in blocks of this, each seeded with the hash of what came before, so that one can stop in between. */
+/**
+ * Values are hashed in blocks of this size, so that the caller can yield between blocks. Each block is seeded with the
+ * hash of the previous one.
+ */
 const BLOCK_BYTES = 64 * 1024;
 
-/** The sum, entry by entry. A large value may be added in steps. */
+/** Accumulates the content digest one entry at a time. A large value can be hashed over several steps. */
 export class ContentSum {
   #high = 0;
   #low = 0;
-  /** Entries added. */
+  /** The number of entries added so far. */
   entries = 0;
-  // The entry being added.
+  // The state of the entry that is currently being hashed.
   #stateHigh = 0;
   #stateLow = 0;
   #valueHigh = 0;
@@ -39,7 +43,10 @@ export class ContentSum {
     return (BigInt(this.#high >>> 0) << 32n) | BigInt(this.#low >>> 0);
   }
 
-  /** Begins an entry; `step` until it says that it is added. The value must stay as it is until then. */
+  /**
+   * Starts hashing an entry. The caller must then call `step` until it returns true, and must not modify the value
+   * before that.
+   */
   begin(
     key: Uint8Array,
     keyStart: number,
@@ -63,7 +70,7 @@ export class ContentSum {
     this.#deadlineMs = deadlineMs;
   }
 
-  /** Hashes one more block of the value. True when the entry is added. */
+  /** Hashes the next block of the value. Returns true when the entry is complete and has been added to the digest. */
   step(): boolean {
     const end = Math.min(this.#end, this.#at + BLOCK_BYTES);
     this.#valueHigh = hashBytes(this.#value, this.#at, end, this.#valueHigh);
@@ -85,7 +92,9 @@ export class ContentSum {
   }
 }
 
-/** Digest of all keys, values, revisions and deadlines (whole milliseconds): 64 bits; 0 for an empty table. */
+/**
+ * Returns a 64-bit digest of all keys, values, revisions and expiry times in a key table, or 0 if the table is empty.
+ */
 export function contentDigest(table: KeyTable): bigint {
   const sum = new ContentSum();
   for (let slot = table.next(0); slot >= 0; slot = table.next(slot + 1)) {

@@ -1,12 +1,12 @@
 /**
- * The payload of a key's block: what one value needs besides its bytes. It lies next to the key, so that reading it
- * touches no other line of memory.
+ * The in-memory layout of a value and its metadata. They are stored directly after the key in the same arena block,
+ * which avoids another cache miss when the value is read.
  *
- *     ┌────────────┬────────────────┬──────────────────┬───────────────────────────────────────┐
- *     │ epoch u32  │ operation u32  │ value length u32 │ value; none here if it is a large one │
- *     └────────────┴────────────────┴──────────────────┴───────────────────────────────────────┘
+ *     ┌────────────┬────────────────┬──────────────────┬────────────────────────────────────┐
+ *     │ epoch u32  │ operation u32  │ value length u32 │ value (omitted for a large value)  │
+ *     └────────────┴────────────────┴──────────────────┴────────────────────────────────────┘
  *
- * Epoch and operation are the revision that wrote the value (replication.md).
+ * The epoch and the operation number form the revision of the write that set the value.
  */
 
 import { readU32, writeU32 } from '../base/bytes.ts';
@@ -14,7 +14,7 @@ import { payloadBytesMax } from '../base/key-index.ts';
 
 export const ENTRY_HEADER_BYTES = 12;
 
-/** Whether a value lies in the block of its key; otherwise it is large and an array of its own. */
+/** Returns true if a value fits into the same arena block as its key. Larger values are stored in a separate array. */
 export function valueFitsBlock(keyLength: number, valueLength: number): boolean {
   return ENTRY_HEADER_BYTES + valueLength <= payloadBytesMax(keyLength);
 }

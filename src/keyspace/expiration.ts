@@ -1,25 +1,31 @@
 /**
- * Deadlines of the keys of one table: a column by slot, and a heap of (deadline, slot) that says which comes first. The
- * heap is lazy: a pair is good while the column says the same deadline for its slot, and dropped when it comes up
- * otherwise. A pair is there for every deadline of the column; the same pair may be there twice.
+ * Tracks the expiry times (deadlines) of the keys in one key table. An array holds each slot's deadline, and a min-heap
+ * of (deadline, slot) pairs finds the earliest. The heap uses lazy deletion: a pair that no longer matches the array is
+ * discarded when it reaches the top. Every deadline has at least one pair in the heap, and may have duplicates.
  *
- * Nothing expires here. A due key is gone only once its expiry has committed (replication.md R23): the caller asks what
- * is due, appends that to the log, and removes the key when the entry is applied.
+ * This module does not remove keys. The primary queries the expired keys and appends an expiry entry to the partition's
+ * log, and each replica removes the key when it applies that entry (R23).
  */
 
 import { BinaryHeap } from '../base/binary-heap.ts';
 
 const NONE = -1;
 
-/** Stale pairs allowed besides one for every live one: a few, and one for every 16 slots, since a rebuild reads all. */
+/**
+ * The heap is rebuilt when it has too many stale pairs. The limit is one per live pair, plus this constant, plus one
+ * per 16 slots, because a rebuild scans all slots.
+ */
 const STALE_PAIRS_MIN = 16;
 const SLOTS_PER_STALE_PAIR = 16;
 
-/** A pair takes 12 bytes, and up to as much again is free in the heap's arrays. */
+/** The maximum memory per heap pair: 12 bytes, plus up to 12 bytes of spare array capacity. */
 const HEAP_PAIR_BYTES_MAX = 24;
 
 export class Expiration {
-  /** Log time in ms by slot, 0: none. Empty until the first deadline: most tables have none. */
+  /**
+   * Each slot's deadline in milliseconds of log time, or 0 if it has none. Allocated when the first deadline is set,
+   * because most tables have none.
+   */
   #deadlines: Float64Array<ArrayBuffer>;
   readonly #heap: BinaryHeap;
   #size: number;
@@ -30,24 +36,25 @@ export class Expiration {
     this.#size = 0;
   }
 
-  /** Slots with a deadline. */
+  /** The number of slots that have a deadline. */
   get size(): number {
     return this.#size;
   }
 
-  /** Bytes held by the column and, about, by the heap. */
+  /** The approximate memory used by the deadline array and the heap, in bytes. */
   get bytes(): number {
     return this.#deadlines.byteLength + this.#heap.size * HEAP_PAIR_BYTES_MAX;
   }
 
-  /** The deadline of a slot; 0 when it has none. */
+  /** Returns the deadline of the key in `slot`, or 0 if it has none. */
   deadlineMs(slot: number): number {
     return slot < this.#deadlines.length ? (this.#deadlines[slot] as number) : 0;
   }
 
   /**
-   * @param deadlineMs log time, above 0; 0 takes the deadline away
-   * @param capacity every slot is below this (the column grows to it)
+   * Sets or clears the deadline of the key in `slot`.
+   * @param deadlineMs The expiry time in log time, or 0 to clear the deadline.
+   * @param capacity The key table's current number of slots, to which the deadline array grows if necessary.
    */
   set(slot: number, deadlineMs: number, capacity: number): void {
     const before = this.deadlineMs(slot);
@@ -59,19 +66,19 @@ export class Expiration {
     if (this.#hasTooManyStalePairs()) this.#rebuild();
   }
 
-  /** A slot whose deadline is at or before `nowMs`, the earliest such; −1 when there is none. */
+  /** Returns the slot with the earliest deadline if that deadline is at or before `nowMs`, and -1 otherwise. */
   dueSlot(nowMs: number): number {
     this.#dropStalePairs();
     return this.#heap.peekDeadline() <= nowMs ? this.#heap.peekId() : NONE;
   }
 
-  /** Puts the due slots into `slots`, the earliest first, each once, at most `most` and as many as fit. Returns how many. */
+  /** Fills `slots` with up to `most` distinct slots whose deadline has passed, earliest first. Returns their number. */
   dueSlots(nowMs: number, slots: Int32Array, most: number = slots.length): number {
     const countMax = Math.min(most, slots.length);
     let count = 0;
     for (let slot = this.dueSlot(nowMs); slot !== NONE && count < countMax; slot = this.dueSlot(nowMs)) {
       this.#heap.pop();
-      // Equal pairs come up one after the other: the heap orders by deadline, then by slot.
+      // Duplicate pairs are adjacent, because the heap orders by deadline and then by slot.
       if (count === 0 || slots[count - 1] !== slot) slots[count++] = slot;
     }
     for (let index = 0; index < count; index++) {
@@ -81,7 +88,7 @@ export class Expiration {
     return count;
   }
 
-  /** The first deadline of all; Infinity when there is none. */
+  /** Returns the earliest deadline, or Infinity if there is none. */
   earliestDeadlineMs(): number {
     this.#dropStalePairs();
     return this.#heap.peekDeadline();

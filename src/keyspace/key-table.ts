@@ -1,12 +1,14 @@
 /**
- * The keys of one partition: key → value, revision, deadline, by stable slot. It holds committed state and decides
- * nothing: conditions are judged and expiries committed by the caller (replication.md R16, R23).
+ * The in-memory keys of one partition. Each key has a slot, a small integer that stays the same while the key exists,
+ * through which its value, revision and expiry deadline are accessed. The table holds only committed state. The caller
+ * evaluates write conditions and commits expiries (R16, R23).
  *
- * Key, revision and value lie in one block of an arena that all tables of a node share (key-index.ts, entry.ts); a value
- * that does not fit is an array of its own. Such an array is never written to: a connection that is still sending a large value
- * that was replaced or removed keeps it whole. Everything else read from a slot is valid until the next change.
+ * A key, its revision and its value share one block of an arena that all tables of the node use (key-index.ts,
+ * entry.ts). A value too large for a block is stored in a separate, immutable array, so a connection can finish sending
+ * it after the key has been overwritten or removed. All other data read from a slot is valid only until the table next
+ * changes.
  *
- * No method allocates, except where columns double, a chunk is opened, or a large value arrives.
+ * Methods allocate only when an array or the arena grows, or when a large value is stored.
  */
 
 import type { Arena } from '../base/arena.ts';
@@ -25,33 +27,33 @@ import { Expiration } from './expiration.ts';
 
 const NONE = -1;
 
-/** Somebody who is told before an entry changes (table-snapshot.ts). */
+/** An observer that the key table notifies before an entry changes. Snapshots use it for copy-on-write. */
 export interface ChangeWatcher {
-  /** Memory it holds on behalf of the table. */
+  /** The memory that the watcher holds, in bytes. It counts towards the table's memory usage. */
   readonly bytes: number;
-  /** The entry in `slot`, in use, is about to be overwritten or removed. */
+  /** Called before the entry in `slot` is overwritten or removed. */
   beforeChange(slot: number): void;
-  /** It is about to get another deadline, and keeps its revision. */
+  /** Called before the deadline of the entry in `slot` changes. The entry's revision stays the same. */
   beforeDeadline(slot: number): void;
-  /** Everything is gone at once. */
+  /** Called when the entire table is cleared. */
   cleared(): void;
 }
 
-/** What the engine adds to a large value: its buffer, the view of it, and the place in the map. */
+/** The JavaScript engine's overhead for a large value: the ArrayBuffer, its view and the map entry. */
 const LARGE_VALUE_OVERHEAD_BYTES = 256;
 
-/** A deadline in a column that has just doubled, and its pair in a heap that has just doubled. */
+/** The worst-case memory for one deadline, when both the deadline array and the heap have just doubled in size. */
 const DEADLINE_BYTES_MAX = 2 * 8 + 2 * 12;
 
 export class KeyTable {
-  /** Told of every change where the cluster has a durable store. */
+  /** Records changed keys for the durable store. Null if the cluster has no durable store. */
   notes: ChangeNotes | null = null;
   readonly #index: KeyIndex;
   readonly #expiration: Expiration;
-  /** By slot; there is one exactly for the values that do not fit their block. */
+  /** The values that do not fit into an arena block, by slot. */
   readonly #largeValues: Map<number, Uint8Array>;
   #largeBytes: number;
-  /** Null while nobody watches, so that a write pays for one look. */
+  /** Null if there are no watchers, so that a write normally costs only one null check. */
   #watchers: ChangeWatcher[] | null;
 
   constructor(arena: Arena) {
@@ -62,17 +64,20 @@ export class KeyTable {
     this.#watchers = null;
   }
 
-  /** Keys in it. */
+  /** The number of keys. */
   get size(): number {
     return this.#index.size;
   }
 
-  /** Every slot is below this; it grows with the keys. */
+  /** The number of allocated slots. Every slot number is less than this. */
   get capacity(): number {
     return this.#index.capacity;
   }
 
-  /** Bytes held: blocks with the size of their class, large values, columns, the heap of deadlines, notes, and what watchers hold. */
+  /**
+   * The table's total memory usage in bytes: arena blocks, large values, index arrays, deadlines, change tracking and
+   * data retained by snapshots.
+   */
   get bytes(): number {
     return this.#index.bytes + this.#largeBytes + this.#expiration.bytes + this.watchedBytes + (this.notes?.bytes ?? 0);
   }
@@ -82,7 +87,7 @@ export class KeyTable {
     return this.#watchers === null ? 0 : this.#watchers.reduce((sum, watcher) => sum + watcher.bytes, 0);
   }
 
-  /** From now on `watcher` is told. */
+  /** Registers a watcher that is notified before each change. */
   watch(watcher: ChangeWatcher): void {
     this.#watchers = [...(this.#watchers ?? []), watcher];
   }
@@ -96,15 +101,16 @@ export class KeyTable {
     for (const watcher of watchers) watcher.beforeChange(slot);
   }
 
-  /** The slot of the key `key[start, end)`, or −1. */
+  /** Returns the slot of the key `key[start, end)`, or -1 if the key does not exist. */
   find(key: Uint8Array, start: number, end: number): number {
     return this.#index.find(key, start, end);
   }
 
   /**
-   * Sets a key (1 to 65,535 bytes) to a copy of `value[valueStart, valueEnd)`, which must not lie in a block of this arena.
-   * @param deadlineMs log time from which the key is due, or 0
-   * @returns its slot: the one it had, if it was there
+   * Sets a key of 1 to 65,535 bytes to a copy of `value[valueStart, valueEnd)`. The source value must not be stored in
+   * this table's arena.
+   * @param deadlineMs The log time at which the key expires, or 0 for no expiry.
+   * @returns the key's slot, which is unchanged if the key already existed.
    */
   put(
     key: Uint8Array,
@@ -130,8 +136,8 @@ export class KeyTable {
   }
 
   /**
-   * The same without a copy: `value`, all of it, becomes the table's own and must not be changed any more. (A value that
-   * fits a block is copied all the same.)
+   * Sets a key like `put`, but takes ownership of the array `value` instead of copying it. The caller must not modify
+   * the array afterwards. A value that fits into an arena block is still copied.
    */
   putLarge(
     key: Uint8Array,
@@ -152,14 +158,14 @@ export class KeyTable {
     return slot;
   }
 
-  /** Gives the key of a slot in use another deadline, or none: 0. */
+  /** Sets the expiry deadline of the existing key in `slot`. A deadline of 0 removes the expiry. */
   setDeadline(slot: number, deadlineMs: number): void {
     if (this.#watchers !== null) for (const watcher of this.#watchers) watcher.beforeDeadline(slot);
     this.#expiration.set(slot, deadlineMs, this.#index.capacity);
     this.notes?.written(slot, this.#index.capacity);
   }
 
-  /** Forgets the key of a slot in use; the slot may come back for another key. */
+  /** Removes the existing key in `slot`. The slot may later be reused for another key. */
   remove(slot: number): void {
     if (this.#watchers !== null) this.#tell(this.#watchers, slot);
     this.#dropLargeValue(slot);
@@ -168,7 +174,7 @@ export class KeyTable {
     this.#index.remove(slot);
   }
 
-  /** Forgets everything and gives the blocks back to the arena. */
+  /** Removes all keys and returns their blocks to the arena. */
   clear(): void {
     for (const watcher of this.#watchers ?? []) watcher.cleared();
     this.#index.clear();
@@ -177,7 +183,10 @@ export class KeyTable {
     this.#largeBytes = 0;
   }
 
-  /** The least slot in use that is ≥ `slot`, or −1. A key that stays while a caller walks is met exactly once. */
+  /**
+   * Returns the first occupied slot at or after `slot` and before `end`, or -1 if there is none. An iteration with this
+   * method visits every key that exists throughout it exactly once.
+   */
   next(slot: number, end?: number): number {
     return this.#index.next(slot, end);
   }
@@ -186,7 +195,7 @@ export class KeyTable {
     return this.#index.keyLength(slot);
   }
 
-  /** The array that holds the key, from `keyOffset(slot)` on. */
+  /** Returns the array that contains the key, which starts at `keyOffset(slot)`. */
   keyChunk(slot: number): Uint8Array {
     return this.#index.keyChunk(slot);
   }
@@ -219,17 +228,19 @@ export class KeyTable {
     }
   }
 
-  /** Whether `slot`, which may be free by now, still has this large value. */
+  /** Returns true if `slot` still holds this large value. The slot may have been freed. */
   holdsLarge(slot: number, value: Uint8Array): boolean {
     return this.#largeValues.get(slot) === value;
   }
 
-  /** The array of a large value, which stays as it is for ever; null when the value lies in a block. */
+  /**
+   * Returns the immutable array of a large value, or null if the value is small enough to be stored in an arena block.
+   */
   largeValue(slot: number): Uint8Array | null {
     return this.#isLarge(slot) ? (this.#largeValues.get(slot) as Uint8Array) : null;
   }
 
-  /** The array that holds the value, from `valueOffset(slot)` on. */
+  /** Returns the array that contains the value, which starts at `valueOffset(slot)`. */
   valueChunk(slot: number): Uint8Array {
     return this.largeValue(slot) ?? this.#index.chunk(slot);
   }
@@ -238,37 +249,44 @@ export class KeyTable {
     return this.#isLarge(slot) ? 0 : this.#blockValueOffset(slot);
   }
 
-  /** Epoch of the revision that wrote the value, 0 to 2³² − 1. */
+  /** Returns the epoch part of the value's revision, an unsigned 32-bit integer. */
   epoch(slot: number): number {
     return readEpoch(this.#index.chunk(slot), this.#index.payloadOffset(slot));
   }
 
-  /** Operation number of that revision, 0 to 2³² − 1. */
+  /** Returns the operation number of the value's revision, an unsigned 32-bit integer. */
   operation(slot: number): number {
     return readOperation(this.#index.chunk(slot), this.#index.payloadOffset(slot));
   }
 
-  /** Log time from which the key is due; 0: never. */
+  /** Returns the log time at which the key expires, or 0 if it has no expiry. */
   deadlineMs(slot: number): number {
     return this.#expiration.deadlineMs(slot);
   }
 
-  /** A slot whose deadline is at or before `nowMs`, the earliest such, left as it is; −1 when there is none. */
+  /**
+   * Returns the slot of the key that expired first, or -1 if no key has expired by `nowMs`. Does not remove the key.
+   */
   dueSlot(nowMs: number): number {
     return this.#expiration.dueSlot(nowMs);
   }
 
-  /** Puts at most `most` due slots into `slots`, the earliest first, each once, left as they are. Returns how many. */
+  /**
+   * Fills `slots` with the slots of up to `most` expired keys, earliest first, and returns their number. Does not
+   * remove the keys.
+   */
   dueSlots(nowMs: number, slots: Int32Array, most: number = slots.length): number {
     return this.#expiration.dueSlots(nowMs, slots, most);
   }
 
-  /** The first deadline of all keys; Infinity when none has one. */
+  /** Returns the earliest expiry time of any key, or Infinity if no key has one. */
   earliestDeadlineMs(): number {
     return this.#expiration.earliestDeadlineMs();
   }
 
-  /** The slot of the key with room for `payloadBytes`; a large value it had is dropped. */
+  /**
+   * Finds or inserts the key, sizes its block for `payloadBytes` and returns its slot. Frees any previous large value.
+   */
   #place(key: Uint8Array, start: number, end: number, payloadBytes: number): number {
     const slot = this.#index.find(key, start, end);
     if (slot === NONE) return this.#index.insert(key, start, end, payloadBytes);
@@ -299,7 +317,7 @@ export class KeyTable {
   }
 }
 
-/** Upper bound of what `bytes` grows by, over many puts, for each new key of this size; with or without a deadline. */
+/** Returns an amortized upper bound on the memory that a new key of this size adds to a table, including a deadline. */
 export function bytesNeeded(keyLength: number, valueLength: number): number {
   const fits = valueFitsBlock(keyLength, valueLength);
   const payloadBytes = ENTRY_HEADER_BYTES + (fits ? valueLength : 0);

@@ -1,7 +1,7 @@
 /**
- * The log position at which each recently removed key was last removed, by the 32-bit hash of the key. In `through` mode this tells
- * in constant time whether the absence of a key is stored (S11), and it costs the same for a long key as for a short one.
- * A hash collision makes an unchanged key count as changed, never the reverse.
+ * Maps the 32-bit hash of each recently removed key to the log position of its last removal. In write-through mode, the
+ * primary uses it to check in constant time whether a key's removal has reached the durable store (S11). Memory usage
+ * does not depend on key length. A hash collision can make an unchanged key appear changed, but never the reverse.
  */
 import { hashBytes } from '../base/bytes.ts';
 
@@ -14,7 +14,7 @@ export class RemovedKeys {
   #positions: Float64Array = new Float64Array(CAPACITY_MIN);
   #count = 0;
   #newest = 0;
-  /** Cells up to this position are obsolete. The next rebuild leaves them out. */
+  /** Cells with a log position up to this one are obsolete and are dropped by the next rebuild. */
   #forgotten = 0;
 
   get bytes(): number {
@@ -33,7 +33,7 @@ export class RemovedKeys {
     return this.#positions[this.#cellOf(hashBytes(key, start, end))] as number;
   }
 
-  /** Allows the removals up to `position` to be dropped. */
+  /** Marks the removals up to log position `position` as obsolete, so that their memory can be reclaimed. */
   forget(position: number): void {
     this.#forgotten = position;
     if (position >= this.#newest && this.#hashes.length > CAPACITY_MIN) this.#allocate(CAPACITY_MIN);

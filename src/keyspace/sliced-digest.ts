@@ -1,19 +1,19 @@
 /**
- * The content digest of a snapshot, in slices: a large table, or a large value, must not hold up everything else. The
- * caller calls `slice` until it is done, with other work in between.
+ * Computes the content digest of a key table snapshot incrementally, so that a large table or value does not block the
+ * event loop. The caller calls `slice` repeatedly until it reports completion, and does other work in between.
  */
 import { ContentSum } from './content-digest.ts';
 import { type EntrySink, SnapshotState, type TableSnapshot } from './table-snapshot.ts';
 
-/** Bytes of keys and values in one slice, about: a millisecond or so. */
+/** The approximate number of key and value bytes hashed per call of `slice`, which takes about a millisecond. */
 const SLICE_BYTES = 256 * 1024;
-/** What an entry costs besides its bytes, in the same measure. */
+/** The fixed cost of hashing one entry, expressed in bytes. */
 const ENTRY_COST = 64;
 
 export class SlicedDigest implements EntrySink {
   readonly snapshot: TableSnapshot;
   readonly #sum: ContentSum = new ContentSum();
-  /** A large value is under way. */
+  /** True while a large value is only partly hashed. */
   #unfinished = false;
   #left = 0;
 
@@ -21,7 +21,7 @@ export class SlicedDigest implements EntrySink {
     this.snapshot = snapshot;
   }
 
-  /** Of everything seen: that of the state once `slice` has given `done`. */
+  /** The digest of the entries hashed so far. It is final once `slice` has returned `SnapshotState.done`. */
   get digest(): bigint {
     return this.#sum.digest;
   }
@@ -30,7 +30,7 @@ export class SlicedDigest implements EntrySink {
     return this.#sum.entries;
   }
 
-  /** One slice. Gives the state of the snapshot: `open` when there is more to do. */
+  /** Hashes the next part of the snapshot. Returns a `SnapshotState`, which is `open` if there is more to hash. */
   slice(): number {
     this.#left = SLICE_BYTES;
     while (this.#unfinished && this.#left > 0) this.#step();

@@ -1,23 +1,30 @@
 /**
- * One state of a table, read in pages while the table goes on changing. Slots do not move (key-table.ts), so a cursor
- * walks them; every entry carries the revision that wrote it, so what is newer than the snapshot is passed over. An entry
- * that the walk has not met yet is set aside before it is overwritten or removed, once: what stands in its slot
- * afterwards is newer, or, where only the deadline has changed, marked.
+ * A copy-on-write snapshot of a key table, which is read page by page while the table continues to change. A key never
+ * changes its slot, so a cursor iterates over the slots and skips the entries whose revision is newer than the
+ * snapshot.
  *
- *     slots   ┌─────────────────────┬──────────────────────────────┐
- *             │ walked: may change  │ to walk: old ones are copied │ ──► set aside, handed out before the walk goes on
- *             └─────────────────────┴──────────────────────────────┘
- *                                   cursor
+ * Before the table changes an entry that the cursor has not reached, the snapshot saves a copy. The cursor later skips
+ * that slot because its revision is newer. A change of only the deadline keeps the revision, so such slots are marked
+ * in a bitmap.
  *
- * So every key that was there is handed out exactly once, with the value, revision and deadline it had.
+ *     slots   ┌────────────────────────┬─────────────────────────────────┐
+ *             │ visited: free to change│ not visited: copied on change   │ ──► copies are emitted first
+ *             └────────────────────────┴─────────────────────────────────┘
+ *                                      cursor
+ *
+ * Every key that existed when the snapshot was taken is thus emitted exactly once, with its value, revision and
+ * deadline at that time.
  */
 import { assert } from '../base/assert.ts';
 import { copyBytes, readU16, readU32, writeU16, writeU32 } from '../base/bytes.ts';
 import type { ChangeWatcher, KeyTable } from './key-table.ts';
 
-/** Takes what a snapshot hands out. The arrays are valid until it returns, a value that is an array of its own for ever. */
+/**
+ * Receives the entries of a snapshot. The arrays are valid only during the call, except for the separate array of a
+ * large value, which never changes.
+ */
 export interface EntrySink {
-  /** False: no more for now. */
+  /** Processes one entry. Returns false to end the current page. */
   entry(
     key: Uint8Array,
     keyStart: number,
@@ -33,19 +40,22 @@ export interface EntrySink {
 
 export const SnapshotState = {
   open: 0,
-  /** Everything has been handed out. */
+  /** All entries have been emitted. */
   done: 1,
-  /** There was no memory to set an entry aside: the state is lost. */
+  /** The snapshot was aborted because there was not enough memory to copy an entry before it changed. */
   noRoom: 2,
-  /** The whole table was emptied: the state is lost. */
+  /** The snapshot was aborted because the table was cleared. */
   cleared: 3,
   closed: 4,
 } as const;
 
-/** Slots looked at in one page: newer entries and free slots cost time, too. */
+/** The maximum number of slots scanned per page, since skipping free slots and newer entries also takes time. */
 const VISITS_PER_PAGE_MAX = 10_000;
 const CHUNK_BYTES = 64 * 1024;
-/** Of an entry set aside: keyLength u16 | isLarge u16 | valueLength u32 | epoch u32 | operation u32 | deadline u64. */
+/**
+ * The header size of a copied entry: keyLength u16 | isLarge u16 | valueLength u32 | epoch u32 | operation u32 |
+ * deadline u64.
+ */
 const HEAD_BYTES = 24;
 const TWO_TO_32 = 0x1_0000_0000;
 
@@ -59,28 +69,33 @@ interface Chunk {
 export class TableSnapshot implements ChangeWatcher {
   readonly epoch: number;
   readonly operation: number;
-  /** Keys in it. */
+  /** The number of keys in the table when the snapshot was taken. */
   readonly keys: number;
   state: number = SnapshotState.open;
-  /** Slots that the last page looked at. */
+  /** The number of slots that the last call of `page` scanned. */
   visits = 0;
   readonly #table: KeyTable;
   readonly #reserve: (bytes: number) => boolean;
   readonly #slotsEnd: number;
   #cursor = 0;
-  /** The only slots to hand out, ascending; null: all. */
+  /** The slots to which the snapshot is restricted, in ascending order, or null if it covers all slots. */
   readonly #only: Int32Array | null;
-  /** Entries set aside, the oldest first; large values beside them, in the same order. */
+  /**
+   * The entries that were copied before they changed, oldest first. `#large` holds their large values in the same
+   * order.
+   */
   readonly #chunks: Chunk[] = [];
   readonly #large: Uint8Array[] = [];
   #readAt = 0;
-  /** A bit for each slot whose entry was set aside and has its revision still; empty until there is one. */
+  /** A bitmap of the slots that were copied because only their deadline changed. Allocated on first use. */
   #marks: Uint8Array = NO_MARKS;
   #bytes = 0;
 
   /**
-   * The table as it is now, which must hold no entry newer than (epoch, operation); the entries to come must be newer.
-   * `reserve` says whether there is memory for so many bytes. `only`: of the table these slots alone, ascending.
+   * Takes a snapshot of the table at revision (epoch, operation). No existing entry may be newer than that revision,
+   * and all later writes must be newer.
+   * @param reserve Returns true if the snapshot may allocate the given number of bytes.
+   * @param only Restricts the snapshot to these slots, which must be in ascending order.
    */
   constructor(
     table: KeyTable,
@@ -99,12 +114,15 @@ export class TableSnapshot implements ChangeWatcher {
     table.watch(this);
   }
 
-  /** Memory held by what was set aside. */
+  /** The memory used by copies of changed entries, in bytes. */
   get bytes(): number {
     return this.#bytes;
   }
 
-  /** Hands out entries until the sink has enough, the page is full, or everything has been handed out. Gives the state. */
+  /**
+   * Passes entries to `sink` until it returns false, the page limit is reached or the snapshot is complete. Returns the
+   * resulting `SnapshotState`.
+   */
   page(sink: EntrySink): number {
     if (this.state !== SnapshotState.open) return this.state;
     const cursor = this.#cursor;
@@ -114,12 +132,12 @@ export class TableSnapshot implements ChangeWatcher {
     return this.state;
   }
 
-  /** Nobody wants the rest. */
+  /** Aborts the snapshot if it is still open, and frees its memory. */
   close(): void {
     if (this.state === SnapshotState.open) this.#end(SnapshotState.closed);
   }
 
-  // ---- told by the table
+  // ---- callbacks from the key table
 
   beforeChange(slot: number): void {
     if (slot < this.#cursor || !this.#isToCome(slot) || !this.#isWanted(slot)) return;
@@ -145,7 +163,7 @@ export class TableSnapshot implements ChangeWatcher {
     this.#table.unwatch(this);
   }
 
-  /** The entry in a slot that the walk has not met belongs to the snapshot, and is not set aside yet. */
+  /** Returns true if the entry in an unvisited slot belongs to the snapshot and has not been copied yet. */
   #isToCome(slot: number): boolean {
     const epoch = this.#table.epoch(slot);
     const isNewer = epoch === this.epoch ? this.#table.operation(slot) > this.operation : epoch > this.epoch;
@@ -156,7 +174,7 @@ export class TableSnapshot implements ChangeWatcher {
     return this.#only === null || this.#only[placeFrom(this.#only, slot)] === slot;
   }
 
-  /** False: there is no memory for them. */
+  /** Allocates the bitmap `#marks` if necessary. Returns false if there is not enough memory. */
   #hasMarks(): boolean {
     if (this.#marks.length > 0) return true;
     const length = (this.#slotsEnd + 7) >>> 3;
@@ -166,9 +184,9 @@ export class TableSnapshot implements ChangeWatcher {
     return true;
   }
 
-  // ---- the walk
+  // ---- scanning the slots
 
-  /** True when the end was reached. */
+  /** Emits entries from the cursor onwards, up to the page limit. Returns true once all slots have been scanned. */
   #walk(sink: EntrySink): boolean {
     if (this.#only !== null) return this.#walkOnly(this.#only, sink);
     const table = this.#table;
@@ -211,7 +229,7 @@ export class TableSnapshot implements ChangeWatcher {
     );
   }
 
-  // ---- entries set aside
+  // ---- copies of changed entries
 
   #setAside(slot: number): boolean {
     const table = this.#table;
@@ -240,7 +258,10 @@ export class TableSnapshot implements ChangeWatcher {
     return true;
   }
 
-  /** A chunk with room for `needed` bytes; null when there is no memory for it, and for the large value beside it. */
+  /**
+   * Returns a chunk with `needed` free bytes, and accounts for a retained large value of `largeBytes`. Returns null if
+   * there is not enough memory.
+   */
   #room(needed: number, largeBytes: number): Chunk | null {
     const last = this.#chunks.at(-1);
     const fits = last !== undefined && last.length + needed <= last.bytes.length;
@@ -253,7 +274,7 @@ export class TableSnapshot implements ChangeWatcher {
     return chunk;
   }
 
-  /** True when nothing is left aside. */
+  /** Emits the copied entries. Returns true if none remain, or false if the sink ended the page. */
   #handOutAside(sink: EntrySink): boolean {
     for (let chunk = this.#chunks[0]; chunk !== undefined; chunk = this.#chunks[0]) {
       while (this.#readAt < chunk.length) if (!this.#handOut(chunk, sink)) return false;
@@ -284,7 +305,7 @@ export class TableSnapshot implements ChangeWatcher {
   }
 }
 
-/** The first place in ascending `slots` that holds `slot` or a greater one. */
+/** Returns the index of the first element of the sorted array `slots` that is greater than or equal to `slot`. */
 function placeFrom(slots: Int32Array, slot: number): number {
   let low = 0;
   for (let high = slots.length; low < high; ) {
