@@ -1,29 +1,27 @@
 /**
- * Many doubly linked lists of small integers in four arrays: each item is in at most one list at a time, and removal
- * from the middle costs nothing to find. No object per item.
- *
- *      list ─► first ⇄ … ⇄ last
+ * A set of doubly linked lists of small integers, stored in four typed arrays so that no object is allocated per item.
+ * An item belongs to at most one list at a time and can be removed in constant time.
  */
 const NONE = -1;
 const SIZE_MIN = 8;
 
 export class Chains {
-  #firsts: Int32Array = new Int32Array(SIZE_MIN).fill(NONE); // by list
+  #firsts: Int32Array = new Int32Array(SIZE_MIN).fill(NONE); // Indexed by list.
   #lasts: Int32Array = new Int32Array(SIZE_MIN).fill(NONE);
-  #before: Int32Array = new Int32Array(SIZE_MIN).fill(NONE); // by item
+  #before: Int32Array = new Int32Array(SIZE_MIN).fill(NONE); // Indexed by item.
   #after: Int32Array = new Int32Array(SIZE_MIN).fill(NONE);
 
-  /** First item of `list`, or −1. */
+  /** Returns the first item of `list`, or -1 if the list is empty. */
   first(list: number): number {
     return list < this.#firsts.length ? (this.#firsts[list] as number) : NONE;
   }
 
-  /** The item behind `item` in its list, or −1. */
+  /** Returns the item that follows `item` in its list, or -1 if it is the last. */
   after(item: number): number {
     return this.#after[item] as number;
   }
 
-  /** Puts `item`, which is in no list, at the end of `list`. */
+  /** Appends `item` to `list`. The item must not be in any list. */
   append(list: number, item: number): void {
     if (list >= this.#firsts.length) {
       this.#firsts = widened(this.#firsts, list);
@@ -38,7 +36,7 @@ export class Chains {
     this.#lasts[list] = item;
   }
 
-  /** Puts it before `next`, which is in `list`; −1: at the end. */
+  /** Inserts `item` into `list` before the item `next`, or at the end if `next` is -1. */
   insert(list: number, item: number, next: number): void {
     if (next === NONE) return this.append(list, item);
     this.#makeRoomFor(item);
@@ -56,7 +54,7 @@ export class Chains {
     this.#after = widened(this.#after, item);
   }
 
-  /** Takes `item` out of `list`, where it must be. */
+  /** Removes `item` from `list`, which must contain it. */
   remove(list: number, item: number): void {
     const before = this.#before[item] as number;
     const after = this.#after[item] as number;

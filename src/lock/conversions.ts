@@ -1,12 +1,16 @@
-/** Conversions of held locks (L7): those under way, and what a lock was before its last one. Few locks have either. */
+/**
+ * Tracks lock conversions, which change the mode of a lock that is already held (L7). It stores the pending
+ * conversions, and each converted lock's previous grant so that the conversion can be reverted. Maps are used because
+ * few locks are ever converted.
+ */
 
-/** A mode of a request, with the sequence and the token (0: none yet) that go with it. */
+/** A lock mode with the sequence number of the request for it and its fencing token, which is 0 until it is granted. */
 export interface Conversion {
   readonly mode: number;
   readonly sequence: number;
   readonly epoch: number;
   readonly operation: number;
-  /** Log time: of the grant, or of the beginning of the wait. */
+  /** The log time at which the mode was granted, or at which the wait for it started. */
   readonly sinceMs: number;
 }
 

@@ -1,10 +1,10 @@
 /**
- * Finds deadlocks in the reports of primaries and chooses the waits to end (L10).
+ * Detects deadlocks in the lock reports that the primaries send, and chooses the waiting requests to abort (L10).
  *
- * No node sees all locks at one moment, so a cycle in one round of reports is only a suspicion. A fact that two rounds both
- * report, where the second starts after the first has ended, was true all the time in between: a wait never restarts under its
- * name, two waits never change their order, and a grant under the same token can only become weaker. A cycle in the `agreed`
- * facts therefore existed at one moment.
+ * No node sees all locks at the same instant, so a cycle in one round of reports may be a false positive. A second
+ * round therefore starts after the first has ended. A wait or grant that appears in both rounds existed for the entire
+ * time between them: a wait's identity is never reused, two waits never swap their order, and a grant under the same
+ * token can only become weaker. A cycle in the intersection of both rounds (see `agreed`) is thus a real deadlock.
  */
 import { isCompatible } from '../base/lock-mode.ts';
 import { OwnerFilter } from '../base/owner-filter.ts';
@@ -12,20 +12,26 @@ import type { Steps } from '../base/steps.ts';
 import type { ReportedLock, ReportedWait } from './messages.ts';
 import { grantName, ownerName, WaitForGraph } from './wait-for-graph.ts';
 
-/** One wait of a cycle. It waits for the owner of the next wait, and the last one waits for the owner of the first. */
+/**
+ * One waiting lock request in a deadlock cycle. It is blocked by the owner of the next wait in the cycle, and the last
+ * wait is blocked by the owner of the first.
+ */
 export interface DeadlockedWait {
   readonly lock: ReportedLock;
   readonly wait: ReportedWait;
-  /** The next owner does not block this wait with a grant. It is ahead in the queue, or blocks a wait that is. */
+  /**
+   * True if the next owner in the cycle blocks this wait only indirectly, by being ahead of it in the lock's queue or
+   * by blocking a wait that is.
+   */
   readonly isBehind: boolean;
 }
 
-/** A cycle. The youngest wait comes first and is the one to end. */
+/** A deadlock cycle. The most recent wait comes first and is the victim to abort. */
 export type Deadlock = readonly DeadlockedWait[];
 
 export interface Deadlocks {
   readonly deadlocks: readonly Deadlock[];
-  /** False: a limit was reached, and cycles remain for the next search. */
+  /** False if the search reached a limit and left some cycles for the next search. */
   readonly isComplete: boolean;
 }
 
@@ -33,16 +39,16 @@ export interface Deadlocks {
 export interface Suspects {
   readonly locks: readonly ReportedLock[];
   readonly owners: OwnerFilter;
-  /** The number of separate groups of cycles. */
+  /** The number of independent groups of cycles (strongly connected components). */
   readonly count: number;
 }
 
-/** One search ends at most this many waits. */
+/** The maximum number of waits that one deadlock search aborts. */
 export const VICTIMS_MAX = 10_000;
-/** Overlapping cycles are searched again after each victim. One search spends at most this many vertices on that. */
+/** The maximum number of vertices that one search revisits. Overlapping cycles are searched again after each victim. */
 const REVISITS_MAX = 4_000_000;
 
-/** Returns the part of `locks` that a second round must confirm. */
+/** Returns the locks and owners that form cycles in one round of reports. A second round must confirm these cycles. */
 export function* suspectsIn(locks: readonly ReportedLock[], afterMs: number): Steps<Suspects> {
   const graph = yield* WaitForGraph.of(locks, afterMs);
   const components = yield* graph.edges.components(graph.edges.vertices());
@@ -60,11 +66,12 @@ export function* suspectsIn(locks: readonly ReportedLock[], afterMs: number): St
   return { locks: [...suspected], owners, count: components.length };
 }
 
-/** Returns the waits that must end, each with its cycle, so that no cycle of waits older than `afterMs` remains. */
+/** Returns the waits to abort, each with its cycle, so that no cycle of waits older than `afterMs` remains. */
 export function* deadlocksIn(locks: readonly ReportedLock[], afterMs: number): Steps<Deadlocks> {
   const graph = yield* WaitForGraph.of(locks, afterMs);
   const deadlocks: Deadlock[] = [];
-  // Remainders go to the end of this list, so a large component cannot delay the first victim of another one.
+  // What remains of a component is appended to this list, so a large component cannot delay the first victim of
+  // another.
   const components = yield* graph.edges.components(graph.edges.vertices());
   let revisits = 0;
   let isComplete = true;
@@ -83,7 +90,9 @@ export function* deadlocksIn(locks: readonly ReportedLock[], afterMs: number): S
   return { deadlocks, isComplete };
 }
 
-/** Of two waits of the same age in one queue, the later one has the higher vertex and counts as younger. */
+/**
+ * Returns the vertex of the most recent wait in a component. Ties go to the higher vertex, which is later in the queue.
+ */
 function youngestIn({ waits }: WaitForGraph, component: readonly number[]): number {
   let youngest = -1;
   let youngestMs = Number.POSITIVE_INFINITY;
@@ -115,7 +124,7 @@ function isBlockedBy({ grants }: ReportedLock, { mode }: ReportedWait, by: Repor
   );
 }
 
-/** Returns the waits and grants that both rounds report. */
+/** Returns the waits and grants that appear in both rounds of reports. */
 export function* agreed(first: readonly ReportedLock[], second: readonly ReportedLock[]): Steps<ReportedLock[]> {
   const before: Map<string, ReportedLock> = new Map();
   for (const lock of first) {

@@ -1,17 +1,19 @@
 /**
- * The locks of one partition: who holds each, in which mode and with which fencing token, and who waits, first come first
- * served (L1, L2, L5, L7). A state machine without time: the entries of the partition's log drive it, the same on every
- * replica.
+ * The lock state machine of one partition. It records each lock's holders with their modes and fencing tokens, and its
+ * FIFO queue of waiters (L1, L2, L5, L7). It reads no clock and is driven only by the partition's log, so it is
+ * identical on all replicas.
  *
- *      key ─► slot ─► granted:    request ⇄ request …     modes that go together; those that write first
- *                ├──► converting: request …               granted in one mode, waiting for another
- *                └──► waiting:    request ⇄ … ⇄ request
+ *     key ─► slot ─► granted:    request ⇄ request …      holders in compatible modes, writers first
+ *               ├──► converting: request …                holders that wait for a stronger mode
+ *               └──► waiting:    request ⇄ … ⇄ request    the FIFO queue
  *
- * Every request also hangs in a chain of its attachment, so that a session's end finds it. Who holds nothing yet waits
- * behind all who came before, and who holds it in mode null stands in line like them; conversions from another mode go
- * first, in their own order (VMS, DLM): one that comes later stands behind those that wait, but before those who wait for what
- * its holder has already, and would wait for itself otherwise. So nobody who waits is put off by who comes later, and nobody
- * waits for what somebody behind it holds: in one lock conversions never wait in a circle.
+ * Every request is also linked into a list for its attachment (the session's registration with this partition), so that
+ * it can be found when the session ends.
+ *
+ * New requests, and conversions from the null mode, join the end of the queue. Conversions from other modes have
+ * priority over the queue, as in the VMS lock manager. A new conversion goes after the pending ones, except that it
+ * goes before the first one that its current mode blocks, because the two would otherwise wait for each other. Waiters
+ * therefore do not starve, and the conversions of one lock never form a cycle.
  */
 import { assert } from '../base/assert.ts';
 import { isCompatible, isDownward, LockMode, mayWrite } from '../base/lock-mode.ts';
@@ -25,13 +27,16 @@ export const AcquireOutcome = { granted: 0, queued: 1, busy: 2, deadlock: 3 } as
 const NONE = -1;
 
 export class LockTable extends LockView {
-  /** Since `forgetNews`: requests that were granted after waiting, and those whose wait ended without a grant. */
+  /**
+   * The waiting requests that were granted since the last call of `forgetNews`. `ended` lists the waits that ended
+   * without a grant.
+   */
   readonly granted: number[] = [];
   grantedCount = 0;
   readonly ended: number[] = [];
   endedCount = 0;
 
-  /** Gives the memory of its keys back; it is of no use afterwards. */
+  /** Frees the memory of the lock keys. The table must not be used afterwards. */
   discard(): void {
     this.index.clear();
   }
@@ -41,11 +46,12 @@ export class LockTable extends LockView {
     this.endedCount = 0;
   }
 
-  // ---- asking
+  // ---- acquiring
 
   /**
-   * Asks for the lock of a key; `request` is what was made of `sequence` by `Requests.take`. Granted: the token is (epoch,
-   * operation), the operation that grants. Busy: the request is gone.
+   * Grants or queues a request for the lock on a key, and returns an `AcquireOutcome`. `request` must come from
+   * `Requests.take`. If the lock is granted, (epoch, operation) becomes its fencing token. If the outcome is `busy`,
+   * the request has been freed.
    */
   acquire(
     key: Uint8Array,
@@ -72,7 +78,10 @@ export class LockTable extends LockView {
     return AcquireOutcome.granted;
   }
 
-  /** A new request waits behind those that wait already, unless nobody could mind. */
+  /**
+   * Returns true if a new request for `mode` can be granted immediately. Only the null mode may bypass waiting
+   * requests.
+   */
   isFreeFor(slot: number, mode: number): boolean {
     if (mode === LockMode.null) return true;
     const isQueued = this.queues.first(slot) !== NONE || this.converting.first(slot) !== NONE;
@@ -106,9 +115,10 @@ export class LockTable extends LockView {
   }
 
   /**
-   * Asks for another mode for a lock that is held, a weaker or a stronger one. Downward it is granted at once, under the token
-   * that it has; upward in its turn, when the other holders allow it, under a new token, and until then the lock is held as it
-   * was. Deadlock: one that would stand behind it, since it waits for what this one has, stands in the way of `mode`.
+   * Converts a held lock to another mode and returns an `AcquireOutcome`. A downgrade is granted immediately and
+   * retains its fencing token. An upgrade waits until it is next and compatible with the other holders, and then gets a
+   * new token; until then the lock stays held in its old mode. The outcome is `deadlock` if the upgrade and a pending
+   * conversion would wait for each other.
    */
   convert(
     request: number,
@@ -144,24 +154,29 @@ export class LockTable extends LockView {
     return AcquireOutcome.queued;
   }
 
-  /** What was before is no matter any more: a conversion that is cancelled later changes nothing. */
+  /**
+   * Downgrades a lock. Overwrites its saved previous grant, so that reverting an earlier upgrade later has no effect.
+   */
   #weaken(request: number, mode: number): void {
     this.#changeMode(request, mode);
     if (this.conversions.former(request) !== undefined) this.#remember(request);
   }
 
-  /** Where a conversion waits. */
+  /** Returns the list in which a conversion waits. Conversions from the null mode use the ordinary queue. */
   #lineOf(request: number): Chains {
     return this.requests.mode(request) === LockMode.null ? this.queues : this.converting;
   }
 
-  /** Whether a conversion of what is held in mode `held` stands before all that wait. */
+  /** Returns true if a new conversion from mode `held` would be ahead of all pending conversions. */
   #isFirst(slot: number, held: number): boolean {
     const first = this.converting.first(slot);
     return first === NONE || !isCompatible(this.wantedMode(first), held);
   }
 
-  /** The conversion that it stands before: the first one that waits for it. −1: it stands at the end. */
+  /**
+   * Returns the first pending conversion that a lock in mode `held` blocks, or -1 if there is none. A new conversion
+   * from `held` is inserted before it.
+   */
   #nextBehind(slot: number, held: number): number {
     if (!anyConflicts(this.wanted.ofConversions(slot), held)) return NONE;
     let other = this.converting.first(slot);
@@ -169,7 +184,7 @@ export class LockTable extends LockView {
     return other;
   }
 
-  /** Whether `request`, or a conversion behind it, is held in a mode that `wanted` does not go with. */
+  /** Returns true if `request` or a later pending conversion holds the lock in a mode that conflicts with `wanted`. */
   #isHeldFrom(request: number, wanted: number): boolean {
     let other = request;
     while (other !== NONE && isCompatible(wanted, this.requests.mode(other))) other = this.converting.after(other);
@@ -187,7 +202,10 @@ export class LockTable extends LockView {
     this.holdersIn(mode).append(slot, request);
   }
 
-  /** What it was is remembered: a holder that withdrew the conversion, and did not hear of the grant, holds the lock so. */
+  /**
+   * Grants a conversion and saves the previous grant. The previous grant is restored if the client cancelled the
+   * conversion before it learned of the grant.
+   */
   #converted(request: number, { mode, sequence }: Conversion, epoch: number, operation: number, nowMs: number): void {
     this.#remember(request);
     this.#changeMode(request, mode);
@@ -206,11 +224,11 @@ export class LockTable extends LockView {
     this.conversions.remember(request, this.grantOf(request));
   }
 
-  // ---- letting go
+  // ---- releasing
 
   /**
-   * Lets go of a held lock. In the same step it passes to those who wait and go together, under the new token (epoch,
-   * operation), so nobody can come between; `granted` names them.
+   * Releases a held lock and, in the same step, grants it to the next compatible waiters with the fencing token (epoch,
+   * operation). The newly granted requests are added to `granted`.
    */
   release(request: number, epoch: number, operation: number, nowMs: number): void {
     const { requests } = this;
@@ -229,7 +247,10 @@ export class LockTable extends LockView {
     this.requests.free(request);
   }
 
-  /** L13: it stays locked, held by nobody, until `untilMs`; then `release` ends it. */
+  /**
+   * Starts the lock-delay of a lost lock. The key stays locked without a holder until `untilMs`, when the caller must
+   * call `release` (L13).
+   */
   abandon(request: number, untilMs: number): void {
     if (this.conversions.pending(request) !== undefined) this.#endConversion(request);
     this.held.remove(this.requests.attachment(request), request);
@@ -237,14 +258,17 @@ export class LockTable extends LockView {
     this.requests.abandon(request, untilMs);
   }
 
-  /** Ends a wait without a grant. The wait behind it may be next: `granted`. */
+  /** Cancels a waiting request. Any waiters that this unblocks are granted the lock and added to `granted`. */
   cancel(request: number, epoch: number, operation: number, nowMs: number): void {
     const slot = this.requests.lock(request);
     this.endWait(request);
     this.#passOn(slot, epoch, operation, nowMs);
   }
 
-  /** The same, while more of its session is about to end: `settle` follows. */
+  /**
+   * Cancels a waiting request without granting the lock to other waiters. Used while a session is being ended; the
+   * caller must call `settle` afterwards.
+   */
   endWait(request: number): void {
     if (this.conversions.pending(request) !== undefined) return this.#endConversion(request);
     assert(this.requests.isWaiting(request), 'lock table: ending a wait that is none');
@@ -265,7 +289,7 @@ export class LockTable extends LockView {
     this.endedCount += 1;
   }
 
-  /** A conversion that was granted and that nobody knows of: the lock is held as before, under the token it had. */
+  /** Undoes a granted conversion that the client never learned of, restoring the previous mode and fencing token. */
   revert(request: number, epoch: number, operation: number, nowMs: number): void {
     const former = this.conversions.former(request) as Conversion;
     const { requests } = this;
@@ -276,7 +300,7 @@ export class LockTable extends LockView {
     this.#passOn(requests.lock(request), epoch, operation, nowMs);
   }
 
-  /** Passes the lock in `slot` on to the next in line, if it is there still. */
+  /** Grants the lock in `slot` to the next waiters if possible. Does nothing if the lock no longer exists. */
   settle(slot: number, epoch: number, operation: number, nowMs: number): void {
     if (this.firstGranted(slot) !== NONE || this.queues.first(slot) !== NONE)
       this.#passOn(slot, epoch, operation, nowMs);
@@ -319,16 +343,16 @@ export class LockTable extends LockView {
     this.grantedCount += 1;
   }
 
-  // ---- the whole table, for snapshots: locks with their requests, then the order of each attachment's
+  // ---- restoring a snapshot: first the locks with their requests, then the order of each attachment's requests
 
-  /** Puts a key back that is held, and gives its slot. */
+  /** Inserts the key of a held lock from a snapshot and returns its slot. */
   restoreLock(key: Uint8Array): number {
     const slot = this.index.insert(key, 0, key.length, 0);
     this.makeRoomForLock(slot);
     return slot;
   }
 
-  /** Puts a request back, behind those of its kind: `Requests.restore` has made it. */
+  /** Appends a request created by `Requests.restore` to its lock's holders or waiters. */
   restoreRequest(request: number): void {
     const { requests } = this;
     const slot = requests.lock(request);
@@ -348,12 +372,12 @@ export class LockTable extends LockView {
     this.conversions.remember(request, former);
   }
 
-  /** What its attachment was granted next. */
+  /** Appends a granted request from a snapshot to its attachment's list of held locks. */
   restoreHeld(request: number): void {
     this.held.append(this.requests.attachment(request), request);
   }
 
-  /** What its attachment waited for next. */
+  /** Appends a waiting request from a snapshot to its attachment's list of waits. */
   restoreWait(request: number): void {
     this.#joinWaits(request);
   }

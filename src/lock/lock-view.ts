@@ -1,6 +1,9 @@
 /**
- * What can be read of the locks of a partition: who holds each, in which mode and with which token, and who waits. What
- * changes them is `lock-table.ts`.
+ * The read-only part of a partition's lock table: queries for the holders, modes, fencing tokens and waiters of each
+ * lock. `LockTable` extends it with the operations that change locks.
+ *
+ * Locks, requests and attachments are all identified by small integers. An attachment is a session's registration with
+ * this partition.
  */
 import type { Arena } from '../base/arena.ts';
 import { KeyIndex } from '../base/key-index.ts';
@@ -13,7 +16,7 @@ import { WantedModes } from './wanted-modes.ts';
 
 const NONE = -1;
 const SLOTS_MIN = 8;
-/** A holder or waiter takes about this much besides its key and its label. */
+/** The approximate memory used by one lock holder or waiter, excluding its key and label. */
 export const LOCK_BYTES = 192;
 
 export class LockView {
@@ -21,22 +24,22 @@ export class LockView {
   readonly wanted: WantedModes = new WantedModes(this);
   protected readonly index: KeyIndex;
   protected readonly conversions: Conversions = new Conversions();
-  // By lock slot.
-  protected readonly writers: Chains = new Chains(); // who hold it in a mode that writes
-  protected readonly others: Chains = new Chains(); // and in one that does not
+  // These lists of requests are indexed by lock slot.
+  protected readonly writers: Chains = new Chains(); // Holders in a mode that permits writing.
+  protected readonly others: Chains = new Chains(); // All other holders.
   protected readonly converting: Chains = new Chains();
   protected readonly queues: Chains = new Chains();
-  // By attachment.
+  // These lists of requests are indexed by attachment.
   protected readonly held: SessionChains = new SessionChains((request) => this.requests.sequence(request));
   protected readonly waits: SessionChains = new SessionChains((request) => this.waitSequence(request));
-  /** Per slot and mode: how many hold it so. */
+  /** The number of holders for each lock slot and mode. */
   #modeCounts: Uint32Array = new Uint32Array(SLOTS_MIN * LOCK_MODES);
 
   constructor(arena: Arena) {
     this.index = new KeyIndex(arena);
   }
 
-  /** Locks held. */
+  /** The number of locked keys. */
   get size(): number {
     return this.index.size;
   }
@@ -55,7 +58,7 @@ export class LockView {
     return this.index.blockBytes + this.requests.size * LOCK_BYTES;
   }
 
-  /** Slot of a held lock, or −1 when the key is free. */
+  /** Returns the slot of the lock on a key, or -1 if the key is not locked. */
   find(key: Uint8Array, start: number, end: number): number {
     return this.index.find(key, start, end);
   }
@@ -68,14 +71,14 @@ export class LockView {
     return this.index.keyLength(slot);
   }
 
-  /** The next held lock at or after `slot`, or −1. */
+  /** Returns the first slot at or after `slot` that contains a lock, or -1 if there is none. */
   next(slot: number): number {
     return this.index.next(slot);
   }
 
   /**
-   * Those who hold a lock: `firstGranted`, then `grantedAfter` until −1. First come those whose modes write (L9: a fence looks at
-   * nobody else), then all others, longest first.
+   * Returns the first holder of a lock, or -1 if there is none. Use `grantedAfter` to iterate over the rest. Holders in
+   * a write mode come first, because a fencing check needs only those (L9). Within each group the oldest comes first.
    */
   firstGranted(slot: number): number {
     const first = this.writers.first(slot);
@@ -93,7 +96,10 @@ export class LockView {
     return mayWrite(mode) ? this.writers : this.others;
   }
 
-  /** Those of them who wait for a stronger mode, from any but null, in the order in which they get it. */
+  /**
+   * Returns the first holder that is waiting to upgrade from a mode other than null, or -1 if there is none. Use
+   * `convertingAfter` to iterate over the rest in the order in which they will be granted.
+   */
   firstConverting(slot: number): number {
     return this.converting.first(slot);
   }
@@ -102,7 +108,10 @@ export class LockView {
     return this.converting.after(request);
   }
 
-  /** Those who wait for a lock, in order; one that holds it in mode null, too, is converting. */
+  /**
+   * Returns the first request in a lock's queue, or -1 if the queue is empty. The queue includes conversions from the
+   * null mode.
+   */
   firstWaiter(slot: number): number {
     return this.queues.first(slot);
   }
@@ -111,22 +120,25 @@ export class LockView {
     return this.queues.after(request);
   }
 
-  /** Whether a request waits for a conversion that bypasses the queue: one from any mode but null. */
+  /**
+   * Returns true if a request is waiting for a conversion from a mode other than null, which has priority over the
+   * queue.
+   */
   isAheadOfQueue(request: number): boolean {
     return this.conversions.pending(request) !== undefined && this.requests.mode(request) !== LockMode.null;
   }
 
-  /** The conversion that a request waits for, or undefined. */
+  /** Returns the pending conversion of a request, or undefined if it has none. */
   conversionOf(request: number): Conversion | undefined {
     return this.conversions.pending(request);
   }
 
-  /** What a request was granted as, before its last conversion upward, or undefined. */
+  /** Returns the grant that a request had before its last upgrade, or undefined if it was not upgraded. */
   formerOf(request: number): Conversion | undefined {
     return this.conversions.former(request);
   }
 
-  /** The mode that a request waits for, or is held in. */
+  /** Returns the mode that a request is waiting for, or the mode it holds if it is not waiting. */
   wantedMode(request: number): number {
     return this.conversions.pending(request)?.mode ?? this.requests.mode(request);
   }
@@ -135,37 +147,42 @@ export class LockView {
     return this.requests.isWaiting(request) || this.conversions.pending(request) !== undefined;
   }
 
-  /** How many locks an attachment holds. */
+  /** Returns the number of locks that an attached session holds. */
   heldOf(attachment: number): number {
     return this.held.count(attachment);
   }
 
-  /** How many waits an attachment has. */
+  /** Returns the number of locks that an attached session is waiting for. */
   waitsOf(attachment: number): number {
     return this.waits.count(attachment);
   }
 
-  /** To find a request of an attachment by its sequence so many may be looked at. */
+  /**
+   * Returns the maximum number of requests that must be scanned to find one of a session's requests by sequence number.
+   */
   looksFor(attachment: number): number {
     return looksIn(this.held, attachment) + looksIn(this.waits, attachment);
   }
 
-  /** The request with which an attachment waits since `sequence`, or −1. */
+  /** Returns the session's waiting request with the given sequence number, or -1 if there is none. */
   waiterOf(attachment: number, sequence: number): number {
     return this.waits.find(attachment, sequence);
   }
 
-  /** The sequence by which the wait of a request is known. */
+  /** Returns the sequence number that identifies a request's wait. A pending conversion has its own sequence number. */
   waitSequence(request: number): number {
     return this.conversions.pending(request)?.sequence ?? this.requests.sequence(request);
   }
 
-  /** The request that an attachment was granted under `sequence`, or −1. */
+  /** Returns the session's granted request with the given sequence number, or -1 if there is none. */
   heldFor(attachment: number, sequence: number): number {
     return this.held.find(attachment, sequence);
   }
 
-  /** The same, or the one that was granted so before its last conversion upward: it has been held all the time. */
+  /**
+   * Returns the session's granted request that has the given sequence number or had it before its last upgrade, or -1
+   * if there is none.
+   */
   everHeldFor(attachment: number, sequence: number): number {
     const held = this.heldFor(attachment, sequence);
     if (held !== NONE) return held;
@@ -175,13 +192,16 @@ export class LockView {
     return request;
   }
 
-  /** As what a request was granted that is known by `sequence`: `everHeldFor` gives it. */
+  /**
+   * Returns the grant that belongs to `sequence` for a request found by `everHeldFor`. This is either the current grant
+   * or the grant before the last upgrade.
+   */
   grantFor(request: number, sequence: number): Conversion {
     const former = this.conversions.former(request);
     return former === undefined || this.requests.sequence(request) === sequence ? this.grantOf(request) : former;
   }
 
-  /** As what a request is held. */
+  /** Returns the current mode, sequence number, fencing token and grant time of a granted request. */
   grantOf(request: number): Conversion {
     const { requests } = this;
     return {
@@ -194,8 +214,9 @@ export class LockView {
   }
 
   /**
-   * The request with which `attachment` holds the lock in `slot` under the token (epoch, operation), or −1. Several that were
-   * granted in one step have one token: `sequence` tells them apart; 0 means the exclusive one.
+   * Returns the request through which `attachment` holds the lock in `slot` with the fencing token (epoch, operation),
+   * or -1 if there is none. Requests granted together share a token, so `sequence` distinguishes them. A `sequence` of
+   * 0 selects the exclusive holder.
    */
   holding(slot: number, attachment: number, epoch: number, operation: number, sequence: number): number {
     if (sequence === 0) return this.#exclusive(slot, attachment, epoch, operation);
@@ -208,13 +229,16 @@ export class LockView {
 
   #exclusive(slot: number, attachment: number, epoch: number, operation: number): number {
     const { requests } = this;
-    const request = this.writers.first(slot); // it goes with none that writes
+    const request = this.writers.first(slot); // An exclusive holder is always the only writer.
     if (request === NONE || requests.mode(request) !== LockMode.exclusive) return NONE;
     if (requests.attachment(request) !== attachment) return NONE;
     return requests.hasToken(request, epoch, operation) ? request : NONE;
   }
 
-  /** What was abandoned of the lock in `slot` under that token, and is due at `nowMs`; or −1. */
+  /**
+   * Returns the lost request with the given fencing token whose lock-delay has elapsed by `nowMs`, or -1 if the lock in
+   * `slot` has none.
+   */
   abandonedUnder(slot: number, epoch: number, operation: number, nowMs: number): number {
     const { requests } = this;
     let request = this.firstGranted(slot);
@@ -226,8 +250,8 @@ export class LockView {
   }
 
   /**
-   * Whether somebody holds the lock in `slot` under that token, in a mode that writes (L9). The token that a lock had before it
-   * was converted is as good: it has been held all the time.
+   * Returns true if the lock in `slot` is held in a write mode with the fencing token (epoch, operation) (L9). The
+   * token from before an upgrade is also accepted, because the lock has been held without interruption.
    */
   isHeldUnder(slot: number, epoch: number, operation: number): boolean {
     const { requests } = this;
@@ -240,7 +264,7 @@ export class LockView {
     return false;
   }
 
-  /** The longest-held lock of an attachment, or −1; what it was granted next, or −1. */
+  /** Returns a session's oldest granted request, or -1 if there is none. Use `heldAfter` to iterate over the rest. */
   firstHeld(attachment: number): number {
     return this.held.first(attachment);
   }
@@ -249,7 +273,7 @@ export class LockView {
     return this.held.after(request);
   }
 
-  /** The longest wait of an attachment, or −1; the wait it began next, or −1. */
+  /** Returns a session's oldest waiting request, or -1 if there is none. Use `waitAfter` to iterate over the rest. */
   firstWait(attachment: number): number {
     return this.waits.first(attachment);
   }
@@ -258,7 +282,10 @@ export class LockView {
     return this.waits.after(request);
   }
 
-  /** Whether `mode` goes with what the holders of `slot` have, apart from one who has `own`; −1: from nobody. */
+  /**
+   * Returns true if `mode` is compatible with all holders of the lock in `slot`. For a conversion, `own` is the mode
+   * that the requester already holds, which is ignored. Otherwise `own` is -1.
+   */
   allows(slot: number, mode: number, own: number): boolean {
     for (let held = 0; held < LOCK_MODES; held += 1) {
       const holders = (this.#modeCounts[slot * LOCK_MODES + held] as number) - (held === own ? 1 : 0);

@@ -1,62 +1,66 @@
 /**
- * The locks of one partition that were lost last, and why (L14): a ring, filled by the entries of the log, the same at every
- * replica. What was let go of in order is no loss. Texts are cut, so that the ring has a largest size.
+ * A ring buffer of the locks that were most recently lost in one partition, with the cause of each loss, for operators
+ * to inspect (L14). A normal release does not count as a loss. The buffer is filled from the partition's log, so it is
+ * identical on all replicas. Keys and strings are truncated to bound its size.
  */
 import { assert } from '../base/assert.ts';
 
-/** Numbers stand in snapshots, fixed for ever. */
+/** The reasons for losing a lock. These numbers are stored in snapshots and must never change. */
 export const LossCause = {
-  /** Its session was not heard of for a lease. */
+  /** The holder's session expired because its lease was not renewed in time. */
   expired: 1,
-  /** Its session was closed while it held the lock. */
+  /** The holder's session was closed while it held the lock. */
   closed: 2,
-  /** The client gave it back: its lease had run out there, before a renewal was acknowledged (L4). */
+  /** The client gave up the lock because its own lease timer expired before a renewal was acknowledged (L4). */
   givenBack: 3,
-  /** An operator took it away. */
+  /** An operator forcibly released the lock. */
   broken: 4,
-  /** An operator ended the lock-delay of one that was lost (L13). */
+  /** An operator ended the lock-delay of a lost lock early (L13). */
   delayEnded: 5,
 } as const;
 
 export const LOSS_CAUSES = 5;
 
-/** Losses that a partition remembers. */
+/** The number of lock losses that a partition retains. */
 export const LOSSES_MAX = 64;
-/** Of a key, its first bytes; of names and labels, their first characters. */
+/** The length in bytes to which keys are truncated. Names and labels are truncated to LOSS_TEXT_MAX characters. */
 export const LOSS_KEY_BYTES_MAX = 256;
 export const LOSS_TEXT_MAX = 100;
 const LOSS_BYTES = 1024;
 
 export interface Loss {
   readonly cause: number;
-  /** Log time. */
+  /** The log time at which the lock was lost. */
   readonly atMs: number;
-  /** The first bytes of the key, and how many it has. */
+  /** The lock's key, possibly truncated. `keyLength` is its full length. */
   readonly key: Uint8Array;
   readonly keyLength: number;
-  /** Fencing token of the grant; with `broken` the one that was named, which may be that from before a conversion. */
+  /**
+   * The fencing token of the lost grant. For a broken lock it is the token that the operator specified, which may be
+   * the token from before a conversion.
+   */
   readonly epoch: number;
   readonly operation: number;
   readonly mode: number;
-  /** As LCKK says it. */
+  /** The holder's flow ID from its lock request (LCKK), which identifies a sequential task within the client. */
   readonly flow: number;
-  /** Log time of the grant. */
+  /** The log time at which the lock was granted. */
   readonly sinceMs: number;
-  /** How long the key stayed locked afterwards (L13); 0: not at all. */
+  /** The lock-delay, which is how long the key stayed locked after the loss, or 0 if there was none (L13). */
   readonly delayMs: number;
-  /** Of the holder; empty where only a lock-delay was ended. */
+  /** The holder's session ID. Like `name` and `label`, it is empty if an operator only ended a lock-delay. */
   readonly session: string;
   readonly name: string;
   readonly label: string;
-  /** With `broken` and `delayEnded`: whose connection asked for it. */
+  /** The name of the client that broke the lock or ended the lock-delay. */
   readonly by: string;
 }
 
 export class Losses {
   readonly #ring: Loss[] = [];
-  /** So many have been added, those that are forgotten among them. */
+  /** The total number of losses recorded, including those that have been evicted from the buffer. */
   added = 0;
-  /** Log time from which on every loss is known; 0: no entry has been applied. */
+  /** The log time since which the record of losses is complete, or 0 if no log entry has been applied yet. */
   sinceMs = 0;
 
   get bytes(): number {
@@ -73,21 +77,24 @@ export class Losses {
     this.added += 1;
   }
 
-  /** From the `count`-th of all on, oldest first, as far as they are remembered. */
+  /** Yields the retained losses, oldest first, skipping the first `count` losses ever recorded. */
   *from(count: number): Generator<Loss> {
     const oldest = this.added - this.#ring.length;
     for (let number = Math.max(count, oldest); number < this.added; number += 1)
       yield this.#ring[number % LOSSES_MAX] as Loss;
   }
 
-  /** Those of a key, newest first. */
+  /** Returns the retained losses of the lock on `key`, newest first. */
   of(key: Uint8Array): Loss[] {
     return [...this.from(0)].filter((loss) => isOf(loss, key)).reverse();
   }
 
   // ---- for snapshots
 
-  /** As another replica has them: `added` in all, of which the last ones are remembered, oldest first. */
+  /**
+   * Restores the buffer from a snapshot. `added` is the total number of losses, and `remembered` holds the most recent
+   * ones, oldest first.
+   */
   restore(added: number, sinceMs: number, remembered: readonly Loss[]): void {
     assert(remembered.length === Math.min(added, LOSSES_MAX), 'losses: as many as the ring holds are remembered');
     this.added = added;
@@ -107,12 +114,12 @@ function cut(loss: Loss): Loss {
   };
 }
 
-/** Without half a character at its end: encoded and decoded again it is the same. */
+/** Truncates a string and replaces a split surrogate pair, so that the result survives a UTF-8 round trip unchanged. */
 function cutText(text: string): string {
   return text.slice(0, LOSS_TEXT_MAX).toWellFormed();
 }
 
-/** Keys that are longer than what is kept of them are told apart by their beginning and their length. */
+/** Returns true if a loss concerns the key `wanted`. A truncated key is compared by its prefix and its full length. */
 function isOf({ key, keyLength }: Loss, wanted: Uint8Array): boolean {
   return keyLength === wanted.length && key.every((byte, at) => byte === wanted[at]);
 }

@@ -1,55 +1,61 @@
 /**
- * What primaries report of locks that somebody waits for, so that deadlocks can be found (L10). Only what matters for that:
- * a lock that nobody waits for who holds another one is not reported.
+ * The reports of contended locks that primaries send to the commander for deadlock detection (L10). A lock is reported
+ * only if one of its waiters holds another lock, because it cannot be part of a cycle otherwise.
  */
 import type { OwnerFilter } from '../base/owner-filter.ts';
 
-/** A grant that stands in the way of some wait and has an owner. */
+/** A granted lock request that blocks at least one waiter and whose owner is known. */
 export interface ReportedGrant {
-  /** Token. */
+  /** The grant's fencing token, together with `operation`. */
   readonly epoch: number;
   readonly operation: number;
   readonly mode: number;
-  /** Owner: session, 32 hexadecimal digits, and number of the flow. Flows of sessions that begin alike are the same. */
+  /**
+   * The owner's session ID, as 32 hex digits. `flow` identifies a sequential task within the client. Sessions whose IDs
+   * share a prefix belong to the same client and share their flow IDs.
+   */
   readonly session: string;
   readonly flow: number;
 }
 
-/** A wait; attachment and sequence name it for ever. */
+/** A waiting lock request. The session's attachment and the sequence number identify it uniquely. */
 export interface ReportedWait {
-  /** Attachment. */
+  /** The revision of the log entry that attached the waiter's session to the partition, together with `operation`. */
   readonly epoch: number;
   readonly operation: number;
   readonly sequence: number;
-  /** The mode that it waits for. */
+  /** The requested lock mode. */
   readonly mode: number;
-  /** A conversion of the grant under this token, which goes before the line; null: it stands in it. */
+  /**
+   * For a conversion that has priority over the queue, the fencing token of the grant being converted. Null for a
+   * request in the ordinary queue.
+   */
   readonly converts: { readonly epoch: number; readonly operation: number } | null;
-  /** Owner; flow 0: it is reported only because others wait behind it. */
+  /** The owner's session ID. If `flow` is 0, the wait is reported only because other waits are queued after it. */
   readonly session: string;
   readonly flow: number;
-  /** Of the session, for people. */
+  /** The session's name, for display. */
   readonly name: string;
   readonly waitsMs: number;
 }
 
 export interface ReportedLock {
   readonly partition: number;
-  /** For people: cut, and not necessarily valid UTF-8 where it came from. */
+  /** The lock's key, for display. It may be truncated, and the original bytes may not be valid UTF-8. */
   readonly key: string;
   readonly grants: readonly ReportedGrant[];
-  /** In the order in which they get it: conversions first, then the line. */
+  /** The waits in the order in which they will be granted: conversions first, then the queue. */
   readonly waits: readonly ReportedWait[];
 }
 
-/** One page of a member's report (L16). */
+/** One page of the lock report that a node sends for deadlock detection (L16). */
 export interface ReportPage {
   readonly isLast: boolean;
-  /** The member skipped a partition that has waits, because it could not be sure that it is the primary. */
+  /** True if the node skipped a partition with waiting requests because it could not confirm that it is the primary. */
   readonly isPartial: boolean;
-  /** The first lock of this page has further grants and waits of the previous page's last lock. */
+  /** True if the first lock on this page continues the last lock of the previous page with more grants and waits. */
   readonly continuesLock: boolean;
-  /** Set on the last page of a report of holders. */
+  /** The owners that hold a contended lock. Set only on the last page of a report that was asked to list them. */
   readonly holders: OwnerFilter | null;
   readonly locks: readonly ReportedLock[];
 }

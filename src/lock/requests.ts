@@ -1,6 +1,7 @@
 /**
- * Requests for locks, held or waited for, as numbers: their fields lie in typed arrays, and a request that is granted keeps
- * its number. What few have (a lock-delay, a label) stands in maps.
+ * Stores the granted and waiting lock requests of one partition. A request is a small integer that indexes typed
+ * arrays, and it retains that number when it is granted. Rarely used fields, such as the lock-delay and the label, are
+ * stored in maps.
  */
 import { assert } from '../base/assert.ts';
 
@@ -14,7 +15,10 @@ export interface RequestFacts {
   readonly attachment: number;
   readonly sequence: number;
   readonly mode: number;
-  /** Of the session: what does one thing after another (L10); 0: not told. */
+  /**
+   * Identifies the sequential task within the client that made the request, for deadlock detection (L10). It is 0 if
+   * the client did not specify one.
+   */
   readonly flow: number;
 }
 
@@ -30,7 +34,7 @@ export class Requests {
   #sinceMs: Float64Array = new Float64Array(REQUESTS_MIN);
   readonly #delays: Map<number, number> = new Map();
   readonly #labels: Map<number, string> = new Map();
-  /** Of those abandoned: until when (L13). */
+  /** The log time at which the lock-delay of each abandoned request ends (L13). */
   readonly #untilMs: Map<number, number> = new Map();
   readonly #freed: number[] = [];
   #end = 0;
@@ -44,7 +48,7 @@ export class Requests {
     return this.#end - this.#freed.length;
   }
 
-  /** A new request, for `LockTable.acquire`. */
+  /** Allocates a request to pass to `LockTable.acquire`, and returns its number. */
   take(attachment: number, sequence: number, mode: number, flow: number): number {
     const request = this.#freed.pop() ?? this.#grown();
     this.#states[request] = State.taken;
@@ -96,17 +100,17 @@ export class Requests {
     return this.#states[request] === State.granted;
   }
 
-  /** L13: nobody holds it, and it is locked all the same. */
+  /** Returns true if the holder has lost the lock but the key stays locked until the lock-delay ends (L13). */
   isAbandoned(request: number): boolean {
     return this.#states[request] === State.abandoned;
   }
 
-  /** Slot of the lock. */
+  /** Returns the slot of the lock that the request is for. */
   lock(request: number): number {
     return this.#locks[request] as number;
   }
 
-  /** Whose it is; −1: nobody's, with `isAbandoned`. */
+  /** Returns the attachment slot of the session that made the request, or -1 if the request is abandoned. */
   attachment(request: number): number {
     return this.#attachments[request] as number;
   }
@@ -135,18 +139,19 @@ export class Requests {
     return this.#operations[request] === operation && this.#epochs[request] === epoch;
   }
 
-  /** Log time of the grant, or of the beginning of the wait. */
+  /** Returns the log time at which the request was granted, or at which it started waiting. */
   sinceMs(request: number): number {
     return this.#sinceMs[request] as number;
   }
 
-  /** L13: how long the key stays locked when the lock is lost; 0: not at all. */
+  /**
+   * Returns the lock-delay, which is how long the key stays locked after the lock is lost, or 0 if there is none (L13).
+   */
   delayMs(request: number): number {
     return this.#delays.size === 0 ? 0 : (this.#delays.get(request) ?? 0);
   }
 
-  /** What its holder says it is for; empty: nothing. */
-  /** Returns the longest lock-delay of any request; 0 if there is none. */
+  /** Returns the longest lock-delay of any request, or 0 if there is none. */
   longestDelayMs(): number {
     let longestMs = 0;
     for (const delayMs of this.#delays.values()) longestMs = Math.max(longestMs, delayMs);
@@ -157,12 +162,12 @@ export class Requests {
     return this.#labels.size === 0 ? '' : (this.#labels.get(request) ?? '');
   }
 
-  /** Log time at which an abandoned lock is free. */
+  /** Returns the log time at which the lock-delay of an abandoned request ends. */
   untilMs(request: number): number {
     return this.#untilMs.get(request) ?? 0;
   }
 
-  /** Those abandoned. */
+  /** The requests whose lock was lost and whose lock-delay has not ended yet. */
   get abandoned(): IterableIterator<number> {
     return this.#untilMs.keys();
   }
@@ -211,12 +216,15 @@ export class Requests {
 
   // ---- for snapshots
 
-  /** Numbers that are free; the last one is taken next. */
+  /** The free request numbers. The last one is reused first. */
   get freed(): readonly number[] {
     return this.#freed;
   }
 
-  /** Puts a request back under its number: as `wait`, `grant` or `abandon` would leave it, which is called next. */
+  /**
+   * Recreates a request from a snapshot under its original number. The caller must then call `wait`, `grant` or
+   * `abandon` to set its state.
+   */
   restore(request: number, slot: number, { attachment, sequence, mode, flow }: RequestFacts): void {
     while (this.#end <= request) this.#grown();
     assert(this.#states[request] === State.free, 'lock requests: a number stands for one request');
@@ -225,7 +233,7 @@ export class Requests {
     this.setLock(request, slot);
   }
 
-  /** All the numbers that no request has; afterwards new ones get those that they would have got. */
+  /** Restores the free list from a snapshot, so that all replicas assign the same numbers to new requests. */
   restoreFreed(requests: readonly number[]): void {
     for (const request of requests) {
       while (this.#end <= request) this.#grown();

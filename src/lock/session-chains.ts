@@ -1,24 +1,31 @@
 /**
- * Requests of each session, those held or those waiting, in the order in which they became so, and how many there are. Of a
- * session with many they are looked up by their sequence, in an index that is made when it is asked for first.
+ * Stores one list of lock requests per session, in insertion order. The lock table has one instance for granted
+ * requests and one for waiting requests. A session with many requests also gets an index by sequence number, which is
+ * built on first use.
  */
 import { Chains } from './chains.ts';
 
 const NONE = -1;
-/** Among so many all are looked at. An index is dropped when half as many are left. */
+/** A session with at most this many requests is scanned instead of indexed. An index is dropped at half this number. */
 export const INDEXED_MIN = 64;
-/** Of an index, about. */
+/** The approximate memory used by one index entry. */
 const BYTES_PER_REQUEST = 40;
 
 export class SessionChains {
   readonly #requests: Chains = new Chains();
   readonly #counts: number[] = [];
-  /** By attachment: request by sequence. Null: two have the same, and the chain tells which came first. */
+  /**
+   * For each attachment, a map from sequence number to request. Null if two requests share a sequence number, in which
+   * case the list is scanned to find the older one.
+   */
   readonly #indexes: Map<number, Map<number, number> | null> = new Map();
   readonly #sequenceOf: (request: number) => number;
   #size = 0;
 
-  /** The sequence of a request that is here does not change but between `leaves` and `enters`. */
+  /**
+   * `sequenceOf` returns a request's sequence number. The number of a listed request may change only between calls of
+   * `leaves` and `enters`.
+   */
   constructor(sequenceOf: (request: number) => number) {
     this.#sequenceOf = sequenceOf;
   }
@@ -27,14 +34,14 @@ export class SessionChains {
     return this.#size;
   }
 
-  /** Of the indexes, about. */
+  /** The approximate memory used by the indexes, in bytes. */
   get bytes(): number {
     let bytes = 0;
     for (const index of this.#indexes.values()) bytes += (index?.size ?? 0) * BYTES_PER_REQUEST;
     return bytes;
   }
 
-  /** The longest of an attachment, or −1. */
+  /** Returns a session's oldest request, or -1 if it has none. */
   first(attachment: number): number {
     return this.#requests.first(attachment);
   }
@@ -47,7 +54,10 @@ export class SessionChains {
     return this.#counts[attachment] ?? 0;
   }
 
-  /** The longest under `sequence`, or −1. No index is made for the longest of all: where all go, they go in their order. */
+  /**
+   * Returns a session's oldest request with the given sequence number, or -1 if there is none. The head of the list is
+   * checked first, so that releasing all requests in order does not build an index.
+   */
   find(attachment: number, sequence: number): number {
     const first = this.#indexes.has(attachment) ? NONE : this.first(attachment);
     if (first !== NONE && this.#sequenceOf(first) === sequence) return first;
@@ -55,7 +65,10 @@ export class SessionChains {
     return index === null ? this.#from(this.first(attachment), sequence) : (index.get(sequence) ?? NONE);
   }
 
-  /** The next one under `sequence` after `request`, or −1: sequences come again after 2³². */
+  /**
+   * Returns the next request after `request` with the same sequence number, or -1 if there is none. Duplicates are
+   * possible because sequence numbers wrap around at 2³².
+   */
   findAfter(attachment: number, request: number, sequence: number): number {
     return this.indexOf(attachment) === null ? this.#from(this.after(request), sequence) : NONE;
   }
@@ -66,7 +79,10 @@ export class SessionChains {
     return request;
   }
 
-  /** Null: there are few, or two under one sequence, and all may have to be looked at. */
+  /**
+   * Returns a session's index by sequence number, building it if necessary. Returns null if the list must be scanned
+   * instead, because it is short or contains duplicate sequence numbers.
+   */
   indexOf(attachment: number): Map<number, number> | null {
     if (this.count(attachment) <= INDEXED_MIN) return null;
     const known = this.#indexes.get(attachment);
@@ -95,7 +111,7 @@ export class SessionChains {
     if (this.#indexes.size > 0 && this.count(attachment) <= INDEXED_MIN / 2) this.#indexes.delete(attachment);
   }
 
-  /** It is known by its sequence from now on. */
+  /** Adds a request to the session's index by sequence number, if the session has an index. */
   enters(attachment: number, request: number): void {
     const index = this.#indexes.size === 0 ? undefined : this.#indexes.get(attachment);
     if (index === undefined || index === null) return;
@@ -104,7 +120,7 @@ export class SessionChains {
     else index.set(sequence, request);
   }
 
-  /** It is about to have another sequence, or to go. */
+  /** Removes a request from the session's index, before the request is removed or its sequence number changes. */
   leaves(attachment: number, request: number): void {
     if (this.#indexes.size > 0) this.#indexes.get(attachment)?.delete(this.#sequenceOf(request));
   }

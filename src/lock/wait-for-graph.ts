@@ -1,14 +1,15 @@
 /**
- * The wait-for graph of the locks that primaries report (L10). A flow does one thing at a time, so a cycle of waits is a
- * deadlock. Three kinds of shared vertex keep the number of edges linear in the number of grants and waits:
+ * Builds the wait-for graph for deadlock detection from the locks that the primaries report (L10). The owner of a lock
+ * request is a flow, which is a sequential task within a client, so a cycle of waits is a deadlock. Three kinds of
+ * auxiliary vertex keep the number of edges linear in the number of grants and waits:
  *
  *     wait     ─► holders of its lock and mode, and the queue ahead of it
  *     holders  ─► owner of each grant that is incompatible with the mode
  *     queue    ─► the previous wait (its holders if that wait is not a vertex), and the queue ahead of it
  *     owner    ─► each of its waits
  *
- * A wait is a vertex if its owner is known and it has lasted long enough. Removing that vertex gives the graph in which the
- * wait has ended, because the queue vertices keep later waits connected to earlier ones.
+ * A wait gets a vertex if its owner is known and it has lasted long enough. Removing that vertex yields the graph in
+ * which the wait has been aborted, because the queue vertices keep later waits connected to earlier ones.
  */
 import { Digraph } from '../base/digraph.ts';
 import { isCompatible } from '../base/lock-mode.ts';
@@ -18,12 +19,15 @@ import type { ReportedGrant, ReportedLock, ReportedWait } from './messages.ts';
 const NONE = -1;
 const OWNER_DIGITS = 16;
 
-/** Identifies an owner. Sessions whose IDs have the same prefix belong to one client. */
+/** Returns a string that identifies a lock owner by client and flow. Sessions of one client share an ID prefix. */
 export function ownerName({ session, flow }: Pick<ReportedGrant, 'session' | 'flow'>): string {
   return `${session.slice(0, OWNER_DIGITS)} ${flow}`;
 }
 
-/** Identifies a grant of a lock. The token is not enough, because requests that are granted together share it. */
+/**
+ * Returns a string that identifies a grant of a lock. The fencing token alone is not enough, because requests that are
+ * granted together share it.
+ */
 export function grantName(
   token: Pick<ReportedGrant, 'epoch' | 'operation'>,
   owner: ReportedGrant | ReportedWait,
@@ -31,24 +35,30 @@ export function grantName(
   return `${token.epoch} ${token.operation} ${owner.session} ${owner.flow}`;
 }
 
-/** The state of one lock while its edges are added. */
+/** The working state for one lock while its edges are added to the graph. */
 interface LockEdges {
   readonly lock: ReportedLock;
-  /** By mode: the holders vertex. */
+  /** For each requested mode, the vertex that represents the holders that conflict with it. */
   readonly holders: (number | undefined)[];
-  /** By grant name: the modes, because one flow can be granted a lock several times under a token. Null without conversions. */
+  /**
+   * The granted modes by grant name, since one flow can hold a lock several times under one token. Null if the lock has
+   * no pending conversions.
+   */
   readonly modes: Map<string, Set<number>> | null;
 }
 
 export class WaitForGraph {
   readonly edges: Digraph = new Digraph();
-  /** By vertex: the wait, or null for a shared vertex. */
+  /** The wait that each vertex represents, or null for an auxiliary vertex. */
   readonly waits: (ReportedWait | null)[] = [];
-  /** By vertex: the lock, or null for an owner. */
+  /** The lock that each vertex belongs to, or null for an owner vertex. */
   readonly locks: (ReportedLock | null)[] = [];
-  /** By client and flow: the owners that hold a reported lock. Other owners cannot be reached and need no vertex. */
+  /**
+   * The vertices of the owners that hold a reported lock, by client and flow. Other owners are unreachable and need no
+   * vertex.
+   */
   readonly #owners: Map<string, Map<number, number>> = new Map();
-  /** The same inner maps by full session ID, so that a lookup does not have to build a string. */
+  /** The inner maps of `#owners` by full session ID, so that a lookup does not have to build a string. */
   readonly #flowsBySession: Map<string, Map<number, number>> = new Map();
 
   /** Builds the graph of the waits in `locks` that have lasted at least `afterMs`. */
@@ -119,8 +129,9 @@ export class WaitForGraph {
   }
 
   /**
-   * Returns the vertex for the holders that block `wait`. A conversion that is incompatible with its own grant gets a vertex of
-   * its own, without that grant. A lock has only a few of these, because the lock table rejects conversions that block each other.
+   * Returns the vertex for the holders that block `wait`. A conversion that conflicts with its own grant gets a
+   * separate vertex that excludes that grant. A lock has only a few such conversions, because the lock table rejects
+   * conversions that block each other.
    */
   *#holdersFor({ lock, holders, modes }: LockEdges, wait: ReportedWait): Steps<number> {
     const own = wait.converts === null ? '' : grantName(wait.converts, wait);

@@ -1,6 +1,7 @@
 /**
- * The modes that the waiters of a lock want, without a pass over a long queue. A short queue is simply read. A long one gets
- * counters when it is first queried, and the lock table updates them until the queue is empty.
+ * Determines which modes the waiters of a lock have requested, without repeatedly scanning a long queue. A short queue
+ * is simply scanned. A long queue gets per-mode counters when it is first queried, and the lock table updates them
+ * until the queue is empty.
  */
 import { isCompatible, LOCK_MODES } from '../base/lock-mode.ts';
 
@@ -18,7 +19,7 @@ interface Waiters {
   isAheadOfQueue(request: number): boolean;
 }
 
-/** Whether a mode in the bit set `modes` is incompatible with `held`. */
+/** Returns true if any lock mode in the bit set `modes` is incompatible with the mode `held`. */
 export function anyConflicts(modes: number, held: number): boolean {
   for (let mode = 0; mode < LOCK_MODES; mode += 1)
     if ((modes & (1 << mode)) !== 0 && !isCompatible(mode, held)) return true;
@@ -27,7 +28,10 @@ export function anyConflicts(modes: number, held: number): boolean {
 
 export class WantedModes {
   readonly #locks: Waiters;
-  /** By lock slot: the number of queued waiters in each mode, followed by the number of conversions ahead of the queue. */
+  /**
+   * For each lock slot, the number of queued requests per mode, followed by the number of priority conversions per
+   * mode.
+   */
   readonly #counts: Map<number, Uint32Array> = new Map();
   readonly #scratch: Uint32Array = new Uint32Array(2 * LOCK_MODES);
 
@@ -35,18 +39,18 @@ export class WantedModes {
     this.#locks = locks;
   }
 
-  /** Returns a bit for each mode that any waiter wants. */
+  /** Returns a bit set of the modes that the waiters of a lock have requested. */
   ofAll(slot: number): number {
     const bits = this.#bitsOf(slot);
     return (bits | (bits >>> LOCK_MODES)) & ALL_MODES;
   }
 
-  /** Returns a bit for each mode that a conversion ahead of the queue wants. */
+  /** Returns a bit set of the modes requested by the conversions that have priority over the lock's queue. */
   ofConversions(slot: number): number {
     return this.#bitsOf(slot) >>> LOCK_MODES;
   }
 
-  /** Records that `request` has started (1) or is about to stop (−1) waiting for the lock in `slot`. */
+  /** Updates the counters when `request` has started (1) or is about to stop (-1) waiting for the lock in `slot`. */
   change(slot: number, request: number, by: 1 | -1): void {
     const counts = this.#counts.size === 0 ? undefined : this.#counts.get(slot);
     if (counts === undefined) return;
