@@ -1,9 +1,9 @@
 /**
- * One session's attachment to one partition, as those see it who look at few. Its facts lie in columns (attachments.ts): there is
- * no object per session and partition. What was answered to it (R22) lies in outcomes.ts.
+ * An object view of an attachment, which is a client session's registration with one partition (R22). The data itself
+ * is stored in typed arrays (attachments.ts), and these views are created on demand for code that is not on a hot path.
  */
 
-/** Where its facts lie. */
+/** The accessors of the table that stores the attachment's fields. */
 interface Facts {
   epoch(slot: number): number;
   operation(slot: number): number;
@@ -13,7 +13,7 @@ interface Facts {
 }
 
 export class Attachment {
-  /** Small stable number, for tables keyed by attachment. */
+  /** The attachment's index in its partition, a small stable integer that other tables use as a key. */
   readonly slot: number;
   readonly #facts: Facts;
 
@@ -22,7 +22,7 @@ export class Attachment {
     this.slot = slot;
   }
 
-  /** The committed entry that made it. */
+  /** The epoch of the log entry that attached the session. Together with `operation` it identifies the attachment. */
   get epoch(): number {
     return this.#facts.epoch(this.slot);
   }
@@ -31,17 +31,17 @@ export class Attachment {
     return this.#facts.operation(this.slot);
   }
 
-  /** Session id, lower-case hexadecimal. */
+  /** The session ID in lower-case hex. */
   get session(): string {
     return this.#facts.session(this.slot);
   }
 
-  /** Shown in listings: host and process. */
+  /** The session's display name, which identifies the client's host and process. */
   get name(): string {
     return this.#facts.name(this.slot);
   }
 
-  /** The longest that it has attached for. */
+  /** The longest lease that the session has requested when attaching. */
   get leaseMs(): number {
     return this.#facts.leaseMs(this.slot);
   }

@@ -1,10 +1,12 @@
 /**
- * The sessions attached to one partition. Found by the operation of the attaching entry, checked by its epoch (R22), or by their
- * id. A session that writes everywhere is attached to every partition: so there is no object for it here, but a row of numbers
- * and a block of the arena.
+ * The table of client sessions that are attached to one partition. A session attaches with a log entry before it writes
+ * to the partition (R22). It can be looked up by the revision of that entry or by its session ID.
  *
- *      row     epoch | operation | next of the same hash, of both tables | block
- *      block   session 16 bytes | leaseMs u32 | nameLength u16 | name
+ * A session may be attached to every partition, so an attachment is stored compactly as a row of integers and an arena
+ * block instead of as an object:
+ *
+ *     row     epoch | operation | next slot in the revision hash chain | next slot in the ID hash chain | block
+ *     block   session 16 bytes | leaseMs u32 | nameLength u16 | name
  */
 import { Arena } from '../base/arena.ts';
 import { assert } from '../base/assert.ts';
@@ -15,12 +17,18 @@ import { Attachment } from './attachment.ts';
 import { Outcomes } from './outcomes.ts';
 import { Renewals } from './renewals.ts';
 
-/** Sessions per partition; one more is refused with KV_OVERLOADED. */
+/** The maximum number of sessions per partition. Further sessions are rejected with KV_OVERLOADED. */
 export const ATTACHMENTS_MAX = 100_000;
-/** Above all slots there can be: those of sessions that were on their way when the last one was let in count as well. */
+/**
+ * An upper bound on attachment slot numbers. It exceeds ATTACHMENTS_MAX because attach requests that are already in
+ * flight when the limit is reached still succeed.
+ */
 export const SLOTS_MAX: number = 2 ** 18;
 
-/** Of 255 bytes, each may have been none of UTF-8, and stands as three. */
+/**
+ * The maximum stored size of a session name. Each of its 255 bytes may be invalid UTF-8 and become a three-byte
+ * replacement character.
+ */
 export const NAME_BYTES_MAX: number = 3 * 255;
 
 const SESSION_BYTES = 16;
@@ -30,18 +38,18 @@ const NAME = 22;
 
 const EPOCH = 0;
 const OPERATION = 1;
-/** Of a free slot: the one that was freed before. */
+/** The column that holds the next slot in the revision hash chain. A free slot uses it as the free-list link. */
 const NEXT_BY_OPERATION = 2;
 const NEXT_BY_SESSION = 3;
-/** −1: the slot is free. */
+/** The column that holds the attachment's arena block, or -1 if the slot is free. */
 const BLOCK = 4;
 const COLUMNS = 5;
 
 const SLOTS_MIN = 4;
 const NONE = -1;
-/** What all partitions have as a table while nobody is attached to them. */
+/** The empty hash table that all partitions without attached sessions share. */
 const NOBODY: Int32Array = new Int32Array(1).fill(NONE);
-/** By byte: the two hexadecimal digits that it is written with. */
+/** Maps each byte to the character codes of its two hex digits. */
 const DIGITS: Uint16Array = Uint16Array.from({ length: 256 }, (_, byte) => {
   const digits = byte.toString(16).padStart(2, '0');
   return (digits.charCodeAt(0) << 8) | digits.charCodeAt(1);
@@ -49,13 +57,13 @@ const DIGITS: Uint16Array = Uint16Array.from({ length: 256 }, (_, byte) => {
 const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 
 export interface AttachmentFacts {
-  /** The committed entry that makes it. */
+  /** The revision of the log entry that attached the session, together with `operation`. */
   readonly epoch: number;
   readonly operation: number;
-  /** Its id, 16 bytes. */
+  /** The 16-byte session ID. */
   readonly session: Uint8Array;
   readonly leaseMs: number;
-  /** UTF-8. */
+  /** The session's display name in UTF-8. */
   readonly name: Uint8Array;
 }
 
@@ -64,17 +72,17 @@ export class Attachments {
   readonly renewals: Renewals = new Renewals();
   readonly #arena: Arena;
   #columns: Int32Array = new Int32Array(0);
-  /** Slots with a row, used or free. */
+  /** The number of slots allocated so far, both used and free. */
   #slots = 0;
-  /** Freed last. */
+  /** The head of the free list, which is the most recently freed slot. */
   #free: number = NONE;
   #size = 0;
-  /** What `find` gave last: a write asks for the same one several times. */
+  /** Caches the last result of `find`, because one write looks up the same attachment several times. */
   #found: number = NONE;
-  /** What `beginsWith` has last found to be so: a connection asks for the same one again and again. */
+  /** Caches the last successful check of `beginsWith`, because a connection repeats the same check for each request. */
   #owned: number = NONE;
   #owner = '';
-  /** First slot of each hash, of the attaching revision and of the session's id. */
+  /** The hash tables by attach revision and by session ID. Each bucket holds the first slot of its chain. */
   #byOperation: Int32Array = NOBODY;
   #bySession: Int32Array = NOBODY;
   #blockBytes = 0;
@@ -84,7 +92,7 @@ export class Attachments {
     this.outcomes = new Outcomes(arena);
   }
 
-  /** Memory held. */
+  /** The memory used, in bytes. */
   get bytes(): number {
     const tables = this.#byOperation === NOBODY ? 0 : this.#byOperation.byteLength + this.#bySession.byteLength;
     return tables + this.#columns.byteLength + this.#blockBytes + this.outcomes.bytes + this.renewals.bytes;
@@ -94,7 +102,7 @@ export class Attachments {
     return this.#size;
   }
 
-  /** Gives the memory back: nobody is attached any more. */
+  /** Removes all attachments and frees their memory. */
   discard(): void {
     for (let slot = this.next(0); slot !== NONE; slot = this.next(slot + 1)) {
       this.outcomes.forget(slot);
@@ -113,15 +121,17 @@ export class Attachments {
     this.#blockBytes = 0;
   }
 
-  /** An epoch begins, or is over: what its primary alone knows counts no more. */
+  /**
+   * Discards the state that only a primary holds (pending requests and lease renewals) when an epoch starts or ends.
+   */
   forgetEpoch(): void {
     for (let slot = this.next(0); slot !== NONE; slot = this.next(slot + 1)) this.outcomes.forgetPending(slot);
     this.renewals.forgetAll();
   }
 
-  // ---- who is where
+  // ---- lookup
 
-  /** Slot of the session attached by the entry (epoch, operation), or −1. */
+  /** Returns the slot of the session that was attached by the log entry (epoch, operation), or -1 if there is none. */
   find(epoch: number, operation: number): number {
     const last = this.#found;
     if (last !== NONE && this.#isMadeBy(last, epoch, operation)) return last;
@@ -137,7 +147,7 @@ export class Attachments {
     return this.#columns[row + OPERATION] === operation && this.#columns[row + EPOCH] === (epoch | 0);
   }
 
-  /** Slot of the session whose id lies at `start`, or −1. */
+  /** Returns the slot of the session whose 16-byte ID is at `bytes[start]`, or -1 if it is not attached. */
   findSession(bytes: Uint8Array, start: number): number {
     let slot = this.#bySession[this.#hashOfSession(bytes, start)] as number;
     while (slot !== NONE) {
@@ -148,7 +158,7 @@ export class Attachments {
     return NONE;
   }
 
-  /** Its id is `session`, hexadecimal. */
+  /** Returns the attachment of the session with the given hex ID, or undefined if it is not attached. */
   ofSession(session: string): Attachment | undefined {
     return this.atSlot(this.findSession(sessionBytes(session), 0)) ?? undefined;
   }
@@ -161,7 +171,7 @@ export class Attachments {
     return slot >= 0 && slot < this.#slots && this.#block(slot) !== NONE;
   }
 
-  /** The first slot from `slot` on that a session has, or −1. */
+  /** Returns the first used slot at or after `slot`, or -1 if there is none. */
   next(slot: number): number {
     for (let at = slot; at < this.#slots; at += 1) if (this.#block(at) !== NONE) return at;
     return NONE;
@@ -175,7 +185,10 @@ export class Attachments {
     return this.#columns[slot * COLUMNS + BLOCK] as number;
   }
 
-  /** Operations are not chosen by others, but can be waited for: so there is a secret in it. */
+  /**
+   * Hashes a revision with a secret key. Clients cannot choose revisions, but could time their requests to cause
+   * collisions.
+   */
   #hashOf(epoch: number, operation: number): number {
     const mixed = operation ^ Math.imul(epoch, 0x9e3779b1) ^ this.#arena.hashKey.low;
     return finish(mixed) & (this.#byOperation.length - 1);
@@ -185,7 +198,7 @@ export class Attachments {
     return keyedHash(bytes, start, start + SESSION_BYTES, this.#arena.hashKey) & (this.#bySession.length - 1);
   }
 
-  // ---- the session in a slot
+  // ---- fields of an attachment
 
   epoch(slot: number): number {
     return (this.#columns[slot * COLUMNS + EPOCH] as number) >>> 0;
@@ -200,7 +213,7 @@ export class Attachments {
     return hexOf(this.#arena.chunk(this.#block(slot)), start, start + SESSION_BYTES);
   }
 
-  /** Whether its id begins with these bytes, in hexadecimal digits. */
+  /** Returns true if the ID of the session in `slot` starts with the hex prefix `digits`. */
   beginsWith(slot: number, digits: string): boolean {
     if (slot === this.#owned && digits === this.#owner) return true;
     const bytes = this.#arena.chunk(this.#block(slot));
@@ -228,9 +241,9 @@ export class Attachments {
     writeU32(this.#arena.chunk(this.#block(slot)), this.#arena.offset(this.#block(slot)) + LEASE, leaseMs);
   }
 
-  // ---- who comes and goes
+  // ---- attaching and detaching
 
-  /** Attaches a session, which must not be attached. Gives its slot. */
+  /** Attaches a session that is not attached yet and returns its slot. */
   add(facts: AttachmentFacts): number {
     let slot = this.#free;
     if (slot === NONE) slot = this.#slots;
@@ -324,9 +337,9 @@ export class Attachments {
     this.#free = slot;
   }
 
-  // ---- all of them, for snapshots
+  // ---- snapshots
 
-  /** The last one is taken next. */
+  /** The free slots. The last one is reused first. */
   get freeSlots(): readonly number[] {
     const slots: number[] = [];
     for (let slot = this.#free; slot !== NONE; slot = this.#columns[slot * COLUMNS + NEXT_BY_OPERATION] as number)
@@ -334,7 +347,10 @@ export class Attachments {
     return slots.reverse();
   }
 
-  /** Puts an attachment back under its slot, which is free and below SLOTS_MAX. Its records are still to come. */
+  /**
+   * Restores an attachment from a snapshot into its original slot, which must be free and below SLOTS_MAX. The caller
+   * restores the session's request outcomes afterwards.
+   */
   restore(slot: number, facts: AttachmentFacts, lowestUnanswered: number): void {
     assert(
       this.findSession(facts.session, 0) === NONE && !this.isUsed(slot),
@@ -344,7 +360,7 @@ export class Attachments {
     this.outcomes.begin(slot, lowestUnanswered);
   }
 
-  /** All slots that no session has; afterwards new ones get those that they would have got. */
+  /** Restores the free list from a snapshot, so that all replicas assign the same slots to new sessions. */
   restoreFreeSlots(slots: readonly number[]): void {
     for (const slot of slots) {
       this.#makeSlot(slot);
@@ -354,7 +370,7 @@ export class Attachments {
   }
 }
 
-/** Of an id in hexadecimal digits. */
+/** Converts a hex session ID to its 16 bytes. */
 function sessionBytes(session: string): Uint8Array {
   const bytes = new Uint8Array(SESSION_BYTES);
   for (let at = 0; at < SESSION_BYTES; at += 1) bytes[at] = Number.parseInt(session.slice(at * 2, at * 2 + 2), 16);

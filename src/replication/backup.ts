@@ -1,7 +1,8 @@
 /**
- * A partition's backup: takes entries of the present primary in order and says what it holds. R2: it answers nobody whose
- * epoch is below the one it has promised. R6: it acknowledges a contiguous prefix only. R15: each entry names its
- * predecessor; a log that differs is cut back, never below the known commit point.
+ * The backup role of a partition replica, which appends the current primary's entries in order. A backup rejects
+ * entries from a primary whose epoch is older than the newest it has seen (R2), and acknowledges only a contiguous
+ * prefix of the log (R6). If its log diverges from the primary's, it truncates the log, but never below the commit
+ * point (R15).
  */
 import { readU32, readU48 } from '../base/bytes.ts';
 import { compareRevisions, NO_REVISION, type Revision } from '../base/revision.ts';
@@ -10,23 +11,23 @@ import type { Replica } from './replica.ts';
 import { ENTRY_HEAD_BYTES } from './replication-log.ts';
 
 export const AcceptStatus = {
-  /** Held now, or already. */
+  /** The entry was appended, or was already in the log. */
   held: 0,
-  /** The predecessor is missing: the sender goes on behind `lacking`. */
+  /** The preceding entry is missing. The primary must resend from the entry after `lacking`. */
   mismatch: 1,
-  /** The sender's epoch is over (R2). */
+  /** The sender's epoch has been superseded (R2). */
   stale: 2,
 } as const;
 
 export class Backup {
   readonly replica: Replica;
   /**
-   * With `mismatch`: the last entry held that may be the sender's too. Of one epoch's entries whose predecessors are
-   * missing the lowest answer counts until something is taken: in a batch those behind the first would say more.
+   * After a `mismatch`, the last entry of this log that may match the primary's log. The lowest value is retained until
+   * an entry is accepted, because later entries of the same batch would yield a value that is too high.
    */
   lacking: Revision = NO_REVISION;
   #isLacking = false;
-  /** Entries that were cut off so far (R15). */
+  /** The total number of entries truncated because they diverged from the primary's log (R15). */
   truncated = 0;
 
   constructor(replica: Replica) {
@@ -34,8 +35,8 @@ export class Backup {
   }
 
   /**
-   * Takes the entry `source[start, end)`, which begins with its kind, from the primary of `configuration`, the epoch of
-   * the cluster map, at `nowMs` (monotonic).
+   * Processes a log entry received from the primary and returns an `AcceptStatus`. `source[start, end)` is the entry,
+   * starting with its kind. `configuration` is the sender's epoch in the cluster map, and `nowMs` is monotonic time.
    */
   accept(
     configuration: number,
@@ -58,7 +59,10 @@ export class Backup {
     return this.#acceptElse(epoch, operation, source, start, end, nowMs);
   }
 
-  /** What is not simply the next entry of the epoch at hand. */
+  /**
+   * Handles an entry that is not simply the next one in the current epoch: a duplicate, a gap, a conflict or the first
+   * entry of a new epoch.
+   */
   #acceptElse(epoch: number, operation: number, source: Uint8Array, start: number, end: number, nowMs: number): number {
     const { replica } = this;
     const { log, epochs } = replica;
@@ -77,7 +81,8 @@ export class Backup {
     if (after < log.next) this.#cut(after);
     const position = log.appendRaw(epoch, operation, source, start, end);
     if (isBarrier) epochs.add(epoch, position);
-    // R23: the entry starts an epoch or replaces truncated entries, so earlier readings came from another primary's clock.
+    // The entry starts an epoch or replaces truncated entries, so earlier clock readings came from another primary
+    // (R23).
     replica.resetTime(readU48(source, start + 1), nowMs);
     return AcceptStatus.held;
   }
@@ -87,13 +92,16 @@ export class Backup {
     this.replica.truncate(position);
   }
 
-  /** It is simply the one behind the last. */
+  /** Returns true if the revision directly follows the last entry of the log, in the same epoch. */
   isNext(epoch: number, operation: number): boolean {
     const { epochs, log } = this.replica;
     return epoch === epochs.lastEpoch && operation === epochs.lastOperation(log.next) + 1;
   }
 
-  /** Where the entry `source[start, …)` would be appended; −1: nowhere, it is held, or its predecessor is missing. */
+  /**
+   * Returns the log position at which the entry at `source[start]` would be appended. Returns -1 if the log already
+   * contains the entry or lacks its predecessor.
+   */
   placeOf(epoch: number, operation: number, source: Uint8Array, start: number): number {
     const { log, epochs } = this.replica;
     if (this.isNext(epoch, operation)) return log.next;
@@ -104,16 +112,16 @@ export class Backup {
   }
 
   /**
-   * Whether an entry at `place`, as `placeOf` gives it, would cut committed entries off. No primary that keeps the rules
-   * sends one: to be asked about entries of others before they are accepted.
+   * Returns true if appending at position `place`, as returned by `placeOf`, would truncate committed entries. A
+   * correct primary never causes this, so the caller uses it to validate received entries before accepting them.
    */
   cutsCommitted(place: number): boolean {
     return place >= 0 && place < this.replica.commit;
   }
 
   /**
-   * The primary says that `operation` of `epoch` and everything before it is committed; 0: nothing of this epoch yet, and
-   * of what came before it nothing is said. True when the point moved.
+   * Advances the commit point to revision (epoch, operation), as reported by the primary. Operation 0 means that
+   * nothing in this epoch is committed yet and is ignored. Returns true if the commit point advanced.
    */
   committed(epoch: number, operation: number): boolean {
     const { replica } = this;

@@ -1,30 +1,39 @@
 /**
- * Where the fields of an entry's body lie. What a client has asked for (a write, an attachment) is an entry as it came, but for
- * the time left, with which requests begin: its fields are those of the request (protocol/write.ts, protocol/client-codec.ts),
- * counted from where the time left would be.
+ * Field offsets within the entries of a partition's log. A client request, such as a write or an attach, is logged
+ * verbatim except for its leading 4-byte timeout. Its fields are therefore read with the request's own offsets
+ * (protocol/write.ts, protocol/client-codec.ts), relative to where the timeout would be.
  */
 import { ENTRY_HEAD_BYTES, type ReplicationLog } from './replication-log.ts';
 
-/** From an entry's start to where its request would begin. */
+/** The offset from the start of a log entry to the base of its request's field offsets. */
 export const ENTRY_REQUEST: number = ENTRY_HEAD_BYTES - 4;
 
-/** Where the request would begin that made the entry at `position`. */
+/** Returns the base offset in `log.data` for reading the request fields of the entry at `position`. */
 export function requestStart(log: ReplicationLog, position: number): number {
   return log.offset(position) + ENTRY_REQUEST;
 }
 
-/** detach: attachment epoch u32 | operation u32 | lost u8: 1 when its lease has run out */
+/**
+ * The layout of a `detach` entry: attachment epoch u32 | operation u32 | lost u8 (1 if the session's lease expired).
+ */
 export const DETACH_LOST = 8;
 export const DETACH_BYTES = 9;
 
-/** expireKey, endDelay: epoch u32 | operation u32 | keyLength u16 | key; of an operator's endDelay there follows: name … */
+/**
+ * The layout of `expireKey` and `endDelay` entries: epoch u32 | operation u32 | keyLength u16 | key. An `endDelay`
+ * requested by an operator ends with the operator's name.
+ */
 export const EXPIRE_KEY_LENGTH = 8;
 export const EXPIRE_KEY = 10;
 
 /**
- * cancel: attachment epoch u32 | operation u32 | sequence of the wait u32 | releaseGrant u8; of an operator, who breaks the
- * lock that was granted under that sequence, there follows: broken u8 (1) | token that was named: epoch u32 |
- * operation u32 | name …
+ * The layout of a `cancel` entry:
+ *
+ *     attachment epoch u32 | operation u32 | sequence of the wait u32 | releaseGrant u8
+ *
+ * If an operator breaks the lock that was granted for that sequence number, these fields follow:
+ *
+ *     broken u8 (1) | specified token: epoch u32 | operation u32 | operator's name
  */
 export const CANCEL_SEQUENCE = 8;
 export const CANCEL_RELEASE = 12;

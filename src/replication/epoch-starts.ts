@@ -1,22 +1,23 @@
 /**
- * Where each epoch begins in a log (after KIP-101): positions and (epoch, operation) are two names of one entry, and two
- * logs that have the same entry under one name are the same up to there, for only one primary ever appends in an epoch.
+ * Records the position at which each epoch starts in a partition's log, like Kafka's leader epoch cache (KIP-101). This
+ * converts between log positions and revisions (epoch, operation). Only one primary appends in an epoch, so two logs
+ * that contain the same revision are identical up to that entry.
  */
 import { assert } from '../base/assert.ts';
 import { NO_REVISION, type Revision } from '../base/revision.ts';
 
 export interface EpochStart {
   readonly epoch: number;
-  /** Position of its first entry, the barrier. */
+  /** The log position of the epoch's first entry, which is called the barrier. */
   readonly start: number;
 }
 
 const NONE: EpochStart = { epoch: 0, start: 0 };
 
 export class EpochStarts {
-  /** Epochs and starts both grow. */
+  /** Sorted by both epoch and start position. */
   #starts: EpochStart[] = [];
-  /** The last of them, and where the second begins: at hand for every entry that comes. */
+  /** Cached values from `#starts`, because they are needed for every entry. */
   #lastEpoch = 0;
   #lastStart = 0;
   #secondStart: number = Number.MAX_SAFE_INTEGER;
@@ -25,17 +26,19 @@ export class EpochStarts {
     return this.#starts;
   }
 
-  /** Epoch of the last entry; 0: there is none. */
+  /** The epoch of the last log entry, or 0 if the log is empty. */
   get lastEpoch(): number {
     return this.#lastEpoch;
   }
 
-  /** Operation of the last entry of a log that ends before `next`; 0: there is none. */
+  /**
+   * Returns the operation number of the last entry of a log that ends before position `next`, or 0 if the log is empty.
+   */
   lastOperation(next: number): number {
     return this.#lastEpoch === 0 ? 0 : next - this.#lastStart;
   }
 
-  /** It ended so long ago that its entries have no names any more; they were committed. */
+  /** Returns true if the epoch is so old that its start is no longer recorded. Its entries are committed. */
   isForgotten(epoch: number): boolean {
     const oldest = this.#starts[0];
     return oldest !== undefined && epoch < oldest.epoch && oldest.start > 0;
@@ -60,15 +63,15 @@ export class EpochStarts {
     this.#changed();
   }
 
-  /** Entries from `position` on are gone. */
+  /** Removes the epochs that start at or after `position`, after the log was truncated there. */
   truncate(position: number): void {
     while ((this.#starts.at(-1)?.start ?? -1) >= position) this.#starts.pop();
     this.#changed();
   }
 
   /**
-   * Epochs that ended before the entry before `position` are asked for no more; what was before counts as equal
-   * everywhere. That entry keeps its name: the one behind it names its predecessor.
+   * Discards the epochs that ended before the entry at `position - 1`. Those entries are committed and identical on all
+   * replicas. The epoch of that one entry is retained, because the next entry refers to it as its predecessor.
    */
   forgetBefore(position: number): void {
     if (position <= this.#secondStart) return;
@@ -76,7 +79,7 @@ export class EpochStarts {
     this.#changed();
   }
 
-  /** Name of the last entry of a log that ends before `next`. */
+  /** Returns the revision of the entry at position `next - 1`, or NO_REVISION if there is none. */
   lastBefore(next: number): Revision {
     for (let index = this.#starts.length - 1; index >= 0; index -= 1) {
       const { epoch, start } = this.#starts[index] as EpochStart;
@@ -85,7 +88,10 @@ export class EpochStarts {
     return NO_REVISION;
   }
 
-  /** Position behind the entry (epoch, operation) in a log that ends before `next`; −1: it is not there. */
+  /**
+   * Returns the position just after the entry (epoch, operation), or -1 if the log does not contain that entry. `next`
+   * is the end position of the log.
+   */
   after(epoch: number, operation: number, next: number): number {
     if (epoch === 0) return 0;
     for (let index = this.#starts.length - 1; index >= 0; index -= 1) {
@@ -98,7 +104,10 @@ export class EpochStarts {
     return -1;
   }
 
-  /** The last entry of a log that ends before `next` whose name is not above (epoch, operation): R15, walking back. */
+  /**
+   * Returns the log's highest revision that is not greater than (epoch, operation). `next` is the end position of the
+   * log. Used to find the last entry that two diverged logs have in common (R15).
+   */
   lastNotAbove(epoch: number, operation: number, next: number): Revision {
     for (let index = this.#starts.length - 1; index >= 0; index -= 1) {
       const one = this.#starts[index] as EpochStart;

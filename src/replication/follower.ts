@@ -1,40 +1,42 @@
-/** One other replica of a partition, as its primary knows it. */
+/** The primary's record of the replication progress of one other replica of its partition. */
 
 export const FollowerState = {
-  /** Not heard in this epoch: what it holds is not known. */
+  /** The replica has not acknowledged anything in this epoch, so the contents of its log are unknown. */
   unknown: 0,
-  /** Acknowledges this epoch: its log is the primary's, as far as `match` says. */
+  /** The replica has acknowledged this epoch, and its log matches the primary's up to `match`. */
   following: 1,
-  /** It lacks more than the log has: a snapshot is on its way, or to be sent. */
+  /** The replica needs entries that the primary has already discarded, so it must receive a snapshot. */
   needsSnapshot: 2,
 } as const;
 
 export class Follower {
-  /** Slot in the cluster map. */
+  /** The slot of the replica's node in the cluster map. */
   readonly member: number;
-  /** It holds everything before this position. match ≤ sent ≤ next, once it follows. */
+  /**
+   * The replica has all entries before this log position. In the `following` state, match ≤ sent ≤ the end of the log.
+   */
   match = 0;
-  /** Next position to send. */
+  /** The log position of the next entry to send. */
   sent = 0;
   state: number = FollowerState.unknown;
-  /** In the in-sync set of the cluster map as last applied. */
+  /** True if the replica is in the in-sync set of the last applied cluster map. */
   inSync = false;
-  /** In an in-sync set that was proposed, and nobody knows yet what became of it (R5, R19). */
+  /** True if the replica is in a proposed in-sync set whose outcome is not known yet (R5, R19). */
   proposed = false;
 
-  /** With `needsSnapshot`: position of the snapshot on its way; −1: none is. */
+  /** The log position of the snapshot that is being sent to the replica, or -1 if none is. */
   snapshotAt = -1;
 
   constructor(member: number) {
     this.member = member;
   }
 
-  /** R5: nothing commits without it. */
+  /** True if an entry cannot commit until this replica has acknowledged it (R5). */
   get mustHold(): boolean {
     return this.inSync || this.proposed;
   }
 
-  /** The first position that it may have to be sent; infinity: it is no use to keep anything for it. */
+  /** The first log position that the primary must retain for this replica, or Infinity if it needs no entries. */
   get neededFrom(): number {
     if (this.state === FollowerState.following) return this.match;
     if (this.state === FollowerState.unknown) return this.sent;

@@ -1,21 +1,22 @@
 /**
- * What was answered to the sessions of one partition (R22): an outcome per sequence number, kept from the client's lowest
- * unanswered sequence (its lowest unanswered sequence) on. Sequences are 32-bit and compared as serial numbers (RFC 1982): a
- * window of a few thousand never meets its own past.
+ * Stores the outcomes of the recent requests of each session in one partition, so that a retried request gets its
+ * original reply instead of being executed twice (R22). Outcomes are retained from the lowest sequence number for which
+ * the client has not received a reply. Sequence numbers have 32 bits and are compared with serial number arithmetic
+ * (RFC 1982), which is safe because the window spans only a few thousand.
  *
- *      answered, forgotten │ mark … records … │ end: never seen
+ *     replied to and discarded │ lowestUnanswered … records … │ end: not seen yet
  *
- * Records lie in a ring of as many places as the session needs, a block of the arena; it halves when a quarter would do. A session
- * that was answered nothing has none.
+ * Each session's records are stored in a ring buffer in the arena. The ring is allocated on first use, grows on demand
+ * and is halved when it is only a quarter full.
  */
 import { Arena, BLOCK_BYTES_MAX, blockBytes } from '../base/arena.ts';
 import { assert } from '../base/assert.ts';
 import { copyBytes, readI32, readU32, writeU32 } from '../base/bytes.ts';
 
 export const RecordStatus = {
-  /** Never seen. */
+  /** No request with this sequence number has been seen. */
   none: 0,
-  /** Appended at this primary, not yet applied: not replicated state. */
+  /** This primary has appended the request to the log but not applied it yet. This status is not replicated. */
   pending: 1,
   applied: 2,
   refused: 3,
@@ -24,47 +25,53 @@ export const RecordStatus = {
   queued: 6,
   busy: 7,
   notHeld: 8,
-  /** The lock that was to guard the write was not held under that token (L9). */
+  /** The write was rejected because its fencing lock was not held with the given token (L9). */
   fenced: 12,
-  /** It could not be had before what the same session holds is let go of (L10). */
+  /** The lock request was rejected because waiting for it would deadlock (L10). */
   deadlock: 13,
 } as const;
 
 const ALL: ReadonlySet<number> = new Set(Object.values(RecordStatus));
 
-/** An outcome that a record keeps. */
+/** Returns true if `status` is a valid outcome of an applied request, as opposed to `none` or `pending`. */
 export function isKept(status: number): boolean {
   return status > RecordStatus.pending && ALL.has(status);
 }
 
-/** Requests of one session that one partition answers at a time. */
+/** The size of a session's window: the maximum number of unanswered requests that it may have in one partition. */
 export const RECORDS_MAX = 4096;
-/** So many are always granted to a session: a session that releases something is not refused for want of memory. */
+/**
+ * The number of records that a session may use without a memory check, so that it can release locks and delete keys
+ * even when the node is out of memory.
+ */
 const RECORDS_FREE = 64;
-/** A ring of fewer places is not made smaller. */
+/** A ring with a smaller capacity than this is not shrunk. */
 const SHRUNK_MIN = 16;
 
-/** status u8, three bytes of nothing | epoch u32 | operation u32, or, of what is pending, its position | payload u32 u32 */
+/**
+ * The size of a record: status u8 | 3 bytes of padding | epoch u32 | operation u32 | payload 2 × u32. A pending record
+ * holds its log position instead of the operation.
+ */
 const RECORD_BYTES = 20;
 const EPOCH = 4;
 const OPERATION = 8;
 const PAYLOAD_HIGH = 12;
 const PAYLOAD_LOW = 16;
 
-/** Columns of a session, in one array. */
+/** The offsets of the fields in each session's row of `#columns`. */
 const LOWEST_UNANSWERED = 0;
 const END = 1;
 const RING = 2;
-/** Places less one; −1: there is no ring. */
+/** The column that holds the ring's capacity minus 1, or -1 if the session has no ring. */
 const MASK = 3;
 const COLUMNS = 4;
 
 const NONE = -1;
-/** The ring is no block of the arena: it would be too large. */
+/** Marks a ring that is too large for an arena block and is stored in `#large` instead. */
 const OUTSIDE = -2;
 const NO_BYTES: Uint8Array = new Uint8Array(0);
 
-/** True when `sequence` lies further ahead of `lowestUnanswered` than records are kept. */
+/** Returns true if `sequence` is too far ahead of `lowestUnanswered` to fit into the window of retained outcomes. */
 export function isBeyondWindow(sequence: number, lowestUnanswered: number): boolean {
   return ((sequence - lowestUnanswered) | 0) >= RECORDS_MAX;
 }
@@ -72,10 +79,10 @@ export function isBeyondWindow(sequence: number, lowestUnanswered: number): bool
 export class Outcomes {
   readonly #arena: Arena;
   #columns: Int32Array = new Int32Array(0);
-  /** Rings that do not fit a block. */
+  /** The rings that are too large for an arena block, by attachment slot. */
   readonly #large: Map<number, Uint8Array> = new Map();
   #ringBytes = 0;
-  // The record looked at last.
+  // The location of the record that was accessed last.
   #bytes: Uint8Array = NO_BYTES;
   #at = 0;
 
@@ -87,14 +94,14 @@ export class Outcomes {
     return this.#columns.byteLength + this.#ringBytes;
   }
 
-  /** From now on there are the slots below `slots`; those that go are forgotten. */
+  /** Resizes the table to hold `slots` sessions. Rows beyond the new size are dropped. */
   makeSlots(slots: number): void {
     const columns = new Int32Array(slots * COLUMNS);
     columns.set(this.#columns.subarray(0, columns.length));
     this.#columns = columns;
   }
 
-  /** Nothing was answered to the session in `slot` yet. */
+  /** Initializes an empty window for the session in `slot`, starting at sequence number `lowestUnanswered`. */
   begin(slot: number, lowestUnanswered: number): void {
     const row = slot * COLUMNS;
     this.#columns[row + LOWEST_UNANSWERED] = lowestUnanswered;
@@ -103,7 +110,7 @@ export class Outcomes {
     this.#columns[row + MASK] = NONE;
   }
 
-  /** The session is gone. */
+  /** Frees the records of a session that has detached. */
   forget(slot: number): void {
     const row = slot * COLUMNS;
     this.#freeRing(slot);
@@ -119,18 +126,21 @@ export class Outcomes {
     else this.#arena.free(ring);
   }
 
-  /** Lowest sequence that the client has no answer for. */
+  /** Returns the lowest sequence number for which the client has not received a reply. */
   lowestUnanswered(slot: number): number {
     return this.#columns[slot * COLUMNS + LOWEST_UNANSWERED] as number;
   }
 
-  /** So many sequences from the lowest unanswered sequence on may have a record; none behind them has. */
+  /** Returns the number of sequence numbers, counted from the lowest unanswered one, that may have a record. */
   span(slot: number): number {
     const row = slot * COLUMNS;
     return ((this.#columns[row + END] as number) - (this.#columns[row + LOWEST_UNANSWERED] as number)) | 0;
   }
 
-  /** True when `sequence` lies before the lowest unanswered sequence: its answer was received, and its record is gone. */
+  /**
+   * Returns true if the client has confirmed that it received the reply to `sequence`, so the record has been
+   * discarded.
+   */
   isAnswered(slot: number, sequence: number): boolean {
     return ((sequence - this.lowestUnanswered(slot)) | 0) < 0;
   }
@@ -140,7 +150,10 @@ export class Outcomes {
     return ahead < 0 || ahead >= RECORDS_MAX;
   }
 
-  /** Only for sequences from the lowest unanswered sequence on. */
+  /**
+   * Returns the `RecordStatus` of a request. `sequence` must not be below the session's lowest unanswered sequence
+   * number.
+   */
   status(slot: number, sequence: number): number {
     if (((sequence - (this.#columns[slot * COLUMNS + END] as number)) | 0) >= 0) return RecordStatus.none;
     this.#lookAt(slot, sequence);
@@ -155,7 +168,7 @@ export class Outcomes {
     this.#at = ring === OUTSIDE ? place : this.#arena.offset(ring) + place;
   }
 
-  // ---- of a sequence that has a record
+  // ---- fields of an existing record
 
   epoch(slot: number, sequence: number): number {
     this.#lookAt(slot, sequence);
@@ -177,12 +190,18 @@ export class Outcomes {
     return readI32(this.#bytes, this.#at + PAYLOAD_LOW);
   }
 
-  /** Low bits of the log position of a pending entry; the log is never longer than 2^31 entries. */
+  /**
+   * Returns the low 32 bits of a pending request's log position. This suffices because the log never retains more than
+   * 2^31 entries.
+   */
   pendingPosition(slot: number, sequence: number): number {
     return this.operation(slot, sequence);
   }
 
-  /** Memory that a request under `sequence` and `lowestUnanswered` would add; 0 for what every session may have. */
+  /**
+   * Returns the additional memory needed to record the outcome of a request. Returns 0 if the request fits into the
+   * existing ring or the session's free allowance.
+   */
   bytesNeeded(slot: number, sequence: number, lowestUnanswered: number): number {
     const present = this.lowestUnanswered(slot);
     const ahead = (sequence - (isBeyondWindow(sequence, present) ? lowestUnanswered : present)) | 0;
@@ -191,9 +210,9 @@ export class Outcomes {
     return ahead < places ? 0 : ringBytes(placesFor(ahead + 1)) - ringBytes(places);
   }
 
-  // ---- what changes them
+  // ---- updates
 
-  /** An epoch begins, or is over: what was pending here is known to the log alone. */
+  /** Clears a session's pending records when an epoch starts or ends. Only the log then determines their outcome. */
   forgetPending(slot: number): void {
     const lowestUnanswered = this.lowestUnanswered(slot);
     for (let ahead = this.span(slot) - 1; ahead >= 0; ahead -= 1)
@@ -201,7 +220,9 @@ export class Outcomes {
         this.#bytes[this.#at] = RecordStatus.none;
   }
 
-  /** Marks `sequence` as appended at `position`; without a place in the window it is not remembered. */
+  /**
+   * Marks request `sequence` as pending at log position `position`. Does nothing if it is outside the session's window.
+   */
   pend(slot: number, sequence: number, position: number): void {
     if (this.#isOutside(slot, sequence)) return;
     this.#makeRoom(slot, sequence);
@@ -210,8 +231,8 @@ export class Outcomes {
   }
 
   /**
-   * Keeps the outcome of `sequence`, after moving the lowest unanswered sequence to `lowestUnanswered`, which may leave it
-   * without a place in the window.
+   * Advances the session's window to `lowestUnanswered` and then stores the outcome of request `sequence`, unless it is
+   * outside the window.
    */
   record(
     slot: number,
@@ -235,7 +256,9 @@ export class Outcomes {
     writeU32(bytes, at + PAYLOAD_LOW, payloadLow);
   }
 
-  /** Forgets the records before `lowestUnanswered`; the lowest unanswered sequence never goes back. */
+  /**
+   * Advances the session's window and discards the records before `lowestUnanswered`. The window never moves backwards.
+   */
   advance(slot: number, lowestUnanswered: number): void {
     const row = slot * COLUMNS;
     const columns = this.#columns;
@@ -244,11 +267,14 @@ export class Outcomes {
     const kept = ((columns[row + END] as number) - lowestUnanswered) | 0;
     if (kept < 0) columns[row + END] = lowestUnanswered;
     const places = (columns[row + MASK] as number) + 1;
-    // A quarter, not half: between this and the next time that it grows lie as many requests as are copied.
+    // Shrink at a quarter rather than at half, so that the cost of copying is amortized before the ring grows again.
     if (places >= SHRUNK_MIN && kept * 4 <= places) this.#resize(slot, places >> 1);
   }
 
-  /** Looks at the place of `sequence`, which is its own from now on. */
+  /**
+   * Extends the window to include `sequence`, growing the ring if necessary, and points `#bytes` and `#at` at its
+   * record.
+   */
   #makeRoom(slot: number, sequence: number): void {
     const row = slot * COLUMNS;
     const ahead = (sequence - (this.#columns[row + LOWEST_UNANSWERED] as number)) | 0;
@@ -262,7 +288,10 @@ export class Outcomes {
     this.#lookAt(slot, sequence);
   }
 
-  /** Whatever lies in the places from `first` to before `end` is of former rounds. */
+  /**
+   * Clears the records from `first` up to but excluding `end`, which hold stale data from earlier passes around the
+   * ring.
+   */
   #clear(slot: number, first: number, end: number): void {
     for (let sequence = first; sequence !== end; sequence = (sequence + 1) | 0) {
       this.#lookAt(slot, sequence);
@@ -270,7 +299,7 @@ export class Outcomes {
     }
   }
 
-  /** Another ring, with all records that are kept. */
+  /** Moves a session's records to a new ring with the given capacity. */
   #resize(slot: number, places: number): void {
     const row = slot * COLUMNS;
     const bytes = places * RECORD_BYTES;
@@ -291,7 +320,10 @@ export class Outcomes {
   }
 }
 
-/** Places of the ring that holds so many records: a power of two, so that sequences go round in it over 2^32 as well. */
+/**
+ * Returns the ring capacity for the given number of records. It is a power of two, so that indexing stays correct when
+ * sequence numbers wrap around at 2^32.
+ */
 function placesFor(records: number): number {
   let places = 1;
   while (places < records) places *= 2;

@@ -1,12 +1,14 @@
 /**
- * A partition's primary for one epoch: appends, learns what the other replicas hold, and says what is committed
- * (PacificA, MSR-TR-2008-25, §2.3). Pure: messages and time come in, positions come out; the driver sends and applies.
+ * The primary role of a partition replica for one epoch. It appends entries, tracks the other replicas'
+ * acknowledgements and advances the commit point (PacificA, MSR-TR-2008-25, §2.3). It does no I/O: the caller sends and
+ * applies the entries.
  *
- *      first … commit … match … sent … next        match, sent: one of each per follower
+ *     first … commit … match … sent … next        log positions; each follower has its own `match` and `sent`
  *
- * R5: committed = held by every member of the in-sync set, and of any that is proposed; nothing commits while the set is
- * smaller than `min`. R6: without gaps. R11: nothing is served before the epoch's barrier is committed. R15: entries keep
- * their epoch; a follower that differs is walked back.
+ * An entry is committed once every member of the in-sync set, and of any proposed in-sync set, has it. Nothing commits
+ * while the set is smaller than the configured minimum (R5). The primary serves no requests until the barrier, the
+ * first entry of its epoch, is committed (R11). Entries retain the epoch in which they were appended, and a follower
+ * whose log diverges is rewound to the last common entry (R15).
  */
 import { assert } from '../base/assert.ts';
 import { writeU32 } from '../base/bytes.ts';
@@ -14,23 +16,23 @@ import { EntryKind } from './entry-kind.ts';
 import { Follower, FollowerState } from './follower.ts';
 import type { Replica } from './replica.ts';
 
-/** At this operation the primary needs a new epoch, so that an operation number always fits a signed 32-bit integer. */
+/** The maximum number of log entries per epoch, so that an operation number always fits a signed 32-bit integer. */
 export const OPERATIONS_PER_EPOCH_MAX: number = 2 ** 31 - 1;
 
-/** So many operations before the last a new epoch is asked for. */
+/** The primary requests a new epoch when only this many operation numbers remain. */
 const SPARE_OPERATIONS = 2 ** 24;
 
 export class Primary {
   readonly replica: Replica;
   readonly epoch: number;
-  /** Position of the epoch's barrier. */
+  /** The log position of the barrier, which is the first entry of this epoch. */
   readonly barrier: number;
   readonly followers: Follower[] = [];
-  /** The in-sync set is smaller than `min`: nothing commits (R5, R7). */
+  /** True while the in-sync set is smaller than the configured minimum, so that no entry may commit (R5, R7). */
   frozen = false;
   readonly #operationsMax: number;
 
-  /** Begins the epoch: the first entry of `epoch` is a barrier that names its predecessor (R11, R15). */
+  /** Starts the epoch by appending its barrier entry, which records the revision of the preceding entry (R11, R15). */
   constructor(replica: Replica, epoch: number, timeMs: number, operationsMax: number = OPERATIONS_PER_EPOCH_MAX) {
     const { epoch: lastEpoch, operation: lastOperation } = replica.last;
     assert(epoch > lastEpoch, 'primary: epochs only grow');
@@ -54,7 +56,7 @@ export class Primary {
     return this.followers.every(({ sent }) => sent === this.replica.log.next);
   }
 
-  /** Another replica that is to have everything; what it holds will turn out. */
+  /** Starts tracking a replica whose log contents are not known yet, and returns its progress record. */
   follow(member: number): Follower {
     assert(this.follower(member) === null, 'primary: nobody follows twice');
     const follower = new Follower(member);
@@ -76,23 +78,23 @@ export class Primary {
     if (at >= 0) this.followers.splice(at, 1);
   }
 
-  /** R11. */
+  /** True once the first entry of this epoch is committed. The primary may serve requests only from then on (R11). */
   get serving(): boolean {
     return this.replica.commit > this.barrier;
   }
 
-  /** Operation numbers have run out: nothing is appended before a new epoch was opened. */
+  /** True if the epoch's operation numbers are used up, so that no entry can be appended until a new epoch starts. */
   get exhausted(): boolean {
     return this.replica.log.next - this.barrier >= this.#operationsMax;
   }
 
-  /** They will soon: time to ask for a new epoch. */
+  /** True if the epoch's operation numbers are nearly used up, so that the primary should request a new epoch. */
   get isTiring(): boolean {
     const used = this.replica.log.next - this.barrier;
     return used >= this.#operationsMax - Math.min(SPARE_OPERATIONS, this.#operationsMax / 2);
   }
 
-  /** Appends one entry; gives its position. */
+  /** Appends an entry to the log and returns its position. */
   append(kind: number, timeMs: number, source: Uint8Array, start: number, end: number): number {
     assert(this.serving, 'R11: nothing is appended before the barrier is committed');
     assert(!this.exhausted, 'primary: operation numbers have run out');
@@ -106,12 +108,17 @@ export class Primary {
     return log.append(this.epoch, log.next - this.barrier + 1, kind, replica.lastTimeMs, source, start, end);
   }
 
-  /** False: in this epoch so many entries were never appended. Of other epochs nothing is said. */
+  /**
+   * Returns false if the revision belongs to this epoch but has not been appended. Returns true for any other epoch.
+   */
   hasAppended(epoch: number, operation: number): boolean {
     return epoch !== this.epoch || this.barrier + operation <= this.replica.log.next;
   }
 
-  /** A follower holds everything through `operation` of `epoch`. True when the commit point moved. */
+  /**
+   * Records that a follower has all entries up to revision (epoch, operation). Returns true if the commit point
+   * advanced.
+   */
   acknowledged(follower: Follower, epoch: number, operation: number): boolean {
     if (epoch !== this.epoch || operation < 1) return false;
     const held = this.barrier + operation;
@@ -123,7 +130,10 @@ export class Primary {
     return follower.mustHold && this.advance();
   }
 
-  /** R15: the last entry of a follower that may be the primary's too: send from behind it, or a snapshot. */
+  /**
+   * Handles a follower's report that its log can match only up to (epoch, operation). Replication resumes after the
+   * last common entry, or with a snapshot if the entries after it have been discarded (R15).
+   */
   mismatched(follower: Follower, epoch: number, operation: number): void {
     const { log, epochs } = this.replica;
     const common = epochs.lastNotAbove(epoch, operation, log.next);
@@ -134,17 +144,21 @@ export class Primary {
       return;
     }
     if (follower.state === FollowerState.needsSnapshot) follower.state = FollowerState.unknown;
-    if (after < follower.match) follower.match = after; // said late, perhaps: what it holds it will acknowledge again
+    // The report may be stale, in which case the follower acknowledges again.
+    if (after < follower.match) follower.match = after;
     follower.sent = after;
   }
 
-  /** Where to begin with one whose log is not known: most of them have the barrier's predecessor. */
+  /**
+   * The position from which to send to a follower whose log is unknown. Most followers have everything before the
+   * barrier.
+   */
   get #unknownFrom(): number {
     const { log } = this.replica;
     return this.barrier < log.first ? log.next : this.barrier;
   }
 
-  /** The link was renewed: what was sent and not acknowledged may be lost. */
+  /** Rewinds a follower's send position after a reconnect, because unacknowledged entries may have been lost. */
   resend(follower: Follower): void {
     if (follower.state === FollowerState.following && follower.match >= this.replica.log.first) {
       follower.sent = follower.match;
@@ -154,14 +168,17 @@ export class Primary {
     follower.sent = this.#unknownFrom;
   }
 
-  /** It has lost what it held (R4): nothing of it counts any more. */
+  /** Resets the progress of a follower that has lost its data, for example in a restart (R4). */
   forgot(follower: Follower): void {
     follower.match = 0;
     follower.state = FollowerState.unknown;
     follower.sent = this.#unknownFrom;
   }
 
-  /** Looks at what all have acknowledged. True when the commit point moved. */
+  /**
+   * Advances the commit point to the lowest position that all required followers have acknowledged. Returns true if it
+   * moved.
+   */
   advance(): boolean {
     if (this.frozen) return false;
     const { replica, followers } = this;
@@ -175,7 +192,7 @@ export class Primary {
     return true;
   }
 
-  /** Operation of the present epoch up to which everything is committed; 0 before its barrier is. */
+  /** The operation number of the last committed entry of this epoch, or 0 if none is committed yet. */
   get commitOperation(): number {
     return Math.max(0, this.replica.commit - this.barrier);
   }

@@ -1,6 +1,6 @@
 /**
- * What the primary of a partition alone knows of the sessions attached, by slot: when it has heard of them last, and over which
- * connection. A new primary starts afresh (L3); a backup keeps none of it.
+ * Tracks the lease renewals of the sessions attached to a partition: when each was last renewed, and over which
+ * connection. Only the primary holds this state. It is not replicated, so a new primary starts every lease again (L3).
  */
 const SLOTS_MIN = 4;
 
@@ -13,7 +13,9 @@ export class Renewals {
     return this.#heardAtMs.byteLength + this.#endings.byteLength + this.#vias.byteLength;
   }
 
-  /** When the last renewal was heard, by the primary's clock for sessions; 0: before its epoch. */
+  /**
+   * Returns the time of a session's last renewal on the primary's session clock, or 0 if there was none in this epoch.
+   */
   heardAtMs(slot: number): number {
     return this.#heardAtMs[slot] ?? 0;
   }
@@ -36,7 +38,7 @@ export class Renewals {
     this.#vias = vias;
   }
 
-  /** Its detach entry has been appended: renewals are refused. */
+  /** Returns true if the session's detach entry has been appended to the log, after which renewals are rejected. */
   isEnding(slot: number): boolean {
     return this.#endings[slot] === 1;
   }
@@ -46,7 +48,7 @@ export class Renewals {
     this.#endings[slot] = 1;
   }
 
-  /** Number of the connection that it was heard over last; 0: none yet. */
+  /** Returns the ID of the connection over which the session was last renewed, or 0 if there is none yet. */
   via(slot: number): number {
     return this.#vias[slot] ?? 0;
   }
@@ -56,7 +58,7 @@ export class Renewals {
     this.#vias[slot] = via;
   }
 
-  /** The session in the slot is gone. */
+  /** Resets the slot of a session that has detached. */
   forget(slot: number): void {
     if (slot >= this.#endings.length) return;
     this.#endings[slot] = 0;

@@ -1,6 +1,6 @@
 /**
- * What one replica of a partition holds, whatever its role: the log, how far it is known to be committed, and the newest
- * epoch it has taken part in (R2). The roles come and go with the cluster map: primary.ts, backup.ts.
+ * The state of one replica of a partition that persists across role changes: the log, the commit point and the newest
+ * epoch that the replica has seen (R2). The roles (primary.ts, backup.ts) are replaced as the cluster map changes.
  */
 import { assert } from '../base/assert.ts';
 import type { Revision } from '../base/revision.ts';
@@ -10,39 +10,46 @@ import { ReplicationLog } from './replication-log.ts';
 export class Replica {
   readonly log: ReplicationLog = new ReplicationLog();
   readonly epochs: EpochStarts = new EpochStarts();
-  /** Entries before this position are known to be committed; it never goes back. */
+  /** The commit point. All entries before this log position are known to be committed. */
   commit = 0;
-  /** Newest epoch of the partition's configuration that it has taken part in: it acknowledges none below (R2). */
+  /**
+   * The newest epoch in which this replica has participated. It rejects entries from primaries of older epochs (R2).
+   */
   promised = 0;
   /**
-   * R23: the latest known reading of the log clock (0: none), and the monotonic time at which it was received. The reading must come
-   * from a primary that held every entry of this log. The clock of any other primary may be far ahead of those entries.
+   * The latest known reading of the log clock, or 0 if there is none. `lastTakenAtMs` is the monotonic time at which it
+   * was received. The reading must come from a primary that had every entry of this log, because the clock of any other
+   * primary may be far ahead of those entries (R23).
    */
   lastTimeMs = 0;
   lastTakenAtMs = 0;
 
-  /** The last entry held. */
+  /** The revision of the last log entry. */
   get last(): Revision {
     return this.epochs.lastBefore(this.log.next);
   }
 
-  /** True when it never held an entry. */
+  /** True if the replica has never had a log entry. */
   get isEmpty(): boolean {
     return this.log.next === 0;
   }
 
-  /** R23: records another reading of the same primary's clock. Ignores a reading that is not newer than the last one. */
+  /**
+   * Records another reading of the same primary's clock. Ignores a reading that is not newer than the last one (R23).
+   */
   sawTime(timeMs: number, nowMs: number): void {
     if (timeMs > this.lastTimeMs) this.resetTime(timeMs, nowMs);
   }
 
-  /** R23: switches to the clock of another primary, even if that clock is behind the previous one. */
+  /** Switches to the clock of another primary, even if that clock is behind the previous one (R23). */
   resetTime(timeMs: number, nowMs: number): void {
     this.lastTimeMs = timeMs;
     this.lastTakenAtMs = nowMs;
   }
 
-  /** R23: log time as near as a backup can tell: that of the last entry, and what has passed until `nowMs`, monotonic. */
+  /**
+   * Estimates the current log time: the primary's last known clock reading plus the monotonic time elapsed since (R23).
+   */
   logTimeAt(nowMs: number): number {
     return Math.floor(this.lastTimeMs + Math.max(0, nowMs - this.lastTakenAtMs));
   }
@@ -52,7 +59,7 @@ export class Replica {
     this.promised = epoch;
   }
 
-  /** R15: forgets `position` and all behind it. */
+  /** Discards the log entry at `position` and all later entries, which must be uncommitted (R15). */
   truncate(position: number): void {
     assert(position >= this.commit, 'R15: a committed entry is never cut off');
     this.log.truncate(position);
@@ -64,7 +71,10 @@ export class Replica {
     this.epochs.forgetBefore(position);
   }
 
-  /** R21: the state of a snapshot stands for everything before `position`, whose entry before is the last of `epochs`. */
+  /**
+   * Restarts the log at `position` after loading a snapshot that covers all earlier entries (R21). The last element of
+   * `epochs` is the epoch of the snapshot's last entry.
+   */
   restart(position: number, epochs: readonly EpochStart[], timeMs: number, nowMs: number): void {
     assert(position >= this.commit, 'R21: a snapshot never takes back what is committed');
     this.log.startAt(position);
@@ -73,7 +83,7 @@ export class Replica {
     this.resetTime(timeMs, nowMs);
   }
 
-  /** R9: the partition begins anew, empty. */
+  /** Discards the entire log, when a lost partition is restarted empty (R9). */
   forget(): void {
     this.log.startAt(0);
     this.epochs.reset([]);

@@ -1,31 +1,33 @@
 /**
- * The log of one partition at one replica: entries in order, without gaps (R6), kept until nobody needs them any more.
+ * The in-memory log of one partition on one replica. Entries are stored in order and without gaps (R6), until no
+ * replica needs them any more. A position numbers the entries across all epochs and indexes a ring buffer of entry
+ * metadata. The entries' bytes are stored in a second ring buffer.
  *
- *      positions   first ............ next            a position counts entries over all epochs and names a ring place
- *      ring        [ offset | length | epoch | operation | owner, tag ]
- *      bytes       ┌──────┬───────────┬───────┐
- *                  │ free │ entries … │ free  │        an entry never wraps: one that does not fit at the end starts at 0
- *                  └──────┴───────────┴───────┘
+ *     positions   first ............ next
+ *     metadata    [ offset | length | epoch | operation | owner, tag ]
+ *     bytes       ┌──────┬───────────┬───────┐
+ *                 │ free │ entries … │ free  │     an entry that does not fit at the end starts at offset 0
+ *                 └──────┴───────────┴───────┘
  *
- * The bytes of an entry are those of its record on the wire from the kind on: kind u8 | timeMs u48 | body. `owner` and
- * `tag` are the primary's: who waits for this entry's reply.
+ * An entry has the same layout as on the wire: kind u8 | timeMs u48 | body. On the primary, `owner` and `tag` identify
+ * the requester that is waiting for the entry's reply.
  */
 import { assert } from '../base/assert.ts';
 import { copyBytes, readU48, writeU48 } from '../base/bytes.ts';
 
 const ENTRIES_MIN = 16;
 const BYTES_MIN = 2048;
-/** A larger buffer is given back when it is empty. */
+/** A data buffer larger than this is released when the log becomes empty. */
 const BYTES_KEPT_MAX: number = 16 * 1024;
-/** kind u8 | timeMs u48 */
+/** The size of a log entry's header: kind u8 | timeMs u48. */
 export const ENTRY_HEAD_BYTES = 7;
 
 export class ReplicationLog {
-  /** Oldest entry kept. */
+  /** The position of the oldest retained entry. */
   first = 0;
-  /** Position of the next entry; `first` ≤ `next`. */
+  /** The position that the next appended entry will get. It equals `first` if the log is empty. */
   next = 0;
-  /** The bytes of all entries; replaced when it grows. */
+  /** The buffer that holds all entries. It is replaced when the log grows, so callers must not cache it. */
   data: Uint8Array = new Uint8Array(BYTES_MIN);
   #offsets: Int32Array = new Int32Array(ENTRIES_MIN);
   #lengths: Int32Array = new Int32Array(ENTRIES_MIN);
@@ -35,26 +37,26 @@ export class ReplicationLog {
   #tags: Int32Array = new Int32Array(ENTRIES_MIN);
   #mask: number = ENTRIES_MIN - 1;
   #used = 0;
-  #tail = 0; // where the next entry's bytes would start, unless they do not fit
+  #tail = 0; // The offset just after the last entry's bytes.
 
-  /** Memory held. */
+  /** The memory allocated for the log, in bytes. */
   get bytes(): number {
     return this.data.length + (this.#mask + 1) * 32;
   }
 
-  /** Bytes of the entries kept. */
+  /** The total size of the retained entries. */
   get usedBytes(): number {
     return this.#used;
   }
 
-  /** Bytes from the entry at `position` to the end of the last, about. */
+  /** Returns the approximate size in bytes of the entries from `position` to the end of the log. */
   bytesFrom(position: number): number {
     if (position >= this.next) return 0;
     const offset = this.offset(position);
     return this.#tail > offset ? this.#tail - offset : this.data.length - offset + this.#tail;
   }
 
-  /** Appends an entry whose body is `source[start, end)`, copied. Gives its position. */
+  /** Appends an entry whose body is a copy of `source[start, end)`, and returns its position. */
   append(
     epoch: number,
     operation: number,
@@ -71,7 +73,10 @@ export class ReplicationLog {
     return this.#register(epoch, operation, offset, ENTRY_HEAD_BYTES + end - start);
   }
 
-  /** Appends an entry as it came from the wire: `source[start, end)` begins with the kind. */
+  /**
+   * Appends an entry received from the primary and returns its position. `source[start, end)` includes the entry's
+   * header.
+   */
   appendRaw(epoch: number, operation: number, source: Uint8Array, start: number, end: number): number {
     const offset = this.#place(end - start);
     copyBytes(source, start, end, this.data, offset);
@@ -91,7 +96,7 @@ export class ReplicationLog {
     return position;
   }
 
-  /** Makes room for one more entry of `length` bytes; gives where it starts. */
+  /** Finds space for an entry of `length` bytes, growing the buffers if necessary, and returns its offset. */
   #place(length: number): number {
     if (this.next - this.first > this.#mask) this.#growRing();
     if (this.first === this.next) this.#tail = 0;
@@ -107,7 +112,7 @@ export class ReplicationLog {
     return this.#tail;
   }
 
-  /** Lays all entries out from 0 in a buffer with room for `length` more. */
+  /** Copies all entries to the start of a larger buffer that has space for `length` more bytes. */
   #growBytes(length: number): void {
     let used = 0;
     for (let position = this.first; position < this.next; position += 1) used += this.length(position);
@@ -150,7 +155,7 @@ export class ReplicationLog {
     this.#mask = size - 1;
   }
 
-  /** Entry bytes are `data[offset, offset + length)`. */
+  /** Returns the offset in `data` at which the entry at `position` starts. */
   offset(position: number): number {
     return this.#offsets[position & this.#mask] as number;
   }
@@ -183,20 +188,20 @@ export class ReplicationLog {
     return this.#tags[position & this.#mask] as number;
   }
 
-  /** Names who waits for this entry; null: nobody (any more). */
+  /** Sets the requester that is waiting for the reply to the entry at `position`, or clears it if `owner` is null. */
   own(position: number, owner: object | null, tag: number): void {
     this.#owners[position & this.#mask] = owner;
     this.#tags[position & this.#mask] = tag;
   }
 
-  /** Forgets everything: the next entry will stand at `position`. */
+  /** Discards all entries and restarts the log at `position`. */
   startAt(position: number): void {
     this.dropBefore(this.next);
     this.first = position;
     this.next = position;
   }
 
-  /** Forgets the entries before `position`. */
+  /** Discards the entries before `position`. */
   dropBefore(position: number): void {
     assert(position <= this.next, 'log: dropping beyond the end');
     for (; this.first < position; this.first += 1) {
@@ -206,7 +211,7 @@ export class ReplicationLog {
     if (this.first === this.next && this.data.length > BYTES_KEPT_MAX) this.data = new Uint8Array(BYTES_MIN);
   }
 
-  /** Forgets `position` and everything after it (R15). */
+  /** Discards the entry at `position` and all later entries (R15). */
   truncate(position: number): void {
     assert(position >= this.first && position <= this.next, 'log: truncating outside');
     if (position === this.next) return;
