@@ -1,9 +1,12 @@
-/** Checksums of sets, 48 bits: the sum of the items' hashes, so that items are added and taken out in any order. */
+/**
+ * Computes 48-bit checksums of sets, which gossip members compare to detect that their states differ. A checksum is the
+ * sum of the items' hashes, so items can be added and removed in any order.
+ */
 import { absorb, absorbText, finish } from '../../base/mix.ts';
 
 const MODULUS = 2 ** 48;
 
-/** Of a text and whole numbers of up to 53 bits. */
+/** Returns a 48-bit hash of a string and any number of integers of up to 53 bits. */
 export function hashOf(text: string, ...numbers: number[]): number {
   return (lane(1, text, numbers) >>> 16) * 2 ** 32 + lane(2, text, numbers);
 }
@@ -14,7 +17,7 @@ function lane(seed: number, text: string, numbers: readonly number[]): number {
   return finish(state);
 }
 
-/** A negative `hash` is taken out. */
+/** Adds an item's hash to a checksum and returns the new checksum. Pass the negated hash to remove the item. */
 export function plus(sum: number, hash: number): number {
   return (sum + hash + MODULUS) % MODULUS;
 }

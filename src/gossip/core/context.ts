@@ -1,11 +1,14 @@
-/** What all parts of one member share: identity, ports, timers that end with it, and a log that others cannot flood. */
+/**
+ * The state and services shared by all components of one gossip member: its identity, its I/O interfaces, timers that
+ * are cancelled when the member stops, and rate-limited logging that remote peers cannot flood.
+ */
 import type { Random, TimerHandle } from '../../base/ports.ts';
 import type { GossipCounts, GossipListener, GossipPorts, GossipSettings } from './ports.ts';
 
 export const TICK_MS = 250;
 const WARN_AGAIN_MS = 60_000;
 
-/** 53 random bits: incarnations, writers, nonces. */
+/** Returns a random 53-bit integer, for use as an incarnation, a writer ID or a nonce. */
 export function randomId(random: Random): number {
   return (random.u32() >>> 11) * 2 ** 32 + random.u32();
 }
@@ -14,7 +17,7 @@ export class GossipContext {
   readonly settings: GossipSettings;
   readonly ports: GossipPorts;
   readonly listener: GossipListener;
-  /** This member's incarnation. */
+  /** This member's incarnation: a random ID that identifies this run of the process. */
   readonly id: number;
   readonly counts: GossipCounts = { datagramsSent: 0, bytesSent: 0, refused: 0, exchanges: 0, suspicions: 0 };
   isStopped = false;
@@ -29,7 +32,7 @@ export class GossipContext {
     this.id = randomId(ports.random);
   }
 
-  /** Monotonic. */
+  /** The current time on the monotonic clock, in milliseconds. */
   get nowMs(): number {
     return this.ports.clock.monotonicMs();
   }
@@ -38,7 +41,7 @@ export class GossipContext {
     return this.ports.random.u32() % count;
   }
 
-  /** Up to `count` different items, drawn at random. */
+  /** Returns up to `count` distinct items, chosen at random. */
   sample<T>(items: readonly T[], count: number): T[] {
     if (items.length <= count) return [...items];
     const places = new Set<number>();
@@ -46,7 +49,11 @@ export class GossipContext {
     return [...places].map((at) => items[at] as T);
   }
 
-  /** Node.js runs timers before it reads sockets: `run` waits for what has arrived meanwhile (V8). */
+  /**
+   * Calls `run` after `afterMs`, unless the timer is cancelled or the member stops first. Node.js fires timers before
+   * it polls sockets, so the call is deferred to the end of the event-loop turn. This prevents a timeout from firing
+   * when the reply has already arrived (V8).
+   */
   after(afterMs: number, run: () => void): TimerHandle {
     const { timers } = this.ports;
     const due = (): void => {
@@ -62,7 +69,7 @@ export class GossipContext {
     return { cancel };
   }
 
-  /** The result of `work`; undefined when the time is over first, or the member stops. */
+  /** Resolves with the result of `work`, or with undefined if `forMs` elapses or the member stops first. */
   within<T>(forMs: number, work?: Promise<T>): Promise<T | undefined> {
     return new Promise((resolve, reject) => {
       const wake = (result?: T): void => {
@@ -81,7 +88,7 @@ export class GossipContext {
     return this.within(forMs);
   }
 
-  /** Each event once a minute at most. */
+  /** Logs a warning, at most once a minute for each distinct `event`. */
   warn(event: string, fields: Record<string, unknown>): void {
     if (this.isStopped || this.nowMs - (this.#warnedMs.get(event) ?? -Infinity) < WARN_AGAIN_MS) return;
     this.#warnedMs.set(event, this.nowMs);

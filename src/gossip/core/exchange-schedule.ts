@@ -1,20 +1,26 @@
-/** When this member begins an exchange: while it is new, when checksums keep differing, and every 30 s (V17). */
+/**
+ * Decides when this member starts an exchange (a full state sync with one peer over TCP): frequently until its first
+ * sync succeeds, whenever probe replies keep showing different checksums, and otherwise every 30 s (V17).
+ */
 import type { Member } from './members/member.ts';
 import type { Parts } from './parts.ts';
 import type { Checksums } from './wire/messages.ts';
 
 const EVERY_MS = 30_000;
 const EVERY_WHILE_NEW_MS = 500;
-/** Two probes later, whatever their jitter. */
+/** How long checksums must differ before an exchange starts. Just under two probe intervals, to allow for jitter. */
 const DIFFERS_FOR_MS = 1900;
 const CALLS_MAX = 2;
 
 export class ExchangeSchedule {
   readonly #parts: Parts;
-  /** Since when every probe has shown a difference, without news that would explain it. */
+  /**
+   * For each checksum, the monotonic time since which every probe reply has shown a mismatch. Infinity if the checksums
+   * match, or if an update has arrived since that could explain the mismatch.
+   */
   readonly #differsMs: Record<keyof Checksums, number> = { mapSum: Infinity, memberSum: Infinity };
   readonly #calls = new Set<Member>();
-  /** The last difference that an exchange was to remove. */
+  /** The checksums that last triggered an exchange, and when. The same mismatch triggers at most one every 30 s. */
   #tried = { sums: '', atMs: 0 };
   #lastMs: number;
   #pauseMs = EVERY_WHILE_NEW_MS;
@@ -28,7 +34,7 @@ export class ExchangeSchedule {
     const { context, members, exchanges } = this.#parts;
     if (members.live.length === 0) this.#lastMs = context.nowMs;
     if (context.nowMs - this.#lastMs < (exchanges.isSynced ? EVERY_MS : this.#pauseMs)) return;
-    // Members that have started together drift apart.
+    // Add jitter so that members that started together do not all sync at the same time.
     this.#lastMs = context.nowMs - (exchanges.isSynced ? context.below(EVERY_MS / 10) : 0);
     this.#pauseMs = Math.min(EVERY_MS, 1.2 * this.#pauseMs);
     for (const member of context.sample(members.live, 1)) void this.#begin(member);
@@ -38,7 +44,10 @@ export class ExchangeSchedule {
     this.#differsMs[of] = Infinity;
   }
 
-  /** The answer to a probe. `isUrgent`: no news gets through to this member (V7). */
+  /**
+   * Compares the checksums in a probe reply with the local ones, and starts an exchange if the mismatch persists.
+   * @param isUrgent True if UDP to the peer is blocked. No datagram will fix the mismatch, so there is no wait (V7).
+   */
   compare(member: Member, theirs: Checksums, isUrgent: boolean): void {
     const { context, map, members } = this.#parts;
     const { nowMs } = context;

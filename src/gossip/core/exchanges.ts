@@ -1,6 +1,13 @@
 /**
- * Anti-entropy over one connection (V13, V15, V17). Both sides take the same steps: clocks, meeting, the lists of members if
- * they differ, and if the maps differ: digests, batches of unseen entries, and which values each still has. Last, a receipt.
+ * Runs exchanges: anti-entropy sessions in which two members reconcile their full state over one TCP connection (V13,
+ * V15, V17). Both sides send each of these messages, in order:
+ *
+ *   1. A clock reading, so that a new member can adopt the cluster time.
+ *   2. A summary with the checksums of the member table and the map.
+ *   3. The member list, if the member checksums differ.
+ *   4. If the maps differ: per-writer digests, batches of the entries that the peer has not seen, and the hashes of
+ *      the values that the sender still holds, from which the peer infers deletions.
+ *   5. A receipt that confirms whether everything was stored.
  */
 import { type Entry, sizeOf } from './map/entry.ts';
 import type { Slot } from './map/snapshot.ts';
@@ -10,19 +17,22 @@ import { BATCH, CLOCK, DIGESTS, HASHES, MEETING, MEMBERS, type Meeting, RECEIPT,
 import { type Stream, streamFailed } from './wire/stream.ts';
 
 const AT_ONCE = 2;
-/** Together: 10 MiB a second. */
+/** The maximum size of a batch of entries. With the pause between batches, this limits an exchange to 10 MiB/s. */
 const BATCH_BYTES = 256 * 1024;
 const BATCH_PAUSE_MS = 25;
-/** Of an entry's fixed fields. */
+/** The encoded size of an entry's fixed-length fields, in bytes. */
 const ENTRY_BYTES = 34;
-/** So many entries of one exchange go on as news; the rest by further exchanges. */
+/** How many entries received in one exchange are rebroadcast by UDP. The rest spread through later exchanges. */
 const NEWS_MAX = 256;
 
-/** Of a whole exchange: whether the other side keeps all that it was sent. It does not if it is ending, or full. */
+/**
+ * The result of an exchange. `kept`: the peer stored everything it was sent. `unkept`: the exchange completed, but the
+ * peer is shutting down or rejected some entries. `failed`: the exchange did not complete.
+ */
 export type Outcome = 'kept' | 'unkept' | 'failed';
 
 export class Exchanges {
-  /** A whole exchange has brought what the cluster knew before this member started (V20). */
+  /** True once a complete exchange has delivered the state that the cluster had before this member started (V20). */
   isSynced = false;
   readonly #parts: Parts;
   #running = 0;
@@ -40,7 +50,7 @@ export class Exchanges {
     return stream === null ? 'failed' : this.run(stream);
   }
 
-  /** As caller or callee; closes the connection. */
+  /** Runs an exchange on an open connection, as either the initiator or the acceptor, and then closes it. */
   async run(stream: Stream): Promise<Outcome> {
     try {
       await this.#agreeOnTime(stream);
@@ -53,7 +63,10 @@ export class Exchanges {
     }
   }
 
-  /** The callee decides, and answers with a time that is settled. */
+  /**
+   * Swaps clock readings. A member that has never synced its clock adopts the peer's time if the peer has synced or has
+   * been running longer. The accepting side decides first, so the time in its reply is already final.
+   */
   async #agreeOnTime(stream: Stream): Promise<void> {
     const { context, time, map, members } = this.#parts;
     const tell = (): void => stream.send(CLOCK, { timeMs: time.nowMs, upMs: time.upMs, isSettled: time.isSettled });
@@ -83,7 +96,7 @@ export class Exchanges {
     if (!mine.isBusy) this.#running += 1;
     try {
       const theirs = await stream.swap(MEETING, mine);
-      // What a newcomer learns from the cluster is news to nobody.
+      // Do not rebroadcast the state that a joining member downloads, because the other members already have it.
       const spreads = members.live.length > 0 && (mine.isSynced || calledAt === null);
       for (const record of theirs.records) members.merge(record);
       if (calledAt !== null) members.get(id)?.answeredAs(id, calledAt);
@@ -109,8 +122,10 @@ export class Exchanges {
   }
 
   /**
-   * Two newcomers learn nothing from each other. But where all are new the oldest has missed nothing, unless the join
-   * addresses name as many more that nobody has reached.
+   * Returns true if an exchange with the unsynced peer `id` counts as an initial sync. Normally it does not, because
+   * neither side has the cluster's state. But if all members are new, the oldest one has missed nothing, so this holds
+   * when either side is the oldest. The exception is when unreached join addresses outnumber the live peers, since an
+   * established cluster may be running at those addresses.
    */
   #beginsCluster(id: number): boolean {
     const { self, live } = this.#parts.members;
@@ -118,7 +133,7 @@ export class Exchanges {
     return (oldest === self || oldest.id === id) && this.#parts.joiner.missing <= live.length;
   }
 
-  /** False: this member has refused some entry. */
+  /** Reconciles the local map with the peer's. Returns false if this member rejected any of the peer's entries. */
   async #evenOut(stream: Stream, spreads: boolean): Promise<boolean> {
     const { map, members } = this.#parts;
     const before = map.snapshot();
@@ -137,7 +152,7 @@ export class Exchanges {
     return refused.size === 0;
   }
 
-  /** Returns the keys whose entries this member has refused. */
+  /** Sends `unseen` in batches while applying the peer's batches. Returns the keys of the entries rejected locally. */
   async #swapEntries(stream: Stream, unseen: readonly Slot[], newsMax: number): Promise<Set<string>> {
     const { context, map, news } = this.#parts;
     const refused = new Set<string>();

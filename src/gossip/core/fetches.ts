@@ -1,12 +1,15 @@
-/** Fetches values that fit no datagram from a member that has told of them (V16). */
+/**
+ * Fetches values that are too large for a UDP datagram. Only the key and timestamp of such a write are gossiped, and
+ * the receiver requests the value over TCP from the member that announced it (V16).
+ */
 import type { Write } from './map/entry.ts';
 import type { Member } from './members/member.ts';
 import type { Parts } from './parts.ts';
 
 const AT_ONCE = 3;
-/** More are left to exchanges. */
+/** The maximum number of queued fetches. Further values arrive with the next full state sync instead. */
 const WAITING_MAX = 4096;
-/** After this the next teller is asked as well. */
+/** After this long, a fetch frees its concurrency slot and the key may be requested from another member. */
 const PATIENCE_MS = 1000;
 
 export class Fetches {

@@ -1,4 +1,7 @@
-/** One member of the gossip, without I/O of its own: all that the rest of keyval sees of it. Rules: docs/design/gossip.md. */
+/**
+ * The entry point to the gossip protocol. A `Gossip` is one member of a group, with its own replica of the shared map.
+ * All I/O goes through injected interfaces. The protocol is described in docs/design/gossip.md.
+ */
 
 import type { Channel, ChannelHandler } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -22,7 +25,7 @@ export class Gossip {
   readonly #parts: Parts;
   #ending: Promise<void> | null = null;
 
-  /** @throws KeyvalError KV_USAGE */
+  /** @throws KeyvalError KV_USAGE if the member name is empty, longer than 128 bytes or not well-formed Unicode. */
   constructor(settings: GossipSettings, ports: GossipPorts, listener: GossipListener) {
     const { name, secret } = settings;
     if (name === '' || !name.isWellFormed() || utf8(name).length > NAME_BYTES_MAX) {
@@ -38,7 +41,7 @@ export class Gossip {
       ports.log.write('warn', 'gossip has no secret: only private and loopback addresses are heard', {});
   }
 
-  /** It has had a whole exchange, or has nobody to join. */
+  /** True if this member has completed its initial state sync, or is alone and has no other member to join. */
   get isSynced(): boolean {
     return this.#parts.isSynced;
   }
@@ -47,12 +50,12 @@ export class Gossip {
     return { keys: this.#parts.map.valueCount, bytes: this.#parts.map.bytes };
   }
 
-  /** The cluster's time. */
+  /** Returns the cluster time in milliseconds: the clock that the members agree on and use to timestamp writes. */
   nowMs(): number {
     return this.#parts.time.nowMs;
   }
 
-  /** Any bytes, from anybody. */
+  /** Handles an incoming UDP datagram. The content and the sender's address are untrusted. */
   received(datagram: Uint8Array, from: string): void {
     if (!this.#parts.context.isStopped) this.#parts.datagrams.received(datagram, from);
   }
@@ -65,7 +68,7 @@ export class Gossip {
     });
   }
 
-  /** `source` is resolved by the port, again and again. */
+  /** Adds a seed, such as an address or a DNS name. It is re-resolved periodically with `GossipPorts.resolve`. */
   join(source: string): void {
     if (!this.#parts.context.isStopped) this.#parts.joiner.join(source);
   }
@@ -78,12 +81,15 @@ export class Gossip {
     return valueIn(this.#parts.map.get(key));
   }
 
-  /** A deletion too, while it is kept. */
+  /** Returns the latest write of a key, even if it is a deletion whose tombstone is still retained. */
   last(key: string): Change | undefined {
     return this.#parts.map.get(key) ?? undefined;
   }
 
-  /** A write that was seen and is not here has been overwritten or deleted. */
+  /**
+   * Returns true if this member has seen all writes of `writer` up to the sequence number `number`. If such a write is
+   * not in the map, it has been overwritten or deleted.
+   */
   hasSeen(writer: number, number: number): boolean {
     return number <= this.#parts.map.vector.upTo(writer);
   }
@@ -93,21 +99,30 @@ export class Gossip {
   }
 
   /**
-   * Null deletes. The bytes are kept.
-   * @throws KeyvalError KV_BAD_KEY, KV_TOO_LARGE, KV_OUT_OF_MEMORY, KV_CLOSED
+   * Writes a key locally and broadcasts the write. A null value deletes the key. The map retains `value` without
+   * copying it, so the caller must not modify it afterwards.
+   * @throws KeyvalError KV_BAD_KEY or KV_TOO_LARGE for an invalid key or value, KV_OUT_OF_MEMORY if the map is full, or
+   *   KV_CLOSED if the member has stopped.
    */
   set(key: string, value: Uint8Array | null): void {
     this.#check(key, value);
     this.#parts.write(key, value);
   }
 
-  /** @throws KeyvalError KV_NO_QUORUM */
+  /**
+   * Reads a key from a quorum of its replicas. Resolves with undefined if the key does not exist.
+   * @throws KeyvalError KV_NO_QUORUM if too few replicas reply in time.
+   */
   async quorumGet(key: string, quorum: Quorum): Promise<Change | undefined> {
     this.#check(key, null);
     return valueIn(await new QuorumCall(this.#parts, key, quorum).get());
   }
 
-  /** @throws KeyvalError KV_NO_QUORUM, KV_AMBIGUOUS, and as `set` */
+  /**
+   * Writes a key and waits until a quorum of its replicas has stored it. A null value deletes the key.
+   * @throws KeyvalError KV_NO_QUORUM if nothing was written, KV_AMBIGUOUS if the write was made but too few replicas
+   *   acknowledged it, or any error that `set` throws.
+   */
   async quorumSet(key: string, value: Uint8Array | null, quorum: Quorum): Promise<void> {
     this.#check(key, value);
     await new QuorumCall(this.#parts, key, quorum).set(value);
@@ -117,18 +132,21 @@ export class Gossip {
     return this.#infos(this.#parts.places.of(key, n));
   }
 
-  /** This one first; also those that died or left within a day. */
+  /** Returns all known members, starting with this one. Includes members that died or left in the last 24 hours. */
   members(): MemberInfo[] {
     return this.#infos(this.#parts.members.all());
   }
 
-  /** Hands its writes to another member, says good-bye and stops, within 2 s (V11). */
+  /**
+   * Shuts down gracefully within 2 s: syncs this member's writes to a peer, announces that it is leaving, and stops
+   * (V11).
+   */
   end(): Promise<void> {
     this.#ending ??= this.#end();
     return this.#ending;
   }
 
-  /** At once, with a good-bye by datagram. */
+  /** Stops immediately, after announcing the departure to up to three peers by UDP. Waits for no acknowledgement. */
   stop(): void {
     const { context, members, datagrams, news, streams } = this.#parts;
     if (context.isStopped) return;

@@ -1,9 +1,12 @@
-/** The last exchange of a member that ends, with one that stays: news may be lost, or skip numbers (V11). */
+/**
+ * Runs a final state sync with a remaining peer when a member shuts down, so that its writes survive. UDP broadcasts
+ * are not enough, because they can be lost or leave gaps in the writer's sequence numbers (V11).
+ */
 import type { Member } from './members/member.ts';
 import type { Parts } from './parts.ts';
 
 const HAND_OVER_MS = 1700;
-/** A member that takes longer may be dead: another one is tried beside it. */
+/** How long to wait for one peer. A slower peer may be dead, so another is then tried in parallel. */
 const PATIENCE_MS = 400;
 const AGAIN_MS = 40;
 

@@ -1,18 +1,24 @@
-/** Calls the addresses given to `join` wherever no living member is known at them, and now and then a dead member (V9). */
+/**
+ * Finds other members and heals network partitions. Periodically connects to the seed addresses given to `join` at
+ * which no live member is known, and to a random member that is believed dead (V9).
+ */
 import { TICK_MS } from './context.ts';
 import type { Parts } from './parts.ts';
 import { streamFailed } from './wire/stream.ts';
 
 const CALL_EVERY_MS = 5000;
 const CALLS_WHEN_ALONE = 3;
-/** Of a source all of whose addresses lead to living members. */
+/** How often a seed is re-resolved when all of its addresses already belong to live members. */
 const RESOLVE_AGAIN_MS = 30_000;
-/** Programs that start together miss each other at first: that is worth no warning. */
+/** How long join failures go unlogged. Processes that start together often fail to connect at first. */
 const WARN_AFTER_MS = 3000;
 
 interface Source {
   readonly givenMs: number;
-  /** With the incarnation that answered there last. Null: not resolved yet. */
+  /**
+   * Maps each resolved address to the ID of the member that last replied there, or to null if
+   * none has. The field itself is null until the seed has been resolved.
+   */
   addresses: Map<string, number | null> | null;
   resolvedMs: number;
   isResolving: boolean;
@@ -29,7 +35,7 @@ export class Joiner {
     this.#parts = parts;
   }
 
-  /** Some source may lead to another member than this one. */
+  /** True if some seed is still unresolved, or has an address that may belong to a member other than this one. */
   get isSeeking(): boolean {
     const { id } = this.#parts.context;
     return [...this.#sources.values()].some(
@@ -37,7 +43,7 @@ export class Joiner {
     );
   }
 
-  /** How many join addresses lead to no living member that this one knows. */
+  /** The number of seed addresses that do not belong to any known live member. */
   get missing(): number {
     const { self, live } = this.#parts.members;
     const known = new Set([self, ...live].flatMap(({ routes }) => routes));
@@ -68,7 +74,7 @@ export class Joiner {
     const calls = members.live.length === 0 ? CALLS_WHEN_ALONE : 1;
     const due = [...this.#sources].filter(([, source]) => this.#isDue(source));
     for (const [text, source] of context.sample(due, calls)) void this.#seek(text, source, calls);
-    // The retired of a whole day must not crowd out those that were lost a moment ago.
+    // Pick a recently dead member half of the time, so that the long-dead ones do not use up all reconnect attempts.
     const lost = members.lost();
     const recent = lost.filter(({ state }) => state === 'dead');
     for (const member of context.sample(recent.length > 0 && context.below(2) === 0 ? recent : lost, 1))
@@ -105,7 +111,8 @@ export class Joiner {
     source.isResolving = false;
     if (this.#sources.get(text) !== source) return;
     const lost = this.#lost(source);
-    // Behind a balanced address there may be others than the one that answered: of all members, one or two look again.
+    // A load-balanced address can hide members other than the one that replied. Recheck known addresses with a
+    // probability such that about two members of the whole group do so in each round.
     const looksAgain = lost.length === 0 && context.below(this.#parts.members.live.length + 1) < 2;
     const addresses = (looksAgain ? [...(source.addresses?.keys() ?? [])] : lost).filter(
       (address) => !this.#calling.has(address) && !(looksAgain && context.settings.addresses.includes(address)),

@@ -1,4 +1,7 @@
-/** Spreads changes by datagram: soon to three members, then again every 200 ms (V16). What finds no room is left to exchanges. */
+/**
+ * Broadcasts membership changes and writes ("news") over UDP. Each change goes to three members almost immediately and
+ * is then retransmitted every 200 ms (V16). Changes that overflow the queue spread through full state syncs instead.
+ */
 import { MEMBERS_MAX } from './limits.ts';
 import type { Entry } from './map/entry.ts';
 import type { Member } from './members/member.ts';
@@ -10,23 +13,32 @@ import { MESSAGE } from './wire/messages.ts';
 const FANOUT = 3;
 const FIRST_MS = 10;
 const REPEAT_MS = 200;
-/** To one member in one round: well within its socket's buffer. */
+/** The approximate number of datagrams sent to one member per round, low enough to fit its socket receive buffer. */
 const DATAGRAMS_MAX = 16;
 const STALE_MS = 10_000;
-/** With news of so many members under way, that of others waits for the next repeat: it would cost 300 datagrams a second. */
+/**
+ * Once this many membership changes are being retransmitted, further ones wait for the next retransmission round.
+ * Sending each one immediately would cost up to 300 datagrams per second.
+ */
 const CROWDED = 16;
 
 interface Item {
   readonly addedMs: number;
-  /** Encoded when it first leaves: of a key that is written in a loop, only the last write is. */
+  /**
+   * The encoded message, or null until it is first sent. Encoding late means that only the latest of several rapid
+   * writes to a key is encoded.
+   */
   bytes: Uint8Array | null;
   sent: number;
 }
 
-/** A member, or a key. */
+/** What a broadcast is about: a member whose state changed, or a key that was written. */
 type Subject = Member | string;
 
-/** News that waits for the same timer. Members come first, so that no flood of writes holds up a refutation. */
+/**
+ * The pending broadcasts that are sent when one timer fires. Membership changes go first, so that a flood of writes
+ * cannot delay a member's refutation of a suspicion.
+ */
 class Round {
   readonly members = new Map<Subject, Item>();
   readonly keys = new Map<Subject, Item>();
@@ -46,7 +58,7 @@ export class News {
     this.#parts = parts;
   }
 
-  /** Its present state is sent. */
+  /** Queues a broadcast of a member's or key's current state, replacing any earlier broadcast about it. */
   spread(subject: Subject): void {
     const { context, members } = this.#parts;
     if (members.live.length === 0) return;
@@ -55,7 +67,7 @@ export class News {
     this.#queue(waits ? this.#repeats : this.#first, subject, { addedMs: context.nowMs, bytes: null, sent: 0 });
   }
 
-  /** Sends now what has not left yet. */
+  /** Immediately sends the broadcasts that are waiting for their first transmission. */
   flush(): void {
     this.#send(this.#first);
   }
@@ -90,7 +102,11 @@ export class News {
       if (targets.length > 0 && item.sent < sendsMax) this.#queue(this.#repeats, subject, item);
   }
 
-  /** Chance alone leaves somebody out of one change in fifteen (99 members, 10 % loss); but everybody is somebody's neighbour. */
+  /**
+   * Picks the recipients of a round. Retransmissions always include this member's successor on the ring of member IDs,
+   * so every member is covered. With random recipients alone, one change in fifteen misses some member (measured with
+   * 99 members and 10 % packet loss).
+   */
   #targets(round: Round): Member[] {
     const { context, members } = this.#parts;
     const drawn = context.sample(members.live, FANOUT);

@@ -1,4 +1,4 @@
-/** Puts the parts of a member together, and hands each message and tick to the part that it is for. */
+/** Wires together the components of a gossip member, and dispatches incoming messages and timer ticks to them. */
 
 import { unreachable } from '../../base/assert.ts';
 import { type GossipContext, TICK_MS } from './context.ts';
@@ -20,7 +20,7 @@ import type { Message, Reply, Request } from './wire/messages.ts';
 import { Requests } from './wire/requests.ts';
 import { Streams } from './wire/streams.ts';
 
-/** A gap between two ticks in which the process may have stood still for as long (V8). */
+/** A gap this long between two ticks means that the process was paused, for example by garbage collection (V8). */
 const PAUSE_MS = 500;
 const SWEEP_MS = 10_000;
 
@@ -78,7 +78,7 @@ export class Parts {
     return entry;
   }
 
-  /** Takes another member's write, and passes it on if it is new. False: refused. */
+  /** Applies another member's write, and rebroadcasts it if it is new. Returns false if the map rejected the write. */
   take(entry: Entry): boolean {
     const outcome = this.map.take(entry);
     if (outcome === 'taken') {

@@ -1,24 +1,29 @@
-/** What a member of the gossip is given and what it tells. Addresses are `IP:port`, as `formatAddress` writes them. */
+/**
+ * The interfaces between a gossip member and its host: settings, injected I/O and event callbacks. All addresses are
+ * `IP:port` strings in the format of `formatAddress`.
+ */
 import type { Clock, Crypto, Log, Random, Timers, Transport } from '../../base/ports.ts';
 
 export interface GossipSettings {
-  /** For people, for the places of quorums and for votes. */
+  /** The member's name. It appears in logs, determines the member's keys in quorum calls, and identifies its votes. */
   readonly name: string;
-  /** Only members with the same cluster name and secret hear each other (V10). */
+  /** The group's name. Members communicate only if they have the same cluster name and secret (V10). */
   readonly cluster: string;
   readonly secret: Uint8Array | null;
-  /** A second secret with which other members may call this one during a rotation. */
+  /** A second secret that is accepted from other members while the secret is being rotated. */
   readonly acceptSecret?: Uint8Array | undefined;
-  /** Where this member takes datagrams and connections, the likeliest first. */
+  /** The addresses at which this member accepts UDP and TCP, with the most likely to be reachable first. */
   readonly addresses: readonly string[];
-  /** Where open files are scarce: fewer connections that have not named their purpose. */
+  /**
+   * The maximum number of incoming connections still in the handshake. Default: 256. Lower it to save file descriptors.
+   */
   readonly strangersMax?: number;
 }
 
-/** AES-256-GCM with `counter` as its nonce and a tag of 16 bytes at the end. */
+/** Encrypts and decrypts with AES-256-GCM, using `counter` as the nonce. A 16-byte tag follows the ciphertext. */
 export interface Cipher {
   seal(key: Uint8Array, counter: number, plain: Uint8Array): Uint8Array;
-  /** Null: it was not sealed with this key and counter. */
+  /** Decrypts a message. Returns null if it fails authentication with this key and counter. */
   open(key: Uint8Array, counter: number, sealed: Uint8Array): Uint8Array | null;
 }
 
@@ -30,63 +35,84 @@ export interface GossipPorts {
   readonly crypto: Pick<Crypto, 'hmac' | 'equal'>;
   readonly cipher: Cipher;
   readonly transport: Transport;
-  /** Sends from the member's own port, and may keep the bytes. Never throws: what cannot leave is lost. */
+  /**
+   * Sends a UDP datagram from the member's own port, and may retain the buffer. Never throws: a datagram that cannot be
+   * sent is dropped.
+   */
   send(datagram: Uint8Array, to: string): void;
-  /** The addresses that something given to `join` leads to now. Rejects with an Error that says why there are none. */
+  /** Resolves a seed passed to `join` to its current addresses. Rejects with an explanatory Error if there are none. */
   resolve(source: string): Promise<readonly string[]>;
 }
 
 export interface MemberInfo {
   readonly name: string;
-  /** One run of one process, in hexadecimal digits. */
+  /** A random ID that identifies one run of the member's process, in hexadecimal. It changes on every restart. */
   readonly incarnation: string;
   readonly addresses: readonly string[];
   readonly state: 'alive' | 'suspect' | 'dead' | 'left';
   readonly isSelf: boolean;
 }
 
-/** The last write of a key. */
+/** The latest write of a key in the gossiped map. */
 export interface Change {
   readonly key: string;
-  /** Null: deleted. The map keeps these bytes: nobody may change them. */
+  /** The value, or null if the key was deleted. The buffer is shared with the map and must not be modified. */
   readonly value: Uint8Array | null;
-  /** The writer's name; of a deletion that is no longer kept, the name of the member that told of it. */
+  /**
+   * The name of the member that made the write. For a deletion whose tombstone has expired, the name of the member from
+   * which the deletion was learned.
+   */
   readonly origin: string;
-  /** When it was written, in the cluster's time. */
+  /** The time of the write in milliseconds, on the clock that the members agree on. */
   readonly timeMs: number;
-  /** With the time, its stamp (V12). A deletion that is no longer kept has the stamp of the value that it removed. */
+  /**
+   * The logical counter of the write's timestamp. Writes are ordered by `timeMs`, `counter` and `writer` (V12). A
+   * deletion whose tombstone has expired carries the timestamp of the value that it removed.
+   */
   readonly counter: number;
   readonly writer: number;
-  /** Among its writer's writes (V14). */
+  /** The write's sequence number among all writes of the same writer (V14). */
   readonly number: number;
 }
 
-/** Called in the middle of the member's work: a listener notes what it is told, and neither throws nor calls the member. */
+/**
+ * Callbacks for the events of a gossip member. They run synchronously while the member is updating its state, so they
+ * must only record the event, and must neither throw nor call back into the member.
+ */
 export interface GossipListener {
-  /** Own writes too, and writes of an equal value. Not the deletion of what was absent. */
+  /**
+   * Called when a key is written, locally or remotely, even if the value is the same. Not called when a key that does
+   * not exist is deleted.
+   */
   changed(change: Change): void;
-  /** An own write from before the first meeting has got its final stamp (V13). */
+  /**
+   * Called when the timestamp of an early local write is adjusted because the member has adopted the cluster time
+   * (V13).
+   */
   restamped?(change: Change): void;
-  /** Another member has come (`alive`) or gone (`dead`, `left`). */
+  /** Called when another member joins (`alive`), fails (`dead`) or shuts down (`left`). */
   memberChanged(member: MemberInfo): void;
-  /** This member's own probe of another has failed. */
+  /** Called when a probe sent by this member fails and its target becomes suspect. */
   suspected?(member: MemberInfo): void;
-  /** Another member is alive under this one's name (V6). */
+  /** Called when another live member has the same name as this one. `keepsName` is true if this one is older (V6). */
   nameShared?(other: MemberInfo, keepsName: boolean): void;
 }
 
-/** Of `n` members, `needed` must answer: r of a read, w of a write. Whole numbers, 1 ≤ needed ≤ n. */
+/**
+ * The parameters of a quorum call: `needed` of the key's `n` replicas must reply within `timeoutMs`. `needed` is R for
+ * a read and W for a write. Both counts are integers, with 1 ≤ needed ≤ n.
+ */
 export interface Quorum {
   readonly n: number;
   readonly needed: number;
   readonly timeoutMs: number;
 }
 
-/** Since the member began. */
+/** Cumulative counters since the member started. */
 export interface GossipCounts {
   datagramsSent: number;
   bytesSent: number;
-  /** Datagrams and connections: garbage, replays, other clusters. */
+  /** The number of datagrams and connections rejected because they were malformed, replayed or from another cluster. */
   refused: number;
   exchanges: number;
   suspicions: number;

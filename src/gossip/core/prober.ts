@@ -1,39 +1,48 @@
-/** Failure detection: direct and indirect probes, and Lifeguard's doubt in oneself (V6 to V8). Time-outs count ticks. */
+/**
+ * The SWIM failure detector. Probes one member at a time, first directly and then through other members, and lengthens
+ * its timeouts when this member itself seems unhealthy, as in Lifeguard (V6 to V8). Timeouts are counted in 250 ms
+ * ticks.
+ */
 import { isLive, type Member } from './members/member.ts';
 import type { Parts } from './parts.ts';
 import { encode } from './wire/fields.ts';
 import type { Link } from './wire/link.ts';
 import { type Ack, MESSAGE, type Ping } from './wire/messages.ts';
 
-/** Of the direct half of a probe, and of the indirect one. */
+/** The base length, in ticks, of each of a probe's two phases: the direct ping and the indirect pings. */
 const HALF_TICKS = 2;
 const HELPERS = 3;
 const SCORE_MAX = 8;
 const RELAYS_MAX = 64;
-/** After so many answers by TCP without one datagram between them, loss is no likely cause. */
+/**
+ * UDP is considered blocked after this many probes in a row were acknowledged over TCP with no datagram in between.
+ * Ordinary packet loss is unlikely to explain that.
+ */
 const BLOCKED_AFTER = 5;
 
 interface Probe {
   readonly target: Member;
   readonly sequence: number;
   readonly sentMs: number;
-  /** The target's, at the start: a later one shows that it lives. */
+  /** The target's refutation number when the probe started. If the number has risen since, the target is alive. */
   readonly refutation: number;
   readonly halfTicks: number;
   readonly isRepeated: boolean;
   ticks: number;
   isAnswered: boolean;
-  /** Helpers were asked, and none has said a word. */
+  /**
+   * True if other members were asked to ping the target and none has replied, which suggests a local network problem.
+   */
   isUnheard: boolean;
 }
 
 export class Prober {
   readonly #parts: Parts;
-  /** Still to be probed in this round, from the end. */
+  /** The members still to be probed in this round. The next one is at the end of the array. */
   readonly #order: Member[] = [];
-  /** Pings sent for others, by their sequence here. */
+  /** The pings that this member sent on behalf of other members, keyed by the local sequence number. */
   readonly #relays = new Map<number, { readonly link: Link; readonly sequence: number }>();
-  /** Of this member's name, and not yet heard from. */
+  /** Other members that have the same name as this one and have not yet acknowledged a probe. */
   readonly #namesakes = new Set<Member>();
   #probe: Probe | null = null;
   #sequence = 0;
@@ -44,7 +53,10 @@ export class Prober {
     this.#parts = parts;
   }
 
-  /** A newcomer takes a random place in the round. A namesake is next: it is a predecessor, or a mistake to be told. */
+  /**
+   * Adds a newly live member at a random position in the probe order. A member with the same name as this one is probed
+   * next: it is either this member's dead previous run, or a name conflict that must be reported.
+   */
   came(member: Member): void {
     const { self } = this.#parts.members;
     if (member.name !== self.name) return this.#shuffleIn(member);
@@ -62,7 +74,8 @@ export class Prober {
     const probe = this.#probe;
     if (hasPaused) this.doubtSelf();
     if (probe === null) return this.#begin(this.#next());
-    // Once only: a member that stalls all the time must find the dead too.
+    // Restart the probe after a process pause, but only once, so that a member that pauses often still detects
+    // failures.
     if (hasPaused && !probe.isAnswered && !probe.isRepeated && isLive(probe.target))
       return this.#begin(probe.target, true);
     probe.ticks += 1;
@@ -93,7 +106,10 @@ export class Prober {
     };
   }
 
-  /** `askedMs`: when the request left, where it went by TCP. */
+  /**
+   * Handles the acknowledgement of a ping.
+   * @param askedMs The monotonic time at which the ping was sent over TCP, or undefined if it was sent over UDP.
+   */
   acked(ack: Ack, askedMs?: number): void {
     const { members, datagrams, time, schedule } = this.#parts;
     for (const record of ack.records) members.merge(record);
@@ -109,7 +125,7 @@ export class Prober {
     schedule.compare(probe.target, ack, askedMs !== undefined && this.#isBlocked(probe.target));
   }
 
-  /** Another member asks this one to probe for it. */
+  /** Handles an indirect probe request: pings the member `id` on behalf of the member at the other end of `link`. */
   pingFor(link: Link, sequence: number, id: number): void {
     const { members, datagrams } = this.#parts;
     const target = members.get(id);
@@ -200,7 +216,7 @@ export class Prober {
   #judge({ target, sequence, refutation, ticks, isAnswered, isUnheard }: Probe): void {
     const { context, members, datagrams } = this.#parts;
     if (isAnswered) {
-      // An answer that needed the stretch is no reason to shorten it.
+      // Shorten the probe timeout again only if the reply would also have met the base timeout.
       if (ticks <= 2 * HALF_TICKS) this.#score = Math.max(0, this.#score - 1);
       if (this.#namesakes.delete(target)) this.#tellOfNamesake(target);
       return;

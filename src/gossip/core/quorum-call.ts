@@ -1,4 +1,7 @@
-/** One read or write that waits for some of the key's n members (V20 to V22). */
+/**
+ * Runs one quorum read or write of a gossiped key. The request goes to the key's n replicas, and the call completes
+ * when enough of them have replied (V20 to V22).
+ */
 import { KeyvalError } from '../../errors.ts';
 import { compareStamps, type Entry, newestOf, shownKey } from './map/entry.ts';
 import { isLive, type Member } from './members/member.ts';
@@ -25,7 +28,9 @@ export class QuorumCall {
     this.#majority = Math.floor(quorum.n / 2) + 1;
   }
 
-  /** Null: absent. */
+  /**
+   * Returns the newest entry among the replies, after read repair if they differ. Returns null if there is no entry.
+   */
   async get(): Promise<Entry | null> {
     const { needed } = this.#quorum;
     await this.#place(needed);
@@ -58,7 +63,8 @@ export class QuorumCall {
         throw this.#error(`this member has not joined the others within ${this.#quorum.timeoutMs} ms`);
       await parts.context.sleep(Math.min(ASK_AGAIN_MS, this.#leftMs));
     }
-    // The first member of a group joins nobody, and may be called a moment before the others arrive.
+    // Wait for enough members to join. The first member of a group counts as synced at once, and may get a call just
+    // before the others arrive.
     while (parts.places.of(this.#key, needed).length < needed && this.#leftMs > 0)
       await parts.context.sleep(Math.min(ASK_AGAIN_MS, this.#leftMs));
     const places = parts.places.of(this.#key, this.#quorum.n);
@@ -75,7 +81,12 @@ export class QuorumCall {
     );
   }
 
-  /** `mayBeDeleted`: a member that answered with nothing may have forgotten a deletion, which others still have. */
+  /**
+   * Writes the newest entry back to the replicas (read repair). Returns the entry that the read should return, or null
+   * if a replica reports that the entry was deleted.
+   * @param mayBeDeleted True if some replica had no entry. That replica may have dropped a tombstone that others still
+   *   hold, so a newer entry reported during the repair takes precedence.
+   */
   async #repair(entry: Entry, mayBeDeleted: boolean): Promise<Entry | null> {
     const replies = await this.#write(entry, Math.max(this.#quorum.needed, this.#majority));
     const later = mayBeDeleted ? newestOf(replies.map((reply) => reply.later)) : null;
@@ -89,7 +100,10 @@ export class QuorumCall {
     );
   }
 
-  /** Asks all places, each again until `answerOf` finds an answer in its reply. */
+  /**
+   * Sends `request` to all live replicas and returns the results once there are `needed` of them. A replica is retried
+   * until `answerOf` returns a result for its reply. Throws if the deadline passes first.
+   */
   async #gather<T>(request: Request, needed: number, answerOf: (reply: Reply) => T | undefined): Promise<T[]> {
     const { context, members, requests } = this.#parts;
     const answers = new Map<Member, T>();

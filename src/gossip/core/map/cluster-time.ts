@@ -1,14 +1,19 @@
-/** The time that stamps are taken from: the monotonic clock plus an offset on which the members agree (V13). */
+/**
+ * Maintains the cluster time, which gossip members use to timestamp writes. It is the local monotonic clock plus an
+ * offset that is adjusted to agree with the other members (V13).
+ */
 import type { GossipContext } from '../context.ts';
 
 const TOLERANCE_MS = 100;
-/** A slower answer says too little about when it was given. */
+/** Clock samples with a longer round-trip time are ignored, because they are too imprecise. */
 const ROUND_TRIP_MS_MAX = 450;
 const WALL_CLOCK_OFF_MS = 60_000;
 const TEN_YEARS_MS = 3653 * 24 * 3_600_000;
 
 export class ClusterTime {
-  /** This member has met another. Before that, none of its stamps has left it. */
+  /**
+   * True once this member has synced its clock with a peer. Until then, it has sent none of its timestamps to others.
+   */
   isSettled = false;
   readonly #context: GossipContext;
   readonly #beganMs: number;
@@ -30,14 +35,18 @@ export class ClusterTime {
     return Math.floor(this.#context.nowMs - this.#beganMs);
   }
 
-  /** V12. Either clock may be the one that is decades behind. */
+  /**
+   * Returns true if a timestamp is ten years or more in the future (V12). It must be that far ahead of both the cluster
+   * time and the wall clock, because either one could be decades behind.
+   */
   isTooFarAhead(timeMs: number): boolean {
     return timeMs - this.nowMs >= TEN_YEARS_MS && timeMs - this.#context.ports.clock.unixMs() >= TEN_YEARS_MS;
   }
 
   /**
-   * Takes over a time that was read within the last `sinceMs`, unless the own one agrees with it: clocks that are
-   * synchronized are closer than the network can tell. Returns the shift.
+   * Adopts a peer's time, which was read at some point in the last `sinceMs`. Keeps the local time if the two agree
+   * within the measurement error, since synchronized clocks are more accurate than this estimate. Returns the
+   * adjustment in milliseconds.
    */
   settle(timeMs: number, sinceMs: number): number {
     const aheadMs = Math.round(timeMs + sinceMs / 2 - this.nowMs);
@@ -48,7 +57,10 @@ export class ClusterTime {
     return shiftMs;
   }
 
-  /** The answer to a probe that left at `askedMs`. */
+  /**
+   * Records the peer's time from the reply to a probe sent at `askedMs`. Moves the local offset to the median of itself
+   * and the last two samples if it is at least 100 ms off.
+   */
   sample(timeMs: number, askedMs: number): void {
     const { nowMs } = this.#context;
     if (nowMs - askedMs > ROUND_TRIP_MS_MAX) return;
@@ -57,7 +69,8 @@ export class ClusterTime {
       (a, b) => a - b,
     )[1] as number;
     this.#lastSampleMs = sampleMs;
-    // Not every time: two members that probe each other in step would swap their times for ever.
+    // Skip one adjustment in four at random. Otherwise two members that probe each other in lockstep could swap their
+    // times forever.
     if (Math.abs(medianMs - this.#offsetMs) >= TOLERANCE_MS && this.#context.below(4) > 0) this.#offsetMs = medianMs;
     this.#checkWallClock();
   }

@@ -1,4 +1,7 @@
-/** A write of the gossiped map, and the order of writes (V12). */
+/**
+ * Defines the entries of the gossiped map, validates them, and orders them by their hybrid logical timestamps, or
+ * "stamps" (V12).
+ */
 import { KeyvalError } from '../../../errors.ts';
 import { KEY_BYTES_MAX, VALUE_BYTES_MAX, VALUE_TAG_BYTES } from '../limits.ts';
 import { utf8 } from '../wire/fields.ts';
@@ -11,7 +14,7 @@ export interface Stamp {
 
 export interface Write extends Stamp {
   readonly key: string;
-  /** Among all writes of its writer, from 1 (V14). */
+  /** The write's sequence number among all writes of the same writer, starting at 1 (V14). */
   readonly number: number;
 }
 
@@ -22,17 +25,23 @@ export const NONE_BEATEN: readonly Numbered[] = [];
 
 export interface Entry extends Write {
   readonly origin: string;
-  /** Null: a deletion. */
+  /** The value, or null if the entry is a tombstone. */
   readonly value: Uint8Array | null;
-  /** For how long the sender has kept a deletion: otherwise new members would hand it on for ever. */
+  /**
+   * How long the sender has held this tombstone, or 0 for a value. Without the age, each new member would restart the
+   * retention period and the tombstone would never expire.
+   */
   readonly ageMs: number;
-  /** Values that it has beaten and the sender's vector does not cover: nothing else keeps them out (V15). */
+  /**
+   * The older writes that this entry superseded and that the sender's version vector does not cover yet. Only this
+   * entry prevents them from being accepted again, so a tombstone is retained while the list is not empty (V15).
+   */
   readonly beaten: readonly Numbered[];
 }
 
 const COUNTER_MAX = 0xffff;
 
-/** Above 0: `a` is the later one. */
+/** Compares two timestamps. Returns a positive number if `a` is later, a negative one if `b` is, and 0 if equal. */
 export function compareStamps(a: Stamp, b: Stamp): number {
   return a.timeMs - b.timeMs || a.counter - b.counter || a.writer - b.writer;
 }
@@ -50,17 +59,21 @@ export function stampAbove(last: Stamp | null, nowMs: number, writer: number): S
   return { timeMs: last.timeMs, counter: last.counter + 1, writer };
 }
 
-/** What it counts towards the map's limit. */
+/** Returns the number of bytes that an entry counts towards the map's size limit: its UTF-8 key plus its value. */
 export function sizeOf({ key, value }: Pick<Entry, 'key' | 'value'>): number {
   return (/^[ -~]*$/.test(key) ? key : utf8(key)).length + (value?.length ?? 0);
 }
 
-/** For messages. */
+/** Quotes a key for an error message, truncating it to 60 characters. */
 export function shownKey(key: string): string {
   return JSON.stringify(key.length > 60 ? `${key.slice(0, 60)}…` : key);
 }
 
-/** @throws KeyvalError KV_BAD_KEY, KV_TOO_LARGE */
+/**
+ * Validates the key and value of a write.
+ * @throws KeyvalError KV_BAD_KEY if the key is empty, too long or malformed, or KV_TOO_LARGE if the value exceeds 64
+ *   KiB.
+ */
 export function checkWrite(key: string, value: Uint8Array | null): void {
   if (key === '' || (3 * key.length > KEY_BYTES_MAX && utf8(key).length > KEY_BYTES_MAX)) {
     throw new KeyvalError(

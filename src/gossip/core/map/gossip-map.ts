@@ -1,4 +1,7 @@
-/** This member's replica of the last-writer-wins map, with deletions that are kept only as long as needed (V12 to V15, V18). */
+/**
+ * This member's replica of the gossiped last-writer-wins map. A deletion is stored as a tombstone until the version
+ * vector alone can prevent the deleted value from coming back (V12 to V15, V18).
+ */
 import { KeyvalError } from '../../../errors.ts';
 import { hashOf, plus } from '../checksum.ts';
 import { type GossipContext, randomId } from '../context.ts';
@@ -21,12 +24,12 @@ import { VersionVector, type WriterProgress } from './version-vector.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
-/** Beyond this, deletions make room after their hour. */
+/** Above this many keys, tombstones are dropped after the minimum of one hour instead of being retained for a day. */
 const CROWDED_KEYS = 0.8 * KEYS_MAX;
 
 export class GossipMap {
   readonly vector: VersionVector = new VersionVector();
-  /** Over the keys and stamps of values (V17). */
+  /** The checksum of the keys and timestamps of all values, excluding tombstones (V17). */
   sum = 0;
   bytes = 0;
   readonly #context: GossipContext;
@@ -45,13 +48,13 @@ export class GossipMap {
     return this.#slots.size - this.#deletions.size;
   }
 
-  /** Deletions too. */
+  /** Returns the entry for a key, which may be a tombstone, or null if there is none. */
   get(key: string): Entry | null {
     const slot = this.#slots.get(key);
     return slot === undefined ? null : this.entryOf(slot);
   }
 
-  /** As it is sent. */
+  /** Returns a slot's entry as it is sent to peers, with its current tombstone age and list of superseded writes. */
   entryOf(slot: Slot): Entry {
     const { entry, keptSinceMs } = slot;
     const ageMs = entry.value === null ? Math.min(DAY_MS, Math.ceil(this.#context.nowMs - keptSinceMs)) : 0;
@@ -67,8 +70,9 @@ export class GossipMap {
   }
 
   /**
-   * A write of this member, later than `above` and than what is here.
-   * @throws KeyvalError KV_OUT_OF_MEMORY
+   * Applies a local write and returns its entry. The write's timestamp is later than both `above` and the key's current
+   * entry.
+   * @throws KeyvalError KV_OUT_OF_MEMORY if the write would exceed the map's key or byte limit.
    */
   write(key: string, value: Uint8Array | null, above: Stamp | null = null): Entry {
     if (!this.#hasRoom({ key, value }, 1)) {
@@ -96,18 +100,22 @@ export class GossipMap {
     return this.get(key) as Entry;
   }
 
-  /** Whether this write would become the key's last. */
+  /** Returns true if the write has not been seen yet and is newer than the key's current entry. */
   lacks(write: Write): boolean {
     return write.number > this.vector.upTo(write.writer) && !this.#holds(write);
   }
 
-  /** This write, or a later one. */
+  /** Returns true if the map holds this write or a later write of the same key. */
   #holds(write: Write): boolean {
     const slot = this.#slots.get(write.key);
     return slot !== undefined && compareStamps(slot.entry, write) >= 0;
   }
 
-  /** A write that another member has sent. What is refused does not count as seen. */
+  /**
+   * Applies a write received from another member. Returns `taken` if it is now the key's entry, `old` if it was seen
+   * before or is superseded, or `refused` if the map is full or the timestamp is implausible. A rejected write is not
+   * recorded in the version vector, so it can be accepted later.
+   */
   take(entry: Entry): 'taken' | 'old' | 'refused' {
     if (entry.number <= this.vector.upTo(entry.writer)) return 'old';
     const isOld = this.#holds(entry);
@@ -119,7 +127,10 @@ export class GossipMap {
     return isOld ? 'old' : 'taken';
   }
 
-  /** The vector of a snapshot whose unseen entries have all been taken. */
+  /**
+   * Merges a peer's version vector into the local one. The caller must first apply every unseen entry of the snapshot
+   * that the vector came from.
+   */
   catchUp(theirs: readonly WriterProgress[]): void {
     for (const progress of theirs) {
       this.#checkOwnNumber(progress.writer, progress.upTo);
@@ -128,7 +139,7 @@ export class GossipMap {
     this.vector.forgetIdle(this.#writer);
   }
 
-  /** Removes a value that the member `origin` knows to be deleted, unless it was overwritten meanwhile. */
+  /** Removes a value that the member named `origin` has seen deleted, unless the key has been overwritten since. */
   drop(entry: Entry, origin: string): void {
     const slot = this.#slots.get(entry.key);
     if (slot?.entry !== entry) return;
@@ -136,7 +147,10 @@ export class GossipMap {
     this.#context.listener.changed({ ...entry, value: null, origin });
   }
 
-  /** At the first meeting, when all entries are this member's own and nobody has seen them (V13). */
+  /**
+   * Shifts all timestamps by `byMs` when this member first adopts the cluster time. This is safe because at that point
+   * every entry is a local write that no other member has seen (V13).
+   */
   shiftStamps(byMs: number): void {
     if (byMs === 0) return;
     this.vector.shiftTimes(byMs);
@@ -147,7 +161,11 @@ export class GossipMap {
     }
   }
 
-  /** Forgets the deletions whose work the vector does now. `missesMembers`: they may come back with older writes. */
+  /**
+   * Removes the tombstones that are no longer needed because the version vector now rejects the values they deleted.
+   * @param missesMembers True if some members are unreachable. They may return with older writes, so tombstones are
+   *   retained for a day instead of an hour.
+   */
   sweep(missesMembers: boolean): void {
     if (this.#deletions.size === 0) return;
     const { nowMs } = this.#context;
@@ -155,7 +173,7 @@ export class GossipMap {
     const { oldestGapMs } = this.vector;
     for (const slot of this.#deletions) {
       const keptMs = nowMs - slot.keptSinceMs;
-      // The next write of the key has to be stamped above one from a clock that was ahead.
+      // A tombstone with a future timestamp must stay, so that the next write of the key gets a later timestamp.
       if (keptMs < HOUR_MS || slot.entry.timeMs >= timeMs || this.#uncovered(slot.beaten).length > 0) continue;
       const mayBeNeeded = keptMs < DAY_MS && (missesMembers || oldestGapMs <= slot.keptSinceMs + HOUR_MS);
       if (!mayBeNeeded || this.#slots.size > CROWDED_KEYS) this.#remove(slot);
@@ -172,7 +190,10 @@ export class GossipMap {
     return true;
   }
 
-  /** What takes no more room always fits. */
+  /**
+   * Returns true if the entry fits within `times` the map's limits. An overwrite that does not grow the map always
+   * fits.
+   */
   #hasRoom(entry: Pick<Entry, 'key' | 'value'>, times: number): boolean {
     const slot = this.#slots.get(entry.key);
     if (slot === undefined && this.#slots.size >= times * KEYS_MAX) return false;
@@ -198,7 +219,9 @@ export class GossipMap {
       this.#context.listener.changed(entry);
   }
 
-  /** The winner takes over what the loser has kept out. */
+  /**
+   * Records that the entry in `slot` supersedes `loser`, and also the writes that `loser` had superseded (`keptOut`).
+   */
   #beat(slot: Slot, loser: Entry, keptOut: Entry['beaten']): void {
     const { value, writer, number } = loser;
     const isValue = value !== null && compareStamps(slot.entry, loser) !== 0;
@@ -206,7 +229,7 @@ export class GossipMap {
     slot.beaten = this.#uncovered([...slot.beaten, ...keptOut, ...(isValue ? [{ writer, number }] : [])]);
   }
 
-  /** The highest of each writer that lies beyond the vector. */
+  /** Filters a list of superseded writes down to the highest of each writer that the version vector does not cover. */
   #uncovered(beaten: Entry['beaten']): Entry['beaten'] {
     const open = beaten.filter(({ writer, number }) => number > this.vector.upTo(writer));
     if (open.length === 0) return NONE_BEATEN;

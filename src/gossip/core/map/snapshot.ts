@@ -1,21 +1,24 @@
-/** Entries and version vector of one moment: the vector may be taken over only together with these entries (V15). */
+/**
+ * A point-in-time view of the gossiped map's entries and version vector, used to sync with a peer. The two must be
+ * captured together, because the peer may adopt the vector only after it has applied exactly these entries (V15).
+ */
 import { plus } from '../checksum.ts';
 import type { Entry } from './entry.ts';
 import type { WriterProgress } from './version-vector.ts';
 
-/** A key's last write. A new write gets a new slot. */
+/** Holds the latest write of one key. Every write creates a new slot, so snapshots can share slots with the map. */
 export interface Slot {
   readonly entry: Entry;
-  /** Over key and stamp; 0 for a deletion. */
+  /** The hash of the entry's key and timestamp, or 0 for a tombstone. */
   readonly hash: number;
-  /** When a deletion last beat a value; monotonic. */
+  /** The monotonic time at which a tombstone's retention period started. Reset whenever it supersedes another value. */
   keptSinceMs: number;
-  /** As an entry's, kept up to date. */
+  /** The superseded writes that the version vector does not cover yet: an up-to-date version of `Entry.beaten`. */
   beaten: Entry['beaten'];
 }
 
 export interface WriterDigest extends WriterProgress {
-  /** Over the writer's values up to `upTo` that are still held. */
+  /** The checksum of this writer's values that are still in the map and have a sequence number of at most `upTo`. */
   readonly sum: number;
 }
 
@@ -32,7 +35,10 @@ export class Snapshot {
     return this.#progress.map((progress) => ({ ...progress, sum: this.#sumUpTo(progress) }));
   }
 
-  /** In each writer's order, so that an exchange that breaks off has advanced the receiver's vector as far as it can. */
+  /**
+   * Returns the entries that a peer's version vector does not cover. Each writer's entries are sorted by sequence
+   * number, so that even an interrupted sync advances the peer's vector as far as possible.
+   */
   unseenBy(theirs: readonly WriterProgress[]): Slot[] {
     const seen = new Map(theirs.map(({ writer, upTo }) => [writer, upTo]));
     return [...this.#byWriter].flatMap(([writer, slots]) => {
@@ -41,7 +47,7 @@ export class Snapshot {
     });
   }
 
-  /** The writers of which the other side holds other values than this one, as far as it has seen them. */
+  /** Returns the peer's digests that do not match this snapshot's values over the same range of sequence numbers. */
   differingFrom(theirs: readonly WriterDigest[]): WriterDigest[] {
     const onceEach = new Map(theirs.map((digest) => [digest.writer, digest]));
     return [...onceEach.values()].filter((digest) => this.#sumUpTo(digest) !== digest.sum);
@@ -51,7 +57,10 @@ export class Snapshot {
     return [...new Set(writers)].flatMap((writer) => this.#valuesUpTo(writer, Infinity).map(({ hash }) => hash));
   }
 
-  /** The values that the other side has seen and no longer has. `hashes`: what it has of these writers. */
+  /**
+   * Returns the values that the peer has seen but no longer holds, which means that they were deleted or overwritten.
+   * @param hashes The hashes of the values that the peer still holds from the writers in `theirs`.
+   */
   droppedBy(theirs: readonly WriterProgress[], hashes: readonly number[]): Entry[] {
     const held = new Set(hashes);
     return theirs

@@ -1,13 +1,18 @@
-/** For each writer, the number up to which all its writes were seen: held, or beaten by a later one (V14). */
+/**
+ * The version vector of the gossiped map. For each writer, it records the sequence number up to which this member has
+ * seen every write, whether the write is still in the map or has been superseded (V14).
+ */
 import { hashOf, plus } from '../checksum.ts';
 
-/** Of writers without an entry, the latest so many are remembered (V15). */
+/** How many writers with no remaining entries the version vector retains. The most recent ones are kept (V15). */
 export const IDLE_WRITERS_MAX = 20_000;
 
 export interface WriterProgress {
   readonly writer: number;
   readonly upTo: number;
-  /** Its highest stamp: all members forget the same writers first. */
+  /**
+   * The time of the writer's latest write. Idle writers are evicted in this order, so all members evict the same ones.
+   */
   readonly lastMs: number;
 }
 
@@ -15,7 +20,7 @@ interface Row extends WriterProgress {
   upTo: number;
   lastMs: number;
   highest: number;
-  /** Some number below `gapBelow` has been missing since `gapMs`. */
+  /** If greater than `upTo`, some sequence number below this one has been missing since the monotonic time `gapMs`. */
   gapBelow: number;
   gapMs: number;
   entries: number;
@@ -38,14 +43,19 @@ export class VersionVector {
     return this.progress().reduce((sum, { writer, upTo }) => plus(sum, hashOf('', writer, upTo)), 0);
   }
 
-  /** Since when a number is missing, at the longest; Infinity: none is. */
+  /**
+   * The monotonic time at which the oldest open gap in any writer's sequence appeared, or Infinity if there is no gap.
+   */
   get oldestGapMs(): number {
     let oldestMs = Infinity;
     for (const row of this.#rows.values()) if (row.gapBelow > row.upTo) oldestMs = Math.min(oldestMs, row.gapMs);
     return oldestMs;
   }
 
-  /** One write, which may lie beyond a gap. */
+  /**
+   * Records one write. The writer's position advances only if `number` is the next in sequence; otherwise there is a
+   * gap.
+   */
   saw(writer: number, number: number, timeMs: number, nowMs: number): void {
     const row = this.#row(writer);
     row.highest = Math.max(row.highest, number);

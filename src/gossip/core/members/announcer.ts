@@ -1,4 +1,7 @@
-/** Tells the listener who has come and gone, and holds back the returns of a member that flaps (V11). */
+/**
+ * Reports members that join, fail or leave to the listener. If a member keeps failing and returning (flapping), its
+ * return is reported only after it has been stable for 30 s (V11).
+ */
 import type { GossipContext } from '../context.ts';
 import type { Member } from './member.ts';
 
@@ -8,7 +11,9 @@ const STEADY_MS = 30_000;
 
 export class Announcer {
   readonly #context: GossipContext;
-  /** By name, so that a program that crashes and restarts in a loop counts too. */
+  /**
+   * The times of each member's recent failures. Keyed by name, so that a process in a crash loop counts as flapping.
+   */
   readonly #deathsMs = new Map<string, number[]>();
   readonly #heldSinceMs = new Map<Member, number>();
 
@@ -23,10 +28,11 @@ export class Announcer {
   }
 
   /**
-   * Announces that a member is dead or has left. A restarted member is often known before its previous incarnation is found dead.
-   * It is then announced again, so that the last event for a name is `alive` while a member with that name lives.
+   * Announces that a member is dead or has left. A restarted member often joins before its previous run is declared
+   * dead. The new run is then announced again, so that the last event for a name is `alive` while a member with that
+   * name is running.
    *
-   * @param live the other members that are still alive or suspected
+   * @param live The other members that are still alive or suspect.
    */
   went(member: Member, live: readonly Member[]): void {
     const { name, state } = member;

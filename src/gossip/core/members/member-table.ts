@@ -1,4 +1,7 @@
-/** Who is a member and in which state: SWIM's order of records, suspicions and their ends, refutation (V5 to V9, V11). */
+/**
+ * The SWIM membership table. Merges member records from peers, declares suspects dead when their timeout expires, and
+ * refutes claims that this member has failed (V5 to V9, V11).
+ */
 import { isLoopback } from '../../../base/address.ts';
 import { hashOf, plus } from '../checksum.ts';
 import type { GossipContext } from '../context.ts';
@@ -8,33 +11,39 @@ import { Announcer } from './announcer.ts';
 import { ACCUSERS_MAX, ADDRESS_BYTES_MAX, isLive, Member, type MemberRecord, NOBODY, STATES } from './member.ts';
 
 const SUSPICION_MS = 4000;
-/** By the number of accusers: from six times as long down to once, logarithmically (Lifeguard). */
+/**
+ * The suspicion timeout multiplier, indexed by the number of members that suspect the target. It falls logarithmically
+ * from 6 to 1 as others confirm the suspicion, as in Lifeguard.
+ */
 const SUSPICION_FACTORS = [6, 6, 2.85, 1];
 const RETIRE_MS = 10 * 60_000;
 const FORGET_MS = 24 * 3_600_000;
-/** Each costs a round of news, and takes the place of an interface's address. */
+/**
+ * How many of its own addresses a member learns from peers. Each one costs a broadcast and may displace the address of
+ * a local interface.
+ */
 const ADDRESSES_LEARNT_MAX = 2;
 
 export interface MemberEvents {
-  /** Others are to hear of its present record. */
+  /** Called when a member's current record should be broadcast to the group. */
   spread(member: Member): void;
   came(member: Member): void;
-  /** This member has contradicted a suspicion, or its death. */
+  /** Called when this member has refuted a claim that it is suspect or, if `wasDead` is true, dead. */
   refuted(wasDead: boolean): void;
 }
 
 export class MemberTable {
   readonly self: Member;
-  /** The others that are alive or suspected. */
+  /** The other members that are alive or suspect. */
   readonly live: Member[] = [];
-  /** Over who lives and who is dead with a place (V17). */
+  /** The checksum of the live members and of the dead members that still count as quorum replicas (V17). */
   sum = 0;
   readonly #context: GossipContext;
   readonly #events: MemberEvents;
   readonly #announcer: Announcer;
   readonly #others = new Map<number, Member>();
   readonly #suspects = new Set<Member>();
-  /** Dead, retired or left, in the order in which this member learnt it. */
+  /** The members that are dead, retired or have left, in the order in which this member learned of it. */
   readonly #gone = new Set<Member>();
   #addressesLearnt = 0;
   #neighbour: Member | undefined;
@@ -59,12 +68,14 @@ export class MemberTable {
     return member !== undefined && isLive(member);
   }
 
-  /** This one first. */
+  /** Returns all known members in any state, starting with this one. */
   all(): Member[] {
     return [this.self, ...this.#others.values()];
   }
 
-  /** The next living member on the ring of incarnations (V16). */
+  /**
+   * The live member with the next higher ID, wrapping around to the lowest. Undefined if no other member is live (V16).
+   */
   get neighbour(): Member | undefined {
     const own = this.self.id;
     const distance = ({ id }: Member): number => id - own + (id > own ? 0 : 2 ** 53);
@@ -72,19 +83,22 @@ export class MemberTable {
     return this.#neighbour;
   }
 
-  /** Those that died and may come back. */
+  /** Returns the members that failed rather than left, and so may come back. */
   lost(): Member[] {
     return [...this.#gone].filter(({ state }) => state !== 'left');
   }
 
-  /** What goes with every probe and meeting: this member's record, and the other's if it has something to refute. */
+  /**
+   * Returns the records to include in a probe or state sync with the member `id`: this member's record, plus the peer's
+   * own record if it is not marked alive here, so that the peer can refute it.
+   */
   recordsFor(id: number): MemberRecord[] {
     const other = this.#others.get(id);
     const members = other === undefined || other.state === 'alive' ? [this.self] : [this.self, other];
     return members.map((member) => member.record(this.#context.nowMs));
   }
 
-  /** Takes what is newer than what is known, and passes it on. */
+  /** Applies a member record if it is newer than the local one, and rebroadcasts it unless `spreads` is false. */
   merge(record: MemberRecord, spreads = true): void {
     if (record.id === this.self.id) return this.#refute(record);
     const known = this.#others.get(record.id);
@@ -99,7 +113,10 @@ export class MemberTable {
     if (spreads && (order > 0 || isConfirmed) && (wasLive || isLive(member))) this.#events.spread(member);
   }
 
-  /** The other side of an exchange may have been cut off from those it holds dead (V7). */
+  /**
+   * Merges a peer's full member list. A member that the peer lists as dead but that is live here only becomes suspect,
+   * because the peer may merely have been partitioned from it (V7).
+   */
   mergeList(records: readonly MemberRecord[], spreads: boolean): void {
     for (const record of records) {
       const isHearsay = (record.state === 'dead' || record.state === 'retired') && this.isLive(record.id);
@@ -110,12 +127,12 @@ export class MemberTable {
     }
   }
 
-  /** This member's own finding. */
+  /** Changes a member's state based on this member's own observation, rather than on a record from a peer. */
   declare(member: Member, state: 'suspect' | 'dead' | 'retired', accusers: readonly number[] = NOBODY): void {
     this.merge({ ...member.record(this.#context.nowMs), state, accusers });
   }
 
-  /** Another member has reached this one there: through a forwarded port, say. */
+  /** Advertises an additional address at which a peer has reached this member, for example through port forwarding. */
   reachedAt(address: string): void {
     const { self } = this;
     if (self.addresses.includes(address) || this.#addressesLearnt === ADDRESSES_LEARNT_MAX) return;
@@ -126,7 +143,11 @@ export class MemberTable {
     this.#events.spread(self);
   }
 
-  /** `pausedMs`: for so long this member could hear no refutation (V8). */
+  /**
+   * Declares suspects dead once their suspicion timeout has expired.
+   * @param pausedMs How long this process was paused. Timeouts are extended by it, since no refutation could be
+   *   received during the pause (V8).
+   */
   tick(pausedMs: number): void {
     const { nowMs } = this.#context;
     for (const member of this.#suspects) {
@@ -137,7 +158,10 @@ export class MemberTable {
     this.#announcer.tick();
   }
 
-  /** Retires and forgets the dead (V9, V20). */
+  /**
+   * Retires dead members, which removes them from quorums, and forgets members that have been gone for 24 hours (V9,
+   * V20).
+   */
   sweep(): void {
     const { nowMs } = this.#context;
     this.#announcer.sweep();
@@ -153,7 +177,10 @@ export class MemberTable {
     }
   }
 
-  /** A suspicion has run out that this member has hardly heard of: behind a cut, perhaps, where the suspect could not hear it either. */
+  /**
+   * Returns true if a record declares a member dead after a suspicion that this member has known of for less than 3 s.
+   * The suspicion may have run its course across a network partition, where the suspect could not refute it.
+   */
   #isPremature({ state, accusers, refutation }: MemberRecord, known: Member): boolean {
     if (state !== 'dead' || accusers.length === 0 || !isLive(known)) return false;
     const isSuspected = known.state === 'suspect' && known.refutation === refutation;
@@ -222,7 +249,7 @@ export class MemberTable {
     }
   }
 
-  /** True: the suspicion has more accusers now. */
+  /** Adds members to the list of those that suspect `member`. Returns true if the list grew. */
   #confirm(member: Member, accusers: readonly number[]): boolean {
     if (member.state !== 'suspect') return false;
     const before = member.accusers.length;
@@ -231,7 +258,7 @@ export class MemberTable {
   }
 }
 
-/** Above 0: the record is newer. Leaving is final (V11). */
+/** Returns a positive number if `record` supersedes the known state of the member. The `left` state is final (V11). */
 function compare(record: MemberRecord, known: Member): number {
   if (known.state === 'left') return -1;
   if (record.state === 'left') return 1;

@@ -1,11 +1,17 @@
-/** One incarnation: what members tell each other of it, and what only this member knows (V6). */
+/**
+ * Represents one incarnation (one run of a process) of a gossip member: the record that members gossip about it, and
+ * the connection state that is tracked only locally (V6).
+ */
 import type { MemberInfo } from '../ports.ts';
 
-/** At one refutation the later state wins. `retired`: dead, and without places in quorums (V20). */
+/**
+ * The member states in order of precedence: between records with the same refutation number, the later state wins. A
+ * `retired` member is dead and no longer counts as a replica in quorums (V20).
+ */
 export const STATES = ['alive', 'suspect', 'dead', 'retired', 'left'] as const;
 export type State = (typeof STATES)[number];
 
-/** The first, and the two that confirm it (V7). */
+/** The maximum number of members recorded as suspecting another: the first one and two confirmations (V7). */
 export const ACCUSERS_MAX = 3;
 export const ADDRESS_BYTES_MAX = 64;
 export const NOBODY: readonly number[] = [];
@@ -14,11 +20,14 @@ export interface MemberRecord {
   readonly id: number;
   readonly refutation: number;
   readonly state: State;
-  /** Of a suspicion, and of the death that it ended in. A death without any is certain (V6). */
+  /**
+   * The IDs of the members that suspect this member, or whose suspicion led to its death. Empty for a death that is
+   * certain because another process has taken over the member's address (V6).
+   */
   readonly accusers: readonly number[];
-  /** Since it died or left. */
+  /** The time since the member died or left, in milliseconds. 0 for a live member. */
   readonly ageMs: number;
-  /** In the cluster's time. */
+  /** When the member's process started, in cluster time. */
   readonly startedMs: number;
   readonly name: string;
   readonly addresses: readonly string[];
@@ -36,14 +45,16 @@ export class Member {
   refutation = 0;
   state: State = 'retired';
   accusers: readonly number[] = NOBODY;
-  /** When it was first suspected, or died; monotonic. */
+  /** The monotonic time at which the member entered its current state, such as suspect or dead. */
   sinceMs = 0;
-  /** Where it answered last, and where it took the last connection. */
+  /**
+   * The address from which the member last replied. `connectsAt` is the address of the last successful TCP connection.
+   */
   reachedAt: string | null = null;
   connectsAt: string | null = null;
-  /** Another incarnation has answered at `reachedAt`. */
+  /** True if a different process has replied at `reachedAt`, which suggests that this one is gone. */
   isReplaced = false;
-  /** Probes that TCP alone has answered since its last datagram. */
+  /** The number of probes that the member has acknowledged over TCP since its last UDP datagram arrived. */
   tcpAnswers = 0;
 
   constructor({ id, name, startedMs, addresses }: Pick<MemberRecord, 'id' | 'name' | 'startedMs' | 'addresses'>) {
@@ -53,13 +64,13 @@ export class Member {
     this.addresses = addresses;
   }
 
-  /** Every address worth trying. */
+  /** The addresses to try: the advertised ones, preceded by the address of the last reply if that is not among them. */
   get routes(): readonly string[] {
     const { reachedAt, addresses } = this;
     return reachedAt === null || addresses.includes(reachedAt) ? addresses : [reachedAt, ...addresses];
   }
 
-  /** Notes which incarnation has answered at an address. True: this one. */
+  /** Records that the incarnation `id` replied at `address`. Returns true if `id` is this member's. */
   answeredAs(id: number, address: string): boolean {
     if (id === this.id) this.reachedAt = address;
     if (address === this.reachedAt) this.isReplaced = id !== this.id;

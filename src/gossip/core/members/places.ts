@@ -1,4 +1,7 @@
-/** The members whose word counts for a key: rendezvous hashing over names, those of the dead included (V20). */
+/**
+ * Chooses a key's replicas for quorum calls by rendezvous hashing over member names. Dead members are included until
+ * they are retired, so that both sides of a network partition choose the same replicas (V20).
+ */
 import { absorbText, finish } from '../../../base/mix.ts';
 import { Rendezvous } from '../../../base/rendezvous.ts';
 import { isLive, type Member } from './member.ts';
@@ -7,7 +10,9 @@ import type { MemberTable } from './member-table.ts';
 export class Places {
   readonly #table: MemberTable;
   #holders: { readonly member: Member; readonly scores: Rendezvous }[] = [];
-  /** The table's checksum when the holders were listed. */
+  /**
+   * The member table's checksum when the candidate list was built. A different checksum means that the list is stale.
+   */
   #sum = -1;
 
   constructor(table: MemberTable) {
@@ -40,7 +45,10 @@ export class Places {
   }
 }
 
-/** The oldest that lives (V6); if none does, the last to go. */
+/**
+ * Returns true if `member` takes precedence over `rival`, which has the same name. The oldest live member wins (V6). If
+ * neither is live, the one that died or left last wins.
+ */
 function holdsNameBefore(member: Member, rival: Member): boolean {
   if (isLive(member) !== isLive(rival)) return isLive(member);
   return isLive(member) ? member.isOlderThan(rival) : member.sinceMs > rival.sinceMs;

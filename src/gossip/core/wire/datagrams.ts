@@ -1,7 +1,8 @@
 /**
- * Messages to and from members by datagram; a member without a link is greeted first (V2 to V4). After the greetings:
+ * Sends and receives gossip messages over UDP. Before the first message to a member, a handshake establishes a link: a
+ * session with its own keys and replay protection (V2 to V4). Every later datagram has this layout:
  *
- *     0xD6 · kind · incarnation u53 · nonce u53 · cookie u53 · counter u48 · messages, sealed where there is a secret
+ *     0xD6 · kind · incarnation u53 · nonce u53 · cookie u53 · counter u48 · messages (encrypted if there is a secret)
  */
 import { assert } from '../../../base/assert.ts';
 import { type GossipContext, randomId } from '../context.ts';
@@ -27,14 +28,19 @@ export const PAYLOAD_BYTES_MAX: number = DATAGRAM_BYTES_MAX - HEADER_BYTES - TAG
 const HELLOS = 4;
 const QUEUED_MAX = 32;
 const LINKS_MAX = 6 * MEMBERS_MAX;
-/** Both sides may have called, and each sends on the link that it heard on last. */
+/**
+ * How many idle links are retained per live member. More than one is needed because both sides may have started a
+ * handshake, and each sends on the link on which it last received.
+ */
 const LINKS_KEPT = 3;
-/** A link outlives its cookie: otherwise a replay would make it anew. */
+/**
+ * How long an idle link is retained. It must outlast the link's cookie, or a replayed datagram could recreate the link.
+ */
 const LINK_IDLE_MS = 3 * COOKIE_PERIOD_MS;
-/** For so long the other side still makes its end of the link from the cookie. */
+/** How long an unconfirmed link may be used. Within this time, the peer can still create its end from the cookie. */
 const UNCONFIRMED_MS = 0.8 * COOKIE_PERIOD_MS;
 
-/** Greetings under way to one member: the nonce for its address n is `nonce + n`. */
+/** A handshake in progress with one member. The hello sent to `addresses[n]` uses the nonce `nonce + n`. */
 interface Call {
   readonly nonce: number;
   readonly addresses: readonly string[];
@@ -46,7 +52,7 @@ export class Datagrams {
   readonly #context: GossipContext;
   readonly #handshake: Handshake;
   readonly #heard: (messages: readonly Message[], link: Link) => void;
-  /** By incarnation, the one to send on first. */
+  /** The links to each peer, keyed by its incarnation. The first link in each list is used for sending. */
   readonly #links = new Map<number, Link[]>();
   readonly #calls = new Map<Member, Call>();
   #linkCount = 0;
@@ -65,7 +71,7 @@ export class Datagrams {
     this.#sendOn(link, encode(MESSAGE, message));
   }
 
-  /** `payload`: encoded messages. */
+  /** Sends already encoded messages to a member, starting a handshake first if there is no usable link. */
   send(member: Member, payload: Uint8Array): void {
     const link = this.linkTo(member);
     if (link === null) this.greet(member, payload);
@@ -79,7 +85,7 @@ export class Datagrams {
       : null;
   }
 
-  /** Sends over a new link, to whichever of the member's addresses answers first (V6). */
+  /** Starts a handshake at all of the member's addresses, and sends `payload` to the first one that replies (V6). */
   greet(member: Member, payload: Uint8Array): void {
     let call = this.#calls.get(member);
     if (call === undefined) {
@@ -98,7 +104,9 @@ export class Datagrams {
     }
   }
 
-  /** Others have held this member dead, and may have dropped their ends. */
+  /**
+   * Marks all links as unconfirmed. Called when peers have declared this member dead and may have dropped their ends.
+   */
   doubtLinks(): void {
     for (const links of this.#links.values()) for (const link of links) link.isConfirmed = false;
   }
@@ -119,7 +127,8 @@ export class Datagrams {
     if (!this.#handshake.hears(from)) return;
     const kind = datagram[0] === GOSSIP_FIRST_BYTE && datagram.length <= DATAGRAM_BYTES_MAX ? datagram[1] : undefined;
     if (kind === Kind.fromCaller || kind === Kind.fromCallee) {
-      // Not logged: networks duplicate, and a restarted member gets what was meant for its predecessor.
+      // Count the rejection without logging it. Networks duplicate datagrams, and a restarted member receives datagrams
+      // meant for its previous run.
       if (!this.#open(plainView(datagram), from)) this.#context.counts.refused += 1;
       return;
     }
@@ -163,7 +172,10 @@ export class Datagrams {
     return true;
   }
 
-  /** A caller's first datagram brings the cookie back; its link is kept once the datagram has proved genuine. */
+  /**
+   * Returns the link that a datagram belongs to, or null if there is none. The initiator's first datagram echoes the
+   * handshake cookie, from which a new link is created. The link is stored only after the datagram is authenticated.
+   */
   #linkOf(header: Greeting, isCaller: boolean, from: string): Link | null {
     const known = this.#links
       .get(header.id)
@@ -176,7 +188,8 @@ export class Datagrams {
 
   #newLink(greeting: VerifiedGreeting, address: string, isCaller: boolean): Link {
     const link = new Link(greeting, address, isCaller, this.#handshake.keys(greeting, isCaller));
-    // Above every counter that this process has used, under whichever key.
+    // Start above every counter that this process has used on any link, so that a nonce is never reused with the same
+    // key.
     link.counter = this.#context.counts.datagramsSent;
     return link;
   }

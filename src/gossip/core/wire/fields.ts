@@ -1,16 +1,19 @@
-/** Layouts of fields, and ways to combine them: each message is described once, for writing and for reading. Big-endian. */
+/**
+ * Binary codecs for the fields of gossip messages, and combinators that build larger codecs from them. One definition
+ * of a message serves for both encoding and decoding. Integers are big-endian.
+ */
 import { ByteReader } from '../../../base/byte-reader.ts';
 import { ByteWriter } from '../../../base/byte-writer.ts';
 
 export interface Layout<T> {
   write(writer: ByteWriter, value: T): void;
-  /** Marks the reader as short when the bytes are no such value. */
+  /** Decodes one value. Sets `reader.isShort` if the input is truncated or invalid. */
   read(reader: ByteReader): T;
 }
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
-/** Written faster than the encoder is called. */
+/** Matches strings that are faster to encode byte by byte than with `TextEncoder`. */
 const SHORT_ASCII = /^[ -~]{0,64}$/;
 const scratch = new ByteWriter();
 
@@ -20,7 +23,7 @@ export function encode<T>(layout: Layout<T>, value: T): Uint8Array {
   return scratch.finish();
 }
 
-/** Null: the bytes are not exactly one such value. */
+/** Decodes `bytes` as exactly one value. Returns null if the input is invalid, truncated or has trailing bytes. */
 export function decode<T>(layout: Layout<T>, bytes: Uint8Array): T | null {
   const reader = new ByteReader(bytes);
   const value = layout.read(reader);
@@ -45,13 +48,13 @@ export const u8: Layout<number> = { write: (writer, value) => writer.u8(value), 
 export const u16: Layout<number> = { write: (writer, value) => writer.u16(value), read: (reader) => reader.u16() };
 export const u32: Layout<number> = { write: (writer, value) => writer.u32(value), read: (reader) => reader.u32() };
 
-/** Times are rounded down, and kept within the range. */
+/** A 48-bit unsigned integer. Values are rounded down and clamped on encoding, because times may be fractional. */
 export const u48: Layout<number> = {
   write: (writer, value) => writer.u48(Math.min(Math.max(0, Math.floor(value)), 2 ** 48 - 1)),
   read: (reader) => reader.u48(),
 };
 
-/** In seven bytes. */
+/** A 53-bit unsigned integer, encoded in seven bytes. */
 export const u53: Layout<number> = {
   write(writer, value) {
     writer.u8(Math.floor(value / 2 ** 48));
@@ -68,7 +71,7 @@ function atMost(reader: ByteReader, value: number, max: number): number {
   return 0;
 }
 
-/** One byte: the place among `values`. */
+/** Returns a codec that encodes a value as its index in `values`, in one byte. */
 export function oneOf<const T>(values: readonly T[]): Layout<T> {
   return {
     write: (writer, value) => writer.u8(values.indexOf(value)),
@@ -76,7 +79,7 @@ export function oneOf<const T>(values: readonly T[]): Layout<T> {
   };
 }
 
-/** A length in as few bytes as `max` needs. */
+/** Returns a codec for a length prefix of 1, 2 or 4 bytes, whichever is the smallest that can hold `max`. */
 function lengthUpTo(max: number): Layout<number> {
   const { write, read } = max <= 0xff ? u8 : max <= 0xffff ? u16 : u32;
   return { write, read: (reader) => atMost(reader, read(reader), Math.min(max, reader.left)) };
@@ -104,7 +107,7 @@ export function text(bytesMax: number): Layout<string> {
     },
     read(reader) {
       const read = raw.read(reader);
-      // For short ASCII a call of the decoder costs several times as much.
+      // For short ASCII strings, this is several times faster than `TextDecoder`.
       if (read.length <= 255 && read.every((byte) => byte < 0x80))
         return Reflect.apply(String.fromCharCode, null, read);
       try {
@@ -144,7 +147,7 @@ export function orNull<T>(layout: Layout<T>): Layout<T | null> {
 
 export type Fields<T> = { readonly [Name in keyof T]: Layout<T[Name]> };
 
-/** The fields one after the other, in the order given. */
+/** Returns a codec that encodes an object's fields consecutively, in the order in which `fields` lists them. */
 export function struct<T>(fields: Fields<T>): Layout<T> {
   const parts = Object.keys(fields).map((name) => ({ name: name as keyof T, layout: fields[name as keyof T] }));
   return {
@@ -159,7 +162,7 @@ export function struct<T>(fields: Fields<T>): Layout<T> {
   };
 }
 
-/** One byte for the kind, by its place in `kinds`, then that kind's fields. */
+/** Returns a codec for a tagged union: one byte for the index of the variant in `kinds`, followed by its fields. */
 export function union<T extends { readonly kind: string }>(
   kinds: {
     readonly [Kind in T['kind']]: Fields<Omit<Extract<T, { kind: Kind }>, 'kind'>>;

@@ -1,10 +1,12 @@
 /**
- * Greetings, and the keys that follow from them (V3, V4). A greeting has 64 bytes:
+ * The handshake between gossip members, and the session keys derived from it (V3, V4). The initiator (caller) sends a
+ * hello and the other side (callee) replies with a challenge. Both greetings have 64 bytes:
  *
  *     0xD6 · kind · highest version · incarnation u53 · nonce u53 · cookie u53 · 8 zeros · HMAC-SHA256 of all that
  *
- * Without a secret the HMAC's key follows from the cluster's name alone: it keeps clusters apart, and nobody out.
- * During a rotation a member calls with its own secret, and replies with whichever of its two secrets the caller used.
+ * Without a secret, the HMAC key is derived from the cluster name alone, which separates clusters but authenticates no
+ * one. While the secret is being rotated, a member initiates with its own secret and replies with whichever of its two
+ * secrets the initiator used.
  */
 import { readU48 } from '../../../base/bytes.ts';
 import { bareSecret } from '../../../base/secret.ts';
@@ -15,9 +17,9 @@ import { isPrivateAddress } from './private-address.ts';
 
 export const GREETING_BYTES = 64;
 export const TAG_BYTES = 16;
-/** A cookie is taken in the period that made it and in the next. */
+/** The interval at which handshake cookies change. A cookie is valid in the period it was issued in and in the next. */
 export const COOKIE_PERIOD_MS = 60_000;
-/** The second byte of a datagram. */
+/** The datagram types, stored in the second byte of a datagram. */
 export const Kind = { hello: 1, challenge: 2, fromCaller: 3, fromCallee: 4 } as const;
 
 const VERSION = 1;
@@ -25,14 +27,14 @@ const FIELD_BYTES = 24;
 const SIGNED_BYTES = 32;
 
 export interface Greeting {
-  /** The sender's incarnation. */
+  /** The sender's incarnation: the random ID of its current process. */
   readonly id: number;
   readonly nonce: number;
   readonly cookie: number;
 }
 
 export interface VerifiedGreeting extends Greeting {
-  /** Which secret signed it: 0 is this member's own, 1 is `acceptSecret`. */
+  /** The secret that signed the greeting: 0 for this member's own, 1 for `acceptSecret`. */
   readonly secretIndex: number;
 }
 
@@ -42,7 +44,7 @@ interface SecretKeys {
   readonly root: Uint8Array | null;
 }
 
-/** Of one link or connection. Null: there is no secret. */
+/** The encryption keys of one UDP link or TCP connection, one per direction. Null if no secret is configured. */
 export type Keys = { readonly sending: Uint8Array; readonly receiving: Uint8Array } | null;
 
 const GREETING = struct({ first: u8, kind: u8, version: u8, id: u53, nonce: u53, cookie: u53 });
@@ -72,7 +74,7 @@ export class Handshake {
     return this.#context.settings.secret !== null || isPrivateAddress(address);
   }
 
-  /** The same for a sender, which is counted and logged when it is refused. */
+  /** Returns true if traffic from this address is accepted. Otherwise counts and logs the rejection. */
   hears(from: string): boolean {
     if (this.talksTo(from)) return true;
     this.#context.refuse('without a secret only private and loopback addresses are heard', from);
@@ -87,7 +89,7 @@ export class Handshake {
     return joined([signed, ports.crypto.hmac(key, [signed])]);
   }
 
-  /** Null: refused. */
+  /** Parses and authenticates a handshake message. Returns null, and logs the reason, if it is invalid. */
   read(bytes: Uint8Array, kind: number, from: string): VerifiedGreeting | null {
     const { crypto } = this.#context.ports;
     const greeting = bytes.length === GREETING_BYTES ? decode(GREETING, bytes.subarray(0, FIELD_BYTES)) : null;
@@ -102,7 +104,10 @@ export class Handshake {
     return null;
   }
 
-  /** The cookie depends on the caller's secret, so the callee needs no state to remember which one it was. */
+  /**
+   * Computes the stateless cookie for a hello. The cookie covers the index of the secret that the initiator used, so
+   * this member does not have to store it.
+   */
   cookie({ id, nonce, secretIndex }: VerifiedGreeting, from: string, periodsAgo: number): number {
     const period = Math.floor(this.#context.nowMs / COOKIE_PERIOD_MS) - periodsAgo;
     return readU48(
@@ -120,7 +125,7 @@ export class Handshake {
     return null;
   }
 
-  /** For talking to the incarnation `id`. */
+  /** Derives the encryption keys for a session with the peer `id`. Returns null if no secret is configured. */
   keys({ id, nonce, cookie, secretIndex }: VerifiedGreeting, isCaller: boolean): Keys {
     const { root } = this.#secrets[secretIndex] as SecretKeys;
     if (root === null) return null;
@@ -141,7 +146,9 @@ export class Handshake {
   }
 }
 
-/** Readers copy by `slice`, which for a subclass of Node.js would share the memory. */
+/**
+ * Returns a plain `Uint8Array` view of the bytes. Decoders rely on `slice` to copy, but `Buffer.slice` shares memory.
+ */
 export function plainView(bytes: Uint8Array): Uint8Array {
   return bytes.constructor === Uint8Array ? bytes : new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
 }

@@ -1,24 +1,27 @@
-/** The datagrams that follow one handshake: where they go, their keys, and which counters have been seen (V4). */
+/**
+ * A link is a UDP session with one peer, established by a handshake. It holds the peer's address, the encryption keys
+ * and a sliding window of received counters for replay protection (V4).
+ */
 import type { Greeting, Keys } from './handshake.ts';
 
 const WINDOW = 1024;
 
 export class Link {
-  /** The other side's incarnation. */
+  /** The peer's incarnation: the random ID of its current process. */
   readonly id: number;
   readonly nonce: number;
   readonly cookie: number;
   readonly address: string;
   readonly isCaller: boolean;
   readonly keys: Keys;
-  /** Of the last datagram sent. */
+  /** The counter of the last datagram sent on this link. */
   counter = 0;
-  /** When the link was made, or last brought something. */
+  /** The monotonic time at which the link was created or last received a datagram. */
   heardMs = 0;
-  /** The other side is known to have it. */
+  /** True once a datagram has arrived on this link, which proves that the peer has its end of the link. */
   isConfirmed = false;
   #highest = 0;
-  /** Bit n: the counter n below the highest has come. */
+  /** The replay window. Bit n is set if the counter `#highest - n` has been received. */
   #seen = 1n;
 
   constructor({ id, nonce, cookie }: Greeting, address: string, isCaller: boolean, keys: Keys) {
@@ -30,7 +33,10 @@ export class Link {
     this.keys = keys;
   }
 
-  /** Notes the counter of a genuine datagram. False: it has come before, or is too old to tell. */
+  /**
+   * Records the counter of an authenticated datagram. Returns false if it is a duplicate or older than the replay
+   * window.
+   */
   admit(counter: number): boolean {
     const ahead = counter - this.#highest;
     if (ahead > 0) {

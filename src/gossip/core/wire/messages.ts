@@ -1,4 +1,7 @@
-/** Everything that members say to each other after their greetings. The order of kinds and fields here is the wire's. */
+/**
+ * Defines every message that gossip members send after the handshake. The order of the variants and fields in this file
+ * determines the wire format.
+ */
 import { ByteReader } from '../../../base/byte-reader.ts';
 import {
   ADDRESSES_MAX,
@@ -37,7 +40,7 @@ const entry = struct<Entry>({
   beaten: list(struct({ writer: u53, number: u48 }), BEATEN_MAX),
 });
 
-/** The sender's own record, and the receiver's where the sender doubts it. */
+/** The sender's own member record, plus the receiver's if the sender considers the receiver suspect or dead. */
 const records = list(record, 2);
 
 export interface Checksums {
@@ -61,16 +64,19 @@ export interface Ack extends Checksums {
 const ping = { sequence: u48, records };
 const ack = { ...ping, timeMs: u48, mapSum: u48, memberSum: u48 };
 
-/** A datagram holds one or more. */
+/** A message sent over UDP. One datagram carries one or more messages. */
 export type Message =
   | Ping
   | Ack
   | { readonly kind: 'pingFor'; readonly sequence: number; readonly target: number }
-  /** A helper answers at once with false (Lifeguard's nack), and with true when the target has answered. */
+  /**
+   * The reply to `pingFor`. It is sent immediately with `isAlive` false (Lifeguard's nack), and again with true if the
+   * target acknowledges the ping.
+   */
   | { readonly kind: 'pinged'; readonly sequence: number; readonly isAlive: boolean }
   | { readonly kind: 'member'; readonly record: MemberRecord }
   | { readonly kind: 'entry'; readonly entry: Entry }
-  /** Of a value that fits no datagram. */
+  /** Announces a write whose value is too large for a datagram. The receiver fetches the value over TCP. */
   | { readonly kind: 'notice'; readonly write: Write };
 
 export const MESSAGE: Layout<Message> = union<Message>({
@@ -83,7 +89,7 @@ export const MESSAGE: Layout<Message> = union<Message>({
   notice: { write: struct<Write>(write) },
 });
 
-/** Null: one of them is damaged. */
+/** Decodes all messages in a datagram's payload. Returns null if any of them is malformed. */
 export function readMessages(payload: Uint8Array): Message[] | null {
   const reader = new ByteReader(payload);
   const messages: Message[] = [];
@@ -91,7 +97,7 @@ export function readMessages(payload: Uint8Array): Message[] | null {
   return reader.isComplete ? messages : null;
 }
 
-/** The caller's first message on a connection. */
+/** What a TCP connection will be used for. The initiator sends this as its first message after the handshake. */
 export type Purpose = 'requests' | 'exchange';
 export const PURPOSE: Layout<Purpose> = oneOf(['requests', 'exchange']);
 
@@ -103,7 +109,10 @@ export type Request =
 export type Reply =
   | Ack
   | { readonly kind: 'found'; readonly entry: Entry | null; readonly isSynced: boolean }
-  /** `held`: this write, or the `later` one. `gone`: seen before, and deleted since. */
+  /**
+   * The reply to a write. `held` means that the replica has this write or the newer one in `later`. `gone` means that
+   * the replica saw the write earlier and the key has since been deleted.
+   */
   | { readonly kind: 'written'; readonly outcome: 'held' | 'gone' | 'refused'; readonly later: Entry | null };
 
 export const REQUEST: Layout<Request> = union<Request>({ ping, read: { key }, write: { entry } });
@@ -113,7 +122,7 @@ export const REPLY: Layout<Reply> = union<Reply>({
   written: { outcome: oneOf(['held', 'gone', 'refused']), later: orNull(entry) },
 });
 
-// The steps of an exchange, in their order. Both sides send each of them.
+// The messages of an exchange (a full state sync), in protocol order. Both sides send each message.
 
 export interface ClockReading {
   readonly timeMs: number;
@@ -123,11 +132,11 @@ export interface ClockReading {
 
 export interface Meeting extends Checksums {
   readonly records: readonly MemberRecord[];
-  /** The address that the caller has called. */
+  /** The address that the initiator dialed, or null if the sender accepted the connection. */
   readonly calledAt: string | null;
   readonly vectorSum: number;
   readonly isSynced: boolean;
-  /** The sender has no room for another exchange of maps. */
+  /** True if the sender is at its limit of concurrent state syncs and cannot reconcile the map now. */
   readonly isBusy: boolean;
 }
 
@@ -151,5 +160,5 @@ export const DIGESTS: Layout<readonly WriterDigest[]> = list(struct({ writer: u5
 export const BATCH: Layout<Batch> = struct({ entries: list(entry), isLast: flag });
 export const WRITERS: Layout<readonly number[]> = list(u53);
 export const HASHES: Layout<readonly number[]> = list(u48);
-/** True: the sender has taken everything, and is not ending. */
+/** The last message of a state sync. True if the sender stored every entry it received and is not shutting down. */
 export const RECEIPT: Layout<boolean> = flag;

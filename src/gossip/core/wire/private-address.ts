@@ -1,12 +1,19 @@
-/** Which addresses the internet does not route: all that a member without a secret talks to (V4). */
+/**
+ * Recognizes IP addresses that are not routed on the internet. A gossip member without a secret communicates only with
+ * these addresses (V4).
+ */
 
-/** Loopback, RFC 1918, link-local, and the shared range of RFC 6598, which overlay networks use. */
+/**
+ * Matches IPv4 loopback, private (RFC 1918) and link-local addresses, and the RFC 6598 range used by overlay networks.
+ */
 const PRIVATE_V4 =
   /^(?:(?:10|127)\.\d+|192\.168|169\.254|172\.(?:1[6-9]|2\d|3[01])|100\.(?:6[4-9]|[7-9]\d|1[01]\d|12[0-7]))\.\d+\.\d+$/;
-/** Loopback, unique local, link-local. */
+/** Matches IPv6 loopback, unique local and link-local addresses. */
 const PRIVATE_V6 = /^(?:::1$|f[cd][\da-f]{2}:|fe[89ab][\da-f]:)/i;
 
-/** Of `host:port`, with brackets or without; IPv4 within IPv6 as IPv4. */
+/**
+ * Returns the host of a `host:port` address without brackets. An IPv4-mapped IPv6 address is returned as plain IPv4.
+ */
 export function hostOf(address: string): string {
   return address.slice(0, address.lastIndexOf(':')).replace(/^\[?::ffff:(?=\d+\.)|^\[|\]$/gi, '');
 }

@@ -1,19 +1,25 @@
-/** Requests over TCP: one connection to each member that is being asked, its replies in the order of the requests. */
+/**
+ * Sends and serves gossip requests over TCP. Requests to a member are pipelined on one connection, which is opened on
+ * demand, and replies arrive in request order.
+ */
 import type { GossipContext } from '../context.ts';
 import type { Member } from '../members/member.ts';
 import { REPLY, REQUEST, type Reply, type Request } from './messages.ts';
 import { type Stream, streamFailed } from './stream.ts';
 import type { Streams } from './streams.ts';
 
-/** Less than the callee waits, so that no request meets a connection that is closing. */
+/**
+ * How long an idle connection stays open. Shorter than the serving side's timeout, so that a request is never sent on a
+ * connection that the peer is closing.
+ */
 const IDLE_MS = 5000;
-/** After this a new connection is quicker than the old one's next retransmission. */
+/** The reply timeout. After this long, reconnecting is faster than waiting for TCP's next retransmission. */
 const REPLY_MS = 3000;
 const WAITING_MAX = 4096;
 
 interface Line {
   readonly stream: Promise<Stream | null>;
-  /** The reply to the last request. */
+  /** The pending reply to the most recent request. The next request waits for it before reading its own reply. */
   last: Promise<Reply | null> | null;
   waiting: number;
   usedMs: number;
@@ -29,7 +35,10 @@ export class Requests {
     this.#streams = streams;
   }
 
-  /** Null: no reply. */
+  /**
+   * Sends a request to a member. Resolves with null if the connection fails, times out or has too many pending
+   * requests.
+   */
   async ask(member: Member, request: Request): Promise<Reply | null> {
     const line = this.#lineTo(member);
     if (line.waiting >= WAITING_MAX) return null;
@@ -74,7 +83,7 @@ async function replyTo(request: Request, opening: Line['stream'], before: Line['
   return stream.receive(REPLY);
 }
 
-/** Until the connection ends. */
+/** Replies to the requests on a connection, one at a time. Rejects with a `StreamError` when the connection closes. */
 export async function serveRequests(stream: Stream, answer: (request: Request) => Reply): Promise<never> {
   for (;;) {
     stream.send(REPLY, answer(await stream.receive(REQUEST)));

@@ -1,32 +1,38 @@
-/** One TCP connection between members: a greeting each way, then messages behind a u32 length, sealed like datagrams. */
+/**
+ * One TCP connection between two gossip members. After a handshake message in each direction, it carries messages with
+ * a u32 length prefix, encrypted if a secret is configured.
+ */
 import { readU32 } from '../../../base/bytes.ts';
 import type { Channel, ChannelHandler } from '../../../base/ports.ts';
 import { type GossipContext, randomId } from '../context.ts';
 import { decode, encode, joined, type Layout, u32 } from './fields.ts';
 import { GREETING_BYTES, type Handshake, type Keys, Kind, type VerifiedGreeting } from './handshake.ts';
 
-/** Reading pauses when so much has come that nobody has asked for. */
+/** Reading from the socket pauses when this many bytes are buffered beyond what the current read needs. */
 const UNREAD_BYTES_MAX = 64 * 1024;
 
-/** The connection has failed, or the other side has: no fault of this program. */
+/** An expected failure of the connection or the peer, as opposed to a bug in this process. */
 export class StreamError extends Error {}
 
-/** For `catch`: bugs are thrown on. */
+/** A `catch` handler that returns null for a `StreamError` and rethrows any other error. */
 export function streamFailed(error: unknown): null {
   if (error instanceof StreamError) return null;
   throw error;
 }
 
 export class Stream implements ChannelHandler {
-  /** The other side's incarnation, known after the greetings. */
+  /** The peer's incarnation (the random ID of its current process). 0 until the handshake completes. */
   id = 0;
-  /** The address that was called; null at the callee. */
+  /** The address that this side dialed, or null if this side accepted the connection. */
   calledAt: string | null = null;
-  /** Of one message. Small until the other side has shown that it has the key: a greeting may be a replay. */
+  /**
+   * The maximum size of an incoming message. It stays small until the peer proves that it has the session key, because
+   * its handshake message could be a replay.
+   */
   bytesMax = 32;
-  /** Of each wait for the other side. */
+  /** The timeout for each individual wait on the peer, in milliseconds. */
   timeoutMs = 10_000;
-  /** Why it is closed. */
+  /** The reason why the connection closed, or null while it is open. */
   failure: string | null = null;
   readonly #context: GossipContext;
   readonly #handshake: Handshake;
@@ -71,7 +77,10 @@ export class Stream implements ChannelHandler {
     this.#write(joined([encode(u32, sealed.length), sealed]));
   }
 
-  /** One call at a time. */
+  /**
+   * Reads and decodes the next message. Calls must not overlap.
+   * @throws StreamError if the connection closes or times out, or if the message is invalid.
+   */
   async receive<T>(layout: Layout<T>): Promise<T> {
     const length = readU32(await this.#read(4), 0);
     this.#taken += 1;
@@ -83,12 +92,12 @@ export class Stream implements ChannelHandler {
     throw this.#fail('a message could not be read');
   }
 
-  /** When what was sent has left. */
+  /** Resolves when the socket's write buffer has drained or the connection has closed. */
   flushed(): Promise<void> {
     return this.#until(() => this.#isDrained || this.failure !== null);
   }
 
-  /** Both sides send at once, and get what the other has sent. */
+  /** Sends a message and returns the message of the same type that the peer sends concurrently. */
   async swap<T>(layout: Layout<T>, message: T): Promise<T> {
     this.send(layout, message);
     const theirs = await this.receive(layout);
@@ -96,7 +105,7 @@ export class Stream implements ChannelHandler {
     return theirs;
   }
 
-  /** In order: what was sent arrives. */
+  /** Closes the connection gracefully, after everything already sent has been delivered. */
   async end(): Promise<void> {
     if (this.failure === null) this.#channel.end();
     await this.#until(() => this.failure !== null);
@@ -119,7 +128,7 @@ export class Stream implements ChannelHandler {
     this.#wake();
   }
 
-  /** What has arrived can still be read. */
+  /** Handles the closing of the socket. Data that has already been received can still be read. */
   ended(error: Error | null): void {
     this.failure ??= error?.message ?? 'the other side closed the connection';
     this.#closed(this);

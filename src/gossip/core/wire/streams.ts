@@ -1,4 +1,4 @@
-/** Opens and accepts the connections of a member, and bounds their number. */
+/** Opens and accepts a gossip member's TCP connections, and limits how many are open. */
 import { parseAddress } from '../../../base/address.ts';
 import type { Channel, ChannelHandler } from '../../../base/ports.ts';
 import type { GossipContext } from '../context.ts';
@@ -8,7 +8,7 @@ import type { Handshake } from './handshake.ts';
 import { PURPOSE, type Purpose } from './messages.ts';
 import { Stream, StreamError, streamFailed } from './stream.ts';
 
-/** Time for one SYN to be lost. */
+/** The connect timeout, long enough to survive one lost SYN packet. */
 const CONNECT_MS = 2500;
 const STREAMS_MAX = 2048;
 const BYTES_MAX: Record<Purpose, number> = { requests: 2 * VALUE_BYTES_MAX, exchange: 8 * 1024 * 1024 };
@@ -24,13 +24,16 @@ export class Streams {
     this.#handshake = handshake;
   }
 
-  /** To whichever member answers there, this one included. */
+  /** Connects to whichever member listens at `address`, which may turn out to be this member itself. */
   async toAddress(address: string, purpose: Purpose): Promise<Stream> {
     const stream = await this.#dial(address);
     return stream.id === this.#context.id ? stream : named(stream, purpose);
   }
 
-  /** To this incarnation and no other (V9): where it was reached last, or else at all its addresses. */
+  /**
+   * Connects to a specific run of a member, rejecting any other process found at its addresses (V9). Dials the address
+   * of the last successful connection if there is one, and otherwise all of its addresses in parallel.
+   */
   async toMember(member: Member, purpose: Purpose): Promise<Stream> {
     const addresses = member.connectsAt === null ? member.routes : [member.connectsAt];
     let isReached = false;
