@@ -1,4 +1,6 @@
-/** What the key of an election holds, as JSON, and how a vote changes it (V23). */
+/**
+ * The state of an election in a cluster, which is stored as JSON in one key, and how a vote changes that state (V23).
+ */
 import { KeyvalError } from '../../errors.ts';
 import type { ElectionRules } from '../../gossip/vine/backend.ts';
 
@@ -7,21 +9,23 @@ export const ELECTION_PREFIX = 'vine/elections/';
 const STATES = ['open', 'decided', 'done', 'expired'] as const;
 
 export interface Choice {
-  /** Base64. */
+  /** The value voted for, encoded as a vine value and then in base64. */
   readonly value: string;
   readonly voters: readonly string[];
 }
 
 export interface BallotBox {
-  /** Counts the elections on this topic, for as long as the key lives. */
+  /** The sequence number of this election on its topic. It starts at 1, and restarts when the key expires. */
   readonly round: number;
-  /** The last round before this one that had a quorum; 0: none. */
+  /** The most recent earlier round that reached a quorum and completed, or 0 if there is none. */
   readonly lastDone: number;
   readonly min: number;
   readonly total: number;
-  /** `decided`: a value has its quorum, and no listener has finished yet. */
+  /** The election's phase. `decided` means that a value has won but no `quorum` listener has finished yet. */
   readonly state: (typeof STATES)[number];
-  /** Once it is decided, the winner alone; once it is over, none. */
+  /**
+   * The values voted for, with their voters. Only the winner remains in `decided`, and nothing in `done` or `expired`.
+   */
   readonly choices: readonly Choice[];
 }
 
@@ -30,7 +34,9 @@ export function nextBox({ min, total }: ElectionRules, former: BallotBox | null)
   return { round: (former?.round ?? 0) + 1, lastDone, min, total, state: 'open', choices: [] };
 }
 
-/** Null: the vote does not count. */
+/**
+ * Returns the election state with a vote added. Returns null if `name` has already voted or all `total` votes are cast.
+ */
 export function withVote(box: BallotBox, name: string, value: string): BallotBox | null {
   const voted = box.choices.flatMap(({ voters }) => voters);
   if (voted.includes(name) || voted.length >= box.total) return null;
@@ -40,7 +46,10 @@ export function withVote(box: BallotBox, name: string, value: string): BallotBox
   return { ...box, choices: [...box.choices.filter((other) => other !== before), choice] };
 }
 
-/** @throws KeyvalError KV_USAGE */
+/**
+ * Parses the value of an election's key.
+ * @throws KeyvalError KV_USAGE if the value is not a valid election state.
+ */
 export function parseBox(key: string, text: string): BallotBox {
   let cause: unknown;
   try {

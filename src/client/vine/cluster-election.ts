@@ -1,12 +1,13 @@
 /**
- * One voter's part in an election that a cluster decides (V23, V24). Each step reads the election's key and changes it by
- * compare-and-set, so a step may fail anywhere and be repeated.
+ * One voter's part in an election that is decided in a cluster (V23, V24). Each step reads the election's key and
+ * updates it with compare-and-set, so a step can fail at any point and be retried.
  *
- *      open ──the vote that reaches min──► decided ──the listener has finished──► done
+ *      open ──a vote reaches min──► decided ──the quorum listener finishes──► done
  *        └──► expired
  *
- * The deciding vote is cast, and the listener runs, under the key's lock. The other voters wait in line for that lock: one
- * that gets it and still finds `decided` takes over. The key's time to live is the election's clock.
+ * A voter holds the key's lock while it casts the deciding vote and runs its `quorum` listener. The other voters queue
+ * for that lock, and a voter that acquires it while the state is still `decided` takes over. The election's deadline is
+ * derived from the key's TTL.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Clock, Timers } from '../../base/ports.ts';
@@ -18,12 +19,12 @@ import type { Lock } from '../locks/lock.ts';
 import { type BallotBox, type Choice, ELECTION_PREFIX, nextBox, parseBox, withVote } from './ballot-box.ts';
 import { pause } from './pause.ts';
 
-/** The key outlives its election by this, for voters that are late or take over. */
+/** How long the election's key is retained after the deadline, for voters that arrive late or need to take over. */
 const KEPT_MS = 3_600_000;
 const LOOK_MS = 250;
 const LOCK_WAIT_MS = 10_000;
 
-/** The election whose listener has made the present call. */
+/** Identifies the election whose `quorum` listener is running in the current async context. */
 const telling = new AsyncLocalStorage<ClusterElection>();
 
 export interface Voter {
@@ -36,7 +37,7 @@ export interface Voter {
 interface Found {
   readonly box: BallotBox;
   readonly revision: bigint;
-  /** Below 0 when the election's time is over. */
+  /** The time until the election's deadline, in milliseconds. Negative once the deadline has passed. */
   readonly leftMs: number;
 }
 
@@ -48,16 +49,19 @@ export class ClusterElection implements OpenElection {
   readonly #ending: AbortController = new AbortController();
   #wake: AbortController = new AbortController();
   #untilMs: number;
-  /** By this caller's own `expire`: until then it may vote, and so take over a quorum that nobody has finished. */
+  /**
+   * The deadline from this voter's own `expire` option, on the monotonic clock. Until then it can still vote, and so
+   * take over a decided election that no voter has completed.
+   */
   readonly #ownUntilMs: number;
-  /** 0: it has entered none yet. */
+  /** The election round that this voter has joined, or 0 if it has not joined one yet. */
   #round = 0;
   #choice: string | null = null;
   #lock: Lock | null = null;
   #isDecided = false;
   #isTold = false;
   #isOver = false;
-  /** Ends the wait for the listener, and says whether that counts as finished. */
+  /** Stops waiting for the `quorum` listener. The argument is true if the listener's action counts as complete. */
   #endTelling: ((hasFinished: boolean) => void) | null = null;
 
   constructor(voter: Voter, rules: ElectionRules, listener: ElectionListener) {
@@ -74,7 +78,10 @@ export class ClusterElection implements OpenElection {
     this.#wake.abort();
   }
 
-  /** A listener that ends its own vine has finished; one that is still running after this turn is taken over. */
+  /**
+   * Leaves the election. If the `quorum` listener itself ends the vine, its action counts as complete. Otherwise, if
+   * the listener is still running at the end of this event-loop turn, another voter takes over.
+   */
   end(): void {
     if (telling.getStore() === this) this.#endTelling?.(true);
     else this.#voter.timers.atTurnEnd(() => this.#endTelling?.(false));
@@ -82,7 +89,7 @@ export class ClusterElection implements OpenElection {
     this.#wake.abort();
   }
 
-  /** Never rejects. */
+  /** Runs the election until it is over for this voter. Never rejects: errors are reported to the listener. */
   async run(): Promise<void> {
     while (!this.#isOver) {
       try {
@@ -141,7 +148,7 @@ export class ClusterElection implements OpenElection {
       await this.#unlock();
       return this.#rest(Math.min(LOOK_MS, leftMs));
     }
-    // Of a voter that leaves, the vote still counts, and another voter is told.
+    // A voter that is shutting down casts its vote without taking the lock, so another voter gets the `quorum` event.
     if (next.state === 'open' || this.#ending.signal.aborted) return this.#write(found, next);
     if (!this.#lock?.held) return this.#takeLock(Math.min(LOCK_WAIT_MS, leftMs));
     await this.#write(found, next, this.#lock);
@@ -184,7 +191,7 @@ export class ClusterElection implements OpenElection {
     return { box: parseBox(this.#key, entry.value), revision: entry.revision, leftMs: (entry.ttlMs ?? 1) - KEPT_MS };
   }
 
-  /** The next step sees whether it took effect. */
+  /** Writes the election state with compare-and-set. The result is ignored, because the next step rereads the key. */
   async #write({ revision, leftMs }: Omit<Found, 'box'>, box: BallotBox, fence?: Lock): Promise<void> {
     const options = { ttlMs: Math.ceil(leftMs + KEPT_MS), ...(fence && { fence }) };
     await this.#voter.kv.cas(this.#key, revision, JSON.stringify(box), options);
@@ -199,13 +206,13 @@ export class ClusterElection implements OpenElection {
     }
   }
 
-  /** A lock that cannot be released ends with its lease. */
+  /** Releases the lock if it is held. Errors are ignored, because the lock is freed anyway when its lease expires. */
   async #unlock(): Promise<void> {
     if (this.#lock?.held) await this.#lock.release().catch(() => undefined);
   }
 }
 
-/** Whether a voter that comes now belongs to this election, and not to the next one on its topic. */
+/** Returns true if a voter arriving now should join the stored election rather than start the topic's next round. */
 function isCurrent(found: Found | null): boolean {
   return found !== null && found.box.state !== 'expired' && (found.leftMs > 0 || found.box.state === 'decided');
 }

@@ -1,4 +1,6 @@
-/** The elections of `kv.vine` and `node.vine`. They have a client of their own, which is made for the first one. */
+/**
+ * The election backend of `kv.vine` and `node.vine`. Elections use a dedicated client, which is opened on first use.
+ */
 import type { ElectionBackend, ElectionListener, ElectionRules, OpenElection } from '../../gossip/vine/backend.ts';
 import type { Client } from '../client.ts';
 import { outside } from '../locks/flows.ts';
@@ -23,7 +25,9 @@ export class ClusterElections implements ElectionBackend {
     return election;
   }
 
-  /** Votes that were cast, and that a listener has finished, are still written. */
+  /**
+   * Ends all elections and closes their client, after writing any pending votes and completed results to the cluster.
+   */
   async end(): Promise<void> {
     for (const election of this.#running.keys()) election.end();
     await Promise.all(this.#running.values());

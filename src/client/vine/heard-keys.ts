@@ -1,4 +1,7 @@
-/** The stamps of what a listener has heard, so that a node that lags behind the former one tells it nothing older (V19). */
+/**
+ * Records the timestamp of the last change delivered to a listener for each key. After a failover to a node that lags
+ * behind, these timestamps are used to filter out older values (V19).
+ */
 import { compareWireStamps, type WireChange, type WireStamp } from '../../protocol/vine-codec.ts';
 
 const DELETIONS_KEPT = 100_000;
@@ -10,9 +13,9 @@ export interface Doubt {
 
 export class HeardKeys {
   readonly #values: Map<string, WireStamp> = new Map();
-  /** The oldest first. */
+  /** The timestamps of the deletions delivered to the listener, oldest first. */
   readonly #deletions: Map<string, WireStamp> = new Map();
-  /** Keys of which the present node has not shown that it is as far as the listener. */
+  /** The keys for which the current node has not yet shown a state at least as new as the one the listener received. */
   #doubtedValues: Set<string> = new Set();
   #doubtedDeletions: Set<string> = new Set();
 
@@ -25,7 +28,10 @@ export class HeardKeys {
     this.#doubtedDeletions = new Set(this.#deletions.keys());
   }
 
-  /** Values that may have been deleted unheard; others each time. */
+  /**
+   * Returns up to `count` keys to recheck with the node, because their deletion may have been missed. Successive calls
+   * rotate through all such keys.
+   */
   nextDoubts(count: number): Doubt[] {
     const keys = firstOf(this.#doubtedValues, count);
     for (const key of keys) {
@@ -40,7 +46,7 @@ export class HeardKeys {
     this.#values.delete(key);
   }
 
-  /** Whether the listener is to hear of it. */
+  /** Records a change. Returns true if it should be delivered, and false if it is stale or deletes an unknown key. */
   take(change: WireChange): boolean {
     const { key, value, stamp } = change;
     if (this.#isOlder(change)) return false;
@@ -53,7 +59,10 @@ export class HeardKeys {
     return value !== null || hadValue;
   }
 
-  /** A deletion that is no longer kept has the stamp of the value that it ended. */
+  /**
+   * Returns true if the change predates what the listener has received. A deletion whose tombstone has expired carries
+   * the timestamp of the value that it removed, so on a tie the deletion wins.
+   */
   #isOlder({ key, stamp }: WireChange): boolean {
     if (this.#doubtedValues.has(key)) return compareWireStamps(stamp, this.#values.get(key) as WireStamp) < 0;
     return this.#doubtedDeletions.has(key) && compareWireStamps(stamp, this.#deletions.get(key) as WireStamp) <= 0;

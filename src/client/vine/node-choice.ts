@@ -1,6 +1,7 @@
 /**
- * Which node a client asks about gossip. It stays with one for as long as that answers, so that it reads its own writes.
- * It prefers nodes that have had an exchange, then the endpoints that it was given.
+ * Chooses the node that serves a client's `kv.vine` calls. The client stays with one node for as long as it replies, so
+ * that it reads its own writes. Nodes that have completed their initial gossip sync are preferred, and then the
+ * endpoints passed to `connect`.
  */
 import { KeyvalError } from '../../errors.ts';
 import { VineCommand } from '../../protocol/vine-codec.ts';
@@ -11,7 +12,7 @@ import { isNodeLost, VineNode } from './vine-node.ts';
 export class NodeChoice {
   readonly #dispatcher: Dispatcher;
   readonly #given: readonly string[];
-  /** Those that have failed are asked last. */
+  /** The connections to nodes that have failed. These nodes are tried last. */
   readonly #failed: WeakSet<NodeLink> = new WeakSet();
   #chosen: VineNode | null = null;
   #searching: Promise<VineNode> | null = null;
@@ -21,7 +22,11 @@ export class NodeChoice {
     this.#given = given;
   }
 
-  /** Asks each node at most once. @throws KeyvalError KV_UNREACHABLE for now; KV_VERSION, KV_USAGE: no node gossips */
+  /**
+   * Returns the current node, or finds one by trying each node at most once.
+   * @throws KeyvalError KV_UNREACHABLE if no node is available right now, KV_VERSION if all nodes are too old for
+   *   gossip, or KV_USAGE if all have gossip turned off.
+   */
   node(): Promise<VineNode> {
     if (this.#chosen?.isFresh) return Promise.resolve(this.#chosen);
     this.#searching ??= this.#search().finally(() => {

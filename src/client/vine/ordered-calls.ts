@@ -1,6 +1,6 @@
 /**
- * Reads and writes of gossip reach a node in the order of their calls, a batch at a time. When the node is lost, the first
- * unanswered call and all behind it go to the next one.
+ * Sends a client's gossip reads and writes to a node in call order, one batch at a time. If the node fails, the first
+ * unacknowledged call and all later ones are resent to another node.
  */
 import { KeyvalError } from '../../errors.ts';
 import { type VineArguments, VineCommand } from '../../protocol/vine-codec.ts';
@@ -20,7 +20,7 @@ interface Call {
   readonly calledAtMs: number;
   readonly resolve: (answer: unknown) => void;
   readonly reject: (error: KeyvalError) => void;
-  /** It is a write that some node may have taken. */
+  /** True if the call is a write that was sent without a definite outcome, so a node may have applied it. */
   isInDoubt: boolean;
 }
 
@@ -31,7 +31,10 @@ export class OrderedCalls {
   readonly #ending: AbortController = new AbortController();
   #queue: Call[] = [];
   #isRunning = false;
-  /** Time in a queue that moves does not count against a call. */
+  /**
+   * When a call last completed. Timeouts run from this time at the earliest, so calls do not time out while the queue
+   * is making progress.
+   */
   #answeredAtMs: number = Number.NEGATIVE_INFINITY;
 
   constructor(choice: NodeChoice, ports: ClientPorts, timeoutMs: number) {
@@ -78,7 +81,10 @@ export class OrderedCalls {
     return this.#queue.splice(0, count);
   }
 
-  /** @throws KeyvalError when the node is lost */
+  /**
+   * Sends the next batch and settles its calls.
+   * @throws KeyvalError if the node fails, after putting the unacknowledged calls back in the queue.
+   */
   async #sendBatch(node: VineNode): Promise<void> {
     const plain: Call[] = [];
     const answers: Promise<unknown>[] = [];
@@ -103,14 +109,17 @@ export class OrderedCalls {
     }
   }
 
-  /** Quorum calls hold up no others. A write in doubt is not repeated: it could undo one that has completed since (V22). */
+  /**
+   * Retries or rejects a failed quorum call. Quorum calls run outside the batch so that they do not block other calls.
+   * A write that may have been applied is not retried, because it could overwrite a later, completed write (V22).
+   */
   #quorumFailed(node: VineNode, call: Call, error: KeyvalError): void {
     if (isNodeLost(error)) this.#choice.lost(node);
     if (call.isInDoubt) fail(call, error);
     else if (this.#outlives(call, error)) this.#add(call);
   }
 
-  /** False: the call has failed with that error. */
+  /** Returns true if the call should be retried after `error`. Otherwise rejects the call and returns false. */
   #outlives(call: Call, error: KeyvalError): boolean {
     const waitedMs = this.#ports.clock.monotonicMs() - Math.max(call.calledAtMs, this.#answeredAtMs);
     if (isNodeLost(error) && waitedMs < this.#timeoutMs) return true;

@@ -1,7 +1,7 @@
-/** Waiting that a signal cuts short. */
+/** An abortable sleep for the retry and polling loops of `kv.vine`. */
 import type { Timers } from '../../base/ports.ts';
 
-/** Never rejects. */
+/** Resolves after `ms`, or as soon as `signal` is aborted. Never rejects. */
 export function pause(timers: Timers, ms: number, signal: AbortSignal): Promise<void> {
   if (signal.aborted) return Promise.resolve();
   return new Promise((resolve) => {

@@ -1,4 +1,7 @@
-/** The gossiped map for a client: it is no member, and asks a node over the connection that it has. */
+/**
+ * The map backend of `kv.vine`. A client is not a gossip member, so it sends each call to a node over its existing
+ * connection.
+ */
 import type { Timers } from '../../base/ports.ts';
 import type { KeyvalError } from '../../errors.ts';
 import type { Change, MemberInfo, Quorum } from '../../gossip/core/ports.ts';
@@ -100,19 +103,23 @@ export class RemoteMap implements MapBackend<true> {
       this.#watches.delete(unwatch);
       if (this.#watches.size === 0) this.#endHeartbeat?.();
     };
-    // What ends the heartbeat ends the watches too, and is told by them.
+    // Heartbeat errors can be ignored, because the same failure also ends the watches, which report it.
     if (this.#watches.size === 0) this.#endHeartbeat = this.#repeat(heartbeat(this.#timers), () => undefined);
     this.#watches.add(unwatch);
     return unwatch;
   }
 
-  /** For however long no node answers. */
+  /**
+   * Runs `step` in a loop until the returned function is called. Retries indefinitely while no node is reachable, and
+   * calls `failed` on a permanent error.
+   */
   #repeat(step: WatchStep, failed: Failed): Unwatch {
     let hasEnded = false;
     let stop = new AbortController();
     const recover = async (node: VineNode | null, error: KeyvalError): Promise<void> => {
       if (!isNodeLost(error) && error.code !== 'KV_OVERLOADED') throw error;
-      // A node without room for another wait still tells what has changed each time it is asked.
+      // Stay with an overloaded node. It rejects long polls but still returns changes, so the watch falls back to
+      // polling.
       if (node !== null && error.code !== 'KV_OVERLOADED') this.#choice.lost(node);
       stop = new AbortController();
       await pause(this.#timers, RETRY_MS, stop.signal);

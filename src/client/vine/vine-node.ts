@@ -1,4 +1,4 @@
-/** One node whose gossip a client uses, from the greeting until the client leaves it. */
+/** Sends a client's VINE requests to one node, from the initial hello until the client switches to another node. */
 import { GOSSIP_VERSION } from '../../base/versions.ts';
 import { KeyvalError } from '../../errors.ts';
 import { VINE } from '../../protocol/opcode.ts';
@@ -7,9 +7,12 @@ import type { NodeLink } from '../connection/node-link.ts';
 import { NO_PARTITION, requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 
-/** A node that takes longer than this to answer from its memory is left. */
+/** The reply timeout. The node replies from memory, so the client switches nodes if a reply takes longer. */
 const PATIENCE_MS = 1500;
-/** Clocks drift apart: a node that was not heard for so long is greeted again. */
+/**
+ * After this long without a reply, the client sends a new hello, because its estimate of the node's clock may have
+ * drifted.
+ */
 const FRESH_MS = 5000;
 
 const utf8 = new TextDecoder();
@@ -19,7 +22,7 @@ export class VineNode {
   readonly #dispatcher: Dispatcher;
   readonly #incarnation: string | null;
   readonly #underWay: Set<AbortController> = new Set();
-  /** The node's clock is at least so far ahead of the client's. */
+  /** A lower bound on how far the node's monotonic clock is ahead of the client's. Null until the first reply. */
   #aheadMs: number | null = null;
   #heardAtMs = 0;
 
@@ -33,7 +36,10 @@ export class VineNode {
     return this.#dispatcher.ports.clock.monotonicMs() - this.#heardAtMs < FRESH_MS;
   }
 
-  /** @throws KeyvalError KV_MOVED when the node has certainly not served it, and another may */
+  /**
+   * Sends a VINE command and returns the parsed reply.
+   * @throws KeyvalError KV_MOVED if the node definitely did not execute the command, so another node can be tried.
+   */
   async ask<T>(
     command: number,
     key: string,
@@ -76,13 +82,13 @@ export class VineNode {
     return new KeyvalError('KV_MOVED', `${this.link.endpoint} ${why}`);
   }
 
-  /** What is under way fails with KV_ABORTED. */
+  /** Aborts all in-flight requests to this node, which then fail with KV_ABORTED. */
   leave(): void {
     for (const stop of this.#underWay) stop.abort();
   }
 }
 
-/** Whether the error is about the way to a node, and no answer to what was asked. */
+/** Returns true if the error means that the node is unavailable, rather than that it rejected the request itself. */
 export function isNodeLost({ code }: KeyvalError): boolean {
   return ['KV_MOVED', 'KV_UNREACHABLE', 'KV_DEADLINE', 'KV_ABORTED', 'KV_BAD_FRAME', 'KV_CLOSED'].includes(code);
 }

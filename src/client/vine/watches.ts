@@ -1,4 +1,7 @@
-/** What listeners of `kv.vine` hear: changes by long polls, members by comparing lists. Both go on at any other node. */
+/**
+ * The polling loops behind the listeners of `kv.vine`. Key changes are fetched by long polling, and membership changes
+ * are found by comparing successive member lists. Both can resume on a different node.
+ */
 import type { Timers } from '../../base/ports.ts';
 import type { KeyvalError } from '../../errors.ts';
 import type { MemberInfo } from '../../gossip/core/ports.ts';
@@ -16,16 +19,16 @@ import type { VineNode } from './vine-node.ts';
 const LOOK_MS = 1000;
 const DOUBTS_AT_A_TIME = 64;
 
-/** Called again and again. Aborting `stop` ends what it waits for. */
+/** One iteration of a polling loop. Aborting `stop` cancels the request or sleep in progress. */
 export type WatchStep = (node: VineNode, stop: AbortController) => Promise<void>;
 
 export interface MembersReply {
   readonly members: MemberInfo[];
-  /** Incarnations that count as alive for listeners (V11). */
+  /** The incarnation IDs of the members that listeners should consider alive. Excludes flapping members (V11). */
   readonly announced: readonly string[];
 }
 
-/** `key` empty: all keys. */
+/** Returns a polling step that reports changes to `key`, or to all keys if `key` is empty. */
 export function changeWatch(key: string, changed: (change: WireChange) => void): WatchStep {
   const heard = new HeardKeys();
   let last = { feed: '', cursor: 0, floor: 0 };
@@ -47,7 +50,10 @@ export function changeWatch(key: string, changed: (change: WireChange) => void):
   };
 }
 
-/** A key that the user may no longer read is forgotten: the listener goes on with the others. */
+/**
+ * Fetches the state of a key if the node has caught up with the write `since`, and otherwise returns undefined. If the
+ * user may no longer read the key, stops tracking it so that the watch can continue for other keys.
+ */
 async function changeSince(node: VineNode, heard: HeardKeys, { key, since }: Doubt): Promise<WireChange | undefined> {
   try {
     return (await node.ask<{ change?: WireChange }>(VineCommand.get, key, { since })).change;
@@ -72,7 +78,8 @@ export function memberWatch(timers: Timers, changed: (member: MemberInfo) => voi
       changed({ ...member, isSelf: false, state: hasLeft ? 'left' : 'dead' });
     }
     for (const member of living) {
-      // A restarted member is announced again after its previous incarnation, so that the last event for its name is `alive`.
+      // Announce a restarted member again after its previous run's death, so that the last event for its name is
+      // `alive`.
       if (before?.has(member.incarnation) === false || goneNames.has(member.name))
         changed({ ...member, state: 'alive' });
     }
@@ -81,7 +88,10 @@ export function memberWatch(timers: Timers, changed: (member: MemberInfo) => voi
   };
 }
 
-/** A long poll cannot tell a quiet node from a frozen one. */
+/**
+ * Returns a polling step that pings the node every second. A long poll alone cannot distinguish an idle node from a
+ * frozen one.
+ */
 export function heartbeat(timers: Timers): WatchStep {
   return async (node, stop) => {
     await pause(timers, LOOK_MS, stop.signal);

@@ -1,28 +1,29 @@
 /**
- * The last change of each key, in the order in which this node learnt them. Clients read it by a cursor that they keep
- * themselves: a slow one costs no memory, and finds only the newest of a key (V19).
+ * A compacted log of changes to the gossiped map: the latest change of each key, in the order in which this node
+ * received them. Each client tracks its own cursor, so a slow client costs the node no memory and sees only the newest
+ * value of a key (V19).
  */
 import type { Change } from '../core/ports.ts';
 
 export const DELETIONS_KEPT = 10_000;
-/** Superseded places that are tolerated beyond one for each key. */
+/** How many superseded log entries are tolerated, beyond one per key, before the log is compacted. */
 const SLACK = 1000;
 
 export interface Place {
   readonly cursor: number;
-  /** Null: superseded or forgotten. */
+  /** The change, or null if a later change superseded it or it is a deletion that was evicted. */
   change: Change | null;
 }
 
 export class ChangeFeed {
   readonly id: string;
-  /** Of the newest change. */
+  /** The cursor of the newest change. */
   cursor = 0;
-  /** Deletions up to this cursor are forgotten. */
+  /** The cursor of the last evicted deletion. A client whose cursor is lower may have missed deletions. */
   floor = 0;
   #places: Place[] = [];
   readonly #byKey: Map<string, Place> = new Map();
-  /** The oldest first. */
+  /** The retained deletions by key, oldest first. */
   readonly #deletions: Map<string, Place> = new Map();
 
   constructor(id: string) {
@@ -55,7 +56,7 @@ export class ChangeFeed {
     return this.#byKey.get(key);
   }
 
-  /** The next `count` places, or as many as there are. */
+  /** Returns up to `count` log entries that follow `cursor`, including superseded ones. */
   after(cursor: number, count: number): Place[] {
     let low = 0;
     for (let high = this.#places.length; low < high; ) {

@@ -1,4 +1,7 @@
-/** What a client is shown of the feed of changes: a bounded page of the keys that its user may read. */
+/**
+ * Builds the replies to clients that poll for changes to the gossiped map. Each reply is a size-limited page of the
+ * change feed, filtered to the keys that the client's user may read.
+ */
 
 import type { Connection } from '../../node/connection/connection.ts';
 import { type ChangePage, toBase64, type WireChange } from '../../protocol/vine-codec.ts';

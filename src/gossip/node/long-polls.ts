@@ -1,6 +1,7 @@
 /**
- * Requests that wait for a change. They are only woken, a few in each turn, and their clients ask again: so values leave under
- * the bounds that hold for all replies, however many clients listen.
+ * Tracks the long-poll requests of clients that wait for a change to the gossiped map. A wake-up reply carries no
+ * values, and only a few are sent per event-loop turn. The client then requests the changes, so the normal reply
+ * backpressure applies however many clients are listening.
  */
 import type { TimerHandle, Timers } from '../../base/ports.ts';
 import type { Connection } from '../../node/connection/connection.ts';
@@ -9,7 +10,7 @@ import { maySee } from './change-pages.ts';
 const POLLS_MAX = 100_000;
 const POLLS_OF_ONE_MAX = 10_000;
 const WOKEN_AT_A_TIME = 64;
-/** In place of a key. */
+/** The key under which a poll waits for a change to any key. */
 export const EVERY_KEY = '';
 
 interface Poll {
@@ -30,7 +31,10 @@ export class LongPolls {
     this.#timers = timers;
   }
 
-  /** False: too many wait. */
+  /**
+   * Registers a poll. `answer` is called when the key changes or `waitMs` elapses. Returns false if the node or the
+   * connection already has too many polls.
+   */
   add(from: Connection, key: string, waitMs: number, answer: () => void): boolean {
     if (this.#size >= POLLS_MAX || (this.#counts.get(from) ?? 0) >= POLLS_OF_ONE_MAX) return false;
     const poll: Poll = { from, key, answer, timer: this.#timers.after(waitMs, () => this.#wake(poll)) };

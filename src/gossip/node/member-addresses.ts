@@ -1,10 +1,13 @@
-/** The cluster map may name nodes by host names, and so do their certificates. Gossip knows IP addresses only. */
+/**
+ * Translates between node addresses and IP addresses. The cluster map and TLS certificates may identify nodes by host
+ * name, but gossip uses only IP addresses.
+ */
 import { formatAddress, parseAddress } from '../../base/address.ts';
 import type { Address, LookUps } from '../../base/ports.ts';
 import { resolveAddress } from '../vine/member/resolve.ts';
 
 const KNOWN_MAX = 1000;
-/** An address that no name has led to has all names looked up again, at most so often. */
+/** The minimum interval between re-resolving all node names, which is triggered by an unknown IP address. */
 const LOOK_AGAIN_MS = 1000;
 
 export class MemberAddresses {
@@ -23,7 +26,10 @@ export class MemberAddresses {
     return found;
   }
 
-  /** The node that was found at an IP address last. One of `nodes` may have moved there: the next call knows. */
+  /**
+   * Returns the node whose name last resolved to this IP address, or undefined if there is none. In that case all
+   * `nodes` are re-resolved in the background, in case one has moved, so that a later call can succeed.
+   */
   nodeAt(address: Address, nodes: Iterable<string>, nowMs: number): string | undefined {
     const node = this.#nodes.get(formatAddress(address));
     if (node === undefined && nowMs - this.#lookedAtMs >= LOOK_AGAIN_MS) {

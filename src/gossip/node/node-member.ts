@@ -1,4 +1,7 @@
-/** A node as a member of the gossip. It follows the cluster map, and the node follows nothing of it (V1). */
+/**
+ * Runs the gossip member inside a cluster node. The member takes its peers from the cluster map, but gossip never
+ * influences the cluster map or any other decision of the node (V1).
+ */
 import type { Channel, ChannelHandler } from '../../base/ports.ts';
 import { bareSecret } from '../../base/secret.ts';
 import { GOSSIP_VERSION } from '../../base/versions.ts';
@@ -12,9 +15,9 @@ import type { GossipListener, GossipPorts } from '../core/ports.ts';
 import type { MemberMap } from '../vine/member/member-map.ts';
 import { VineServer } from './vine-server.ts';
 
-/** What gossip needs beside the ports of the node. */
+/** The I/O that a node's gossip member needs in addition to the node's own I/O interfaces. */
 export interface GossipEdges extends Pick<GossipPorts, 'cipher' | 'log' | 'transport' | 'send' | 'resolve'> {
-  /** Null: not known yet. */
+  /** The IP addresses to advertise to other members, or null until they have been resolved. */
   readonly addresses: readonly string[] | null;
   readonly hasUdp: boolean;
 }
@@ -44,7 +47,10 @@ export class NodeMember implements GossipService {
     else this.#begin(clusterId, addresses);
   }
 
-  /** V10: after a forced recovery the node is a member of another gossip, to which it brings its values. */
+  /**
+   * Starts a gossip member for the cluster ID `cluster`. A forced recovery changes the ID, so the node then replaces
+   * its member and copies the existing values into the new one (V10).
+   */
   #begin(cluster: string, addresses: readonly string[]): void {
     const { address: name, secret, acceptSecret, connectionsFit = Number.POSITIVE_INFINITY } = this.#context.settings;
     const values = [...(this.#gossip?.values() ?? [])];
@@ -79,7 +85,10 @@ export class NodeMember implements GossipService {
     return { clock, timers, random, crypto, cipher, log, transport, send, resolve };
   }
 
-  /** During an upgrade the cluster map names the old version for all: a peer's login tells sooner. */
+  /**
+   * Updates the gossip seeds to the cluster's nodes that support gossip. The version from a peer's login takes
+   * precedence, because during a rolling upgrade the cluster map still lists the old version for every node.
+   */
   #followMembers(gossip: Gossip): void {
     const { clusterMap, members } = this.#context;
     const wanted = new Set<string>();
@@ -92,7 +101,7 @@ export class NodeMember implements GossipService {
     this.#joined = wanted;
   }
 
-  /** Addresses of the nodes that it gossips with, as the cluster map has them. */
+  /** The addresses of the nodes that this node gossips with, as they appear in the cluster map. */
   get joined(): ReadonlySet<string> {
     return this.#joined;
   }
@@ -101,7 +110,7 @@ export class NodeMember implements GossipService {
     this.#gossip?.received(datagram, from);
   }
 
-  /** Null: it is no member yet. */
+  /** Accepts an incoming gossip connection. Returns null if the gossip member has not started yet. */
   accept(channel: Channel): ChannelHandler | null {
     return this.#gossip?.accept(channel) ?? null;
   }
@@ -117,14 +126,17 @@ export class NodeMember implements GossipService {
     return { udp: this.#edges.hasUdp, members: living.length, ...size, ...counts };
   }
 
-  /** Sends its clients to other nodes, and hands its last writes over. */
+  /**
+   * Shuts down gracefully: declines further client requests, so that clients switch nodes, and syncs the last writes to
+   * another member.
+   */
   async end(): Promise<void> {
     this.#isEnding = true;
     this.#server.use(null);
     await this.#gossip?.end();
   }
 
-  /** Cuts `end` short. */
+  /** Stops the gossip member immediately, interrupting a graceful `end` that is in progress. */
   stop(): void {
     this.#gossip?.stop();
   }

@@ -1,4 +1,7 @@
-/** The UDP socket of a node's gossip, its connections, its addresses and its log. A node's start waits for none of them. */
+/**
+ * The production I/O of a node's gossip member: the UDP socket, outgoing TCP connections, advertised addresses and
+ * logging. These are set up in the background and never delay the node's startup.
+ */
 import { isLoopback, isWildcard, parseAddress } from '../../base/address.ts';
 import type { Address, Log, LookUps, Transport } from '../../base/ports.ts';
 import { ownAddresses } from '../../io/net/gossip-addresses.ts';
@@ -11,7 +14,7 @@ import { isIp } from '../vine/member/resolve.ts';
 import { MemberAddresses } from './member-addresses.ts';
 import type { GossipEdges, NodeMember } from './node-member.ts';
 
-/** A node warns by itself of peers that are away. */
+/** Matches gossip warnings that are lowered to debug level, because the node already warns about unreachable peers. */
 const TOLD_BY_THE_NODE = /^gossip (?:cannot join|ends before|member flaps)/;
 
 export class RealEdges implements GossipEdges {
@@ -25,7 +28,7 @@ export class RealEdges implements GossipEdges {
   #socket: GossipSocket | null = null;
   #opening: Promise<void> | null = null;
 
-  /** `bound`: where the node listens for TCP. */
+  /** @param bound The address on which the node listens for TCP. */
   constructor(context: NodeContext, bound: Address, hasTls: boolean) {
     this.#hasTls = hasTls;
     this.#context = context;
@@ -45,13 +48,17 @@ export class RealEdges implements GossipEdges {
     write: (level, event, fields) => this.#context.log.write(this.#isExpected(event) ? 'debug' : level, event, fields),
   };
 
-  /** With TLS where the node has it. Gossip calls the dead for a day, but not one that was removed or downgraded. */
+  /**
+   * Opens gossip connections, over TLS if the node uses it. Gossip retries dead members for a day, so this blocks
+   * connections to nodes that were removed from the cluster or downgraded.
+   */
   readonly transport: Transport = {
     connect: async (address, handlerOf, timeoutMs) => {
       const { joined } = this.#member as NodeMember;
       const node = this.#nodes.nodeAt(address, joined, this.#context.nowMs);
       if (node !== undefined && !joined.has(node)) throw new Error(`${node} is no member that gossips`);
-      // A certificate need not name a node's other interfaces, and each failed handshake is a warning there.
+      // Do not dial unknown addresses over TLS. The peer's certificate may not cover them, and the peer would log a
+      // warning for each failed handshake.
       if (node === undefined && this.#hasTls) throw new Error('no member of the cluster is known at this address');
       const foundAs = parseAddress(node ?? '')?.host ?? address.host;
       return this.#context.ports.transport.connect({ ...address, foundAs }, handlerOf, timeoutMs);
@@ -73,7 +80,7 @@ export class RealEdges implements GossipEdges {
 
   async #openSocket(member: NodeMember): Promise<void> {
     try {
-      // The group of `--join multicast` usually has the same port number.
+      // Allow the port to be shared, because `--join multicast` usually binds the same port number.
       const isShared = isWildcard(this.#bound.host);
       this.#socket = await openGossipSocket(this.#bound, (bytes, from) => member.received(bytes, from), isShared);
     } catch (error) {
@@ -82,7 +89,10 @@ export class RealEdges implements GossipEdges {
     }
   }
 
-  /** A node's own name may not resolve yet, or to loopback on its own machine. */
+  /**
+   * Determines the IP addresses to advertise, with loopback addresses last. Interface addresses are included because
+   * the node's own host name may not resolve yet, or may resolve to loopback on this machine.
+   */
   async #findAddresses(own: string): Promise<void> {
     const named = await this.#nodes.resolve(own).catch(() => []);
     const all = [...new Set([...named, ...ownAddresses(this.#bound)])];

@@ -1,4 +1,4 @@
-/** The body of VINE, checked. */
+/** Parses and validates VINE requests, with which clients access a node's gossiped map. */
 import * as v from 'valibot';
 import { KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/vine-codec.ts';
@@ -7,11 +7,14 @@ import { isReserved } from '../vine/keys.ts';
 
 export interface VineRequest extends codec.VineArguments {
   readonly command: number;
-  /** Empty where the command names none. */
+  /** The key, or an empty string if the command has none. */
   readonly key: string;
 }
 
-/** Places for quorum calls are few, and a call keeps its own also when its client has gone. */
+/**
+ * The cap on a quorum call's timeout. A node runs a limited number of these calls, and a call occupies its slot even
+ * after the client has disconnected.
+ */
 const QUORUM_MS_MAX = 60_000;
 
 const whole = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
@@ -30,10 +33,13 @@ const schema = v.object({
   keysOnly: v.exactOptional(v.boolean()),
 });
 
-/** Exact, so that the key is the one whose bytes the rights were checked for. */
+/** Decodes strictly and preserves a BOM, so that the key matches the bytes that the permission check saw. */
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-/** @throws KeyvalError KV_BAD_REQUEST, KV_BAD_KEY */
+/**
+ * Parses the body of a VINE request.
+ * @throws KeyvalError KV_BAD_REQUEST if the body is malformed, or KV_BAD_KEY if the key is invalid or reserved.
+ */
 export function readVineRequest(body: Uint8Array): VineRequest {
   const request = parse(body);
   const { command, key, value } = request;

@@ -1,4 +1,7 @@
-/** Answers VINE from one member of the gossip. It asks nothing of the cluster, so it serves at a node that is cut off too. */
+/**
+ * Serves clients' VINE requests from the node's gossip member. It does not depend on the commander or on any primary,
+ * so it keeps working while the node is partitioned from the cluster.
+ */
 import { KeyvalError } from '../../errors.ts';
 import type { Connection } from '../../node/connection/connection.ts';
 import { replyFail } from '../../node/connection/reply.ts';
@@ -19,10 +22,10 @@ import { pageOfAll, pageOfKey, wireChange } from './change-pages.ts';
 import { EVERY_KEY, LongPolls } from './long-polls.ts';
 import { malformedVine, readVineRequest, type VineRequest } from './vine-request.ts';
 
-/** Of all clients together: each may hold a value. */
+/** The limit on concurrent quorum calls across all clients. It bounds memory, because each call may hold a value. */
 const QUORUM_CALLS_MAX = 2048;
 const QUORUM_CALLS_OF_ONE_MAX = 1024;
-/** What a request costs beyond its bytes, in units of fair-share.ts. */
+/** The fixed cost charged to a connection for each request, in the fair-scheduling units of fair-share.ts. */
 const REQUEST_UNITS = 16;
 
 const utf8 = new TextEncoder();
@@ -34,10 +37,10 @@ interface Call extends VineRequest {
 
 export class VineServer implements GossipListener {
   readonly #context: NodeContext;
-  /** Its quorum calls wait for the first exchange. */
+  /** Used for quorum calls, because it delays them until the member has completed its initial state sync. */
   readonly #map: MemberMap;
   readonly #polls: LongPolls;
-  /** Incarnations that listeners have heard of as alive (V11). */
+  /** The incarnation IDs of the members that were last reported to listeners as alive (V11). */
   readonly #announced: Set<string> = new Set();
   readonly #quorumCallsOf: WeakMap<Connection, number> = new WeakMap();
   #gossip: Gossip | null = null;
@@ -50,7 +53,7 @@ export class VineServer implements GossipListener {
     this.#polls = new LongPolls(context.ports.timers);
   }
 
-  /** From now on this member is asked, which is new and empty; null: none. */
+  /** Switches to a newly created gossip member and resets the change feed. With null, further requests are declined. */
   use(gossip: Gossip | null): void {
     this.#gossip = gossip;
     this.#feed = new ChangeFeed(gossip?.members()[0]?.incarnation ?? '');
@@ -63,7 +66,9 @@ export class VineServer implements GossipListener {
     this.#polls.changed(change.key);
   }
 
-  /** Clients compare stamps when they move to another node. */
+  /**
+   * Publishes a write's corrected timestamp, because clients compare timestamps when they fail over to another node.
+   */
   restamped(change: Change): void {
     this.changed(change);
   }
@@ -77,7 +82,8 @@ export class VineServer implements GossipListener {
     from.units += REQUEST_UNITS;
     try {
       const call = { ...readVineRequest(body), from, messageId };
-      // Its client has gone to another node by now: a write would be stamped above that client's later ones.
+      // After this deadline the client has failed over to another node. Applying its write now could overwrite the
+      // client's later writes.
       const isLate = call.untilMs !== undefined && this.#context.ports.clock.monotonicMs() > call.untilMs;
       if (isLate) this.#reply(call, { declined: 'read the request too late' });
       else if (this.#gossip !== null) this.#serve(this.#gossip, call);
@@ -164,7 +170,10 @@ export class VineServer implements GossipListener {
   }
 }
 
-/** What has become of the write `since`; undefined: the member is not that far. What it has seen and lacks was deleted (V15). */
+/**
+ * Returns the state of a key if it is at least as new as the write `since`, or undefined if this member has not caught
+ * up that far. If the member has seen that write but no longer holds it, the key is reported as deleted (V15).
+ */
 function notBefore(gossip: Gossip, key: string, since: WireStamp): WireChange | undefined {
   const last = gossip.last(key);
   const change = last && wireChange(last);

@@ -1,6 +1,7 @@
 /**
- * What a vine runs on: a member in this process, or a node that is asked over a client's connection. Backends see checked
- * arguments and encoded values only. The callbacks they are given never throw and run no user code at once.
+ * The interfaces between the public Vine API and its backends: either a gossip member in this process, or a remote node
+ * reached through a client's connection. Backends receive only validated arguments and encoded values. The callbacks
+ * passed to them never throw and never run user code synchronously.
  */
 import type { Timers } from '../../base/ports.ts';
 import type { Change, MemberInfo, Quorum } from '../core/ports.ts';
@@ -12,59 +13,69 @@ export interface MapBackend<IsRemote extends boolean = boolean> {
   get(key: string): Answer<Change | undefined, IsRemote>;
   keys(): Answer<string[], IsRemote>;
   members(): Answer<MemberInfo[], IsRemote>;
-  /** Null deletes. Writes and reads take effect in the order of their calls. A rejection becomes the event `error`. */
+  /**
+   * Writes a key, or deletes it if `value` is null. Reads and writes take effect in call order. If the returned promise
+   * rejects, the vine emits an `error` event.
+   */
   set(key: string, value: Uint8Array | null): Answer<void, IsRemote>;
   quorumGet(key: string, quorum: Quorum): Promise<Change | undefined>;
   quorumSet(key: string, value: Uint8Array | null, quorum: Quorum): Promise<void>;
   /**
-   * Tells the present value of `key` (null: of every key) if there is one, then newer ones and deletions, never an older one
-   * (V19). Repeats do no harm. `failed` ends the watch.
+   * Calls `changed` with the current value of `key`, if any, and then with newer values and deletions, never with an
+   * older one (V19). A null key watches all keys. Duplicate notifications are allowed. The watch ends when `failed` is
+   * called.
    */
   watch(key: string | null, changed: (change: Change) => void, failed: (error: Error) => void): Unwatch;
-  /** Tells of other members that come or go from now on. */
+  /** Calls `changed` whenever another member joins, fails or leaves. Existing members are not reported. */
   watchMembers(changed: (member: MemberInfo) => void, failed: (error: Error) => void): Unwatch;
-  /** Resolves when the member has had a whole exchange or has nobody to join. */
+  /** Resolves when the member has completed its initial state sync, or has no other member to join. */
   ready(): Promise<void>;
-  /** Called once, after all watches have ended. */
+  /** Shuts the backend down. Called once, after all watches have been removed. */
   end(): Promise<void>;
 }
 
 export interface ElectionRules {
   readonly topic: string;
-  /** total / 2 < min ≤ total (V23). */
+  /** The number of identical votes needed to decide the election, with total / 2 < min ≤ total (V23). */
   readonly min: number;
   readonly total: number;
-  /** From now; 0 if the time has passed. */
+  /** The time until the election expires, in milliseconds. 0 if the deadline has already passed. */
   readonly leftMs: number;
 }
 
 export interface Decision {
   readonly value: Uint8Array;
-  /** The names of those who voted for it. */
+  /** The names of the voters that voted for the winning value. */
   readonly voters: readonly string[];
-  /** Only a cluster gives one (V24). */
+  /** A fencing token, or undefined if the election ran without a cluster (V24). */
   readonly token: bigint | undefined;
 }
 
-/** Exactly one of these is called, once, unless the backend ends first. */
+/** Receives the outcome of an election. Exactly one method is called, once, unless the backend shuts down first. */
 export interface ElectionListener {
-  /** This voter is the one to be told. Resolves when the user's listeners have finished, whether or not they threw. */
+  /**
+   * Called if this voter was chosen to act on the result. Resolves when the user's listeners have finished, whether or
+   * not they threw.
+   */
   quorum(decision: Decision): Promise<void>;
-  /** Another voter has been told. */
+  /** Called if the election reached a quorum and another voter was chosen to act on it. */
   closed(): void;
   expired(): void;
   failed(error: Error): void;
 }
 
 export interface OpenElection {
-  /** Called at most once. Equal bytes are the same choice. */
+  /** Casts this voter's vote. Called at most once. Votes are compared byte for byte. */
   vote(value: Uint8Array): void;
 }
 
 export interface ElectionBackend {
-  /** A vine has one open election for a topic at a time. */
+  /** Starts or joins an election. The caller never has two elections open on the same topic. */
   open(rules: ElectionRules, listener: ElectionListener): OpenElection;
-  /** Called once, before the map's backend ends, perhaps by a listener of `quorum`: it must not wait for that one. */
+  /**
+   * Ends all elections. Called once, before the map backend shuts down. The call may come from a `quorum` listener, so
+   * waiting for that listener would deadlock.
+   */
   end(): Promise<void> | void;
 }
 
@@ -72,6 +83,6 @@ export interface VineBackend<IsRemote extends boolean = boolean> {
   readonly map: MapBackend<IsRemote>;
   readonly elections: ElectionBackend;
   readonly timers: Pick<Timers, 'after' | 'atTurnEnd'>;
-  /** The wall clock, for dates that users give. */
+  /** Returns the wall-clock time in Unix milliseconds, for interpreting deadlines that users pass as dates. */
   unixMs(): number;
 }

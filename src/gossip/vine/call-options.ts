@@ -1,4 +1,6 @@
-/** The options of quorum calls, elections and `ready`: defaults and checks. All throw KV_USAGE. */
+/**
+ * Validates the options of quorum calls, elections and `ready`, and applies defaults. Invalid options throw KV_USAGE.
+ */
 import { isDate } from 'node:util/types';
 import { anything, number, OptionTable, shown } from '../../base/option-table.ts';
 import { durationMsOf } from '../../base/quantities.ts';
@@ -13,7 +15,10 @@ const DEFAULT_N = 3;
 const DEFAULT_EXPIRE_MS = 60_000;
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 const TOPIC_BYTES_MAX = 256;
-/** A larger `expire` is a date (from 1973 on), a smaller one a duration (up to three years). */
+/**
+ * The threshold for interpreting a numeric `expire`. Larger values are Unix timestamps (1973 or later), and smaller
+ * ones are durations (up to about three years).
+ */
 const DURATION_MS_MAX = 1e11;
 
 const quorumTable = new OptionTable<QuorumOptions>('quorum', { n: number, r: number, w: number, timeoutMs: number });
@@ -44,7 +49,10 @@ function majorityOf(count: number): number {
   return Math.floor(count / 2) + 1;
 }
 
-/** Both `r` and `w` are taken, so that one object serves reads and writes. */
+/**
+ * Validates quorum options and returns the quorum for a read (`r`) or a write (`w`). The options may contain both
+ * fields, so that callers can use one object for reads and writes.
+ */
 export function quorumOf(options: QuorumOptions, needed: 'r' | 'w'): Quorum {
   const { n = DEFAULT_N, timeoutMs = QUORUM_TIMEOUT_MS } = checked(quorumTable, options);
   return {
@@ -65,7 +73,8 @@ export function electionRulesOf(options: ElectionOptions, unixMs: number): Elect
   if (!isText(topic, TOPIC_BYTES_MAX))
     throw usage(`election: topic is a string of 1 to ${TOPIC_BYTES_MAX} bytes, not ${shown(topic)}`);
   wholeNumber('election: total, the number of voters,', total, 1, MEMBERS_MAX);
-  wholeNumber('election: so that only one value can win, min', min, majorityOf(total), total); // V23
+  // A majority ensures that only one value can win (V23).
+  wholeNumber('election: so that only one value can win, min', min, majorityOf(total), total);
   const leftMs = msUntil(expire, unixMs);
   if (!(leftMs <= DURATION_MS_MAX))
     throw usage(
@@ -74,12 +83,12 @@ export function electionRulesOf(options: ElectionOptions, unixMs: number): Elect
   return { topic, total, min, leftMs: Math.max(0, Math.ceil(leftMs)) };
 }
 
-/** NaN: it is neither a date nor a duration. */
+/** Returns the milliseconds until `expire`, or NaN if it is neither a date nor a duration. */
 function msUntil(expire: unknown, unixMs: number): number {
   if (isDate(expire)) return expire.getTime() - unixMs;
   if (typeof expire === 'number' && expire >= 0) return expire > DURATION_MS_MAX ? expire - unixMs : expire;
   if (typeof expire !== 'string') return Number.NaN;
   if (/^\d+$/.test(expire)) return msUntil(Number(expire), unixMs);
-  // Without a year, Date.parse would take 'in 5' for May 2001.
+  // Require a four-digit year, because `Date.parse` would otherwise read 'in 5' as May 2001.
   return durationMsOf(expire) ?? (/\d{4}/.test(expire) ? Date.parse(expire) - unixMs : Number.NaN);
 }

@@ -1,4 +1,7 @@
-/** `on('data', key)` without a callback. Nothing is watched until it is awaited or iterated. */
+/**
+ * Implements the object that `vine.on('data', key)` returns when called without a callback. It is both a promise and an
+ * async iterable, and starts watching the key only when it is awaited or iterated.
+ */
 import { shown } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { VineBackend } from './backend.ts';
@@ -8,7 +11,7 @@ import { decodeValue } from './values.ts';
 
 const DONE = { done: true, value: undefined } as const;
 
-/** The iterators of one vine. */
+/** Creates and tracks a vine's async iterators, so that all of them can be ended with the vine. */
 export class Iterators {
   readonly #backend: VineBackend;
   readonly #open = new Set<ValueIterator>();
@@ -37,7 +40,7 @@ export class Iterators {
     };
   }
 
-  /** With a `failure` the loops throw it. */
+  /** Ends all iterators. If `failure` is not null, their `for await` loops throw it. */
   end(failure: Error | null): void {
     this.#isEnded = true;
     for (const iterator of this.#open) iterator.end(failure);
@@ -56,7 +59,10 @@ export class Iterators {
   }
 }
 
-/** No generator, whose `return` would wait for a `next` that may never settle. */
+/**
+ * Iterates over the values of one key. It is not an async generator, because a generator's `return` would wait for a
+ * pending `next` that may never settle.
+ */
 class ValueIterator implements AsyncIterator<unknown> {
   readonly #subscription: Subscription;
   readonly #timers: VineBackend['timers'];
@@ -75,7 +81,7 @@ class ValueIterator implements AsyncIterator<unknown> {
   }
 
   async next(): Promise<IteratorResult<unknown>> {
-    // A loop that sets what it reads must leave the sockets their turn.
+    // Yield to the event loop first, so that a loop that writes the key it is reading cannot starve network I/O.
     this.#timers.atTurnEnd(() => this.#wake());
     while (!this.#isEnded) {
       await new Promise<void>((resolve) => this.#readers.push(resolve));

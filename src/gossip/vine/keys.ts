@@ -1,4 +1,4 @@
-/** The keys that users may name. The others hold the votes of elections. */
+/** Validates the keys that users pass to a vine. Keys that start with U+0000 are reserved for election votes. */
 import { shown } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { KEY_BYTES_MAX } from '../core/limits.ts';
@@ -9,12 +9,15 @@ export function isReserved(key: string): boolean {
   return key.startsWith(RESERVED_PREFIX);
 }
 
-/** Whether `text` is 1 to `bytesMax` bytes of UTF-8. */
+/** Returns true if `text` is a well-formed string of 1 to `bytesMax` bytes in UTF-8. */
 export function isText(text: unknown, bytesMax: number): text is string {
   return typeof text === 'string' && text !== '' && text.isWellFormed() && Buffer.byteLength(text) <= bytesMax;
 }
 
-/** @throws KeyvalError KV_BAD_KEY */
+/**
+ * Returns `key` if it is a valid user key.
+ * @throws KeyvalError KV_BAD_KEY if it is not a string of 1 to 512 bytes, or is reserved.
+ */
 export function checkedKey(key: unknown): string {
   if (!isText(key, KEY_BYTES_MAX))
     throw new KeyvalError(

@@ -1,4 +1,7 @@
-/** The callbacks of a vine. What one throws or rejects with reaches neither the member nor the others: it is an `error`. */
+/**
+ * Manages a vine's event listeners. If a listener throws or rejects, the failure is emitted as an `error` event and
+ * affects neither the gossip member nor the other listeners.
+ */
 import { shown } from '../../base/option-table.ts';
 import type { Unwatch, VineBackend } from './backend.ts';
 import { usage } from './call-options.ts';
@@ -11,7 +14,7 @@ const EVENTS = ['data', 'member', 'quorum', 'expire', 'error'] as const;
 type EventName = (typeof EVENTS)[number];
 type Callback = (...values: unknown[]) => unknown;
 
-/** The arguments of `on`, `once` and `off`. */
+/** The parsed arguments of `on`, `once` or `off`. */
 export interface Interest {
   readonly event: EventName;
   readonly key: string | null;
@@ -27,7 +30,11 @@ type Index<K> = Map<K, Set<Listener>>;
 
 const NONE: ReadonlySet<Listener> = new Set();
 
-/** @throws KeyvalError KV_USAGE, KV_BAD_KEY */
+/**
+ * Parses the arguments of `on`, `once` or `off`.
+ * @throws KeyvalError KV_USAGE for an unknown event or a listener that is not a function, or KV_BAD_KEY for an invalid
+ *   key.
+ */
 export function interestOf(name: unknown, second: unknown, third: unknown): Interest {
   const event = name === 'gossip' ? 'data' : EVENTS.find((known) => known === name);
   if (event === undefined) throw usage(`a vine has no event ${shown(name)}; it has gossip, ${EVENTS.join(', ')}`);
@@ -41,7 +48,7 @@ export function interestOf(name: unknown, second: unknown, third: unknown): Inte
 export class Listeners {
   readonly #backend: VineBackend;
   readonly #all = new Set<Listener>();
-  // The indexes let `off` and `emit` find their listeners without visiting all others.
+  // These indexes let `off` and `emit` find the matching listeners without scanning all of them.
   readonly #byEvent: Index<EventName> = new Map();
   readonly #byKey: Index<string | null> = new Map();
   readonly #byCallback: Index<Callback | undefined> = new Map();
@@ -60,7 +67,7 @@ export class Listeners {
     addTo(this.#byCallback, listener.callback, listener);
   }
 
-  /** Without a key: for whichever key. Without a callback: all of the key. */
+  /** Removes the matching listeners. A null key matches any key, and an undefined callback matches any callback. */
   remove({ event, key, callback }: Interest): void {
     const ofKey = key === null ? this.#all : (this.#byKey.get(key) ?? NONE);
     const ofCallback = callback === undefined ? this.#all : (this.#byCallback.get(callback) ?? NONE);
@@ -68,18 +75,21 @@ export class Listeners {
       if (one.event === event && ofKey.has(one) && ofCallback.has(one)) this.#drop(one);
   }
 
-  /** Resolves when all have finished. */
+  /** Calls the listeners of an event. Resolves when all of them have finished. */
   async emit(event: EventName, ...values: unknown[]): Promise<void> {
     await Promise.all(this.#of(event).map((listener) => this.#call(listener, values)));
   }
 
-  /** `isKnown`: a promise has rejected with it, so it needs no listener. */
+  /**
+   * Emits an `error` event. If there is no listener, throws the error as an uncaught exception.
+   * @param isKnown True if the user also gets the error from a rejected promise, in which case it is never thrown.
+   */
   report(error: unknown, isKnown = false): void {
     if (this.#of('error').length > 0) void this.emit('error', error);
     else if (!isKnown) throwUncaught(error);
   }
 
-  /** Listeners for errors stay: the last writes may still fail. */
+  /** Removes all listeners except those for `error`, which are still needed because pending writes may fail. */
   end(): void {
     for (const listener of this.#all) if (listener.event !== 'error') this.#drop(listener);
   }

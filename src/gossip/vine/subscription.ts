@@ -1,11 +1,17 @@
-/** What one listener or iterator has yet to hear: of each key the newest change, unless it repeats the last one heard (V19). */
+/**
+ * Buffers the changes that one listener or iterator has not received yet. Only the newest change of each key is
+ * retained, and it is dropped if it equals the last value delivered (V19).
+ */
 import type { Change } from '../core/ports.ts';
 import type { Unwatch, VineBackend } from './backend.ts';
 import { isReserved } from './keys.ts';
 import { isSameValue } from './values.ts';
 
 export interface Subscriber {
-  /** There may be something to take. Both are called in a turn of their own, never from within the member. */
+  /**
+   * Signals that `take` may return changes. This method and `failed` are always called asynchronously, never while the
+   * gossip member is updating its state.
+   */
   wake(): void;
   failed(error: Error): void;
 }
@@ -19,7 +25,7 @@ export class Subscription {
   #isDue = false;
   #isEnded = false;
 
-  /** A `key` of null: every key. */
+  /** @param key The key to watch, or null to watch all keys. */
   constructor({ map, timers }: VineBackend, key: string | null, subscriber: Subscriber) {
     this.#timers = timers;
     this.#subscriber = subscriber;

@@ -1,4 +1,7 @@
-/** Values come back as they went in: one byte tells the type, and what JSON would turn into something else is refused. */
+/**
+ * Encodes and decodes vine values. A leading tag byte records the type, so that a value is read back as the type it was
+ * written with. Values that JSON would alter, such as a Date or NaN, are rejected.
+ */
 import { isUint8Array } from 'node:util/types';
 import { shown } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -20,7 +23,11 @@ export function splitValue(bytes: Uint8Array): { readonly type: ValueType; reado
   return { type, body: Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).subarray(VALUE_TAG_BYTES) };
 }
 
-/** `subject` is the key or topic, for messages. @throws KeyvalError KV_USAGE, KV_TOO_LARGE */
+/**
+ * Encodes a user's value as a tag byte followed by the body.
+ * @param subject The key or election topic, for error messages.
+ * @throws KeyvalError KV_USAGE if the value has an unsupported type, or KV_TOO_LARGE if the body exceeds `bytesMax`.
+ */
 export function encodeValue(value: unknown, subject: string, bytesMax: number = VALUE_BYTES_MAX): Uint8Array {
   const [tag, body] = tagged(value, subject);
   if (body.length > bytesMax)
@@ -39,7 +46,7 @@ function withTag(tag: number, body: Uint8Array): Uint8Array {
 }
 
 function tagged(value: unknown, subject: string): [number, Uint8Array] {
-  // Half a surrogate pair has no UTF-8, but JSON escapes it.
+  // A string with an unpaired surrogate cannot be encoded as UTF-8, so it falls through to JSON, which escapes it.
   if (typeof value === 'string' && value.isWellFormed()) return [Tag.string, Buffer.from(value)];
   if (isUint8Array(value)) return [Buffer.isBuffer(value) ? Tag.buffer : Tag.bytes, value];
   try {
@@ -54,7 +61,7 @@ function tagged(value: unknown, subject: string): [number, Uint8Array] {
 }
 
 function refuseLoss(this: Record<string, unknown>, name: string): unknown {
-  const part = this[name]; // as it is before `toJSON`
+  const part = this[name]; // Read the original value, before `toJSON` converted it.
   if (isJson(part) || (part === undefined && !Array.isArray(this))) return part;
   throw new Error(`${name === '' ? 'it' : `'${name}'`} is ${shown(part)}; convert that first`);
 }
@@ -63,10 +70,14 @@ function isJson(part: unknown): boolean {
   if (typeof part !== 'object') return typeof part === 'string' || typeof part === 'boolean' || Number.isFinite(part);
   if (part === null || Array.isArray(part)) return true;
   const prototype = Object.getPrototypeOf(part);
-  return prototype === null || Object.getPrototypeOf(prototype) === null; // a plain object of any realm
+  // A plain object, possibly from another realm.
+  return prototype === null || Object.getPrototypeOf(prototype) === null;
 }
 
-/** A copy for the user. What another member has written in no known form comes as a Buffer: it must not end this program. */
+/**
+ * Decodes a stored value into a fresh copy, or returns undefined if there is none. A value with an unknown tag or
+ * invalid JSON is returned as a Buffer, so that a bad write from another member cannot crash this process.
+ */
 export function decodeValue(bytes: Uint8Array | null | undefined): unknown {
   if (bytes === null || bytes === undefined) return undefined;
   const body = Buffer.from(bytes.subarray(VALUE_TAG_BYTES));

@@ -1,4 +1,6 @@
-/** The elections that one vine has called: one vote in each (V23), and their outcomes as events. */
+/**
+ * Tracks the elections that a vine takes part in. Allows one vote per election (V23) and emits the outcomes as events.
+ */
 import { shown } from '../../base/option-table.ts';
 import type { OpenElection, VineBackend } from './backend.ts';
 import { electionRulesOf, usage } from './call-options.ts';
@@ -13,7 +15,10 @@ export class Voter {
   readonly #backend: VineBackend;
   readonly #listeners: Listeners;
   readonly #open = new Map<string, { readonly election: OpenElection; vote: Uint8Array | null }>();
-  /** A vote that comes too late is no mistake, unlike one for a topic that was never called. */
+  /**
+   * The topics of recently finished elections. A late vote on one of them is ignored, whereas a vote on an unknown
+   * topic throws.
+   */
   readonly #past = new Set<string>();
 
   constructor(backend: VineBackend, listeners: Listeners) {
@@ -27,7 +32,8 @@ export class Voter {
     if (this.#open.has(topic)) throw usage(`the election ${shown(topic)} is still open; give a new one another topic`);
     const listeners = this.#listeners;
     const election = this.#backend.elections.open(rules, {
-      // At once: if the vine ended in between, a quorum that nobody has heard would count as finished.
+      // Emit synchronously. If the vine ended before a deferred emit, the quorum would count as handled although no
+      // listener had run.
       quorum: ({ value, voters, token }) => {
         this.#forget(topic);
         return listeners.emit('quorum', topic, decodeValue(value), { voters, token });
@@ -52,7 +58,7 @@ export class Voter {
   }
 
   async #close(topic: string, tell?: () => unknown): Promise<void> {
-    await Promise.resolve(); // lets the backend finish its step
+    await Promise.resolve(); // Let the backend finish its current step before listeners run.
     this.#forget(topic);
     await tell?.();
   }

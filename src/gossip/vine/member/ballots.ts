@@ -1,4 +1,7 @@
-/** Votes as values of the gossiped map: each voter writes one key for each election, and nobody else changes it. */
+/**
+ * Stores and counts votes for elections without a cluster. Each voter writes its ballot to its own reserved key in the
+ * gossiped map, one key per election, so ballots never conflict.
+ */
 import type { Change } from '../../core/ports.ts';
 import { RESERVED_PREFIX } from '../keys.ts';
 import { decodeValue, encodeValue } from '../values.ts';
@@ -10,16 +13,19 @@ export interface Ballot {
   readonly topic: string;
   readonly name: string;
   readonly incarnation: string;
-  /** The encoded value, in base64. */
+  /** The value voted for, encoded as a vine value and then in base64. */
   readonly choice: string;
   readonly min: number;
   readonly total: number;
-  /** In the cluster's time. */
+  /**
+   * When the vote was cast, in the members' shared cluster time. `endsMs`, the election's deadline, uses the same
+   * clock.
+   */
   readonly castMs: number;
   readonly endsMs: number;
-  /** The key of the ballot whose voter is to be told; empty until this voter has seen a quorum. */
+  /** The ballot key of the voter that this voter nominates to act on the result. Empty until it has seen a quorum. */
   readonly nominee: string;
-  /** Some voter has been told. */
+  /** True once some voter has finished handling the `quorum` event. */
   readonly isClosed: boolean;
 }
 
@@ -44,12 +50,15 @@ export function isBallotKey(key: string): boolean {
   return key.startsWith(BALLOT_PREFIX);
 }
 
-/** Times are stored relative to the write's stamp, which moves when the member adopts the cluster's time (V13). */
+/**
+ * Encodes a ballot as a map value. Times are stored relative to the write's timestamp, so that they shift with it when
+ * the member adopts the cluster time (V13).
+ */
 export function encodeBallot({ key, ...ballot }: Ballot, nowMs: number): Uint8Array {
   return encodeValue({ ...ballot, castMs: ballot.castMs - nowMs, endsMs: ballot.endsMs - nowMs }, key);
 }
 
-/** Null: it was deleted, or is no ballot. */
+/** Decodes a ballot from a map entry. Returns null if the entry is a deletion or is not a valid ballot. */
 export function decodeBallot({ key, value, timeMs }: Change): Ballot | null {
   const fields = Object(decodeValue(value));
   if (FIELD_TYPES.some(([name, type]) => typeof fields[name] !== type)) return null;
@@ -57,8 +66,8 @@ export function decodeBallot({ key, value, timeMs }: Change): Ballot | null {
 }
 
 /**
- * The votes for the value that has a quorum, or none. The first vote's `min` and `total` hold; of each name the first vote
- * counts, and of the names the first `total` (V23).
+ * Returns the ballots for the value that has a quorum, or an empty array if there is none. The earliest ballot sets
+ * `min` and `total`. Only each name's first vote counts, and only the first `total` names (V23).
  */
 export function winningBallots(ballots: readonly Ballot[]): Ballot[] {
   const byName = new Map<string, Ballot>();

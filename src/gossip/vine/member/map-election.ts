@@ -1,8 +1,9 @@
 /**
- * One election at one member, without a cluster (V24). Voters see the votes in different orders, so a quorum alone cannot say
- * who is told. Each voter that sees one nominates a voter, and keeps to it until that is lost or nominates another. A voter is
- * told when all living voters that it knows have nominated it. Two quorums share a voter, so two are told only after a voter
- * was taken for lost.
+ * One member's part in an election without a cluster (V24). Voters receive the votes in different orders, so a quorum
+ * alone does not determine which voter gets the `quorum` event. Each voter that sees a quorum therefore nominates a
+ * voter, and changes its nomination only if the nominee fails or nominates another voter. A voter gets the event when
+ * all live voters that it knows of have nominated it. Any two quorums overlap, so two voters get the event only if some
+ * voter was presumed dead.
  */
 import { largestOf } from '../../../base/arrays.ts';
 import type { Clock, TimerHandle, Timers } from '../../../base/ports.ts';
@@ -11,16 +12,20 @@ import { type Ballot, ballotKey, byKey, encodeBallot, winningBallots } from './b
 import type { Member } from './member-map.ts';
 
 const TICK_MS = 250;
-/** News of a member and of its ballot travel apart. Counted in ticks, so that a pause of this process loses nobody. */
+/**
+ * How many ticks a voter must be missing from the live members before it is presumed dead. The delay is needed because
+ * a ballot can arrive before its voter's membership record. Counting ticks instead of time prevents a pause of this
+ * process from expiring it.
+ */
 const LOST_AFTER_TICKS = 12;
 
 export interface ElectionSite {
   readonly clock: Clock;
   readonly timers: Timers;
-  /** Tells this election from the member's others. */
+  /** A number that distinguishes this election from the member's other elections. */
   readonly serial: number;
   member(): Member | null;
-  /** All of the topic, including those of former elections. */
+  /** Returns all ballots on the election's topic, including those left over from previous elections. */
   ballots(): Ballot[];
   finished(): void;
 }
@@ -30,11 +35,14 @@ export class MapElection implements OpenElection {
   readonly #rules: ElectionRules;
   readonly #listener: ElectionListener;
   readonly #site: ElectionSite;
-  /** On the monotonic clock. */
+  /** The election's deadline on the monotonic clock. */
   readonly #endsMs: number;
-  /** Keys of the ballots that have stood in this election. */
+  /** The keys of all ballots that have been valid at some point during this election. */
   readonly #seen = new Set<string>();
-  /** By incarnation. */
+  /**
+   * For each voter that is not a live member, the number of consecutive ticks it has been missing, keyed by
+   * incarnation.
+   */
   #absentTicks = new Map<string, number>();
   #timer: TimerHandle | null = null;
   #uncast: Uint8Array | null = null;
@@ -65,7 +73,10 @@ export class MapElection implements OpenElection {
     });
   }
 
-  /** The vote stays for the others. A voter that ends while it is told has acted. */
+  /**
+   * Leaves the election. This member's vote remains for the other voters to count. If its `quorum` listener is running,
+   * the action is recorded as complete.
+   */
   end(): void {
     if (this.#state === 'telling') this.#guarded(() => this.#close());
     if (this.#state === 'open') this.#guarded(() => this.#isClosed() || this.#cast());
@@ -92,7 +103,10 @@ export class MapElection implements OpenElection {
     return (this.#absentTicks.get(incarnation) ?? 0) < LOST_AFTER_TICKS;
   }
 
-  /** A vote stands until its time ends, and beyond that while its voter helps to settle who is told. */
+  /**
+   * Returns the valid ballots. A ballot is valid until its deadline, and after that for as long as its voter is alive
+   * and still taking part in the nomination.
+   */
   #standing(): Ballot[] {
     const nowMs = this.#site.member()?.nowMs() ?? 0;
     const isSettling = (ballot: Ballot): boolean => ballot.nominee !== '' && !ballot.isClosed && this.#isLiving(ballot);
@@ -111,7 +125,7 @@ export class MapElection implements OpenElection {
     }
     this.#cast();
     const standing = this.#standing();
-    // Before its first exchange a member cannot know that the election is closed.
+    // Do not count votes before the initial state sync, because the election may already be closed.
     const winners = this.#site.member()?.isSynced ? winningBallots(standing) : [];
     const own = standing.find(({ key }) => key === this.#ownKey);
     if (winners.length > 0 && own !== undefined) return this.#settle(own, standing, winners);
@@ -151,7 +165,11 @@ export class MapElection implements OpenElection {
     void this.#listener.quorum(decision).then(() => this.end());
   }
 
-  /** The mark outlasts all votes, which would make a quorum again. Latecomers leave none, or the topic might never be free. */
+  /**
+   * Marks this member's ballot as closed and extends it to the latest deadline of any ballot, so that the remaining
+   * votes cannot form a second quorum. A late voter that nominated no one deletes its ballot instead. Otherwise a
+   * series of late voters could keep the topic closed forever.
+   */
   #close(): void {
     const ballots = this.#site.ballots();
     const own = ballots.find(({ key }) => key === this.#ownKey);
@@ -170,7 +188,7 @@ export class MapElection implements OpenElection {
     member.set(ballot.key, encodeBallot(ballot, member.nowMs()));
   }
 
-  /** A write fails when the map is full. */
+  /** Runs a step, and fails the election if the step throws. This happens when the map is too full for a ballot. */
   #guarded(step: () => void): void {
     try {
       step();
@@ -187,7 +205,10 @@ export class MapElection implements OpenElection {
   }
 }
 
-/** The first of the `living` that voted for `choice`, unless the present nominee may be told at any moment. */
+/**
+ * Returns the ballot key of the voter to nominate: normally the first live voter that voted for `choice`. The current
+ * nominee is kept while it is alive and has not nominated another voter, because it may be about to act.
+ */
 function nomineeOf(own: Ballot, living: readonly Ballot[], choice: string): string {
   const present = living.find(({ key }) => key === own.nominee && key !== own.key);
   if (present !== undefined && (present.nominee === '' || present.nominee === present.key)) return present.key;

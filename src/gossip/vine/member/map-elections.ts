@@ -1,4 +1,7 @@
-/** Elections without a cluster: finds the ballots in the gossiped map, and deletes those of elections that are over. */
+/**
+ * The election backend for a vine without a cluster. Indexes the ballots in the gossiped map by topic, and deletes the
+ * ballots of finished elections.
+ */
 import type { Clock, TimerHandle, Timers } from '../../../base/ports.ts';
 import type { Change } from '../../core/ports.ts';
 import type { ElectionBackend, ElectionListener, ElectionRules, OpenElection, Unwatch } from '../backend.ts';
@@ -6,7 +9,7 @@ import { type Ballot, decodeBallot, isBallotKey } from './ballots.ts';
 import { MapElection } from './map-election.ts';
 import type { Member, MemberMap } from './member-map.ts';
 
-/** After its end and its last change, so that all voters have seen how the election went. */
+/** How long a ballot is retained after its deadline and its last update, so that all voters can see the outcome. */
 const KEPT_MS = 60_000;
 const SWEEP_MS = 10_000;
 
@@ -20,7 +23,7 @@ export class MapElections implements ElectionBackend {
   readonly #ports: Ports;
   readonly #unwatch: Unwatch;
   readonly #open = new Set<MapElection>();
-  /** Of each ballot's key; empty where the value is no ballot. */
+  /** The topic of each ballot, by key. An empty string if the key's value is not a valid ballot. */
   readonly #topics = new Map<string, string>();
   readonly #keysByTopic = new Map<string, Set<string>>();
   #serial = 0;
@@ -83,7 +86,10 @@ export class MapElections implements ElectionBackend {
     });
   }
 
-  /** Each voter deletes its own ballots, and one member those of the voters that are gone. */
+  /**
+   * Deletes old ballots. Each voter deletes its own, and the live member with the lowest ID deletes those of voters
+   * that are gone.
+   */
   #sweep(member: Member): void {
     const members = member.members().filter(({ state }) => state === 'alive' || state === 'suspect');
     const living = new Set(members.map(({ incarnation }) => incarnation).sort());

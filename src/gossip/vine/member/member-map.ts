@@ -1,4 +1,7 @@
-/** A member in this process as the backend of vines. It exists before the member does, and keeps what is written meanwhile. */
+/**
+ * The map backend for a vine whose gossip member runs in this process. It is created before the member starts, and
+ * buffers any writes made until then.
+ */
 import { shown } from '../../../base/option-table.ts';
 import type { TimerHandle, Timers } from '../../../base/ports.ts';
 import { KeyvalError } from '../../../errors.ts';
@@ -6,10 +9,10 @@ import { KEYS_MAX, MAP_BYTES_MAX } from '../../core/limits.ts';
 import type { Change, GossipListener, MemberInfo, Quorum } from '../../core/ports.ts';
 import type { MapBackend, Unwatch } from '../backend.ts';
 
-/** How often those who wait look whether the first exchange is over. */
+/** The interval at which waiting calls check whether the member has completed its initial state sync. */
 const SYNC_POLL_MS = 20;
 
-/** What vines need of `Gossip`. */
+/** The subset of the `Gossip` class that a vine uses. */
 export interface Member extends Pick<MapBackend<false>, 'get' | 'set' | 'members' | 'quorumGet' | 'quorumSet'> {
   readonly isSynced: boolean;
   values(): Iterable<Change>;
@@ -26,11 +29,11 @@ interface Waiter {
 
 export class MemberMap implements MapBackend<false>, GossipListener {
   readonly #timers: Pick<Timers, 'after'>;
-  /** Under null: of every key. */
+  /** The watchers of each key. Watchers of all keys are stored under null. */
   readonly #watchers = new Map<string | null, Set<Watcher>>();
   readonly #memberWatchers = new Set<(member: MemberInfo) => void>();
   readonly #waiters = new Set<Waiter>();
-  /** Watchers hear of these when the member has stamped them. */
+  /** Writes made before the member started. Watchers are notified only when these are applied to the member. */
   readonly #early = new Map<string, Uint8Array | null>();
   #earlyBytes = 0;
   #member: Member | null = null;
@@ -45,14 +48,14 @@ export class MemberMap implements MapBackend<false>, GossipListener {
     return this.#member;
   }
 
-  /** `member` has this map as its listener. */
+  /** Attaches the started member and applies the buffered writes. The member must use this object as its listener. */
   attach(member: Member): void {
     this.#member = member;
     for (const [key, value] of this.#early) member.set(key, value);
     this.#early.clear();
   }
 
-  /** Those who wait for the first exchange, now or later, get `error`. */
+  /** Rejects all current and future waits for the initial state sync with `error`. */
   close(error: Error): void {
     this.#failure ??= error;
     this.#poll?.cancel();
@@ -125,12 +128,15 @@ export class MemberMap implements MapBackend<false>, GossipListener {
     if (this.#member?.isSynced !== true) await this.#wait(Promise.withResolvers());
   }
 
-  /** The member is its owner's to end: a node goes on gossiping when `node.vine` has ended. */
+  /** Does nothing, because the member's owner shuts it down. A node keeps gossiping after `node.vine` has ended. */
   end(): Promise<void> {
     return Promise.resolve();
   }
 
-  /** Before its first exchange a member knows too few others to name those of a key. */
+  /**
+   * Runs a quorum call once the member has completed its initial state sync, deducting the wait from the timeout.
+   * Before the sync, the member knows too few peers to choose a key's replicas.
+   */
   async #whenSynced<T>(key: string, quorum: Quorum, call: (member: Member, rest: Quorum) => Promise<T>): Promise<T> {
     if (this.#member?.isSynced) return call(this.#member, quorum);
     const { timeoutMs } = quorum;

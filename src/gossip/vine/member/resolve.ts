@@ -1,9 +1,9 @@
-/** From what `join` was given to `IP:port`: datagrams cannot be sent to names. */
+/** Resolves the seeds passed to `join` to `IP:port` addresses, because gossip sends datagrams only to IP addresses. */
 import { formatAddress } from '../../../base/address.ts';
 import type { JoinSource } from '../../../base/join-source.ts';
 import type { Address, LookUps } from '../../../base/ports.ts';
 
-/** Rejects with an Error that says why there are none. */
+/** Resolves an address, host name, `dns:` name or `srv:` name. Rejects with the lookup error if resolution fails. */
 export async function resolveSource(
   source: Exclude<JoinSource, { kind: 'multicast' }>,
   lookUps: LookUps,
@@ -18,7 +18,7 @@ export async function resolveSource(
   return found;
 }
 
-/** Of a host that `parseAddress` has taken. */
+/** Returns true if `host` is an IP address rather than a name. The host must already have passed `parseAddress`. */
 export function isIp(host: string): boolean {
   return host.includes(':') || /^[\d.]+$/.test(host);
 }

@@ -1,4 +1,4 @@
-/** Finds the addresses behind what a vine joins: by name servers, or by asking a multicast group as nodes do. */
+/** Resolves a standalone vine's seeds to addresses, using DNS or the same multicast discovery that nodes use. */
 import { formatAddress } from '../../../base/address.ts';
 import type { Address } from '../../../base/ports.ts';
 import { lookUpsOf } from '../../../io/net/look-ups.ts';
@@ -50,7 +50,7 @@ export class Finder {
     const { cluster, secret, advertise } = this.#settings;
     const { host, port } = advertise[0] ?? this.#bound;
     const searcher = {
-      // No node's cluster has a slash in its name: nodes and vines never answer each other.
+      // A node's cluster name cannot contain a slash, so this prefix keeps nodes and vines from discovering each other.
       settings: {
         cluster: `vine/${cluster}`,
         secret,

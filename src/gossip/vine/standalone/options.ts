@@ -1,4 +1,4 @@
-/** The options of `Vine()`: defaults and checks. */
+/** Declares and validates the options of `Vine()`, and applies their defaults. */
 import { formatAddress, isWildcard, parseAddress } from '../../../base/address.ts';
 import { CLUSTER_FORM, CLUSTER_RULE } from '../../../base/cluster-name.ts';
 import { bytes, type Kind, OptionTable, shown, text, texts } from '../../../base/option-table.ts';
@@ -13,20 +13,30 @@ import { LOG_LEVELS, logOf, type VineLog, type VineLogLevel } from './log.ts';
 
 export const DEFAULT_CLUSTER = 'vine';
 
+/** The options of `Vine()`. */
 export interface VineOptions {
-  /** Unique among the members, and best the same after a restart. Default: `HOSTNAME/ADDRESS:PORT`. */
+  /**
+   * The member's name, 1 to 128 bytes. It must be unique in the group and should stay the same across restarts, because
+   * quorums and votes identify members by name. Default: `HOSTNAME/ADDRESS:PORT`.
+   */
   readonly name?: string | undefined;
-  /** Only members with the same cluster name and secret hear each other. Default `vine`. */
+  /** The group's name. Members communicate only if they have the same cluster name and secret. Default: `vine`. */
   readonly cluster?: string | undefined;
-  /** Encrypts and authenticates all traffic. Without one only private and loopback addresses are heard. */
+  /**
+   * A shared secret that encrypts and authenticates all traffic. Default: none, in which case the vine communicates
+   * only with private and loopback addresses.
+   */
   readonly secret?: string | Uint8Array | undefined;
-  /** `IP` or `IP:port` at which others reach this member, up to four. Default: where it listens. */
+  /**
+   * Up to four addresses (`IP` or `IP:port`) at which other members can reach this one, for example through port
+   * forwarding. Default: the addresses on which the vine listens.
+   */
   readonly advertise?: string | readonly string[] | undefined;
-  /** Name servers for `join`, as `IP` or `IP:port`. Default: the system's. */
+  /** The DNS servers that resolve the names passed to `join`, each as `IP` or `IP:port`. Default: the system's. */
   readonly dnsServers?: readonly string[] | undefined;
-  /** Default `warn`. */
+  /** The lowest level that is logged, or `silent` to disable logging. Default: `warn`. */
   readonly logLevel?: VineLogLevel | 'silent' | undefined;
-  /** Takes the log instead of standard error. */
+  /** A function that receives the log messages. Default: messages are written to standard error. */
   readonly log?: VineLog | undefined;
 }
 
@@ -34,7 +44,7 @@ export interface VineSettings {
   readonly name: string | undefined;
   readonly cluster: string;
   readonly secret: Uint8Array | null;
-  /** Port 0: the one that it listens on. */
+  /** The addresses to advertise. Port 0 stands for the port on which the vine listens. */
   readonly advertise: readonly Address[];
   readonly dnsServers: readonly string[];
   readonly log: Log;
@@ -55,7 +65,11 @@ const table = new OptionTable<VineOptions>('Vine', {
   log: { words: 'a function', fits: (value) => typeof value === 'function' },
 });
 
-/** `report` gets what the user's log throws. @throws KeyvalError KV_USAGE */
+/**
+ * Validates the options of `Vine()` and fills in the defaults.
+ * @param report Receives any error thrown by the user's `log` function.
+ * @throws KeyvalError KV_USAGE if an option is unknown or invalid.
+ */
 export function settingsOf(options: VineOptions, report: (error: unknown) => void): VineSettings {
   const { name, cluster = DEFAULT_CLUSTER, secret, dnsServers = [], logLevel = 'warn', log } = checked(table, options);
   const advertise = [options.advertise ?? []].flat().map((address) => ipOf('advertise', address, 0));

@@ -1,4 +1,4 @@
-/** A member with sockets of its own: joins the core to the real network, clock and cipher. */
+/** The gossip member of a standalone vine. Connects the protocol core to real sockets, clocks and cryptography. */
 import { hostname } from 'node:os';
 import { formatAddress, isWildcard } from '../../../base/address.ts';
 import type { Address } from '../../../base/ports.ts';
@@ -51,7 +51,9 @@ export class OwnMember {
       );
   }
 
-  /** A port alone means this machine, a host alone the member's own port. */
+  /**
+   * Adds the hosts as seeds. The host defaults to this machine, and the port to the one that this member listens on.
+   */
   join({ hosts, port }: Places): void {
     const here = isWildcard(this.address.host) ? '127.0.0.1' : this.address.host;
     for (const host of hosts.length === 0 && port !== undefined ? [here] : hosts)
@@ -70,7 +72,10 @@ function advertised({ advertise }: VineSettings, bound: Address): string[] {
   return advertise.map(({ host, port }) => formatAddress({ host, port: port || bound.port }));
 }
 
-/** Network namespaces of one machine share its name, and containers of two machines may share an address. */
+/**
+ * Builds a member name from the host name and the address. Neither is unique alone: network namespaces on one machine
+ * share a host name, and containers on different machines can have the same address.
+ */
 function defaultName(address: string): string {
   return `${hostname()
     .replaceAll(/[^\w.-]/g, '')

@@ -1,4 +1,7 @@
-/** The arguments of `listen` and `join`: port, host, `host:port`, an object of them and a callback, in any order. All throw KV_USAGE. */
+/**
+ * Parses the arguments of `listen` and `join`: a port, a host, `host:port`, an options object and a callback, in any
+ * order. Invalid arguments throw KV_USAGE.
+ */
 import { parseAddress } from '../../../base/address.ts';
 import { JOIN_RULE, type JoinSource, parseJoinSource } from '../../../base/join-source.ts';
 import { anything, OptionTable, shown, text } from '../../../base/option-table.ts';
@@ -6,14 +9,17 @@ import { checked, usage, wholeNumber } from '../call-options.ts';
 
 const PORT_MAX = 65_535;
 
+/** The object form of the address passed to `listen` or `join`. */
 export interface PlaceOptions {
+  /** The port for both UDP and TCP. Default: any free port for `listen`, and the vine's own port for `join`. */
   readonly port?: number | string | undefined;
+  /** An IP address or host name. Default: all interfaces for `listen`, and this machine for `join`. */
   readonly host?: string | undefined;
-  /** Another name for `host`. */
+  /** An alias of `host`. */
   readonly address?: string | undefined;
 }
 
-/** A port, a host, `host:port`, an object of them, or a callback. */
+/** An argument of `listen` or `join`: a port, a host, `host:port`, a `{ host, port }` object or a callback. */
 export type PlaceArgument = number | string | PlaceOptions | (() => unknown) | undefined;
 
 export interface Places {
@@ -53,7 +59,9 @@ function placesOf(method: Method, given: readonly unknown[]): Places {
   return { hosts, port, callback };
 }
 
-/** A host of null: all interfaces. */
+/**
+ * Parses the arguments of `listen`. The returned host is null for all interfaces, and the port is 0 for any free port.
+ */
 export function listenPlaceOf(given: readonly unknown[]): {
   host: string | null;
   port: number;
@@ -74,7 +82,7 @@ export function listenPlaceOf(given: readonly unknown[]): {
 
 export function joinPlacesOf(given: readonly unknown[]): Places {
   const places = placesOf('join', given);
-  // An empty list is what the first member of a group is given.
+  // An empty list of hosts is valid and joins nothing, because the first member of a group has no seeds.
   if (places.hosts.length === 0 && given.some((one) => Array.isArray(one) && one.length === 0))
     return { ...places, port: undefined };
   if (places.hosts.length === 0 && places.port === undefined) throw usage(`join needs a port, or ${JOIN_RULE}`);

@@ -1,4 +1,4 @@
-/** What `Vine()` gives: a vine whose member is its own. Calls chain at once, and take effect when the port is bound. */
+/** The object that `Vine()` returns. Its methods can be chained immediately, and take effect once the port is bound. */
 
 import { KeyvalError } from '../../../errors.ts';
 import { openGossipPort } from '../../../io/net/gossip-port.ts';
@@ -12,13 +12,21 @@ import { DEFAULT_CLUSTER, settingsOf, type VineOptions, type VineSettings } from
 import { OwnMember } from './own-member.ts';
 import { joinPlacesOf, joinSourceOf, listenPlaceOf, type PlaceArgument, type Places } from './places.ts';
 
-/** A member of a gossiping group; it needs no cluster. */
+/**
+ * A vine that runs its own gossip member in this process and needs no keyval cluster. Create one with `Vine()`.
+ *
+ * @example
+ * ```ts
+ * const vine = await Vine({ name: 'web-1' }).listen(8000).join('10.0.0.2').ready();
+ * vine.set('motd', 'hello');
+ * ```
+ */
 export class StandaloneVine extends SharedVine<false> {
   readonly #settings: VineSettings;
   readonly #map: MemberMap;
   readonly #earlyJoins: Places[] = [];
   #member: OwnMember | null = null;
-  /** Never rejects. */
+  /** Resolves when binding the port has succeeded or failed, and never rejects. Null until `listen` is called. */
   #starting: Promise<void> | null = null;
   #ending: Promise<void> | null = null;
 
@@ -30,7 +38,7 @@ export class StandaloneVine extends SharedVine<false> {
       map,
       elections: {
         open: (rules, listener) => elections.open(rules, listener),
-        // A vote can only be handed over once the member exists.
+        // Wait for the member to start, so that a vote cast just before `end` is still written to the map.
         end: () => Promise.resolve(this.#starting).then(() => elections.end()),
       },
       timers: systemTimers,
@@ -40,19 +48,36 @@ export class StandaloneVine extends SharedVine<false> {
     this.#settings = settingsOf(options, (error) => this.report(error));
   }
 
-  /** The default name is known once the vine listens. */
+  /** The member's name. If the `name` option was not set, it is undefined until the vine is listening. */
   get name(): string | undefined {
     return this.#member?.gossip.name ?? this.#settings.name;
   }
 
-  /** Where the vine listens; null until it does. */
+  /**
+   * Returns the address on which the vine listens, or null if the port is not bound yet.
+   *
+   * @example
+   * ```ts
+   * const first = await Vine().listen('localhost').ready();
+   * console.log(first.address()?.port);
+   * ```
+   */
   address(): { host: string; port: number } | null {
     return this.#member === null ? null : { ...this.#member.address };
   }
 
   /**
-   * Binds one port for UDP and TCP; by default a free one, on all interfaces. If that fails the vine ends, and the error goes to
-   * `ready()` and the event `error`.
+   * Binds one port for both UDP and TCP, and returns the vine. Binding is asynchronous. If it fails, the vine ends,
+   * `ready()` rejects and an `error` event is emitted.
+   *
+   * @param place In any order: a port (default: any free port), a host (default: all interfaces) and a callback that
+   *   runs once the port is bound. `'host:port'` and `{ host, port }` are also accepted.
+   * @throws KeyvalError KV_USAGE if an argument is invalid or the vine is already listening, or KV_CLOSED if it has
+   *   ended.
+   * @example
+   * ```ts
+   * const vine = Vine().listen(8000);
+   * ```
    */
   listen(...place: PlaceArgument[]): this {
     this.mustBeOpen();
@@ -65,15 +90,27 @@ export class StandaloneVine extends SharedVine<false> {
   }
 
   /**
-   * Keeps looking for members at an address, a host name, `dns:NAME`, `srv:NAME` or by `multicast`. The port is by default this
-   * vine's own, the host this machine. The callback runs when the vine is ready.
+   * Joins a group through one or more of its members, and returns the vine. The vine keeps retrying in the background,
+   * and rejoins after a network partition. If `listen` has not been called by the end of the current event-loop turn,
+   * the vine listens on a free port.
+   *
+   * @param place In any order: a port (default: the vine's own), a host or list of hosts (default: this machine) and a
+   *   callback that runs when the vine is ready. A host is an IP address, a host name, `dns:NAME`, `srv:NAME` or
+   *   `multicast[:GROUP:PORT]`.
+   * @throws KeyvalError KV_USAGE if an argument is invalid or multicast is used with neither the `cluster` nor the
+   *   `secret` option, or KV_CLOSED if the vine has ended.
+   * @example
+   * ```ts
+   * const vine = Vine().listen(8000).join(['10.0.0.2', '10.0.0.3']);
+   * ```
    */
   join(...place: (PlaceArgument | readonly string[])[]): this {
     this.mustBeOpen();
     const places = joinPlacesOf(place);
     const sources = places.hosts.map((host) => joinSourceOf(host));
     const { cluster, secret } = this.#settings;
-    const isAnonymous = cluster === DEFAULT_CLUSTER && secret === null; // V10
+    // Unrelated groups with the default settings must not merge (V10).
+    const isAnonymous = cluster === DEFAULT_CLUSTER && secret === null;
     if (isAnonymous && sources.some(({ kind }) => kind === 'multicast'))
       throw usage(
         "join('multicast') needs Vine({ cluster }) or Vine({ secret }), or the maps of strangers in this network would merge",
@@ -85,13 +122,33 @@ export class StandaloneVine extends SharedVine<false> {
     return this;
   }
 
+  /**
+   * Resolves with the vine once it is listening and, if `join` was called, has received the map from another member.
+   * While no member replies, it waits for `timeoutMs`, by default indefinitely.
+   *
+   * @throws KeyvalError KV_DEADLINE if `timeoutMs` elapses first, in which case the vine keeps running; KV_USAGE if an
+   * option is invalid or neither `listen` nor `join` was called; KV_CLOSED if the vine has ended; or the error that
+   * prevented the port from being bound.
+   * @example
+   * ```ts
+   * const vine = await Vine().join(8000, '10.0.0.2').ready({ timeoutMs: 5000 });
+   * ```
+   */
   override async ready(options?: VineReadyOptions): Promise<this> {
     this.mustBeOpen();
     if (this.#starting === null && this.#earlyJoins.length === 0) throw usage('ready: call listen or join first');
     return super.ready(options);
   }
 
-  /** Also says good-bye and frees the port; nothing of the vine keeps the process alive afterwards. */
+  /**
+   * Shuts the vine down within about 2 s. Ends its listeners, iterators and elections, syncs its last writes to another
+   * member, announces that it is leaving and closes the port. Afterwards the vine no longer keeps the process alive.
+   *
+   * @example
+   * ```ts
+   * await vine.end();
+   * ```
+   */
   override end(): Promise<void> {
     this.#listenIfJoining();
     this.#ending ??= super.end().then(() => {
@@ -112,7 +169,7 @@ export class StandaloneVine extends SharedVine<false> {
     this.#map.attach(member.gossip);
   }
 
-  /** `step` only rejects when the vine ends, and then no callback runs. */
+  /** Runs the user's callback after `step` settles, unless the vine has ended. `step` rejects only if the vine ends. */
   #callAfter(step: Promise<void>, callback: (() => unknown) | undefined): void {
     Promise.allSettled([step])
       .then(() => this.#ending === null && callback?.())
