@@ -1,4 +1,4 @@
-/** How answers look: documents, bytes, and errors with the status of their code. */
+/** Writes HTTP responses (JSON, raw bytes and errors) and maps keyval error codes to HTTP status codes. */
 import { type Code, KeyvalError } from '../errors.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 
@@ -18,12 +18,15 @@ const STATUSES: Partial<Record<Code, number>> = {
   KV_OVERLOADED: 429,
 };
 
-/** R24: every status but 504 promises that nothing was done. */
+/**
+ * Returns the HTTP status for an error. 504 means that the request may have taken effect; every other error status
+ * guarantees that it did not (R24).
+ */
 export function statusOf({ code, outcome }: KeyvalError): number {
   return outcome === 'unknown' ? 504 : (STATUSES[code] ?? 503);
 }
 
-/** No cache keeps an answer, and no browser takes it for another type. */
+/** Sets the Content-Type of the response, and the headers that disable caching and MIME type sniffing. */
 export function tellType(exchange: HttpExchange, type: string): void {
   exchange.answerHeaders.push('Content-Type', type, 'Cache-Control', 'no-store', 'X-Content-Type-Options', 'nosniff');
 }

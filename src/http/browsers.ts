@@ -1,11 +1,14 @@
-/** Keeps web pages from using a visitor's browser against a node: by DNS rebinding, forms, scripts or images. */
+/**
+ * Protects the HTTP API from malicious web pages. Checks the Host, Origin and Sec-Fetch-Site headers to block DNS
+ * rebinding and cross-site requests from forms, scripts or images.
+ */
 import { parseAddress } from '../base/address.ts';
 import { nameOf } from '../client/input/naming.ts';
 import { KeyvalError } from '../errors.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 import type { HttpSettings } from './http-options.ts';
 
-/** Nobody can make an IP address mean another machine. */
+/** Matches a Host header that is an IP address. Such hosts are always allowed, because DNS rebinding needs a name. */
 const IP_ADDRESS = /^(?:\d+\.\d+\.\d+\.\d+|\[[0-9a-f:.]+\])(?::\d+)?$/i;
 const EXPOSED = 'ETag, X-TTL, X-Age-Ms, X-Value-Type, Link, Location, Retry-After';
 const ALLOWED = 'Authorization, Content-Type, If-Match, If-None-Match, X-TTL, Fencing-Token, Fencing-Key, Lock-Session';
@@ -19,10 +22,13 @@ export class Browsers {
     this.#origins = origins;
   }
 
-  /** @throws KeyvalError KV_FORBIDDEN */
+  /**
+   * Validates the request's host and origin, and adds the CORS response headers for an allowed origin.
+   * @throws KeyvalError KV_FORBIDDEN if the host or the origin is not allowed.
+   */
   check({ headers, connection, answerHeaders }: Pick<HttpExchange, 'headers' | 'connection' | 'answerHeaders'>): void {
     const { host, origin } = headers;
-    // Over TLS the browser has compared the name with the node's certificate.
+    // TLS connections need no host check, because the browser has verified the name against the node's certificate.
     if (host !== undefined && !connection.facts.isTls && !this.#isOwn(host))
       throw forbidden(`this node does not answer to the host ${nameOf(host)}; add the name to --http-hosts`);
     if (origin === undefined) {
@@ -40,7 +46,7 @@ export class Browsers {
   }
 }
 
-/** A browser asks this without credentials, before it lets a page of an allowed origin send any. */
+/** Responds to a CORS preflight request. Browsers send these without credentials, so no login is required. */
 export function answerPreflight(exchange: HttpExchange): void {
   exchange.connection.isLast = true;
   exchange.answerHeaders.push('Access-Control-Allow-Methods', 'GET, HEAD, PUT, POST, DELETE');

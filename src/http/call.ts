@@ -1,4 +1,4 @@
-/** What a route is given: a request whose caller is known, and the ways into the cluster. */
+/** Defines the context that an HTTP route handler receives: the authenticated request and access to the cluster. */
 import { KeyvalError } from '../errors.ts';
 import type { MemberMap } from '../gossip/vine/member/member-map.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
@@ -11,22 +11,29 @@ import type { Parameters } from './parameters.ts';
 export interface Call {
   readonly exchange: HttpExchange;
   readonly caller: User;
-  /** The key or the prefix that the path or the query names; empty if the route takes none. */
+  /** The key or prefix from the path or the query string. Empty if the route takes neither. */
   readonly key: Buffer;
   readonly query: Parameters;
   readonly node: Node;
   readonly clients: Clients;
   readonly settings: HttpSettings;
-  /** Null if the node runs with gossip off. */
+  /** This node's copy of the gossiped map, or null if gossip is disabled. */
   readonly gossipMap: MemberMap | null;
 }
 
-/** The node's own clients may do everything, so this is the only check. @throws KeyvalError KV_FORBIDDEN */
+/**
+ * Checks that the caller has the given permission for the key. This is the only permission check for HTTP requests,
+ * because they are executed by internal clients that have full access.
+ * @throws KeyvalError KV_FORBIDDEN if the caller lacks the permission.
+ */
 export function mustHave(caller: User, right: Right, key: Uint8Array): void {
   if (!caller.may(right, key)) throw new KeyvalError('KV_FORBIDDEN', forbiddenText(caller, right, key));
 }
 
-/** Lets others have a turn during long work, which ends when nobody waits for it. @throws KeyvalError KV_STOPPING */
+/**
+ * Yields to the event loop so that a long-running request does not block others.
+ * @throws KeyvalError KV_STOPPING if the caller has disconnected or the node is stopping.
+ */
 export async function yieldTurn({ node, exchange }: Call): Promise<void> {
   await new Promise<void>((resolve) => node.context.ports.timers.atTurnEnd(resolve));
   exchange.connection.signal.throwIfAborted();

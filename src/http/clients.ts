@@ -1,4 +1,7 @@
-/** The clients inside the node through which HTTP reaches the cluster. They are made when they are first needed. */
+/**
+ * Manages the internal keyval clients that execute HTTP requests against the cluster, and limits the number of
+ * concurrent scans and streamed values. Each client is created on first use.
+ */
 import type { Client } from '../client/client.ts';
 import type { Codec } from '../client/input/codecs.ts';
 import { type ConnectOptions, USUAL_LEASE_MS } from '../client/input/options.ts';
@@ -10,10 +13,10 @@ import { SESSIONS_PER_CONNECTION_MAX } from '../node/requests/session-requests.t
 import { OWNER_BYTES } from '../protocol/hello-codec.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../protocol/limits.ts';
 
-/** `owner`: with which the ids of the client's sessions begin; null: drawn by chance. */
+/** Creates an internal client. `owner` is the prefix of the client's session IDs; pass null for a random prefix. */
 export type OpenClient = (options: ConnectOptions<Buffer>, owner: Uint8Array | null) => Client<Buffer>;
 
-/** A value that came in pieces has memory of its own already. */
+/** Decodes values as Buffers. A large value that arrived in chunks already has its own buffer and is not copied. */
 const codec: Codec<Buffer> = {
   encode: (value) => value,
   decode: (bytes, start, end) =>
@@ -22,15 +25,21 @@ const codec: Codec<Buffer> = {
       : Buffer.from(bytes.subarray(start, end)),
 };
 
-/** The same at every node, so that each may speak of the sessions that another has begun. No user can claim it: `Access.ownerOf`. */
+/**
+ * The session ID prefix of all locks acquired over HTTP. It is the same on every node, so that any node can renew or
+ * release a lock that was acquired through another. No user can claim this prefix (see `Access.ownerOf`).
+ */
 export const LOCK_OWNER: Uint8Array = Buffer.alloc(OWNER_BYTES, 'HTTP');
 
-/** Walks over all keys at a time. */
+/** The maximum number of concurrent key scans (prefix listings and prefix deletions). */
 const WALKS_MAX = 32;
-/** A value up to this size is not worth a connection of its own. */
+/** Values up to this size are buffered in memory. Larger values are streamed over a dedicated connection. */
 export const WHOLE_BYTES_MAX: number = 1024 * 1024;
 const STREAMS_MAX = 256;
-/** A primary sets aside what is announced; half of what it allows stays for other clients. */
+/**
+ * The maximum total size of concurrent streamed uploads. A primary reserves memory for the declared size of each
+ * upload, so HTTP uses at most half of the primary's limit and leaves the rest for other clients.
+ */
 const ANNOUNCED_BYTES_MAX: number = UPLOADED_BYTES_MAX / 2;
 
 interface LockClient {
@@ -60,12 +69,18 @@ export class Clients {
     return this.#keys;
   }
 
-  /** @throws KeyvalError KV_OVERLOADED */
+  /**
+   * Runs a key scan once the internal client has loaded its routing table.
+   * @throws KeyvalError KV_OVERLOADED if too many scans are running.
+   */
   walking<T>(walk: () => Promise<T>): Promise<T> {
     return this.walkingLocally(() => this.routed(this.keys).then(walk));
   }
 
-  /** Applies the limit on concurrent walks without waiting for the cluster. @throws KeyvalError KV_OVERLOADED */
+  /**
+   * Runs a key scan that needs only this node's data, so it does not wait for the cluster.
+   * @throws KeyvalError KV_OVERLOADED if too many scans are running.
+   */
   async walkingLocally<T>(walk: () => Promise<T>): Promise<T> {
     if (this.#walks >= WALKS_MAX)
       throw new KeyvalError('KV_OVERLOADED', `${WALKS_MAX} prefixes are being listed or deleted here; try again`);
@@ -77,7 +92,10 @@ export class Clients {
     }
   }
 
-  /** A client for one large value, whose caller may be slow without holding up anybody. @throws KeyvalError KV_OVERLOADED */
+  /**
+   * Runs `work` with a dedicated client for one large value, so that a slow HTTP caller does not block other requests.
+   * @throws KeyvalError KV_OVERLOADED if too many values, or too many bytes, are being streamed.
+   */
   async streaming<T>(uploadBytes: number, work: (client: Client<Buffer>) => Promise<T>): Promise<T> {
     const { connectionsFit = Number.POSITIVE_INFINITY } = this.#context.settings;
     const isCrowded = this.#streams >= Math.min(STREAMS_MAX, connectionsFit / 8);
@@ -97,8 +115,10 @@ export class Clients {
   }
 
   /**
-   * A connection brings only so many sessions, and those that run out or end at another node stay counted. So a client gives way
-   * to a new one in time, and is closed behind its last request.
+   * Runs `work` with the shared client for lock requests. `newSessions` is the number of sessions that `work` opens.
+   *
+   * A connection may open only a limited number of sessions, and sessions that expire or are released through another
+   * node still count. The client is therefore replaced when it reaches the limit, and closed after its last request.
    */
   async locking<T>(newSessions: number, work: (dispatcher: Dispatcher) => Promise<T>): Promise<T> {
     this.#locks ??= { client: this.#make(LOCK_OWNER), sessions: 0, requests: 0 };
@@ -114,7 +134,10 @@ export class Clients {
     }
   }
 
-  /** When the client knows the partitions. @throws KeyvalError KV_UNREACHABLE */
+  /**
+   * Waits until the client has loaded its routing table, then returns the client's dispatcher.
+   * @throws KeyvalError KV_UNREACHABLE, or the last connection error, if the table does not arrive in time.
+   */
   async routed({ dispatcher, timeoutMs }: Client<Buffer>): Promise<Dispatcher> {
     for (let ms = 1; dispatcher.router.partitions !== this.#context.partitionCount; ms *= 2) {
       if (ms > timeoutMs / 2)

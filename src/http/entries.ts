@@ -1,4 +1,4 @@
-/** The ways to what a key holds: out of this node's state where that is allowed, else by a request. */
+/** Looks up keys for the HTTP API: directly in this node's memory if possible, otherwise through an internal client. */
 import { hashSlot, partitionOfSlot } from '../base/hash-slot.ts';
 import { type Entry, type Outline, Shape } from '../client/connection/answers.ts';
 import { Operation, type Settle } from '../client/requests/operation.ts';
@@ -10,14 +10,19 @@ import { INLINE_VALUE_BYTES_MAX } from '../protocol/limits.ts';
 import { GETK } from '../protocol/opcode.ts';
 import type { Call } from './call.ts';
 
-/** Null: the key is absent. */
+/** The result of a key lookup, or null if the key does not exist. */
 export type Found = Outline<Buffer> | null;
 
 export function partitionOf({ context }: Node, key: Uint8Array): number {
   return partitionOfSlot(hashSlot(key, 0, key.length), context.partitionCount);
 }
 
-/** Where this node is primary and nothing has to be waited for; else undefined. A large value is left out. */
+/**
+ * Reads a key synchronously from this node's memory. A large value is omitted: only its size is returned.
+ *
+ * Returns null if the key does not exist, and undefined if this node is not the key's primary or the read would have to
+ * wait.
+ */
 export function readAtOnce(node: Node, key: Uint8Array): Found | undefined {
   const primary = node.context.primaries[partitionOf(node, key)];
   if (!primary || node.context.stopping) return undefined;
@@ -35,7 +40,10 @@ export function readAtOnce(node: Node, key: Uint8Array): Found | undefined {
   return { value, size, revision: revisionOf(keys.epoch(slot), keys.operation(slot)), ttlMs };
 }
 
-/** The large value of that revision, if a copy here has it: a revision names one value, however old the copy is otherwise. */
+/**
+ * Returns a large value from this node's replica if the replica has exactly the given revision, otherwise null. A
+ * revision identifies a single value, so the result is correct even if the replica is lagging.
+ */
 export function storedValue(node: Node, key: Uint8Array, revision: bigint): Uint8Array | null {
   const keys = node.dataPlane.staleReads.readable(partitionOf(node, key))?.state.keys;
   const slot = keys?.find(key, 0, key.length) ?? -1;
@@ -47,7 +55,9 @@ function revisionOf(epoch: number, operation: number): bigint {
   return (BigInt(epoch) << 32n) | BigInt(operation);
 }
 
-/** `omit`: an `OmitFlag`. */
+/**
+ * Reads a key's size, revision and TTL. `omit` is an `OmitFlag` that selects which values are left out of the reply.
+ */
 export function readOutline(call: Call, key: Uint8Array, omit: number): Promise<Found> {
   return read(call, key, (operation) => {
     operation.shape = Shape.outline;
@@ -55,7 +65,10 @@ export function readOutline(call: Call, key: Uint8Array, omit: number): Promise<
   });
 }
 
-/** `reserve` may refuse a large value before it takes memory. */
+/**
+ * Reads a key with its complete value. `reserve` is called with the size of a large value before memory is allocated,
+ * and may throw to reject the read.
+ */
 export async function readWhole(call: Call, key: Uint8Array, reserve: (bytes: number) => void): Promise<Found> {
   const entry = await read<Entry<Buffer> | null>(call, key, (operation) => {
     operation.shape = Shape.entry;
@@ -64,7 +77,7 @@ export async function readWhole(call: Call, key: Uint8Array, reserve: (bytes: nu
   return entry && { ...entry, size: entry.value.length };
 }
 
-/** With `?local` from this node's copy. */
+/** Sends a read through the internal client. With `?local`, the read goes to this node's replica and may be stale. */
 function read<T>({ clients, node, query }: Call, key: Uint8Array, fill: (operation: Operation) => void): Promise<T> {
   const { dispatcher, timeoutMs } = clients.keys;
   const deadlineMs = dispatcher.ports.clock.monotonicMs() + timeoutMs;

@@ -1,14 +1,17 @@
-/** The first keys in the order of their bytes, out of any number that come in no order; in bounded memory. */
+/**
+ * Builds one page of a key listing: selects the smallest keys, in byte order, from an unsorted stream of any length,
+ * using bounded memory.
+ */
 
 const PAGE_BYTES_MAX: number = 1024 * 1024;
 
 export class FirstKeys {
   readonly #limit: number;
   readonly #after: string;
-  /** One character for each byte: strings compare faster than buffers. */
+  /** The candidate keys as latin1 strings (one character per byte), because strings compare faster than Buffers. */
   readonly #keys: string[] = [];
   #bytes = 0;
-  /** The least key that was left out. */
+  /** The smallest key that did not fit on the page, or null if all keys have fit so far. */
   #beyond: string | null = null;
 
   constructor(limit: number, after: Buffer | undefined) {
@@ -33,7 +36,7 @@ export class FirstKeys {
 
   page(): { readonly keys: Buffer[]; readonly hasMore: boolean } {
     this.#trim();
-    // A key that was deleted and written again meanwhile may have come twice.
+    // Remove duplicates: a key that was deleted and recreated during the scan may have been added twice.
     return { keys: [...new Set(this.#keys)].map((key) => Buffer.from(key, 'latin1')), hasMore: this.#beyond !== null };
   }
 }

@@ -5,7 +5,10 @@ import { Parameters } from './parameters.ts';
 
 const FIELDS = ['key', 'value'];
 
-/** @throws KeyvalError KV_USAGE unless the body is a form with exactly these two fields. */
+/**
+ * Returns the `key` and `value` fields of a form.
+ * @throws KeyvalError KV_USAGE unless the body is a form with exactly these two fields.
+ */
 export function parseForm(contentType: string, body: Buffer): { readonly key: Buffer; readonly value: Buffer } {
   const [key, value] = fieldsOf(contentType, body);
   if (key === undefined || value === undefined) throw usage('the form needs the fields key and value');

@@ -1,4 +1,7 @@
-/** The way of every HTTP request: probe, or else TLS, host and origin, login, route, right. */
+/**
+ * The entry point for all HTTP requests. Health probes are served first. Every other request passes the TLS check, the
+ * host and origin checks, authentication, routing and the permission check, in that order.
+ */
 import { KeyvalError } from '../errors.ts';
 import type { MemberMap } from '../gossip/vine/member/member-map.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
@@ -41,7 +44,7 @@ export class Gateway {
     this.#logins = new Logins(node.context.access);
   }
 
-  /** Answers, whatever happens. */
+  /** Handles one request. Always sends a response: any error is turned into an error response. */
   async serve(exchange: HttpExchange): Promise<void> {
     const { url, method, headers, connection } = exchange;
     const target = parseTarget(url);
@@ -65,7 +68,7 @@ export class Gateway {
 
   #fail(exchange: HttpExchange, error: KeyvalError, isLoggedIn: boolean): void {
     const { connection } = exchange;
-    // A caller that has left gets no status.
+    // Do not count the error in the metrics if the caller has disconnected, because no status is sent.
     if (!connection.isOver) this.#node.requestStats.httpFailed(statusOf(error));
     if (!isLoggedIn) connection.isLast = true;
     if (!isLoggedIn && isWorthLogging(exchange, error)) this.#node.refusedOverHttp(connection.remoteAddress, error);
@@ -100,13 +103,16 @@ export class Gateway {
     return new KeyvalError('KV_INTERNAL', "a bug in keyval; please report it with the line in the node's log");
   }
 
-  /** Locks that are held stay so. */
+  /** Closes the internal clients. Locks that were acquired over HTTP are not released. */
   close(): Promise<void> {
     return this.#clients.close();
   }
 }
 
-/** Browsers and wget ask without credentials first. A bad certificate was logged when the connection was handed over. */
+/**
+ * Returns true if a rejected login should be logged. A request without credentials is not logged, because browsers and
+ * wget always try that first. An invalid certificate was already logged when the connection was accepted.
+ */
 function isWorthLogging({ headers, connection: { facts } }: HttpExchange, { code }: KeyvalError): boolean {
   const hasCredentials = headers.authorization !== undefined || facts.certificateName !== null;
   return !facts.tlsFault && (hasCredentials || code !== 'KV_UNAUTHORIZED');

@@ -1,4 +1,4 @@
-/** The options of a node that concern HTTP. */
+/** Defines and validates the node options for the HTTP API. */
 import { type Kinds, shown, text, texts } from '../base/option-table.ts';
 import { withoutSecret } from '../base/secret.ts';
 import { KeyvalError } from '../errors.ts';
@@ -7,9 +7,9 @@ export const prefixDeleteModes = ['path', 'explicit'] as const;
 export type PrefixDeleteMode = (typeof prefixDeleteModes)[number];
 
 export interface HttpOptions {
-  /** Names under which plain HTTP is answered, beside IP addresses, `localhost` and the node's own. */
+  /** Host names accepted in plain HTTP requests, in addition to IP addresses, `localhost` and the node's own name. */
   readonly httpHosts?: readonly string[];
-  /** Origins whose pages may use HTTP from a browser, like `https://app.example.com`; default: none. */
+  /** Origins that may call the HTTP API from a browser, such as `https://app.example.com`. Default: none. */
   readonly httpOrigins?: readonly string[];
   /**
    * With `path`, the default, `DELETE /kv/PREFIX/` deletes a prefix. With `explicit`, the request must have the parameter
@@ -26,7 +26,10 @@ export interface HttpSettings {
 
 export const httpKinds: Kinds<HttpOptions> = { httpHosts: texts, httpOrigins: texts, httpPrefixDelete: text };
 
-/** @throws KeyvalError KV_USAGE */
+/**
+ * Validates the HTTP options and applies their defaults.
+ * @throws KeyvalError KV_USAGE if an option is invalid.
+ */
 export function httpSettingsOf(options: HttpOptions): HttpSettings {
   const { httpHosts = [], httpOrigins = [], httpPrefixDelete: prefixDelete = 'path' } = options;
   if (!prefixDeleteModes.includes(prefixDelete))

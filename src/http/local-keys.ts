@@ -1,4 +1,7 @@
-/** The names in this node's own copies (R13), which no request of the protocol lists. */
+/**
+ * Lists the keys in this node's own replicas for `?local` listings, which may be stale (R13). The binary protocol has
+ * no request for this, so the key tables are read directly.
+ */
 import { KeyvalError } from '../errors.ts';
 import type { PartitionReplica } from '../node/partition/partition-replica.ts';
 import { AGE_UNKNOWN } from '../protocol/client-codec.ts';
@@ -9,7 +12,10 @@ const SLOTS_PER_TURN = 2048;
 const SETTLE_LOOK_MS = 5;
 const SETTLE_MS_MAX = 5000;
 
-/** Adds those with the call's prefix. Gives the age of the oldest copy. */
+/**
+ * Adds every local key that has the requested prefix to `found`. Returns the age of the most outdated replica in
+ * milliseconds, or `AGE_UNKNOWN`.
+ */
 export async function addLocalKeys(call: Call, found: KeySink): Promise<number> {
   const { context, dataPlane } = call.node;
   let ageMs = -1;
@@ -39,7 +45,11 @@ async function walk(call: Call, kept: PartitionReplica, found: KeySink): Promise
   }
 }
 
-/** S11: nothing is shown before the store has it. */
+/**
+ * Waits until the replica's latest change has reached the durable store, so that a listing never exposes a write that
+ * could still be lost (S11).
+ * @throws KeyvalError KV_NO_QUORUM if the durable store is stalled or the wait times out.
+ */
 async function settled({ node }: Call, { gate, id }: PartitionReplica): Promise<void> {
   if (!gate?.isUnsettled) return;
   const position = gate.notes.lastChange;

@@ -1,10 +1,12 @@
 /**
- * POST, PUT and DELETE of a lock. No node keeps anything for it: the caller's `session` carries all.
+ * Acquires (POST), renews (PUT) and releases (DELETE) locks over HTTP. The HTTP layer is stateless: everything it needs
+ * is encoded in the `session` string that the caller sends back. Sizes are in bytes:
  *
- *      session:        random 16 | lease u32 | attachment u64 | token u64          in hexadecimal
- *      id on the wire: owner 8   | HMAC(random and lease; user, key) 8
+ *   session (hex):        random 16 | lease u32 | attachment u64 | token u64
+ *   internal session ID:  owner 8   | HMAC(random and lease; user, key) 8
  *
- * So another user, key or lease names a session that does not exist, and the id in a listing does not lead to the `session`.
+ * Because of the HMAC, a request with a different user, key or lease refers to a session that does not exist, and the
+ * `session` string cannot be derived from the ID shown in a lock listing.
  */
 import { CLOCK_DRIFT } from '../base/clock-drift.ts';
 import { nameOf } from '../client/input/naming.ts';
@@ -32,7 +34,8 @@ export async function takeLock(call: Call): Promise<void> {
   const leaseMs = query.durationMs('lease', LEASE_MS_MIN, LEASE_MS_MAX) ?? clients.usualLeaseMs;
   const waitMs = query.durationMs('wait', 0, WAIT_MS_MAX) ?? 0;
   const leftMs = (): number => Math.max(0, beganMs + waitMs - clock.monotonicMs());
-  // Unread, a body would hide that the caller hangs up; and `lease` in a form would go unnoticed.
+  // Read the body, which must be empty. An unread body would prevent the node from noticing a disconnect, and a `lease`
+  // sent as a form field would be silently ignored.
   await call.exchange.body(0).catch((error: KeyvalError) => {
     throw error.code === 'KV_TOO_LARGE' ? usage('a lock takes no body; wait and lease stand in the URL') : error;
   });
@@ -40,7 +43,8 @@ export async function takeLock(call: Call): Promise<void> {
     try {
       return await attempt(call, leaseMs, leftMs(), beganMs);
     } catch (error) {
-      // R9: while no lock is granted at all, one is waited for as if somebody held it.
+      // After a cluster restart, no locks are granted until old leases have expired (R9). Keep waiting as if the lock
+      // were held.
       if (!(error instanceof KeyvalError) || tooEarlyMs(error) === null || leftMs() === 0) throw error;
       await node.context.pause(Math.min(TOO_EARLY_PAUSE_MS, leftMs()));
     }
@@ -58,14 +62,15 @@ function attempt(call: Call, leaseMs: number, waitMs: number, beganMs: number): 
     const lock = new DetachedLock(dispatcher, idOf(call, session), key);
     const grant = await lock.acquire({ name, leaseMs, waitMs, signal });
     try {
-      mustHave(caller, 'lock', key); // a wait may take long
+      mustHave(caller, 'lock', key); // The permission may have been revoked during the wait.
     } catch (error) {
       await lock.release(grant);
       throw error;
     }
     session.writeBigUInt64BE(grant.attachment, ATTACHMENT);
     session.writeBigUInt64BE(grant.token, TOKEN);
-    // The caller counts its first lease from the end of this time, by a clock that may be slower than the node's.
+    // The caller adds `waitedMs` to its send time to find the start of the lease. Its clock may be slower than the
+    // node's, so reduce the value by the maximum drift.
     const waitedMs = Math.floor((lock.renewedAtMs - beganMs) / (1 + CLOCK_DRIFT));
     answerJson(exchange, 200, { ...described(session), waitedMs });
   });
@@ -80,7 +85,10 @@ export async function releaseLock(call: Call): Promise<void> {
   answerJson(call.exchange, 200, { released: true });
 }
 
-/** Gives the session. @throws KeyvalError KV_NOT_HELD */
+/**
+ * Renews or releases the lock of the session in the request, and returns the decoded session.
+ * @throws KeyvalError KV_NOT_HELD if the session does not hold the lock.
+ */
 async function whileHeld(call: Call, action: 'renew' | 'release'): Promise<Buffer> {
   const { exchange, query, clients, key } = call;
   const text = exchange.header('lock-session') ?? query.text('session') ?? '';

@@ -1,4 +1,7 @@
-/** Who sends a request. Every request carries its credentials, for a proxy mixes callers; the same ones are checked once per connection. */
+/**
+ * Authenticates HTTP requests. Every request must carry its own credentials, because a proxy may send requests of
+ * different users over one connection. Verified credentials are cached per connection.
+ */
 import { isLoopback } from '../base/address.ts';
 import { KeyvalError } from '../errors.ts';
 import type { HttpConnection } from '../io/http/http-connections.ts';
@@ -6,25 +9,31 @@ import type { HttpExchange } from '../io/http/http-exchange.ts';
 import { type Access, type Credentials, SUPERUSER } from '../node/access/access.ts';
 import type { User } from '../node/access/user.ts';
 
-/** Credentials that one connection is remembered with. */
+/** The maximum number of verified credentials cached per connection. */
 const LOGINS_MAX = 16;
 
 export class Logins {
   readonly #access: Access;
-  /** By the Authorization header. A map compares hashes first, so its time tells nothing of another caller's header. */
+  /**
+   * The authenticated users of each connection, keyed by Authorization header. A Map compares hashes first, so the
+   * lookup time does not leak another caller's header.
+   */
   readonly #known: WeakMap<HttpConnection, Map<string | undefined, User>> = new WeakMap();
 
   constructor(access: Access) {
     this.#access = access;
   }
 
-  /** Null: `logIn` has to tell. */
+  /** Returns the cached user for the request's credentials, or null if they must be verified with `logIn`. */
   known({ connection, headers }: HttpExchange): User | null {
     const caller = this.#known.get(connection)?.get(headers.authorization);
     return caller?.isValid ? caller : null;
   }
 
-  /** @throws KeyvalError KV_UNAUTHORIZED, KV_OVERLOADED */
+  /**
+   * Verifies the request's credentials, caches the result and returns the user.
+   * @throws KeyvalError KV_UNAUTHORIZED if the login fails, or KV_OVERLOADED if the node cannot accept it now.
+   */
   async logIn({ connection, headers: { authorization } }: HttpExchange): Promise<User> {
     const caller = await this.#authenticate(connection, authorization);
     connection.all.admit(connection);

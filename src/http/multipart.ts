@@ -27,7 +27,7 @@ export function parseMultipart(contentType: string, body: Buffer): Part[] {
   return sections.slice(0, end).map(parsePart);
 }
 
-/** `section` starts directly after a boundary. */
+/** Parses one part of a multipart body. `section` starts directly after a boundary. */
 function parsePart(section: string): Part {
   if (!/^[ \t]*\r\n/.test(section)) throw malformed('a boundary is not followed by a line break');
   // A part without content may end with the line break of its last header.

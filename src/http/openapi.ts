@@ -1,4 +1,4 @@
-/** The OpenAPI 3.1 description, made from the table of routes. */
+/** Generates the OpenAPI 3.1 document of the HTTP API from the route table. */
 import { codes } from '../errors.ts';
 import { LIMIT_MAX, USUAL_LIMIT } from './paging.ts';
 
@@ -7,7 +7,7 @@ export interface Described {
   readonly query?: readonly string[];
   readonly headers?: readonly string[];
   readonly body?: 'bytes' | 'form' | 'gossiped';
-  /** By status: `bytes`, `gossiped`, `text`, `nothing`, or the name of a schema. */
+  /** The response body for each status code: `bytes`, `gossiped`, `text`, `nothing`, or the name of a schema. */
   readonly answers: Readonly<Record<number, string>>;
 }
 
@@ -16,7 +16,7 @@ type Fields = Readonly<Record<string, { readonly schema: object; readonly descri
 const text = { type: 'string' };
 const flag = { type: 'boolean' };
 const count = { type: 'integer', minimum: 0 };
-/** 64 bits do not fit a number of JSON. */
+/** The schema of 64-bit integers, which are sent as decimal strings because JSON numbers would lose precision. */
 const digits = { type: 'string', pattern: '^[0-9]+$' };
 const base64 = { type: 'string', contentEncoding: 'base64' };
 const valueType = { enum: ['string', 'json', 'bytes'] };

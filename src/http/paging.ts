@@ -1,9 +1,9 @@
 /**
- * Links a page of a listing to the next one.
+ * Implements pagination for key listings, with a Link header that points to the next page.
  *
- * A key can be longer than a request's head. The link after such a key contains only the start of the key, in `after`,
- * and a hash of the complete key, in `afterHash`. The next request finds the key by that hash. If the key has been
- * deleted, the listing resumes after the shortened key: it may repeat keys with the same start, but it skips none.
+ * A key can be too long for a URL. In that case the link contains only the start of the key, in `after`, and a hash of
+ * the complete key, in `afterHash`. The next request finds the key by that hash. If the key has been deleted, the
+ * listing resumes after the shortened key: it may repeat keys with the same start, but it skips none.
  */
 import type { Call } from './call.ts';
 import { FirstKeys } from './first-keys.ts';
@@ -11,13 +11,16 @@ import { percentEncoded } from './parameters.ts';
 
 export const USUAL_LIMIT = 1000;
 export const LIMIT_MAX = 10_000;
-/** Percent-encoded, this many bytes still fit the 4 KiB that proxies commonly allow for the head of a reply. */
+/**
+ * The maximum number of key bytes in a Link header. Even when percent-encoded, they fit into the 4 KiB that proxies
+ * commonly allow for response headers.
+ */
 const AFTER_BYTES_MAX = 1024;
 const HASH_BYTES = 16;
 const HASH_KEY: Uint8Array = Buffer.from('keyval listing');
 
 export interface KeySink {
-  /** The bytes are valid only during the call. */
+  /** Receives one key. The bytes are valid only during the call, so copy them to retain them. */
   add(key: Uint8Array): void;
 }
 

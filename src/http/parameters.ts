@@ -1,4 +1,6 @@
-/** What stands in a URL or a form: decoded once, to bytes, and then taken as it is. */
+/**
+ * Parses query strings and URL-encoded forms. Values are percent-decoded exactly once, to bytes, and not normalized.
+ */
 import { durationMsOf } from '../base/quantities.ts';
 import { nameOf } from '../client/input/naming.ts';
 import { usage } from './answers.ts';
@@ -6,7 +8,10 @@ import { usage } from './answers.ts';
 const PERCENT = 0x25;
 const BAD_ESCAPE = /%(?![0-9a-f]{2})/i;
 
-/** `text` has one character for each byte. @throws KeyvalError KV_USAGE */
+/**
+ * Percent-decodes a latin1 string (one character per byte) and returns the bytes.
+ * @throws KeyvalError KV_USAGE if an escape sequence is invalid.
+ */
 export function percentDecoded(text: string): Buffer {
   const bytes = Buffer.from(text, 'latin1');
   if (!text.includes('%')) return bytes;
@@ -24,12 +29,15 @@ export function percentEncoded(bytes: Buffer): string {
   return bytes.toString('latin1').replaceAll(/[^\w.~-]/g, (sign) => `%${Buffer.from(sign, 'latin1').toString('hex')}`);
 }
 
-/** Null: the text is no revision and no token. */
+/** Parses a revision or fencing token. Returns null unless the text is a positive 64-bit decimal integer. */
 export function revisionIn(text: string): bigint | null {
   return /^[1-9]\d{0,19}$/.test(text) && BigInt(text) < 2n ** 64n ? BigInt(text) : null;
 }
 
-/** A query or a form. Every mistake is KV_USAGE: a misspelt `ttlMs` must not store a key for ever. */
+/**
+ * The parameters of a query string or form. Unknown, repeated or invalid parameters throw KV_USAGE; otherwise a
+ * misspelled `ttlMs` would silently store a key that never expires.
+ */
 export class Parameters {
   readonly #values: Map<string, Buffer> = new Map();
 

@@ -1,4 +1,4 @@
-/** GET and DELETE of all keys that begin alike. */
+/** Handles HTTP requests that list (GET) or delete (DELETE) all keys with a given prefix. */
 import { isUtf8 } from 'node:buffer';
 import { KeyvalError } from '../errors.ts';
 import { OmitFlag } from '../protocol/client-codec.ts';
@@ -10,9 +10,12 @@ import { findPage, linkNextPage } from './paging.ts';
 import { notFound, tellAge } from './reads.ts';
 
 const KEYS_PER_TURN = 256;
-/** Few: a primary stops reading a connection that has 16 large replies under way, and all HTTP callers share it. */
+/**
+ * The number of concurrent value reads per listing. It is low because all HTTP callers share one connection, and a
+ * primary stops reading from a connection that has 16 large replies in flight.
+ */
 const READS_AT_ONCE = 4;
-/** A page ends once it has so many bytes of values; of a larger value it tells the size. */
+/** A page of a listing ends once its values total this many bytes. For a larger value, only the size is listed. */
 export const VALUES_BYTES_MAX: number = 1024 * 1024;
 const CONDITIONS = ['if-match', 'if-none-match', 'fencing-token', 'fencing-key'];
 
@@ -27,7 +30,7 @@ export function listPrefix(call: Call): Promise<void> {
     });
     if (isLocal) tellAge(call, ageMs);
     const rows = withValues ? await rowsOf(call, keys) : keys.map(nameIn);
-    mustHave(call.caller, 'read', call.key); // a walk may take long
+    mustHave(call.caller, 'read', call.key); // The permission may have been revoked during the scan.
     if (hasMore || rows.length < keys.length) linkNextPage(call, keys[rows.length - 1] as Buffer);
     const present = rows.filter((row) => row !== null);
     answerJson(exchange, 200, present);
@@ -45,7 +48,10 @@ async function* batchesOf(call: Call): AsyncGenerator<Uint8Array[]> {
   yield batch;
 }
 
-/** One for each of the first keys; null for a key that has gone meanwhile. */
+/**
+ * Reads the values of `keys` until the page is full. Returns one row per key read, or null for a key that was deleted
+ * since the scan.
+ */
 async function rowsOf(call: Call, keys: readonly Buffer[]): Promise<(object | null)[]> {
   const rows: (object | null)[] = [];
   let bytes = 0;
@@ -77,7 +83,10 @@ function nameIn(key: Buffer): string | object {
   return isUtf8(key) ? key.toString() : field('key', key);
 }
 
-/** As in exports: text, or base64 under another name. */
+/**
+ * Encodes bytes as a JSON field in the format of `keyval export`: text under `name` if they are valid UTF-8, otherwise
+ * base64 under `name` with the suffix `64`.
+ */
 export function field(name: string, bytes: Buffer): object {
   return isUtf8(bytes) ? { [name]: bytes.toString() } : { [`${name}64`]: bytes.toString('base64') };
 }
@@ -97,7 +106,11 @@ export async function deletePrefix(call: Call): Promise<void> {
   else answerJson(exchange, 200, { deleted });
 }
 
-/** R24: a failure halfway is not "certainly not done". */
+/**
+ * Deletes all keys with the prefix and returns their number.
+ * @throws KeyvalError KV_AMBIGUOUS if it fails after deleting some keys, because other error codes promise that nothing
+ *   was changed (R24).
+ */
 async function deleteAll(call: Call): Promise<number> {
   let deleted = 0;
   try {

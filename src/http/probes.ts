@@ -1,10 +1,14 @@
-/** `/livez` and `/readyz`: everybody who can connect gets one answer, without a login. */
+/**
+ * Serves the health probes `/livez` and `/readyz`. They need no login, and the connection is closed after the response.
+ */
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 import type { Node } from '../node/node.ts';
 import { answerJson } from './answers.ts';
 
 const REASONS_MAX = 10;
-/** Only an embedded node outlives its failure: `keyval-node` exits. */
+/**
+ * The reason reported after a fatal error. Only an embedded node can report it, because `keyval-node` exits instead.
+ */
 const FAILED = 'the node has failed and must be restarted; its log has the reason';
 
 export function answerProbe(exchange: HttpExchange, path: '/livez' | '/readyz', node: Node): void {
@@ -19,7 +23,10 @@ export function answerProbe(exchange: HttpExchange, path: '/livez' | '/readyz', 
   else answerJson(exchange, 503, { status: 'no', reasons });
 }
 
-/** Reasons name addresses, which a node that asks for a login keeps from strangers. */
+/**
+ * Returns the reasons why the node is not ready, or an empty array if it is ready. The reasons contain addresses, so a
+ * node that requires authentication returns only a generic text.
+ */
 function obstaclesOf(node: Node): readonly string[] {
   const { stopping, access } = node.context;
   const reasons = stopping ? ['the node is stopping'] : node.obstacles().slice(0, REASONS_MAX);

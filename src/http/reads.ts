@@ -1,4 +1,7 @@
-/** GET and HEAD of a key. A large value is fetched only once it is known to be wanted, and not to be here. */
+/**
+ * Handles HTTP GET and HEAD requests for a single key. A large value is fetched from the primary only if the response
+ * needs it and this node has no copy.
+ */
 import type { Outline } from '../client/connection/answers.ts';
 import { nameOf } from '../client/input/naming.ts';
 import { StreamedRead } from '../client/requests/streamed-read.ts';
@@ -10,7 +13,7 @@ import type { Call } from './call.ts';
 import { WHOLE_BYTES_MAX } from './clients.ts';
 import { type Found, partitionOf, readAtOnce, readOutline, readWhole, storedValue } from './entries.ts';
 
-/** Answers with a value that did not come along. */
+/** Sends the response for a large value that was omitted from the initial lookup. */
 type SendLarge = (call: Call, outline: Outline<Buffer>) => Promise<void>;
 
 export function getKey(call: Call): Promise<void> | void {
@@ -66,14 +69,17 @@ function sendStored(call: Call, outline: Outline<Buffer>): Promise<void> {
   );
 }
 
-/** A read of its own, which may find a later revision: conditions and headers go by what it finds. */
+/**
+ * Fetches a large value with a second read and sends it. That read may find a newer revision, so the conditions and
+ * response headers are evaluated again.
+ */
 async function fetchLarge(call: Call, size: number): Promise<void> {
   const { exchange, key, query, clients, node } = call;
   if (query.flag('local') || size <= WHOLE_BYTES_MAX)
     return answer(call, await readWhole(call, key, (bytes) => exchange.reserve(bytes)));
   return clients.streaming(0, async ({ dispatcher, timeoutMs }) => {
     const read = new StreamedRead<Buffer>(dispatcher, key, timeoutMs, (endpoint, bytes) => {
-      // This node may be the primary by now, and a channel in memory has no back-pressure.
+      // This node may have become the primary. In-memory channels have no backpressure, so reserve the full size.
       if (endpoint === node.context.settings.address) exchange.reserve(bytes);
     });
     return answer(call, await read.outline, (_, outline) => {
@@ -83,7 +89,9 @@ async function fetchLarge(call: Call, size: number): Promise<void> {
   });
 }
 
-/** It may take long: a caller that loses its right meanwhile gets no more. */
+/**
+ * Streams a value to the caller. The read permission is checked before every chunk, so revoking it aborts the download.
+ */
 function stream({ exchange, caller, key }: Call, length: number, next: NextPart): Promise<void> {
   return exchange.stream(200, length, next, () => caller.may('read', key));
 }
@@ -107,7 +115,7 @@ function matchesWeakly(condition: string, revision: bigint): boolean {
   return condition === '*' || condition.includes(`"${revision}"`);
 }
 
-/** Too usual an answer to pay for the stack of an error. */
+/** Sends a 404 response. Missing keys are common, so this avoids the cost of creating an Error with a stack trace. */
 export function notFound({ exchange, key }: Call, message: string = `there is no key ${nameOf(key)}`): void {
   answerJson(exchange, 404, { code: 'KV_NOT_FOUND', message, outcome: 'not-done' });
 }

@@ -5,7 +5,7 @@ import type { HttpExchange } from '../io/http/http-exchange.ts';
 export interface RequestTarget {
   /** The host and port of a target in absolute form, which take precedence over the Host header. */
   readonly authority: string | undefined;
-  /** Still percent-encoded, and not normalized. */
+  /** The path as it was sent: still percent-encoded, and not normalized. */
   readonly path: string;
   /** The query without its question mark. */
   readonly search: string;

@@ -1,4 +1,6 @@
-/** Every route behind the login: the one table from which requests are served, rights checked and the description made. */
+/**
+ * The table of all authenticated HTTP routes. It drives request dispatch, permission checks and the OpenAPI document.
+ */
 
 import type { Right } from '../node/access/user.ts';
 import { metricsText } from '../node/metrics/metrics-text.ts';
@@ -12,12 +14,12 @@ import { deleteVineKey, getVineKey, listVine, putVineKey } from './vine.ts';
 import { deleteKey, postForm, postKey, putKey } from './writes.ts';
 
 export interface Route extends Described {
-  /** Needed for the key or prefix that the request names; null: there is none. */
+  /** The permission required for the request's key or prefix, or null if the gateway does not check one. */
   readonly right: Right | null;
   serve(call: Call): Promise<void> | void;
 }
 
-/** By method; HEAD is served as GET. */
+/** The routes of one path, keyed by HTTP method. HEAD requests use the GET route. */
 export type Methods = Readonly<Record<string, Route>>;
 
 const FENCE = ['Fencing-Token', 'Fencing-Key'] as const;
@@ -77,7 +79,10 @@ const prefix: Methods = {
   },
 };
 
-/** The session is bound to its user and key: a holder keeps its lock when the right is withdrawn, as over frames. */
+/**
+ * Settings shared by the routes that renew and release a lock. They need no permission, because the session is bound to
+ * its user and key. As in the binary protocol, a holder keeps its lock if its permission is revoked.
+ */
 const held = { right: null, query: ['session'], headers: ['Lock-Session'] } as const;
 
 const lock: Methods = {
@@ -146,7 +151,7 @@ function selectedBy(selector: Selector, methods: Methods): Methods {
   );
 }
 
-/** An entry such as `/kv?key` applies to requests that have this parameter. */
+/** All routes, keyed by path. An entry such as `/kv?key` applies to requests that have that query parameter. */
 export const routes: ReadonlyMap<string, Methods> = new Map(
   Object.entries<Methods>({
     '/kv/{key}': key,
@@ -170,8 +175,9 @@ export const routes: ReadonlyMap<string, Methods> = new Map(
 );
 
 /**
- * Returns the methods of a request's target, the key or prefix in its path, still encoded, and the parameter that
- * names it instead, if any. Only a literal slash at the end of the path denotes a prefix; `%2F` does not.
+ * Looks up the routes for a request. Also returns the still encoded key or prefix from the path, and the name of the
+ * query parameter if the key or prefix is given there instead. Only a literal slash at the end of the path denotes a
+ * prefix; `%2F` does not.
  */
 export function routeOf(
   path: string,

@@ -1,4 +1,7 @@
-/** Serves the gossiped map from this node's own copy. No request waits for another node or needs a quorum. */
+/**
+ * Serves `/vine`, the eventually consistent map that nodes replicate by gossip, from this node's own copy. No request
+ * waits for another node or needs a quorum.
+ */
 import { isUtf8 } from 'node:buffer';
 import { nameOf } from '../client/input/naming.ts';
 import { KeyvalError } from '../errors.ts';
@@ -14,7 +17,7 @@ import { notFound } from './reads.ts';
 import { bodyOf } from './writes.ts';
 
 const KEYS_PER_TURN = 2048;
-/** Ignoring one of these headers would give the caller a guarantee that the gossiped map does not have. */
+/** Request headers that are rejected, because ignoring them would suggest guarantees that the gossiped map lacks. */
 const UNSUPPORTED_HEADERS = ['If-Match', 'If-None-Match', 'X-TTL', 'Fencing-Token', 'Fencing-Key'];
 
 export function getVineKey(call: Call): void {
@@ -34,7 +37,10 @@ export async function putVineKey(call: Call): Promise<void> {
   answerJson(call.exchange, 200, { accepted: true });
 }
 
-/** The deletion is gossiped even if this node lacks the key, because an older write may still be on its way here. */
+/**
+ * Deletes a key from the gossiped map. The deletion is gossiped even if this node lacks the key, because an older write
+ * may still be in flight.
+ */
 export function deleteVineKey(call: Call): void {
   rejectUnsupportedHeaders(call);
   memberOf(call).set(keyOf(call), null);

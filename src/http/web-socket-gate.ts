@@ -1,4 +1,7 @@
-/** Decides which WebSocket upgrades a node allows: the HTTP rules for TLS, `Host` and `Origin` apply. The login follows in frames. */
+/**
+ * Decides whether a node accepts a WebSocket upgrade, using the same TLS, `Host` and `Origin` checks as for HTTP. The
+ * client authenticates afterwards, over the binary protocol.
+ */
 import type { Channel, ChannelHandler } from '../base/ports.ts';
 import { KeyvalError } from '../errors.ts';
 import type { HttpConnection } from '../io/http/http-connections.ts';

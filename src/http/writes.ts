@@ -1,4 +1,4 @@
-/** PUT, POST and DELETE of a key, with their conditions, fences and times to live. */
+/** Handles HTTP PUT, POST and DELETE requests for a single key, including conditions, fencing tokens and TTLs. */
 import { nameOf } from '../client/input/naming.ts';
 import type { DeleteOptions, SwapOptions, WriteOptions } from '../client/input/request-options.ts';
 import { putStreamed, type StreamedOptions } from '../client/requests/streamed-write.ts';
@@ -12,15 +12,18 @@ import { percentDecoded, percentEncoded, revisionIn } from './parameters.ts';
 import { notFound } from './reads.ts';
 
 const TTL_MS_MAX: number = 2 ** 47;
-/** A form is taken apart in one go. */
+/** The maximum size of a form. It is small because forms are parsed synchronously. */
 const FORM_BYTES_MAX: number = 256 * 1024;
-/** For `If-Match: *`: any revision will do but 0, which means absent. */
+/** The revision tried first for `If-Match: *`. Any value works except 0, which means that the key must not exist. */
 const FIRST_GUESS = 1n;
 const ATTEMPTS_MAX = 16;
-/** RFC 9110, section 4.1, recommends that every client and proxy supports URLs of this length. */
+/** The maximum length of a Location header. RFC 9110, section 4.1, recommends support for URLs of this length. */
 const LOCATION_LENGTH_MAX = 8000;
 
-/** The revision that the key must have, 0n for absent; null: no condition. */
+/**
+ * The precondition of a write: the required revision, 0n if the key must not exist, '*' if it must exist, or null for
+ * an unconditional write.
+ */
 type Condition = bigint | '*' | null;
 
 export async function putKey(call: Call): Promise<void> {
@@ -32,20 +35,23 @@ export function postKey(call: Call): Promise<void> {
   return create(call, call.key, (options) => putBody(call, 0n, options));
 }
 
-/** A primary has to be told the length first, and `If-Match: *` takes several attempts: else a large body is not kept. */
+/**
+ * Stores the request body under the key and returns the new revision. A large body is streamed to the primary. It is
+ * buffered instead if its length is unknown, which the primary needs in advance, or if `If-Match: *` requires retries.
+ */
 async function putBody(call: Call, condition: Condition, options: SwapOptions): Promise<bigint> {
   const length = Number(call.exchange.header('content-length'));
   if (length > WHOLE_BYTES_MAX && length <= VALUE_BYTES_MAX && condition !== '*')
     return under(condition, (only) => streamBody(call, length, { ...options, ...only }));
   const value = await bodyOf(call, VALUE_BYTES_MAX);
-  mustHave(call.caller, 'write', call.key); // a body may take long
+  mustHave(call.caller, 'write', call.key); // The permission may have been revoked while the body arrived.
   return under(condition, (only) => call.clients.keys.put(call.key, value, { ...options, ...only }));
 }
 
 async function streamBody(call: Call, length: number, options: StreamedOptions): Promise<bigint> {
   mustBePlain(call);
   const body = call.exchange.pieces(length);
-  // Announcing a value is not enough to have room set aside for it.
+  // Wait for the first chunk, so that a caller cannot reserve memory just by sending a Content-Length.
   const ahead = [await body.next()];
   const next = async (): Promise<Uint8Array> => {
     const piece = ahead.pop() ?? (await body.next());
@@ -88,7 +94,10 @@ async function create(call: Call, key: Buffer, putIfAbsent: (options: SwapOption
   }
 }
 
-/** Uses the query if a client or proxy might normalize the path, or reject it because of a NUL byte. */
+/**
+ * Returns the URL of a key for the Location header. The key goes into the query string if a client or proxy might
+ * normalize the path, or reject it because of a NUL byte.
+ */
 function locationOf(key: Buffer): string {
   const segments = key.toString('latin1').split('/');
   const isPathSafe = !key.includes(0) && !segments.some((segment) => /^\.{0,2}$/.test(segment));
@@ -128,7 +137,10 @@ function ttlOf({ exchange, query }: Call): SwapOptions {
   throw usage(`X-TTL is a number of seconds above 0, not ${nameOf(seconds) || 'empty'}`);
 }
 
-/** Takes the right to lock, since the answer tells whether the lock is held. */
+/**
+ * Parses the Fencing-Token and Fencing-Key headers into write options. A fenced write requires the lock permission,
+ * because its response reveals whether the lock is held.
+ */
 function fenceOf({ exchange, caller }: Call, key: Buffer): WriteOptions {
   const text = exchange.header('fencing-token');
   const lock = exchange.header('fencing-key');
@@ -159,7 +171,10 @@ function under<T>(condition: Condition, write: (only: DeleteOptions) => Promise<
   return condition === '*' ? whileThere(write) : write(condition === null ? {} : { ifRevision: condition });
 }
 
-/** A refusal tells the key's revision, under which the write is tried again. */
+/**
+ * Implements `If-Match: *`: performs the write only if the key exists. Each conflict reports the key's current
+ * revision, and the write is retried with that revision.
+ */
 async function whileThere<T>(write: (only: DeleteOptions) => Promise<T>): Promise<T> {
   let ifRevision = FIRST_GUESS;
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt += 1) {

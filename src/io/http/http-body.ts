@@ -1,4 +1,7 @@
-/** A request's body of announced length, piece by piece. The socket is read only while a piece is asked for. */
+/**
+ * Reads an HTTP request body of known length in fixed-size chunks. The socket is read only on demand, which applies
+ * backpressure to the sender.
+ */
 import type { IncomingMessage } from 'node:http';
 import { KeyvalError } from '../../errors.ts';
 import { FRAGMENT_BYTES } from '../../protocol/limits.ts';
@@ -8,7 +11,7 @@ export class BodyPieces {
   readonly #connection: HttpConnection;
   readonly #request: IncomingMessage;
   readonly #piece: Uint8Array = new Uint8Array(FRAGMENT_BYTES);
-  /** What has come and is in no piece yet. */
+  /** Received bytes that have not been copied into a chunk yet. */
   #rest: Buffer = Buffer.alloc(0);
   #leftBytes: number;
   #wake: (() => void) | null = null;
@@ -26,7 +29,11 @@ export class BodyPieces {
     for (const event of ['end', 'close']) request.on(event, () => this.#wake?.());
   }
 
-  /** Valid until the next call. The last piece comes only when the request has ended well. @throws KeyvalError KV_ABORTED */
+  /**
+   * Returns the next chunk, which is valid until the next call. The last chunk is returned only after the request has
+   * ended without an error.
+   * @throws KeyvalError KV_ABORTED if the connection closes first.
+   */
   async next(): Promise<Uint8Array> {
     const piece = this.#piece.subarray(0, this.#leftBytes);
     for (let filled = 0; filled < piece.length; ) {
@@ -51,7 +58,7 @@ export class BodyPieces {
     });
   }
 
-  /** The request is answered: the rest is read and dropped, so that its sender gets to read the answer. */
+  /** Reads and discards the rest of the body, so that the client can finish sending and read the response. */
   discard(): void {
     this.#request.removeAllListeners('data').resume();
   }

@@ -1,18 +1,18 @@
-/** The HTTP connections of a node: how many there may be, and how long each may take for what. */
+/** Tracks a node's HTTP connections, limits their number and enforces a timeout for each phase of a request. */
 import type { Socket } from 'node:net';
 import { formatAddress } from '../../base/address.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
 import type { HttpFacts } from '../net/acceptor.ts';
 
 export interface HttpLimits {
-  /** Connections that were let in, and those that were not yet. */
+  /** The maximum number of authenticated connections. The next field limits those that have not authenticated yet. */
   readonly connectionsMax: number;
   readonly strangersMax: number;
-  /** Beyond so many, a new connection ends with its first answer. */
+  /** Above this number of authenticated connections, a new connection is closed after its first response. */
   readonly keptAliveMax: number;
-  /** Of all large bodies that are kept whole, in both directions. */
+  /** The memory budget, in bytes, shared by all large request and response bodies that are buffered. */
   readonly bodyBytesMax: number;
-  /** How long a connection may stay in each phase; what moves in a body or an answer earns time. */
+  /** The timeout of each connection phase. Every byte of a body that is transferred extends the timeout. */
   readonly phaseMs: Readonly<Record<Phase, number>>;
 }
 
@@ -23,18 +23,22 @@ export const usualHttpLimits: HttpLimits = {
   strangersMax: 1024,
   keptAliveMax: 1024,
   bodyBytesMax: 256 * 1024 * 1024,
-  // Idle for longer than load balancers keep a connection, so that it is they who close it.
+  // The idle timeout is longer than that of common load balancers, so that the load balancer closes first.
   phaseMs: { head: 5000, body: 10_000, work: Number.POSITIVE_INFINITY, answer: 30_000, idle: 75_000, closing: 2000 },
 };
 
-/** The least rate of a body. */
+/** The minimum transfer rate of a request or response body. */
 const BYTES_PER_MS = 16;
 /**
- * An answer may save up so many times its pause. Linux takes up to 4 MiB at once and asks for more only when a good third of it has
- * left: until then a reader at the least rate looks like one that stands still.
+ * How much extra time a response can accumulate by sending data, as a multiple of its timeout. Linux buffers up to 4
+ * MiB per socket and accepts more only after about a third has been sent. Until then, a client that reads at the
+ * minimum rate looks stalled.
  */
 const SAVED_PAUSES_MAX = 4;
-/** Time is counted in sweeps: a node that stood still does not blame its callers. */
+/**
+ * The interval between timeout checks. Elapsed time is counted in checks, not read from a clock, so that a stall of the
+ * node itself does not time out its clients.
+ */
 const SWEEP_MS = 250;
 
 export class HttpConnection {
@@ -43,11 +47,11 @@ export class HttpConnection {
   readonly facts: HttpFacts;
   readonly remoteHost: string;
   phase: Phase = 'head';
-  /** Requests that have come and whose answers have not left. */
+  /** The number of requests received whose responses have not been sent completely. */
   requests = 0;
-  /** The next answer ends the connection. */
+  /** True if the connection is closed after the next response. */
   isLast = false;
-  /** Bytes have come that are no HTTP; null: none. */
+  /** The parse error if the client has sent bytes that are not valid HTTP, otherwise null. */
   damage: KeyvalError | null = null;
   #spentMs = 0;
   #bytesRead = 0;
@@ -68,7 +72,7 @@ export class HttpConnection {
     return !this.socket.writable;
   }
 
-  /** Fires when the caller has hung up, or the node stops. */
+  /** A signal that is aborted when the client disconnects or sends invalid HTTP, or when the node stops. */
   get signal(): AbortSignal {
     this.#ending ??= new AbortController();
     if (this.isOver || this.damage !== null || this.all.isClosing) this.abort();
@@ -100,7 +104,7 @@ export class HttpConnection {
     this.refuse('408 Request Timeout', 'KV_DEADLINE', `the ${this.phase} of the request came too slowly`);
   }
 
-  /** Answers what never became a whole request, and closes. */
+  /** Sends an error response for a malformed or incomplete request, then closes the connection. */
   refuse(status: string, code: Code, message: string): void {
     if (this.isOver) return;
     const body = `${JSON.stringify({ code, message, outcome: 'not-done' })}\n`;
@@ -109,7 +113,10 @@ export class HttpConnection {
     this.end();
   }
 
-  /** Reads on for a moment: closing over unread bytes resets the connection, and the caller would lose the answer. */
+  /**
+   * Half-closes the connection and keeps reading for a short time. Closing a socket with unread data resets the
+   * connection, and the client could lose the response.
+   */
   end(): void {
     this.enter('closing');
     this.socket.end();
@@ -122,7 +129,7 @@ export class HttpConnections {
   bodyBytes = 0;
   isClosing = false;
   readonly #bySocket: Map<Socket, HttpConnection> = new Map();
-  /** Both in the order in which they came. */
+  /** The unauthenticated connections, oldest first. The set of authenticated connections below has the same order. */
   readonly #strangers: Set<HttpConnection> = new Set();
   readonly #admitted: Set<HttpConnection> = new Set();
   #timer: NodeJS.Timeout | undefined;
@@ -139,7 +146,10 @@ export class HttpConnections {
     return this.#bySocket.get(socket);
   }
 
-  /** One stranger too many pushes out the oldest, and never a connection that was let in. */
+  /**
+   * Registers a new, unauthenticated connection. If there are too many of those, the oldest is closed. Authenticated
+   * connections are never closed here.
+   */
   add(socket: Socket, facts: HttpFacts): HttpConnection {
     const connection = new HttpConnection(this, socket, facts);
     if (this.#bySocket.size === 0) this.#timer = setInterval(() => this.#sweep(), SWEEP_MS).unref();
@@ -151,7 +161,10 @@ export class HttpConnections {
     return connection;
   }
 
-  /** Where there is no room, the oldest idle connection makes it. @throws KeyvalError KV_OVERLOADED */
+  /**
+   * Marks a connection as authenticated. At the connection limit, the oldest idle connection is closed to make room.
+   * @throws KeyvalError KV_OVERLOADED if the limit is reached and no connection is idle.
+   */
   admit(connection: HttpConnection): void {
     if (!this.#strangers.has(connection)) return;
     const { size } = this.#admitted;
@@ -171,7 +184,7 @@ export class HttpConnections {
     return null;
   }
 
-  /** Stops counting and timing a connection, whose socket stays open. */
+  /** Stops tracking a connection without closing its socket, for example after a WebSocket upgrade. */
   release(connection: HttpConnection): void {
     this.#bySocket.delete(connection.socket);
     this.#strangers.delete(connection);

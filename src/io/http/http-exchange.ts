@@ -1,12 +1,18 @@
-/** One HTTP request and its answer. Bodies go at a least rate; those that are kept whole share a budget. */
+/**
+ * Wraps one HTTP request and its response. Bodies must be transferred at a minimum rate, and large buffered bodies
+ * share a node-wide memory budget.
+ */
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http';
 import { KeyvalError } from '../../errors.ts';
 import { BodyPieces, brokenOff } from './http-body.ts';
 import type { HttpConnection } from './http-connections.ts';
 
-/** A body up to this size needs no budget, so that large ones never keep small ones out. */
+/** Bodies up to this size do not count against the memory budget, so large transfers cannot starve small requests. */
 const SMALL_BYTES: number = 64 * 1024;
-/** As text a body leaves in one write with the head; up to here that is faster than two buffers. */
+/**
+ * Bodies up to this size are sent as a string, which Node.js writes together with the headers. For small bodies, that
+ * is faster than writing two Buffers.
+ */
 const TEXT_BYTES = 1024;
 
 export type NextPart = () => Uint8Array | Promise<Uint8Array>;
@@ -16,12 +22,12 @@ export class HttpExchange {
   readonly method: string;
   readonly url: string;
   readonly headers: IncomingHttpHeaders;
-  /** Of the answer: name, value, name, value. */
+  /** The response headers as a flat list: name, value, name, value, and so on. */
   readonly answerHeaders: string[] = [];
   readonly #request: IncomingMessage;
   readonly #response: ServerResponse;
   #reservedBytes = 0;
-  /** Nobody would give back what is reserved from now on. */
+  /** True once the exchange can no longer reserve memory, because a later reservation would never be released. */
   #isOver = false;
   #pieces: BodyPieces | null = null;
 
@@ -53,7 +59,11 @@ export class HttpExchange {
     return this.#request.httpVersion === '1.0';
   }
 
-  /** Takes so many bytes in all from the budget, until the answer has left. @throws KeyvalError KV_OVERLOADED */
+  /**
+   * Raises this exchange's share of the memory budget to `bytes` in total. The share is released after the response has
+   * been sent.
+   * @throws KeyvalError KV_OVERLOADED if the budget is exhausted.
+   */
   reserve(bytes: number): void {
     if (bytes <= SMALL_BYTES || bytes <= this.#reservedBytes || this.#isOver) return;
     const { all } = this.connection;
@@ -63,7 +73,11 @@ export class HttpExchange {
     this.#reservedBytes = bytes;
   }
 
-  /** Memory is taken as bytes come, not as they are announced. @throws KeyvalError KV_TOO_LARGE, KV_OVERLOADED, KV_ABORTED */
+  /**
+   * Reads the complete request body. Memory is allocated as data arrives, not up front from Content-Length.
+   * @throws KeyvalError KV_TOO_LARGE if the body exceeds `bytesMax`, KV_OVERLOADED if the memory budget is exhausted,
+   *   or KV_ABORTED if the connection closes first.
+   */
   body(bytesMax: number): Promise<Buffer> {
     const { connection } = this;
     const request = this.#request;
@@ -96,7 +110,10 @@ export class HttpExchange {
     });
   }
 
-  /** The body, whose `length` was announced, without keeping it. @throws KeyvalError KV_ABORTED */
+  /**
+   * Returns a reader that streams the request body in chunks. `length` is the request's Content-Length.
+   * @throws KeyvalError KV_ABORTED if the connection has closed.
+   */
   pieces(length: number): BodyPieces {
     this.#beginBody();
     this.#pieces = new BodyPieces(this.connection, this.#request, length);
@@ -117,7 +134,10 @@ export class HttpExchange {
     return grown;
   }
 
-  /** Every exchange is answered once, also when its caller has left: that gives its budget back. */
+  /**
+   * Sends the response. Every exchange must get exactly one response, even if the client has disconnected, because
+   * responding releases the reserved memory.
+   */
   answer(status: number, body: Buffer | null): void {
     if (body !== null && body.length > SMALL_BYTES) return void this.stream(status, body.length, () => body);
     if (!this.#writeHead(status, body?.length)) return;
@@ -127,8 +147,9 @@ export class HttpExchange {
   }
 
   /**
-   * Answers with `length` bytes; `next` is asked when those before have left. Where it fails, or `mayGoOn` says no, the connection is
-   * closed, so that the caller gets less than was announced. Resolves when nothing of the body is needed any more.
+   * Streams a response body of `length` bytes, calling `next` whenever the previous chunk has been written. If `next`
+   * throws or `mayContinue` returns false, the connection is closed, so the client sees a truncated body. Resolves when
+   * the body's buffers are no longer needed.
    */
   async stream(status: number, length: number, next: NextPart, mayGoOn?: () => boolean): Promise<void> {
     if (!this.#writeHead(status, length)) return;
@@ -147,7 +168,7 @@ export class HttpExchange {
     }
   }
 
-  /** False: the caller has left. */
+  /** Writes the status line and the headers. Returns false if the client has disconnected. */
   #writeHead(status: number, length: number | undefined): boolean {
     const { connection, answerHeaders } = this;
     const response = this.#response;
@@ -170,7 +191,7 @@ export class HttpExchange {
     return this.headers['transfer-encoding'] !== undefined || Number(this.headers['content-length']) > 0;
   }
 
-  /** Resolves when the piece has left and others have had a turn. */
+  /** Writes one chunk of the response body, then yields to the event loop. */
   #write(piece: Uint8Array): Promise<void> {
     return new Promise((resolve, reject) => {
       if (this.connection.isOver) throw brokenOff();

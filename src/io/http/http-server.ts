@@ -1,4 +1,7 @@
-/** Node's own HTTP server on sockets that the acceptor hands over. The requests of a connection are served one after the other. */
+/**
+ * Runs the built-in HTTP server of Node.js on sockets passed in by the acceptor. Pipelined requests on a connection are
+ * handled one at a time.
+ */
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -27,16 +30,19 @@ export class HttpServer {
   accept(socket: Socket, facts: HttpFacts): void {
     if (this.#connections.isClosing || socket.destroyed) return void socket.destroy();
     const connection = this.#connections.add(socket, facts);
-    // What the server calls behind the last answer.
+    // Node.js calls `destroySoon` after the last response. Replace it with a graceful close.
     socket.destroySoon = (): void => connection.end();
     this.#server ??= this.#create();
     this.#server.emit('connection', socket);
     socket.resume();
   }
 
-  /** The server's own time limits run only where it listens itself: `HttpConnections` keeps them. */
+  /**
+   * Creates the Node.js server. Its built-in timeouts apply only if it listens on a port itself, so `HttpConnections`
+   * enforces the timeouts instead.
+   */
   #create(): Server {
-    // An import would load the module's WebSocket client as well, at every start of a node.
+    // A static import of node:http would also load its WebSocket client, which slows down every node startup.
     const { createServer, IncomingMessage } = process.getBuiltinModule('node:http');
     const request = this.#request.bind(this);
     return createServer(
@@ -66,7 +72,7 @@ export class HttpServer {
 
   #onUpgrade(request: IncomingMessage, head: Buffer): void {
     const connection = this.#connections.of(request.socket);
-    // The reply to an earlier, pipelined request would be written into the WebSocket.
+    // Reject the upgrade if a pipelined request is pending, because its response would corrupt the WebSocket stream.
     if (connection?.requests !== 0 || this.#connections.isClosing) return void request.socket.destroy();
     this.#upgrades.upgrade(connection, request, head);
   }
@@ -86,7 +92,8 @@ export class HttpServer {
     const connection = this.#connections.of(socket);
     if (connection === undefined || !code?.startsWith('HPE_')) return void socket.destroy();
     const text = `this is no HTTP/1.1, or a body has another length than announced: ${message}`;
-    // A request before these bytes may be taking effect: a refusal would be taken for its answer.
+    // An earlier request is still being processed and may take effect. Do not send an error now, because the client
+    // would mistake it for the response to that request.
     if (connection.phase === 'work' || connection.phase === 'answer') {
       connection.isLast = true;
       connection.damage = new KeyvalError('KV_BAD_REQUEST', text);
@@ -97,7 +104,7 @@ export class HttpServer {
     } else connection.refuse('400 Bad Request', 'KV_BAD_REQUEST', text);
   }
 
-  /** Ends waits, gives requests under way `graceMs`, and closes all connections. */
+  /** Aborts requests that are waiting, gives the remaining requests `graceMs` to finish, and closes all connections. */
   async close(graceMs: number): Promise<void> {
     const connections = this.#connections;
     connections.isClosing = true;
