@@ -1,4 +1,4 @@
-/** The one accept loop of a node: hands every connection to the handler of its protocol. */
+/** Listens on a node's TCP port and passes each accepted connection to the handler for its protocol. */
 import { createServer, type Server } from 'node:net';
 import { formatAddress } from '../../base/address.ts';
 import type { Address, Channel, ChannelHandler } from '../../base/ports.ts';
@@ -11,23 +11,28 @@ export type { HttpFacts, OnHttp } from './first-byte.ts';
 const BACKLOG = 1024;
 
 export interface Acceptor {
-  /** Where it listens: the port is the real one when 0 was asked for. */
+  /** The listening address. If port 0 was requested, this has the port that the operating system assigned. */
   readonly address: Address;
-  /** Takes no further connection. Those open stay. */
+  /** Stops accepting connections. Existing connections stay open. */
   close(): void;
 }
 
-/** How many connections there may be, from clients and nodes alike, and who is told whom that turns away. */
+/** The limit on inbound connections from clients and nodes combined, with callbacks for when it is reached. */
 export interface Crowd {
   readonly connectionsMax: number;
   readonly turnedAway: (from: string) => void;
-  /** The last place was taken: closes a connection that can be spared, and gives its address. Else silent callers would lock all out. */
+  /**
+   * Called when the limit is reached. Closes an expendable connection and returns its address, or returns null if there
+   * is none. This keeps idle connections from locking everyone out.
+   */
   readonly makeRoom: () => string | null;
 }
 
 /**
- * Listens on `address`. `accept` gets every connection; its channel ends if `onHttp` takes the socket over.
- * @throws KeyvalError KV_ADDRESS_IN_USE; KV_USAGE when the address is not this machine's
+ * Listens on `address` and calls `accept` for every new connection. If the connection turns out to be HTTP, its channel
+ * is ended and `onHttp` takes over the socket.
+ * @throws KeyvalError KV_ADDRESS_IN_USE if the port is taken, or KV_USAGE if the address does not belong to this
+ *   machine.
  */
 export function listen(
   address: Address,
@@ -41,7 +46,7 @@ export function listen(
     const server = createServer({ noDelay: true, allowHalfOpen: true }, (socket) =>
       sortAccepted(socket, { accept, onHttp, onGossip, tls }),
     );
-    // It may come again later, for one connection that could not be accepted: that must end nobody.
+    // Keep this listener after startup: a failed accept also emits 'error', which must not crash the process.
     server.on('error', (error: NodeJS.ErrnoException) => reject(explain(error, address)));
     if (crowd !== null && Number.isFinite(crowd.connectionsMax)) bound(server, crowd);
     server.listen({ host: address.host, port: address.port, backlog: BACKLOG }, () =>
@@ -60,7 +65,7 @@ function bound(server: Server, crowd: Crowd): void {
   server.on('connection', () => server.getConnections(counted));
 }
 
-/** Whether this machine could listen there, on some port. Nobody who connects meanwhile is answered. */
+/** Returns true if `host` is an address of this machine. The check briefly listens on a random port of that address. */
 export function isOwnAddress(host: string): Promise<boolean> {
   return new Promise((resolve) => {
     const server = createServer((socket) => socket.destroy());

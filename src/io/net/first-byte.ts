@@ -1,6 +1,10 @@
 /**
- * Sorts an accepted connection by its first byte, and again inside TLS: 0x16 is TLS, a letter HTTP, 0xd6 gossip, anything else
- * frames. It is a channel from the start, so that the node's bounds on connections without a login hold for silence and handshakes too.
+ * Detects the protocol of an accepted connection from its first byte: 0x16 is TLS, an uppercase letter is HTTP, 0xd6 is
+ * gossip, and anything else is keyval's binary protocol. After a TLS handshake, detection runs again on the decrypted
+ * stream.
+ *
+ * The socket is wrapped in a channel before any data arrives, so that the node's limits on unauthenticated connections
+ * also cover clients that send nothing or stall in the handshake.
  */
 import { Socket } from 'node:net';
 import type { Channel, ChannelHandler } from '../../base/ports.ts';
@@ -16,18 +20,23 @@ const NO_TLS = 'the caller speaks TLS, and this node has no --tls-cert';
 
 export interface HttpFacts {
   readonly isTls: boolean;
-  /** Of a verified client certificate. */
+  /** The common name in the client's verified TLS certificate, or null if there is none. */
   readonly certificateName: string | null;
-  /** Why the client's certificate was refused. */
+  /** The reason why the client's TLS certificate was rejected, if it was. */
   readonly tlsFault?: string;
-  /** Plain text on `--tls require`: only the probes answer. */
+  /**
+   * True if the connection is unencrypted although the node runs with `--tls require`. Only health probes are served.
+   */
   readonly isPlainRefused: boolean;
 }
 
-/** Owns the socket from now on, its time limits too. Its bytes are unread, and flow with the first listener for `data`. */
+/**
+ * Takes ownership of an HTTP socket, including its timeouts. No bytes have been consumed; they are delivered once a
+ * `data` listener is attached.
+ */
 export type OnHttp = (socket: Socket, facts: HttpFacts) => void;
 
-/** Null: the connection is closed. */
+/** Accepts a gossip connection and returns its handler, or returns null to close the connection. */
 export type OnGossip = (channel: Channel) => ChannelHandler | null;
 
 export interface Protocols {
@@ -43,7 +52,7 @@ export function sortAccepted(socket: Socket, protocols: Protocols): void {
 
 function sortNext(socket: Socket, channel: SocketChannel, protocols: Protocols): void {
   socket.once('data', (first: Buffer) => {
-    // Otherwise it was sent off for its silence.
+    // Ignore the data if the node has already closed the connection for being idle.
     if (!socket.writableEnded) sort(first, socket, channel, protocols);
   });
 }
@@ -76,20 +85,26 @@ function toGossip(first: Buffer, socket: Socket, channel: SocketChannel, handler
   chunksTo(handler)(first);
 }
 
-/** As a method of HTTP begins. Frames begin with the upper byte of a length, which is far smaller. */
+/**
+ * Returns true for an uppercase ASCII letter, the start of an HTTP method. A binary frame starts with the high byte of
+ * its length, which is always much smaller.
+ */
 function isLetter(byte: number): boolean {
   return byte >= 0x41 && byte <= 0x5a;
 }
 
-/** As if nobody had listened yet. */
+/** Pushes `chunk` back onto the socket and resets the stream to its initial state, as if nothing had been read. */
 function unread(socket: Socket, chunk: Buffer): Socket {
   Object.assign(socket, { readableFlowing: null }).unshift(chunk);
   return socket;
 }
 
 /**
- * A server of Node makes sockets that allocate for each read, and has no option for it: a connection without TLS goes over to
- * a socket that reads into the common buffer. The server counts that one instead.
+ * Starts reading a connection that uses the binary protocol.
+ *
+ * Sockets created by `net.Server` allocate a buffer for every read, and the server has no `onread` option. A connection
+ * without TLS is therefore moved to a new socket that reads into the shared buffer. The new socket replaces the old one
+ * in the server's connection count.
  */
 function readFrames(accepted: Socket, channel: SocketChannel): void {
   const { _handle: handle, _server: server } = accepted as SocketParts;

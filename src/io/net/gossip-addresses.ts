@@ -1,16 +1,16 @@
-/** Where others may reach a member that listens on all interfaces. */
+/** Determines the addresses that a gossip member advertises when it listens on all network interfaces. */
 import { networkInterfaces } from 'node:os';
 import { formatAddress, isWildcard } from '../../base/address.ts';
 import type { Address } from '../../base/ports.ts';
 
-/** Bridges to a machine's own containers and guests: many machines have the same address there. */
+/** Matches the names of container and VM bridge interfaces, whose addresses are often identical on many machines. */
 const LOCAL_BRIDGE = /^(?:docker|br-|virbr|cni|podman|lx[cd]br|veth|vboxnet|vmnet)/;
-/** Useless without the name of the caller's interface. */
+/** Matches IPv6 link-local addresses. They are not advertised, because a peer would also need its own zone ID. */
 const IPV6_LINK_LOCAL = /^fe[89ab].:/i;
 
 type Interfaces = Record<string, readonly { readonly address: string; readonly internal: boolean }[] | undefined>;
 
-/** The likeliest first; loopback comes last. */
+/** Returns the `host:port` addresses at which peers may reach `bound`, the most promising first and loopback last. */
 export function ownAddresses(bound: Address, interfaces: Interfaces = networkInterfaces()): string[] {
   if (!isWildcard(bound.host)) return [formatAddress(bound)];
   const hosts = Object.entries(interfaces)

@@ -1,4 +1,4 @@
-/** AES-256-GCM of the system, with a counter as its nonce (V4). */
+/** Encrypts and decrypts gossip messages with AES-256-GCM from `node:crypto`, using a counter as the nonce (V4). */
 import { createCipheriv, createDecipheriv } from 'node:crypto';
 import type { Cipher } from '../../gossip/core/ports.ts';
 

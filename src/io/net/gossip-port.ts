@@ -1,4 +1,4 @@
-/** UDP and TCP on one port, for a member that has no node to accept its connections. */
+/** Opens UDP and TCP listeners on the same port for a standalone gossip member, that is, one outside a keyval node. */
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import type { Address, Channel, ChannelHandler, Transport } from '../../base/ports.ts';
@@ -7,7 +7,7 @@ import { type GossipSocket, listenError, openGossipSocket } from './gossip-socke
 import { chunksTo, SocketChannel } from './socket-channel.ts';
 import { tcpTransport } from './tcp-transport.ts';
 
-/** A port that is free for TCP may be taken for UDP. */
+/** How often to try when port 0 is requested. A port that is free for TCP may already be in use for UDP. */
 const FREE_PORT_TRIES = 16;
 
 export interface GossipReceiver {
@@ -16,13 +16,18 @@ export interface GossipReceiver {
 }
 
 export interface GossipPort extends GossipSocket {
-  /** Its connections keep no process alive: a call to a dead member must not delay the exit. */
+  /**
+   * Opens outgoing TCP connections. They are unref'd, so that connecting to a dead member does not delay process exit.
+   */
   readonly transport: Transport;
-  /** Whatever comes before this is dropped. */
+  /** Starts delivering datagrams and connections to `receiver`. Anything that arrives before this call is dropped. */
   serve(receiver: GossipReceiver): void;
 }
 
-/** A `host` of null: all interfaces, with IPv6 where the machine has it. @throws KeyvalError KV_ADDRESS_IN_USE, KV_USAGE */
+/**
+ * Listens for gossip on TCP and UDP. If `host` is null, listens on all interfaces, including IPv6 if available.
+ * @throws KeyvalError KV_ADDRESS_IN_USE if the port is taken, or KV_USAGE if the address cannot be used.
+ */
 export async function openGossipPort(host: string | null, port: number): Promise<GossipPort> {
   for (let tries = 1; ; tries += 1) {
     try {
@@ -61,12 +66,12 @@ async function openBoth(host: string | null, port: number): Promise<GossipPort> 
 }
 
 async function listen(server: Server, host: string | null, port: number): Promise<Address> {
-  // Workers of node:cluster would otherwise share the port, and get each other's connections.
+  // Without `exclusive`, node:cluster workers would share the port and receive each other's connections.
   server.listen({ ...(host !== null && { host }), port, exclusive: true });
   await once(server, 'listening').catch((error) => {
     throw listenError(error, 'TCP', { host: host ?? '0.0.0.0', port });
   });
-  server.on('error', () => undefined); // of one connection that could not be accepted: its caller tries again
+  server.on('error', () => undefined); // A failed accept is harmless, because the peer retries.
   const bound = server.address() as AddressInfo;
   return { host: bound.address, port: bound.port };
 }

@@ -1,4 +1,7 @@
-/** The UDP socket of a member. Bound to `::` it serves IPv4 too, and names such peers by their IPv4 addresses. */
+/**
+ * The UDP socket of a gossip member. When bound to `::`, it also handles IPv4 and reports IPv4 peers by their plain
+ * IPv4 addresses.
+ */
 import { createSocket, type Socket } from 'node:dgram';
 import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
@@ -7,19 +10,23 @@ import { formatAddress, parseAddress } from '../../base/address.ts';
 import type { Address } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 
-/** Datagrams that wait for the kernel; further ones are lost. */
+/** The maximum number of datagrams in the socket's send queue. Further datagrams are dropped. */
 const QUEUED_MAX = 1024;
 const MAPPED_IPV4 = /^::ffff:(?=\d+\.)/;
 
 export interface GossipSocket {
-  /** An IP address, and the real port when 0 was asked for. */
+  /** The bound IP address and port. If port 0 was requested, this has the port that the operating system assigned. */
   readonly address: Address;
-  /** Never throws: what cannot leave is lost. */
+  /** Sends a datagram on a best-effort basis. Never throws; a datagram that cannot be sent is dropped. */
   send(datagram: Uint8Array, to: string): void;
   close(): Promise<void>;
 }
 
-/** `received` may keep the bytes. `isShared`: with multicast groups on that port. @throws KeyvalError KV_ADDRESS_IN_USE, KV_USAGE */
+/**
+ * Binds the UDP socket. The `received` callback may retain the datagram's bytes. `isShared` sets SO_REUSEADDR, so that
+ * multicast sockets can use the same port.
+ * @throws KeyvalError KV_ADDRESS_IN_USE if the port is taken, or KV_USAGE if the address cannot be used.
+ */
 export async function openGossipSocket(
   asked: Address,
   received: (datagram: Uint8Array, from: string) => void,
@@ -50,13 +57,13 @@ export async function openGossipSocket(
   };
 }
 
-/** Gossip repeats what matters. */
+/** Ignores a UDP socket error. The gossip protocol tolerates lost datagrams. */
 function ignoreLoss(): void {}
 
 async function bind({ host, port }: Address, reuseAddr: boolean): Promise<Socket> {
   const address = isIP(host) === 0 ? (await lookup(host)).address : host;
   const family = isIP(address);
-  // Node's own look-up takes a tick even for an IP address: a good-bye just before `close` would never leave.
+  // The default lookup is asynchronous even for IP addresses, so a datagram sent just before `close` would be lost.
   const socket = createSocket({
     type: family === 6 ? 'udp6' : 'udp4',
     reuseAddr,

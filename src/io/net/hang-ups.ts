@@ -1,17 +1,20 @@
 /**
- * Channels that the other side has ended are closed a few in each round of the event loop. Thousands end at one moment when a
- * proxy restarts, and closing them in one go would hold up requests and heartbeats for half a second.
+ * Spreads the cleanup of disconnected sockets over several event-loop turns. When a proxy restarts, thousands of
+ * connections end at the same time, and closing them all in one turn would delay requests and heartbeats by half a
+ * second.
  */
 import { Socket } from 'node:net';
 
 export const HANG_UPS_PER_ROUND = 32;
 
-/** Fake timers of a program's tests would lose a round, and with it all later ones. */
+/**
+ * Captured at load time. Fake timers in an application's tests could swallow a callback and stall the queue forever.
+ */
 const { setImmediate } = globalThis;
 const waiting: (() => void)[] = [];
 let handled = 0;
 
-/** Runs `close` at once, or in a later round when a share has been used up since the last wait. */
+/** Runs `close` immediately, or queues it for a later event-loop turn if the current batch of closes is full. */
 export function paceHangUp(close: () => void): void {
   if (handled >= HANG_UPS_PER_ROUND) {
     if (waiting.push(close) === 1) setImmediate(nextRound);
@@ -28,7 +31,10 @@ function nextRound(): void {
   for (const close of share) close();
 }
 
-/** Node has no event for a reset: it stops reading, and calls `destroy` with the error of the read. */
+/**
+ * Applies the same rate limit to connection resets. Node.js has no event for a reset: it stops reading and calls
+ * `destroy` with the read error, so that method is overridden.
+ */
 export function paceResets(socket: Socket): void {
   socket.destroy = destroyPaced;
 }

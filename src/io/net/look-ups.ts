@@ -1,12 +1,13 @@
 /**
- * Names to addresses. Hosts are asked for as every connection does it (getaddrinfo: the system's files, search domains, name
- * servers), SRV records at the name servers alone; both at others where the node was given some.
+ * Performs the DNS lookups for peer discovery. Host names are resolved with getaddrinfo, which honours the hosts file
+ * and search domains, and SRV records are queried from the system's name servers. If the node is configured with its
+ * own DNS servers, both kinds of lookup use those.
  */
 import { promises as dns, type LookupAddress } from 'node:dns';
 import { formatAddress, parseAddress } from '../../base/address.ts';
 import type { Address, LookUps } from '../../base/ports.ts';
 
-/** Of one question to one server; the resolver makes it longer with each try. */
+/** The timeout of one DNS query to one server. The resolver increases it with each retry. */
 const TIMEOUT_MS = 1000;
 const TRIES = 2;
 export const DNS_PORT = 53;
@@ -20,7 +21,10 @@ const meanings: Readonly<Record<string, string>> = {
   ESERVFAIL: 'the name server has failed to find out',
 };
 
-/** `servers`: `host:port` of those to be asked; none: as the system is set up. `cancel` ends the questions to name servers. */
+/**
+ * Creates the DNS lookup functions. `servers` lists DNS servers as `host:port`; if it is empty, the system
+ * configuration is used. `cancel` aborts pending DNS queries.
+ */
 export function lookUpsOf(servers: readonly string[]): LookUps & { cancel(): void } {
   const resolver = new dns.Resolver({ timeout: TIMEOUT_MS, tries: TRIES });
   if (servers.length > 0)
@@ -37,8 +41,9 @@ export function lookUpsOf(servers: readonly string[]): LookUps & { cancel(): voi
 }
 
 /**
- * Resolves the target of an SRV record at the servers that returned the record: only Consul knows `NODE.node.dc1.consul`.
- * A target that they cannot resolve is returned unchanged, so that the system's resolver is tried when it is dialled.
+ * Resolves the target of an SRV record at the servers that returned the record, because names such as
+ * `NODE.node.dc1.consul` exist only there. A target that they cannot resolve is returned unchanged, so that the
+ * system's resolver is tried when connecting.
  */
 async function resolveTarget(resolver: dns.Resolver, target: Address): Promise<readonly Address[]> {
   const hosts = await resolved(resolver, target.host).catch(() => []);
@@ -50,7 +55,7 @@ async function lookedUp(name: string): Promise<readonly string[]> {
   return found.map(({ address }) => address);
 }
 
-/** A name may have addresses of one kind only: that there are none of the other is no failure. */
+/** Returns the IPv4 and IPv6 addresses of a name. An error for one family is ignored if the other has addresses. */
 async function resolved(resolver: dns.Resolver, name: string): Promise<readonly string[]> {
   const both = await Promise.allSettled([resolver.resolve4(name), resolver.resolve6(name)]);
   const found = both.flatMap((one) => (one.status === 'fulfilled' ? one.value : []));
@@ -59,7 +64,7 @@ async function resolved(resolver: dns.Resolver, name: string): Promise<readonly 
   return found;
 }
 
-/** The failure in words for people. */
+/** Awaits a DNS lookup and replaces a known error code with a readable message. */
 async function told<T>(answer: Promise<T>): Promise<T> {
   try {
     return await answer;

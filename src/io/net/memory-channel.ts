@@ -1,6 +1,6 @@
 /**
- * Two channels joined in memory, for a program that embeds a node: its requests for the node's own partitions pass
- * through the same frames and the same code as everybody's, without a socket.
+ * An in-memory connection between an embedded node and a client in the same process. Requests use the same frames and
+ * code paths as remote requests, but no socket.
  */
 import { type Channel, type ChannelHandler, IN_PROCESS } from '../../base/ports.ts';
 
@@ -48,7 +48,10 @@ class MemoryChannel implements Channel {
   }
 }
 
-/** Joins `accept`, a node, and `handlerOf`, its caller. Gives the caller's end. */
+/**
+ * Creates a pair of connected in-memory channels and returns the client's end. `accept` creates the node's handler, and
+ * `handlerOf` creates the client's.
+ */
 export function connectInMemory(
   address: string,
   accept: (channel: Channel) => ChannelHandler,

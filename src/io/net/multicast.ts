@@ -1,6 +1,7 @@
 /**
- * UDP multicast over IPv4. One socket hears the group on all interfaces, one for each of them asks, and one answers: so a
- * question leaves everywhere, and an answer from the address that leads to the asker.
+ * IPv4 UDP multicast for peer discovery. It uses three kinds of socket: one receives the group's datagrams on all
+ * interfaces, one per interface sends queries, and one sends replies. A query therefore goes out on every network, and
+ * a reply has a source address that the querying node can reach.
  */
 import { createSocket, type Socket } from 'node:dgram';
 import { networkInterfaces } from 'node:os';
@@ -8,7 +9,10 @@ import type { Address, Multicast, MulticastGroup } from '../../base/ports.ts';
 
 type Heard = (datagram: Uint8Array, from: Address) => void;
 
-/** `host`: where the node listens. An address keeps it to the network of that. */
+/**
+ * Creates the multicast transport for a node that listens on `host`. If `host` is a specific IPv4 address, only that
+ * interface is used.
+ */
 export function multicastOf(host: string): Multicast {
   return { open: (group, heard) => Group.open(group, interfacesFor(host), heard) };
 }
@@ -19,7 +23,10 @@ function interfacesFor(host: string): readonly string[] {
   return cards.filter(({ family, internal }) => family === 'IPv4' && !internal).map(({ address }) => address);
 }
 
-/** Membership is per interface, so joining through a second address of the same interface fails harmlessly with EADDRINUSE. */
+/**
+ * Joins a multicast group on one interface. EADDRINUSE is ignored: it occurs when the interface has already joined
+ * through another of its addresses.
+ */
 function joinGroup(socket: Socket, group: string, interfaceAddress: string): void {
   try {
     socket.addMembership(group, interfaceAddress);
@@ -42,7 +49,7 @@ class Group implements MulticastGroup {
     if (interfaces.length === 0) throw new Error('this machine has no IPv4 address for multicast');
     const group = new Group(address);
     try {
-      // Other nodes of this machine hear the same. Windows binds to no group.
+      // Other nodes on this machine share the group's port. Windows cannot bind to a multicast address.
       const host = process.platform === 'win32' ? '0.0.0.0' : address.host;
       const ears = await group.#bound({ host, port: address.port }, heard);
       for (const one of interfaces) joinGroup(ears, address.host, one);
@@ -72,7 +79,7 @@ class Group implements MulticastGroup {
       socket.once('error', reject);
       socket.bind({ address: host, port }, () => {
         socket.off('error', reject);
-        socket.on('error', () => undefined); // of a datagram that was lost: it is asked again
+        socket.on('error', () => undefined); // A lost datagram is harmless, because queries are repeated.
         resolve(socket);
       });
     });

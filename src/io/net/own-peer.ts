@@ -1,6 +1,7 @@
 /**
- * Which of --peers a node is where they are host names: the one called like this machine, else the one whose name leads to
- * an address of this machine. Where the addresses themselves tell, node-options.ts finds out alone.
+ * Determines which entry of `--peers` is this node when the entries are host names. It prefers the entry that matches
+ * the machine's host name, then one that resolves to a local address. Entries that are IP addresses are matched in
+ * node-options.ts.
  */
 import { lookup } from 'node:dns/promises';
 import { hostname, networkInterfaces } from 'node:os';
@@ -17,15 +18,16 @@ interface Places {
 
 export interface Machine {
   readonly name: string;
-  /** Of its network cards. */
+  /** The IP addresses of the machine's network interfaces. */
   readonly addresses: readonly string[];
-  /** The addresses that a name leads to; none: it leads nowhere, or not yet. */
+  /** Resolves a host name. Returns an empty array if the name cannot be resolved. */
   addressesOf(host: string): Promise<readonly string[]>;
 }
 
 /**
- * The options, with `listen` and `advertise` where they follow from a name.
- * @throws KeyvalError KV_USAGE when several names are this machine
+ * Returns the options with `listen` and `advertise` filled in if a host name in `peers` refers to this machine.
+ * Otherwise returns them unchanged.
+ * @throws KeyvalError KV_USAGE if several names refer to this machine.
  */
 export async function withOwnPeer<T extends Places>(options: T, machine: Machine = thisMachine()): Promise<T> {
   const { peers, advertise, port } = options;
@@ -59,12 +61,15 @@ async function ownName(
   throw new KeyvalError('KV_USAGE', text);
 }
 
-/** `db1` is db1.example, whichever of the two says more. */
+/** Returns true if two host names are equal or one is a short form of the other, such as `db1` and `db1.example`. */
 function isCalled(host: string, name: string): boolean {
   return host === name || host.startsWith(`${name}.`) || name.startsWith(`${host}.`);
 }
 
-/** Many systems give their own name an address that nobody else reaches: then it listens on all there are. */
+/**
+ * Returns the local address that `name` resolves to. Many systems map their own name to a loopback address, which peers
+ * cannot reach; in that case, returns the wildcard address.
+ */
 async function hostToListenOn(name: string, machine: Machine): Promise<string> {
   const addresses = await machine.addressesOf(name);
   const outward = addresses.find((address) => machine.addresses.includes(address) && !isLoopback(address));

@@ -1,26 +1,32 @@
-/** A socket, with TLS or without, as a channel: small packets leave at once, dead peers are noticed, chunks are plain arrays. */
+/**
+ * Adapts a TCP or TLS socket to the `Channel` interface. It disables Nagle's algorithm, enables TCP keep-alive to
+ * detect dead peers, and delivers received data as plain Uint8Arrays.
+ */
 import type { OnReadOpts, Socket } from 'node:net';
 import type { Channel, ChannelHandler } from '../../base/ports.ts';
 import { paceHangUp, paceResets } from './hang-ups.ts';
 
-/** Idle this long before the kernel probes. */
+/** How long a connection is idle before the kernel sends TCP keep-alive probes. */
 const KEEP_ALIVE_MS = 15_000;
 /**
- * Sockets read into it, past the queues of their streams: nothing is allocated for what comes. It holds one chunk at a time;
- * who is handed it copies what is to stay. It takes as much as the system hands over at once.
+ * The read buffer shared by all sockets, which bypasses stream buffering and avoids an allocation per read. Every read
+ * overwrites it, so a handler must copy any bytes that it retains.
  */
 const READ_BUFFER: Uint8Array = new Uint8Array(64 * 1024);
 
-/** After so many bytes in large writes the sender waits a round of the event loop: a reader that keeps up would have it to itself. */
+/**
+ * After this many bytes of large writes, the channel applies backpressure for one event-loop turn. Otherwise a transfer
+ * to a fast reader would monopolize the event loop.
+ */
 export const BURST_BYTES_MAX: number = 512 * 1024;
 const LARGE_WRITE_BYTES: number = 64 * 1024;
 
-/** What Node keeps in a socket. */
+/** The undocumented internal fields of a Node.js socket that keyval uses. */
 export interface SocketParts {
-  /** `writeQueueSize`: bytes that the kernel has not taken. */
+  /** The native handle. Its `writeQueueSize` is the number of bytes that the kernel has not accepted yet. */
   _handle?: { readonly writeQueueSize?: number } | null;
   _server?: object | null;
-  /** Of an accepted TLS socket: the TCP socket below it. */
+  /** The TCP socket underneath an accepted TLS socket. */
   _parent?: Socket | null;
 }
 
@@ -29,10 +35,10 @@ export class SocketChannel implements Channel {
   isTls: boolean;
   certificateName: string | null = null;
   tlsFault: string | null = null;
-  /** During a TLS handshake nothing can be written, and there is no orderly end. */
+  /** True during the TLS handshake, when writes are dropped and the connection cannot be closed gracefully. */
   isInHandshake = false;
   handler: ChannelHandler;
-  /** The callback of all writes, so that none is allocated per write. */
+  /** The completion callback shared by all writes, which avoids allocating a closure per write. */
   protected readonly onWritten: () => void = () => this.#afterWrite();
   protected failure: Error | null = null;
   #socket: Socket;
@@ -40,7 +46,7 @@ export class SocketChannel implements Channel {
   #burstBytes = 0;
   #isReleased = false;
 
-  /** Whoever reads the socket calls `handler.received`. */
+  /** Wraps a socket without reading from it. The caller must pass the received data to `handler.received`. */
   constructor(socket: Socket, handlerOf: (channel: Channel) => ChannelHandler) {
     this.#socket = socket;
     this.remoteAddress = `${socket.remoteAddress ?? '?'}:${socket.remotePort ?? 0}`;
@@ -51,21 +57,23 @@ export class SocketChannel implements Channel {
     this.handler = handlerOf(this);
   }
 
-  /** The same connection goes on through another socket. */
+  /** Switches the channel to another socket object for the same connection, for example after a TLS handshake. */
   moveTo(socket: Socket): void {
     this.#socket = socket;
     this.isTls = 'encrypted' in socket;
     this.#listenTo(socket);
   }
 
-  /** The channel ends for its handler, and goes on for another. */
+  /** Replaces the channel's handler. The previous handler is notified that the channel has ended. */
   handOver(next: ChannelHandler): void {
     const former = this.handler;
     this.handler = next;
     former.ended(null);
   }
 
-  /** The channel ends, and its socket goes on for somebody else. */
+  /**
+   * Detaches the channel from its socket without closing the socket, and notifies the handler that the channel ended.
+   */
   release(): void {
     this.#isReleased = true;
     this.handler.ended(this.failure);
@@ -78,7 +86,7 @@ export class SocketChannel implements Channel {
     });
     socket.on('error', (error) => {
       this.failure = error;
-      socket.destroy(); // an error of TLS leaves it open
+      socket.destroy(); // A TLS error does not close the socket by itself.
     });
     socket.on('close', () => {
       if (this.#owns(socket)) this.release();
@@ -97,12 +105,14 @@ export class SocketChannel implements Channel {
 
   write(bytes: Uint8Array): boolean {
     const socket = this.#socket;
-    // `ended` follows. A sender that was told to go on would work off all its backlog before it hears that.
+    // Report backpressure until `ended` is called. Otherwise the sender would write its entire backlog to a dead
+    // socket.
     if (socket.destroyed) return false;
     if (socket.writableEnded || this.isInHandshake || this.#isReleased) return true;
     this.send(bytes);
     if (bytes.length >= LARGE_WRITE_BYTES) this.#countBurst(bytes.length);
-    // Node tries at once; what the kernel took is no longer counted. With TLS it is counted until the end of the turn.
+    // Node.js writes synchronously if it can, so `writableLength` excludes what the kernel accepted. With TLS, the
+    // bytes are counted until the end of the event-loop turn.
     if (this.#takesMore) return true;
     this.#waiting = true;
     return false;
@@ -149,7 +159,7 @@ export class SocketChannel implements Channel {
   destroy(): void {
     if (this.#isReleased) return;
     const socket = this.#socket;
-    // A reset frees at once what the other side does not take; an orderly end would have the kernel keep it for minutes.
+    // If data is unsent, reset the connection. After a normal close, the kernel would retain that data for minutes.
     if (socket.writableLength > 0) (this.isTls ? cloggedBelow(socket) : socket)?.resetAndDestroy();
     socket.destroy();
   }
@@ -160,7 +170,9 @@ function cloggedBelow(secured: Socket): Socket | null {
   return ((below as SocketParts | null)?._handle?.writeQueueSize ?? 0) > 0 ? below : null;
 }
 
-/** The option `onread` of a socket that reads into the common buffer. */
+/**
+ * Returns the `onread` option that makes a socket read into the shared buffer and pass the data to `reader.handler`.
+ */
 export function readingFor(reader: { readonly handler: ChannelHandler | null }): OnReadOpts {
   return {
     buffer: READ_BUFFER,
@@ -171,7 +183,7 @@ export function readingFor(reader: { readonly handler: ChannelHandler | null }):
   };
 }
 
-/** The listener for `data` of a socket that cannot. */
+/** Returns a `data` listener that passes chunks to `handler`, for sockets that cannot use the shared read buffer. */
 export function chunksTo(handler: ChannelHandler): (chunk: Buffer) => void {
   return (chunk) => handler.received(new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.length));
 }

@@ -1,4 +1,4 @@
-/** Opens channels over TCP or WebSocket, with TLS or without. */
+/** Opens outgoing connections over TCP or WebSocket, with or without TLS, and wraps them as channels. */
 import { connect as connectSocket } from 'node:net';
 import type { Address, Channel, ChannelHandler, TlsSettings, Transport } from '../../base/ports.ts';
 import { systemTimers } from '../process/clock.ts';
@@ -6,7 +6,7 @@ import { connectTls, handshakeError, NoTlsThere } from '../tls/tls-client.ts';
 import { readingFor, SocketChannel } from './socket-channel.ts';
 import { upgradeToWebSocket } from './web-socket/client.ts';
 
-/** Machines number their own 127.x.y.z freely, so that several nodes on one may each have an address. */
+/** Matches any address in 127.0.0.0/8. Several nodes on one machine can each use their own loopback address. */
 const LOOPBACK = /^127(?:\.\d{1,3}){3}$/;
 
 interface Call {
@@ -18,8 +18,8 @@ interface Call {
 }
 
 /**
- * `host`: where the caller listens. Between loopback addresses it also calls from there; elsewhere the system chooses.
- * `usualTls` is for calls that name none.
+ * Creates the transport for a node that listens on `host`. Connections between loopback addresses use `host` as their
+ * source address; otherwise the operating system chooses. `defaultTls` applies when `connect` gets no TLS settings.
  */
 export function tcpTransportOf(host: string | null, usualTls: TlsSettings | null = null): Transport {
   return {
@@ -31,13 +31,16 @@ export function tcpTransportOf(host: string | null, usualTls: TlsSettings | null
   };
 }
 
-/** Of clients: the process stays alive for what they are asked to do, not for their connections. */
+/** The transport for clients. Its sockets are unref'd, so an idle connection does not keep the process alive. */
 export const tcpTransport: Transport = {
   connect: (address, handlerOf, timeoutMs, tls = null) =>
     open({ address, handlerOf, timeoutMs, keepsProcess: false }, tls),
 };
 
-/** A bad certificate, a reset or silence never leads to plain text. */
+/**
+ * Opens a connection. Falls back to plaintext only if the settings allow it and the peer replied with something other
+ * than TLS, never after an invalid certificate, a reset or a timeout.
+ */
 function open(call: Call, tls: TlsSettings | null): Promise<Channel> {
   if (tls?.allowsPlain !== true) return dial(call, tls);
   return dial(call, tls).catch((error) => {
@@ -67,7 +70,7 @@ function dial(
     );
     if (!keepsProcess) {
       timer.keepProcess?.(false);
-      socket.unref().once('connect', () => socket.unref()); // of several addresses each has had a handle of its own
+      socket.unref().once('connect', () => socket.unref()); // Each address that is tried gets a new handle.
     }
     socket.on('error', (error) => {
       timer.cancel();

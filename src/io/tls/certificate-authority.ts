@@ -1,4 +1,4 @@
-/** A small certificate authority in a folder. Keys are P-256. */
+/** A minimal certificate authority for `keyval tls`. It stores its PEM files in one folder and generates P-256 keys. */
 import { createPrivateKey, generateKeyPairSync, type KeyObject, randomBytes, X509Certificate } from 'node:crypto';
 import {
   chmodSync,
@@ -19,13 +19,16 @@ import { type CertificateRequest, createCertificate, type Issuer } from './x509.
 
 export const AUTHORITY_DAYS = 3650;
 
-/** Paths. */
+/** The file paths of a certificate and its private key. */
 export interface Issued {
   readonly cert: string;
   readonly key: string;
 }
 
-/** Callers must validate names, which become file names unchanged. All methods throw KV_USAGE on failure. */
+/**
+ * Issues node and client certificates. Callers must validate names, because they are used in file names. Methods throw
+ * KV_USAGE on failure.
+ */
 export class CertificateAuthority implements Issued {
   readonly cert: string;
   readonly key: string;
@@ -37,7 +40,7 @@ export class CertificateAuthority implements Issued {
     this.key = join(this.#folder, 'ca.key');
   }
 
-  /** Never replaces one. */
+  /** Creates a new certificate authority in `folder`. Throws if the folder already contains one. */
   static create(folder: string): CertificateAuthority {
     const authority = new CertificateAuthority(folder);
     const there = [authority.cert, authority.key].find((path) => existsSync(path));
@@ -58,24 +61,27 @@ export class CertificateAuthority implements Issued {
     return certificateAt(this.cert)?.validToDate;
   }
 
-  /** All that the present certificate of this node is for. */
+  /** Returns the host names and IP addresses in a node's current certificate, or an empty array if it has none. */
   hostsOf(node: string): string[] {
     const names = certificateAt(join(this.#folder, `${nodeFile(node)}.pem`))?.subjectAltName?.split(', ') ?? [];
     return names.map((name) => name.slice(name.indexOf(':') + 1));
   }
 
-  /** Good for a node at any of `hosts`, and for no client. The files are named after the first. */
+  /**
+   * Issues a server certificate for `hosts`, which cannot be used as a client certificate. The files are named after
+   * the first host.
+   */
   node(hosts: readonly string[], days: number): Issued {
     const file = nodeFile(hosts[0] as string);
     return this.#issue(file, { commonName: 'keyval node', role: 'server', hosts: [...new Set(hosts)], days });
   }
 
-  /** Good for a client, and for no node. */
+  /** Issues a client certificate for the user `name`, which cannot be used as a node certificate. */
   client(name: string, days: number): Issued {
     return this.#issue(`client-${name}`, { commonName: name, role: 'client', hosts: [], days });
   }
 
-  /** Each file appears whole, for nodes may be watching it. */
+  /** Generates a key and a certificate. Each file is moved into place atomically, because nodes may be watching it. */
   #issue(file: string, request: CertificateRequest): Issued {
     const issued = { cert: join(this.#folder, `${file}.pem`), key: join(this.#folder, `${file}.key`) };
     let work: string | null = null;
@@ -97,7 +103,7 @@ export class CertificateAuthority implements Issued {
   }
 }
 
-/** Owner and permissions stay: the node's user has to read a renewed key too. */
+/** Renames `draft` to `path`, preserving the owner and mode of an existing file so that the node can still read it. */
 function replace(draft: string, path: string): void {
   const before = statSync(path, { throwIfNoEntry: false });
   if (before !== undefined) {
@@ -111,7 +117,7 @@ function nodeFile(host: string): string {
   return `node-${host.replaceAll(/[:*]/g, '_')}`;
 }
 
-/** Null: there is none that can be read. */
+/** Reads a certificate file. Returns null if the file is missing or invalid. */
 function certificateAt(path: string): X509Certificate | null {
   try {
     return new X509Certificate(readFileSync(path));

@@ -1,4 +1,6 @@
-/** A node's own certificate, judged as its callers will judge it, before it is put to use. */
+/**
+ * Validates a node's TLS certificate before it is used, applying the checks that clients and other nodes will apply.
+ */
 import { X509Certificate } from 'node:crypto';
 import { getCACertificates } from 'node:tls';
 import { parseAddress } from '../../base/address.ts';
@@ -10,7 +12,7 @@ import { verifyChain } from './verify-chain.ts';
 
 const SERVER_AUTH = '1.3.6.1.5.5.7.3.1';
 
-/** Of the node's settings. */
+/** The node settings that certificate validation needs: the node's own address and its configured peers. */
 export interface Place {
   readonly address: string;
   readonly members: readonly string[];
@@ -20,15 +22,17 @@ export interface Place {
 export interface NodeCertificate {
   readonly texts: TlsTexts;
   readonly certificate: X509Certificate;
-  /** Why another node would refuse it; null: none would. */
+  /** The reason why another node would reject the certificate, or null if it would be accepted. */
   readonly doubt: string | null;
   /** The result of each check; null means that it passed. */
   readonly faults: Readonly<Record<Check, string | null>>;
 }
 
 /**
- * `name`: the certificate names the advertised host. `trust`: its chain leads to an authority that this node trusts.
- * `chain`: the certificates in the file form a valid chain, even if only the clients know its authority.
+ * The checks applied to a node's certificate:
+ * - `name`: the certificate is valid for the advertised host.
+ * - `trust`: its chain leads to a certificate authority that this node trusts.
+ * - `chain`: the certificates in the file form a valid chain, even if only the clients trust its root.
  */
 type Check = (typeof CHECKS)[number];
 const CHECKS = ['name', 'trust', 'chain'] as const;
@@ -43,8 +47,9 @@ function isAlone({ members, joins = [] }: Place): boolean {
 }
 
 /**
- * Validates the texts of `namedFilesOf`. Only a node without peers may use a certificate that fails a `Check`.
- * @throws KeyvalError KV_USAGE
+ * Validates the contents of a node's certificate, key and CA files, given in that order. A certificate that is
+ * untrusted or does not match the node's host is accepted only if the node has no peers.
+ * @throws KeyvalError KV_USAGE if the files cannot be used.
  */
 export async function nodeCertificate(
   files: NodeTlsFiles,
@@ -71,9 +76,9 @@ export async function nodeCertificate(
 }
 
 /**
- * Rejects a renewal that fails a check which the current certificate passed. This matters for a node that started without
- * peers: clients rely on its certificate, and other nodes may have joined it.
- * @throws KeyvalError KV_USAGE
+ * Checks that a renewed certificate passes every check that the current one passed. This matters for a node that
+ * started without peers: clients rely on its certificate, and other nodes may have joined it since.
+ * @throws KeyvalError KV_USAGE if the renewed certificate fails such a check.
  */
 export function checkRenewal(current: NodeCertificate, next: NodeCertificate): void {
   for (const check of CHECKS) {
@@ -82,14 +87,16 @@ export function checkRenewal(current: NodeCertificate, next: NodeCertificate): v
   }
 }
 
-/** Returns the times at which the certificates in the texts of `namedFilesOf` become valid or expire. */
+/**
+ * Returns the Unix times, in milliseconds, at which the node's certificates and the trusted CAs become valid or expire.
+ */
 export function validityTimes([cert = '', , ca]: readonly string[]): number[] {
   try {
     const authorities = ca === undefined ? usualAuthorities() : certificatesIn(ca, '--tls-ca');
     const all = [...certificatesIn(cert, '--tls-cert'), ...authorities];
     return all.flatMap(({ validFromDate, validToDate }) => [validFromDate.getTime(), validToDate.getTime()]);
   } catch (error) {
-    // A damaged file is invalid at any time.
+    // A malformed file never becomes valid, so there is no time at which to retry.
     if (error instanceof KeyvalError) return [];
     throw error;
   }

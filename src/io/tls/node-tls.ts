@@ -1,4 +1,7 @@
-/** TLS of one node: the certificate in force, for those who call it and for its own calls, and what the log says of it. */
+/**
+ * Manages a node's TLS configuration for incoming and outgoing connections. Reloads the certificate files when they
+ * change and logs warnings about expiry.
+ */
 import { formatAddress } from '../../base/address.ts';
 import type { Log, NodeTlsFiles, TlsSettings, Transport } from '../../base/ports.ts';
 import { readNamedFile, WatchedFiles } from '../fs/watched-file.ts';
@@ -14,9 +17,9 @@ import {
 import { TlsServer } from './tls-server.ts';
 
 const EXPIRY_LOOK_MS = 3_600_000;
-/** The log warns in this last part of a certificate's life. */
+/** The fraction of a certificate's lifetime that remains when the node starts to warn about its expiry. */
 const LAST_PART = 0.05;
-/** Addresses of which the log has said that they speak no TLS. */
+/** The maximum number of peers remembered in order to log the warning about an unencrypted link only once. */
 const PLAIN_NODES_MAX = 1000;
 
 export class NodeTls {
@@ -28,7 +31,10 @@ export class NodeTls {
   readonly #plainNodes: Set<string> = new Set();
   #calling: TlsSettings;
 
-  /** Reads and validates the files, and starts to watch them. @throws KeyvalError KV_USAGE */
+  /**
+   * Reads and validates the TLS files, and starts watching them for changes.
+   * @throws KeyvalError KV_USAGE if the files cannot be used.
+   */
   static async open(files: NodeTlsFiles, place: Place, log: Log): Promise<NodeTls> {
     const texts = namedFilesOf(files).map(readNamedFile);
     return new NodeTls(files, place, log, texts, await nodeCertificate(files, texts, place));
@@ -46,7 +52,7 @@ export class NodeTls {
         checkRenewal(this.#watched.current, next);
         return next;
       },
-      // OpenSSL reads a coarser clock, so it can still reject a certificate just after it has become valid.
+      // Also retry a second later: OpenSSL uses a coarser clock and may reject a certificate that just became valid.
       retryTimes: (texts) => validityTimes(texts).flatMap((ms) => [ms, ms + 1000]),
       changed: ({ texts }) => {
         this.server.use(texts);
@@ -60,23 +66,26 @@ export class NodeTls {
     this.#timer = setInterval(() => this.#logExpiry(), EXPIRY_LOOK_MS).unref();
   }
 
-  /** Of the certificate in force, since 1970. */
+  /** The expiry of the current certificate, as Unix time in milliseconds. */
   get expiresAtMs(): number {
     return this.#watched.current.certificate.validToDate.getTime();
   }
 
-  /** Whether this node could call its own address. */
+  /** True if the node's own certificate would pass verification when the node connects to its own address. */
   get trustsItself(): boolean {
     return this.#watched.current.doubt === null;
   }
 
-  /** For the node's threads and clients. They show no certificate: a node proves itself by the secret. */
+  /**
+   * Returns the TLS settings for the node's outgoing connections. They include no client certificate, because nodes
+   * authenticate with the cluster secret.
+   */
   settings(): TlsSettings {
     const { ca, isRequired } = this.#files;
     return { texts: { ca: this.#watched.current.texts.ca }, files: { ca }, allowsPlain: !isRequired };
   }
 
-  /** To other nodes. `host`: where this one listens. */
+  /** Creates the transport for connections to other nodes. `host` is the address that this node listens on. */
   transportOf(host: string): Transport {
     const tcp = tcpTransportOf(host);
     return {

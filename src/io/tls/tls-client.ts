@@ -1,4 +1,7 @@
-/** The caller's side of TLS: whom it trusts, what it shows, and why a handshake has failed. Nothing turns verification off. */
+/**
+ * The client side of TLS: loads trusted CAs and client certificates, connects, and explains handshake failures.
+ * Certificate verification cannot be disabled.
+ */
 import { X509Certificate } from 'node:crypto';
 import { isIP, type Socket, type TcpNetConnectOpts } from 'node:net';
 import { connect, type SecureContext, type TLSSocket } from 'node:tls';
@@ -9,15 +12,19 @@ import { certificateFault, checkedContext, nameFault, reasonOf } from './tls-con
 
 const parts = ['ca', 'cert', 'key'] as const;
 
-/** Of the texts in the settings. */
+/** Caches the secure context built from each settings object. */
 const contexts: WeakMap<TlsSettings, SecureContext> = new WeakMap();
 
-/** The other side has answered, and not in TLS. */
+/** The error for a peer that replied to the TLS handshake with something other than TLS. */
 export class NoTlsThere extends KeyvalError {}
 
 class WrongName extends Error {}
 
-/** Reads the files of `settings` into its texts, if they can be used. @throws KeyvalError KV_USAGE */
+/**
+ * Reads the TLS files named in `settings` and returns a secure context. `settings.texts` is updated only if the files
+ * are valid.
+ * @throws KeyvalError KV_USAGE if a file is unreadable or invalid.
+ */
 export function loadTls(settings: TlsSettings): SecureContext {
   const texts: TlsTexts = { ...settings.texts };
   for (const part of parts) {
@@ -37,7 +44,7 @@ function contextOf(settings: TlsSettings, texts: TlsTexts): SecureContext {
   return context;
 }
 
-/** Files that are half replaced leave the former ones in force. */
+/** Reloads the TLS files. If they are invalid, for example halfway through a renewal, uses the last valid contents. */
 function latestContext(settings: TlsSettings): SecureContext {
   try {
     return loadTls(settings);
@@ -48,14 +55,14 @@ function latestContext(settings: TlsSettings): SecureContext {
   }
 }
 
-/** The socket emits `secureConnect` once the certificate is verified for `options.host`. */
+/** Opens a TLS connection. The socket emits `secureConnect` once the certificate is verified for `options.host`. */
 export function connectTls(options: TcpNetConnectOpts & Address, settings: TlsSettings): Socket {
   const { host, foundAs = host } = options;
   return connect({
     ...options,
     ...(isIP(host) === 0 ? { servername: host } : {}),
     secureContext: latestContext(settings),
-    rejectUnauthorized: true, // whatever NODE_TLS_REJECT_UNAUTHORIZED says
+    rejectUnauthorized: true, // This overrides NODE_TLS_REJECT_UNAUTHORIZED.
     checkServerIdentity: (_, { raw }) => {
       const certificate = new X509Certificate(raw);
       const fault = nameFault(certificate, host) && nameFault(certificate, foundAs);
@@ -64,7 +71,7 @@ export function connectTls(options: TcpNetConnectOpts & Address, settings: TlsSe
   });
 }
 
-/** KV_TLS where TLS is the cause; errors of the network stay as they are. */
+/** Converts a TLS handshake failure to a KV_TLS error with an explanation. Network errors are returned unchanged. */
 export function handshakeError(cause: NodeJS.ErrnoException, socket: Socket): Error {
   const { code = '' } = cause;
   if ((socket as TLSSocket).authorizationError) {

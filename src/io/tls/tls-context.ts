@@ -1,19 +1,28 @@
-/** What both sides of TLS share: certificates and keys checked before OpenSSL gets them, and its complaints in words. */
+/**
+ * TLS helpers shared by client and server: validates certificates and keys, and turns OpenSSL errors into readable
+ * messages.
+ */
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
 import { createSecureContext, type SecureContext, type SecureContextOptions } from 'node:tls';
 import type { TlsTexts } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 
-/** How messages name each text: its option, its file. */
+/** The labels (option or file names) by which error messages refer to the CA, certificate and key. */
 export type TlsNames = Readonly<Record<keyof TlsTexts, string>>;
 
-/** Every certificate in `ca` is a trust anchor. By default OpenSSL would accept only self-signed ones. */
+/**
+ * Returns the options for a secure context. Every certificate in `ca` is a trust anchor; by default, OpenSSL would
+ * accept only self-signed ones.
+ */
 export function contextOptions({ ca, cert, key }: TlsTexts): SecureContextOptions {
   return { ca, cert, key, minVersion: 'TLSv1.2', allowPartialTrustChain: ca !== undefined };
 }
 
-/** OpenSSL itself passes over authorities that it cannot read. @throws KeyvalError KV_USAGE */
+/**
+ * Validates the PEM texts and creates a secure context. OpenSSL alone would silently skip malformed CA certificates.
+ * @throws KeyvalError KV_USAGE if a certificate or key is invalid.
+ */
 export function checkedContext(texts: TlsTexts, names: TlsNames): SecureContext {
   const { ca, cert, key = '' } = texts;
   if (ca !== undefined) certificatesIn(ca, names.ca);
@@ -27,7 +36,10 @@ export function checkedContext(texts: TlsTexts, names: TlsNames): SecureContext 
   }
 }
 
-/** @throws KeyvalError KV_USAGE */
+/**
+ * Parses all certificates in a PEM text. `name` identifies the text in error messages.
+ * @throws KeyvalError KV_USAGE if there is no certificate or one is malformed.
+ */
 export function certificatesIn(text: string, name: string): [X509Certificate, ...X509Certificate[]] {
   const [first, ...more] = text.match(/-----BEGIN CERTIFICATE-----[^-]*(?:-----END CERTIFICATE-----)?/g) ?? [];
   if (first === undefined) throw new KeyvalError('KV_USAGE', `${name} holds no certificate in PEM form`);
@@ -46,15 +58,21 @@ function keyIn(key: string, name: string): KeyObject {
   }
 }
 
-/** Null: the certificate is for `host`. The common name never counts: it names a user, who must not pass for a node. */
+/**
+ * Returns null if the certificate is valid for `host`, otherwise the reason. Only subjectAltName is checked: the common
+ * name identifies a user, who must not be able to impersonate a node.
+ */
 export function nameFault(certificate: X509Certificate, host: string): string | null {
-  const bare = host.replace(/%.*|\.$/, ''); // a zone, the root of DNS
+  const bare = host.replace(/%.*|\.$/, ''); // Strip an IPv6 zone ID or a trailing dot.
   const match = isIP(bare) === 0 ? certificate.checkHost(bare, { subject: 'never' }) : certificate.checkIP(bare);
   if (match !== undefined) return null;
   return `is not for ${bare}: its subjectAltName has ${certificate.subjectAltName ?? 'no host'}`;
 }
 
-/** `code`: why OpenSSL does not verify a certificate. `authorities`: the option that names them. */
+/**
+ * Explains an OpenSSL verification error code as text that follows "the certificate". `authorities` names the option
+ * that lists the trusted CAs.
+ */
 export function certificateFault(code: string, authorities: string): string {
   if (code === 'CERT_HAS_EXPIRED') return 'has expired, or that of its authority has; renew it';
   if (code === 'CERT_NOT_YET_VALID') return 'is not valid yet, or that of its authority is not; check the clocks';
@@ -65,7 +83,7 @@ export function certificateFault(code: string, authorities: string): string {
   return `is not valid (${code})`;
 }
 
-/** Without OpenSSL's addresses and source lines. */
+/** Extracts the reason from an OpenSSL error, without the memory addresses and source locations. */
 export function reasonOf(error: unknown): string {
   const { reason, message } = error as Error & { readonly reason?: string };
   return reason ?? /SSL routines:[^:]*:([^:]+)/.exec(message)?.[1] ?? message;

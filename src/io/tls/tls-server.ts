@@ -1,4 +1,4 @@
-/** The node's side of TLS handshakes, on sockets that the acceptor hands over. */
+/** Performs the server side of TLS handshakes on sockets passed in by the acceptor. */
 import { constants } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { createServer, type SecureContextOptions, type Server, type TLSSocket } from 'node:tls';
@@ -6,7 +6,10 @@ import type { TlsTexts } from '../../base/ports.ts';
 import type { SocketChannel, SocketParts } from '../net/socket-channel.ts';
 import { certificateFault, contextOptions, reasonOf } from './tls-context.ts';
 
-/** Each holds buffers of OpenSSL. One more pushes out the oldest, so that silent callers lock nobody out. */
+/**
+ * The maximum number of concurrent TLS handshakes, each of which holds OpenSSL buffers. At the limit, the oldest
+ * handshake is aborted, so that stalled clients cannot lock others out.
+ */
 export const UNDER_WAY_MAX = 512;
 
 interface Handshake {
@@ -15,11 +18,14 @@ interface Handshake {
 }
 
 export class TlsServer {
-  /** Connections without TLS are refused. */
+  /** True if the node rejects connections without TLS. */
   readonly isRequired: boolean;
   readonly #server: Server;
   readonly #handshakes: WeakMap<Socket, Handshake> = new WeakMap();
-  /** By the caller's host. Hosts take turns, so that a crowd from one keeps no other client or node waiting. */
+  /**
+   * Sockets waiting for a handshake, grouped by remote host. Hosts are served round-robin, so that a flood from one
+   * host does not delay the others.
+   */
   readonly #waiting: Map<string | undefined, Set<Socket>> = new Map();
   readonly #underWay: Set<Socket> = new Set();
   #isScheduled = false;
@@ -28,9 +34,9 @@ export class TlsServer {
     this.isRequired = isRequired;
     this.#server = createServer({
       ...serverOptions(texts),
-      // The public authorities, which count where none is named, must not vouch for users.
+      // Request client certificates only if a CA is configured. Public CAs must not be able to authenticate users.
       requestCert: texts.ca !== undefined,
-      // A client needs no certificate, and one with a bad certificate is told why.
+      // Client certificates are optional. A client with an invalid one gets an explanation after the handshake.
       rejectUnauthorized: false,
     });
     trustIntermediates(this.#server, texts);
@@ -42,13 +48,16 @@ export class TlsServer {
     });
   }
 
-  /** For the handshakes from now on. */
+  /** Replaces the certificate, key and CAs used for future handshakes. */
   use(texts: TlsTexts): void {
     this.#server.setSecureContext(serverOptions(texts));
     trustIntermediates(this.#server, texts);
   }
 
-  /** Moves the channel to a TLS socket and calls `done`; or the channel ends, with a `tlsFault`. */
+  /**
+   * Queues a TLS handshake. On success, moves the channel to the TLS socket and calls `done`. On failure, the channel
+   * ends and its `tlsFault` holds the reason.
+   */
   secure(socket: Socket, channel: SocketChannel, done: Handshake['done']): void {
     channel.isInHandshake = true;
     channel.tlsFault = 'the TLS handshake was not finished';
@@ -66,7 +75,10 @@ export class TlsServer {
     setImmediate(() => this.#beginNext());
   }
 
-  /** One a turn, for each costs a signature: a crowd that begins at once must not hold up requests and heartbeats. */
+  /**
+   * Starts the next queued handshake. Only one starts per event-loop turn, because each computes a signature and a
+   * burst of them would delay requests and heartbeats.
+   */
   #beginNext(): void {
     this.#isScheduled = false;
     const [first] = this.#waiting;
@@ -106,7 +118,10 @@ export class TlsServer {
   }
 }
 
-/** A resumed session is not verified again and brings a new ticket, so a client's certificate would never expire. */
+/**
+ * Returns the server's TLS options. Session tickets are disabled if client certificates are in use: a resumed session
+ * is not verified again and gets a new ticket, so an expired certificate would work forever.
+ */
 function serverOptions(texts: TlsTexts): SecureContextOptions {
   return { ...contextOptions(texts), ...(texts.ca !== undefined && { secureOptions: constants.SSL_OP_NO_TICKET }) };
 }
@@ -115,7 +130,10 @@ interface ServerInternals {
   readonly _sharedCreds: { readonly context: { setAllowPartialTrustChain(): void } };
 }
 
-/** `tls.Server` does not pass the option `allowPartialTrustChain` on to its context, so it is set there directly. */
+/**
+ * Makes the server accept intermediate CAs as trust anchors. `tls.Server` does not forward the option
+ * `allowPartialTrustChain` to its context, so it is set on the context directly.
+ */
 function trustIntermediates(server: Server, { ca }: TlsTexts): void {
   if (ca !== undefined) (server as unknown as ServerInternals)._sharedCreds.context.setAllowPartialTrustChain();
 }
@@ -127,7 +145,7 @@ function identify(secured: TLSSocket, channel: SocketChannel): void {
     channel.tlsFault = `the client's certificate ${certificateFault(String(secured.authorizationError), "the node's --tls-ca")}`;
     return;
   }
-  // Of several common names none counts.
+  // A certificate with several common names identifies no user.
   const name: unknown = certificate.toLegacyObject().subject?.CN;
   channel.certificateName = typeof name === 'string' ? name : null;
 }

@@ -9,10 +9,11 @@ import type { TlsTexts } from '../../base/ports.ts';
 import { certificateFault, contextOptions, reasonOf } from './tls-context.ts';
 
 /**
- * Returns why a client would reject a server that uses `served`, or null if it would accept it. Host names are not checked.
- * @param served must have passed `checkedContext`
- * @param trusted the client's authorities in PEM form; undefined selects the default ones of Node.js
- * @param trustedName how the message refers to these authorities
+ * Returns the reason why a client would reject a server that uses `served`, or null if it would accept the server. Host
+ * names are not checked.
+ * @param served The server's certificate and key, already validated by `checkedContext`.
+ * @param trusted The client's trusted CAs in PEM format, or undefined for the Node.js defaults.
+ * @param trustedName The name by which the message refers to these CAs.
  */
 export function verifyChain(
   served: TlsTexts,

@@ -6,7 +6,10 @@ import { childrenOf, decode, type Element, encode, objectId, sequence, Tag, time
 
 export interface CertificateRequest {
   readonly commonName: string;
-  /** An authority signs only leaf certificates. A server or client certificate is valid for that role alone. */
+  /**
+   * The certificate's purpose. An authority can sign only leaf certificates, and a server or client certificate is
+   * valid only in that role.
+   */
   readonly role: 'authority' | 'server' | 'client';
   /** DNS names and IP addresses for the subjectAltName extension. */
   readonly hosts: readonly string[];

@@ -1,6 +1,7 @@
 /**
- * A WebSocket as a channel. The payloads of its binary messages form the same byte stream as a TCP connection, so a message may
- * hold several frames or a part of one. Back-pressure and closing are those of the socket below.
+ * Adapts a WebSocket to the `Channel` interface. The payloads of its binary messages form the same byte stream as a TCP
+ * connection, so a message may hold several keyval frames or part of one. Backpressure and closing are handled by the
+ * underlying socket.
  */
 import type { Socket } from 'node:net';
 import type { WebSocket } from 'ws';
@@ -8,13 +9,16 @@ import type { Channel, ChannelHandler } from '../../../base/ports.ts';
 import { chunksTo, SocketChannel } from '../socket-channel.ts';
 
 export const SUBPROTOCOL = 'keyval';
-/** `ws` buffers a message until it is complete, so this bounds the memory of a connection that has not logged in. */
+/**
+ * The maximum size of a WebSocket message. `ws` buffers a message until it is complete, so this bounds the memory that
+ * an unauthenticated connection can use.
+ */
 export const MESSAGE_BYTES_MAX: number = 64 * 1024;
 
-/** The options of `ws` for both ends. */
+/** The options passed to the `ws` package by both the client and the server. */
 export const WS_OPTIONS: Readonly<Record<string, number | boolean>> = {
   maxPayload: MESSAGE_BYTES_MAX,
-  // Each buffered part costs far more memory than its bytes.
+  // Limit the number of buffered fragments, because each has a large memory overhead.
   maxFragments: 1024,
   maxBufferedChunks: 4096,
   perMessageDeflate: false,
@@ -33,7 +37,7 @@ export class WebSocketChannel extends SocketChannel {
   /** The payload of the latest ping that arrived while a pong was in flight. */
   #unansweredPing: Buffer | null = null;
 
-  /** `webSocket` is open and runs on `socket`. */
+  /** Wraps an open WebSocket. `socket` is its underlying TCP or TLS socket. */
   constructor(webSocket: WebSocket, socket: Socket, handlerOf: (channel: Channel) => ChannelHandler) {
     // The real handler may use the channel immediately, so it is created after the fields of this class.
     super(socket, () => NO_HANDLER);
@@ -60,14 +64,19 @@ export class WebSocketChannel extends SocketChannel {
     webSocket.send(rest, this.onWritten);
   }
 
-  /** Sends a ping, unless unsent bytes are already waiting to show a proxy that the connection is in use. */
+  /**
+   * Sends a ping to keep proxies from closing an idle connection. Does nothing if data is already waiting to be sent.
+   */
   ping(): void {
     const webSocket = this.#webSocket;
     if (webSocket.readyState === webSocket.OPEN && webSocket.bufferedAmount === 0)
       webSocket.ping(undefined, undefined, this.onWritten);
   }
 
-  /** Of the pings that pile up while a process is paused, only the first and the last get a pong (RFC 6455 §5.5.3). */
+  /**
+   * Replies to a ping. If pings pile up, for example while the process is paused, only the first and the last get a
+   * pong (RFC 6455 §5.5.3).
+   */
   #onPing(payload: Buffer): void {
     if (this.#isPongInFlight) {
       this.#unansweredPing = payload;
@@ -81,7 +90,7 @@ export class WebSocketChannel extends SocketChannel {
     const payload = this.#unansweredPing;
     this.#isPongInFlight = false;
     this.#unansweredPing = null;
-    // The pong may have been the last unsent bytes, which the handler is waiting for.
+    // The pong may have been the last buffered data, so check whether the handler can resume writing.
     this.onWritten();
     if (payload !== null) this.#onPing(payload);
   }

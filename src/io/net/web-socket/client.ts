@@ -1,4 +1,6 @@
-/** The client's side of the WebSocket handshake, on a socket that is already connected and, with TLS, verified. */
+/**
+ * Performs the client side of the WebSocket handshake on a socket that is already connected and, with TLS, verified.
+ */
 import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Channel, ChannelHandler } from '../../../base/ports.ts';

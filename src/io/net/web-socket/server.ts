@@ -1,4 +1,7 @@
-/** The node's side of the WebSocket handshake. An upgraded connection leaves the HTTP server and becomes a channel of the node. */
+/**
+ * Performs the server side of the WebSocket handshake. An upgraded connection is detached from the HTTP server and
+ * handled like any other client connection.
+ */
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { WebSocketServer } from 'ws';
 import type { Channel, ChannelHandler } from '../../../base/ports.ts';
@@ -8,8 +11,9 @@ import { SUBPROTOCOL, WebSocketChannel, WS_OPTIONS } from './channel.ts';
 import { loadWs } from './library.ts';
 
 /**
- * Proxies close a connection after 30 to 60 s of silence. The node sends the pings because a client's event loop may be blocked,
- * and for the same reason a missing pong is not an error.
+ * The interval between WebSocket pings, which keep proxies from closing idle connections (typically after 30 to 60 s).
+ * The node sends the pings because a client's event loop may be blocked, and for the same reason a missing pong is not
+ * an error.
  */
 export const PING_INTERVAL_MS = 5000;
 
