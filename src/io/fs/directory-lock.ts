@@ -1,11 +1,12 @@
 /**
- * One node per state directory. `lock.db` is locked in the kernel (kernel-lock.ts), which decides. `lock` names who holds
- * the directory, for people and for older nodes, which know that file alone:
+ * Ensures that only one node uses a state directory at a time. A kernel file lock on `lock.db` is authoritative (see
+ * kernel-lock.ts). The text file `lock` identifies the holder, for operators and for older releases, which check only
+ * that file:
  *
- *     number of the process | when it began | name of the machine or container, where the kernel's lock is held, too
+ *   process ID | process start time | host name (only if the kernel lock is held too)
  *
- * Where the kernel's lock is free, only a holder that does not know it can be alive. A number taken by another process
- * since, or a holder that is dead, is no obstacle.
+ * If the kernel lock is free, the only possible live holder is one that does not use kernel locks. A `lock` file whose
+ * process has died, or whose process ID has been reused, is stale and is taken over.
  */
 import { linkSync, readFileSync, realpathSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { hostname } from 'node:os';
@@ -17,24 +18,32 @@ import { takeKernelLock } from './kernel-lock.ts';
 const LOCK_FILE = 'lock';
 const KERNEL_LOCK_FILE = 'lock.db';
 
-/** By directory. They stay here until they are released, so that no lock ends as garbage. */
+/** The locks that this process holds, by directory. The references keep a held lock from being garbage-collected. */
 const heldHere = new Map<string, DirectoryLock>();
 
 let attempts = 0;
 
-/** PF_EXITING of Linux, in the flags of /proc/PID/stat. */
+/** The Linux flag PF_EXITING in the flags field of /proc/PID/stat. */
 const EXITING = 4;
-/** SIGKILL among the pending signals there: a process begins to exit only when it runs the next time. */
+/**
+ * The SIGKILL bit in the pending signals of /proc/PID/stat. A killed process starts to exit only when next scheduled.
+ */
 const KILL_PENDING = 1 << 8;
 
-/** A killed process frees its memory before its lock: about half a second for each gigabyte. */
+/**
+ * How long to wait for a holder that is exiting. A killed process frees its memory before it releases its file locks,
+ * which takes about half a second per gigabyte.
+ */
 const ENDING_MS = 3000;
-/** A holder in another container cannot be looked at, and one that was just killed may look alive for a moment. */
+/**
+ * How long to wait for a holder that appears to be alive or cannot be inspected (it may be in another container). A
+ * process that was just killed can look alive for a moment.
+ */
 const UNSEEN_MS = 500;
 
-/** Cause of a refusal. */
+/** The `cause` of the error thrown when another process holds the directory lock. */
 export class HeldElsewhere extends Error {
-  /** For so long it is worth asking again: the holder may be ending. */
+  /** How long the caller should keep retrying, because the holder may be about to exit. */
   readonly patienceMs: number;
 
   constructor(patienceMs: number) {
@@ -44,7 +53,10 @@ export class HeldElsewhere extends Error {
 }
 
 export class DirectoryLock {
-  /** Why the kernel keeps no lock here, so that only processes that see each other are held off; '' it does. */
+  /**
+   * The reason why the kernel lock is unavailable, or '' if it is held. Without the kernel lock, only processes in the
+   * same PID namespace are kept out.
+   */
   readonly weakness: string;
   readonly #directory: string;
   readonly #kernelLock: DatabaseSync | null;
@@ -58,7 +70,10 @@ export class DirectoryLock {
     this.weakness = weakness;
   }
 
-  /** @throws KeyvalError KV_USAGE naming who holds it, as far as known */
+  /**
+   * Acquires the lock on a state directory.
+   * @throws KeyvalError KV_USAGE if the directory is already locked. The message names the holder, if known.
+   */
   static take(path: string): DirectoryLock {
     const directory = realpathSync(path);
     if (heldHere.has(directory)) throw heldByThisProcess(path);
@@ -66,7 +81,7 @@ export class DirectoryLock {
     const mine = join(directory, `${LOCK_FILE}-${process.pid}-${attempts}`);
     let kernelLock: DatabaseSync | null = null;
     try {
-      // Before anything else, because this says in the system's words why a directory cannot be written.
+      // Write a file first, so that an unwritable directory fails with a clear operating system error.
       writeFileSync(mine, '', { mode: 0o600 });
       const outcome = takeKernelLock(join(directory, KERNEL_LOCK_FILE), `${mine}.db`);
       if (outcome.kind === 'held') throw heldBySomebody(path, holderIn(join(directory, LOCK_FILE)));
@@ -103,7 +118,7 @@ interface Taking {
   readonly path: string;
   readonly mine: string;
   readonly lock: string;
-  /** Holds the kernel's lock. */
+  /** True if this process holds the kernel lock. */
   readonly isAlone: boolean;
 }
 
@@ -113,7 +128,8 @@ function takeFile({ path, mine, lock, isAlone }: Taking): void {
   if (text !== null) {
     const [, , host = ''] = fieldsOf(text);
     if (!isAlone || host === '') refuseIfAlive(path, text);
-    // Its holder is dead. Only one of several that see this may win: what was moved away must be what was judged.
+    // The holder is dead, but several processes may be racing to take over. Move the lock file away atomically, and put
+    // it back if it is no longer the stale file that was checked.
     const dead = `${mine}-dead`;
     tryRename(lock, dead);
     const moved = textOf(dead);
@@ -142,7 +158,7 @@ function heldByThisProcess(path: string): KeyvalError {
 }
 
 function heldBySomebody(path: string, text: string | null): KeyvalError {
-  if (text === ownText(true)) return heldByThisProcess(path); // another thread of it
+  if (text === ownText(true)) return heldByThisProcess(path); // The holder is another thread.
   const [pid = '', , host = ''] = fieldsOf(text ?? '');
   if (!/^\d+$/.test(pid)) return held(path, 'another process', new HeldElsewhere(UNSEEN_MS));
   const isHere = host === '' || (host === hostname() && Number(pid) !== process.pid);
@@ -165,7 +181,7 @@ function isAlive(pid: number): boolean {
   return beginOf(pid) !== 'dead';
 }
 
-/** It is there, and not about to end. */
+/** Returns true if the process exists and is neither exiting nor has a pending SIGKILL. */
 function isRunning(pid: number): boolean {
   const stat = textOf(`/proc/${pid}/stat`);
   if (stat === null) return isAlive(pid);
@@ -173,16 +189,20 @@ function isRunning(pid: number): boolean {
   return isAlive(pid) && (Number(fields[6]) & EXITING) === 0 && (Number(fields[28]) & KILL_PENDING) === 0;
 }
 
-/** When a process began, in ticks since the system did; `dead` for one that only waits to be collected; null: unknown. */
+/** Returns the start time of a process in clock ticks since boot, 'dead' for a zombie, or null if it is unknown. */
 function beginOf(pid: number): string | null {
   const stat = textOf(`/proc/${pid}/stat`);
   if (stat === null) return null;
-  // The name in parentheses may hold anything; state is the first field behind it, the beginning the twentieth.
+  // The command name in parentheses may contain any character. After it, the state is field 1 and the start time field
+  // 20.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
   return fields[0] === 'Z' || fields[0] === 'X' ? 'dead' : (fields[19] ?? null);
 }
 
-/** Null: it is gone. @throws Error when it cannot be read: it is another user's, or no such file */
+/**
+ * Returns the contents of the `lock` file, or null if it does not exist.
+ * @throws Error if the file cannot be read, for example because it belongs to another user.
+ */
 function holderIn(lock: string): string | null {
   try {
     return readFileSync(lock, 'utf8');

@@ -18,7 +18,10 @@ import { join } from 'node:path';
 
 const FILE = 'lock-origin';
 const PRIVATE_FILE = 0o600;
-/** Where a file system has no creation time, Node.js reports the last change instead, which writing and renaming move a little. */
+/**
+ * The allowed difference in creation time. If a file system does not record it, Node.js reports the last change time
+ * instead, which shifts slightly when the file is written and renamed.
+ */
 const BIRTH_TOLERANCE_MS = 100;
 
 /** Returns true if the directory was marked by `markOrigin` and has been copied since. */
@@ -30,7 +33,10 @@ export function isCopy(directory: string): boolean {
   return inode !== `${stats.ino}` || !(Math.abs(Number(birthMs) - Number(stats.birthtimeMs)) <= BIRTH_TOLERANCE_MS);
 }
 
-/** Marks the directory as the original. The file is always a new one, so a restore that overwrites it in place is detected too. */
+/**
+ * Marks the directory as the original. The marker file is recreated each time, so that a restore that overwrites it in
+ * place is detected too.
+ */
 export function markOrigin(directory: string): void {
   const part = join(directory, `${FILE}.part`);
   rmSync(part, { force: true });

@@ -1,13 +1,16 @@
-/** Changes a small file in one step, so that readers never see half of it, and two editors never undo each other's change. */
+/**
+ * Edits a small file atomically. Readers never see a partial write, and concurrent editors cannot overwrite each
+ * other's changes.
+ */
 import { type FileHandle, open, realpath, rename, rm, stat } from 'node:fs/promises';
 import { KeyvalError } from '../../errors.ts';
 import { fileTrouble } from './file-trouble.ts';
 import { type NamedFile, readNamedFile } from './watched-file.ts';
 
 /**
- * `edit` gets the text, or null where there is no file. Owner, permissions and links to the file stay; a new one is for its
- * owner alone.
- * @throws KeyvalError KV_USAGE; what `edit` throws
+ * Replaces a file's contents with the result of `edit`, which receives the current text, or null if the file does not
+ * exist. The owner, mode and symbolic links are preserved; a new file gets mode 0600.
+ * @throws KeyvalError KV_USAGE if the file cannot be edited. A KeyvalError thrown by `edit` is passed on.
  */
 export async function editFile(file: NamedFile, edit: (text: string | null) => string): Promise<void> {
   const path = await realpath(file.path).catch(() => file.path);

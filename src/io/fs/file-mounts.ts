@@ -30,7 +30,7 @@ function readMountPoints(): ReadonlySet<string> {
   }
 }
 
-/** The kernel writes spaces, tabs, newlines and backslashes as octal escapes. */
+/** Decodes a path from /proc/self/mountinfo, where spaces, tabs, newlines and backslashes are octal escapes. */
 function unescapePath(field: string): string {
   return field.replaceAll(/\\([0-7]{3})/g, (_, octal: string) => String.fromCharCode(Number.parseInt(octal, 8)));
 }

@@ -1,4 +1,4 @@
-/** What the system says of a file, in words that tell what to do. */
+/** Translates file system error codes into readable explanations for error messages. */
 
 const words: Readonly<Record<string, string>> = {
   ENOENT: 'does not exist',
@@ -14,7 +14,7 @@ const words: Readonly<Record<string, string>> = {
   ENAMETOOLONG: 'has a name that is too long',
 };
 
-/** One clause about `path`. */
+/** Describes a file system error as a clause that starts with `path`, such as "PATH does not exist". */
 export function fileTrouble(path: string, cause: unknown): string {
   const code = (cause as NodeJS.ErrnoException | null)?.code;
   const known = code === undefined ? undefined : words[code];

@@ -1,22 +1,21 @@
-/** Files that people name on the command line. */
+/** Reads the secret and configuration files that are named on the command line. */
 import { createReadStream } from 'node:fs';
 import { KeyvalError } from '../../errors.ts';
 import { fileTrouble } from './file-trouble.ts';
 import { encodingOfJson } from './text-encoding.ts';
 
-/** A secret is a line, not a disk: more is a mistyped path. */
+/** The maximum size of a secret file. A larger file is almost certainly the wrong file. */
 const SECRET_BYTES_MAX = 4096;
 
 const LINE_FEED = 0x0a;
 const CARRIAGE_RETURN = 0x0d;
 
-/** A configuration is a page or two. */
+/** The maximum size of a configuration file. */
 const CONFIG_BYTES_MAX = 65_536;
 
 /**
- * The secret in a file (`--secret-file`): its bytes without the end of the last line, which editors add. The file may be
- * a pipe. `what` names the option in the error.
- * @throws KeyvalError KV_USAGE when it cannot be read, is empty or longer than 4096 bytes
+ * Reads a secret from a file or pipe and strips one trailing newline. `what` names the option in error messages.
+ * @throws KeyvalError KV_USAGE if the file is unreadable, empty or larger than 4096 bytes.
  */
 export async function readSecretFile(path: string, what = '--secret-file'): Promise<Uint8Array> {
   const bytes = await smallFile(path, SECRET_BYTES_MAX, what);
@@ -26,9 +25,9 @@ export async function readSecretFile(path: string, what = '--secret-file'): Prom
 }
 
 /**
- * The text of a configuration file (`--config`), which may be a pipe; without the mark that some editors put at its start,
- * and with one form of line ends. `what` names in the error how the file was given.
- * @throws KeyvalError KV_USAGE when it cannot be read, is longer than 64 KiB or is neither UTF-8 nor UTF-16
+ * Reads a configuration file or pipe as text, strips the byte order mark and normalizes line endings to LF. `what`
+ * names the option or variable in error messages.
+ * @throws KeyvalError KV_USAGE if the file is unreadable, larger than 64 KiB, or neither UTF-8 nor UTF-16.
  */
 export async function readConfigText(path: string, what: string): Promise<string> {
   const bytes = await smallFile(path, CONFIG_BYTES_MAX, what);
@@ -40,7 +39,7 @@ export async function readConfigText(path: string, what: string): Promise<string
   }
 }
 
-/** All of a file that has at most `bytesMax`. */
+/** Reads an entire file. Throws KV_USAGE if it is unreadable or larger than `bytesMax`. */
 async function smallFile(path: string, bytesMax: number, what: string): Promise<Uint8Array> {
   const chunks: Buffer[] = [];
   try {

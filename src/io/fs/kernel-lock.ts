@@ -1,18 +1,20 @@
 /**
- * A lock on a file that the kernel drops with the process, however that ends. Node.js has no call for one, but SQLite comes
- * with it: an exclusive transaction on an empty database is a lock (fcntl) and writes nothing. It holds between containers
- * that share a volume, over network file systems that keep locks, and between threads of one process, and costs 1 to 2 ms.
- * A Unix socket in the directory would do none of the first two, its path may have 107 bytes, and a former one cannot be
- * taken over without a race.
+ * A file lock that the kernel releases when the process exits or crashes.
  *
- * The kernel drops such a lock, too, when its own process closes the file elsewhere: nothing else may open it.
+ * Node.js has no API for file locks, so this uses the bundled SQLite: an exclusive transaction on an empty database
+ * takes an fcntl lock and writes nothing. It costs 1 to 2 ms and works between containers that share a volume, on
+ * network file systems that support locks, and between threads of one process. A Unix socket in the directory would
+ * fail in the first two cases, limits the path to 107 bytes, and cannot be taken over from a dead process without a
+ * race.
+ *
+ * No other code may open the lock file: closing any descriptor of a file releases the process's fcntl locks on it.
  */
 import { accessSync, chmodSync, constants, rmSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
 
 type Sqlite = typeof import('node:sqlite');
 
-/** SQLITE_BUSY, in the last byte of an extended code. */
+/** The SQLITE_BUSY result code, which is the low byte of an extended result code. */
 const BUSY = 5;
 
 const PRIVATE_FILE = 0o600;
@@ -20,13 +22,14 @@ const PRIVATE_FILE = 0o600;
 export type KernelLockOutcome =
   | { readonly kind: 'taken'; readonly lock: DatabaseSync }
   | { readonly kind: 'held' }
-  /** Neither this file can be locked nor any other beside it. */
+  /** File locking does not work in this directory at all. */
   | { readonly kind: 'unsupported'; readonly why: string };
 
 /**
- * Closing `lock` lets go of it; the file stays, because a lock on a removed one would hold nobody off.
- * `probe`: a file beside it that nobody else knows.
- * @throws Error when the file is damaged, or another user's
+ * Tries to lock `file`. Close the returned database to release the lock, but do not delete the file, because a lock on
+ * a deleted file excludes no other process. `probe` is a unique path in the same directory, used to test whether
+ * locking works there.
+ * @throws Error if the file is corrupt or belongs to another user.
  */
 export function takeKernelLock(file: string, probe: string): KernelLockOutcome {
   const sqlite = loadSqlite();
@@ -36,7 +39,8 @@ export function takeKernelLock(file: string, probe: string): KernelLockOutcome {
     return { kind: 'taken', lock: locked(sqlite, file) };
   } catch (cause) {
     const code = codeOf(cause);
-    // A file system without locks says busy for each file, and a path too long for SQLite is so for each.
+    // If the private probe file fails in the same way, locking is unsupported here: the file system has no locks, or
+    // the path is too long for SQLite.
     if (codeOfProbe(sqlite, probe) === code) {
       const why = code === BUSY ? 'the file system keeps no locks' : `SQLite: ${(cause as Error).message}`;
       return { kind: 'unsupported', why };
@@ -50,7 +54,7 @@ export function takeKernelLock(file: string, probe: string): KernelLockOutcome {
 function locked({ DatabaseSync }: Sqlite, file: string): DatabaseSync {
   const database = new DatabaseSync(file);
   try {
-    // Without a journal in memory there would be a second file.
+    // Keep the journal in memory, so that SQLite creates no second file.
     database.exec('PRAGMA journal_mode = MEMORY; BEGIN EXCLUSIVE');
     restrict(file);
     return database;
@@ -60,12 +64,12 @@ function locked({ DatabaseSync }: Sqlite, file: string): DatabaseSync {
   }
 }
 
-/** A process that may open the file may lock it. */
+/** Restricts the lock file to its owner, because any user who can open it can lock it. */
 function restrict(file: string): void {
   try {
     chmodSync(file, PRIVATE_FILE);
   } catch {
-    // It is another user's, or the file system knows no modes.
+    // The file belongs to another user, or the file system does not support modes.
   }
 }
 
@@ -84,7 +88,7 @@ function codeOf(cause: unknown): number {
   return ((cause as { errcode?: number }).errcode ?? 0) & 0xff;
 }
 
-/** Loaded when it is needed. That it is experimental in some versions is no news for who runs a node. */
+/** Loads node:sqlite on demand, suppressing the ExperimentalWarning that some Node.js versions print. */
 function loadSqlite(): Sqlite | undefined {
   const { emitWarning } = process;
   process.emitWarning = () => undefined;

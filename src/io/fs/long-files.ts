@@ -1,4 +1,7 @@
-/** Files of imports, exports and backups: written and read from any place on, and small notes beside them that are whole or absent. */
+/**
+ * File I/O for import, export and backup: large files that can be read or appended to from any offset, and small
+ * progress files that are replaced atomically.
+ */
 import { createReadStream } from 'node:fs';
 import {
   type FileHandle,
@@ -21,11 +24,11 @@ const READ_BYTES: number = 1024 * 1024;
 export interface FileFacts {
   readonly size: number;
   readonly mtimeMs: number;
-  /** A file that has a length and a place to read from; not a pipe or a device. */
+  /** True for a regular file, which has a size and is seekable; false for a pipe or device. */
   readonly regular: boolean;
 }
 
-/** Null: it is not there. */
+/** Returns the size, modification time and type of a file, or null if it does not exist. */
 export async function fileFacts(path: string): Promise<FileFacts | null> {
   try {
     const found = await stat(path);
@@ -37,9 +40,9 @@ export async function fileFacts(path: string): Promise<FileFacts | null> {
 }
 
 /**
- * Returns the file that the symbolic link `path` points to, or `path` itself if it is no link. Renaming a new file to a link would
- * replace the link and leave its target unchanged.
- * @throws KeyvalError KV_USAGE if the target does not exist, as when its volume is not mounted
+ * Returns the target of the symbolic link `path`, or `path` itself if it is not a link. Renaming a new file onto a link
+ * would replace the link and leave its target unchanged.
+ * @throws KeyvalError KV_USAGE if the target does not exist, for example because its volume is not mounted.
  */
 export async function followLink(path: string): Promise<string> {
   const found = await lstat(path).catch(() => null);
@@ -55,7 +58,7 @@ export async function followLink(path: string): Promise<string> {
   }
 }
 
-/** The bytes of a file from `start` on, in pieces. */
+/** Reads a file in chunks, starting at the byte offset `start`. */
 export async function* readPieces(path: string, start: number): AsyncGenerator<Uint8Array> {
   try {
     const options = { highWaterMark: READ_BYTES, ...(start === 0 ? {} : { start }) };
@@ -65,7 +68,7 @@ export async function* readPieces(path: string, start: number): AsyncGenerator<U
   }
 }
 
-/** A file that grows at its end. */
+/** An output file that is written by appending and can be truncated to an earlier length. */
 export class GrowingFile {
   readonly #path: string;
   readonly #handle: FileHandle;
@@ -77,7 +80,7 @@ export class GrowingFile {
     this.length = length;
   }
 
-  /** Keeps the first `length` bytes of what is there; 0: creates it. */
+  /** Opens a file and truncates it to `length` bytes. If `length` is 0, the file is created if necessary. */
   static async open(path: string, length: number): Promise<GrowingFile> {
     try {
       const handle = await open(path, length === 0 ? 'w' : 'r+');
@@ -88,7 +91,7 @@ export class GrowingFile {
     }
   }
 
-  /** A new file that its owner alone may read. */
+  /** Creates a file that only its owner can read. Fails if the file exists. */
   static async createPrivate(path: string): Promise<GrowingFile> {
     try {
       return new GrowingFile(path, await open(path, 'wx', 0o600), 0);
@@ -109,7 +112,7 @@ export class GrowingFile {
     }
   }
 
-  /** Forgets what is behind `length`. */
+  /** Truncates the file to `length` bytes. */
   async cutBack(length: number): Promise<void> {
     try {
       await this.#handle.truncate(length);
@@ -119,7 +122,7 @@ export class GrowingFile {
     }
   }
 
-  /** Resolves when everything is on the disk. */
+  /** Flushes the file to disk (fsync). */
   async sync(): Promise<void> {
     try {
       await this.#handle.sync();
@@ -133,7 +136,7 @@ export class GrowingFile {
   }
 }
 
-/** The text of a small file; null: it is not there. */
+/** Reads a small text file. Returns null if it does not exist. */
 export async function readNote(path: string): Promise<string | null> {
   try {
     return await readFile(path, 'utf8');
@@ -143,7 +146,7 @@ export async function readNote(path: string): Promise<string | null> {
   }
 }
 
-/** Replaces a small file as a whole: a reader finds the old text or the new one. */
+/** Replaces a small text file atomically, so that a reader sees either the old or the new contents. */
 export async function writeNote(path: string, text: string): Promise<void> {
   const temporary = `${path}.${process.pid}.tmp`;
   try {
@@ -155,7 +158,7 @@ export async function writeNote(path: string, text: string): Promise<void> {
   }
 }
 
-/** `from` takes the place of `to`, whatever was there. */
+/** Renames `from` to `to`, replacing any existing file. */
 export async function replaceFile(from: string, to: string): Promise<void> {
   try {
     await rename(from, to);
@@ -164,7 +167,10 @@ export async function replaceFile(from: string, to: string): Promise<void> {
   }
 }
 
-/** Makes the name of a file outlive a power cut, where the system lets this user sync its folder. */
+/**
+ * Calls fsync on the file's directory, so that the directory entry survives a power failure. Does nothing if the system
+ * does not permit this.
+ */
 export async function syncFolderOf(path: string): Promise<void> {
   try {
     await using folder = await open(dirname(path), 'r');
@@ -179,7 +185,7 @@ export async function removeNote(path: string): Promise<void> {
   await rm(path, { force: true });
 }
 
-/** Removes a file after a failed write. It never throws, because the caller reports the error of the write. */
+/** Removes a file after a failed write. Never throws, because the caller reports the original write error. */
 export async function removeLeftover(path: string): Promise<void> {
   await rm(path, { force: true }).catch(() => undefined);
 }

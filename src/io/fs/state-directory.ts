@@ -1,6 +1,6 @@
 /**
- * A state directory on a real disk: files are synced and so is the directory; a file that is created appears as a whole.
- * What the files mean is not known here.
+ * Implements the `Disk` interface on a node's state directory (`--data`). Every change is made durable with fsync, and
+ * new files appear atomically. This module does not interpret the files' contents.
  */
 import {
   closeSync,
@@ -23,10 +23,10 @@ import { LEASE_MS_MAX } from '../../protocol/limits.ts';
 import { DirectoryLock } from './directory-lock.ts';
 import { isCopy, markOrigin } from './directory-origin.ts';
 
-/** Of a disk that is full, read-only or broken: only an operator can help. */
+/** The error code for a disk that is full, read-only or failing, which requires operator action. */
 const UNUSABLE: Code = 'KV_STATE';
 
-/** How long a copied directory counts as one. This outlasts the longest lease, with clock drift. */
+/** How long a copied directory is treated as a copy. This exceeds the longest lock lease, including clock drift. */
 const COPY_MS = 1.25 * LEASE_MS_MAX;
 
 const PRIVATE_DIRECTORY = 0o700;
@@ -37,14 +37,15 @@ export class StateDirectory implements Disk {
   readonly wasCopied: boolean;
   readonly #lock: DirectoryLock;
   readonly #markTimer: NodeJS.Timeout | undefined;
-  /** The file appended to last. */
+  /** The most recently appended file, which stays open for the next append. */
   #appending: { readonly name: string; readonly handle: FileHandle } | null = null;
 
   private constructor(path: string, lock: DirectoryLock) {
     this.path = path;
     this.#lock = lock;
     this.wasCopied = isCopy(path);
-    // A copy counts as one, also across restarts, until every lease that the original may have granted has expired.
+    // Treat the directory as a copy, even across restarts, until every lease that the original node may have granted
+    // has expired.
     if (this.wasCopied) this.#markTimer = setTimeout(() => this.#markLate(), COPY_MS).unref();
     else markOrigin(path);
   }
@@ -58,8 +59,8 @@ export class StateDirectory implements Disk {
   }
 
   /**
-   * Makes the directory if need be, durably, and holds it for this node.
-   * @throws KeyvalError KV_USAGE when another node holds it, KV_STATE when it cannot be written
+   * Creates the state directory if necessary, checks that it is writable and locks it for this node.
+   * @throws KeyvalError KV_USAGE if another node holds the directory, or KV_STATE if it cannot be written.
    */
   static open(path: string): StateDirectory {
     try {
@@ -78,7 +79,7 @@ export class StateDirectory implements Disk {
     }
   }
 
-  /** Why nodes in other containers are not held off; '' they are. */
+  /** The reason why the directory lock cannot exclude nodes in other containers, or '' if it can. */
   get weakness(): string {
     return this.#lock.weakness;
   }
@@ -148,7 +149,7 @@ export class StateDirectory implements Disk {
     await handle?.close();
   }
 
-  /** Lets go of the directory. Nothing may be under way. */
+  /** Releases the directory lock. No write may be in progress. */
   async close(): Promise<void> {
     clearTimeout(this.#markTimer);
     await this.#closeAppending();
@@ -156,7 +157,7 @@ export class StateDirectory implements Disk {
   }
 }
 
-/** One by one: when all are asked for at once Node.js hides why the first cannot be made. */
+/** Creates a directory and its parents one level at a time, because a recursive mkdir hides the original error. */
 function makeDirectory(path: string, mayLackParent = true): void {
   try {
     mkdirSync(path, { mode: PRIVATE_DIRECTORY });
@@ -214,8 +215,8 @@ function syncNow(path: string, flags: 'r' | 'r+'): void {
 }
 
 /**
- * A new directory stands in its parent, which may be new, too, and be of a former life that came no further. On one disk:
- * what it is mounted on does not depend on us.
+ * Calls fsync on every ancestor directory on the same file system. Any of them may have just been created, either now
+ * or by an earlier run that crashed before syncing.
  */
 function syncParents(path: string): void {
   const parent = dirname(path);
@@ -223,13 +224,16 @@ function syncParents(path: string): void {
   try {
     syncNow(parent, 'r');
   } catch (cause) {
-    // A process that may not read a directory has not made it.
+    // Ignore other errors: a directory that this process cannot read was not created by it.
     if ((cause as NodeJS.ErrnoException).code === 'EIO') throw cause;
   }
   syncParents(parent);
 }
 
-/** Tries what will be needed: better a clear error at the start than a node that falls silent at its first vote. */
+/**
+ * Checks that files can be written, synced and renamed in the directory. This reports a problem at startup instead of
+ * at the node's first Raft vote.
+ */
 function probe(path: string): void {
   const file = join(path, 'lock-probe');
   try {

@@ -1,6 +1,6 @@
 /**
- * Small files that are read again when they change. Their contents are compared, by path, so that it does not matter how they
- * change: in place, by a rename, or by a link that is swapped. Files that cannot be used leave the former value in force.
+ * Watches small files by polling, and reloads them when their contents change. This detects in-place edits, renames and
+ * swapped symbolic links alike. If the new contents are invalid, the previous value stays in effect.
  */
 import { readFileSync, type Stats, statSync } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';
@@ -9,34 +9,40 @@ import { fileTrouble } from './file-trouble.ts';
 import { encodingOfJson } from './text-encoding.ts';
 
 const LOOK_MS = 1000;
-/** More is a mistyped path. */
+/** The maximum size of a watched file. A larger file is almost certainly the wrong file. */
 export const FILE_BYTES_MAX: number = 4 * 1024 * 1024;
 
 export interface NamedFile {
-  /** For messages: `--tls-cert`. */
+  /** The option that specified the file, such as `--tls-cert`. Used in error messages. */
   readonly option: string;
   readonly path: string;
 }
 
 export interface Watch<T> {
-  /** They are taken together or not at all. */
+  /** The files to watch. They are reloaded as a unit: either all new contents take effect or none. */
   readonly files: readonly NamedFile[];
-  /** Replaces the first read, for a caller that has already read the files. */
+  /** The initial contents, if the caller has already read the files. */
   readonly firstTexts?: readonly string[];
-  /** Gets their texts in the same order, and throws what is wrong with them. It is not called again for unchanged texts. */
+  /**
+   * Parses the files' contents, given in the order of `files`, and throws if they are invalid. It is not called again
+   * for unchanged contents.
+   */
   readonly parse: (texts: readonly string[]) => T;
   /** Used instead of `parse` after the first read, for files that cannot be parsed synchronously. */
   readonly parseAsync?: (texts: readonly string[]) => Promise<T>;
-  /** Returns the times (ms since 1970) at which rejected texts may become valid. They are parsed again when the clock crosses one. */
+  /**
+   * Returns the Unix times (ms) at which rejected contents may become valid, such as a certificate's start date. They
+   * are parsed again when the clock crosses one of these times.
+   */
   readonly retryTimes?: (texts: readonly string[]) => readonly number[];
-  /** Not called for the first value. The next check waits for a returned promise. */
+  /** Called with the new value after each successful reload. If it returns a promise, the next poll waits for it. */
   readonly changed: (value: T) => unknown;
-  /** Called once for each mistake. */
+  /** Called when a reload fails. The same error is not reported twice in a row. */
   readonly refused: (message: string) => void;
   readonly everyMs?: number;
 }
 
-/** Texts that failed to parse. */
+/** File contents that failed to parse, remembered so that they are not parsed again on every poll. */
 interface Rejection {
   readonly texts: readonly string[];
   readonly error: unknown;
@@ -45,16 +51,19 @@ interface Rejection {
 }
 
 export class WatchedFiles<T> {
-  /** The value in force. */
+  /** The value parsed from the last valid contents. */
   current: T;
   readonly #watch: Watch<T>;
   #texts: readonly string[];
   #refusal: string | null = null;
   #rejection: Rejection | null = null;
-  /** Null: closed. */
+  /** The poll timer, or null after `close`. */
   #timer: NodeJS.Timeout | null;
 
-  /** Keeps no process alive. @throws KeyvalError KV_USAGE when a file cannot be read; what `parse` throws */
+  /**
+   * Reads and parses the files, then starts polling with an unref'd timer.
+   * @throws KeyvalError KV_USAGE if a file cannot be read, and any error that `parse` throws.
+   */
   constructor(watch: Watch<T>) {
     this.#watch = watch;
     this.#texts = watch.firstTexts ?? watch.files.map(readNamedFile);
@@ -63,7 +72,7 @@ export class WatchedFiles<T> {
     this.#timer = setTimeout(() => void this.look().then(again), watch.everyMs ?? LOOK_MS).unref();
   }
 
-  /** Reads the files now. */
+  /** Polls the files once and reloads them if they have changed. */
   async look(): Promise<void> {
     try {
       const texts: string[] = [];
@@ -110,13 +119,19 @@ function areEqual(texts: readonly string[], others: readonly string[]): boolean 
   return texts.every((text, at) => text === others[at]);
 }
 
-/** The clock may cross a retry time in either direction: a clock that was ahead can be corrected. */
+/**
+ * Returns true if the contents are unchanged and the clock has crossed no retry time since they were rejected. Both
+ * directions count, because a clock that was ahead can be set back.
+ */
 function stillApplies(rejection: Rejection, texts: readonly string[], nowMs: number): boolean {
   const isCrossed = (ms: number): boolean => ms <= rejection.parsedAtMs !== ms <= nowMs;
   return areEqual(texts, rejection.texts) && !rejection.retryTimes.some(isCrossed);
 }
 
-/** @throws KeyvalError KV_USAGE */
+/**
+ * Reads a small text file synchronously.
+ * @throws KeyvalError KV_USAGE if it is unreadable, too large or not a regular file.
+ */
 export function readNamedFile(file: NamedFile): string {
   try {
     mustBeSmall(statSync(file.path));
@@ -135,12 +150,12 @@ async function readAgain(file: NamedFile): Promise<string> {
   }
 }
 
-/** As editors save it: with a byte order mark or without, in UTF-8 or UTF-16. */
+/** Decodes UTF-8 or UTF-16 text, with or without a byte order mark. */
 function textOf(bytes: Uint8Array): string {
   return new TextDecoder(encodingOfJson(bytes)).decode(bytes);
 }
 
-/** Reading a pipe a second time would wait for ever. */
+/** Throws unless the file is small and regular. Pipes are rejected because a second read would block forever. */
 function mustBeSmall(stats: Stats): void {
   if (!stats.isFile()) throw new Error('it is not a regular file');
   if (stats.size > FILE_BYTES_MAX) throw new Error(`it has more than ${FILE_BYTES_MAX} bytes`);

@@ -1,4 +1,4 @@
-/** The real clocks, timers and end of turn. */
+/** Implements the `Clock` and `Timers` interfaces with the real clocks and timers of Node.js. */
 import { performance } from 'node:perf_hooks';
 import type { Clock, TimerHandle, Timers } from '../../base/ports.ts';
 
@@ -11,8 +11,8 @@ const NANOSECONDS_PER_MS = 1e6;
 const READINGS = 8;
 
 /**
- * The monotonic clock counts from the start of its thread. This much later than one that all threads share: what is added
- * to a time of this thread's to tell it to another one. Of several readings the closest counts.
+ * Returns the offset, in milliseconds, from this thread's `performance.now()` to the process-wide `hrtime` clock. Add
+ * it to a timestamp before passing the timestamp to another thread. The most precise of several samples is used.
  */
 export function threadOriginMs(): number {
   let closestMs = Number.POSITIVE_INFINITY;
@@ -28,10 +28,10 @@ export function threadOriginMs(): number {
   return originMs;
 }
 
-/** Longer ones run at once in Node.js. */
+/** The longest delay that `setTimeout` supports. Node.js fires a timer with a longer delay immediately. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
-/** A timer of any length, endless ones included: as long as one may be, again and again. */
+/** Creates a timer with a delay beyond the `setTimeout` limit, even Infinity, by chaining several timeouts. */
 function longTimer(afterMs: number, run: () => void): TimerHandle {
   const endsMs = performance.now() + afterMs;
   let timer = setTimeout(again, TIMER_MS_MAX);
@@ -63,11 +63,11 @@ export const systemTimers: Timers = {
     const timer = setTimeout(run, Math.max(0, afterMs));
     return { cancel: () => clearTimeout(timer), keepProcess: (keep) => refer(timer, keep) };
   },
-  // Behind everything that the present callback has set going, promises included.
+  // Runs after the current callback returns, before any timer or I/O callback.
   soon(run: () => void): void {
     process.nextTick(run);
   },
-  // The check phase follows the poll phase: everything that was readable in this turn has been handled.
+  // `setImmediate` runs after the poll phase, when all I/O of this event-loop turn has been handled.
   atTurnEnd(run: () => void): void {
     setImmediate(run);
   },

@@ -1,4 +1,4 @@
-/** How long things took: a histogram of the system, to the microsecond. */
+/** Records durations in a histogram with microsecond resolution and reports their percentiles. */
 import { createHistogram, type RecordableHistogram } from 'node:perf_hooks';
 import type { SpreadMs } from '../../protocol/node-facts.ts';
 

@@ -19,8 +19,9 @@ export function inheritedDescriptors(): readonly number[] {
 }
 
 /**
- * The event loop has already opened anonymous inodes and pipes of its own. This process holds both ends of such a pipe.
- * It can also inherit both ends of a pipe, for example from `make`, but then the parent holds that pipe too.
+ * Lists the open descriptors from /proc, except those that the event loop created: anonymous inodes, and pipes of which
+ * this process holds both ends. A pipe inherited with both ends, for example from `make`, is recognized because the
+ * parent holds it too.
  */
 function fromProc(): number[] {
   const open = descriptorsOf(process.pid);
@@ -33,12 +34,15 @@ function fromProc(): number[] {
   return [...open].flatMap(([fd, target]) => (isInternal(target) ? [] : fd));
 }
 
-/** The permissions of a link in /proc/self/fd show how the descriptor was opened. */
+/** Returns true if the descriptor is open for writing, as shown by the permissions of its link in /proc/self/fd. */
 function isWritable(fd: number): boolean {
   return (lstatSync(`/proc/self/fd/${fd}`).mode & constants.S_IWUSR) !== 0;
 }
 
-/** Without /proc the pipes of the event loop cannot be recognized, so they are included. */
+/**
+ * Lists the open descriptors on systems without /proc. The event loop's own pipes cannot be recognized there, so they
+ * are included.
+ */
 function fromDevFd(): number[] {
   try {
     return readdirSync('/dev/fd').map(Number).filter(isFileOrStream);

@@ -1,6 +1,7 @@
 /**
- * Where the log goes: standard output, at once, and without ever waiting for it. What it does not take now (its reader has
- * stopped, the disk is full) is kept and tried again; lines beyond what is kept are dropped and counted.
+ * Writes log lines to standard output synchronously, but without blocking. If a write fails because the reader has
+ * stalled or the disk is full, the lines are buffered and retried. When the buffer is full, further lines are dropped
+ * and counted.
  */
 import { constants, fstatSync, openSync } from 'node:fs';
 import { type DestinationStream, pino } from 'pino';
@@ -8,13 +9,13 @@ import { type DestinationStream, pino } from 'pino';
 const STANDARD_OUTPUT = 1;
 const KEPT_BYTES_MAX: number = 1024 * 1024;
 const AGAIN_MS = 100;
-/** So many times 100 ms a process that ends waits for a reader that is merely slow. */
+/** At exit, the number of 100 ms retries that give a slow reader time to receive the buffered lines. */
 const LAST_TRIES = 10;
 
-/** Told when everything kept has been written: how many lines are missing before it, and since when. */
+/** Called once the log buffer has been flushed, with the number of dropped lines and the time of the first drop. */
 export type TellDropped = (lines: number, since: Date) => void;
 
-/** One for the process: what is kept of one line must come before any other. */
+/** Opens the log destination. Create only one per process, so that partly written lines are never interleaved. */
 export function openLogOutput(tellDropped: TellDropped): DestinationStream {
   let dropped = 0;
   let since = new Date();
@@ -31,13 +32,14 @@ export function openLogOutput(tellDropped: TellDropped): DestinationStream {
   });
   const again = (): void => {
     timer = null;
-    output.write(''); // writes what is kept; an error sets the timer again
+    output.write(''); // This flushes the buffer. A failure sets the timer again.
     if (timer !== null || dropped === 0) return;
     const lines = dropped;
     dropped = 0;
     tellDropped(lines, since);
   };
-  // Pino's own listener would throw the error, and write nothing more once a reader has gone: a named pipe may get another.
+  // Remove pino's error listener, which throws, and stops logging after EPIPE although a named pipe may get a new
+  // reader.
   output.removeAllListeners('error');
   output.on('error', () => {
     timer ??= setTimeout(again, AGAIN_MS).unref();
@@ -54,9 +56,11 @@ export function openLogOutput(tellDropped: TellDropped): DestinationStream {
 }
 
 /**
- * One on which a write never waits. A pipe or a terminal is opened once more, so that others who write to it notice
- * nothing. Where that cannot be (a socket, another user's pipe, no Linux), Node.js makes a pipe or socket so when it
- * opens `process.stdout`. A file stays as it is, with the place up to which it is written.
+ * Returns a descriptor for standard output whose writes do not block.
+ *
+ * A pipe or terminal is reopened with O_NONBLOCK, so that other processes that share it are unaffected. If that fails
+ * (for a socket, another user's pipe, or outside Linux), accessing `process.stdout` makes Node.js switch a pipe or
+ * socket to non-blocking mode. A regular file is used as it is, which preserves its write offset.
  */
 function descriptor(): number {
   if (fstatSync(STANDARD_OUTPUT).isFile()) return STANDARD_OUTPUT;

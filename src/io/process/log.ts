@@ -1,4 +1,4 @@
-/** One JSON object per line on standard output, by pino, without a thread of its own. */
+/** Creates the node's logger, which uses pino to write one JSON object per line to standard output. */
 
 import { type DestinationStream, type Logger, pino } from 'pino';
 import type { Log, LogLevel } from '../../base/ports.ts';
@@ -25,7 +25,7 @@ function loggerOf(level: LogLevel | 'silent'): Logger {
       level,
       base: { pid: process.pid },
       timestamp: pino.stdTimeFunctions.isoTime,
-      // The log is often read on a terminal, and JSON allows DEL, C1 characters and direction marks without an escape.
+      // Escape DEL, C1 controls and bidirectional marks. JSON allows them unescaped, but they can disturb a terminal.
       hooks: { streamWrite: (line) => printable(line, 'lines') },
       formatters: { level: (label) => ({ level: label }) },
     },

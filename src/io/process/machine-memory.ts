@@ -1,16 +1,16 @@
 /**
- * How much memory there is for this process: the machine's, or less where a container or a service around it has a limit (Linux:
- * control groups, version 1 and 2). The innermost one need not be the one that has it.
+ * Determines how much memory is available to this process: the machine's total, or a lower cgroup limit (Linux, cgroup
+ * v1 and v2). The limit may be set on any ancestor of the process's cgroup.
  */
 import { readFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
 import { join } from 'node:path';
 
-/** What a node takes besides what it counts: code, threads, the garbage collector's heap with little in it. */
+/** The memory that a node needs in addition to what `--max-memory` counts: code, threads and a nearly empty V8 heap. */
 const BESIDES_BYTES: number = 256 * 1024 * 1024;
 const LIMIT_BYTES_MIN: number = 16 * 1024 * 1024;
 
-/** Where the groups of one version are mounted, and what their limits are called. */
+/** The mount points and memory limit file names of one cgroup version. */
 interface Hierarchy {
   readonly mounts: readonly string[];
   readonly limits: readonly string[];
@@ -23,16 +23,16 @@ const unified: Hierarchy = {
 const legacy: Hierarchy = { mounts: ['sys/fs/cgroup/memory'], limits: ['memory.limit_in_bytes'] };
 
 /**
- * What one of so many nodes that share the memory may count as its own (--max-memory), when nobody says it. The other half is for
- * what is not counted: up to a quarter is the garbage collector's heap, the rest buffers of connections, blocks with gaps, other
- * programs.
+ * Returns the default `--max-memory` for each of `nodes` nodes that share a machine: at most half of the node's share.
+ * The rest is left for memory that the limit does not count: the V8 heap (up to a quarter), connection buffers,
+ * fragmentation and other programs.
  */
 export function usualMemoryLimit(machineBytes: number, nodes = 1): number {
   const share = machineBytes / nodes;
   return Math.floor(Math.max(LIMIT_BYTES_MIN, Math.min(share / 2, share - BESIDES_BYTES)));
 }
 
-/** `root`: the folder in which `proc` and `sys` lie. */
+/** Returns the memory available to this process in bytes. `root` is the directory that contains `proc` and `sys`. */
 export function machineMemoryBytes(root = '/', totalBytes: number = totalmem()): number {
   let bytes = totalBytes;
   for (const line of textOf(join(root, 'proc/self/cgroup')).split('\n')) {
@@ -45,8 +45,8 @@ export function machineMemoryBytes(root = '/', totalBytes: number = totalmem()):
 }
 
 /**
- * Of the group `path` and all around it. In a container the path may be that of the machine, where only the mount itself is
- * there.
+ * Returns the lowest memory limit of the cgroup `path` and its ancestors. Inside a container, `path` may be the host's
+ * path, in which case only the root of the mount exists.
  */
 function leastLimit(root: string, { mounts, limits }: Hierarchy, path: string): number {
   let least = Number.POSITIVE_INFINITY;
@@ -60,12 +60,12 @@ function leastLimit(root: string, { mounts, limits }: Hierarchy, path: string): 
   return least;
 }
 
-/** `max`, and whatever is no number, is no limit. */
+/** Parses a cgroup limit. Returns Infinity for `max` or any other text that is not a positive number. */
 function limitIn(text: string): number {
   return /^\d+\s*$/.test(text) && Number(text) > 0 ? Number(text) : Number.POSITIVE_INFINITY;
 }
 
-/** Empty: it is not there, or not for this process to read. */
+/** Reads a text file. Returns '' if it is missing or unreadable. */
 function textOf(path: string): string {
   try {
     return readFileSync(path, 'utf8');

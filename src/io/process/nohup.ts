@@ -6,11 +6,14 @@
 import { readFileSync, readlinkSync } from 'node:fs';
 
 const HANGUP_BIT = 1n;
-/** O_WRONLY: the last digit of the flags, in octal. */
+/** Matches the fdinfo of a descriptor opened with O_WRONLY, which is the last octal digit of the flags. */
 const WRITE_ONLY = /^flags:\s*\d*1$/m;
 const NOHUP_COMMAND = /(?:^|\/)nohup$/;
 
-/** `parents`: those whose lives this process shares (npm), nearest first; they may have been started so. */
+/**
+ * Returns true if this process appears to run under `nohup`. `parents` lists the npm processes that started it, nearest
+ * first, because `nohup` may have been applied to one of them.
+ */
 export function outlivesHangUp(parents: readonly number[]): boolean {
   if (NOHUP_COMMAND.test(process.env._ ?? '') || isInputUnreadable()) return true;
   if (linkOf('/proc/self/fd/1').endsWith('/nohup.out')) return true;
@@ -18,7 +21,7 @@ export function outlivesHangUp(parents: readonly number[]): boolean {
   return above.some(isIgnoringHangUp) || parents.some(isNohupCommand);
 }
 
-/** `nohup` puts /dev/null in the place of a terminal, and opens it for writing only. */
+/** Returns true if standard input is /dev/null opened for writing only, which is how `nohup` replaces a terminal. */
 function isInputUnreadable(): boolean {
   return linkOf('/proc/self/fd/0') === '/dev/null' && WRITE_ONLY.test(textOf('/proc/self/fdinfo/0'));
 }
@@ -35,7 +38,7 @@ function isNohupCommand(pid: number): boolean {
   return NOHUP_COMMAND.test(command ?? '');
 }
 
-/** Empty where there is no such file: outside of Linux, or of another user. */
+/** Reads a file in /proc. Returns '' outside Linux or if the file belongs to another user's process. */
 function textOf(path: string): string {
   try {
     return readFileSync(path, 'utf8');

@@ -1,34 +1,37 @@
 /**
- * npm ends on SIGTERM, and on SIGKILL, without what it has started: it tells the shell that it runs each command in, and
- * that passes nothing on. So a process that npm itself has started watches it. One that a shell has left in the background
- * belongs to nobody, and lives on.
+ * Detects that the npm process that started this process has exited. When npm is killed, its scripts keep running: npm
+ * at most signals the intermediate shell, which does not forward the signal. A process started by npm therefore polls
+ * its ancestors. A process that a script put in the background is exempt and keeps running.
  */
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { basename } from 'node:path';
 
-/** Half of the two seconds in which the ports of `npm start` are to be free again is left to its nodes. */
+/**
+ * The polling interval. It is short because the ports of `npm start` should be free within two seconds of npm exiting,
+ * and the nodes need half of that to shut down.
+ */
 const LOOK_MS = 250;
 
-/** npm names its process after what it runs. */
+/** Matches the command line of npm or npx. npm changes its process title to the command that it runs. */
 const NPM = /^npm( |$)|\/np[mx](-cli\.js)?( |$)/;
 const SHELL_WITH_SCRIPT = /^(?:\S*\/)?\w*sh -c (.*)$/s;
 const QUOTED = /\\.|'[^']*'|"(?:\\.|[^"\\])*"/gs;
-/** `&` that ends a command; not `&&`, `2>&1`, `&>file` or `|&`. */
+/** Matches a shell `&` that runs a command in the background, but not `&&`, `2>&1`, `&>file` or `|&`. */
 const IN_BACKGROUND = /(?:^|[^&<>|])&(?![&>])/;
 
-/** Adopts processes that have lost their parent. */
+/** The process ID of init, which adopts orphaned processes. */
 const INIT = 1;
-/** The number of no parent. */
+/** A placeholder process ID for a parent that has already exited. */
 const GONE = 0;
 
 /**
- * The processes between npm and this one, nearest first; the last one is npm. Empty: npm has not started this one. It may
- * have been ended since, while this process began: then there is one that is gone.
+ * Returns the process IDs from this process's parent up to npm, nearest first, or an empty array if npm did not start
+ * this process. Returns `[GONE]` if npm exited while this process was starting.
  */
 export function npmParents(): readonly number[] {
   const { ppid, env, platform } = process;
-  // npm tells this to all that it runs, and so spares all others the look.
+  // npm sets this variable for everything it runs, so without it there is no need to inspect the parents.
   if (env.npm_config_user_agent === undefined || platform === 'win32') return [];
   const parent = processAt(ppid);
   if (parent === null) return [];
@@ -46,17 +49,20 @@ function isInBackground(script: string): boolean {
   return IN_BACKGROUND.test(script.replace(QUOTED, ''));
 }
 
-/** Whether it is the script of npm that runs this command, and not something that the script has started. */
+/** Returns true if the npm script runs this program directly and in the foreground. */
 function isRunBy(script: string): boolean {
   return script.includes(basename(process.argv[1] ?? '', '.js')) && !isInBackground(script);
 }
 
-/** Calls `ended` once, when one of `parents`, as `npmParents` gives them, is gone. The function that it gives ends the watch. */
+/**
+ * Calls `ended` once, when any of the processes returned by `npmParents` has exited. Returns a function that stops
+ * watching.
+ */
 export function watchParents(parents: readonly number[], ended: () => void): () => void {
   const [nearest, ...others] = parents;
   if (nearest === undefined) return () => undefined;
   const look = (): void => {
-    // An orphan gets another parent.
+    // When the direct parent exits, this process is reparented and `ppid` changes.
     if (process.ppid === nearest && others.every(isThere)) return;
     clearInterval(timer);
     ended();
@@ -80,7 +86,7 @@ interface ProcessFacts {
   readonly command: string;
 }
 
-/** Null: it is gone, or nobody may know. */
+/** Returns the parent and command line of a process, or null if it has exited or cannot be inspected. */
 function processAt(pid: number): ProcessFacts | null {
   try {
     return process.platform === 'linux' ? fromProc(pid) : fromPs(pid);
@@ -91,7 +97,7 @@ function processAt(pid: number): ProcessFacts | null {
 
 function fromProc(pid: number): ProcessFacts {
   const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
-  // The name in parentheses may hold anything; state and parent are the fields behind it.
+  // The command name in parentheses may contain any character. The state and the parent ID follow it.
   const [, parent] = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
   return { parent: Number(parent), command: readFileSync(`/proc/${pid}/cmdline`, 'utf8').replaceAll('\0', ' ') };
 }

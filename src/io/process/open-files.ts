@@ -1,17 +1,20 @@
-/** How many connections the system lets this process have: each is an open file (`ulimit -n`), and a node needs others, too. */
+/** Derives the maximum number of connections from the process's file descriptor limit (`ulimit -n`). */
 import { readdirSync, readFileSync } from 'node:fs';
 
-/** For files, threads and what else is opened later; a quarter of very few. */
+/** The descriptors reserved for files and threads: this many, or a quarter of the limit if that is less. */
 const KEPT_FREE_MAX = 64;
 const KEPT_FREE_PART = 4;
 
 export interface OpenFiles {
-  /** Infinity: there is no limit, or this system does not tell. */
+  /** The file descriptor limit, or Infinity if there is none or it is unknown. */
   readonly filesMax: number;
   readonly connectionsMax: number;
 }
 
-/** Node.js has raised the limit at its start as far as it may. */
+/**
+ * Returns the descriptor limit and the number of connections that fit within it. Node.js has already raised the soft
+ * limit as far as possible at startup.
+ */
 export function openFiles(): OpenFiles {
   try {
     const [, text] = /^Max open files +(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8')) ?? [];

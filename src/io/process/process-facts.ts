@@ -1,4 +1,4 @@
-/** What the process says of itself, for status. */
+/** Reports the process ID, CPU time and resident memory for the node's status. */
 
 export function processFacts(): { pid: number; cpuMicros: number; residentBytes: number } {
   const { user, system } = process.cpuUsage();

@@ -1,4 +1,4 @@
-/** The arguments and the environment of this process as the bytes that it was started with. Only Linux provides them. */
+/** Reads the raw bytes of this process's arguments and environment, which only Linux provides. */
 import { readFileSync } from 'node:fs';
 
 /** Returns the entries of /proc/self/cmdline or /proc/self/environ, or an empty list if the file cannot be read. */

@@ -6,7 +6,7 @@ export interface ProcessInfo {
   readonly pid: number;
   readonly parent: number;
   readonly group: number;
-  /** The session ID. `ps` does not report it portably, so there it is the process group. */
+  /** The session ID. `ps` does not report it portably, so outside Linux this is the process group ID. */
   readonly session: number;
   /** The start time in a system-specific unit. Together with the pid it identifies a process even if pids are reused. */
   readonly started: number;
@@ -18,7 +18,7 @@ export interface ProcessInfo {
 /** Offsets into the fields that follow the command name in /proc/PID/stat (see proc(5)). */
 const STAT = { state: 0, parent: 1, group: 2, session: 3, threads: 17, started: 19, ignoredSignals: 30 } as const;
 
-/** Returns all live processes that this user can see. Zombies are left out. Returns none on Windows. */
+/** Returns all live processes that this user can see, excluding zombies. Returns an empty array on Windows. */
 export function listProcesses(): ProcessInfo[] {
   if (process.platform !== 'linux') return listProcessesWithPs();
   const all = entriesOf('/proc').flatMap((name) => (/^\d+$/.test(name) ? (readProcess(Number(name)) ?? []) : []));
@@ -31,7 +31,7 @@ function isProcForeign(): boolean {
   return self !== null && self !== `${process.pid}`;
 }
 
-/** The directory in a foreign /proc for each pid of this namespace, as of the last listing. */
+/** Maps each pid in this PID namespace to its pid in the outer namespace's /proc, as of the last listing. */
 let outerPids: ReadonlyMap<number, number> = new Map();
 
 /** Keeps the processes of this PID namespace and translates their IDs. An ID outside the namespace becomes 0. */
@@ -107,7 +107,9 @@ function readProcess(pid: number): ProcessInfo | null {
   };
 }
 
-/** Returns the `NAME=value` entries that a process was started with, one character per byte, or none if unreadable. */
+/**
+ * Returns the `NAME=value` entries that a process was started with, decoded as latin1. Empty if they are unreadable.
+ */
 export function environmentOf(pid: number): string[] {
   const text = attempt(() => readFileSync(`${directoryOf(pid)}/environ`, 'latin1')) ?? '';
   return text.split('\0').filter((entry) => entry !== '');

@@ -1,16 +1,17 @@
 /**
- * Tells who asks that the program ends, while there is still time to say a last word: what is written to a socket then, the
- * system sends after the end. One listener serves all; none keeps the program alive.
+ * Runs callbacks just before the process exits, so that a client can still send a final message; the kernel delivers
+ * data written to a socket even after the exit. All callbacks share one 'exit' listener, and none keeps the process
+ * alive.
  *
- * Signals are another matter. A program that listens to none is ended by the system, without another line of its own. A program that
- * listens keeps it from that, so the listener here sets to work only for those who ask for it, and leaves things as they were: it
- * steps aside before any other listener can count it, and where there is none the program ends by the same signal.
+ * A fatal signal ends the process without an 'exit' event, and adding a signal listener disables that default. Signal
+ * handling is therefore opt-in and preserves the application's behaviour: the listener removes itself before other
+ * listeners run, and if there are none, it runs the callbacks and raises the signal again.
  */
 import type { ProgramEnd } from '../../base/ports.ts';
 
 const SIGNALS: readonly NodeJS.Signals[] = ['SIGTERM', 'SIGINT', 'SIGHUP'];
 
-/** The system passes over signals that the first process of a container does not listen to: they end nothing there. */
+/** PID 1, the first process in a container, is not terminated by signals for which it has no handler. */
 const FIRST_PID = 1;
 
 const listeners: Set<() => void> = new Set();
@@ -36,18 +37,18 @@ function tellAll(): void {
   tell(listeners);
 }
 
-/** Whatever goes wrong here is no reason for the program to end in another way. */
+/** Runs the exit callbacks. Errors are ignored so that they cannot change how the process exits. */
 function tell(all: ReadonlySet<() => void>): void {
   for (const ends of all) {
     try {
       ends();
     } catch {
-      // A lease ends what was to be ended.
+      // If a callback fails to release its locks, they are freed when their leases expire.
     }
   }
 }
 
-/** Before all who listen already. */
+/** Installs the signal listener ahead of all existing listeners. */
 function listenTo(signal: NodeJS.Signals): void {
   process.prependListener(signal, signalled);
 }
@@ -59,7 +60,7 @@ function signalled(signal: NodeJS.Signals): void {
     process.kill(process.pid, signal);
     return;
   }
-  // What becomes of the program is up to the others. They are told after this.
+  // The application's own listeners run next and decide whether to exit. Reinstall this listener afterwards.
   process.nextTick(() => {
     if (toldOfSignals.size > 0 && !process.listeners(signal).includes(signalled)) listenTo(signal);
   });

@@ -1,4 +1,4 @@
-/** Random numbers and keyed hashes of the system. */
+/** Implements the `Random` and `Crypto` interfaces (random numbers, HMAC and scrypt) with `node:crypto`. */
 import { createHmac, randomFillSync, scrypt, timingSafeEqual } from 'node:crypto';
 import type { Crypto, Random } from '../../base/ports.ts';
 

@@ -1,4 +1,4 @@
-/** The terminal of a command-line program. */
+/** Helpers for the controlling terminal of a command-line program. */
 import { closeSync, constants, openSync } from 'node:fs';
 import { isatty } from 'node:tty';
 
@@ -13,8 +13,9 @@ export function hasControllingTerminal(): boolean {
 }
 
 /**
- * Call this immediately before exiting. Node.js restores the terminal settings that it found at startup, which would undo
- * what another program, such as a pager later in the pipeline, has set since. It skips descriptors that are closed.
+ * Prevents Node.js from restoring the startup terminal settings at exit, which would undo changes made by another
+ * program, such as a pager later in the pipeline. Node.js skips closed descriptors, so this closes the terminal's. Call
+ * it immediately before exiting.
  */
 export function keepTerminalSettings(): void {
   for (const fd of [0, 1, 2]) if (isatty(fd)) closeSync(fd);

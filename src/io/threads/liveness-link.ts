@@ -1,4 +1,7 @@
-/** The liveness thread's connection to one other node: kept open, so that a stall is told without a login in between. */
+/**
+ * A connection from the liveness thread to one other node, used to report that this node's main thread has stalled. It
+ * stays open so that a report needs no new login.
+ */
 import { parseAddress } from '../../base/address.ts';
 import type { Address, Channel, ChannelHandler, Transport } from '../../base/ports.ts';
 import type { Turn } from '../../base/turn.ts';
@@ -12,7 +15,7 @@ import { systemCrypto, systemRandom } from '../process/random.ts';
 
 const DIAL_AGAIN_MS = 1000;
 const CONNECT_TIMEOUT_MS = 2000;
-/** A node that reads nothing of what it was sent is sent no more of the same. */
+/** Stall reports are dropped while this many bytes are waiting to be sent to the peer. */
 const UNSENT_BYTES_MAX = 4096;
 
 export interface LivenessLinkHost {
@@ -38,12 +41,12 @@ export class LivenessLink {
     this.#host = host;
   }
 
-  /** For the next login. */
+  /** Sets the handshake fields to send at the next login. */
   set hello(hello: HelloFields) {
     this.#hello = hello;
   }
 
-  /** Dials where there is no connection. To be called often. */
+  /** Reconnects if the connection is down, and enforces the login timeout. Call this periodically. */
   keep(nowMs: number): void {
     if (this.#login !== null) return this.#login.check(nowMs - this.#dialledMs);
     if (this.#address === null || this.#isDialling || nowMs - this.#dialledMs < DIAL_AGAIN_MS) return;
@@ -57,7 +60,7 @@ export class LivenessLink {
       const opened = (channel: Channel): ChannelHandler => this.#opened(channel);
       await this.#host.transport.connect(address, opened, CONNECT_TIMEOUT_MS);
     } catch {
-      // It is tried again.
+      // The next periodic check retries the connection.
     } finally {
       this.#isDialling = false;
     }
@@ -84,7 +87,7 @@ export class LivenessLink {
   }
 }
 
-/** One connection, from its login on. The other node says nothing after it. */
+/** Handles one connection: logs in, then sends stall reports. The peer sends nothing after the login. */
 class Login implements ChannelHandler {
   readonly #channel: Channel;
   readonly #queue: WriterQueue;
@@ -108,7 +111,7 @@ class Login implements ChannelHandler {
     }
   }
 
-  /** The frame at hand belongs to the login, and the other lets this node in. */
+  /** Processes the current frame as a login step. Returns false if the login fails or has already completed. */
   #isSound(): boolean {
     if (this.#isWelcome) return false;
     try {

@@ -1,6 +1,8 @@
 /**
- * The main thread's side of the liveness thread: a count of its rounds in shared memory, and whom to tell when they cease.
- * The thread is started when there is somebody to tell. Without it, should it fail, a stall looks like the node's end.
+ * Starts and controls the liveness thread, which notifies other nodes when this node's main thread is stalled but the
+ * process is still alive. The main thread increments a counter in shared memory to show progress.
+ *
+ * The thread starts once the node has a peer. If the thread fails, peers cannot distinguish a stall from a crash.
  */
 import { Worker } from 'node:worker_threads';
 import type { TlsSettings } from '../../base/ports.ts';
@@ -9,17 +11,17 @@ import type { LivenessPeers, LivenessWork } from './liveness-worker.ts';
 import { ownStart, programOf } from './threads.ts';
 
 export interface LivenessOptions {
-  /** Where the node listens. */
+  /** The host address that the node listens on. */
   readonly host: string;
   readonly secret: Uint8Array | null;
   readonly tls?: TlsSettings | null;
-  /** Told once: the thread has ended by itself. */
+  /** Called at most once, if the thread crashes or exits unexpectedly. */
   readonly onFailure: (message: string) => void;
   /** The URL of the file that the thread runs; for tests. */
   readonly filename?: string;
 }
 
-/** It keeps some connections and nothing else; a leak in it must not take the node along. */
+/** The heap limit of the liveness thread. It holds only a few connections, and a leak must not crash the node. */
 const HEAP_MEBIBYTES_MAX = 64;
 
 export class LivenessThread {
@@ -46,7 +48,7 @@ export class LivenessThread {
 
   #start(): Worker {
     const { host, secret, tls = null, filename = programOf('liveness-worker') } = this.#options;
-    // Of a view the whole memory behind it would be copied, whatever else is in it.
+    // Copy the secret: passing a typed array view to a worker would clone its entire underlying buffer.
     const work: LivenessWork = {
       rounds: this.#rounds,
       host,
@@ -72,7 +74,7 @@ export class LivenessThread {
     this.#options.onFailure(message);
   }
 
-  /** Its connections end with it. */
+  /** Terminates the thread, which also closes its connections. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;

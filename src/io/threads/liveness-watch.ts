@@ -1,15 +1,19 @@
 /**
- * Whether another thread stands still. It counts its rounds in shared memory; the watcher sees only that the count has
- * moved since, so time is measured here alone.
+ * Detects stalls of the main thread from the liveness thread. The main thread increments a counter in shared memory,
+ * and this class measures, with its own clock, how long the counter has not changed.
  */
 
-/** So often the watch is to look. */
+/** The interval between checks of the main thread's progress counter. */
 export const LOOK_MS = 50;
-/** The main thread counts every 100 ms: twice it may be late. */
+/**
+ * The main thread counts as stalled after this long without progress. It normally increments its counter every 100 ms.
+ */
 export const STALLED_AFTER_MS = 250;
-/** A stall is told so often while it lasts. */
+/** The interval at which an ongoing stall is reported to peers. */
 export const TELL_MS = 100;
-/** After a gap between looks longer than this the watch itself did not run, and the other may not have, either. */
+/**
+ * A longer gap between two checks means that the liveness thread itself was paused, probably with the whole process.
+ */
 const OWN_PAUSE_MS: number = 3 * LOOK_MS;
 
 export class LivenessWatch {
@@ -24,7 +28,9 @@ export class LivenessWatch {
     this.#lookedMs = nowMs;
   }
 
-  /** One look. For how long the other stands still, where that is to be told now; 0 otherwise. */
+  /**
+   * Checks the main thread's counter. Returns the stall duration in milliseconds if a report is due now, otherwise 0.
+   */
   look(nowMs: number, rounds: number): number {
     const hasPaused = nowMs - this.#lookedMs > OWN_PAUSE_MS;
     this.#lookedMs = nowMs;
@@ -34,7 +40,7 @@ export class LivenessWatch {
       return 0;
     }
     const stalledMs = nowMs - this.#movedMs;
-    // A whole process that was stopped and goes on: its threads wake in any order, so this one looks again first.
+    // After the whole process resumes from a pause, threads wake in any order, so wait one more check before reporting.
     if (hasPaused || stalledMs <= STALLED_AFTER_MS || nowMs - this.#sentMs < TELL_MS - LOOK_MS / 2) return 0;
     this.#sentMs = nowMs;
     return stalledMs;

@@ -1,6 +1,7 @@
 /**
- * What the liveness thread runs (liveness-thread.ts): it watches the rounds of the main thread, and tells the other nodes
- * while there are none. It goes on when the main thread is busy, and stops when the whole process does.
+ * The entry point of the liveness thread (see liveness-thread.ts). It monitors the main thread's progress counter and
+ * sends stall reports to the other nodes while the counter does not advance. It keeps running when the main thread is
+ * busy, but not when the whole process is paused or dead.
  */
 import { performance } from 'node:perf_hooks';
 import { parentPort, workerData } from 'node:worker_threads';
@@ -12,17 +13,17 @@ import { systemTimers } from '../process/clock.ts';
 import { LivenessLink, type LivenessLinkHost } from './liveness-link.ts';
 import { LivenessWatch, LOOK_MS } from './liveness-watch.ts';
 
-/** What the thread is started with. */
+/** The `workerData` of the liveness thread. */
 export interface LivenessWork {
-  /** The main thread counts its rounds in it. */
+  /** The shared counter that the main thread increments periodically to show that it is making progress. */
   readonly rounds: Int32Array<SharedArrayBuffer>;
-  /** Where the node listens. */
+  /** The host address that the node listens on. */
   readonly host: string;
   readonly secret: Uint8Array | null;
   readonly tls: TlsSettings | null;
 }
 
-/** Whom to tell from now on, and how to log in there. */
+/** The message that updates the list of nodes to notify and the handshake fields used to log in to them. */
 export interface LivenessPeers {
   readonly addresses: readonly string[];
   readonly hello: HelloFields;

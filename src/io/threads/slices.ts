@@ -3,7 +3,9 @@ import { setImmediate } from 'node:timers/promises';
 
 const SLICE_MS = 4;
 
-/** Runs `steps` (see base/steps.ts) to the end and gives the event loop a turn after every few milliseconds. */
+/**
+ * Runs the iterator `steps` to completion, yielding to the event loop every few milliseconds, and returns its result.
+ */
 export async function inSlices<T>(steps: Iterator<void, T, void>): Promise<T> {
   for (;;) {
     const endMs = performance.now() + SLICE_MS;

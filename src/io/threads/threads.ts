@@ -1,11 +1,16 @@
-/** What the threads of a node have in common: where their programs lie, and what they do not take over. */
+/** Helpers for starting a node's worker threads. */
 
-/** In .dist/ they end in .js, as this file does. Asked for when it is needed: in a bundle of CommonJS there is no address. */
+/**
+ * Returns the URL of a worker's entry file, with the same extension as this file (.ts in the sources, .js in the
+ * build). This is a function because `import.meta.url` is undefined in a CommonJS bundle.
+ */
 export function programOf(name: string): string {
   return new URL(`${name}.${import.meta.url.endsWith('.ts') ? 'ts' : 'js'}`, import.meta.url).href;
 }
 
-/** What the present thread was started with (preloads, a program given as text) is no concern of another. */
+/**
+ * Returns worker options that keep a thread from inheriting the parent's Node.js flags, such as preloads or `--eval`.
+ */
 export function ownStart(): { readonly execArgv: string[]; readonly env: NodeJS.ProcessEnv } {
   return { execArgv: [], env: { ...process.env, NODE_OPTIONS: '' } };
 }

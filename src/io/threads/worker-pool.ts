@@ -1,7 +1,7 @@
 /**
- * Worker threads: a Piscina pool behind the port of bulk/. Nothing is loaded or started before the first task that is
- * large enough. It keeps a queue of its own and hands over one task per thread, so that a thread which dies takes its own
- * task with it and no other.
+ * Runs CPU-heavy import and export tasks on a Piscina thread pool. Piscina is loaded only when the first sufficiently
+ * large task arrives. This class has its own queue and submits one task per thread, so a crashed thread fails only the
+ * task that it was running.
  */
 import { performance } from 'node:perf_hooks';
 import type { Piscina } from 'piscina';
@@ -14,11 +14,11 @@ import { ownStart, programOf } from './threads.ts';
 import type { WorkerAnswer, WorkerJob } from './worker.ts';
 
 export interface WorkerPoolOptions {
-  /** Threads at most; 0: every task runs on the caller's thread. */
+  /** The maximum number of threads. With 0, every task runs on the calling thread. */
   readonly threadsMax: number;
-  /** Told when a thread failed. */
+  /** Called when a worker thread fails. */
   readonly onFailure: (message: string) => void;
-  /** The file that the threads run; for tests. */
+  /** Overrides the worker's entry file, for tests. */
   readonly filename?: string;
 }
 
@@ -29,14 +29,15 @@ interface Task {
   readonly reject: (error: KeyvalError) => void;
 }
 
-/** More tasks, or more bytes of their inputs, are refused. */
+/** The limits on queued tasks and on their total input size. Tasks beyond them are rejected with KV_OVERLOADED. */
 const QUEUE_TASKS_MAX = 64;
 const QUEUE_BYTES_MAX: number = 256 * 1024 * 1024;
-/** A thread without work ends after this: it holds some megabytes. */
+/** An idle thread is stopped after this long, to free the several megabytes that it uses. */
 const IDLE_MS = 10_000;
 /**
- * What a thread may allocate besides buffers. Node.js ends a thread that needs more, but not always in time: a thread that
- * builds objects in a tight loop takes the process with it. So tasks build none per row and tell a bounded number of errors.
+ * The JavaScript heap limit of a worker thread. Node.js terminates a thread that exceeds it, but a thread that
+ * allocates in a tight loop can crash the whole process first. Tasks therefore create no object per row and report a
+ * bounded number of errors.
  */
 const HEAP_MEBIBYTES_MAX = 256;
 
@@ -136,13 +137,13 @@ export class ThreadPool implements WorkerPool {
       ...ownStart(),
       resourceLimits: { maxOldGenerationSizeMb: HEAP_MEBIBYTES_MAX },
     });
-    // A thread ended without a task of its own, while it started: what waits for it would wait for ever.
+    // This fires if a thread dies without a task, such as during startup. Pending tasks would otherwise wait forever.
     threads.on('error', (error: Error) => this.#broken(threads, error));
     this.#started = threads;
     return threads;
   }
 
-  /** Ends all threads, which fails their tasks; the next task starts anew. */
+  /** Destroys the pool after a thread error, which fails its running tasks. The next task creates a new pool. */
   #broken(threads: Piscina, error: Error): void {
     this.#options.onFailure(error.message);
     if (this.#started !== threads) return;

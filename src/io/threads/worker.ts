@@ -1,4 +1,4 @@
-/** What a worker thread runs: one task at a time, and its output handed over without a copy. */
+/** The entry point of the pool's worker threads. Runs one task at a time and transfers its output without copying. */
 import { constants, setPriority } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { isMainThread } from 'node:worker_threads';
@@ -6,8 +6,8 @@ import { move, transferableSymbol, valueSymbol } from 'piscina';
 import { bufferOf, runTask, type TaskKind, type TaskOutputs } from '../../bulk/tasks.ts';
 
 /**
- * Where there are fewer processors than threads, the main thread goes first: somebody waits for each of its requests. On
- * Linux a priority is that of the calling thread; elsewhere it would be that of the whole process.
+ * Lower this thread's priority so that the main thread, which serves requests, runs first when CPUs are scarce. Only
+ * Linux has per-thread priorities; elsewhere the call would affect the whole process.
  */
 if (process.platform === 'linux' && !isMainThread) setPriority(constants.priority.PRIORITY_LOW);
 
