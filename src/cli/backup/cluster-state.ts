@@ -1,6 +1,7 @@
 /**
- * A cluster as a backup or a restore finds it at its start. Both go on through failovers and restarts, as long as every partition
- * has a holder that lived through them: otherwise it may have begun anew, empty, halfway through the work.
+ * Records the state of a cluster at the start of a backup or restore, in order to detect data loss at the end.
+ * Failovers and restarts are tolerated as long as one replica of each partition stayed up; otherwise the partition may
+ * have been reset to empty during the operation.
  */
 import type { ClusterAdmin } from '../../client/admin/cluster-admin.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -12,11 +13,11 @@ export interface ClusterState {
   readonly id: string;
   readonly clusterVersion: number;
   readonly members: readonly MemberFacts[];
-  /** By number. */
+  /** The partitions, indexed by partition number. */
   readonly partitions: readonly PartitionFacts[];
 }
 
-/** A node that hangs is not waited for longer. */
+/** The maximum timeout for querying a node's view of the cluster, so that a hung node does not block the command. */
 const LOOK_MS = 5000;
 
 export function clusterStateOf(client: BytesClient, options: LoaderOptions): Promise<ClusterState> {
@@ -24,7 +25,7 @@ export function clusterStateOf(client: BytesClient, options: LoaderOptions): Pro
   return attempts.run('reading the cluster map', ({ timeoutMs }) => newestState(client.admin({ timeoutMs })));
 }
 
-/** Of the node with the newest cluster map among those that answer. */
+/** Returns the cluster state from the reachable node that has the newest cluster map. */
 async function newestState(admin: ClusterAdmin): Promise<ClusterState> {
   const [newest] = (await admin.views())
     .flatMap((view) =>
@@ -41,7 +42,10 @@ async function newestState(admin: ClusterAdmin): Promise<ClusterState> {
   };
 }
 
-/** @throws KeyvalError KV_RESTARTED, with `consequence` */
+/**
+ * Checks that every partition has at least one replica that has stayed up since `before` was recorded.
+ * @throws KeyvalError KV_RESTARTED otherwise, with `consequence` appended to the message.
+ */
 export async function mustHaveLasted(
   client: BytesClient,
   options: LoaderOptions,

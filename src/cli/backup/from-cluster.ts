@@ -1,4 +1,7 @@
-/** S26: a backup of a running cluster is an export whose pages become blocks. A partition that is cut off is taken anew. */
+/**
+ * Backs up a running cluster by exporting it and writing the exported pages as blocks of the backup file. A partition
+ * whose export fails is exported again (S26).
+ */
 import { NO_REVISION } from '../../base/revision.ts';
 import { parseRows } from '../../bulk/ndjson-rows.ts';
 import { RowReader } from '../../bulk/rows.ts';
@@ -11,7 +14,10 @@ import { clusterStateOf, mustHaveLasted } from './cluster-state.ts';
 import { type BackupJob, beginBackup } from './job.ts';
 import type { BackupOutput } from './output.ts';
 
-/** False: a signal came first. @throws KeyvalError */
+/**
+ * Writes a backup of the cluster. Returns true if it completed, or false if a signal interrupted it.
+ * @throws KeyvalError if the export fails, or if restarts may have lost keys in the meantime.
+ */
 export async function backUpCluster(job: BackupJob & Omit<ExportJob, 'target'>): Promise<boolean> {
   const { client, output, timeoutMs, retryForMs } = job;
   const limits = { timeoutMs, retryForMs, signal: job.interruption.signal };

@@ -1,6 +1,7 @@
 /**
- * S25, S26: a backup of a store, with or without its cluster running. A copy stays in memory until it is read to its end: only then
- * is it known which state it stands for, and that it is sound.
+ * Backs up a durable store (SQLite or PostgreSQL) directly, whether or not its cluster is running. Each partition is
+ * buffered in memory, because its log position and integrity are known only after it has been read completely (S25,
+ * S26).
  */
 import { bytesEqual } from '../../base/bytes.ts';
 import type { BackupWriter } from '../../durable/backup-writer.ts';
@@ -25,7 +26,10 @@ interface SoundCopy {
   readonly pages: readonly Uint8Array[];
 }
 
-/** False: a signal came first. @throws KeyvalError KV_STORE; StoreError */
+/**
+ * Writes a backup of the durable store. Returns true if it completed, or false if a signal interrupted it.
+ * @throws KeyvalError KV_STORE if a partition is damaged or none is usable, or StoreError if the store cannot be read.
+ */
 export async function backUpStore(store: ReadableStore, job: StoreJob): Promise<boolean> {
   const { figures, interruption, note } = job;
   figures.total = store.partitions;
@@ -46,7 +50,9 @@ export async function backUpStore(store: ReadableStore, job: StoreJob): Promise<
   return true;
 }
 
-/** Null: there is none, or it is left out. */
+/**
+ * Reads one partition from the durable store. Returns null if it is absent, or is damaged and `--skip-damaged` is set.
+ */
 async function readCopy(store: ReadableStore, partition: number, job: StoreJob): Promise<SoundCopy | null> {
   const pages: Uint8Array[] = [];
   const { mark, damage } = await store
@@ -75,7 +81,7 @@ async function writeCopy(writer: BackupWriter, { partition, mark, pages }: Sound
   job.figures.done += 1;
 }
 
-/** Those with the prefix that are not due at `logMs`; gives their number. */
+/** Writes the rows that have the prefix and have not expired at the log time `logMs`. Returns their number. */
 function writeRows(writer: BackupWriter, page: Uint8Array, prefix: Uint8Array, logMs: number): number {
   let count = 0;
   for (const row = new RowReader(page); row.next(); ) {

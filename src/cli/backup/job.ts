@@ -1,4 +1,4 @@
-/** What a backup of a cluster and one of a store have in common. */
+/** The parameters and setup shared by backups of a running cluster and backups of a durable store. */
 import { BackupWriter } from '../../durable/backup-writer.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import { version } from '../../version.ts';
@@ -9,13 +9,13 @@ import type { BackupOutput } from './output.ts';
 export interface BackupJob {
   readonly output: BackupOutput;
   readonly prefix: string;
-  /** Keys and partitions written, and the partitions of the cluster. */
+  /** The progress counters: keys written, partitions written and the total number of partitions. */
   readonly figures: Figures;
   readonly interruption: Interruption;
   readonly note: (line: string) => void;
 }
 
-/** Writes the head of the file. */
+/** Writes the header of the backup file and returns the writer for its partitions. */
 export async function beginBackup(
   { output, prefix }: Pick<BackupJob, 'output' | 'prefix'>,
   cluster: string,

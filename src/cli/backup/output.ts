@@ -1,6 +1,7 @@
 /**
- * Where the blocks of a backup go. A file is written beside its place, and takes it when it is whole and synced. Standard output
- * gets a partition when that is complete, so that one whose primary changes can be begun again there, too.
+ * The destinations of a backup. A file is written under a temporary name and renamed once it is complete and synced.
+ * Standard output receives each partition only when it is complete (up to a size limit), so that a partition can be
+ * retried after a failover.
  */
 import { randomBytes } from 'node:crypto';
 import { KeyvalError } from '../../errors.ts';
@@ -8,25 +9,25 @@ import { fileFacts, followLink, GrowingFile, removeNote, replaceFile, syncFolder
 import { print, ReaderGone } from '../shared/streams.ts';
 import { usage } from '../shared/values.ts';
 
-/** Disposed of before `complete`, it leaves no file. */
+/** Receives the blocks of a backup. Disposing of it before `complete` is called removes the partial file. */
 export interface BackupOutput extends AsyncDisposable {
   add(block: Uint8Array): void;
-  /** Writes what need not stay in memory. */
+  /** Writes out the buffered blocks that do not have to stay in memory for a possible rollback. */
   drain(): Promise<void>;
-  /** Writes all that was added; it will not be taken back. */
+  /** Writes out all added blocks and commits them, so that a later rollback leaves them in place. */
   keep(): Promise<void>;
-  /** Forgets what was added since `keep`; false: too late. */
+  /** Discards the blocks added since the last commit. Returns false if some of them can no longer be retracted. */
   takeBack(): Promise<boolean>;
   complete(): Promise<void>;
 }
 
-/** So much of a partition is held back from standard output. */
+/** The maximum number of bytes of one partition that are buffered before they are written to standard output. */
 const HELD_BYTES_MAX = 64 * 1024 * 1024;
 
 export class StreamOutput implements BackupOutput {
   readonly #write: (bytes: Uint8Array) => Promise<void>;
   #blocks: Uint8Array[] = [];
-  /** Added since `keep`. */
+  /** The number of bytes added since the last commit. */
   #bytes = 0;
 
   constructor(write: (bytes: Uint8Array) => Promise<void> = print) {
@@ -87,11 +88,15 @@ export class FileOutput implements BackupOutput {
     this.#force = force;
   }
 
-  /** `force`: it may replace a file, or the target of a symbolic link. @throws KeyvalError KV_USAGE */
+  /**
+   * Creates the temporary file for a backup. With `force`, the backup may replace an existing file or the target of a
+   * symbolic link.
+   * @throws KeyvalError KV_USAGE if the path exists without `force` or cannot be written.
+   */
   static async open(named: string, force: boolean): Promise<FileOutput> {
     await mustBeFree(named, force);
     const path = await followLink(named);
-    // Two backups to one path must not write into each other.
+    // The random suffix keeps concurrent backups to the same path from sharing a temporary file.
     const partial = `${path}.${randomBytes(4).toString('hex')}.partial`;
     return new FileOutput(path, partial, await GrowingFile.createPrivate(partial), force);
   }

@@ -1,4 +1,7 @@
-/** S26: a restore from start to end. A file is read twice, first only to check it; a pipe is checked block by block as it is restored. */
+/**
+ * Drives a restore. A backup file is read twice, first only to validate it. A pipe can be read only once, so its blocks
+ * are validated as they are restored (S26).
+ */
 import { bytesEqual } from '../../base/bytes.ts';
 import { type BackupContents, type BackupRow, type BackupVisitor, readBackup } from '../../durable/backup-reader.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -17,12 +20,15 @@ import type { RowExpiry } from './row-expiry.ts';
 
 export interface BackupSource {
   readonly name: string;
-  /** Null: a pipe, which can be read once. */
+  /** The file size in bytes, or null for a pipe, which can be read only once. */
   readonly size: number | null;
   read(visitor: BackupVisitor): Promise<BackupContents>;
 }
 
-/** @throws KeyvalError KV_USAGE */
+/**
+ * Returns a reader for the backup at `path`, where `-` means standard input.
+ * @throws KeyvalError KV_USAGE if the file does not exist or standard input is a terminal.
+ */
 export async function sourceAt(path: string): Promise<BackupSource> {
   if (path === '-') {
     const name = 'standard input';
@@ -37,9 +43,9 @@ export async function sourceAt(path: string): Promise<BackupSource> {
 
 export interface RestoreJob {
   readonly source: BackupSource;
-  /** Only keys of the file that begin with it. */
+  /** Only keys that start with this prefix in the backup are restored. */
   readonly prefix: Uint8Array;
-  /** Put before every key. */
+  /** The prefix that is prepended to every restored key (`--under`). */
   readonly under: Uint8Array;
   readonly acceptsLowerRevisions: boolean;
   readonly expiry: RowExpiry;
@@ -47,13 +53,16 @@ export interface RestoreJob {
 }
 
 export interface CheckedBackup extends BackupContents {
-  /** The wanted keys whose TTL has run out since the backup. */
+  /** The number of selected keys whose TTL has expired since the backup was made. */
   readonly expired: number;
-  /** Why a restore on this machine would be rejected; null if it would not. */
+  /** The reason why this machine's clock would make a restore fail, or null if the clock is plausible. */
   readonly clockProblem: string | null;
 }
 
-/** Reads the file to its end and writes nothing. @throws KeyvalError KV_STORE, KV_BAD_KEY */
+/**
+ * Reads and validates the entire backup without restoring anything.
+ * @throws KeyvalError KV_STORE if the backup is damaged, or KV_BAD_KEY if `--under` makes a key too long.
+ */
 export async function checkBackup(
   job: RestoreJob,
   partition: BackupVisitor['partition'] = () => undefined,
@@ -86,7 +95,7 @@ export async function restoreBackup(
   const guard = new RevisionGuard(client, cluster, { ...limits, acceptsLowerRevisions: job.acceptsLowerRevisions });
   const partition: BackupVisitor['partition'] = (saved, head) => {
     expiry.onPartition(saved, head);
-    // Under a prefix they are other keys, which never had the revisions of the backup.
+    // With `--under`, the restored keys are new keys, so the backup's revisions are irrelevant.
     if (job.under.length === 0) guard.add(saved, head);
   };
   const rows: BackupVisitor['rows'] = async (found, offset) => {
@@ -120,7 +129,10 @@ function halfway(error: unknown, restored: number): unknown {
   return new KeyvalError(error.code, text, { cause: error });
 }
 
-/** With the keys that they are to have. @throws KeyvalError KV_BAD_KEY */
+/**
+ * Returns the rows that match the prefix, with `under` prepended to their keys.
+ * @throws KeyvalError KV_BAD_KEY if a key becomes too long.
+ */
 function wantedRows(rows: readonly BackupRow[], { prefix, under }: RestoreJob): readonly BackupRow[] {
   const wanted = rows.filter(({ key }) => key.length >= prefix.length && bytesEqual(key, 0, prefix, 0, prefix.length));
   if (under.length === 0) return wanted;

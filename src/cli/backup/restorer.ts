@@ -1,4 +1,7 @@
-/** S26: writes the keys of a backup that are absent, and compares those that are there. So any request may be repeated. */
+/**
+ * Writes the rows of a backup to the cluster. Missing keys are created, and existing keys are only compared, never
+ * overwritten, so every request is safe to retry (S26).
+ */
 import { hash } from 'node:crypto';
 import type { BackupRow } from '../../durable/backup-reader.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -18,14 +21,14 @@ export interface RestorerOptions extends LoaderOptions {
 
 type Outcome = 'restored' | 'same' | 'different' | 'expired';
 
-/** Keys under way at a time. */
+/** The maximum number of keys restored concurrently. */
 const WINDOW = 512;
-/** Further keys that differ are only counted. */
+/** The maximum number of conflicting keys that are printed by name. Further conflicts are only counted. */
 const NAMED_MAX = 100;
 
 export class Restorer {
   readonly counts: Record<Outcome, number> = { restored: 0, same: 0, different: 0, expired: 0 };
-  /** Of the restored keys, those that had expired and were written because of `--keep-expired`. */
+  /** The number of restored keys that had expired but were written because of `--keep-expired`. */
   keptExpired = 0;
   readonly #client: BytesClient;
   readonly #options: RestorerOptions;
@@ -35,7 +38,10 @@ export class Restorer {
     this.#options = options;
   }
 
-  /** @throws KeyvalError what does not pass within `retryForMs` */
+  /**
+   * Restores the rows in batches, retrying transient errors.
+   * @throws KeyvalError on a permanent error, or after `retryForMs` without progress.
+   */
   async restore(rows: readonly BackupRow[]): Promise<void> {
     const { pace, signal } = this.#options;
     const size = Math.min(WINDOW, pace.portion);
@@ -47,7 +53,7 @@ export class Restorer {
     }
   }
 
-  /** Takes the rows that are done out of `left`. */
+  /** Tries once to restore each row in `left`, and removes the rows that succeed from the set. */
   async #attempt(left: Set<BackupRow>, attempts: Attempts, timeoutMs: number): Promise<void> {
     const results = await Promise.allSettled(
       [...left].map(async (row) => {
@@ -67,7 +73,7 @@ export class Restorer {
     const ttlMs = expiry.keepsExpired ? row.ttlMs : remainingMs;
     if (ttlMs === null) return 'expired';
     const options = ttlMs === 0 ? { timeoutMs } : { timeoutMs, ttlMs };
-    // A large value is not uploaded only to be refused.
+    // For a large value, check first whether the key exists, to avoid a wasted upload.
     for (let looksFirst = value.length > INLINE_VALUE_BYTES_MAX; ; looksFirst = true) {
       const existing = looksFirst ? await this.#compare(row, timeoutMs) : null;
       if (existing !== null) return existing;

@@ -1,6 +1,6 @@
 /**
- * S26: a restored key gets a new revision, which must be above every one that it had: otherwise a revision that a program has
- * kept may fit another value, and fencing tokens go back.
+ * Checks that restored keys will get higher revisions than they had in the backup. Otherwise a revision that an
+ * application has retained could match a different value, and fencing tokens could decrease (S26).
  */
 import type { BackupHead } from '../../durable/backup-format.ts';
 
@@ -9,15 +9,18 @@ export interface PartitionEpoch {
   readonly epoch: number;
 }
 
-/** Describes a partition of `cluster` that would give keys of `saved` a revision that is too low; returns null if there is none. */
+/**
+ * Returns a description of a partition that would give the keys of the backup's partition `saved` revisions that are
+ * too low, or null if there is none.
+ */
 export function lowerRevisionsOf(
   cluster: { readonly id: string; readonly partitions: readonly PartitionEpoch[] },
   head: Pick<BackupHead, 'cluster' | 'partitions'>,
   saved: PartitionEpoch,
 ): string | null {
-  // Within an epoch of one cluster operations only grow.
+  // In the same cluster, an equal epoch is enough, because revisions only increase within an epoch.
   const least = cluster.id === head.cluster ? saved.epoch : saved.epoch + 1;
-  // Partitions are equal ranges of the same hash slots.
+  // Both partitionings divide the same hash slots into equal ranges, so indexes scale by this ratio.
   const ratio = cluster.partitions.length / head.partitions;
   const receivers = cluster.partitions.slice(
     Math.floor(saved.partition * ratio),

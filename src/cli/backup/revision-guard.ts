@@ -1,6 +1,7 @@
 /**
- * S26: makes sure that a cluster's revisions and fencing tokens are above those of a backup before its keys are restored. The guard
- * has the cluster raise its epochs. If the cluster cannot do that, the guard only checks that they are high enough already.
+ * Ensures that a cluster's revisions and fencing tokens are higher than those in a backup before its keys are restored.
+ * It asks the cluster to raise its epochs, which form the high bits of a revision. If the cluster cannot do that, it
+ * only checks that they are already high enough (S26).
  */
 import { RECOVERY_VERSION } from '../../base/versions.ts';
 import type { BackupHead } from '../../durable/backup-format.ts';
@@ -28,7 +29,7 @@ export class RevisionGuard {
   /** Describes a partition whose epoch is not above the backup's; null if there is none. */
   #lower: string | null = null;
   #raisedTo = 0;
-  /** Why the cluster does not raise its epochs; null unless that is known. */
+  /** The reason why the cluster cannot raise its epochs, or null if none is known. */
   #refusal: string | null;
 
   constructor(client: Pick<BytesClient, 'admin'>, cluster: ClusterState, options: GuardOptions) {
@@ -43,7 +44,8 @@ export class RevisionGuard {
     if (saved.epoch < this.#raisedTo) return;
     const lower = lowerRevisionsOf(this.#cluster, head, saved);
     this.#lower ??= lower;
-    // Another cluster may have issued higher tokens since the backup, even if this one is above the backup itself.
+    // The backup's source cluster may have issued higher tokens since the backup, so raise the epochs in any case if it
+    // is a different cluster.
     if (lower !== null || head.cluster !== this.#cluster.id)
       this.#required = Math.max(this.#required ?? 0, saved.epoch);
   }

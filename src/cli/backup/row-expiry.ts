@@ -1,4 +1,7 @@
-/** S26: subtracts the age of a backup from the TTLs in it, so that a restore does not bring back keys that have expired since. */
+/**
+ * Subtracts the age of a backup from its TTLs, so that a restore does not bring back keys that have expired since
+ * (S26).
+ */
 import { CLOCK_BEHIND_MS_MAX, DOWNTIME_MS_MAX, downtimeMs } from '../../base/downtime.ts';
 import type { BackupHead } from '../../durable/backup-format.ts';
 import type { BackupPartition, BackupRow } from '../../durable/backup-reader.ts';
@@ -7,7 +10,10 @@ export class RowExpiry {
   /** `--keep-expired`: every key gets the TTL that it had in the backup. */
   readonly keepsExpired: boolean;
   readonly #unixMs: () => number;
-  /** When the TTLs of the current partition were read. Null in a backup whose TTLs are paused. */
+  /**
+   * The Unix time (ms) at which the current partition was backed up, or null if the backup's TTLs do not count
+   * downtime.
+   */
   #savedUnixMs: number | null = null;
   /** A warning that the clock may be wrong, set when a key expires because the backup seems very old. */
   warning: string | null = null;
@@ -17,7 +23,7 @@ export class RowExpiry {
     this.#unixMs = unixMs;
   }
 
-  /** The rows that follow belong to this partition. */
+  /** Starts a new partition of the backup. Later rows are aged from the time at which it was saved. */
   onPartition(
     { unixMs }: Pick<BackupPartition, 'unixMs'>,
     { countsDowntime }: Pick<BackupHead, 'countsDowntime'>,
@@ -36,7 +42,10 @@ export class RowExpiry {
     return null;
   }
 
-  /** Returns why expired rows cannot be recognized, or null if they can. A clock that is behind would bring them back. */
+  /**
+   * Returns an error message if this machine's clock is behind the time of the backup, which would bring expired keys
+   * back. Otherwise returns null.
+   */
   clockProblem(rows: readonly Pick<BackupRow, 'ttlMs'>[]): string | null {
     if (this.keepsExpired || this.#savedUnixMs === null) return null;
     if (this.#unixMs() >= this.#savedUnixMs - CLOCK_BEHIND_MS_MAX || rows.every(({ ttlMs }) => ttlMs === 0))

@@ -1,11 +1,14 @@
-/** Requests for some lines of an import: what may pass is tried again, for as long as `--retry-for` says. */
+/**
+ * The retry loop of imports, backups and restores. Transient errors are retried until `--retry-for` has elapsed without
+ * progress.
+ */
 import { type Code, KeyvalError } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import { pause } from './pace.ts';
 import { mayPass, Patience, tellsOfRestart } from './passing.ts';
 
 export interface LoaderOptions {
-  /** Of one request. */
+  /** The timeout of a single request. */
   readonly timeoutMs: number;
   readonly retryForMs: number;
   readonly signal: AbortSignal;
@@ -25,17 +28,21 @@ export class Attempts {
     this.#patience = new Patience(options.retryForMs, () => systemClock.monotonicMs());
   }
 
-  /** Nothing was stored for so long that there is to be no further attempt. */
+  /** True if no progress has been made for longer than `--retry-for`, so no further attempt should be made. */
   get over(): boolean {
     return this.#patience.over;
   }
 
-  /** Something was stored. */
+  /** Records progress, which restarts the retry period and the backoff. */
   renew(): void {
     this.#patience.renew();
   }
 
-  /** `lines`: which ones, for people. @throws KeyvalError what does not pass, or not in time; KV_ABORTED */
+  /**
+   * Runs `attempt` and retries it on transient errors. `lines` describes the work in error messages, such as "lines 1
+   * to 20".
+   * @throws KeyvalError on a permanent error or when the retry period ends, or KV_ABORTED if the signal is aborted.
+   */
   async run<T>(
     lines: string,
     attempt: (options: { timeoutMs: number; signal: AbortSignal }) => Promise<T>,
@@ -53,7 +60,10 @@ export class Attempts {
     }
   }
 
-  /** Before the next attempt. @throws KeyvalError when there is to be none */
+  /**
+   * Sleeps for the backoff delay before the next attempt. `why` is the error of the previous attempt.
+   * @throws KeyvalError if the retry period has ended, the error reports a restart, or the signal is aborted.
+   */
   async wait(lines: string, why: Why): Promise<void> {
     if (tellsOfRestart(why)) throw new KeyvalError('KV_RESTARTED', why.message);
     if (this.#patience.over) {

@@ -1,6 +1,6 @@
 /**
- * Brings a chunk of lines into the cluster: what fails for a reason that may pass is loaded again, what is wrong with a
- * line is told under its number in the file. Storing a row twice does no harm.
+ * Imports one chunk of NDJSON lines into the cluster. Lines that fail with a transient error are retried, which is safe
+ * because storing a row is idempotent. Invalid lines are reported with their line number in the file.
  */
 import { pushAll } from '../../base/arrays.ts';
 import { parseRows } from '../../bulk/ndjson-rows.ts';
@@ -13,15 +13,15 @@ import { Attempts, type LoaderOptions, linesText } from './attempts.ts';
 import type { LineChunk } from './line-chunks.ts';
 import { mayPass, tellsOfRestart } from './passing.ts';
 
-/** Lines of a chunk that were stored, and those that cannot be, by line; `line` counts from 1 in the file. */
+/** The number of rows stored from a chunk, and the lines that failed permanently, sorted by 1-based line number. */
 export interface ChunkOutcome {
   readonly rows: number;
   readonly failures: readonly LoadFailure[];
 }
 
-/** A line still to be loaded. */
+/** A line that has not been stored yet. */
 interface Line {
-  /** In the file. */
+  /** The 1-based line number in the file. */
   readonly number: number;
   readonly text: Uint8Array;
 }
@@ -37,7 +37,10 @@ export class ChunkLoader {
     this.#options = options;
   }
 
-  /** @throws KeyvalError when what may pass does not pass, or the signal fires */
+  /**
+   * Stores the rows of a chunk and returns the outcome.
+   * @throws KeyvalError if a request fails permanently, the retry period ends or the signal is aborted.
+   */
   load(chunk: LineChunk): Promise<ChunkOutcome> {
     return chunk.long ? this.#loadLong(chunk) : this.#loadLines(chunk);
   }
@@ -59,8 +62,9 @@ export class ChunkLoader {
   }
 
   /**
-   * Loads lines until each is stored or known to be wrong; gives those. In portions so small that all their failures are
-   * told: from the second round on only lines are sent that have failed, and any that is stored is progress.
+   * Retries lines until each is either stored or rejected permanently, and returns the rejections. Lines are sent in
+   * batches small enough for the node to list every failure. Later rounds therefore resend only failed lines, and every
+   * stored row counts as progress.
    */
   async #again(attempts: Attempts, lines: readonly Line[], why: LoadFailure | undefined): Promise<LoadFailure[]> {
     const wrong: LoadFailure[] = [];
@@ -97,7 +101,7 @@ export class ChunkLoader {
     return attempts.run(lines, (options) => this.#client.load(text, options));
   }
 
-  /** One line that no LOAD can carry: it is read here and put like any value. */
+  /** Imports a single line that is too long for a LOAD request: parses it locally and stores it with `put`. */
   async #loadLong({ text, firstLine }: LineChunk): Promise<ChunkOutcome> {
     const parsed = parseRows(text, firstLine);
     const row = new RowReader(parsed.rows);
@@ -119,19 +123,25 @@ function numbersOf(lines: readonly Line[]): string {
   return linesText((lines[0] as Line).number, (lines.at(-1) as Line).number);
 }
 
-/** Why lines are loaded again; a deadline says little where another reason is known, too. */
+/** Picks the transient failure to report as the reason for a retry, preferring any error over a plain timeout. */
 function reasonOf(failures: readonly LoadFailure[]): LoadFailure | undefined {
   const passing = failures.filter(({ code }) => mayPass(code));
   return passing.find(({ code }) => code !== 'KV_DEADLINE') ?? passing[0];
 }
 
-/** The failures that are known, by their line in the file. When a node had too many to tell, what is wrong is found here. */
+/**
+ * Returns the known failures with line numbers relative to the file. If the node truncated its failure list, the chunk
+ * is parsed locally to find the invalid lines.
+ */
 function allFailures({ text, firstLine }: LineChunk, { failed, failures }: LoadResult): LoadFailure[] {
   if (failed > failures.length) return [...parseRows(text, firstLine, Number.POSITIVE_INFINITY).errors];
   return failures.map((failure) => ({ ...failure, line: firstLine + failure.line - 1 }));
 }
 
-/** Lines to load once more: those that failed and may pass or, when these are not all known, all that are not wrong. */
+/**
+ * Returns the lines to retry: those that failed with a transient error or, if the node truncated its failure list, all
+ * lines that are not known to be invalid.
+ */
 function linesAgain(chunk: LineChunk, { failed, failures }: LoadResult, known: readonly LoadFailure[]): Line[] {
   const named = new Set(known.map(({ line }) => line));
   const lasting = new Set(known.filter(({ code }) => !mayPass(code)).map(({ line }) => line));

@@ -1,9 +1,9 @@
 /**
- * Detects node restarts and failures that may have lost data while a long command runs.
+ * Detects node restarts and failures that may have lost data while an import or export runs.
  *
- * Every acknowledged write is on at least `min` nodes, so the command continues while fewer than `min` nodes have restarted or
- * stopped. A restarted node has a new incarnation, which it reports at login, so the client sees a restart before it receives any
- * reply from the new process.
+ * Every acknowledged write is on at least `min` nodes, so the command continues while fewer than `min` nodes have
+ * restarted or stopped. A restarted node has a new incarnation (a per-process ID), which it reports at login, so the
+ * client sees a restart before it receives any reply from the new process.
  */
 import { smallestOf } from '../../base/arrays.ts';
 import type { ClusterStatus } from '../../client/admin/cluster-status.ts';
@@ -15,24 +15,24 @@ import type { Interruption } from './interruption.ts';
 import { pause } from './pace.ts';
 import { Patience } from './passing.ts';
 
-/** As a note keeps it. */
+/** Identifies a cluster and its node processes. It is saved in progress files to detect restarts before a resume. */
 export interface Life {
   readonly cluster: string;
-  /** Incarnations of the nodes that were connected, by address. */
+  /** The incarnation (per-process ID) of each connected node, keyed by address. */
   readonly nodes: Readonly<Record<string, string>>;
 }
 
-/** How long the first look and the last one wait for a node. */
+/** The timeout of the status queries and pings at the start and end of the command. */
 const LOOK_MS = 2000;
 
 type LifeClient = Pick<BytesClient, 'admin' | 'incarnations' | 'status' | 'ping' | 'on' | 'off'>;
 
 export class ClusterLife {
-  /** What a node says that was restarted alone: its partitions take nothing; null: none says so. */
+  /** The status message of a restarted node whose partitions reject writes, or null if no node reports that. */
   readonly obstacle: string | null;
   readonly #client: LifeClient;
   readonly #cluster: string;
-  /** The least number of nodes that hold an acknowledged write. */
+  /** The minimum number of nodes that hold an acknowledged write. */
   readonly #copiesMin: number;
   readonly #known: Map<string, string>;
   readonly #restarted: Set<string> = new Set();
@@ -45,7 +45,7 @@ export class ClusterLife {
     this.obstacle = obstacle;
   }
 
-  /** The life that the nodes which can be reached live now. */
+  /** Records the current incarnations of all reachable nodes. */
   static async of(client: LifeClient, timeoutMs: number): Promise<ClusterLife> {
     const options = { timeoutMs: Math.min(timeoutMs, LOOK_MS) };
     const [status, views] = await Promise.all([client.status(options), client.admin(options).views()]);
@@ -58,20 +58,25 @@ export class ClusterLife {
     return { cluster: this.#cluster, nodes: Object.fromEntries(this.#known) };
   }
 
-  /** Goes on with what was begun in life `before`: a node that comes later must still live it, too. */
+  /**
+   * Adopts the incarnations saved by an interrupted run, so that nodes that connect later are checked against them too.
+   */
   adopt(before: Life): void {
     for (const [node, incarnation] of Object.entries(before.nodes)) this.#known.set(node, incarnation);
   }
 
-  /** Whether enough nodes have restarted that acknowledged writes may be lost. */
+  /** True if enough nodes have restarted that acknowledged writes may be lost. */
   get restarted(): boolean {
     return this.#restarted.size >= this.#copiesMin;
   }
 
   /**
-   * Does the work in this life. As soon as a node is seen that was restarted, the work is interrupted.
-   * `confirmForMs`: how long nodes that are away at the end are waited for; null: they need not answer.
-   * @throws KeyvalError KV_RESTARTED, with `consequence`; KV_UNREACHABLE when a node has gone; whatever the work throws
+   * Runs `work` and interrupts it as soon as restarts may have lost data. Returns the result of `work`.
+   *
+   * `confirmForMs` is how long to wait for unreachable nodes at the end, or null to not require a reply from them.
+   * `consequence` is appended to the error message.
+   * @throws KeyvalError KV_RESTARTED if data may be lost, KV_UNREACHABLE if too many nodes stay unreachable, and any
+   *   error of `work`.
    */
   async during(
     work: () => Promise<boolean>,
@@ -105,7 +110,7 @@ export class ClusterLife {
     }
   }
 
-  /** Every node that took part answers once more, in the same life: nothing has happened since its last answer. */
+  /** Pings all known nodes until enough of them reply with an unchanged incarnation to rule out data loss. */
   async #confirm(forMs: number | null, signal: AbortSignal): Promise<void> {
     const patience = new Patience(forMs ?? 0, () => systemClock.monotonicMs());
     for (;;) {
@@ -148,7 +153,10 @@ function obstacleOf({ nodes }: ClusterStatus): string | null {
   return null;
 }
 
-/** @throws KeyvalError KV_USAGE when what was begun in life `before` cannot be gone on with `now` */
+/**
+ * Checks that an interrupted run can be resumed: the cluster is the same and none of its nodes has restarted.
+ * @throws KeyvalError KV_USAGE otherwise, with `consequence` appended to the message.
+ */
 export function checkSameLife(before: Life, now: Life, consequence: string): void {
   if (before.cluster !== now.cluster) {
     throw usage(`it was begun with the cluster '${before.cluster}', not '${now.cluster}'; ${consequence}`);
@@ -167,7 +175,7 @@ export function checkSameLife(before: Life, now: Life, consequence: string): voi
   }
 }
 
-/** Whether a member of a note is what this file put there. */
+/** Returns true if a value parsed from a progress file is a valid record of the cluster and its node incarnations. */
 export function isLife(found: unknown): found is Life {
   if (typeof found !== 'object' || found === null) return false;
   const { cluster, nodes } = found as Partial<Life>;

@@ -1,6 +1,6 @@
 /**
- * An export from its first partition to its last. A partition that is cut off (a node that stopped, a state that could
- * not be kept) is taken back and begun again.
+ * Exports all partitions in order. If the export of a partition fails, for example because its node stopped or dropped
+ * the snapshot, the partial output is rolled back and that partition is exported again.
  */
 import type { ExportedPage } from '../../client/bulk/export.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
@@ -13,7 +13,7 @@ import { type Pace, pause } from './pace.ts';
 import { mayPass, Patience } from './passing.ts';
 import type { Figures } from './progress.ts';
 
-/** What a run needs of the place that its pages go to. */
+/** The destination to which an export writes its pages of rows. */
 export interface PageTarget extends Pick<ExportTarget, 'takeBack' | 'partitionDone'> {
   readonly before: Pick<ExportTarget['before'], 'partitions' | 'rows'>;
   append(text: Uint8Array, of: Pick<ExportedPage, 'partition' | 'revision'>): Promise<void>;
@@ -28,11 +28,11 @@ export interface ExportJob {
   readonly retryForMs: number;
   readonly figures: Figures;
   readonly interruption: Interruption;
-  /** Told what went wrong and is tried again. */
+  /** Prints a warning about an error that is being retried. */
   readonly note: (line: string) => void;
 }
 
-/** Partitions whose first page is asked for ahead of their turn. */
+/** The number of upcoming partitions whose first page is prefetched. */
 const AHEAD = 3;
 
 type Pages = AsyncIterator<ExportedPage>;
@@ -49,7 +49,10 @@ export class ExportRun {
     this.#job = job;
   }
 
-  /** True when everything was exported; false when a signal came first. @throws KeyvalError */
+  /**
+   * Runs the export. Returns true if it completed, or false if a signal interrupted it.
+   * @throws KeyvalError if a partition cannot be exported.
+   */
   async run(): Promise<boolean> {
     const { client, target, figures, interruption } = this.#job;
     figures.total = client.partitions;
@@ -69,7 +72,7 @@ export class ExportRun {
     }
   }
 
-  /** Rows of the partition. */
+  /** Exports one partition, with retries, and returns its number of rows. */
   async #partition(partition: number): Promise<number> {
     const { figures, target, note, interruption, retryForMs, timeoutMs } = this.#job;
     const patience = new Patience(retryForMs, () => systemClock.monotonicMs());
@@ -114,25 +117,27 @@ export class ExportRun {
       const pageRows = pace.limited ? { pageRows: pace.portion } : {};
       const pages = client.exportPartition(next, { prefix, timeoutMs, ...pageRows })[Symbol.asyncIterator]();
       const first = pages.next();
-      first.catch(() => undefined); // the loop hears of it when it comes to it
+      first.catch(() => undefined); // A failure is handled later, when this partition's first page is awaited.
       this.#begun.set(next, { pages, first });
     }
   }
 }
 
-/** What went to a pipe cannot be taken back. */
+/** Returns the error for a partition whose partial output cannot be rolled back, because it went to a pipe. */
 function cutOff(partition: number, error: KeyvalError): KeyvalError {
   const text = `partition ${partition}: ${error.message}; what was written ends within this partition`;
   return new KeyvalError(error.code, text, { cause: error });
 }
 
-/** What is not found here is an export, not a key. */
+/** Gives KV_NOT_FOUND the general error exit code, because here it means an expired export, not a missing key. */
 function withExitCode(error: unknown): unknown {
   const isLost = error instanceof KeyvalError && error.code === 'KV_NOT_FOUND';
   return isLost ? new Failure(error, ExitCode.error) : error;
 }
 
-/** What is lost with a connection or for want of memory can be had anew. */
+/**
+ * Returns true if the partition can be exported again: the error is transient, or the node dropped the export's state.
+ */
 function mayBeginAgain(error: KeyvalError): boolean {
   return mayPass(error.code) || error.code === 'KV_NOT_FOUND';
 }

@@ -1,8 +1,9 @@
 /**
- * Where an export goes: standard output, or a file. That is written beside its place (`FILE.partial`) and takes it at the
- * end, so that whatever stands there is whole. A note (`FILE.progress`) says how many partitions are written, how long the
- * file was then, and which life of the cluster it shows. The note is replaced as a whole after each partition; whatever
- * stands behind that length is a torn tail, which `--resume` cuts off.
+ * The destinations of an export: standard output or a file.
+ *
+ * A file is written as `FILE.partial` and renamed at the end, so `FILE` is always complete. After each partition, the
+ * progress file `FILE.progress` is replaced atomically. It records the number of completed partitions, the output
+ * length at that point and the incarnations of the nodes. `--resume` truncates the output to that length and continues.
  */
 import {
   fileFacts,
@@ -17,30 +18,30 @@ import { print } from '../shared/streams.ts';
 import { usage } from '../shared/values.ts';
 import { checkSameLife, isLife, type Life } from './cluster-life.ts';
 
-/** What an interrupted export has done. */
+/** The contents of an export's progress file. */
 export interface ExportNote {
-  /** Partitions that are complete: 0 to this, without it. */
+  /** The number of completed partitions, which is also the index of the next partition to export. */
   readonly partitions: number;
-  /** Of the cluster. */
+  /** The total number of partitions in the cluster. */
   readonly partitionsTotal: number;
   readonly prefix: string;
   readonly rows: number;
-  /** Bytes of the file then. */
+  /** The length of the output file after the last completed partition. */
   readonly bytes: number;
   readonly life: Life;
-  /** It may take the place of a file that is there. */
+  /** True if the export may overwrite an existing file. */
   readonly force: boolean;
 }
 
 export interface ExportTarget {
-  /** What it holds from before. */
+  /** The progress at the start of this run. It is nonzero if an interrupted export is being resumed. */
   readonly before: ExportNote;
   append(text: Uint8Array): Promise<void>;
-  /** Forgets what was written of the present partition; false: it cannot be taken back. */
+  /** Discards the output of the current partition. Returns false if that is impossible. */
   takeBack(): Promise<boolean>;
-  /** The present partition is complete. */
+  /** Marks the current partition as complete. */
   partitionDone(rows: number): Promise<void>;
-  /** All are: `whole`; otherwise what there is stays, to be gone on with. */
+  /** Closes the output. If the export is incomplete, the partial file and the progress file are kept for `--resume`. */
   close(whole: boolean): Promise<void>;
 }
 
@@ -88,7 +89,10 @@ export class FileTarget implements ExportTarget {
     this.#note = note;
   }
 
-  /** @throws KeyvalError KV_USAGE when a file is there and nobody said what to do with it, or it cannot be gone on with */
+  /**
+   * Starts or resumes an export to a file.
+   * @throws KeyvalError KV_USAGE if the file exists and `--force` is not set, or if the export cannot be resumed.
+   */
   static async open(path: string, fresh: ExportNote, { resume }: { resume: boolean }): Promise<FileTarget> {
     const facts = await fileFacts(path);
     if (facts?.regular === false)
@@ -103,7 +107,7 @@ export class FileTarget implements ExportTarget {
     try {
       await target.#write();
     } catch (error) {
-      // Without a progress file there is nothing to resume. One from an earlier export no longer matches the data.
+      // Clean up: this export cannot be resumed, and an older progress file would no longer match the data.
       await target.#file.close();
       await removeLeftover(partialOf(path));
       await removeLeftover(noteOf(path));
@@ -170,7 +174,7 @@ function parseNote(text: string, path: string): ExportNote {
     if (isNumbers && typeof note.prefix === 'string' && typeof note.force === 'boolean' && isLife(note.life))
       return note;
   } catch {
-    // told below
+    // Invalid JSON is reported by the error below.
   }
   throw usage(`${path} is no note of an export; leave out --resume and begin anew with --force`);
 }

@@ -1,7 +1,7 @@
 /**
- * The note beside a file that is being imported (`FILE.import-progress`): up to where everything is stored, what the file
- * was then, and in which life of which cluster it is stored. It is replaced as a whole, a few times a second, and removed at the
- * end.
+ * Maintains the progress file of an import (`FILE.import-progress`), which `--resume` reads. It records how much of the
+ * input has been stored, the input's size and modification time, and the incarnations of the cluster's nodes. It is
+ * replaced atomically a few times per second and removed when the import completes.
  */
 
 import { type FileFacts, readNote, removeNote, writeNote } from '../../io/fs/long-files.ts';
@@ -10,17 +10,20 @@ import { usage } from '../shared/values.ts';
 import { type ClusterLife, checkSameLife, isLife, type Life } from './cluster-life.ts';
 
 export interface ImportNote {
-  /** Of the file; the import goes on only where it is still the same. */
+  /** The size of the input file. An import can resume only if the size and the modification time are unchanged. */
   readonly size: number;
   readonly mtimeMs: number;
-  /** Every line before this is stored, or was told to be wrong. */
+  /** The byte offset up to which every line has been stored or reported as invalid. */
   readonly offset: number;
   readonly lines: number;
   readonly rows: number;
   readonly failed: number;
-  /** Null until the cluster is known. */
+  /** The cluster's name and node incarnations, or null until the import has connected. */
   readonly life: Life | null;
-  /** The SHA-256 of the NDJSON that the file was converted to. `offset` and `lines` then refer to that text. */
+  /**
+   * The SHA-256 of the NDJSON text if the input was converted from another format. `offset` and `lines` then refer to
+   * the converted text.
+   */
   readonly conversion?: string;
 }
 
@@ -44,8 +47,9 @@ export class ImportNotes {
   }
 
   /**
-   * `trouble` is told, once, that the note cannot be written; the import goes on without.
-   * @throws KeyvalError KV_USAGE when there is nothing to go on with, or the file has changed
+   * Starts tracking a new import or, with `resume`, loads the progress file. If the progress file cannot be written
+   * later, `onWriteError` is called once and the import continues without it.
+   * @throws KeyvalError KV_USAGE if there is nothing to resume or the input file has changed.
    */
   static async open(
     path: string,
@@ -75,7 +79,10 @@ export class ImportNotes {
     if (digest !== null) this.#note = { ...this.#note, conversion: digest };
   }
 
-  /** What is to be stored from now on lives in this life of the cluster. @throws KeyvalError KV_USAGE when the rest does not */
+  /**
+   * Records the cluster's node incarnations or, when resuming, checks them against the saved ones.
+   * @throws KeyvalError KV_USAGE if the cluster is a different one or a node has restarted since the interruption.
+   */
   begin(cluster: ClusterLife): void {
     const { life } = this.#note;
     if (life === null) this.#note = { ...this.#note, life: cluster.life };
@@ -93,12 +100,12 @@ export class ImportNotes {
     return this.#note;
   }
 
-  /** There is a note that an import can go on with. */
+  /** True if a progress file exists, so that the import can be resumed. */
   get isThere(): boolean {
     return this.#isThere;
   }
 
-  /** More is stored. Resolves at once most of the time: the note is written now and then. */
+  /** Records further progress. The file is written at most every 200 ms, so this usually resolves immediately. */
   async advance(offset: number, lines: number, rows: number, failed: number): Promise<void> {
     const before = this.#note;
     this.#note = {
@@ -111,7 +118,7 @@ export class ImportNotes {
     if (systemClock.monotonicMs() - this.#writtenAtMs >= PERIOD_MS) await this.write();
   }
 
-  /** One after the other: each replaces the file. */
+  /** Writes the progress file. Writes are serialized, because each one replaces the file. */
   write(): Promise<void> {
     this.#writtenAtMs = systemClock.monotonicMs();
     this.#last = this.#last.then(() => this.#write());
@@ -139,11 +146,11 @@ function parseNote(text: string, path: string): ImportNote {
     const note = JSON.parse(text) as ImportNote;
     const numbers = [note.size, note.mtimeMs, note.offset, note.lines, note.rows, note.failed];
     const isNumbers = numbers.every((number) => typeof number === 'number' && number >= 0);
-    // It counts in UTF-8, which may take half as much again as UTF-16.
+    // The offset counts UTF-8 bytes, so for a UTF-16 input it can be up to 1.5 times the file size.
     const isInFile = typeof note.conversion === 'string' || note.offset <= 2 * note.size;
     if (isNumbers && isInFile && isLife(note.life)) return note;
   } catch {
-    // told below
+    // Invalid JSON is reported by the error below.
   }
   throw usage(`${path} is no note of an import; import the file from the start, without --resume`);
 }

@@ -1,4 +1,4 @@
-/** An import from its first line to its last: several chunks under way, and what is stored told in order. */
+/** Drives an import: loads several chunks concurrently, but reports failures and records progress in file order. */
 import { parseRows } from '../../bulk/ndjson-rows.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { LoadFailure } from '../../protocol/load-codec.ts';
@@ -12,9 +12,11 @@ import type { Figures } from './progress.ts';
 export interface ImportJob {
   readonly chunks: AsyncIterable<LineChunk>;
   readonly load: (chunk: LineChunk) => Promise<ChunkOutcome>;
-  /** Tells of a line that cannot be stored, in the order of the file; false: they are too many, and the import ends. */
+  /**
+   * Reports a line that cannot be stored; called in file order. Returns false to stop the import after too many errors.
+   */
   readonly tell: (failure: LoadFailure) => boolean;
-  /** Null for what cannot be gone on with. */
+  /** The progress file, or null if the import cannot be resumed, for example because it reads from a pipe. */
   readonly notes: ImportNotes | null;
   readonly pace: Pace;
   readonly concurrency: number;
@@ -22,7 +24,7 @@ export interface ImportJob {
   readonly interruption: Interruption;
 }
 
-/** Chunks that are loaded while an earlier one is not: about 64 MiB. */
+/** The maximum number of chunks (about 64 MiB) that are started while an earlier chunk is still incomplete. */
 const UNSETTLED_MAX = 256;
 const NEWLINE = 0x0a;
 const SPACE = 0x20;
@@ -34,7 +36,7 @@ interface UnderWay {
 
 export class ImportRun {
   readonly #job: ImportJob;
-  /** In the order of the file. */
+  /** The chunks that have been started but not yet recorded as progress, in file order. */
   readonly #underWay: UnderWay[] = [];
   readonly #loads: Set<Promise<void>> = new Set();
   #failure: unknown = null;
@@ -44,7 +46,10 @@ export class ImportRun {
     this.#job = job;
   }
 
-  /** True when every line was stored or told to be wrong; false when it was interrupted. @throws KeyvalError */
+  /**
+   * Runs the import. Returns true if every line was stored or reported as invalid, or false if it was interrupted.
+   * @throws KeyvalError if the input cannot be read or a chunk cannot be loaded.
+   */
   async run(): Promise<boolean> {
     const { chunks, pace, concurrency, interruption, notes } = this.#job;
     const { signal } = interruption;
@@ -57,7 +62,8 @@ export class ImportRun {
         this.#begin(chunk);
       }
     } catch (error) {
-      if (!signal.aborted) this.#failure ??= error; // otherwise it was closed because of the signal
+      // After an abort, a read error only means that the input was closed.
+      if (!signal.aborted) this.#failure ??= error;
     }
     await Promise.all(this.#loads);
     if (signal.aborted || this.#failure !== null) await notes?.write();
@@ -87,7 +93,7 @@ export class ImportRun {
     }
   }
 
-  /** Everything up to the first chunk that is still under way is settled. */
+  /** Reports failures and records progress for all completed chunks that precede the first incomplete chunk. */
   async #advance(): Promise<void> {
     const { notes, interruption } = this.#job;
     for (let first = this.#underWay[0]; first !== undefined; first = this.#underWay[0]) {
@@ -103,7 +109,7 @@ export class ImportRun {
     }
   }
 
-  /** Null when all were told; otherwise after which it was to end. */
+  /** Reports the failures in order. Returns the failure that reached the error limit, or null if none did. */
   #tell(failures: readonly LoadFailure[]): LoadFailure | null {
     for (const failure of failures) {
       if (this.#job.tell(failure)) continue;
@@ -114,7 +120,10 @@ export class ImportRun {
   }
 }
 
-/** Of a chunk that is told of up to and with the line of `last`: offset behind it, lines, rows, failures. */
+/**
+ * Returns the progress made in a chunk up to and including the line of the failure `last`: the offset after that line
+ * and the numbers of lines, stored rows and failures.
+ */
 function upTo(
   { text, firstLine, end }: LineChunk,
   failures: readonly LoadFailure[],
@@ -133,7 +142,7 @@ function upTo(
   return [end - text.length + bytes, lines, filled - failed, failed];
 }
 
-/** Reads the lines and stores nothing. */
+/** Validates the lines of a chunk without storing anything. */
 export function checkChunk({ text, firstLine }: LineChunk): ChunkOutcome {
   const { count, errors } = parseRows(text, firstLine, Number.POSITIVE_INFINITY);
   return { rows: count, failures: errors };

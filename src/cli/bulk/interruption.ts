@@ -1,4 +1,7 @@
-/** Ctrl-C during a long command: it ends in order, so that it can be gone on with. A second one ends it at once. */
+/**
+ * Turns Ctrl-C, SIGTERM and SIGHUP into an abort signal, so that a long command can stop cleanly and be resumed.
+ * Sending the same signal again terminates the process immediately.
+ */
 import { signalExitCode } from '../shared/signal-exit-code.ts';
 import { heeded } from '../shared/starter.ts';
 
@@ -21,12 +24,12 @@ export class Interruption {
     return this.#controller.signal;
   }
 
-  /** Something failed: the rest is to end as well. */
+  /** Aborts the remaining work after a failure. */
   stop(): void {
     this.#controller.abort();
   }
 
-  /** The exit code when a signal has come; null when none has. */
+  /** The exit code for the signal that was received, or null if there was none. */
   get exitCode(): number | null {
     return this.#received === null ? null : signalExitCode(this.#received);
   }

@@ -1,30 +1,39 @@
-/** A stream of bytes in chunks of whole lines, small enough to be loaded at once; a line that is longer stands alone. */
+/**
+ * Splits a byte stream into chunks of complete lines, each small enough for one LOAD request. An oversized line gets a
+ * chunk of its own.
+ */
 import { KeyvalError } from '../../errors.ts';
 import { EXPORT_TEXT_BYTES_MAX, LOAD_BYTES_MAX } from '../../protocol/limits.ts';
 
 export interface LineChunk {
   readonly text: Uint8Array;
-  /** Of the whole stream, from 1. */
+  /** The 1-based number of the chunk's first line within the stream. */
   readonly firstLine: number;
   readonly lines: number;
-  /** Offset in the stream behind it. */
+  /** The stream offset just past the end of the chunk. */
   readonly end: number;
-  /** One line, too long to be loaded with others. */
+  /** True if the chunk is a single line that is too long for a LOAD request. */
   readonly long: boolean;
 }
 
 export interface ChunkLimits {
   readonly linesMax: number;
-  /** Where the stream begins. */
+  /** The byte offset in the file at which the stream starts. */
   readonly offset: number;
   readonly firstLine: number;
 }
 
-/** Of a chunk, about: enough to make a hand-over worth while, few enough that several nodes have something to do. */
+/**
+ * The target size of a chunk: large enough to be worth passing to a worker thread, and small enough to spread the work
+ * over several nodes.
+ */
 const CHUNK_BYTES: number = 256 * 1024;
 const NEWLINE = 0x0a;
 
-/** @throws KeyvalError KV_TOO_LARGE when a line is longer than any row */
+/**
+ * Yields the stream as chunks of complete lines.
+ * @throws KeyvalError KV_TOO_LARGE if a line is longer than the largest possible row.
+ */
 export async function* lineChunks(pieces: AsyncIterable<Uint8Array>, limits: ChunkLimits): AsyncGenerator<LineChunk> {
   const cutter = new Cutter(limits);
   for await (const piece of pieces) yield* cutter.take(piece);
@@ -35,7 +44,7 @@ class Cutter {
   readonly #linesMax: number;
   #end: number;
   #line: number;
-  /** The beginning of a line whose end has not come. */
+  /** The buffered start of a line whose newline has not arrived yet. */
   #parts: Uint8Array[] = [];
   #partsBytes = 0;
 
@@ -58,7 +67,7 @@ class Cutter {
     );
   }
 
-  /** The last line, which need not end. */
+  /** Yields the last line if the stream does not end with a newline. */
   *rest(): Generator<LineChunk> {
     yield* this.#cutAll(this.#joined(new Uint8Array(0)));
   }

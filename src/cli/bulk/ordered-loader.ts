@@ -1,7 +1,9 @@
 /**
- * `--concurrency 1`: chunks one after the other, and of the rows of a key each waits for the one before. They are put by
- * this client itself, for a node writes the rows of a LOAD in no order. So the last line of a key wins, whatever is tried
- * again: an attempt that nobody knows the outcome of is not overtaken either, for puts of a session have their order.
+ * The import strategy for `--concurrency 1`, which guarantees that the last line for a key wins.
+ *
+ * A node applies the rows of a LOAD request in no particular order, so this loader uses `put` instead and waits for a
+ * key's previous write before sending the next. The guarantee also holds for retries after an unknown outcome, because
+ * the writes of one session are applied in order.
  */
 import { parseRows } from '../../bulk/ndjson-rows.ts';
 import { RowReader } from '../../bulk/rows.ts';
@@ -12,9 +14,9 @@ import { Attempts, type LoaderOptions } from './attempts.ts';
 import type { ChunkOutcome } from './chunk-loader.ts';
 import type { LineChunk } from './line-chunks.ts';
 
-/** Rows of different keys that are under way at a time. */
+/** The maximum number of concurrent writes, which are all for different keys. */
 const ROWS_MAX = 128;
-/** What is wrong with a line, and with no other. */
+/** The error codes that reject only the current line. Other permanent errors stop the import. */
 const OF_THE_LINE: readonly Code[] = ['KV_BAD_KEY', 'KV_TOO_LARGE', 'KV_BAD_REQUEST', 'KV_USAGE'];
 
 type Putting = Pick<BytesClient, 'put'>;
@@ -28,7 +30,10 @@ export class OrderedLoader {
     this.#options = options;
   }
 
-  /** @throws KeyvalError when what may pass does not pass, or the signal fires */
+  /**
+   * Stores the rows of a chunk and returns the outcome.
+   * @throws KeyvalError if a request fails permanently, the retry period ends or the signal is aborted.
+   */
   load(chunk: LineChunk): Promise<ChunkOutcome> {
     return new OrderedChunk(this.#client, new Attempts(this.#options)).load(chunk);
   }
@@ -37,7 +42,7 @@ export class OrderedLoader {
 class OrderedChunk {
   readonly #client: Putting;
   readonly #attempts: Attempts;
-  /** By key, as latin1. */
+  /** The writes in flight, indexed by their key decoded as latin1. */
   readonly #underWay: Map<string, Promise<void>> = new Map();
   readonly #wrong: LoadFailure[] = [];
   #stored = 0;

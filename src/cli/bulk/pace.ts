@@ -1,4 +1,4 @@
-/** `--rate`: so many rows a second, in portions of a quarter of a second. */
+/** Implements `--rate`: limits the number of rows per second, in batches of a quarter of a second. */
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
 
 const PORTIONS_PER_SECOND = 4;
@@ -7,7 +7,7 @@ export class Pace {
   readonly #perSecond: number;
   #nextAtMs = 0;
 
-  /** Undefined: as fast as it goes. */
+  /** Pass undefined for no rate limit. */
   constructor(rowsPerSecond: number | undefined) {
     this.#perSecond = rowsPerSecond ?? Number.POSITIVE_INFINITY;
   }
@@ -16,12 +16,12 @@ export class Pace {
     return Number.isFinite(this.#perSecond);
   }
 
-  /** Rows of one portion. */
+  /** The number of rows in one batch, or Infinity if there is no rate limit. */
   get portion(): number {
     return this.limited ? Math.max(1, Math.floor(this.#perSecond / PORTIONS_PER_SECOND)) : Number.POSITIVE_INFINITY;
   }
 
-  /** Resolves when `rows` more may go. Once a signal has fired it does not wait. */
+  /** Waits until the rate limit allows `rows` more rows. Returns early if the signal is aborted. */
   async take(rows: number, signal: AbortSignal): Promise<void> {
     if (!this.limited) return;
     const now = systemClock.monotonicMs();
@@ -31,7 +31,7 @@ export class Pace {
   }
 }
 
-/** Resolves after so long, or when the signal fires. */
+/** Resolves after `ms` milliseconds, or as soon as the signal is aborted. */
 export function pause(ms: number, signal: AbortSignal): Promise<void> {
   if (ms <= 0 || signal.aborted) return Promise.resolve();
   return new Promise((resolve) => {

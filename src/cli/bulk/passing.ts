@@ -1,4 +1,4 @@
-/** Failures that may pass: they are tried again, ever more slowly, for as long as `--retry-for` says. */
+/** The retry policy of the bulk commands: which errors are transient, and exponential backoff within `--retry-for`. */
 import type { Code } from '../../errors.ts';
 import { codes } from '../../errors.ts';
 
@@ -6,20 +6,24 @@ export const DEFAULT_RETRY_FOR_MS = 60_000;
 
 const DELAY_MS_MIN = 50;
 const DELAY_MS_MAX = 2000;
-/** Less than this is no fair attempt. */
+/** The minimum timeout of a request, even when the retry period is almost over. */
 const REQUEST_MS_MIN = 1000;
 
-/** Writing the same row again does no harm, so what nobody knows the outcome of is tried again, too. */
+/**
+ * Returns true if an error is worth retrying. That includes an unknown outcome, because storing a row is idempotent.
+ */
 export function mayPass(code: Code): boolean {
   return codes[code].retryable || code === 'KV_AMBIGUOUS';
 }
 
-/** What a node says whose partitions take nothing until all nodes have been restarted: that does not pass. */
+/**
+ * Returns true if the error says that a partition rejects writes because its nodes restarted. Retrying does not help.
+ */
 export function tellsOfRestart({ code, message }: { readonly code: Code; readonly message: string }): boolean {
   return code === 'KV_RESTARTED' || (code === 'KV_NO_QUORUM' && message.includes('KV_RESTARTED'));
 }
 
-/** How long a row of failures has lasted, and what to wait before the next attempt. */
+/** Tracks the time since the last progress and computes the backoff delay before the next retry. */
 export class Patience {
   readonly #forMs: number;
   readonly #now: () => number;
@@ -32,15 +36,17 @@ export class Patience {
     this.#sinceMs = now();
   }
 
-  /** Something went well. */
+  /** Records progress, which restarts the retry period and resets the backoff delay. */
   renew(): void {
     this.#sinceMs = this.#now();
     this.#delayMs = DELAY_MS_MIN;
   }
 
-  /** What a request may take of `timeoutMs`, so that the whole does not take much longer than it should. */
+  /**
+   * Returns the timeout for the next request: `timeoutMs`, shortened so that it does not far exceed the retry period.
+   */
   requestMs(timeoutMs: number): number {
-    if (this.#forMs === 0) return timeoutMs; // one attempt, without haste
+    if (this.#forMs === 0) return timeoutMs; // Without retries, the only attempt gets the full timeout.
     return Math.min(timeoutMs, Math.max(REQUEST_MS_MIN, this.#forMs - (this.#now() - this.#sinceMs)));
   }
 
@@ -48,7 +54,7 @@ export class Patience {
     return this.#now() - this.#sinceMs > this.#forMs;
   }
 
-  /** The next delay; each is twice the one before. */
+  /** Returns the next backoff delay, which doubles with each call up to a maximum. */
   nextDelayMs(): number {
     const delay = this.#delayMs;
     this.#delayMs = Math.min(DELAY_MS_MAX, delay * 2);

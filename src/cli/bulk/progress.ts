@@ -1,6 +1,6 @@
 /**
- * How a long command goes on: one line on the terminal, written over a few times a second, and notes that stand above it.
- * Where standard error is no terminal there is no line, only the notes.
+ * Shows the progress of a long command as a single line on standard error, redrawn a few times per second. Warnings are
+ * printed above it. If standard error is not a terminal, only the warnings are printed.
  */
 
 import type { TimerHandle } from '../../base/ports.ts';
@@ -14,20 +14,20 @@ export interface Terminal {
   write(text: string): unknown;
 }
 
-/** Standard error without the progress line, even on a terminal. */
+/** An output that prints warnings to standard error but never shows the progress line, even on a terminal. */
 export const NOTES_ONLY: Terminal = { write: (text) => process.stderr.write(text) };
 
 const PERIOD_MS = 250;
 const ERASE = '\r\u001b[K';
 const BAR_LENGTH = 12;
 
-/** What the line shows; the worker keeps it up to date. */
+/** The counters shown in the progress line. The running command updates them. */
 export interface Figures {
   rows: number;
   failed: number;
-  /** Of `total`: bytes or partitions. */
+  /** The number of bytes or partitions processed so far, depending on `unit`. */
   done: number;
-  /** 0: nobody knows. */
+  /** The total number of bytes or partitions, or 0 if it is unknown. */
   total: number;
   readonly unit: 'bytes' | 'partitions';
 }
@@ -68,7 +68,7 @@ export class Progress {
     return total === 0 || since <= 0 ? null : (elapsedMs / since) * (total - done);
   }
 
-  /** Writes a line above the bar, with control characters escaped. */
+  /** Prints a message above the progress line, with control characters escaped. */
   note(line: string): void {
     this.#terminal.write(`${this.#terminal.isTTY === true ? ERASE : ''}${printable(line)}\n`);
   }
@@ -100,7 +100,7 @@ export function countText(count: number): string {
   return count.toLocaleString('en');
 }
 
-/** `300,000 rows in 2.4 s (125,000 rows/s)`. */
+/** Formats a summary such as `300,000 rows in 2.4 s (125,000 rows/s)`. */
 export function summaryText(rows: number, elapsedMs: number): string {
   const seconds = elapsedMs / 1000;
   const rate = Math.round(rows / Math.max(0.001, seconds));

@@ -1,6 +1,7 @@
 /**
- * Rows as people bring them, as nodes read them: in UTF-8, one a line. Files come in UTF-16, with line ends of one carriage
- * return, as one JSON array, or with rows spread over several lines. Each piece is changed as it comes.
+ * Normalizes JSON import input to what the nodes expect: UTF-8 with one row per line. It accepts UTF-16, CR line
+ * endings, a single JSON array of rows, and pretty-printed rows that span several lines. The input is converted as a
+ * stream.
  */
 import { encodingOfJson } from '../../io/fs/text-encoding.ts';
 
@@ -16,28 +17,30 @@ const OPEN_OBJECT = 0x7b;
 const CLOSE_OBJECT = 0x7d;
 const NOTHING: Uint8Array = new Uint8Array(0);
 
-/** Nothing but blanks for so long: there is no telling what comes. */
+/**
+ * The maximum number of bytes buffered to detect the input's layout, for example if it starts with a lot of whitespace.
+ */
 const HEAD_BYTES_MAX = 65_536;
 
-/** Each byte has its place in what comes out. */
+/** A streaming converter to one row per line. It only replaces bytes, so offsets are the same in input and output. */
 interface Layout {
   take(text: Uint8Array): Uint8Array;
   end(): Uint8Array;
 }
 
 export class RowLines {
-  /** The first bytes, while they do not tell how the file is written. */
+  /** The first bytes of the input, buffered until its encoding and layout can be detected. */
   #head: Uint8Array = NOTHING;
-  /** Null: it is in UTF-8. */
+  /** The decoder for UTF-16 input, or null if the input is UTF-8. */
   #decoder: InstanceType<typeof TextDecoder> | null = null;
   #layout: Layout | null = null;
 
-  /** What errors count: in an array, lines say nothing. */
+  /** The unit of positions in error messages: rows for arrays and pretty-printed JSON, otherwise lines. */
   get unit(): 'line' | 'row' {
     return this.#layout instanceof Documents ? 'row' : 'line';
   }
 
-  /** It is an array without an end. */
+  /** True if the input is a JSON array whose closing bracket has not been seen. */
   get isCutShort(): boolean {
     return this.#layout instanceof Documents && this.#layout.isOpen;
   }
@@ -46,13 +49,13 @@ export class RowLines {
     return this.#decoder === null && this.#layout instanceof Lines;
   }
 
-  /** All lines of what begins with the first of `pieces`. */
+  /** Converts an entire input, given as chunks, and yields the normalized text. */
   async *of(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     for await (const piece of pieces) yield this.#take(piece);
     yield this.#end();
   }
 
-  /** What comes behind the first `offset` bytes of these lines. `open` reads the file from a place on. */
+  /** Yields the normalized text, skipping its first `offset` bytes. `open` reads the file from a given byte offset. */
   async *behind(offset: number, open: (start: number) => AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     let left = offset;
     for await (const text of this.of(open(0))) {
@@ -71,7 +74,10 @@ export class RowLines {
     return this.#begin(this.#head.length >= HEAD_BYTES_MAX);
   }
 
-  /** `isAll`: no more will tell. */
+  /**
+   * Detects the encoding and layout and converts the buffered bytes. Returns an empty array if more input is needed,
+   * unless `isFinal` is true.
+   */
   #begin(isAll: boolean): Uint8Array {
     const head = this.#head;
     const encoding = encodingOfJson(head);
@@ -87,7 +93,7 @@ export class RowLines {
     this.#head = NOTHING;
     const text = this.#decoded(head);
     if (this.#layout instanceof Lines) return this.#layout.take(text);
-    // A title above the array is a wrong line, and no part of the first row.
+    // Keep a title above the JSON on its own line, so that it is reported as invalid and does not spoil the first row.
     const titleEnd = text.findIndex((byte) => byte === OPEN_ARRAY || byte === OPEN_OBJECT);
     const title = new Lines();
     return Buffer.concat([
@@ -109,9 +115,11 @@ export class RowLines {
   }
 }
 
-/** One row a line. A carriage return alone ends one, too. */
+/** Converts input that already has one row per line, replacing each lone carriage return with a line feed. */
 class Lines implements Layout {
-  /** The last byte was one, and what comes next tells what it is. */
+  /**
+   * True if the last chunk ended with a carriage return, which is held back until the next byte shows if it is CRLF.
+   */
   #isHeld = false;
 
   take(piece: Uint8Array): Uint8Array {
@@ -134,14 +142,14 @@ class Lines implements Layout {
   }
 }
 
-/** Rows in an array, or one behind the other, with line ends anywhere: a line ends where a row does, and nowhere else. */
+/** Converts a JSON array of rows, or a sequence of pretty-printed rows, so that each row occupies exactly one line. */
 class Documents implements Layout {
-  /** Of the rows: 1 in an array. */
+  /** The nesting depth at which rows start: 1 inside an array, otherwise 0. */
   readonly #rowDepth: number;
   #depth = 0;
   #isInText = false;
   #isEscaped = false;
-  /** A row has ended, and its line not yet. */
+  /** True after the end of a row, until the next line break. */
   #isBehindRow = false;
   #isOver = false;
 
@@ -154,7 +162,7 @@ class Documents implements Layout {
   }
 
   take(piece: Uint8Array): Uint8Array {
-    if (this.#isOver) return piece; // what stands behind the array is no row, and is told to be none
+    if (this.#isOver) return piece; // Text after the array passes through and is reported as invalid.
     const text = Uint8Array.from(piece);
     for (let at = 0; at < text.length && !this.#isOver; at += 1) {
       const byte = text[at] as number;
@@ -171,7 +179,7 @@ class Documents implements Layout {
     if (this.#isEscaped) this.#isEscaped = false;
     else if (byte === BACKSLASH) this.#isEscaped = true;
     else if (byte === QUOTE) this.#isInText = false;
-    return byte === LINE_FEED ? CARRIAGE_RETURN : byte; // either is a mistake, but one of this row alone
+    return byte === LINE_FEED ? CARRIAGE_RETURN : byte; // Still invalid JSON, but the row stays on one line.
   }
 
   #between(byte: number): number {

@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import { InputError } from './input-error.ts';
 
-/** Below this many characters, ordinary words are too often valid unpadded base64 of some text. */
+/** The minimum length at which unpadded text is taken for base64. Shorter ordinary words are too often valid base64. */
 const UNPADDED_LENGTH_MIN = 12;
 
 function parseBase64(text: string): Buffer | null {
@@ -10,7 +10,10 @@ function parseBase64(text: string): Buffer | null {
   return bytes.toString('base64') === text ? bytes : null;
 }
 
-/** `subject` names the field in the message. @throws InputError unless `text` is canonical base64 */
+/**
+ * Decodes a base64 field. `subject` names the field in the error message.
+ * @throws InputError unless `text` is canonical base64.
+ */
 export function decodeBase64(text: unknown, subject: string, line: number): Buffer {
   const bytes = typeof text === 'string' ? parseBase64(text) : null;
   if (bytes !== null) return bytes;

@@ -4,10 +4,13 @@ import { InputError, quoted } from './input-error.ts';
 import { JsonCursor } from './json-cursor.ts';
 import type { RowSet } from './row-set.ts';
 
-/** Members that are imported, or that only have a meaning inside Consul's own log. */
+/** JSON fields that produce no "left out" warning, because they are imported or only matter inside Consul. */
 const UNREPORTED = new Set(['key', 'value', 'createindex', 'modifyindex', 'lockindex']);
 
-/** `isDetected` is false if the user specified the format. @throws InputError */
+/**
+ * Adds the entries of a Consul export to `rows`. `isDetected` is false if the user specified the format.
+ * @throws InputError if the input is malformed or ambiguous.
+ */
 export function readConsul(text: string, rows: RowSet, isDetected: boolean): void {
   const json = new JsonCursor(text);
   for (const _ of json.entries()) {

@@ -1,4 +1,7 @@
-/** Converts a complete input in any format other than NDJSON, so that nothing is stored unless all of it is valid. */
+/**
+ * Converts input in any format other than NDJSON to rows. The entire input is converted first, so that nothing is
+ * stored unless all of it is valid.
+ */
 import { KeyvalError } from '../../errors.ts';
 import { readConsul } from './consul.ts';
 import { readEnv } from './env.ts';
@@ -13,7 +16,7 @@ export type ConvertedFormat = Exclude<InputFormat, 'ndjson'>;
 
 export interface Conversion {
   readonly format: ConvertedFormat;
-  /** The format, encoding and separator, for the user. */
+  /** A description of the format, encoding and separator that is shown to the user. */
   readonly description: string;
   readonly rows: RowSet;
 }
@@ -27,7 +30,10 @@ export const formatNames: Readonly<Record<ConvertedFormat, string>> = {
   env: 'a .env file',
 };
 
-/** @throws KeyvalError KV_BAD_REQUEST with the line and the cause if the input is malformed or ambiguous */
+/**
+ * Parses the input in the given format and returns its validated rows.
+ * @throws KeyvalError KV_BAD_REQUEST, with the line and the cause, if the input is malformed or ambiguous.
+ */
 export async function convert(bytes: Uint8Array, format: ConvertedFormat, options: InputOptions): Promise<Conversion> {
   const rows = new RowSet(options.force === true);
   const encoding = encodingOf(bytes, options.encoding);

@@ -9,7 +9,7 @@ import { JsonCursor } from './json-cursor.ts';
 import type { InputFormat } from './options.ts';
 import { hasSeparator, isHeader, SEPARATOR_LINE } from './table-layout.ts';
 
-/** Text that does not start with JSON is classified by this many characters. */
+/** The number of leading characters examined to detect the format of input that does not start with JSON. */
 export const SAMPLE_LENGTH = 65_536;
 
 const JSON_START = /\s*(?:\[\s*)?\{\s*"|\s*\[\s*["\]]/y;
@@ -95,7 +95,7 @@ function detectJson(text: string, start: number, isFinal: boolean): InputFormat 
 
 function formatOfEntry(names: readonly string[]): InputFormat {
   if (!names.some((name) => name.startsWith('key'))) return 'ndjson';
-  // An HTTP listing has the size in place of a large value.
+  // An HTTP listing shows only the size (`bytes`) of a large value.
   if (names.includes('bytes') && names.length === 2) return 'listing';
   return names.map((name) => FORMAT_BY_MEMBER.get(name)).find(Boolean) ?? 'ndjson';
 }

@@ -20,7 +20,10 @@ export function isAssignment(line: string): boolean {
   return ASSIGNMENT.test(line.trimStart());
 }
 
-/** @throws InputError */
+/**
+ * Adds the variables of a `.env` file to `rows`.
+ * @throws InputError if a line is invalid or ambiguous.
+ */
 export function readEnv(source: string, rows: RowSet): void {
   const text = `${source.replace(/\r\n?/g, '\n')}\n`;
   const lines = new LineCounter(text);
@@ -46,7 +49,7 @@ interface Assignment {
   readonly line: number;
   readonly key: string;
   readonly rows: RowSet;
-  /** The line starts with `export`, so it was probably written for a shell. */
+  /** True if the line starts with `export`, which suggests that it was written for a shell. */
   readonly isExport: boolean;
 }
 

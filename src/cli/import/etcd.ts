@@ -10,7 +10,10 @@ import type { RowSet } from './row-set.ts';
 const ENTRY_MEMBERS = new Set(['key', 'value', 'lease', 'createrevision', 'modrevision', 'version']);
 const RESPONSE_MEMBERS = new Set(['header', 'kvs', 'more', 'count']);
 
-/** @throws InputError */
+/**
+ * Adds the keys in the JSON output of `etcdctl get` to `rows`.
+ * @throws InputError if the input is malformed or looks incomplete.
+ */
 export function readEtcd(text: string, rows: RowSet): void {
   const json = new JsonCursor(text);
   let hasValues = false;

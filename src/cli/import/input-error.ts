@@ -1,4 +1,4 @@
-/** A reason why an input cannot be imported. `convert` adds the format and turns it into a KeyvalError. */
+/** An error in an import's input, with its line number. `convert` wraps it in a KeyvalError that names the format. */
 export class InputError extends Error {
   constructor(line: number, problem: string) {
     super(`line ${line}: ${problem}`);

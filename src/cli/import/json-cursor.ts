@@ -1,6 +1,6 @@
 /**
- * Walks through JSON text one member at a time. Unlike `JSON.parse` on the complete text, it knows the line of every entry,
- * accepts several documents in a row and finds duplicate members. Every method throws InputError on invalid JSON.
+ * A pull parser for JSON text. Unlike `JSON.parse`, it tracks the line of every entry, accepts several consecutive
+ * documents and detects duplicate members. Every method throws InputError on invalid JSON.
  */
 import { InputError, quoted } from './input-error.ts';
 import { LineCounter } from './text.ts';
@@ -38,7 +38,7 @@ export class JsonCursor {
     return this.#text.charAt(this.#at);
   }
 
-  /** Stops at each element of an array. The caller must read the element. */
+  /** Yields once per element of an array. The caller must consume the element before continuing. */
   *elements(): Generator<void> {
     this.#expect('[');
     if (this.#take(']')) return;
@@ -63,7 +63,9 @@ export class JsonCursor {
     this.#expect('}', "',' or '}'");
   }
 
-  /** Stops at each top-level value, or at each of its elements if it is an array. The caller must read the value. */
+  /**
+   * Yields once per top-level value, or once per element if the value is an array. The caller must consume each value.
+   */
   *entries(): Generator<void> {
     while (this.peek() !== '') {
       if (this.peek() === '[') yield* this.elements();

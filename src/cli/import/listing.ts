@@ -7,7 +7,10 @@ import type { RowSet } from './row-set.ts';
 const MEMBERS = new Set(['key', 'key64', 'keybase64', 'value', 'value64', 'valuebase64', 'revision', 'ttlms', 'bytes']);
 const NO_VALUES = 'list the keys with ?values, or run keyval scan without --keys-only';
 
-/** @throws InputError */
+/**
+ * Adds the entries of a keyval listing to `rows`.
+ * @throws InputError if the input is malformed or has no values.
+ */
 export function readListing(text: string, rows: RowSet): void {
   const json = new JsonCursor(text);
   const base64 = new Base64Evidence();
@@ -23,7 +26,7 @@ export function readListing(text: string, rows: RowSet): void {
       const fix = members.has('bytes') ? 'HTTP listings omit values above 1 MiB, so use keyval export' : NO_VALUES;
       throw new InputError(line, `the entry ${quoted(key.toString())} has no value; ${fix}`);
     }
-    // keyval writes revisions as strings. An entry with another kind comes from a program that may encode its values.
+    // keyval writes revisions as strings. A numeric revision suggests another program, which may base64-encode values.
     if (typeof members.get('revision') === 'number' && typeof value === 'string') base64.add(value);
     if (members.has('revision')) rows.remark(line, 'left out: revisions, because the cluster assigns new ones');
     rows.add({ line, key, value, ttlMs: readTtl(line, members) }, 'replace');
@@ -33,7 +36,7 @@ export function readListing(text: string, rows: RowSet): void {
   }
 }
 
-/** Returns the member `name` in whichever of its three spellings the entry has, or null if it has none. */
+/** Returns the field `name`, `name64` or `nameBase64` of an entry, decoded if necessary, or null if it has none. */
 function readBytes(line: number, members: Members, name: string): string | Buffer | null {
   const [spelling, other] = [name, `${name}64`, `${name}base64`].filter((one) => members.has(one));
   if (spelling === undefined) return null;

@@ -28,7 +28,10 @@ export const inputOptionTable: OptionTable = {
   force: flag('store input as it is, even if it looks incomplete or encoded'),
 };
 
-/** @throws KeyvalError KV_USAGE if a value is invalid */
+/**
+ * Parses the command-line options that describe the input of an import.
+ * @throws KeyvalError KV_USAGE if a value is invalid.
+ */
 export function readInputOptions(values: Values): InputOptions {
   return {
     format: values.oneOf('format', inputFormats),

@@ -1,13 +1,13 @@
-/** The validated rows of an input, as the NDJSON that the nodes load, and a report of what was left out. */
+/** Collects the validated rows of an import as NDJSON, together with warnings about data that was left out. */
 import { isUtf8 } from 'node:buffer';
 import { TTL_MS_LIMIT } from '../../bulk/rows.ts';
 import { KEY_BYTES_MAX, VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { countText } from '../bulk/progress.ts';
 import { InputError, quoted } from './input-error.ts';
 
-/** Bounds the memory for an input of very short rows. */
+/** The maximum number of rows in a converted input, which bounds memory use when rows are very short. */
 export const ROWS_MAX = 2_000_000;
-/** Bounds the report when every entry has another unknown member. */
+/** The maximum number of distinct warnings, in case every entry has a different unknown field. */
 const REMARKS_MAX = 30;
 const CHUNK_LENGTH = 256 * 1024;
 
@@ -26,7 +26,7 @@ export class RowSet {
   readonly #indexByKey: Map<string, number> = new Map();
   readonly #remarks: Map<string, { readonly line: number; count: number }> = new Map();
 
-  /** With `force`, `suspect` adds a remark and does not throw. */
+  /** If `force` is true, suspicious input produces a warning instead of an error. */
   constructor(force: boolean) {
     this.#force = force;
   }
@@ -60,7 +60,7 @@ export class RowSet {
     this.#lines[index] = row.line;
   }
 
-  /** Records something that the user should know. Equal remarks are counted. */
+  /** Records a warning for the user. Identical warnings are merged and counted. */
   remark(line: number, text: string): void {
     const known = this.#remarks.get(text);
     if (known !== undefined) known.count += 1;
@@ -68,7 +68,10 @@ export class RowSet {
     else throw new InputError(line, `the input has more than ${REMARKS_MAX} kinds of unknown members; remove them`);
   }
 
-  /** Reports well-formed input that is probably not what the user wants to store. @throws InputError without `force` */
+  /**
+   * Reports well-formed input that is probably not what the user wants to store.
+   * @throws InputError unless `force` is set.
+   */
   suspect(line: number, problem: string, fix: string): void {
     if (!this.#force) throw new InputError(line, `${problem}; ${fix}, or pass --force to store the input as it is`);
     this.remark(line, `accepted with --force: ${problem}`);

@@ -13,10 +13,10 @@ import { detectFormat, SAMPLE_LENGTH } from './detect.ts';
 import { hasTableOptions, type InputFormat, type InputOptions } from './options.ts';
 import { encodingOf } from './text.ts';
 
-/** The limit for a converted input. It leaves room for the largest value in base64. */
+/** The maximum size of an input that needs conversion. It is large enough for the largest value in base64. */
 export const CONVERTED_BYTES_MAX: number = 128 * 1024 * 1024;
 
-/** Files that people try to import and that are not text, by their first bytes. */
+/** The magic numbers of binary files that users may try to import, each with its error message. */
 const BINARY_FILES: readonly (readonly [start: RegExp, problem: string])[] = [
   [/^1f8b/, 'is compressed with gzip; pipe it through gunzip'],
   [/^(504b0304|d0cf11e0)/, 'is a spreadsheet or a ZIP archive; save the sheet as CSV'],
@@ -25,7 +25,7 @@ const BINARY_FILES: readonly (readonly [start: RegExp, problem: string])[] = [
 
 export interface Input {
   readonly path: string;
-  /** Null for a pipe or a device, which can be read only once. */
+  /** The file size in bytes, or null for a pipe or a device, which can be read only once. */
   readonly size: number | null;
   open(start: number): AsyncIterable<Uint8Array>;
 }
@@ -35,14 +35,14 @@ export class ImportSource {
   readonly #options: InputOptions;
   readonly #report: (message: string) => void;
   readonly #lines: RowLines = new RowLines();
-  /** The chunks that have been read from `#rest`. */
+  /** The input chunks that have been read so far and are still buffered. */
   #chunks: Uint8Array[] = [];
   #length = 0;
   #rest: AsyncIterator<Uint8Array> | null = null;
   #prepared: Promise<void> | null = null;
   #conversion: Conversion | null = null;
 
-  /** `report` receives what was detected and what was left out. */
+  /** `report` prints messages about the detected format and about data that was left out. */
   constructor(input: Input, options: InputOptions, report: (message: string) => void) {
     this.#input = input;
     this.#options = options;
@@ -58,7 +58,7 @@ export class ImportSource {
     return this.#lines.isCutShort;
   }
 
-  /** Returns where line `line` of `read()` is in the input, such as `line 17`. */
+  /** Maps a line number of the NDJSON output to its position in the original input, such as `line 17`. */
   locate(line: number): string {
     return this.#conversion === null ? `${this.#lines.unit} ${line}` : `line ${this.#conversion.rows.sourceLine(line)}`;
   }
@@ -75,7 +75,10 @@ export class ImportSource {
     return { bytes, digest: hash.digest('hex') };
   }
 
-  /** Detects the format and converts the input, once. @throws KeyvalError if the input cannot be imported */
+  /**
+   * Detects the format and converts the input. Repeated calls return the same promise.
+   * @throws KeyvalError if the input cannot be imported.
+   */
   prepare(): Promise<void> {
     this.#prepared ??= this.#prepare().catch(async (error: unknown) => {
       await this.#rest?.return?.();
@@ -138,7 +141,7 @@ export class ImportSource {
     }
   }
 
-  /** Returns false at the end of the input. */
+  /** Reads the next chunk of the input into the buffer. Returns false at the end of the input. */
   async #readChunk(): Promise<boolean> {
     this.#rest ??= this.#input.open(0)[Symbol.asyncIterator]();
     const next = await this.#rest.next();
@@ -175,7 +178,10 @@ function rejectBinary(bytes: Buffer): void {
   if (problem !== undefined) throw new KeyvalError('KV_BAD_REQUEST', `nothing was stored: the input ${problem}`);
 }
 
-/** Recognises an export of Consul or etcd from which the members that identify it were removed. */
+/**
+ * Returns true if all values in the sample look like base64, as in a Consul or etcd export whose identifying fields
+ * were removed.
+ */
 function hasBase64Values(sample: string): boolean {
   const evidence = new Base64Evidence();
   for (const [, value = ''] of sample.matchAll(/"value"\s*:\s*"([^"]*)"/g)) evidence.add(value);

@@ -6,7 +6,10 @@ import type { InputOptions } from './options.ts';
 const SEPARATORS = [',', ';', '\t', '|'];
 /** The header row must be within this many characters from the start. */
 const HEAD_LENGTH = 65_536;
-/** Excel's way to declare the separator. Saving the file again may add quotes and empty fields. */
+/**
+ * Matches the `sep=` line with which Excel declares the separator. Saving the file again may add quotes and empty
+ * fields.
+ */
 export const SEPARATOR_LINE: RegExp = /^"?sep=(.)"?[,;\t]*$/i;
 
 const KEY_NAMES = ['key', 'key64', 'keybase64'];
@@ -17,9 +20,9 @@ export interface TableLayout {
   readonly separator: string;
   /** The line of the header row, or of the first row if `--columns` names the columns. */
   readonly line: number;
-  /** The offset of that line in the text. */
+  /** The offset in the text at which the header row, or the first row, starts. */
   readonly offset: number;
-  /** The lines above it, except for blank lines and the `sep=` line. */
+  /** The lines above the header row, except for blank lines and the `sep=` line. */
   readonly titles: readonly TextLine[];
 }
 
@@ -56,7 +59,10 @@ export function hasSeparator(line: string): boolean {
   return SEPARATORS.some((separator) => line.includes(separator));
 }
 
-/** @throws InputError if the table has no header row, or its separator is ambiguous */
+/**
+ * Finds the separator and the header row of a CSV or TSV text.
+ * @throws InputError if there is no header row or the separator is ambiguous.
+ */
 export function findLayout(text: string, options: InputOptions): TableLayout {
   const lines = [...filledLines(text.slice(0, HEAD_LENGTH))];
   const declared = SEPARATOR_LINE.exec(lines[0]?.text ?? '')?.[1];
@@ -117,7 +123,10 @@ function namesKeyAndValue(header: readonly string[], options: InputOptions): boo
   return keyIndexes(header, options).length > 0 && valueIndexes(header, options).length > 0;
 }
 
-/** @throws InputError if a column is missing or ambiguous */
+/**
+ * Finds the key, value and TTL columns in a header row.
+ * @throws InputError if a column is missing or ambiguous.
+ */
 export function findColumns(header: readonly string[], line: number, options: InputOptions): Columns {
   const single = (role: string, [index, other]: readonly number[]): number | undefined => {
     if (index === undefined || other === undefined) return index;

@@ -9,12 +9,17 @@ import { type Columns, findColumns, findLayout, splitLine, type TableLayout } fr
 import { LineCounter } from './text.ts';
 
 const TOTAL = /^((grand |sub)?total|sum):?$/i;
-/** The line below the header in Markdown and in the output of sqlcmd or sqlite3. */
+/** Matches the horizontal rule below the header in Markdown tables and in the output of sqlcmd or sqlite3. */
 const RULE = /^\s*:?[-=]{3,}:?\s*$/;
-/** PostgreSQL, MySQL and `keyval scan` write these in tab-separated text, but CSV has no escapes. */
+/**
+ * Matches the backslash escapes that PostgreSQL, MySQL and `keyval scan` write in TSV. They are not decoded on import.
+ */
 const BACKSLASH_ESCAPE = /\\[\\nNrtx]/;
 
-/** Returns the separator that it found. @throws InputError */
+/**
+ * Adds the records of a CSV or TSV text to `rows` and returns the separator.
+ * @throws InputError if the table is malformed or ambiguous.
+ */
 export function readTable(text: string, rows: RowSet, options: InputOptions): string {
   if (text.trim() === '') return options.separator ?? ',';
   const layout = findLayout(text, options);
@@ -46,7 +51,7 @@ function parseRecords(
   onRecord: (record: string[], line: number) => void,
 ): void {
   const bytes = Buffer.from(body);
-  // csv-parse reports the line on which a record ends, and counts a quoted CRLF twice.
+  // Count lines here, because csv-parse reports the line on which a record ends and counts a quoted CRLF twice.
   const lines = new LineCounter(bytes);
   let start = 0;
   const currentLine = (): number => {
@@ -88,9 +93,9 @@ class Table {
   readonly #headerNames: readonly string[];
   readonly #rows: RowSet;
   readonly #base64: Base64Evidence = new Base64Evidence();
-  /** Indexes of the columns that have no header and no meaning. */
+  /** The indexes of the unused columns whose header is empty. */
   readonly #unnamed: readonly number[];
-  /** The sum of the values so far, or NaN if one of them is not a number. */
+  /** The sum of the values so far, used to detect a spreadsheet's total row. NaN if a value is not a number. */
   #sum = 0;
 
   constructor(header: readonly string[], line: number, rows: RowSet, options: InputOptions) {
@@ -155,7 +160,10 @@ class Table {
     }
   }
 
-  /** Concatenated files can have their columns in different orders, so the two names may be in any field. */
+  /**
+   * Returns true if a record repeats the header. The names may be in any column, because concatenated files can order
+   * their columns differently.
+   */
   #isHeader(record: readonly string[]): boolean {
     return this.#headerNames.every((name) => record.some((field) => normalizeName(field) === name));
   }
@@ -164,7 +172,7 @@ class Table {
     const { ttl } = this.#columns;
     const text = ttl === null ? '' : (record[ttl.index] as string).trim();
     if (ttl === null || text === '') return undefined;
-    // pandas writes 60000.0 in a column that has empty cells. Three zeros may follow a thousands separator.
+    // Accept 60000.0, which pandas writes in a column with empty cells, but not 60.000, which may mean 60,000.
     if (/^\d+(\.00?)?$/.test(text)) return Number(text) * ttl.unitMs;
     throw new InputError(line, `a TTL must be empty or consist of digits only, got ${quoted(text)}`);
   }

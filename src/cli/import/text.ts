@@ -12,7 +12,10 @@ export function encodingOf(bytes: Uint8Array, requested: string | undefined): st
   return hasMark || requested === undefined ? encodingOfJson(bytes) : requested;
 }
 
-/** Returns the text without its byte order mark. @throws InputError if the bytes are not text in `encoding` */
+/**
+ * Decodes the input and strips its byte order mark.
+ * @throws InputError if the bytes are not valid text in `encoding`.
+ */
 export function decodeText(bytes: Uint8Array, encoding: string): string {
   let text: string;
   try {

@@ -1,10 +1,13 @@
-/** The program that the guard runs when `keyval lock` has died. It ends the job before the lease expires. */
+/**
+ * Terminates the command started by `keyval lock`, and its descendants, before the lock's lease expires. The guard
+ * process (guard.ts) runs this script if `keyval lock` itself has died.
+ */
 import { errorsWritten, note, surviveClosedPipes } from '../shared/streams.ts';
 import { describeProcesses, type JobIdentity, JobProcesses } from './job-processes.ts';
 import { FORWARDED } from './signals.ts';
 
 surviveClosedPipes();
-// The sender that killed keyval may keep signalling its process group.
+// Ignore signals: the process that killed keyval may keep signalling its process group.
 for (const signal of FORWARDED) process.on(signal, () => undefined);
 
 const job = new JobProcesses(JSON.parse(process.argv[2] ?? '') as JobIdentity);

@@ -1,11 +1,13 @@
 /**
- * The guard is an idle shell that runs next to a job and has two tasks.
+ * The guard is an idle shell that runs alongside the job (the command of `keyval lock` and its descendants). It has two
+ * tasks.
  *
- * It ends the job if keyval dies, for example from SIGKILL: when its standard input closes, it runs end-job.ts.
+ * First, it terminates the job if keyval dies, for example from SIGKILL: when its standard input closes, it runs
+ * end-job.ts.
  *
- * It also reports the signals that it receives. A signal that reached both keyval and the guard was sent to many
- * processes at once (by Ctrl-C, `kill -- -PGID` or systemd), so the job already has it and keyval must not forward it.
- * Node.js does not report the sender of a signal, so there is no direct way to know that.
+ * Second, it reports the signals that it receives. A signal that reached both keyval and the guard was broadcast (by
+ * Ctrl-C, `kill -- -PGID` or systemd), so the job already has it and keyval must not forward it. Node.js does not
+ * report the sender of a signal, so there is no direct way to detect this.
  */
 import { type ChildProcessByStdio, spawn } from 'node:child_process';
 import { extname } from 'node:path';
@@ -21,12 +23,14 @@ const END_JOB = fileURLToPath(new URL(`./end-job${extname(import.meta.url)}`, im
 
 /** A guard that does not reply within this time is treated as if it had not received the signal. */
 const REPLY_MS = 500;
-/** An older report belongs to a signal that only the guard received. */
+/** How long the guard's report of a signal stays valid. An older report is for a signal that keyval did not receive. */
 const REPORT_VALID_MS = 1000;
 
 const REPORTED = [...FORWARDED, 'SIGTSTP'].map((signal) => signal.slice('SIG'.length));
 
-/** The script takes its parameters from the environment, so that `pkill -f keyval` does not match it. */
+/**
+ * The guard's shell script. It takes its parameters from the environment, so that `pkill -f keyval` does not match it.
+ */
 const SCRIPT = `
 trap '' PIPE TTIN TTOU
 for name in ${REPORTED.join(' ')}; do trap "interrupted=1; echo SIG$name 2>/dev/null" $name; done

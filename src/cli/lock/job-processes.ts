@@ -1,5 +1,5 @@
 /**
- * Finds and signals the processes of a job.
+ * Finds and signals the processes of a job, that is, the command of `keyval lock` and everything that it starts.
  *
  * A process group is not enough. In a terminal the job must stay in keyval's group, because Node.js can only create a
  * group together with a session, which would detach the job from the terminal. Programs such as `timeout` and `setsid`
@@ -13,21 +13,24 @@
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import { descriptorsOf, environmentOf, listProcesses, type ProcessInfo } from '../../io/process/process-table.ts';
 
-/** Holds the IDs of the jobs that a process belongs to, separated by spaces. Nested locks add one each. */
+/**
+ * The environment variable that lists the IDs of the jobs a process belongs to, separated by spaces. Each nested
+ * `keyval lock` adds one.
+ */
 export const JOB_VARIABLE = 'KEYVAL_LOCK_JOB';
 
-/** The time from SIGTERM to SIGKILL when the lock is lost. It leaves a margin within the promised second. */
+/** The delay between SIGTERM and SIGKILL when the lock is lost, chosen so that the job is gone within one second. */
 const GRACE_MS = 500;
 /** How long to wait for processes that survive SIGKILL, because they are blocked in the kernel or cannot be signalled. */
 const GIVE_UP_MS = 3000;
 const POLL_MS = 10;
 
-/** Identifies a job. It is JSON, because the guard passes it to another process. */
+/** Identifies a job. It must be JSON-serializable, because the guard passes it to another process. */
 export interface JobIdentity {
   readonly id: string;
   /** The process that keyval started. Absent until it runs. */
   readonly root?: { readonly pid: number; readonly started: number; readonly leadsSession: boolean };
-  /** The marker socket as /proc names it. */
+  /** The /proc link target, such as `socket:[4711]`, of the socket that the job's processes inherit as a marker. */
   readonly marker?: string;
 }
 
@@ -47,7 +50,7 @@ export class JobProcesses {
     const table = listProcesses();
     if (table.length === 0) return root === undefined ? [] : rootWithoutTable(root.pid);
     const all = table.filter(({ started }) => started >= (root?.started ?? 0));
-    // If another process has the root's pid now, the session of that number is no longer the job's.
+    // If the root's pid has been reused, the session with that ID no longer belongs to the job.
     const isPidReused = all.some(({ pid, started }) => pid === root?.pid && started !== root.started);
     const session = root?.leadsSession && !isPidReused ? root.pid : null;
     const found = new Set(all.filter((info) => info.session === session || this.#isKnownOrMarked(info)));
@@ -98,7 +101,10 @@ export class JobProcesses {
     return this.list();
   }
 
-  /** Scans twice, because a single scan misses a process whose parent forks it and exits during the scan. */
+  /**
+   * Returns true if no process of the job is left. Scans twice, because a single scan misses a process whose parent
+   * forks it and exits during the scan.
+   */
   isGone(): boolean {
     return this.list().length === 0 && this.list().length === 0;
   }
@@ -109,13 +115,16 @@ export function signalEach(processes: readonly ProcessInfo[], signal: NodeJS.Sig
   for (const { pid } of processes) send(pid, signal);
 }
 
-/** Where processes cannot be listed, as on Windows, the job is the process that keyval started and its group. */
+/**
+ * The fallback for systems that cannot list processes, such as Windows. Returns only the process that keyval started,
+ * if it or its process group is still alive.
+ */
 function rootWithoutTable(pid: number): ProcessInfo[] {
   const root = { pid, parent: 0, group: pid, session: pid, started: 0, isStopped: false, ignoredSignals: 0 };
   return send(pid, 0) || send(-pid, 0) ? [root] : [];
 }
 
-/** Returns false if the process has exited or belongs to another user. In the second case the next scan still lists it. */
+/** Sends a signal. Returns false if the process has exited or belongs to another user. */
 function send(pid: number, signal: NodeJS.Signals | 0): boolean {
   try {
     return process.kill(pid, signal);

@@ -20,7 +20,7 @@ import { describeProcesses, JOB_VARIABLE, type JobIdentity, JobProcesses, signal
 import { cannotRun, type Launched, launch, SIGNAL_MAX } from './launch.ts';
 import { TERMINATING } from './signals.ts';
 
-/** The interval between checks for remaining processes doubles from the first value up to the second. */
+/** The bounds of the interval between checks for remaining processes. The interval doubles after each check. */
 const POLL_MS_MIN = 5;
 const POLL_MS_MAX = 200;
 /** After this time keyval prints which processes it is waiting for. */
@@ -67,7 +67,10 @@ export class Job {
   #isMarkerOpen = true;
   #isSuspended = false;
 
-  /** @throws Failure with exit code 127 or 126 if the command cannot be started */
+  /**
+   * Starts the command together with its guard process.
+   * @throws Failure with exit code 127 or 126 if the command cannot be started.
+   */
   static async start(command: readonly string[], { variables, killAfterMs }: JobOptions): Promise<Job> {
     const id = randomUUID();
     const detached = process.platform !== 'win32' && !hasControllingTerminal();
@@ -87,7 +90,8 @@ export class Job {
     const pid = child.pid as number;
     const marker = descriptorsOf(pid).get(markerFd);
     const self = findProcess(process.pid);
-    // A very short command may have exited already. Its descendants are still younger than keyval.
+    // A very short command may have exited already. Then use keyval's start time as the lower bound for its
+    // descendants.
     const started = (findProcess(pid) ?? self)?.started ?? 0;
     const root = { pid, started, leadsSession: detached };
     const identity: JobIdentity = { id, root, ...(marker?.startsWith('socket:') ? { marker } : {}) };
@@ -150,8 +154,8 @@ export class Job {
   }
 
   /**
-   * Returns the processes that have no reason to exit. If the command was killed directly, that is all of them.
-   * Otherwise it is those that ignored the signal, as a script's background commands ignore SIGINT, and their children.
+   * Returns the processes that no signal has asked to exit. If only the command itself was killed, that is all of them.
+   * Otherwise it is those that ignored the signal (a script's background commands ignore SIGINT) and their children.
    */
   #unawareProcesses(): ProcessInfo[] {
     const unaware = new Map<number, ProcessInfo>();
@@ -204,7 +208,9 @@ export class Job {
     });
   }
 
-  /** Stops the whole job, including processes that ignore SIGTSTP. A stopped keyval cannot renew the lock. */
+  /**
+   * Suspends the whole job, including processes that ignore SIGTSTP, because a suspended keyval cannot renew the lock.
+   */
   async suspend(): Promise<void> {
     if (this.#sharedGroup !== null) {
       await this.#enqueue('SIGTSTP');

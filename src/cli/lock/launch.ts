@@ -22,7 +22,7 @@ import { ignoresHangUp } from '../shared/starter.ts';
 
 export const SHELL = '/bin/sh';
 
-/** The exit codes that shells use. */
+/** The exit codes that shells use for a command that is not found or not executable. */
 const NOT_FOUND = 127;
 const NOT_EXECUTABLE = 126;
 
@@ -71,7 +71,10 @@ export function launch(command: readonly string[], variables: NodeJS.ProcessEnv,
   return { child, markerFd, announcesStart: spareFd !== undefined };
 }
 
-/** The supervisor catches signals so that it outlives the command. A caught signal is reset to its default in a child. */
+/**
+ * Returns the `trap` commands that let the supervisor shell survive signals and outlive the command. The command is
+ * unaffected, because caught signals are reset to their defaults in a child.
+ */
 function traps(): string {
   const untouched: readonly number[] = JOB_CONTROL.map((name) => constants.signals[name]);
   // The C library reserves 32 and 33 for its threads.
@@ -107,7 +110,10 @@ function restoreEnvironment(env: NodeJS.ProcessEnv, file: string): string {
   return `${steps.join('; ')}; set -- /usr/bin/env -- "$@";`;
 }
 
-/** False if keyval has replaced the variable. Node.js does not list a variable whose name is invalid UTF-8. */
+/**
+ * Returns true if keyval has not overridden this environment entry. That includes a variable whose name is invalid
+ * UTF-8, which Node.js does not list.
+ */
 function isUnchanged(entry: string, env: NodeJS.ProcessEnv): boolean {
   const name = nameOf(entry);
   return env[name] === process.env[name];

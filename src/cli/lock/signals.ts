@@ -19,7 +19,7 @@ export interface Recipient {
 }
 
 export class Catcher {
-  /** The first signal that arrived before there was a recipient. */
+  /** The first signal that arrived before the job started, or null if there was none. */
   interruption: NodeJS.Signals | null = null;
   readonly #waiting: AbortController = new AbortController();
   #recipient: Recipient | null = null;
@@ -39,14 +39,14 @@ export class Catcher {
   onSignal(signal: NodeJS.Signals): void {
     if (signal === 'SIGINT') this.#hasReceivedSigint = true;
     if (this.#recipient !== null) return this.#recipient.forward(signal);
-    if (signal === 'SIGWINCH') return; // It does not end a process, so it does not end the wait either.
+    if (signal === 'SIGWINCH') return; // SIGWINCH is not fatal, so it does not end the wait either.
     this.interruption ??= signal;
     this.#waiting.abort(signal);
   }
 
   /**
-   * Returns `exitCode`. If Ctrl-C has ended the job or the wait, keyval will die from SIGINT instead of exiting with 130.
-   * A shell reports both as 130, but bash only aborts a script or a loop in the first case.
+   * Returns `exitCode`. If Ctrl-C ended the job or the wait, also arranges for keyval to die from SIGINT instead of
+   * exiting with 130. A shell reports both as 130, but bash aborts a script or a loop only in the first case.
    */
   exitWith(exitCode: number): number {
     if (this.#hasReceivedSigint && exitCode === signalExitCode('SIGINT') && hasControllingTerminal()) {
