@@ -43,8 +43,8 @@ export async function takeLock(call: Call): Promise<void> {
     try {
       return await attempt(call, leaseMs, leftMs(), beganMs);
     } catch (error) {
-      // After a cluster restart, no locks are granted until old leases have expired (R9). Keep waiting as if the lock
-      // were held.
+      // A partition that restarted without its lock state grants no locks until the old leases have expired (R9).
+      // Keep waiting as if the lock were held.
       if (!(error instanceof KeyvalError) || tooEarlyMs(error) === null || leftMs() === 0) throw error;
       await node.context.pause(Math.min(TOO_EARLY_PAUSE_MS, leftMs()));
     }
