@@ -30,7 +30,7 @@ import * as layout from '../../replication/entry-layout.ts';
 import { isBeyondWindow, type Outcomes, RECORDS_MAX, RecordStatus } from '../../replication/outcomes.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { LockEntries } from '../locks/lock-entries.ts';
-import { DECIMAL_BYTES_MAX, isInt64, parseDecimal, writeDecimal } from './decimal.ts';
+import { DECIMAL_BYTES_MAX, isInt64, parseDecimal, writeDecimal } from '../operations/decimal.ts';
 import { EntryView } from './entry-view.ts';
 
 /** Outcomes: those kept in records (RecordStatus, same numbers) and those that are not. */

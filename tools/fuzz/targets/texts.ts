@@ -5,7 +5,7 @@ import { DEFAULT_PORT, formatAddress, isLoopback, parseAddress } from '../../../
 import { Values } from '../../../src/cli/shared/values.ts';
 import { parseEndpoints } from '../../../src/client/input/endpoints.ts';
 import { KeyvalError } from '../../../src/errors.ts';
-import { isInt64, parseDecimal, writeDecimal } from '../../../src/node/partition/decimal.ts';
+import { isInt64, parseDecimal, writeDecimal } from '../../../src/node/operations/decimal.ts';
 import { checkNodeOptions } from '../../../src/server/node-options.ts';
 import { mustHold, type Target } from '../target.ts';
 
@@ -29,7 +29,7 @@ export function textsTarget(): Target {
       'src/cli/shared/values.ts',
       'src/client/input/endpoints.ts',
       'src/server/node-options.ts',
-      'src/node/partition/decimal.ts',
+      'src/node/operations/decimal.ts',
     ],
     framesFrom: null,
     inputBytesMax: 200,
