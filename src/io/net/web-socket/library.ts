@@ -7,7 +7,7 @@ import { evaluateEmbeddedWs } from './embedded-ws.ts';
 
 export type WsLibrary = Pick<typeof ws, 'WebSocket' | 'WebSocketServer'>;
 
-const OWN_URL = /^file:.*\/io\/web-socket\/library\.[jt]s$/;
+const OWN_URL = /^file:.*\/io\/net\/web-socket\/library\.[jt]s$/;
 
 let library: WsLibrary | undefined;
 
