@@ -9,31 +9,8 @@ export const CHAL = 0x4348414c;
 export const PROV = 0x50524f56;
 export const WLCM = 0x574c434d;
 
-// Requests of clients
-export const GETK = 0x4745544b;
-export const PUTK = 0x5055544b;
-export const DELK = 0x44454c4b;
-export const CASK = 0x4341534b;
-export const INCR = 0x494e4352;
-export const TTLK = 0x54544c4b;
-export const LCKK = 0x4c434b4b;
-export const ULKK = 0x554c4b4b;
-export const CNCL = 0x434e434c;
-export const WANT = 0x57414e54;
-export const ATCH = 0x41544348;
-export const KEEP = 0x4b454550;
-export const CLOS = 0x434c4f53;
-export const SCAN = 0x5343414e;
-export const XPRT = 0x58505254;
-export const HASH = 0x48415348;
-export const STGE = 0x53544745;
-export const BTCH = 0x42544348;
-export const LOAD = 0x4c4f4144;
-export const PING = 0x50494e47;
-export const STAT = 0x53544154;
-export const TABL = 0x5441424c;
-export const VINE = 0x56494e45;
-export const CLUS = 0x434c5553;
+// Requests of clients. Nodes also send STGE and DROP to each other.
+export * from './request-opcodes.ts';
 
 // Replies
 export const GOTK = 0x474f544b;
@@ -60,7 +37,6 @@ export const FAIL = 0x4641494c;
 export const APND = 0x41504e44;
 export const ACKN = 0x41434b4e;
 export const BEAT = 0x42454154;
-export const DROP = 0x44524f50;
 
 // The control plane: Raft, bootstrap, joining, proposals
 export const RPVQ = 0x52505651;

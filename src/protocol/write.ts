@@ -22,7 +22,6 @@
 import { copyBytes, readI32, readU16, readU32, writeU16, writeU32, writeU48 } from '../base/bytes.ts';
 import { LOCK_MODES, LockMode } from '../base/lock-mode.ts';
 import type { FrameWriter } from './frame-writer.ts';
-import { CASK, DELK, INCR, LCKK, PUTK, TTLK, ULKK } from './opcode.ts';
 
 export const WRITE_ATTACH_EPOCH = 4;
 export const WRITE_ATTACH_OPERATION = 8;
@@ -133,23 +132,12 @@ const UPLOAD_REFERENCE_BYTES = 8;
 const GRANT_SEQUENCE_BYTES = 4;
 const FENCE_TAIL_BYTES = 10;
 
-/** Flags that mean something to a write; any other is refused, so that a later version may give it a meaning. */
-export function allowedFlags(opcode: number): number {
-  const { ifRevision, uploaded, fenced, wantsValue, store, namesGrant, givenBack, onlyAttempt } = WriteFlag;
-  if (opcode === PUTK || opcode === CASK) return ifRevision | uploaded | fenced | onlyAttempt;
-  if (opcode === DELK || opcode === TTLK) return ifRevision | fenced | onlyAttempt;
-  if (opcode === LCKK) return wantsValue | onlyAttempt;
-  if (opcode === ULKK) return store | uploaded | namesGrant | givenBack;
-  return opcode === INCR ? fenced : 0;
-}
-
 export function hasFlag(bytes: Uint8Array, start: number, flag: number): boolean {
   return ((bytes[start + WRITE_FLAGS] as number) & flag) !== 0;
 }
 
-/** Clears `onlyAttempt` in a request that is forwarded to a node older than version 5. Other requests stay unchanged. */
-export function clearOnlyAttempt(opcode: number, bytes: Uint8Array, start: number): void {
-  if ((allowedFlags(opcode) & WriteFlag.onlyAttempt) === 0) return;
+/** Clears `onlyAttempt` in a request that is forwarded to a node older than version 5. */
+export function clearOnlyAttempt(bytes: Uint8Array, start: number): void {
   bytes[start + WRITE_FLAGS] = (bytes[start + WRITE_FLAGS] as number) & ~WriteFlag.onlyAttempt;
 }
 

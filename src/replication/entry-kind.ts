@@ -1,24 +1,20 @@
-/** What an entry of a partition's log does. Numbers are on the wire, fixed for ever. */
+/**
+ * The kinds of internal entries in a partition's log. The numbers are part of the wire format and never change. The numbers that
+ * are missing here belong to client writes: see `WriteKind` in protocol/operations.ts.
+ */
 export const EntryKind = {
-  /** Carries only the commit point; never stored. */
+  /** Carries only the primary's commit point. Backups do not append it. */
   commitOnly: 0,
-  /** First of an epoch: predecessor epoch u32, operation u32. */
+  /** The first entry of an epoch. Its body names the previous entry: epoch u32, operation u32. */
   barrier: 1,
-  put: 2,
-  remove: 3,
-  increment: 4,
-  /** A key is due: epoch u32, operation u32 of the value it means, keyLength u16, key. */
+  /** Removes a key whose TTL has expired: the value's epoch u32 and operation u32, keyLength u16, key. */
   expireKey: 5,
-  /** A session attaches. */
+  /** Attaches a session to the partition. */
   attach: 6,
-  /** A session leaves or has run out: attachment epoch u32, operation u32, lost u8. */
+  /** Detaches a session that has closed or expired: attachment epoch u32, operation u32, lost u8. */
   detach: 7,
-  acquire: 8,
-  release: 9,
-  /** Ends a wait: attachment, sequence of the wait. */
+  /** Cancels a lock request, which it names by attachment and sequence number. */
   cancel: 10,
-  /** The delay of a lost lock is over (L13): its token epoch u32, operation u32, keyLength u16, key. */
+  /** Ends the lock-delay of a lost lock (L13): the token's epoch u32 and operation u32, keyLength u16, key. */
   endDelay: 11,
-  /** A key is to live for so long from now on. Since version 2. */
-  timeToLive: 12,
 } as const;

@@ -8,6 +8,7 @@ import * as exporting from '../../src/protocol/export-codec.ts';
 import * as limits from '../../src/protocol/limits.ts';
 import * as loading from '../../src/protocol/load-codec.ts';
 import * as opcodes from '../../src/protocol/opcode.ts';
+import { WriteKind } from '../../src/protocol/operations.ts';
 import * as peer from '../../src/protocol/peer-codec.ts';
 import {
   WRITE_ATTACH_EPOCH,
@@ -185,7 +186,10 @@ test('the code reads the fields where the document has them', (t) => {
 
 test('the kinds of entries are those of the code', (t) => {
   const documented = tableUnder('APND', 2).rows.map(([kind]) => Number(kind));
-  t.deepEqual(documented, Object.values(EntryKind));
+  t.deepEqual(
+    documented,
+    [...Object.values(EntryKind), ...Object.values(WriteKind)].sort((one, other) => one - other),
+  );
 });
 
 test('the parts of a snapshot are those of the code', (t) => {

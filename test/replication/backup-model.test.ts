@@ -3,10 +3,11 @@
  * piece of the primary's log from its beginning (R6), what is committed is held by all (R5), and once everything arrives all
  * hold and know the same (R15).
  */
+
 import test from 'ava';
 import fc from 'fast-check';
+import { WriteKind } from '../../src/protocol/operations.ts';
 import { AcceptStatus, Backup } from '../../src/replication/backup.ts';
-import { EntryKind } from '../../src/replication/entry-kind.ts';
 import type { Follower } from '../../src/replication/follower.ts';
 import { Primary } from '../../src/replication/primary.ts';
 import { Replica } from '../../src/replication/replica.ts';
@@ -32,7 +33,7 @@ class World {
   }
 
   append(body: number): void {
-    this.primary.append(EntryKind.put, 1000, Uint8Array.of(body, body >>> 8), 0, 2);
+    this.primary.append(WriteKind.put, 1000, Uint8Array.of(body, body >>> 8), 0, 2);
   }
 
   /** Hands a backup the next `count` entries; with `lost` they never arrive. */

@@ -1,5 +1,6 @@
 import test from 'ava';
 import { ApplyStatus } from '../../src/node/partition/partition-state.ts';
+import { WriteKind } from '../../src/protocol/operations.ts';
 import { AckStatus, RECORD_BODY, RECORD_KIND } from '../../src/protocol/peer-codec.ts';
 import { keyEndOf, WRITE_KEY, WRITE_SEQUENCE } from '../../src/protocol/write.ts';
 import { AcceptStatus } from '../../src/replication/backup.ts';
@@ -30,7 +31,7 @@ test('the kinds of entries have their numbers for ever', (t) => {
 test('an entry of a request is the request, but for the time left', (t) => {
   const log = new ReplicationLog();
   const request = bodies.write({ attachment: 7n, sequence: 3, key: 'key', payload: Buffer.from('v') });
-  const position = log.append(1, 1, EntryKind.put, 1000, request, 4, request.length);
+  const position = log.append(1, 1, WriteKind.put, 1000, request, 4, request.length);
   const start = requestStart(log, position);
   t.is(log.data[start + WRITE_SEQUENCE + 3], 3);
   t.is(Buffer.from(log.data.subarray(start + WRITE_KEY, keyEndOf(log.data, start))).toString(), 'key');

@@ -15,7 +15,6 @@ import type { ClientPorts } from '../connection/node-link.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
 import type { ClientSettings } from '../input/options.ts';
 import type { Operation } from '../requests/operation.ts';
-import { isHarmless } from '../requests/verdict.ts';
 import { NearCache } from './near-cache.ts';
 import { RecentMap } from './recent-map.ts';
 
@@ -108,7 +107,7 @@ export class CachedReads {
     // The member had no copy or did not answer. One whose copy was only behind is asked again.
     if (cached?.named && operation.attempts > 1 && operation.isCached)
       cached.named.members = cached.named.members.filter((member) => member !== cached.member);
-    if (!isHarmless(operation.opcode)) this.#wrote(operation, this.#written);
+    if (operation.row.mutates) this.#wrote(operation, this.#written);
   }
 
   #wrote({ opcode, key }: Operation, written: Float64Array): void {

@@ -8,7 +8,6 @@ import type { Endings } from './endings.ts';
 import type { Operation } from './operation.ts';
 import { SWEEP_MS } from './pause-detector.ts';
 import type { Session } from './session.ts';
-import { isHarmless } from './verdict.ts';
 import type { Waiting } from './waiting.ts';
 
 /** A read that others may answer, too, waits so long for the one that was asked. */
@@ -131,7 +130,7 @@ export class Deadlines {
     link.pending.remove(operation);
     const why = `${link.endpoint} did not answer before the deadline`;
     const { endings } = this.#parts;
-    if (!isHarmless(operation.opcode)) return endings.rejectUnknown(operation, why);
+    if (operation.row.mutates) return endings.rejectUnknown(operation, why);
     const { lastError } = operation;
     const before = lastError === null ? '' : `; before that: ${lastError.code}, ${lastError.message}`;
     endings.reject(operation, new KeyvalError('KV_DEADLINE', `${why}${before}`, { cause: lastError }));

@@ -29,7 +29,7 @@ import { Replies } from './replies.ts';
 import { Retries } from './retries.ts';
 import { Sender } from './sender.ts';
 import { NO_SEQUENCE, Session } from './session.ts';
-import { ambiguous, isHarmless, survivesNewConnection } from './verdict.ts';
+import { ambiguous, survivesNewConnection } from './verdict.ts';
 import { Waiting } from './waiting.ts';
 
 /** Probes overlap, so a reply is awaited without interruption until the keep-alive resets a silent link. */
@@ -185,7 +185,7 @@ export class Dispatcher implements LinkOwner {
 
   /** The caller's AbortSignal fired. */
   abort(operation: Operation, reason: unknown): void {
-    if (operation.attempts > 0 && !isHarmless(operation.opcode)) {
+    if (operation.attempts > 0 && operation.row.mutates) {
       operation.unknown = true;
       return this.giveUp(operation, ambiguous(operation, 'it was aborted after it had been sent'));
     }

@@ -5,7 +5,7 @@ import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import { naming } from '../input/naming.ts';
 import type { Operation } from './operation.ts';
 import { NO_SEQUENCE, type Session } from './session.ts';
-import { ambiguous, isHarmless, leavesWriteInDoubt } from './verdict.ts';
+import { ambiguous, leavesWriteInDoubt } from './verdict.ts';
 import type { Waiting } from './waiting.ts';
 
 export class Endings {
@@ -46,7 +46,7 @@ export class Endings {
   /** The client goes. */
   abandon(operation: Operation): void {
     operation.cancelRetry();
-    if (operation.unknown || (operation.attempts > 0 && !isHarmless(operation.opcode)))
+    if (operation.unknown || (operation.attempts > 0 && operation.row.mutates))
       this.rejectUnknown(operation, 'the client was closed');
     else this.reject(operation, new KeyvalError('KV_CLOSED', 'the client was closed'));
   }

@@ -257,7 +257,6 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
       (operation) => {
         mustFit(tables.incr, options);
         operation.span = spanOf(options?.ttlMs);
-        if (operation.span > 0) operation.version = 2;
         guard(operation, options?.fence);
       },
     );
@@ -289,7 +288,6 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
     return this.#request(op.TTLK, key, null, Shape.found, options, (operation) => {
       mustFit(table, options);
       operation.span = span;
-      operation.version = 2;
       guard(operation, options?.fence);
       if (options?.ifRevision !== undefined) requireRevision(operation, options.ifRevision);
     });

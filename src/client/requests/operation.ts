@@ -2,11 +2,14 @@
  * One request of the caller, from its call to its answer, over all attempts. The verdict is the worst of the attempts
  * (R24): once one may have taken effect, only an answer that speaks of it ends in anything but KV_AMBIGUOUS.
  */
+
 import type { TimerHandle } from '../../base/ports.ts';
 import type { KeyvalError } from '../../errors.ts';
 import { isCachedRead, ReadsFlag } from '../../protocol/client-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import { GETK } from '../../protocol/opcode.ts';
+import type { OperationRow } from '../../protocol/operation-row.ts';
+import { operationOf } from '../../protocol/operations.ts';
 import type { CachedRead } from '../cache/cached-reads.ts';
 import type { Outline } from '../connection/answers.ts';
 import type { NodeLink } from '../connection/node-link.ts';
@@ -36,6 +39,8 @@ export interface ValueSource {
 
 export class Operation {
   readonly opcode: number;
+  /** The request's row in the operation table. */
+  readonly row: OperationRow;
   readonly key: Key;
   /** Value bytes, or null. */
   readonly payload: Uint8Array | null;
@@ -47,8 +52,6 @@ export class Operation {
   span = 0;
   epoch = 0;
   operation = 0;
-  /** The oldest protocol version of a node that understands it. */
-  version = 1;
   /** The lock under which alone the write counts. */
   fence: Fence | null = null;
   /** Of a lock request: it fails if the cluster's limit has lowered the session's lease below this. */
@@ -112,11 +115,17 @@ export class Operation {
 
   constructor(opcode: number, key: Key, payload: Uint8Array | null, deadlineMs: number, resolve: Settle, reject: Fail) {
     this.opcode = opcode;
+    this.row = operationOf(opcode) as OperationRow;
     this.key = key;
     this.payload = payload;
     this.deadlineMs = deadlineMs;
     this.resolve = resolve;
     this.reject = reject;
+  }
+
+  /** The oldest protocol version of a node that understands this request. */
+  get version(): number {
+    return this.span > 0 ? this.row.minVersionWithSpan : this.row.minVersion;
   }
 
   /** A read that any replica may answer (R13). */

@@ -16,7 +16,7 @@ import type { NodeLink } from '../connection/node-link.ts';
 import type { Endings } from './endings.ts';
 import type { Operation } from './operation.ts';
 import { NO_SEQUENCE, type Session } from './session.ts';
-import { isHarmless, retried, speaksOfTheWrite } from './verdict.ts';
+import { retried, speaksOfTheWrite } from './verdict.ts';
 import type { Waiting } from './waiting.ts';
 
 export interface RetryParts {
@@ -102,7 +102,7 @@ export class Retries {
 
   /** A wait in line is no longer known to stand in it: from now on it has as long as any request. */
   #outOfTouch(operation: Operation, isUnknown: boolean): void {
-    if (isUnknown && !isHarmless(operation.opcode)) operation.unknown = true;
+    if (isUnknown && operation.row.mutates) operation.unknown = true;
     this.#outOfLine(operation);
   }
 

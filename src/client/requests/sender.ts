@@ -21,7 +21,6 @@ import { RequestEncoder } from './request-encoder.ts';
 import type { Retries } from './retries.ts';
 import { type Attachment, NO_SEQUENCE, type Session } from './session.ts';
 import { withdrawUnsentWrites } from './unsent-writes.ts';
-import { isHarmless } from './verdict.ts';
 import type { Waiting } from './waiting.ts';
 
 /** A write waits for at most this many renewals. In a process that pauses during each round trip, none would restore trust. */
@@ -322,7 +321,7 @@ export class Sender {
         // Not answered in its time; those that wait for it may have more, and attach anew.
         if (error.code === 'KV_DEADLINE') return this.#waiting.wakeAt(partition);
         for (const waiting of this.#waiting.at(partition)) {
-          if (!isHarmless(waiting.opcode)) this.#retries.failed(waiting, error);
+          if (waiting.row.mutates) this.#retries.failed(waiting, error);
         }
       },
     });

@@ -3,7 +3,6 @@ import { readU32 } from '../../base/bytes.ts';
 import { WriteFlag } from '../../protocol/write.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Operation } from './operation.ts';
-import { isHarmless } from './verdict.ts';
 
 const LENGTH_BYTES = 4;
 const MESSAGE_ID_OFFSET = 8;
@@ -31,6 +30,6 @@ export function withdrawUnsentWrites(link: NodeLink): Operation[] {
 }
 
 /** A write that names an uploaded value stays, because that value exists only on this connection. */
-function isWithdrawable({ opcode, body, flags }: Operation): boolean {
-  return body === null && !isHarmless(opcode) && (flags & WriteFlag.uploaded) === 0;
+function isWithdrawable({ row, body, flags }: Operation): boolean {
+  return body === null && row.mutates && (flags & WriteFlag.uploaded) === 0;
 }

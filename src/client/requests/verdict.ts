@@ -40,30 +40,20 @@ export function speaksOfTheWrite(code: Code): boolean {
  * Returns true if `error` claims that a write did nothing although it only describes the latest attempt, and an earlier one got
  * no reply. Lock requests are exempt, because the client cancels a failed one until the primary has logged the cancellation (L5).
  */
-export function leavesWriteInDoubt({ opcode, unknown }: Operation, { code, outcome }: KeyvalError): boolean {
-  return unknown && outcome === 'not-done' && !speaksOfTheWrite(code) && !isHarmless(opcode) && opcode !== op.LCKK;
-}
-
-/** Everything but the writes of callers: asking again, or not at all, changes nothing for them. */
-export function isHarmless(opcode: number): boolean {
-  switch (opcode) {
-    case op.PUTK:
-    case op.CASK:
-    case op.DELK:
-    case op.INCR:
-    case op.TTLK:
-    case op.LCKK:
-    case op.ULKK:
-    case op.LOAD:
-      return false;
-    default:
-      return true;
-  }
+export function leavesWriteInDoubt({ opcode, row, unknown }: Operation, { code, outcome }: KeyvalError): boolean {
+  return unknown && outcome === 'not-done' && !speaksOfTheWrite(code) && row.mutates && opcode !== op.LCKK;
 }
 
 /** Whether a request that is in flight can be sent again on a new connection to the same node, without its caller noticing. */
-export function survivesNewConnection({ opcode, link, body, sink, source }: Operation): boolean {
-  if (link === null) return sink === null && source === null && opcode !== op.STGE && opcode !== op.LOAD;
-  if (opcode === op.VINE) return body?.[VINE_COMMAND] !== VineCommand.set;
-  return opcode === op.KEEP || opcode === op.PING || opcode === op.STAT || opcode === op.HASH;
+export function survivesNewConnection({ row, link, body, sink, source }: Operation): boolean {
+  switch (row.resend) {
+    case 'always':
+      return true;
+    case 'if-routed':
+      return link === null && sink === null && source === null;
+    case 'if-gossip-read':
+      return body?.[VINE_COMMAND] !== VineCommand.set;
+    case 'never':
+      return false;
+  }
 }

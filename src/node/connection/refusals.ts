@@ -4,12 +4,12 @@
  */
 
 import { readU32, readU48 } from '../../base/bytes.ts';
-import { EXPIRE_VERSION } from '../../base/versions.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { Code } from '../../errors.ts';
 import { shown } from '../../protocol/deadlock-cycle.ts';
 import { LOCK_DELAY_MS_MAX } from '../../protocol/limits.ts';
-import { INCR, TTLK } from '../../protocol/opcode.ts';
+import { opcodeName } from '../../protocol/opcode.ts';
+import type { OperationRow } from '../../protocol/operation-row.ts';
 import { delayAsked, WRITE_KEY, WRITE_SPAN } from '../../protocol/write.ts';
 import { type ReplyTarget, replyFail } from './reply.ts';
 
@@ -55,18 +55,24 @@ export function refusedAsDelay(
   return true;
 }
 
-/** A write that replicas of version 1 would not understand, or take for another. True when it was refused. */
+export function unknownOpcode(to: ReplyTarget, messageId: number, opcode: number): void {
+  replyFail(to, messageId, 'KV_UNKNOWN_OPCODE', `this node does not know ${opcodeName(opcode)}`);
+}
+
+/** Rejects a write that the oldest member of the cluster could not apply. Returns true if the write was rejected. */
 export function refusedAsTooNew(
   clusterMap: ClusterMap | null,
   to: ReplyTarget,
   messageId: number,
-  opcode: number,
+  row: OperationRow,
   bytes: Uint8Array,
   start: number,
 ): boolean {
-  const isNew = opcode === TTLK || (opcode === INCR && readU48(bytes, start + WRITE_SPAN) > 0);
-  if (!isNew || clusterMap === null || clusterMap.settings.clusterVersion >= EXPIRE_VERSION) return false;
-  const text = `a member of the cluster is older than ${opcode === TTLK ? 'expire' : 'incr with a time to live'}; upgrade every node first (keyval cluster status)`;
+  const spanMatters = row.minVersionWithSpan > row.minVersion && readU48(bytes, start + WRITE_SPAN) > 0;
+  const version = spanMatters ? row.minVersionWithSpan : row.minVersion;
+  if (clusterMap === null || clusterMap.settings.clusterVersion >= version) return false;
+  const feature = spanMatters ? `${row.feature} with a time to live` : row.feature;
+  const text = `${feature} requires cluster version ${version}; upgrade all nodes first (keyval cluster status lists their versions)`;
   replyFail(to, messageId, 'KV_VERSION', text);
   return true;
 }

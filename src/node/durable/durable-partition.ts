@@ -6,8 +6,7 @@ import type { Mark, RefusedRow } from '../../durable/store-port.ts';
 import { ChangeNotes } from '../../keyspace/change-notes.ts';
 import { AGE_UNKNOWN } from '../../protocol/client-codec.ts';
 import { shown } from '../../protocol/deadlock-cycle.ts';
-import { hasFlag, keyEndOf, WRITE_KEY, WriteFlag } from '../../protocol/write.ts';
-import { EntryKind } from '../../replication/entry-kind.ts';
+import { keyEndOf, WRITE_KEY } from '../../protocol/write.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
@@ -165,14 +164,6 @@ export class DurablePartition {
     this.held.hold(to, at, this.notes.lastChange, keyHashOf(bytes, start + WRITE_KEY, keyEndOf(bytes, start)));
     if (!this.isUnsettled) this.settle(0);
   }
-}
-
-/** Whether a request of that kind of entry, whose body begins at `bytes[start]`, is about a key's value rather than its lock alone. */
-export function writesKey(kind: number, bytes: Uint8Array, start: number): boolean {
-  if (kind === EntryKind.release) return hasFlag(bytes, start, WriteFlag.store);
-  return (
-    kind === EntryKind.put || kind === EntryKind.remove || kind === EntryKind.increment || kind === EntryKind.timeToLive
-  );
 }
 
 export function keyText(key: Uint8Array): string {

@@ -2,14 +2,15 @@
  * The entries at the end of a replica's log that it has not applied. A follower learns the commit point after the primary has
  * replied, so these entries may contain acknowledged writes (S30).
  */
+
+import { operationOfEntry, writesKey } from '../../protocol/operations.ts';
 import { requestStart } from '../../replication/entry-layout.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
-import { writesKey } from './durable-partition.ts';
 
 /** Returns the position after the last unapplied entry before `end` that writes a key, or 0 if there is none. */
 export function lastUnappliedWrite({ log, applied }: PartitionReplica, end: number): number {
   for (let position = Math.min(end, log.next) - 1; position >= applied; position -= 1) {
-    if (writesKey(log.kind(position), log.data, requestStart(log, position))) return position + 1;
+    if (writesKey(operationOfEntry(log.kind(position)), log.data, requestStart(log, position))) return position + 1;
   }
   return 0;
 }

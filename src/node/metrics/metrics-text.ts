@@ -1,10 +1,12 @@
 /** What `/metrics` answers: always the same series, whatever the node holds and whoever uses it. */
+
 import { type Code, codes } from '../../errors.ts';
+import { METRIC_KINDS } from '../../protocol/operation-row.ts';
 import { clusterSummary } from '../admin/cluster-facts.ts';
 import type { Node } from '../node.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { Exposition } from './exposition.ts';
-import { BUCKETS_MS, KINDS } from './request-stats.ts';
+import { BUCKETS_MS } from './request-stats.ts';
 
 /** Errors with a series of their own. */
 const CODES: readonly Code[] = [
@@ -76,13 +78,13 @@ function ofProcess(out: Exposition, node: Node): void {
 }
 
 function ofRequests(out: Exposition, { requestStats: stats, refusedLogins }: Node): void {
-  const requests = KINDS.map((kind, index) => [kind, stats.requests[index]]);
+  const requests = METRIC_KINDS.map((kind, index) => [kind, stats.requests[index]]);
   out.counter('keyval_requests_total', 'Requests that clients sent to this node, retries included.', [
     'kind',
     Object.fromEntries(requests),
   ]);
   const observed = stats.buckets.map((counts, index) => [
-    KINDS[index],
+    METRIC_KINDS[index],
     { counts, sum: (stats.sumsMs[index] as number) / 1000 },
   ]);
   const help = 'From reading a request to sending its reply; a lock until it is granted or queued.';

@@ -3,13 +3,14 @@
  * Replies are recognised in the buffer that leaves, so no part that answers has to know of this. Requests under way stand in a
  * table of fixed size; one whose place is taken by a later one is counted and not timed.
  */
+
 import { readI32, readU16, readU32 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/ports.ts';
 import { FRAME_HEADER_BYTES } from '../../protocol/limits.ts';
 import * as op from '../../protocol/opcode.ts';
+import { METRIC_KINDS, type OperationRow } from '../../protocol/operation-row.ts';
 import type { Connection } from '../connection/connection.ts';
 
-export const KINDS = ['read', 'write', 'lock', 'release', 'session', 'other'] as const;
 /** The first so many kinds are timed. */
 export const TIMED_KINDS = 3;
 /** Upper bounds; one more bucket takes the rest. */
@@ -25,7 +26,7 @@ const WIRE_CODES = 64;
 
 export class RequestStats {
   /** By kind. */
-  readonly requests: Float64Array = new Float64Array(KINDS.length);
+  readonly requests: Float64Array = new Float64Array(METRIC_KINDS.length);
   readonly sumsMs: Float64Array = new Float64Array(TIMED_KINDS);
   readonly buckets: readonly Float64Array[] = Array.from(
     { length: TIMED_KINDS },
@@ -43,9 +44,9 @@ export class RequestStats {
     this.#clock = clock;
   }
 
-  began(from: Connection, opcode: number, messageId: number): void {
+  began(from: Connection, row: OperationRow | null, messageId: number): void {
     if (from.frames.onFlush === null) this.#watch(from);
-    const kind = kindOf(opcode);
+    const kind = kindOf(row?.metric ?? 'other');
     count(this.requests, kind);
     if (kind >= TIMED_KINDS) return;
     const at = placeOf(from.id, messageId);
@@ -57,7 +58,7 @@ export class RequestStats {
 
   /** A read inside the node that took no frames, and no time to speak of. */
   readAtOnce(): void {
-    const kind = kindOf(op.GETK);
+    const kind = kindOf('read');
     count(this.requests, kind);
     count(this.buckets[kind] as Float64Array, 0);
   }
@@ -104,27 +105,9 @@ function isPushed(opcode: number): boolean {
   return opcode === op.TABL || opcode === op.LOST || opcode === op.WNTD;
 }
 
-/** Its place in `KINDS`. */
-function kindOf(opcode: number): number {
-  switch (opcode) {
-    case op.GETK:
-      return 0;
-    case op.PUTK:
-    case op.CASK:
-    case op.DELK:
-    case op.INCR:
-    case op.TTLK:
-      return 1;
-    case op.LCKK:
-      return 2;
-    case op.ULKK:
-    case op.CNCL:
-      return 3;
-    case op.ATCH:
-    case op.KEEP:
-    case op.CLOS:
-      return 4;
-    default:
-      return 5;
-  }
+/** Returns the index in `METRIC_KINDS`. */
+function kindOf(metric: OperationRow['metric']): number {
+  let kind = 0;
+  while (METRIC_KINDS[kind] !== metric) kind += 1;
+  return kind;
 }

@@ -1,10 +1,12 @@
 /** Bounds of one partition: what a primary refuses before it appends anything (R7, L12). */
-import { readU48 } from '../../base/bytes.ts';
+
+import { readU16, readU48 } from '../../base/bytes.ts';
 import { bytesNeeded, type KeyTable } from '../../keyspace/key-table.ts';
 import type { LockTable } from '../../lock/lock-table.ts';
 import { LOCK_BYTES } from '../../lock/lock-view.ts';
-import { keyEndOf, SPAN_AS_IT_IS, WRITE_KEY, WRITE_SPAN } from '../../protocol/write.ts';
-import { EntryKind } from '../../replication/entry-kind.ts';
+import type { OperationRow } from '../../protocol/operation-row.ts';
+import { writesKey } from '../../protocol/operations.ts';
+import { keyEndOf, SPAN_AS_IT_IS, WRITE_KEY, WRITE_KEY_LENGTH, WRITE_SPAN } from '../../protocol/write.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 
 /** Entries appended and not yet committed; one more is refused with KV_OVERLOADED. */
@@ -49,12 +51,13 @@ export function waitsTooMuch(locks: LockTable, attachment: number): boolean {
 }
 
 /**
- * Memory that a write may add for good; 0 for what adds nothing that its key was not charged with: it is never refused for lack
- * of it.
+ * Returns the most memory that the write in `bytes[start, end)` can add as a lock or a key. A write for which this returns 0 is
+ * accepted by a full node, except that a new deadline has its own limit (see `addsDeadline`).
  */
-export function bytesKept(kind: number, stores: boolean, keyLength: number, bodyBytes: number): number {
-  if (kind === EntryKind.remove || kind === EntryKind.timeToLive || (kind === EntryKind.release && !stores)) return 0;
-  return kind === EntryKind.acquire ? LOCK_BYTES + bodyBytes : bytesNeeded(keyLength, bodyBytes);
+export function bytesKept(row: OperationRow, bytes: Uint8Array, start: number, end: number): number {
+  if (row.memory === 'lock') return LOCK_BYTES + end - start;
+  if (row.memory !== 'key' || !writesKey(row, bytes, start)) return 0;
+  return bytesNeeded(readU16(bytes, start + WRITE_KEY_LENGTH), end - start);
 }
 
 /** Returns whether the TTLK request at `start` gives a TTL to a key that has none, which takes memory. */

@@ -2,9 +2,11 @@
  * Whether an entry that a peer has sent has its layout. It is checked before the entry is taken into the log: later, when
  * it has committed, it must be possible to apply it.
  */
+
 import { readU16 } from '../../base/bytes.ts';
 import { ATTACH_NAME, ATTACH_NAME_LENGTH } from '../../protocol/client-codec.ts';
-import { hasFlag, Payload, payloadExcess, uploadIn, WriteFlag } from '../../protocol/write.ts';
+import { operationOfEntry } from '../../protocol/operations.ts';
+import { hasFlag, payloadExcess, uploadIn, WriteFlag } from '../../protocol/write.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import * as layout from '../../replication/entry-layout.ts';
 import { ENTRY_HEAD_BYTES } from '../../replication/replication-log.ts';
@@ -21,17 +23,6 @@ export function isEntry(bytes: Uint8Array, start: number, end: number): boolean 
     case EntryKind.barrier:
     case EntryKind.detach:
       return length >= REVISION_BYTES;
-    case EntryKind.release:
-      return isWrite(Payload.release, bytes, start, end);
-    case EntryKind.put:
-      return isWrite(Payload.value, bytes, start, end);
-    case EntryKind.increment:
-      return isWrite(Payload.summand, bytes, start, end);
-    case EntryKind.remove:
-    case EntryKind.timeToLive:
-      return isWrite(Payload.none, bytes, start, end);
-    case EntryKind.acquire:
-      return isWrite(Payload.lock, bytes, start, end);
     case EntryKind.expireKey:
     case EntryKind.endDelay:
       return length > layout.EXPIRE_KEY && hasKey(readU16(bytes, body + layout.EXPIRE_KEY_LENGTH), length);
@@ -40,13 +31,14 @@ export function isEntry(bytes: Uint8Array, start: number, end: number): boolean 
     case EntryKind.cancel:
       return length === layout.CANCEL_BYTES || length >= layout.CANCEL_BY;
     default:
-      return false;
+      return isWrite(bytes, start, end);
   }
 }
 
 /** What stands beyond its layout does no harm: the node that took the request in may have known what it is for. */
-function isWrite(payload: number, bytes: Uint8Array, start: number, end: number): boolean {
-  return payloadExcess(payload, bytes, start + layout.ENTRY_REQUEST, end) >= 0;
+function isWrite(bytes: Uint8Array, start: number, end: number): boolean {
+  const payload = operationOfEntry(bytes[start] as number)?.payload ?? null;
+  return payload !== null && payloadExcess(payload, bytes, start + layout.ENTRY_REQUEST, end) >= 0;
 }
 
 function isAttach(bytes: Uint8Array, start: number, end: number): boolean {
@@ -59,7 +51,7 @@ function hasKey(keyLength: number, length: number): boolean {
 
 /** Number of the uploaded value that a put, or a release that stores, names; it has its layout; −1: none. */
 export function uploadNamedBy(bytes: Uint8Array, start: number): number {
-  if (bytes[start] !== EntryKind.put && bytes[start] !== EntryKind.release) return -1;
+  if (((operationOfEntry(bytes[start] as number)?.flags ?? 0) & WriteFlag.uploaded) === 0) return -1;
   const request = start + layout.ENTRY_REQUEST;
   return hasFlag(bytes, request, WriteFlag.uploaded) ? uploadIn(bytes, request) : -1;
 }

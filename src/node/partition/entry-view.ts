@@ -34,10 +34,6 @@ export class EntryView {
     return write.hasFlag(this.data, this.request, flag);
   }
 
-  get hasFlags(): boolean {
-    return this.data[this.request + write.WRITE_FLAGS] !== 0;
-  }
-
   get attachEpoch(): number {
     return readU32(this.data, this.request + write.WRITE_ATTACH_EPOCH);
   }

@@ -8,6 +8,7 @@
 
 import { readI32, readU32, readU48 } from '../../base/bytes.ts';
 import * as codec from '../../protocol/client-codec.ts';
+import { WriteKind } from '../../protocol/operations.ts';
 import {
   converts,
   keyEndOf,
@@ -19,7 +20,6 @@ import {
   WRITE_SPAN,
   WriteFlag,
 } from '../../protocol/write.ts';
-import { EntryKind } from '../../replication/entry-kind.ts';
 import { type ReplyTarget, replyDone, replyFail } from '../connection/reply.ts';
 import { BUSY_TEXT } from '../connection/texts.ts';
 import type { EpochLease } from './epoch-lease.ts';
@@ -47,7 +47,7 @@ export function refusedAtOnce(
   const keyEnd = keyEndOf(bytes, start);
   const flags = bytes[start + WRITE_FLAGS] as number;
   if ((flags & WriteFlag.onlyAttempt) === 0) return false;
-  if (kind === EntryKind.acquire) {
+  if (kind === WriteKind.acquire) {
     if (readU48(bytes, start + WRITE_SPAN) > 0 || converts(bytes, start)) return false;
     const lock = state.locks.find(bytes, keyStart, keyEnd);
     if (lock < 0 || state.locks.isFreeFor(lock, modeAsked(bytes, keyEnd, end)) || !lease.holds) return false;

@@ -1,6 +1,7 @@
 /** The reply that tells what came of an entry, or of the record kept of one (R22). */
+
 import { DoneOutcome } from '../../protocol/client-codec.ts';
-import { EntryKind } from '../../replication/entry-kind.ts';
+import { WriteKind } from '../../protocol/operations.ts';
 import { type ReplyTarget, replyDone, replyFail, replyLocked, replyQueued, replySum } from '../connection/reply.ts';
 import {
   BUSY_TEXT,
@@ -25,7 +26,7 @@ export function replyOutcome(
 ): void {
   switch (status) {
     case ApplyStatus.applied:
-      if (kind === EntryKind.increment) return replySum(to, messageId, epoch, operation, payloadHigh, payloadLow);
+      if (kind === WriteKind.increment) return replySum(to, messageId, epoch, operation, payloadHigh, payloadLow);
       return replyDone(to, messageId, DoneOutcome.applied, epoch, operation);
     case ApplyStatus.attached:
       return replyDone(to, messageId, DoneOutcome.applied, epoch, operation);

@@ -4,20 +4,19 @@
  * wait for a lock) is kept aside. When the cluster map names another primary it is closed, and waiting clients are told (R16).
  */
 
-import { readI32, readU16 } from '../../base/bytes.ts';
+import { readI32 } from '../../base/bytes.ts';
 import type { Code } from '../../errors.ts';
 import * as codec from '../../protocol/client-codec.ts';
+import type { OperationRow } from '../../protocol/operation-row.ts';
+import { operationOfEntry, WriteKind, writesKey } from '../../protocol/operations.ts';
 import { tooEarlyText } from '../../protocol/too-early.ts';
 import {
   converts,
-  hasFlag,
   keyEndOf,
   WRITE_ATTACH_EPOCH,
   WRITE_KEY,
-  WRITE_KEY_LENGTH,
   WRITE_LOWEST_UNANSWERED,
   WRITE_SEQUENCE,
-  WriteFlag,
 } from '../../protocol/write.ts';
 import type { Attachment } from '../../replication/attachment.ts';
 import { ATTACHMENTS_MAX } from '../../replication/attachments.ts';
@@ -31,7 +30,7 @@ import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts'
 import { attachmentIn, refusedAsForeign } from '../connection/session-ownership.ts';
 import { NO_COMMANDER_TEXT, NO_SESSION_TEXT, refusalText, sessionsText } from '../connection/texts.ts';
 import type { NodeContext } from '../context.ts';
-import { type DurablePartition, writesKey } from '../durable/durable-partition.ts';
+import type { DurablePartition } from '../durable/durable-partition.ts';
 import { fetchesAt } from '../locks/grant-replies.ts';
 import { PrimaryLocks } from '../locks/primary-locks.ts';
 import { addsDeadline, bytesKept, isBackedUp, waitsTooMuch } from './admission.ts';
@@ -82,8 +81,6 @@ export class PartitionPrimary {
   readonly holders: Map<number, Set<number>> = new Map();
   /** It waits for its share of what is cleared away in a turn. */
   clearing = false;
-  /** Told of each entry that is applied, while keys of the partition are lent. */
-  onApplied: ((log: ReplicationLog, position: number) => void) | null = null;
   readonly #context: NodeContext;
   readonly #host: PrimaryHost;
   #epochStartMs = 0; // monotonic
@@ -260,7 +257,7 @@ export class PartitionPrimary {
     const refusal = this.#refusal(kind, attachment, sequence, lowestUnanswered, bytes, start, end);
     if (refusal !== null) return refuse(to, messageId, refusal, this.#refusalText(refusal));
     this.#settleDue(bytes, start);
-    if (kind === EntryKind.acquire) this.sessionEnds.asked(bytes, start);
+    if (kind === WriteKind.acquire) this.sessionEnds.asked(bytes, start);
     const isApplied = this.applied === this.log.next && this.#context.settings.reads === 'lease';
     if (isApplied && !gate?.isUnsettled && refusedAtOnce(this, kind, to, messageId, bytes, start, end)) return false;
     const position = this.primary.append(kind, this.logTimeMs(), bytes, start + WRITE_ATTACH_EPOCH, end);
@@ -274,7 +271,7 @@ export class PartitionPrimary {
   /** S11: what holds back the answer to such a write; null: nothing. */
   #gateFor(kind: number, bytes: Uint8Array, start: number): DurablePartition | null {
     const { gate } = this.kept;
-    return gate !== null && writesKey(kind, bytes, start) ? gate : null;
+    return gate !== null && writesKey(operationOfEntry(kind), bytes, start) ? gate : null;
   }
 
   #refusalText(code: Code): string {
@@ -293,19 +290,18 @@ export class PartitionPrimary {
     if (isBeyondWindow(sequence, lowestUnanswered)) return 'KV_OVERLOADED';
     if (this.isBackedUp) return 'KV_OVERLOADED';
     if (!this.hasRoomForRecord(attachment, sequence, lowestUnanswered)) return 'KV_OUT_OF_MEMORY';
-    if (kind === EntryKind.acquire && converts(bytes, start)) return null; // of a lock that is there
-    if (kind === EntryKind.acquire && this.#context.nowMs < this.locksFromMs) return 'KV_NO_QUORUM';
-    if (kind === EntryKind.acquire && waitsTooMuch(this.state.locks, attachment)) return 'KV_OVERLOADED';
-    const stores = hasFlag(bytes, start, WriteFlag.store);
-    const needed = bytesKept(kind, stores, readU16(bytes, start + WRITE_KEY_LENGTH), end - start);
-    return this.#hasRoom(kind, needed, bytes, start) ? null : 'KV_OUT_OF_MEMORY';
+    if (kind === WriteKind.acquire && converts(bytes, start)) return null; // of a lock that is there
+    if (kind === WriteKind.acquire && this.#context.nowMs < this.locksFromMs) return 'KV_NO_QUORUM';
+    if (kind === WriteKind.acquire && waitsTooMuch(this.state.locks, attachment)) return 'KV_OVERLOADED';
+    return this.#hasRoom(operationOfEntry(kind) as OperationRow, bytes, start, end) ? null : 'KV_OUT_OF_MEMORY';
   }
 
-  /** H9: locks and new TTLs have a reserve above the limit for writes. */
-  #hasRoom(kind: number, needed: number, bytes: Uint8Array, start: number): boolean {
+  /** Returns whether there is memory for a write. Locks and new TTLs may use a reserve above the limit for keys (H9). */
+  #hasRoom(row: OperationRow, bytes: Uint8Array, start: number, end: number): boolean {
     const { followers } = this.#host;
-    if (kind === EntryKind.acquire) return followers.hasRoomForLock(needed, this);
-    if (kind !== EntryKind.timeToLive) return needed === 0 || followers.hasRoom(needed, this);
+    const needed = bytesKept(row, bytes, start, end);
+    if (row.memory === 'lock') return followers.hasRoomForLock(needed, this);
+    if (row.memory !== 'deadline') return needed === 0 || followers.hasRoom(needed, this);
     const { memory } = this.#context;
     return memory.chargedBytes <= memory.limits.deadlines || !addsDeadline(this.state.keys, bytes, start);
   }
@@ -350,7 +346,6 @@ export class PartitionPrimary {
       kept.applied += 1;
       const kind = log.kind(position);
       state.apply(log, position);
-      this.onApplied?.(log, position);
       this.#answer(kind, position);
       if (kind === EntryKind.expireKey) this.#expiryApplied(position);
     }

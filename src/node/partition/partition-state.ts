@@ -9,20 +9,12 @@
 
 import type { Arena } from '../../base/arena.ts';
 import { readI32, readU16, readU32 } from '../../base/bytes.ts';
-import { mayWrite } from '../../base/lock-mode.ts';
 import { KeyTable } from '../../keyspace/key-table.ts';
 import { LockTable } from '../../lock/lock-table.ts';
 import { Losses } from '../../lock/losses.ts';
 import { ATTACH_LEASE, ATTACH_NAME, ATTACH_NAME_LENGTH, ATTACH_SESSION } from '../../protocol/client-codec.ts';
-import {
-  fenceEpoch,
-  fenceLength,
-  fenceOperation,
-  lockKeyEnd,
-  SPAN_AS_IT_IS,
-  uploadIn,
-  WriteFlag,
-} from '../../protocol/write.ts';
+import { operationOfEntry, WriteKind } from '../../protocol/operations.ts';
+import { fenceEpoch, fenceLength, fenceOperation, lockKeyEnd, uploadIn, WriteFlag } from '../../protocol/write.ts';
 import type { Attachment } from '../../replication/attachment.ts';
 import { Attachments } from '../../replication/attachments.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
@@ -30,7 +22,8 @@ import * as layout from '../../replication/entry-layout.ts';
 import { isBeyondWindow, type Outcomes, RECORDS_MAX, RecordStatus } from '../../replication/outcomes.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { LockEntries } from '../locks/lock-entries.ts';
-import { DECIMAL_BYTES_MAX, isInt64, parseDecimal, writeDecimal } from '../operations/decimal.ts';
+import { applyWrite } from '../operations/index.ts';
+import { KeyChange, KeyListeners } from '../operations/key-listeners.ts';
 import { EntryView } from './entry-view.ts';
 
 /** Outcomes: those kept in records (RecordStatus, same numbers) and those that are not. */
@@ -61,6 +54,10 @@ export class PartitionState {
   readonly attachments: Attachments;
   /** Locks that were lost (L14). */
   readonly losses: Losses = new Losses();
+  /** The entry that is being applied, or that was applied last. */
+  readonly entry: EntryView = new EntryView();
+  readonly lockEntries: LockEntries;
+  readonly keyListeners: KeyListeners = new KeyListeners();
 
   // Outcome of the entry applied last.
   status: number = ApplyStatus.internal;
@@ -74,10 +71,6 @@ export class PartitionState {
   onApplied: (() => void) | null = null;
 
   readonly #takeUpload: (upload: number) => Uint8Array;
-  readonly #decimal: Uint8Array = new Uint8Array(DECIMAL_BYTES_MAX);
-  // The entry being applied.
-  readonly #entry: EntryView = new EntryView();
-  readonly #lockEntries: LockEntries;
 
   /** `takeUpload` hands over an uploaded value, which must be there: its entry was appended only after all replicas had it. */
   constructor(arena: Arena, takeUpload: (upload: number) => Uint8Array) {
@@ -85,7 +78,7 @@ export class PartitionState {
     this.locks = new LockTable(arena);
     this.attachments = new Attachments(arena);
     this.#takeUpload = takeUpload;
-    this.#lockEntries = new LockEntries(this.locks, this.#entry, this);
+    this.lockEntries = new LockEntries(this.locks, this.entry, this);
   }
 
   /** Gives its memory back; another state has taken its place. */
@@ -102,10 +95,10 @@ export class PartitionState {
 
   /** Applies the entry at `position`; afterwards the fields above tell what came of it. */
   apply(log: ReplicationLog, position: number): void {
-    this.#entry.read(log, position);
+    this.entry.read(log, position);
     if (this.keys.notes !== null) this.keys.notes.position = position + 1;
     this.locks.forgetNews();
-    if (this.losses.sinceMs === 0) this.losses.sinceMs = this.#entry.timeMs;
+    if (this.losses.sinceMs === 0) this.losses.sinceMs = this.entry.timeMs;
     this.status = ApplyStatus.internal;
     this.#dispatch(log.kind(position));
     if (this.onApplied !== null) this.onApplied();
@@ -113,23 +106,23 @@ export class PartitionState {
 
   /** The entry applied last; 0: none yet. */
   get appliedEpoch(): number {
-    return this.#entry.epoch;
+    return this.entry.epoch;
   }
 
   get appliedOperation(): number {
-    return this.#entry.operation;
+    return this.entry.operation;
   }
 
   /** Its log time. */
   get appliedTimeMs(): number {
-    return this.#entry.timeMs;
+    return this.entry.timeMs;
   }
 
   /** Everything was put back as it was when the entry (epoch, operation) had been applied (R21). */
   restoredAt(epoch: number, operation: number, timeMs: number): void {
-    this.#entry.epoch = epoch;
-    this.#entry.operation = operation;
-    this.#entry.timeMs = timeMs;
+    this.entry.epoch = epoch;
+    this.entry.operation = operation;
+    this.entry.timeMs = timeMs;
   }
 
   #dispatch(kind: number): void {
@@ -143,7 +136,7 @@ export class PartitionState {
       case EntryKind.cancel:
         return this.#cancel();
       case EntryKind.endDelay:
-        return this.#lockEntries.endDelay();
+        return this.lockEntries.endDelay();
       case EntryKind.barrier:
         return;
       default:
@@ -153,24 +146,24 @@ export class PartitionState {
 
   #clientWrite(kind: number): void {
     const { attachments } = this;
-    const attachment = attachments.find(this.#entry.attachEpoch, this.#entry.attachOperation);
+    const attachment = attachments.find(this.entry.attachEpoch, this.entry.attachOperation);
     if (attachment < 0) {
       this.status = ApplyStatus.noSession;
       this.#dropUpload(kind);
       return;
     }
-    const { sequence } = this.#entry;
+    const { sequence } = this.entry;
     if (this.#appliedBefore(kind, attachment, sequence)) {
       this.#dropUpload(kind);
       return;
     }
     this.refuse(RecordStatus.refused, 0, 0);
-    if (this.#fenceHolds()) this.#write(kind, attachment, sequence);
+    if (this.#fenceHolds()) applyWrite(kind, this, attachment, sequence);
     else {
       this.#dropUpload(kind);
       this.refuse(RecordStatus.fenced, 0, 0);
     }
-    const { lowestUnanswered } = this.#entry;
+    const { lowestUnanswered } = this.entry;
     const { status, epoch, operation, payloadHigh, payloadLow } = this;
     attachments.outcomes.record(
       attachment,
@@ -189,41 +182,23 @@ export class PartitionState {
     const { outcomes } = this.attachments;
     if (outcomes.isAnswered(attachment, sequence)) {
       this.refuse(ApplyStatus.forgotten, 0, 0);
-      if (kind === EntryKind.acquire) this.#lockEntries.whatBecameOfWait(attachment, sequence);
+      if (kind === WriteKind.acquire) this.lockEntries.whatBecameOfWait(attachment, sequence);
       return true;
     }
     const status = outcomes.status(attachment, sequence);
     if (status <= RecordStatus.pending) return false;
     this.refuse(status, outcomes.epoch(attachment, sequence), outcomes.operation(attachment, sequence));
-    if (status === RecordStatus.queued) this.#lockEntries.whatBecameOfWait(attachment, sequence);
+    if (status === RecordStatus.queued) this.lockEntries.whatBecameOfWait(attachment, sequence);
     this.payloadHigh = outcomes.payloadHigh(attachment, sequence);
     this.payloadLow = outcomes.payloadLow(attachment, sequence);
     return true;
   }
 
-  #write(kind: number, attachment: number, sequence: number): void {
-    const { keyStart, keyEnd } = this.#entry;
-    switch (kind) {
-      case EntryKind.put:
-        return this.#put(keyStart, keyEnd);
-      case EntryKind.remove:
-        return this.#remove(keyStart, keyEnd);
-      case EntryKind.increment:
-        return this.#increment(keyStart, keyEnd);
-      case EntryKind.timeToLive:
-        return this.#setDeadline(keyStart, keyEnd);
-      case EntryKind.acquire:
-        return this.#lockEntries.acquire(attachment, sequence);
-      case EntryKind.release:
-        return this.#release(keyStart, keyEnd, attachment);
-    }
-  }
-
   /** It took effect; its revision is that of the entry. */
   applied(): void {
     this.status = RecordStatus.applied;
-    this.epoch = this.#entry.epoch;
-    this.operation = this.#entry.operation;
+    this.epoch = this.entry.epoch;
+    this.operation = this.entry.operation;
   }
 
   /** It had no effect, or another than a revision of its own. */
@@ -235,22 +210,20 @@ export class PartitionState {
     this.payloadLow = 0;
   }
 
-  #isUploaded(): boolean {
-    return this.#entry.hasFlag(WriteFlag.uploaded);
+  /** Returns the uploaded value that the current entry refers to, or null if its value is inline. Call it once per entry. */
+  takeUpload(): Uint8Array | null {
+    const { entry } = this;
+    return entry.hasFlag(WriteFlag.uploaded) ? this.#takeUpload(uploadIn(entry.data, entry.request)) : null;
   }
 
-  /** A write without effect uses its uploaded value up all the same. */
+  /** Discards the uploaded value of a write that has no effect. */
   #dropUpload(kind: number): void {
-    if ((kind === EntryKind.put || kind === EntryKind.release) && this.#isUploaded()) this.#takeUpload(this.#upload());
-  }
-
-  #upload(): number {
-    return uploadIn(this.#entry.data, this.#entry.request);
+    if (((operationOfEntry(kind)?.flags ?? 0) & WriteFlag.uploaded) !== 0) this.takeUpload();
   }
 
   /** L9: a write under a fence counts only while that lock is held under exactly that token. What follows ends before it. */
   #fenceHolds(): boolean {
-    const entry = this.#entry;
+    const entry = this.entry;
     if (!entry.hasFlag(WriteFlag.fenced)) return true;
     const { data, end, keyStart, keyEnd } = entry;
     entry.end = end - fenceLength(data, keyEnd, end);
@@ -259,131 +232,26 @@ export class PartitionState {
     return slot >= 0 && this.locks.isHeldUnder(slot, fenceEpoch(data, end), fenceOperation(data, end));
   }
 
-  /** Whether the key in `slot` (−1: absent) has the revision that the entry asks for, if it asks for one. */
-  #conditionHolds(slot: number): boolean {
-    if (!this.#entry.hasFlag(WriteFlag.ifRevision)) return true;
-    const { namedEpoch, namedOperation } = this.#entry;
-    if (slot < 0) return namedEpoch === 0 && namedOperation === 0;
-    return this.keys.epoch(slot) === namedEpoch && this.keys.operation(slot) === namedOperation;
-  }
-
-  #conflict(slot: number): void {
-    if (slot < 0) this.refuse(RecordStatus.refused, 0, 0);
-    else this.refuse(RecordStatus.refused, this.keys.epoch(slot), this.keys.operation(slot));
-  }
-
-  #put(keyStart: number, keyEnd: number): void {
-    if (this.#entry.hasFlags) {
-      const slot = this.keys.find(this.#entry.data, keyStart, keyEnd);
-      if (!this.#conditionHolds(slot)) {
-        this.#dropUpload(EntryKind.put);
-        return this.#conflict(slot);
-      }
-    }
-    this.#store(keyStart, keyEnd);
-    this.applied();
-  }
-
-  #store(keyStart: number, keyEnd: number): void {
-    const { data, end, epoch, operation } = this.#entry;
-    const large = this.#isUploaded() ? this.#takeUpload(this.#upload()) : null;
-    const deadline = this.#deadlineMs();
-    if (large === null) this.keys.put(data, keyStart, keyEnd, data, keyEnd, end, epoch, operation, deadline);
-    else this.keys.putLarge(data, keyStart, keyEnd, large, epoch, operation, deadline);
-  }
-
-  /** Log time at which the time to live that the entry gives is over; 0: it gives none. */
-  #deadlineMs(): number {
-    const { span, timeMs } = this.#entry;
-    return span === 0 ? 0 : timeMs + span;
-  }
-
-  #remove(keyStart: number, keyEnd: number): void {
-    const slot = this.keys.find(this.#entry.data, keyStart, keyEnd);
-    if (!this.#conditionHolds(slot)) return this.#conflict(slot);
-    if (slot < 0) return this.#foundNothing();
-    this.keys.remove(slot);
-    this.applied();
-  }
-
-  /** Done, and no revision was made. */
-  #foundNothing(): void {
-    this.applied();
-    this.epoch = 0;
-    this.operation = 0;
-  }
-
-  /** The value stays the same, and so does its revision: a client that goes by it need not read anew. */
-  #setDeadline(keyStart: number, keyEnd: number): void {
-    const slot = this.keys.find(this.#entry.data, keyStart, keyEnd);
-    if (!this.#conditionHolds(slot)) return this.#conflict(slot);
-    if (slot < 0) return this.#foundNothing();
-    if (this.#entry.span !== SPAN_AS_IT_IS) this.keys.setDeadline(slot, this.#deadlineMs());
-    this.applied();
-    this.epoch = this.keys.epoch(slot);
-    this.operation = this.keys.operation(slot);
-  }
-
-  #increment(keyStart: number, keyEnd: number): void {
-    const data = this.#entry.data;
-    const slot = this.keys.find(data, keyStart, keyEnd);
-    const sum = this.#sum(slot, keyEnd);
-    if (sum === null) return this.refuse(RecordStatus.notInteger, 0, 0);
-    const length = writeDecimal(this.#decimal, sum);
-    const deadline = slot < 0 ? this.#deadlineMs() : this.keys.deadlineMs(slot);
-    this.keys.put(data, keyStart, keyEnd, this.#decimal, 0, length, this.#entry.epoch, this.#entry.operation, deadline);
-    this.applied();
-    this.payloadHigh = Number(BigInt.asIntN(32, sum >> 32n));
-    this.payloadLow = Number(BigInt.asIntN(32, sum));
-  }
-
-  /** Present value plus the summand behind the key; null when either is no 64-bit integer. */
-  #sum(slot: number, keyEnd: number): bigint | null {
-    const summand = (BigInt(readI32(this.#entry.data, keyEnd)) << 32n) | BigInt(readU32(this.#entry.data, keyEnd + 4));
-    if (slot < 0) return summand;
-    const { keys } = this;
-    if (keys.valueLength(slot) > DECIMAL_BYTES_MAX) return null;
-    const offset = keys.valueOffset(slot);
-    const value = parseDecimal(keys.valueChunk(slot), offset, offset + keys.valueLength(slot));
-    if (value === null || !isInt64(value + summand)) return null;
-    return value + summand;
-  }
-
-  /** L6: needs the holder's session and its token; anything else changes nothing. L8: the value is stored in the same step. */
-  #release(keyStart: number, keyEnd: number, attachment: number): void {
-    const held = this.#lockEntries.holding(attachment, this.#lockEntries.takeGrantSequence());
-    const stores = this.#entry.hasFlag(WriteFlag.store);
-    if (held === NONE || (stores && !mayWrite(this.locks.requests.mode(held)))) {
-      this.#dropUpload(EntryKind.release);
-      return this.refuse(held === NONE ? RecordStatus.notHeld : RecordStatus.fenced, 0, 0);
-    }
-    if (stores) this.#store(keyStart, keyEnd);
-    const isGivenBack = this.#entry.hasFlag(WriteFlag.givenBack);
-    if (isGivenBack) this.#lockEntries.giveBack(held, this.attachments.atSlot(attachment) as Attachment);
-    else this.#lockEntries.release(held);
-    this.applied();
-  }
-
   #cancel(): void {
-    const { data, body, end } = this.#entry;
+    const { data, body, end } = this.entry;
     const attachment = this.#named();
     if (attachment === null) return;
     const sequence = readI32(data, body + layout.CANCEL_SEQUENCE);
     const takesBack = data[body + layout.CANCEL_RELEASE] !== 0;
     const isBroken = end > body + layout.CANCEL_BROKEN && data[body + layout.CANCEL_BROKEN] === 1;
-    if (isBroken) this.#lockEntries.break(attachment, sequence);
-    else this.#lockEntries.cancel(attachment, sequence, takesBack);
+    if (isBroken) this.lockEntries.break(attachment, sequence);
+    else this.lockEntries.cancel(attachment, sequence, takesBack);
     if (takesBack) forbid(this.attachments.outcomes, attachment.slot, sequence);
   }
 
   /** The attachment whose revision the body begins with. */
   #named(): Attachment | null {
-    const { data, body } = this.#entry;
+    const { data, body } = this.entry;
     return this.attachments.atSlot(this.attachments.find(readU32(data, body), readI32(data, body + 4)));
   }
 
   #attach(): void {
-    const { data, request, epoch, operation } = this.#entry;
+    const { data, request, epoch, operation } = this.entry;
     const { attachments } = this;
     const session = data.subarray(request + ATTACH_SESSION, request + ATTACH_LEASE);
     const nameLength = data[request + ATTACH_NAME_LENGTH] as number;
@@ -403,21 +271,23 @@ export class PartitionState {
   #detach(): void {
     const attachment = this.#named();
     if (attachment === null) return;
-    this.#lockEntries.detach(attachment);
+    this.lockEntries.detach(attachment);
     this.attachments.remove(attachment.slot);
   }
 
   /** R23: a due key is gone when this entry commits, unless it was written again, or given more time, in between. */
   #expireKey(): void {
-    const data = this.#entry.data;
-    const keyStart = this.#entry.body + layout.EXPIRE_KEY;
-    const slot = this.keys.find(data, keyStart, keyStart + readU16(data, this.#entry.body + layout.EXPIRE_KEY_LENGTH));
+    const data = this.entry.data;
+    const keyStart = this.entry.body + layout.EXPIRE_KEY;
+    const keyEnd = keyStart + readU16(data, this.entry.body + layout.EXPIRE_KEY_LENGTH);
+    const slot = this.keys.find(data, keyStart, keyEnd);
     if (slot < 0) return;
-    if (this.keys.epoch(slot) !== readU32(data, this.#entry.body)) return;
-    if (this.keys.operation(slot) !== readI32(data, this.#entry.body + 4)) return;
+    if (this.keys.epoch(slot) !== readU32(data, this.entry.body)) return;
+    if (this.keys.operation(slot) !== readI32(data, this.entry.body + 4)) return;
     const deadlineMs = this.keys.deadlineMs(slot);
-    if (deadlineMs === 0 || deadlineMs > this.#entry.timeMs) return;
+    if (deadlineMs === 0 || deadlineMs > this.entry.timeMs) return;
     this.keys.remove(slot);
+    this.keyListeners.notify(KeyChange.expired, data, keyStart, keyEnd);
   }
 }
 

@@ -1,8 +1,8 @@
 /** Requests that a primary has seen before join the one under way, or get the answer that was kept (R22). */
 
 import { readU48 } from '../../base/bytes.ts';
+import { WriteKind } from '../../protocol/operations.ts';
 import { hasFlag, keyEndOf, WRITE_KEY, WRITE_SPAN, WriteFlag } from '../../protocol/write.ts';
-import { EntryKind } from '../../replication/entry-kind.ts';
 import { type Outcomes, RecordStatus } from '../../replication/outcomes.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { unitsOfRequests } from '../connection/fair-share.ts';
@@ -75,7 +75,7 @@ export class Retries {
     start: number,
   ): void {
     const { locks } = this.#partition.state;
-    if (kind !== EntryKind.acquire) return replyFail(to, messageId, 'KV_AMBIGUOUS', FORGOTTEN_TEXT);
+    if (kind !== WriteKind.acquire) return replyFail(to, messageId, 'KV_AMBIGUOUS', FORGOTTEN_TEXT);
     to.units += unitsOfRequests(locks.looksFor(attachment));
     const waiter = locks.waiterOf(attachment, sequence);
     if (waiter >= 0) {

@@ -2,15 +2,10 @@
  * The primary's side of copies (P3): it lends a key as it would answer a read, under its lease (R12), and notes who holds it.
  * The notes serve new values and the naming of holders; no promise rests on them, and they end with the epoch.
  */
-import { readU16 } from '../../base/bytes.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
-import { keyEndOf, WRITE_KEY } from '../../protocol/write.ts';
-import { EntryKind } from '../../replication/entry-kind.ts';
-import { EXPIRE_KEY, EXPIRE_KEY_LENGTH, requestStart } from '../../replication/entry-layout.ts';
-import { ENTRY_HEAD_BYTES, type ReplicationLog } from '../../replication/replication-log.ts';
 import type { ReplyTarget } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
-import { writesKey } from '../durable/durable-partition.ts';
+import type { KeyListener } from '../operations/key-listeners.ts';
 import type { LeasedAnswers } from '../partition/leased-answers.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { bytesInMap, KeyMap } from './key-map.ts';
@@ -32,6 +27,8 @@ export class Lender {
   mostLent: readonly Loan[] = [];
   /** Copies so far, renewals included. */
   readonly lent: { node: number; client: number } = { node: 0, client: 0 };
+  /** The partitions that have loans, each with the function that removes this lender's key listener from it. */
+  readonly #listeners: Map<PartitionPrimary, () => void> = new Map();
   readonly #context: NodeContext;
   readonly #leased: Pick<LeasedAnswers, 'may'>;
 
@@ -111,7 +108,7 @@ export class Lender {
       if (this.bytes + needed > bytesMax || !memory.reserveSpare(needed)) return;
       this.bytes += needed;
       if (isNew) this.loans.add(loan);
-      loan.primary.onApplied = this.#applied;
+      this.#listenTo(loan.primary);
     }
     loan.holders.set(holder, nowMs + forMs);
   }
@@ -129,28 +126,24 @@ export class Lender {
     this.loans.delete(loan);
   }
 
-  readonly #applied = (log: ReplicationLog, position: number): void => {
-    const loan = this.#writtenBy(log, position);
-    if (loan === null) return;
-    loan.stamp();
-    this.newValues.add(loan);
-  };
-
-  #writtenBy(log: ReplicationLog, position: number): Loan | null {
-    const { data } = log;
-    const kind = log.kind(position);
-    if (kind === EntryKind.expireKey) {
-      const body = log.offset(position) + ENTRY_HEAD_BYTES;
-      return this.loans.get(data, body + EXPIRE_KEY, body + EXPIRE_KEY + readU16(data, body + EXPIRE_KEY_LENGTH));
-    }
-    const request = requestStart(log, position);
-    return writesKey(kind, data, request) ? this.loans.get(data, request + WRITE_KEY, keyEndOf(data, request)) : null;
+  #listenTo(primary: PartitionPrimary): void {
+    if (this.#listeners.has(primary)) return;
+    const listener: KeyListener = (_change, bytes, start, end) => {
+      const loan = primary.ended ? null : this.loans.get(bytes, start, end);
+      if (loan === null) return;
+      loan.stamp();
+      this.newValues.add(loan);
+    };
+    const { keyListeners } = primary.state;
+    keyListeners.add(listener);
+    this.#listeners.set(primary, () => keyListeners.remove(listener));
   }
 
   /** Forgets the holders whose copies have ended. Writes to a partition without loans are not looked at. */
   sweep(): void {
-    const { nowMs, primaries } = this.#context;
-    for (const primary of primaries) if (primary !== null) primary.onApplied = null;
+    const { nowMs } = this.#context;
+    for (const remove of this.#listeners.values()) remove();
+    this.#listeners.clear();
     for (const loan of this.loans.values()) {
       for (const [holder, untilMs] of loan.holders) {
         if (nowMs < untilMs && !holder.closed && !loan.primary.ended) continue;
@@ -159,7 +152,7 @@ export class Lender {
       }
       if (loan.nodes.length > 0) this.#listNodes(loan);
       if (loan.holders.size === 0) this.#forget(loan);
-      else loan.primary.onApplied = this.#applied;
+      else this.#listenTo(loan.primary);
     }
     this.mostLent = this.loans
       .values()

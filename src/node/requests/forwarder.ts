@@ -12,7 +12,8 @@ import { FAIL_CODE, FAIL_TEXT, MOVED_FLAGS, MovedFlag } from '../../protocol/cli
 import { writeHex } from '../../protocol/control-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
-import { FAIL, GETK, MOVD, OWNR, SCAN, WAIT } from '../../protocol/opcode.ts';
+import { FAIL, MOVD, OWNR, WAIT } from '../../protocol/opcode.ts';
+import { operationOf } from '../../protocol/operations.ts';
 import { NOBODY } from '../connection/connection.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 
@@ -94,9 +95,8 @@ export class Forwarder {
     for (let number = 0; number < this.#callers.length; number += 1) {
       const caller = this.#callers[number] ?? null;
       if (caller === null || this.#members[number] !== member) continue;
-      const opcode = this.#opcodes[number];
-      const harmless = opcode === GETK || opcode === SCAN;
-      const code = harmless ? 'KV_NO_QUORUM' : 'KV_AMBIGUOUS';
+      const isRead = operationOf(this.#opcodes[number] as number)?.forwarding === 'read';
+      const code = isRead ? 'KV_NO_QUORUM' : 'KV_AMBIGUOUS';
       replyFail(caller, this.#messageIds[number] as number, code, `the link to ${name}, the primary, broke`);
       this.#release(number);
     }

@@ -20,8 +20,9 @@ import {
   LEASE_MS_MIN,
 } from '../../protocol/limits.ts';
 import * as op from '../../protocol/opcode.ts';
+import type { OperationRow } from '../../protocol/operation-row.ts';
+import { operationOf, WriteKind } from '../../protocol/operations.ts';
 import {
-  allowedFlags,
   clearOnlyAttempt,
   fenceLength,
   hasFlag,
@@ -35,7 +36,6 @@ import {
   WRITE_KEY,
   WriteFlag,
 } from '../../protocol/write.ts';
-import { EntryKind } from '../../replication/entry-kind.ts';
 import { answerClusterFrame, type ClusterHost } from '../admin/cluster-requests.ts';
 import { OperatorLockRequests } from '../admin/operator-lock-requests.ts';
 import { BulkRequests } from '../bulk/bulk-requests.ts';
@@ -52,6 +52,7 @@ import {
   refusedAsDelay,
   refusedAsLate,
   refusedAsTooNew,
+  unknownOpcode,
 } from '../connection/refusals.ts';
 import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts';
 import { attachmentIn, refusedAsForeign } from '../connection/session-ownership.ts';
@@ -73,8 +74,6 @@ export interface RequestHost extends ClusterHost, GossipHost {
   status(user: Connection['user']): string;
 }
 
-/** The kind of a WANT. */
-const NO_ENTRY = -1;
 /** What a write costs beyond a read, and a status, in units of fair-share.ts. */
 const WRITE_UNITS = 3;
 const STATUS_UNITS = 128;
@@ -108,35 +107,30 @@ export class RequestHandler implements FrameHandler {
   }
 
   frame(connection: Connection): void {
-    const { decoder } = connection;
-    if (connection.peer < 0) this.#host.requestStats.began(connection, decoder.opcode, decoder.messageId);
-    this.request(connection, decoder.opcode, decoder.messageId, decoder.buffer, decoder.bodyStart, decoder.bodyEnd);
+    const { opcode, messageId, buffer, bodyStart, bodyEnd } = connection.decoder;
+    const row = operationOf(opcode);
+    if (connection.peer < 0) this.#host.requestStats.began(connection, row, messageId);
+    if (row === null) unknownOpcode(connection, messageId, opcode);
+    else this.#dispatch(row, connection, messageId, buffer, bodyStart, bodyEnd);
   }
 
   request(from: Connection, opcode: number, messageId: number, bytes: Uint8Array, start: number, end: number): void {
-    switch (opcode) {
-      case op.GETK:
-        return this.#get(from, messageId, bytes, start, end);
-      case op.PUTK:
-      case op.CASK:
-        return this.#write(opcode, EntryKind.put, Payload.value, from, messageId, bytes, start, end);
-      case op.DELK:
-        return this.#write(opcode, EntryKind.remove, Payload.none, from, messageId, bytes, start, end);
-      case op.INCR:
-        return this.#write(opcode, EntryKind.increment, Payload.summand, from, messageId, bytes, start, end);
-      case op.TTLK:
-        return this.#write(opcode, EntryKind.timeToLive, Payload.none, from, messageId, bytes, start, end);
-      case op.LCKK:
-        return this.#write(opcode, EntryKind.acquire, Payload.lock, from, messageId, bytes, start, end);
-      case op.ULKK:
-        return this.#write(opcode, EntryKind.release, Payload.release, from, messageId, bytes, start, end);
-      case op.CNCL:
-        return this.#write(opcode, EntryKind.cancel, Payload.sequence, from, messageId, bytes, start, end);
-      case op.WANT:
-        return this.#write(opcode, NO_ENTRY, Payload.sequence, from, messageId, bytes, start, end);
-      default:
-        return this.#rare(opcode, from, messageId, bytes, start, end);
-    }
+    const row = operationOf(opcode);
+    if (row === null) unknownOpcode(from, messageId, opcode);
+    else this.#dispatch(row, from, messageId, bytes, start, end);
+  }
+
+  #dispatch(
+    row: OperationRow,
+    from: Connection,
+    messageId: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+  ): void {
+    if (row.payload !== null) this.#write(row, from, messageId, bytes, start, end);
+    else if (row.opcode === op.GETK) this.#get(from, messageId, bytes, start, end);
+    else this.#rare(row.opcode, from, messageId, bytes, start, end);
   }
 
   #rare(opcode: number, from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
@@ -174,7 +168,7 @@ export class RequestHandler implements FrameHandler {
         encodeTable(from.frames, this.#context.table);
         return from.frames.end();
       default:
-        return replyFail(from, messageId, 'KV_UNKNOWN_OPCODE', `this node does not know ${op.opcodeName(opcode)}`);
+        return unknownOpcode(from, messageId, opcode);
     }
   }
 
@@ -207,20 +201,12 @@ export class RequestHandler implements FrameHandler {
     primary.reads.get(from, messageId, bytes, start, op.GETK);
   }
 
-  /** All writes: their fixed part is the same. `payload`: as in `Payload`. */
-  #write(
-    opcode: number,
-    kind: number,
-    payload: number,
-    from: Connection,
-    messageId: number,
-    bytes: Uint8Array,
-    start: number,
-    end: number,
-  ): void {
-    const keyEnd = this.#checkWrite(opcode, payload, from, messageId, bytes, start, end);
+  /** Handles every request that has the common write layout. */
+  #write(row: OperationRow, from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
+    const { opcode, entryKind } = row;
+    const keyEnd = this.#checkWrite(row, from, messageId, bytes, start, end);
     if (end - start > WRITE_FLAGS && hasFlag(bytes, start, WriteFlag.uploaded))
-      return this.#writeUploaded(kind, from, messageId, bytes, start, keyEnd, end);
+      return this.#writeUploaded(entryKind as number, from, messageId, bytes, start, keyEnd, end);
     if (keyEnd < 0) return;
     from.units += WRITE_UNITS;
     const partition = this.#partitionOf(bytes, start + WRITE_KEY, keyEnd);
@@ -229,38 +215,38 @@ export class RequestHandler implements FrameHandler {
     const primary = this.#context.primaries[partition] ?? null;
     if (primary === null) return this.#elsewhere(partition, opcode, from, messageId, bytes, start, end);
     if (primary.starting) return this.#wait(partition, opcode, from, messageId, bytes, start, end);
-    if (kind === EntryKind.acquire && !this.#host.dataPlane.leaseBounds.admitsLock(primary, bytes, start, end))
+    if (entryKind === WriteKind.acquire && !this.#host.dataPlane.leaseBounds.admitsLock(primary, bytes, start, end))
       return this.#waitForBound(partition, opcode, from, messageId, bytes.slice(start, end));
-    if (kind === NO_ENTRY) primary.locks.watch(from, messageId, bytes, start, end);
-    else if (kind === EntryKind.cancel) primary.locks.cancel(from, messageId, bytes, start, end);
-    else primary.write(kind, from, messageId, bytes, start, end);
+    if (entryKind !== null) primary.write(entryKind, from, messageId, bytes, start, end);
+    else if (opcode === op.CNCL) primary.locks.cancel(from, messageId, bytes, start, end);
+    else if (opcode === op.WANT) primary.locks.watch(from, messageId, bytes, start, end);
+    else unknownOpcode(from, messageId, opcode);
   }
 
-  /** Where the key ends; −1 when the request has been refused. */
+  /** Validates a write. Returns the offset at which its key ends, or -1 if the request was rejected. */
   #checkWrite(
-    opcode: number,
-    payload: number,
+    row: OperationRow,
     from: Connection,
     messageId: number,
     bytes: Uint8Array,
     start: number,
     end: number,
   ): number {
-    if (end - start < WRITE_KEY) return malformed(from, messageId, op.opcodeName(opcode));
+    const payload = row.payload as number;
+    if (end - start < WRITE_KEY) return malformed(from, messageId, row.name);
     const keyEnd = keyEndOf(bytes, start);
     if (keyEnd === start + WRITE_KEY) return emptyKey(from, messageId);
     const excess = payloadExcess(payload, bytes, start, end);
     const isValue = hasValue(payload, bytes, start);
     const isNone = excess < 0 || (excess > 0 && !isValue);
-    if (isNone || hasFlag(bytes, start, ~allowedFlags(opcode)))
-      return malformed(from, messageId, op.opcodeName(opcode));
+    if (isNone || hasFlag(bytes, start, ~row.flags)) return malformed(from, messageId, row.name);
     if (isValue && excess > INLINE_VALUE_BYTES_MAX) {
       const text = `a value of ${excess} bytes in one frame; above ${INLINE_VALUE_BYTES_MAX} send it in pieces (STGE)`;
       replyFail(from, messageId, 'KV_TOO_LARGE', text);
       return REFUSED;
     }
     if (payload === Payload.lock && refusedAsDelay(from, messageId, bytes, start, keyEnd, end)) return REFUSED;
-    if (refusedAsTooNew(this.#context.clusterMap, from, messageId, opcode, bytes, start)) return REFUSED;
+    if (refusedAsTooNew(this.#context.clusterMap, from, messageId, row, bytes, start)) return REFUSED;
     return this.#late(from, messageId, bytes, start) ? REFUSED : keyEnd;
   }
 
@@ -419,14 +405,16 @@ export class RequestHandler implements FrameHandler {
       const why = this.#host.dataPlane.durability.obstacleOf(partition)?.why;
       return replyFail(from, messageId, 'KV_NO_QUORUM', noPrimaryText(clusterMap, partition, why));
     }
-    if (from.routes || from.peer >= 0) return this.#moved(partition, from, messageId);
+    const { forwarding, flags } = operationOf(opcode) as OperationRow;
+    if (from.routes || from.peer >= 0 || forwarding === 'never') return this.#moved(partition, from, messageId);
     const peer = members.anyPeerOf(slot);
     if (peer === null) return this.#moved(partition, from, messageId);
     if (!peer.healthy || peer.control === null) {
       const text = `partition ${partition}: its primary ${peer.name}: ${peer.reason}`;
       return replyFail(from, messageId, 'KV_NO_QUORUM', text);
     }
-    if (peer.protocolVersion < RECOVERY_VERSION) clearOnlyAttempt(opcode, bytes, start);
+    if (peer.protocolVersion < RECOVERY_VERSION && (flags & WriteFlag.onlyAttempt) !== 0)
+      clearOnlyAttempt(bytes, start);
     if (!this.#host.forwarder.forward(from, messageId, peer.index, peer.control.frames, opcode, bytes, start, end)) {
       replyFail(from, messageId, 'KV_OVERLOADED', 'too many forwarded requests are under way');
     }

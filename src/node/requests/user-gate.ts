@@ -3,26 +3,19 @@
  * through here, also those inside a batch, before it is served, parked or forwarded; an opcode that is not listed does not
  * pass. Connections of those who know the secret have no gate.
  */
+
 import { hexOf } from '../../base/bytes.ts';
 import * as codec from '../../protocol/client-codec.ts';
-import { EXPORT_PREFIX, HASH_KEY } from '../../protocol/export-codec.ts';
 import { OWNER_BYTES } from '../../protocol/hello-codec.ts';
 import * as op from '../../protocol/opcode.ts';
-import { VINE_COMMAND, VINE_KEY, VineCommand, vineKeyEnd } from '../../protocol/vine-codec.ts';
-import {
-  fenceLength,
-  hasFlag,
-  keyEndOf,
-  lockKeyEnd,
-  uploadIn,
-  WRITE_FLAGS,
-  WRITE_KEY,
-  WriteFlag,
-} from '../../protocol/write.ts';
+import type { OperationRow } from '../../protocol/operation-row.ts';
+import { operationOf, writesKey } from '../../protocol/operations.ts';
+import { VINE_COMMAND, VineCommand, vineKeyEnd } from '../../protocol/vine-codec.ts';
+import { fenceLength, hasFlag, keyEndOf, lockKeyEnd, uploadIn, WRITE_FLAGS, WriteFlag } from '../../protocol/write.ts';
 import { forbiddenText, type Right, type User } from '../access/user.ts';
 import type { ClientUploads } from '../connection/client-uploads.ts';
 import type { Connection, FrameHandler } from '../connection/connection.ts';
-import { malformed } from '../connection/refusals.ts';
+import { malformed, unknownOpcode } from '../connection/refusals.ts';
 import { replyFail } from '../connection/reply.ts';
 import type { RequestStats } from '../metrics/request-stats.ts';
 
@@ -38,8 +31,11 @@ export class UserGate implements FrameHandler {
   }
 
   frame(connection: Connection): void {
-    if (this.#admits(connection)) this.#requests.frame(connection);
-    else this.#stats.began(connection, connection.decoder.opcode, connection.decoder.messageId);
+    const { opcode, messageId } = connection.decoder;
+    const row = operationOf(opcode);
+    if (row !== null && this.#admits(connection, row)) return this.#requests.frame(connection);
+    if (row === null) unknownOpcode(connection, messageId, opcode);
+    this.#stats.began(connection, row, messageId);
   }
 
   badLength(connection: Connection, length: number): void {
@@ -50,59 +46,37 @@ export class UserGate implements FrameHandler {
     this.#requests.closed(connection, error);
   }
 
-  /** False: the request has been refused. */
-  #admits(from: Connection): boolean {
-    const { opcode, messageId, buffer, bodyStart, bodyEnd } = from.decoder;
-    switch (opcode) {
-      case op.GETK:
-        return admitsRead(from, codec.READ_KEY);
-      case op.SCAN:
-        return admitsRead(from, codec.SCAN_PREFIX);
-      case op.XPRT:
-        return admitsRead(from, EXPORT_PREFIX);
-      case op.HASH: // of a partition it has no key, which is the prefix of all
-        return admitsRead(from, HASH_KEY);
-      case op.PUTK:
-      case op.CASK:
-      case op.DELK:
-      case op.TTLK:
-      case op.INCR:
-      case op.LCKK:
-      case op.ULKK:
-        return this.#admitsWrite(from);
-      case op.STGE: // the key comes with the write that names the upload
-      case op.LOAD: // each row is checked in bulk-requests.ts
+  /** Returns true if the user may send the request. Otherwise it has replied with an error. */
+  #admits(from: Connection, row: OperationRow): boolean {
+    const { buffer, bodyStart, bodyEnd } = from.decoder;
+    const keyStart = bodyStart + (row.keyOffset ?? 0);
+    switch (row.permission) {
+      case 'read':
+      case 'write':
+      case 'read-write':
+      case 'lock':
+      case 'write-if-storing':
+        if (keyStart > bodyEnd) return refusedAsCut(from);
+        // Outside the write layout, the key or prefix is the rest of the body. The request handler checks its length field.
+        return row.payload === null ? admitsKey(from, row, keyStart, bodyEnd) : this.#admitsWrite(from, row, keyStart);
+      case 'write-any-key':
         return (from.user as User).mayAnywhere('write') || refusedAsReader(from);
-      case op.ATCH:
-        return bindSession(from, bodyStart + codec.ATTACH_SESSION);
-      case op.KEEP:
-      case op.CLOS:
-        return bindSession(from, bodyStart + codec.KEEP_SESSION);
-      case op.VINE:
-        return admitsGossip(from);
-      case op.STAT:
+      case 'own-session':
+        return bindSession(from, keyStart);
+      case 'gossip':
+        return admitsGossip(from, keyStart);
+      case 'status':
         return bodyEnd === bodyStart || buffer[bodyStart] === codec.StatusOf.node || needs(from, 'admin', 0, 0);
-      case op.CLUS: // each command is checked in admin/command-rights.ts
-      case op.CNCL: // these three concern only what the caller has already
-      case op.WANT:
-      case op.DROP:
-      case op.BTCH:
-      case op.PING:
-      case op.TABL:
+      case 'none':
         return true;
-      default:
-        replyFail(from, messageId, 'KV_UNKNOWN_OPCODE', `this node does not know ${op.opcodeName(opcode)}`);
-        return false;
     }
   }
 
-  #admitsWrite(from: Connection): boolean {
+  #admitsWrite(from: Connection, row: OperationRow, keyStart: number): boolean {
     const { buffer, bodyStart, bodyEnd } = from.decoder;
-    const keyStart = bodyStart + WRITE_KEY;
-    if (keyStart > bodyEnd) return refusedAsCut(from);
     const keyEnd = keyEndOf(buffer, bodyStart);
     if (keyEnd > bodyEnd) return refusedAsCut(from);
-    if (admitsKey(from, keyStart, keyEnd) && admitsFence(from, keyStart, keyEnd)) return true;
+    if (admitsKey(from, row, keyStart, keyEnd) && admitsFence(from, keyStart, keyEnd)) return true;
     // A write uses its upload up, however it is answered.
     const namesUpload = hasFlag(buffer, bodyStart, WriteFlag.uploaded) && keyEnd + 4 <= bodyEnd;
     if (namesUpload) this.#uploads.drop(from, uploadIn(buffer, bodyStart));
@@ -110,32 +84,25 @@ export class UserGate implements FrameHandler {
   }
 }
 
-/** The key or prefix is the rest of the body; the request handler refuses a length field that says otherwise. */
-function admitsRead(from: Connection, offset: number): boolean {
-  const { bodyStart, bodyEnd } = from.decoder;
-  return bodyStart + offset > bodyEnd ? refusedAsCut(from) : needs(from, 'read', bodyStart + offset, bodyEnd);
-}
-
 /** Without a key nothing is written, and gossip/node/change-pages.ts leaves out what the user may not read. */
-function admitsGossip(from: Connection): boolean {
+function admitsGossip(from: Connection, start: number): boolean {
   const { buffer, bodyStart, bodyEnd } = from.decoder;
-  const start = bodyStart + VINE_KEY;
   const end = vineKeyEnd(buffer, bodyStart, bodyEnd);
   if (end < 0) return refusedAsCut(from);
   const right = buffer[bodyStart + VINE_COMMAND] === VineCommand.set ? 'write' : 'read';
   return end === start || needs(from, right, start, end);
 }
 
-function admitsKey(from: Connection, start: number, end: number): boolean {
-  const { opcode, buffer, bodyStart } = from.decoder;
-  // A holder may always let go, also after it has lost the right to lock.
-  if (opcode === op.ULKK && !hasFlag(buffer, bodyStart, WriteFlag.store)) return true;
-  if (!needs(from, opcode === op.LCKK ? 'lock' : 'write', start, end)) return false;
-  // Clients ask for the value with every lock unless told otherwise: a user that may not read it gets the lock alone.
-  if (opcode === op.LCKK && !from.user?.may('read', buffer, start, end)) {
+function admitsKey(from: Connection, row: OperationRow, start: number, end: number): boolean {
+  const { buffer, bodyStart } = from.decoder;
+  const { permission } = row;
+  if (permission === 'write-if-storing' && !writesKey(row, buffer, bodyStart)) return true;
+  if (!needs(from, permission === 'read' || permission === 'lock' ? permission : 'write', start, end)) return false;
+  // By default clients request the value with every lock. A user who may not read the key gets the lock without the value.
+  if ((row.flags & WriteFlag.wantsValue) !== 0 && !from.user?.may('read', buffer, start, end)) {
     buffer[bodyStart + WRITE_FLAGS] = (buffer[bodyStart + WRITE_FLAGS] as number) & ~WriteFlag.wantsValue;
   }
-  return opcode !== op.INCR || needs(from, 'read', start, end);
+  return permission !== 'read-write' || needs(from, 'read', start, end);
 }
 
 /** The answer to a fenced write tells whether the lock is held. */

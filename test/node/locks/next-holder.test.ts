@@ -1,6 +1,7 @@
 /** L5: how a lock that others wait for passes on: what it costs the cluster, and when the next holder hears of it. */
+
 import test from 'ava';
-import { EntryKind } from '../../../src/replication/entry-kind.ts';
+import { WriteKind } from '../../../src/protocol/operations.ts';
 import { Planes } from '../support/planes.ts';
 import { sessions, type TestSession } from '../support/session.ts';
 
@@ -25,5 +26,5 @@ test('one entry releases a lock and grants it, and the next holder hears once al
   planes.settle();
   t.regex(bert.read().join(), /^\d+ LKDK /);
   t.is(log.next, next + 1);
-  t.is(log.kind(next), EntryKind.release);
+  t.is(log.kind(next), WriteKind.release);
 });

@@ -1,6 +1,8 @@
 /** What a replica takes into its log, and what not. */
+
 import test from 'ava';
 import { isEntry, uploadNamedBy } from '../../../src/node/partition/entry-check.ts';
+import { WriteKind } from '../../../src/protocol/operations.ts';
 import { EntryKind } from '../../../src/replication/entry-kind.ts';
 import * as bodies from '../../helpers/bodies.ts';
 
@@ -16,31 +18,31 @@ function isTaken(bytes: Buffer): boolean {
 
 test('L8: a release that names an uploaded value stores it, or is none', (t) => {
   const reference = bodies.uploadReference(5, 70_000);
-  const storing = entry(EntryKind.release, bodies.STORE | bodies.UPLOADED, reference);
+  const storing = entry(WriteKind.release, bodies.STORE | bodies.UPLOADED, reference);
   t.true(isTaken(storing));
   t.is(uploadNamedBy(storing, 0), 5);
-  t.false(isTaken(entry(EntryKind.release, bodies.UPLOADED, reference)));
-  t.false(isTaken(entry(EntryKind.release, bodies.STORE | bodies.UPLOADED, reference.subarray(1))));
-  t.true(isTaken(entry(EntryKind.release, bodies.STORE, Buffer.from('v'))));
+  t.false(isTaken(entry(WriteKind.release, bodies.UPLOADED, reference)));
+  t.false(isTaken(entry(WriteKind.release, bodies.STORE | bodies.UPLOADED, reference.subarray(1))));
+  t.true(isTaken(entry(WriteKind.release, bodies.STORE, Buffer.from('v'))));
 });
 
 test('L9: a fence is whole, and what it guards is there', (t) => {
   const fence = bodies.fence(9n, 'lock');
-  t.true(isTaken(entry(EntryKind.put, bodies.FENCED, Buffer.concat([Buffer.from('v'), fence]))));
-  t.true(isTaken(entry(EntryKind.put, bodies.FENCED, fence)), 'an empty value');
-  t.true(isTaken(entry(EntryKind.remove, bodies.FENCED, fence)));
-  t.true(isTaken(entry(EntryKind.timeToLive, bodies.FENCED, fence)));
-  t.true(isTaken(entry(EntryKind.increment, bodies.FENCED, Buffer.concat([bodies.i64(1n), fence]))));
-  t.false(isTaken(entry(EntryKind.increment, bodies.FENCED, fence)), 'no summand');
-  t.false(isTaken(entry(EntryKind.put, bodies.FENCED, Buffer.alloc(9))));
-  t.false(isTaken(entry(EntryKind.put, bodies.FENCED, Buffer.concat([Buffer.alloc(8), bodies.u16(0xffff)]))));
+  t.true(isTaken(entry(WriteKind.put, bodies.FENCED, Buffer.concat([Buffer.from('v'), fence]))));
+  t.true(isTaken(entry(WriteKind.put, bodies.FENCED, fence)), 'an empty value');
+  t.true(isTaken(entry(WriteKind.remove, bodies.FENCED, fence)));
+  t.true(isTaken(entry(WriteKind.timeToLive, bodies.FENCED, fence)));
+  t.true(isTaken(entry(WriteKind.increment, bodies.FENCED, Buffer.concat([bodies.i64(1n), fence]))));
+  t.false(isTaken(entry(WriteKind.increment, bodies.FENCED, fence)), 'no summand');
+  t.false(isTaken(entry(WriteKind.put, bodies.FENCED, Buffer.alloc(9))));
+  t.false(isTaken(entry(WriteKind.put, bodies.FENCED, Buffer.concat([Buffer.alloc(8), bodies.u16(0xffff)]))));
   const uploaded = bodies.FENCED | bodies.UPLOADED;
-  t.true(isTaken(entry(EntryKind.put, uploaded, Buffer.concat([bodies.uploadReference(5, 9), fence]))));
-  t.false(isTaken(entry(EntryKind.put, uploaded, fence)), 'no reference');
+  t.true(isTaken(entry(WriteKind.put, uploaded, Buffer.concat([bodies.uploadReference(5, 9), fence]))));
+  t.false(isTaken(entry(WriteKind.put, uploaded, fence)), 'no reference');
 });
 
 test('L7: what an acquire asks for is nothing, or whole', (t) => {
-  const acquire = (payload: Uint8Array): boolean => isTaken(entry(EntryKind.acquire, 0, payload));
+  const acquire = (payload: Uint8Array): boolean => isTaken(entry(WriteKind.acquire, 0, payload));
   const labelled = (label: string): Buffer => bodies.lockOf(3, { flow: 2 ** 32 - 1, delayMs: 2 ** 32 - 1, label });
   t.true(acquire(Buffer.alloc(0)), 'exclusive');
   for (let mode = 0; mode < 6; mode += 1) t.true(acquire(bodies.lockOf(mode)));
@@ -52,7 +54,7 @@ test('L7: what an acquire asks for is nothing, or whole', (t) => {
 });
 
 test('L7: a conversion names a mode and a grant, and nothing else', (t) => {
-  const convert = (payload: Uint8Array): boolean => isTaken(entry(EntryKind.acquire, 0, payload, 9n));
+  const convert = (payload: Uint8Array): boolean => isTaken(entry(WriteKind.acquire, 0, payload, 9n));
   t.true(convert(bodies.conversionOf(3, 0)));
   t.true(convert(bodies.conversionOf(0, -1)));
   t.false(convert(bodies.conversionOf(6, 0)), 'no mode');
@@ -60,12 +62,12 @@ test('L7: a conversion names a mode and a grant, and nothing else', (t) => {
   t.false(convert(Buffer.concat([bodies.conversionOf(3, 0), Buffer.alloc(1)])));
   t.false(convert(bodies.conversionOf(3, 0).subarray(0, 4)));
   t.false(convert(bodies.lockOf(3)), 'a request is no conversion');
-  t.false(isTaken(entry(EntryKind.acquire, 0, bodies.conversionOf(3, 0))), 'a conversion of no grant');
+  t.false(isTaken(entry(WriteKind.acquire, 0, bodies.conversionOf(3, 0))), 'a conversion of no grant');
 });
 
 test('L6: a release that names its grant has its sequence, behind all else', (t) => {
   const release = (flags: number, ...payload: Uint8Array[]): boolean =>
-    isTaken(entry(EntryKind.release, bodies.NAMES_GRANT | flags, Buffer.concat(payload)));
+    isTaken(entry(WriteKind.release, bodies.NAMES_GRANT | flags, Buffer.concat(payload)));
   const grant = bodies.u32(5);
   t.true(release(0, grant));
   t.false(release(0), 'none');

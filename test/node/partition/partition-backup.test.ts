@@ -1,10 +1,12 @@
 /** A partition at one of its backups: records of APND frames in, acknowledgements and applied state out. */
+
 import test from 'ava';
 import { Arena } from '../../../src/base/arena.ts';
 import { Uploads } from '../../../src/node/connection/uploads.ts';
 import { PartitionBackup } from '../../../src/node/partition/partition-backup.ts';
 import { PartitionReplica } from '../../../src/node/partition/partition-replica.ts';
 import { PartitionState } from '../../../src/node/partition/partition-state.ts';
+import { WriteKind } from '../../../src/protocol/operations.ts';
 import { AckStatus } from '../../../src/protocol/peer-codec.ts';
 import { EntryKind } from '../../../src/replication/entry-kind.ts';
 import { attach, u16, u32, u48, write } from '../../helpers/bodies.ts';
@@ -42,7 +44,7 @@ const attached: RecordParts = {
 
 function put(operation: number, key: string, commit = 0): RecordParts {
   const body = write({ attachment: ATTACHMENT, sequence: operation, lowestUnanswered: 1, key, payload: 'value' });
-  return { operation, kind: EntryKind.put, body: body.subarray(4), commit };
+  return { operation, kind: WriteKind.put, body: body.subarray(4), commit };
 }
 
 const NOW_MS = 400;
@@ -148,7 +150,7 @@ test('R23: it knows when the last entry came', (t) => {
 function uploadedPut(operation: number, upload: number): RecordParts {
   const reference = Buffer.concat([u32(upload), u32(4)]);
   const body = write({ attachment: ATTACHMENT, sequence: operation, key: 'large', flags: 2, payload: reference });
-  return { operation, kind: EntryKind.put, body: body.subarray(4) };
+  return { operation, kind: WriteKind.put, body: body.subarray(4) };
 }
 
 function uploaded(number: number): Uploads {

@@ -1,7 +1,9 @@
 /** What entries do when they are applied, beside what a primary would let through. */
+
 import test from 'ava';
 import { Arena } from '../../../src/base/arena.ts';
 import { ApplyStatus, PartitionState } from '../../../src/node/partition/partition-state.ts';
+import { WriteKind } from '../../../src/protocol/operations.ts';
 import { EntryKind } from '../../../src/replication/entry-kind.ts';
 import { ReplicationLog } from '../../../src/replication/replication-log.ts';
 import { attach, UPLOADED, u32, uploadReference, type WriteParts, write } from '../../helpers/bodies.ts';
@@ -54,8 +56,8 @@ test('R22: an entry of a session that is gone has no effect', (t) => {
   const applied = new Applied();
   applied.attach('a');
   applied.detach('9.1');
-  t.is(applied.write(EntryKind.put, '9.1', { sequence: 1, key: 'k', payload: 'v' }), ApplyStatus.noSession);
-  t.is(applied.write(EntryKind.acquire, '9.1', { sequence: 2, key: 'k' }), ApplyStatus.noSession);
+  t.is(applied.write(WriteKind.put, '9.1', { sequence: 1, key: 'k', payload: 'v' }), ApplyStatus.noSession);
+  t.is(applied.write(WriteKind.acquire, '9.1', { sequence: 2, key: 'k' }), ApplyStatus.noSession);
   t.is(applied.state.keys.size, 0);
   t.is(applied.state.locks.size, 0);
 });
@@ -63,7 +65,7 @@ test('R22: an entry of a session that is gone has no effect', (t) => {
 test('R22: the uploaded value of an entry without effect is let go of', (t) => {
   const applied = new Applied();
   applied.uploads.set(4, new Uint8Array(10));
-  applied.write(EntryKind.put, '9.1', { sequence: 1, key: 'k', flags: UPLOADED, payload: uploadReference(4, 10) });
+  applied.write(WriteKind.put, '9.1', { sequence: 1, key: 'k', flags: UPLOADED, payload: uploadReference(4, 10) });
   t.is(applied.uploads.size, 0);
 });
 
@@ -72,11 +74,11 @@ test('R22: an entry that comes twice has one effect, and both have its outcome',
   applied.attach('a');
   const increment = { sequence: 1, key: 'n', payload: Buffer.from([0, 0, 0, 0, 0, 0, 0, 5]) };
   for (let count = 0; count < 2; count += 1) {
-    t.is(applied.write(EntryKind.increment, '9.1', increment), ApplyStatus.applied);
+    t.is(applied.write(WriteKind.increment, '9.1', increment), ApplyStatus.applied);
     t.deepEqual([applied.state.epoch, applied.state.operation, applied.state.payloadLow], [9, 2, 5]);
   }
   for (let count = 0; count < 2; count += 1) {
-    t.is(applied.write(EntryKind.acquire, '9.1', { sequence: 2, key: 'l' }), ApplyStatus.granted);
+    t.is(applied.write(WriteKind.acquire, '9.1', { sequence: 2, key: 'l' }), ApplyStatus.granted);
     t.is(applied.state.operation, 4);
   }
   t.is(applied.state.locks.size, 1);
@@ -86,33 +88,33 @@ test('R22: a wait that is appended twice waits once', (t) => {
   const applied = new Applied();
   applied.attach('a');
   applied.attach('b');
-  applied.write(EntryKind.acquire, '9.1', { sequence: 1, key: 'l' });
+  applied.write(WriteKind.acquire, '9.1', { sequence: 1, key: 'l' });
   const wait = { sequence: 1, key: 'l', span: 1000 };
   for (let count = 0; count < 2; count += 1) {
-    t.is(applied.write(EntryKind.acquire, '9.2', wait), ApplyStatus.queued);
+    t.is(applied.write(WriteKind.acquire, '9.2', wait), ApplyStatus.queued);
     t.is(applied.state.queuedRequest, applied.state.locks.waiterOf(1, 1));
     t.is(applied.state.locks.waiting, 1);
   }
-  applied.write(EntryKind.release, '9.1', { sequence: 2, key: 'l', revision: revisionOf('9.3') });
-  t.is(applied.write(EntryKind.acquire, '9.2', wait), ApplyStatus.granted);
+  applied.write(WriteKind.release, '9.1', { sequence: 2, key: 'l', revision: revisionOf('9.3') });
+  t.is(applied.write(WriteKind.acquire, '9.2', wait), ApplyStatus.granted);
   t.is(applied.state.operation, 6);
-  applied.write(EntryKind.release, '9.2', { sequence: 2, key: 'l', revision: revisionOf('9.6') });
-  t.is(applied.write(EntryKind.acquire, '9.2', wait), ApplyStatus.busy);
+  applied.write(WriteKind.release, '9.2', { sequence: 2, key: 'l', revision: revisionOf('9.6') });
+  t.is(applied.write(WriteKind.acquire, '9.2', wait), ApplyStatus.busy);
 });
 
 test('R22: what comes when its answer was received has no effect', (t) => {
   const applied = new Applied();
   applied.attach('a');
-  applied.write(EntryKind.put, '9.1', { sequence: 7, lowestUnanswered: 7, key: 'n', payload: '1' });
+  applied.write(WriteKind.put, '9.1', { sequence: 7, lowestUnanswered: 7, key: 'n', payload: '1' });
   applied.uploads.set(4, new Uint8Array(10));
   const uploaded = { flags: UPLOADED, payload: uploadReference(4, 10) };
-  t.is(applied.write(EntryKind.put, '9.1', { sequence: 6, key: 'k', ...uploaded }), ApplyStatus.forgotten);
+  t.is(applied.write(WriteKind.put, '9.1', { sequence: 6, key: 'k', ...uploaded }), ApplyStatus.forgotten);
   t.is(applied.uploads.size, 0);
   const one = Buffer.from([0, 0, 0, 0, 0, 0, 0, 1]);
-  t.is(applied.write(EntryKind.increment, '9.1', { sequence: 5, key: 'n', payload: one }), ApplyStatus.forgotten);
-  t.is(applied.write(EntryKind.acquire, '9.1', { sequence: 4, key: 'l' }), ApplyStatus.busy);
+  t.is(applied.write(WriteKind.increment, '9.1', { sequence: 5, key: 'n', payload: one }), ApplyStatus.forgotten);
+  t.is(applied.write(WriteKind.acquire, '9.1', { sequence: 4, key: 'l' }), ApplyStatus.busy);
   t.deepEqual([applied.state.keys.size, applied.state.locks.size], [1, 0]);
-  t.is(applied.write(EntryKind.increment, '9.1', { sequence: 8, key: 'n', payload: one }), ApplyStatus.applied);
+  t.is(applied.write(WriteKind.increment, '9.1', { sequence: 8, key: 'n', payload: one }), ApplyStatus.applied);
   t.is(applied.state.payloadLow, 2);
 });
 
@@ -120,15 +122,15 @@ test('R22: a wait that outlives the lowest unanswered sequence, appended again, 
   const applied = new Applied();
   applied.attach('a');
   applied.attach('b');
-  applied.write(EntryKind.acquire, '9.1', { sequence: 1, key: 'l' });
+  applied.write(WriteKind.acquire, '9.1', { sequence: 1, key: 'l' });
   const wait = { sequence: 1, key: 'l', span: 1000 };
-  applied.write(EntryKind.acquire, '9.2', wait);
-  applied.write(EntryKind.put, '9.2', { sequence: 2, lowestUnanswered: 2, key: 'k', payload: 'v' });
-  t.is(applied.write(EntryKind.acquire, '9.2', wait), ApplyStatus.queued);
+  applied.write(WriteKind.acquire, '9.2', wait);
+  applied.write(WriteKind.put, '9.2', { sequence: 2, lowestUnanswered: 2, key: 'k', payload: 'v' });
+  t.is(applied.write(WriteKind.acquire, '9.2', wait), ApplyStatus.queued);
   t.is(applied.state.queuedRequest, applied.state.locks.waiterOf(1, 1));
   t.is(applied.state.locks.waiting, 1);
-  applied.write(EntryKind.release, '9.1', { sequence: 2, key: 'l', revision: revisionOf('9.3') });
-  t.is(applied.write(EntryKind.acquire, '9.2', wait), ApplyStatus.granted);
+  applied.write(WriteKind.release, '9.1', { sequence: 2, key: 'l', revision: revisionOf('9.3') });
+  t.is(applied.write(WriteKind.acquire, '9.2', wait), ApplyStatus.granted);
   t.deepEqual([applied.state.operation, applied.state.locks.size], [7, 1]);
 });
 
@@ -136,11 +138,11 @@ test('L5: a grant to a waiter checks that its session is still there', (t) => {
   const applied = new Applied();
   applied.attach('a');
   applied.attach('b');
-  applied.write(EntryKind.acquire, '9.1', { sequence: 1, key: 'l' });
-  applied.write(EntryKind.acquire, '9.2', { sequence: 1, key: 'l', span: 1000 });
+  applied.write(WriteKind.acquire, '9.1', { sequence: 1, key: 'l' });
+  applied.write(WriteKind.acquire, '9.2', { sequence: 1, key: 'l', span: 1000 });
   applied.detach('9.2');
   t.is(applied.state.locks.endedCount, 1);
-  applied.write(EntryKind.release, '9.1', { sequence: 2, key: 'l', revision: revisionOf('9.3') });
+  applied.write(WriteKind.release, '9.1', { sequence: 2, key: 'l', revision: revisionOf('9.3') });
   t.is(applied.state.locks.grantedCount, 0);
   t.is(applied.state.locks.size, 0);
 });
@@ -150,7 +152,7 @@ test('R23: an expiry removes only the value it names, and only when that is due'
   applied.attach('a');
   const expiry = (revision: string): Buffer =>
     Buffer.concat([revisionBytes(revision), Buffer.from([0, 1]), Buffer.from('k')]);
-  applied.write(EntryKind.put, '9.1', { sequence: 1, key: 'k', payload: 'v', span: 10 });
+  applied.write(WriteKind.put, '9.1', { sequence: 1, key: 'k', payload: 'v', span: 10 });
   applied.entry(EntryKind.expireKey, expiry('9.1'), 1010);
   applied.entry(EntryKind.expireKey, expiry('8.2'), 1010);
   applied.entry(EntryKind.expireKey, expiry('9.2'), 1009);
@@ -165,7 +167,7 @@ test('R23: the time to live counts from the time of the entry', (t) => {
   const applied = new Applied();
   applied.attach('a');
   const body = write({ attachment: revisionOf('9.1'), sequence: 1, key: 'k', payload: 'v', span: 2 ** 47 }).subarray(4);
-  applied.entry(EntryKind.put, body, 2 ** 41);
+  applied.entry(WriteKind.put, body, 2 ** 41);
   t.is(applied.state.keys.earliestDeadlineMs(), 2 ** 47 + 2 ** 41);
 });
 
@@ -174,7 +176,7 @@ test('what is held is counted', (t) => {
   const empty = applied.state.bytes;
   applied.attach('a');
   const attached = applied.state.bytes;
-  applied.write(EntryKind.put, '9.1', { sequence: 1, key: 'k', payload: Buffer.alloc(5000) });
+  applied.write(WriteKind.put, '9.1', { sequence: 1, key: 'k', payload: Buffer.alloc(5000) });
   t.true(attached > empty);
   t.true(applied.state.bytes >= attached + 5000);
 });

@@ -1,6 +1,8 @@
 /** What no peer that keeps the rules sends, on a link that is logged in: the link is closed, the node lives. Found by fuzzing. */
+
 import test from 'ava';
 import * as op from '../../../src/protocol/opcode.ts';
+import { WriteKind } from '../../../src/protocol/operations.ts';
 import { EntryKind } from '../../../src/replication/entry-kind.ts';
 import { bytes, frame, number } from '../../../tools/fuzz/world/frames.ts';
 import { attach, write } from '../../helpers/bodies.ts';
@@ -60,8 +62,8 @@ class Links {
 
 test('entries with their layout are taken', (t) => {
   const links = new Links().begin();
-  t.true(links.entry(EntryKind.put, links.put()));
-  t.true(links.entry(EntryKind.increment, links.put({ key: 'n', sequence: 2, payload: number(8, 1) })));
+  t.true(links.entry(WriteKind.put, links.put()));
+  t.true(links.entry(WriteKind.increment, links.put({ key: 'n', sequence: 2, payload: number(8, 1) })));
   t.true(links.entry(EntryKind.expireKey, bytes(number(8, 0), number(2, 1), 'k')));
   t.true(links.entry(EntryKind.cancel, new Uint8Array(13)));
   t.true(links.entry(EntryKind.detach, new Uint8Array(8)));
@@ -69,15 +71,15 @@ test('entries with their layout are taken', (t) => {
 });
 
 for (const [title, kind, make] of [
-  ['a write without a key', EntryKind.put, (links) => links.put({ key: '' })],
-  ['a write whose key is cut off', EntryKind.put, (links) => links.put().subarray(0, 34)],
-  ['a write that is cut off before its key', EntryKind.remove, (links) => links.put().subarray(0, 20)],
-  ['an increment without a number', EntryKind.increment, (links) => links.put({ payload: 'short' })],
+  ['a write without a key', WriteKind.put, (links) => links.put({ key: '' })],
+  ['a write whose key is cut off', WriteKind.put, (links) => links.put().subarray(0, 34)],
+  ['a write that is cut off before its key', WriteKind.remove, (links) => links.put().subarray(0, 20)],
+  ['an increment without a number', WriteKind.increment, (links) => links.put({ payload: 'short' })],
   ['an expiry without a key', EntryKind.expireKey, () => bytes(number(8, 0), number(2, 0))],
   ['an attachment whose name is cut off', EntryKind.attach, () => ATTACH.subarray(0, -1)],
   ['a wait that is cut off', EntryKind.cancel, () => new Uint8Array(12)],
   ['a kind that there is not', 99, (links) => links.put()],
-  ['a value in pieces that never came', EntryKind.put, (links) => links.put({ flags: 2, payload: number(8, 9) })],
+  ['a value in pieces that never came', WriteKind.put, (links) => links.put({ flags: 2, payload: number(8, 9) })],
 ] as const satisfies readonly (readonly [string, number, (links: Links) => Uint8Array])[]) {
   test(`${title}: the link is closed`, (t) => {
     const links = new Links().begin();
@@ -88,17 +90,17 @@ for (const [title, kind, make] of [
 test('a value in pieces is kept from the moment an entry names it', (t) => {
   const links = new Links().begin();
   links.send('bulk', 1, frame(op.STGE, 9, number(4, 9), number(4, 4), number(4, 0), 'abcd'));
-  t.true(links.entry(EntryKind.put, links.put({ flags: 2, payload: bytes(number(4, 9), number(4, 4)) })));
+  t.true(links.entry(WriteKind.put, links.put({ flags: 2, payload: bytes(number(4, 9), number(4, 4)) })));
   links.send('bulk', 1, frame(op.DROP, 9));
-  t.true(links.entry(EntryKind.put, links.put({ key: 'other', sequence: 2 })));
-  t.true(links.entry(EntryKind.put, links.put({ key: 'third', sequence: 3 })));
+  t.true(links.entry(WriteKind.put, links.put({ key: 'other', sequence: 2 })));
+  t.true(links.entry(WriteKind.put, links.put({ key: 'third', sequence: 3 })));
   t.is(links.keys, 2);
 });
 
 test('R15: a barrier that would cut off what is committed: the link is closed', (t) => {
   const links = new Links().begin();
-  links.entry(EntryKind.put, links.put());
-  links.entry(EntryKind.put, links.put({ sequence: 2 }));
+  links.entry(WriteKind.put, links.put());
+  links.entry(WriteKind.put, links.put({ sequence: 2 }));
   t.false(links.entry(EntryKind.barrier, bytes(number(4, links.epoch), number(4, 1)), links.epoch + 1));
 });
 
@@ -108,7 +110,7 @@ test('R15: an entry that would go on otherwise where everything is committed lon
   const barrier = bytes(EntryKind.barrier, number(6, 1000), number(4, epoch), number(4, 2));
   t.true(links.record(epoch, epoch + 1, 1, 1, barrier));
   const next = links.planes.node(1).kept?.log.next;
-  t.true(links.record(epoch, epoch, 3, 0, bytes(EntryKind.remove, number(6, 1000), links.put())));
+  t.true(links.record(epoch, epoch, 3, 0, bytes(WriteKind.remove, number(6, 1000), links.put())));
   t.deepEqual([links.planes.node(1).kept?.log.next, links.planes.node(1).kept?.replica.commit], [next, next]);
 });
 
@@ -116,7 +118,7 @@ test('R2: what belongs to another configuration than the cluster map has is not 
   const links = new Links().begin();
   const { epoch } = links;
   const next = links.planes.node(1).kept?.log.next;
-  const entry = bytes(EntryKind.put, number(6, 1000), links.put());
+  const entry = bytes(WriteKind.put, number(6, 1000), links.put());
   for (const configuration of [0, epoch - 1, epoch + 1]) t.true(links.record(configuration, epoch, 3, 2, entry));
   t.is(links.planes.node(1).kept?.log.next, next);
 });
@@ -165,5 +167,5 @@ test('R21: slices that are no snapshot are given up, and nothing is installed', 
     t.true(links.send('bulk', 1, frame(op.SNAP, 0, head, slice)));
   }
   t.is(links.planes.node(1).kept?.log.next, next);
-  t.true(links.entry(EntryKind.put, links.put()));
+  t.true(links.entry(WriteKind.put, links.put()));
 });

@@ -1,7 +1,8 @@
 /** Values that every copy must hold before an entry names them, over real links in memory. */
+
 import test from 'ava';
 import type { Connection } from '../../../src/node/connection/connection.ts';
-import { EntryKind } from '../../../src/replication/entry-kind.ts';
+import { WriteKind } from '../../../src/protocol/operations.ts';
 import * as bodies from '../../helpers/bodies.ts';
 import { Caller } from '../support/caller.ts';
 import { Planes } from '../support/planes.ts';
@@ -18,7 +19,7 @@ function putLarge(planes: Planes, { attachment, hex }: TestSession, key: string)
   const body = bodies.write({ attachment, sequence: 1, lowestUnanswered: 1, key, flags: bodies.UPLOADED, payload });
   const { dataPlane, primary } = planes.node(0);
   if (primary === null) throw new Error('it is not primary');
-  dataPlane.largeWrites.begin(primary, EntryKind.put, caller as unknown as Connection, 9, body, value);
+  dataPlane.largeWrites.begin(primary, WriteKind.put, caller as unknown as Connection, 9, body, value);
   return caller;
 }
 

@@ -6,6 +6,7 @@
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
 import { READ_FLAGS } from '../../../src/protocol/client-codec.ts';
 import * as op from '../../../src/protocol/opcode.ts';
+import { WriteKind } from '../../../src/protocol/operations.ts';
 import { EntryKind } from '../../../src/replication/entry-kind.ts';
 import * as bodies from '../../helpers/bodies.ts';
 import { Caller, revisionOf } from './caller.ts';
@@ -109,7 +110,7 @@ export class TestSession {
       ...rest
     } = options;
     const { flags = 0, span = 0 } = rest;
-    const isConditional = kind === EntryKind.acquire ? span === 0 : (flags & bodies.IF_REVISION) !== 0;
+    const isConditional = kind === WriteKind.acquire ? span === 0 : (flags & bodies.IF_REVISION) !== 0;
     const isOnlyAttempt = isConditional && (options.onlyAttempt ?? options.sequence === undefined);
     const written = {
       ...rest,
@@ -133,7 +134,7 @@ export class TestSession {
   }
 
   put(key: string, value: string, options: WriteOptions = {}): string[] {
-    return this.#write(EntryKind.put, key, { payload: Buffer.from(value), ...options });
+    return this.#write(WriteKind.put, key, { payload: Buffer.from(value), ...options });
   }
 
   /** Put only if the key has the revision; 0.0: if it is absent. */
@@ -147,20 +148,20 @@ export class TestSession {
   }
 
   del(key: string, options: WriteOptions = {}): string[] {
-    return this.#write(EntryKind.remove, key, options);
+    return this.#write(WriteKind.remove, key, options);
   }
 
   expire(key: string, ttlMs: number, options: WriteOptions = {}): string[] {
-    return this.#write(EntryKind.timeToLive, key, { span: ttlMs, ...options });
+    return this.#write(WriteKind.timeToLive, key, { span: ttlMs, ...options });
   }
 
   incr(key: string, by: bigint = 1n, options: WriteOptions = {}): string[] {
-    return this.#write(EntryKind.increment, key, { payload: bodies.i64(by), ...options });
+    return this.#write(WriteKind.increment, key, { payload: bodies.i64(by), ...options });
   }
 
   /** Waits at most `waitMs`; 0: not at all. */
   lock(key: string, waitMs: number, options: WriteOptions = {}): string[] {
-    return this.#write(EntryKind.acquire, key, { span: waitMs, ...options });
+    return this.#write(WriteKind.acquire, key, { span: waitMs, ...options });
   }
 
   /** In a mode of `LockMode`. */
@@ -175,7 +176,7 @@ export class TestSession {
   }
 
   unlock(key: string, token: string, options: WriteOptions = {}): string[] {
-    return this.#write(EntryKind.release, key, { revision: token, ...options });
+    return this.#write(WriteKind.release, key, { revision: token, ...options });
   }
 
   /** One of several grants under one token, or what is not exclusive. */

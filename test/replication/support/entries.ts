@@ -1,5 +1,7 @@
 /** Entries as they come from the wire, kind first, and the logs they end up in. */
+
 import { readU32, writeU32, writeU48 } from '../../../src/base/bytes.ts';
+import { WriteKind } from '../../../src/protocol/operations.ts';
 import { EntryKind } from '../../../src/replication/entry-kind.ts';
 import type { Replica } from '../../../src/replication/replica.ts';
 import { ENTRY_HEAD_BYTES, type ReplicationLog } from '../../../src/replication/replication-log.ts';
@@ -23,7 +25,7 @@ export function barrierAfter(epoch: number, operation: number): Uint8Array {
 
 /** An entry like any other, told apart by `content`. */
 export function plainEntry(content: number): Uint8Array {
-  return entry(EntryKind.put, [content]);
+  return entry(WriteKind.put, [content]);
 }
 
 /** Gives a replica the entries of `epoch` up to `operation`, as if some primary of that epoch had sent them. */

@@ -2,8 +2,8 @@
  * A member of the random schedule: one incarnation after another, each with the role that the cluster map, as far as it knows it,
  * gives it.
  */
+import { WriteKind } from '../../../src/protocol/operations.ts';
 import { AcceptStatus, Backup } from '../../../src/replication/backup.ts';
-import { EntryKind } from '../../../src/replication/entry-kind.ts';
 import type { EpochStart } from '../../../src/replication/epoch-starts.ts';
 import { type Follower, FollowerState } from '../../../src/replication/follower.ts';
 import { Primary } from '../../../src/replication/primary.ts';
@@ -123,7 +123,7 @@ export class Member {
 
   append(content: number): void {
     const raw = plainEntry(content);
-    this.primaryEpoch?.append(EntryKind.put, 0, raw, ENTRY_HEAD_BYTES, raw.length);
+    this.primaryEpoch?.append(WriteKind.put, 0, raw, ENTRY_HEAD_BYTES, raw.length);
     this.primaryEpoch?.advance();
     this.#note();
   }

@@ -1,8 +1,10 @@
 /** Random histories of a partition: entries as they stand in a log, and replicas that apply them. */
+
 import fc from 'fast-check';
 import { Arena } from '../../../../src/base/arena.ts';
 import { PartitionState } from '../../../../src/node/partition/partition-state.ts';
 import type { SnapshotHead } from '../../../../src/node/snapshot/state-snapshot.ts';
+import { WriteKind } from '../../../../src/protocol/operations.ts';
 import { EntryKind } from '../../../../src/replication/entry-kind.ts';
 import { ReplicationLog } from '../../../../src/replication/replication-log.ts';
 import * as bodies from '../../../helpers/bodies.ts';
@@ -232,34 +234,34 @@ export class History {
       case 'uploaded': {
         const bytes = UPLOADED_BYTES[one.drawn % UPLOADED_BYTES.length] as number;
         const payload = bodies.uploadReference(bytes, bytes);
-        return { kind: EntryKind.put, body: body({ flags: bodies.UPLOADED, span, payload }) };
+        return { kind: WriteKind.put, body: body({ flags: bodies.UPLOADED, span, payload }) };
       }
       case 'remove':
-        return { kind: EntryKind.remove, body: body({ flags: one.drawn & 1, revision: this.#revisionOf(key) }) };
+        return { kind: WriteKind.remove, body: body({ flags: one.drawn & 1, revision: this.#revisionOf(key) }) };
       case 'increment':
         return {
-          kind: EntryKind.increment,
+          kind: WriteKind.increment,
           body: body({ key: 'n', span, payload: bodies.i64(BigInt(one.drawn) - 128n) }),
         };
       case 'live':
         return {
-          kind: EntryKind.timeToLive,
+          kind: WriteKind.timeToLive,
           body: body({ flags: one.drawn & 1, span, revision: this.#revisionOf(key) }),
         };
       case 'acquire': {
         const payload = one.drawn % 5 === 0 ? Buffer.alloc(0) : this.#asked(one);
-        return { kind: EntryKind.acquire, body: body({ key: lock, span: one.drawn % 3 === 0 ? 0 : 1000, payload }) };
+        return { kind: WriteKind.acquire, body: body({ key: lock, span: one.drawn % 3 === 0 ? 0 : 1000, payload }) };
       }
       case 'convert': {
         const { token, sequence: granted } = this.#grantOf(lock, one);
         const payload = bodies.conversionOf(one.further % 6, granted);
-        return { kind: EntryKind.acquire, body: body({ key: lock, span: one.drawn % 4, revision: token, payload }) };
+        return { kind: WriteKind.acquire, body: body({ key: lock, span: one.drawn % 4, revision: token, payload }) };
       }
       case 'release': {
         const { token, sequence: granted } = this.#grantOf(lock, one);
         const payload = bodies.u32(granted >>> 0);
         return {
-          kind: EntryKind.release,
+          kind: WriteKind.release,
           body: body({ key: lock, revision: token, flags: bodies.NAMES_GRANT, payload }),
         };
       }
@@ -267,7 +269,7 @@ export class History {
         const conditional = one.drawn % 4 === 0;
         const payload = Buffer.alloc(one.further % 16 === 0 ? one.drawn * 40 : one.drawn % 30, one.drawn);
         const condition = conditional ? { flags: bodies.IF_REVISION, revision: this.#revisionOf(key) } : {};
-        return { kind: EntryKind.put, body: body({ ...condition, span, payload }) };
+        return { kind: WriteKind.put, body: body({ ...condition, span, payload }) };
       }
     }
   }

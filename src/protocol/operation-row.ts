@@ -1,0 +1,78 @@
+/** The columns of the operation table in operations.ts. */
+
+/** The permission that a user needs to send a request. Clients that log in with the cluster secret have all permissions. */
+export type Permission =
+  /** The permission of that name for the request's key or prefix. */
+  | 'read'
+  | 'write'
+  | 'lock'
+  /** Both `read` and `write` for the key. */
+  | 'read-write'
+  /** `write` for the key if the request has the `store` flag, and none otherwise. */
+  | 'write-if-storing'
+  /** `write` for at least one key. The request has no single key, so its handler checks the keys later. */
+  | 'write-any-key'
+  /** No permission, but the session id at `keyOffset` must belong to the connection. */
+  | 'own-session'
+  /** `write` to set a gossiped key and `read` for any other gossip command that names a key. */
+  | 'gossip'
+  /** `admin` to list connections, and none for the node's own status. */
+  | 'status'
+  | 'none';
+
+/** The values of the `kind` label in the request metrics. */
+export const METRIC_KINDS = ['read', 'write', 'lock', 'release', 'session', 'other'] as const;
+
+export interface OperationSpec {
+  /** The name of the operation in error messages, usually the client method. */
+  readonly feature: string;
+  /** The `WriteKind` under which the primary appends the request to its log, or null if it has its own handler. */
+  readonly entryKind: number | null;
+  /** The `Payload` after the key if the request has the common write layout of write.ts, or null if it has its own layout. */
+  readonly payload: number | null;
+  /** The allowed `WriteFlag` bits. The node rejects any other bit, so that a later version can give it a meaning. */
+  readonly flags: number;
+  /** The offset in the body of the key, prefix or session id to which `permission` applies, or null if there is none. */
+  readonly keyOffset: number | null;
+  readonly permission: Permission;
+  /**
+   * The oldest protocol version that understands the request. The client requires it of the node that it sends to. For a write,
+   * the node also requires it of the whole cluster, because every replica must apply the entry.
+   */
+  readonly minVersion: number;
+  /** Replaces `minVersion` for a write whose span field (its TTL) is not zero. */
+  readonly minVersionWithSpan: number;
+  /** The opcode of the successful reply, or null if the request has no reply of its own. */
+  readonly reply: number | null;
+  /** The minimum length of that reply's body. */
+  readonly replyBytesMin: number;
+  readonly metric: (typeof METRIC_KINDS)[number];
+  /** Whether it matters to the caller if the request took effect. If so, a lost reply can end in KV_AMBIGUOUS (R24). */
+  readonly mutates: boolean;
+  /**
+   * Whether the request's log entry may change a key; 'if-storing' means only with the `store` flag. In `through` mode, the reply
+   * to such a request waits until the durable store has the change (S11).
+   */
+  readonly writesKey: 'always' | 'if-storing' | 'never';
+  /**
+   * What the request's log entry may allocate: a key and its value, a lock, or the deadline of an existing key. Each has its own
+   * limit. A full node still accepts requests with 'none'.
+   */
+  readonly memory: 'key' | 'lock' | 'deadline' | 'none';
+  /**
+   * Whether a node forwards the request to the primary for a client that does not route by itself. If the connection to the
+   * primary breaks, a 'read' fails with a retryable error and a 'write' fails with KV_AMBIGUOUS.
+   */
+  readonly forwarding: 'read' | 'write' | 'never';
+  /**
+   * Whether the client can repeat a request in flight on a new connection to the same node without the caller noticing.
+   * 'if-routed' excludes requests that are pinned to one node or that stream a value. 'if-gossip-read' excludes setting a key.
+   */
+  readonly resend: 'always' | 'if-routed' | 'if-gossip-read' | 'never';
+}
+
+export interface OperationRow extends OperationSpec {
+  /** The four letters of the opcode. */
+  readonly name: string;
+  readonly opcode: number;
+}

@@ -1,0 +1,223 @@
+/**
+ * The operation table: one row for each request that a client can send. Permissions, the version gate, the durability gate,
+ * memory admission, retries, forwarding and metrics all read this table, and keep no lists of opcodes.
+ *
+ * Every field is required, and an opcode in request-opcodes.ts without a row fails the type check. See
+ * docs/design/adding-an-operation.md.
+ */
+import { EXPIRE_VERSION, GOSSIP_VERSION } from '../base/versions.ts';
+import * as codec from './client-codec.ts';
+import { EXPORT_PREFIX, EXPORTED_TEXT, HASH_KEY, HASHED_DIGEST } from './export-codec.ts';
+import { LOADED_FAILURES } from './load-codec.ts';
+import * as op from './opcode.ts';
+import type { OperationRow, OperationSpec } from './operation-row.ts';
+import * as requestOpcodes from './request-opcodes.ts';
+import { VINE_KEY } from './vine-codec.ts';
+import { hasFlag, Payload, WRITE_KEY, WriteFlag } from './write.ts';
+
+/**
+ * The kinds of log entries that hold a client's write. The numbers are part of the wire format and never change. They must not
+ * collide with those of the internal entries in replication/entry-kind.ts.
+ */
+export const WriteKind = { put: 2, remove: 3, increment: 4, acquire: 8, release: 9, timeToLive: 12 } as const;
+
+export type RequestName = keyof typeof requestOpcodes;
+
+const { ifRevision, uploaded, fenced, wantsValue, store, namesGrant, givenBack, onlyAttempt } = WriteFlag;
+const TOKEN_BYTES = 8;
+const COUNT_BYTES = 2;
+
+// biome-ignore format: related fields share a line, so that rows are easy to compare.
+const specs: Readonly<Record<RequestName, OperationSpec>> = {
+  GETK: {
+    feature: 'get', entryKind: null, payload: null, flags: 0,
+    keyOffset: codec.READ_KEY, permission: 'read', minVersion: 1, minVersionWithSpan: 1,
+    reply: op.GOTK, replyBytesMin: codec.GOT_VALUE, metric: 'read', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'read', resend: 'if-routed',
+  },
+  PUTK: {
+    feature: 'put', entryKind: WriteKind.put, payload: Payload.value, flags: ifRevision | uploaded | fenced | onlyAttempt,
+    keyOffset: WRITE_KEY, permission: 'write', minVersion: 1, minVersionWithSpan: 1,
+    reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
+    writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
+  },
+  CASK: {
+    feature: 'cas', entryKind: WriteKind.put, payload: Payload.value, flags: ifRevision | uploaded | fenced | onlyAttempt,
+    keyOffset: WRITE_KEY, permission: 'write', minVersion: 1, minVersionWithSpan: 1,
+    reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
+    writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
+  },
+  DELK: {
+    feature: 'delete', entryKind: WriteKind.remove, payload: Payload.none, flags: ifRevision | fenced | onlyAttempt,
+    keyOffset: WRITE_KEY, permission: 'write', minVersion: 1, minVersionWithSpan: 1,
+    reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
+    writesKey: 'always', memory: 'none', forwarding: 'write', resend: 'if-routed',
+  },
+  // The reply contains the new value, so the user must also be allowed to read the key.
+  INCR: {
+    feature: 'incr', entryKind: WriteKind.increment, payload: Payload.summand, flags: fenced,
+    keyOffset: WRITE_KEY, permission: 'read-write', minVersion: 1, minVersionWithSpan: EXPIRE_VERSION,
+    reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
+    writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
+  },
+  TTLK: {
+    feature: 'expire', entryKind: WriteKind.timeToLive, payload: Payload.none, flags: ifRevision | fenced | onlyAttempt,
+    keyOffset: WRITE_KEY, permission: 'write', minVersion: EXPIRE_VERSION, minVersionWithSpan: EXPIRE_VERSION,
+    reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
+    writesKey: 'always', memory: 'deadline', forwarding: 'write', resend: 'if-routed',
+  },
+  LCKK: {
+    feature: 'lock', entryKind: WriteKind.acquire, payload: Payload.lock, flags: wantsValue | onlyAttempt,
+    keyOffset: WRITE_KEY, permission: 'lock', minVersion: 1, minVersionWithSpan: 1,
+    reply: op.LKDK, replyBytesMin: TOKEN_BYTES, metric: 'lock', mutates: true,
+    writesKey: 'never', memory: 'lock', forwarding: 'write', resend: 'if-routed',
+  },
+  // A holder may always release its lock, even after it has lost the permission to lock the key.
+  ULKK: {
+    feature: 'unlock', entryKind: WriteKind.release, payload: Payload.release, flags: store | uploaded | namesGrant | givenBack,
+    keyOffset: WRITE_KEY, permission: 'write-if-storing', minVersion: 1, minVersionWithSpan: 1,
+    reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'release', mutates: true,
+    writesKey: 'if-storing', memory: 'key', forwarding: 'write', resend: 'if-routed',
+  },
+  // CNCL and WANT refer only to the session's own waits and locks, so they need no permission.
+  CNCL: {
+    feature: 'cancelling a wait', entryKind: null, payload: Payload.sequence, flags: 0,
+    keyOffset: WRITE_KEY, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
+    reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'release', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'write', resend: 'if-routed',
+  },
+  WANT: {
+    feature: 'watching a lock', entryKind: null, payload: Payload.sequence, flags: 0,
+    keyOffset: WRITE_KEY, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
+    reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'other', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'write', resend: 'if-routed',
+  },
+  ATCH: {
+    feature: 'attaching a session', entryKind: null, payload: null, flags: 0,
+    keyOffset: codec.ATTACH_SESSION, permission: 'own-session', minVersion: 1, minVersionWithSpan: 1,
+    reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'session', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'write', resend: 'if-routed',
+  },
+  KEEP: {
+    feature: 'renewing a session', entryKind: null, payload: null, flags: 0,
+    keyOffset: codec.KEEP_SESSION, permission: 'own-session', minVersion: 1, minVersionWithSpan: 1,
+    reply: op.KEPT, replyBytesMin: COUNT_BYTES, metric: 'session', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'always',
+  },
+  CLOS: {
+    feature: 'closing a session', entryKind: null, payload: null, flags: 0,
+    keyOffset: codec.KEEP_SESSION, permission: 'own-session', minVersion: 1, minVersionWithSpan: 1,
+    reply: op.KEPT, replyBytesMin: COUNT_BYTES, metric: 'session', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
+  },
+  SCAN: {
+    feature: 'scan', entryKind: null, payload: null, flags: 0,
+    keyOffset: codec.SCAN_PREFIX, permission: 'read', minVersion: 1, minVersionWithSpan: 1,
+    reply: op.SCND, replyBytesMin: codec.SCANNED_ENTRIES, metric: 'other', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'read', resend: 'if-routed',
+  },
+  XPRT: {
+    feature: 'export', entryKind: null, payload: null, flags: 0,
+    keyOffset: EXPORT_PREFIX, permission: 'read', minVersion: 1, minVersionWithSpan: 1,
+    reply: op.XPRD, replyBytesMin: EXPORTED_TEXT, metric: 'other', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
+  },
+  // A request for the digest of a partition has an empty key, which needs the permission to read all keys.
+  HASH: {
+    feature: 'digest', entryKind: null, payload: null, flags: 0,
+    keyOffset: HASH_KEY, permission: 'read', minVersion: 1, minVersionWithSpan: 1,
+    reply: op.HSHD, replyBytesMin: HASHED_DIGEST, metric: 'other', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'always',
+  },
+  // The key is checked when a write refers to the upload.
+  STGE: {
+    feature: 'uploading a value', entryKind: null, payload: null, flags: 0,
+    keyOffset: null, permission: 'write-any-key', minVersion: 1, minVersionWithSpan: 1,
+    reply: op.STGD, replyBytesMin: 0, metric: 'other', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'never',
+  },
+  DROP: {
+    feature: 'dropping an upload', entryKind: null, payload: null, flags: 0,
+    keyOffset: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
+    reply: null, replyBytesMin: 0, metric: 'other', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
+  },
+  // The node turns each row into a put, which is checked, admitted and gated like any other.
+  LOAD: {
+    feature: 'import', entryKind: null, payload: null, flags: 0,
+    keyOffset: null, permission: 'write-any-key', minVersion: 1, minVersionWithSpan: 1,
+    reply: op.LODD, replyBytesMin: LOADED_FAILURES, metric: 'other', mutates: true,
+    writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'never',
+  },
+  // Each frame in the batch is checked separately.
+  BTCH: {
+    feature: 'batching', entryKind: null, payload: null, flags: 0,
+    keyOffset: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
+    reply: null, replyBytesMin: 0, metric: 'other', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
+  },
+  PING: {
+    feature: 'ping', entryKind: null, payload: null, flags: 0,
+    keyOffset: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
+    reply: op.PONG, replyBytesMin: 0, metric: 'other', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'always',
+  },
+  STAT: {
+    feature: 'status', entryKind: null, payload: null, flags: 0,
+    keyOffset: null, permission: 'status', minVersion: 1, minVersionWithSpan: 1,
+    reply: op.STAD, replyBytesMin: 0, metric: 'other', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'always',
+  },
+  TABL: {
+    feature: 'fetching the routing table', entryKind: null, payload: null, flags: 0,
+    keyOffset: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
+    reply: op.TABL, replyBytesMin: 0, metric: 'other', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
+  },
+  VINE: {
+    feature: 'vine', entryKind: null, payload: null, flags: 0,
+    keyOffset: VINE_KEY, permission: 'gossip', minVersion: GOSSIP_VERSION, minVersionWithSpan: GOSSIP_VERSION,
+    reply: op.VIND, replyBytesMin: 0, metric: 'other', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-gossip-read',
+  },
+  // node/admin/command-rights.ts checks the permission for each command.
+  CLUS: {
+    feature: 'cluster administration', entryKind: null, payload: null, flags: 0,
+    keyOffset: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
+    reply: op.CLUD, replyBytesMin: 0, metric: 'other', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
+  },
+};
+
+/** All rows, in the order of the table. */
+export const operations: readonly OperationRow[] = (Object.keys(specs) as RequestName[]).map((name) => ({
+  name,
+  // biome-ignore lint/performance/noDynamicNamespaceImportAccess: the table needs every request opcode.
+  opcode: requestOpcodes[name],
+  ...specs[name],
+}));
+
+const byOpcode: ReadonlyMap<number, OperationRow> = new Map(operations.map((row) => [row.opcode, row]));
+const byEntryKind: readonly (OperationRow | null)[] = Array.from(
+  { length: 256 },
+  (_, kind) => operations.find((row) => row.entryKind === kind) ?? null,
+);
+
+/** Returns the row of a request, or null if the opcode is not a request. */
+export function operationOf(opcode: number): OperationRow | null {
+  return byOpcode.get(opcode) ?? null;
+}
+
+/**
+ * Returns the row of the write that creates log entries of this kind, or null for an internal or unknown kind. Requests that share
+ * a kind (PUTK and CASK) have the same layout and effects.
+ */
+export function operationOfEntry(kind: number): OperationRow | null {
+  return byEntryKind[kind] ?? null;
+}
+
+/** Returns whether the write whose body starts at `bytes[start]` may change a key, and not only a lock. */
+export function writesKey(row: OperationRow | null, bytes: Uint8Array, start: number): boolean {
+  if (row === null) return false;
+  return row.writesKey === 'if-storing' ? hasFlag(bytes, start, store) : row.writesKey === 'always';
+}

@@ -1,0 +1,142 @@
+/**
+ * The operation table. `WRITES` states what each write must do, independently of the table, and the tests check it on nodes.
+ * A new write operation fails the first test until it has a case here.
+ */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import test from 'ava';
+import type { Client, Lock } from '../../src/index.ts';
+import type { Right } from '../../src/node/access/user.ts';
+import { usualSettings } from '../../src/node/settings.ts';
+import { operationOfEntry, operations, WriteKind } from '../../src/protocol/operations.ts';
+import { EntryKind } from '../../src/replication/entry-kind.ts';
+import * as b from '../helpers/bodies.ts';
+import { decodeOne } from '../helpers/decode.ts';
+import { readyNode } from '../helpers/node.ts';
+import { folderFor } from '../helpers/notes.ts';
+import { RawClient } from '../helpers/raw-client.ts';
+import { codeIn } from '../helpers/raw-session.ts';
+import { ScriptedNode } from '../helpers/scripted-node.ts';
+import { rawUser, usersText } from '../helpers/users.ts';
+import { scenario, THROUGH } from '../node/support/stored-cluster.ts';
+
+interface Write {
+  readonly opcode: string;
+  readonly variant?: string;
+  readonly parts: Partial<b.WriteParts>;
+  readonly rights: readonly Right[];
+  readonly version: number;
+  readonly waitsForStore: boolean;
+  /** Sends the write for the key `k`, which exists and whose lock the client holds. */
+  send(kv: Client, lock: Lock): Promise<unknown>;
+}
+
+const value = { payload: Buffer.from('2') };
+const one = { payload: b.i64(1n) };
+const keyWrite = { rights: ['write'], version: 1, waitsForStore: true } as const;
+const increment = { ...keyWrite, opcode: 'INCR', rights: ['read', 'write'] } as const;
+const lockOnly = { parts: {}, version: 1, waitsForStore: false } as const;
+
+const WRITES: readonly Write[] = [
+  { ...keyWrite, opcode: 'PUTK', parts: value, send: (kv) => kv.put('k', '2') },
+  {
+    ...keyWrite,
+    opcode: 'CASK',
+    parts: { ...value, flags: b.IF_REVISION },
+    send: (kv, lock) => kv.cas('k', lock.revision, '2'),
+  },
+  { ...keyWrite, opcode: 'DELK', parts: {}, send: (kv) => kv.delete('k') },
+  { ...keyWrite, opcode: 'TTLK', parts: { span: 1 }, version: 2, send: (kv) => kv.expire('k', 600_000) },
+  { ...increment, parts: one, send: (kv) => kv.incr('k') },
+  {
+    ...increment,
+    variant: ' with a TTL',
+    parts: { ...one, span: 1 },
+    version: 2,
+    send: (kv) => kv.incr('k', 1, { ttlMs: 600_000 }),
+  },
+  { ...lockOnly, opcode: 'LCKK', rights: ['lock'], send: (kv) => kv.lock('another') },
+  { ...lockOnly, opcode: 'ULKK', rights: [], send: (_, lock) => lock.release({ confirm: true }) },
+  {
+    ...keyWrite,
+    opcode: 'ULKK',
+    variant: ' with a value',
+    parts: { ...value, flags: b.STORE },
+    send: (_, lock) => lock.release({ value: '2' }),
+  },
+];
+
+test('every write operation has a case', (t) => {
+  const writes = operations.filter(({ entryKind }) => entryKind !== null).map(({ name }) => name);
+  t.deepEqual([...new Set(WRITES.map(({ opcode }) => opcode))].sort(), writes.sort());
+});
+
+for (const { opcode, variant = '', parts, rights, version, waitsForStore, send } of WRITES) {
+  const name = `${opcode}${variant}`;
+  const body = (attachment: bigint): Buffer =>
+    b.write({ attachment, sequence: 1, lowestUnanswered: 1, key: 'k', ...parts });
+
+  test.serial(`${name} needs the permissions [${rights}]`, async (t) => {
+    const all: Right[] = ['read', 'write', 'lock', 'admin'];
+    const granting = (granted: readonly Right[]) => Object.fromEntries(granted.map((right) => [right, ['k']]));
+    const users = join(folderFor(t), 'users.json');
+    const lacking = all.map((right) => ({ name: right, ...granting(all.filter((other) => other !== right)) }));
+    writeFileSync(users, usersText([{ name: 'exact', ...granting(rights) }, ...lacking]), { mode: 0o600 });
+    const { address } = await readyNode(t, { users, secret: 's', partitions: 1 });
+    const codeFor = async (user: string): Promise<string | undefined> => {
+      const client = await rawUser(address, user);
+      t.teardown(() => client.destroy());
+      return codeIn(await client.request(opcode, 1, body(0n)));
+    };
+    // The request names no session, which the primary notices only after the permission check.
+    t.is(await codeFor('exact'), 'KV_NO_SESSION');
+    for (const right of all)
+      t.is(await codeFor(right), rights.includes(right) ? 'KV_FORBIDDEN' : 'KV_NO_SESSION', right);
+  });
+
+  test(`${name} needs cluster version ${version}`, (t) => {
+    for (let protocolVersion = 1; protocolVersion <= usualSettings.own.protocolVersion; protocolVersion += 1) {
+      const connection = new ScriptedNode({ partitions: 1, own: { ...usualSettings.own, protocolVersion } }).connect();
+      connection.send(b.frame('HELO', 0, b.hello()));
+      const attach = b.attach({ partition: 0, session: Buffer.alloc(16, 7) });
+      const attachment = Buffer.from(decodeOne(connection.send(b.frame('ATCH', 1, attach))).body).readBigUInt64BE(1);
+      const text = Buffer.from(connection.send(b.frame(opcode, 2, body(attachment)))).toString();
+      t.is(
+        text.includes(`requires cluster version ${version}`),
+        protocolVersion < version,
+        `${protocolVersion}: ${text}`,
+      );
+    }
+  });
+
+  scenario(`${name} ${waitsForStore ? 'waits' : 'does not wait'} for the store`, { stores: THROUGH }, async (t, c) => {
+    await c.client.put('k', '1');
+    const lock = await c.client.lock('k');
+    await c.stored();
+    const mend = c.suffer('down');
+    const reply = send(c.client, lock);
+    t.is(await c.waits(reply), waitsForStore);
+    mend();
+    await reply;
+  });
+}
+
+test('entry kinds are distinct, and requests that share one have the same layout and effects', (t) => {
+  const kinds = [...Object.values(WriteKind), ...Object.values(EntryKind)];
+  t.is(new Set(kinds).size, kinds.length);
+  for (const kind of Object.values(WriteKind)) t.not(operationOfEntry(kind), null);
+  for (const { entryKind, payload, flags, writesKey, memory } of operations) {
+    if (entryKind !== null) t.like(operationOfEntry(entryKind), { payload, flags, writesKey, memory });
+  }
+});
+
+test.serial('a node has a handler for every request in the table', async (t) => {
+  const client = await RawClient.login((await readyNode(t)).address);
+  t.teardown(() => client.destroy());
+  t.is(codeIn(await client.request('NONE', 1)), 'KV_UNKNOWN_OPCODE');
+  for (const [index, { name, reply }] of operations.entries()) {
+    if (reply === null) continue;
+    const frame = await client.request(name, 2 + index);
+    t.not(frame.opcode === 'FAIL' && codeIn(frame), 'KV_UNKNOWN_OPCODE', name);
+  }
+});
