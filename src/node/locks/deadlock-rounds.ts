@@ -20,23 +20,32 @@ import { ReportRound } from './report-round.ts';
 import type { SearchGap, SearchGaps } from './search-gaps.ts';
 import type { Report } from './wait-reports.ts';
 
-/** The steps of the analysis between two returns to the event loop. A step handles one grant or wait; a slice takes a few milliseconds. */
+/**
+ * The number of analysis steps after which the deadlock search yields to the event loop. A step handles one grant or
+ * wait, and a slice takes a few milliseconds.
+ */
 const SLICE_STEPS = 8192;
-/** Sending one verdict counts as this many steps. */
+/** Sending one verdict (the order to fail a deadlocked lock request) counts as this many analysis steps. */
 const VERDICT_STEPS = 64;
-/** The slot under which this node's own report is collected. */
+/** The pseudo member slot under which the commander collects its own report. */
 const SELF = -1;
 
-/** How the commander reaches the members. `owners` null requests the holders; otherwise it requests the waits of `owners`. */
+/**
+ * The operations with which the commander queries the members during a deadlock search. If `owners` is null, a report
+ * lists the holders of contended locks. Otherwise it lists the waiting requests of `owners`.
+ */
 export interface Inquiry {
-  /** Returns this node's own report. */
+  /** Returns the report on lock holders or waiters for this node's own partitions. */
   report(afterMs: number, owners: OwnerFilter | null): Report;
   /** Returns the slots of the other members that are reachable. */
   reachable(): number[];
   /** Requests the first page of a report from the member in `slot`. */
   request(slot: number, round: number, afterMs: number, owners: OwnerFilter | null): void;
   requestNextPage(slot: number, round: number): void;
-  /** Ends the first wait of `deadlock`. The member in slot `by` (null: this node) reported it in `round`. */
+  /**
+   * Resolves `deadlock` by failing its first waiting request. `by` is the slot of the member that reported that request
+   * in `round`, or null for this node.
+   */
   condemn(deadlock: Deadlock, by: number | null, round: number): void;
 }
 
@@ -44,14 +53,16 @@ interface Search {
   readonly gaps: Set<SearchGap>;
   /** The members that have replied in every round so far. */
   members: readonly number[];
-  /** The round that is collecting pages, and what follows it. Null while the commander analyses. */
+  /**
+   * The round that is collecting report pages, and the analysis to run when it ends. Null while an analysis is running.
+   */
   collecting: { readonly round: ReportRound; readonly analyse: (round: ReportRound) => Steps<void> } | null;
-  /** The number of the confirmation round while the commander derives its verdicts. */
+  /** The number of the confirmation round while the commander is choosing deadlock victims, otherwise null. */
   judging: number | null;
 }
 
 export class DeadlockRounds {
-  /** The number of deadlocks found so far, and of suspected ones that the confirmation did not show. */
+  /** The number of confirmed deadlocks so far. `dropped` counts the suspected deadlocks that were not confirmed. */
   found = 0;
   dropped = 0;
   /** The number of searches started so far. */
@@ -90,7 +101,7 @@ export class DeadlockRounds {
     this.#startRound(search, null, (round) => this.#afterHolders(search, round));
   }
 
-  /** Handles a page from the member in `slot`. */
+  /** Handles a report page from the member in `slot`, and requests the next page if there is one. */
   onPage(slot: number, number: number, page: ReportPage): void {
     const search = this.#search;
     const round = search?.collecting?.round;
@@ -144,7 +155,7 @@ export class DeadlockRounds {
     this.#runSlice(search, analyse(round));
   }
 
-  /** Whether the primary of some partition has not reported in `round`. */
+  /** Returns true if the primary of some partition did not respond in this round. */
   #lacksPrimary({ responsive }: ReportRound): boolean {
     const { clusterMap, members } = this.#context;
     return (clusterMap?.partitions ?? []).some(
@@ -199,7 +210,11 @@ export class DeadlockRounds {
     this.#finish(search);
   }
 
-  /** A member ignores verdicts 2 s after the last request of a round, and the analysis of a large cycle can take longer. */
+  /**
+   * Sends keep-alive requests to the members while the commander is choosing deadlock victims. A member ignores
+   * verdicts that arrive more than 2 s after the round's last request, and the analysis of a large cycle can take
+   * longer.
+   */
   #keepVerdictsValid({ members, judging }: Search): void {
     if (judging !== null) for (const slot of members) this.#inquiry.requestNextPage(slot, judging);
   }

@@ -1,6 +1,7 @@
 /**
- * Deadlock detection at this node (L10). The node replies to the commander's requests (wait-reports.ts), searches while it is
- * the commander itself (deadlock-rounds.ts), and ends the waits that the commander chooses if they still wait.
+ * Implements this node's part in deadlock detection (L10). The node reports its lock waits to the commander
+ * (wait-reports.ts), runs the search while it is the commander itself (deadlock-rounds.ts), and fails the waiting
+ * requests that the commander chooses as victims.
  */
 
 import { readU32 } from '../../base/bytes.ts';
@@ -21,22 +22,25 @@ import { DeadlockRounds, type Inquiry } from './deadlock-rounds.ts';
 import { type SearchGap, SearchGaps } from './search-gaps.ts';
 import { holdersReport, type Report, singleReport, waitsReport } from './wait-reports.ts';
 
-/** A verdict or a request for the next page is ignored when the previous request of its round is older than this. */
+/**
+ * How long a deadlock search round stays valid after its last request. Later verdicts and page requests for that round
+ * are ignored.
+ */
 const ROUND_VALID_MS = 2000;
 const NEXT_PAGE: pages.SearchRequest = { kind: pages.SearchKind.next, afterMs: 0, owners: null };
 
-/** The last round that this node replied to for a peer. */
+/** The state of the latest deadlock search round in which this node reported to a peer. */
 interface Replying {
   readonly round: number;
   atMs: number;
-  /** The pages that remain; null if there are none. */
+  /** The remaining pages of the report, or null if all have been sent. */
   report: Report | null;
 }
 
 export class Deadlocks implements Inquiry {
   readonly rounds: DeadlockRounds;
   readonly gaps: SearchGaps;
-  /** The number of waits that this node has ended to resolve a deadlock. */
+  /** The number of waiting lock requests that this node has aborted as deadlock victims. */
   ended = 0;
   readonly #context: NodeContext;
   readonly #replying: Map<Peer, Replying> = new Map();
@@ -100,9 +104,9 @@ export class Deadlocks implements Inquiry {
     frames.end();
   }
 
-  // ---- frames of other members
+  // ---- frames from other members
 
-  /** Handles a frame. Returns false if it is malformed. */
+  /** Handles a deadlock detection frame from a peer. Returns false if the frame is malformed. */
   frame(peer: Peer, { decoder }: Connection): boolean {
     const { opcode, messageId, buffer, bodyStart, bodyEnd } = decoder;
     if (opcode === DLKQ) {
@@ -125,7 +129,10 @@ export class Deadlocks implements Inquiry {
     return page !== null;
   }
 
-  /** Sends one page. The commander requests each page after it has the previous one, so it cannot miss a page in between. */
+  /**
+   * Sends the next page of a report. The commander requests each page only after receiving the previous one, so it
+   * cannot miss a page.
+   */
   #onRequest(peer: Peer, round: number, { kind, afterMs, owners }: pages.SearchRequest): void {
     const { control } = peer;
     const { nowMs } = this.#context;
@@ -143,7 +150,10 @@ export class Deadlocks implements Inquiry {
     control.frames.end();
   }
 
-  /** A commander below protocol version 5 cannot be told that a report is cut, so this node records the gap. */
+  /**
+   * Replies to a commander below protocol version 5. That version has no way to mark a report as truncated, so this
+   * node records the incomplete search itself.
+   */
   #onOlderRequest(peer: Peer, round: number, afterMs: number): void {
     const { control } = peer;
     if (!peer.isNamed || control === null) return;
@@ -155,13 +165,13 @@ export class Deadlocks implements Inquiry {
     control.frames.end();
   }
 
-  /** Returns the state of `round` if it is the last round of `peer` and this node replied to it recently. */
+  /** Returns the state of `round` if it is the peer's latest round and has not expired, otherwise null. */
   #replyingTo(peer: Peer, round: number): Replying | null {
     const last = this.#replying.get(peer);
     return peer.isNamed && last?.round === round && this.#context.nowMs - last.atMs <= ROUND_VALID_MS ? last : null;
   }
 
-  /** Ends the wait, if it still waits here. */
+  /** Fails the lock request that the commander chose as a deadlock victim, if it is still waiting on this node. */
   end({ partition: id, epoch, operation, sequence, cycle }: codec.Condemned): void {
     const partition = this.#context.primaries[id] ?? null;
     if (partition === null || !partition.locks.condemn(epoch, operation, sequence, failText(cycle))) return;

@@ -1,7 +1,9 @@
 /**
- * L8: with the grant of a lock comes the value of its key, for a request that asked for it so. It is the state as of the grant,
- * or of a later moment at which the lock was still held: a read of the past it is not. What is due to expire (R23), or too large
- * for one frame, the holder asks for by itself.
+ * Writes the reply for a granted lock, including the value of the lock's key if the request asked for it (L8).
+ *
+ * The value is read at the time of the grant, or later while the lock is still held, so it is never stale. If the key
+ * is due to expire (R23) or the value does not fit in one frame, the reply omits the value and the client reads it
+ * separately.
  */
 
 import { INLINE_VALUE_BYTES_MAX, KEY_BYTES_MAX } from '../../protocol/limits.ts';
@@ -12,9 +14,12 @@ import { type ReplyTarget, replyLocked, replyLockedApart, replyLockedWith } from
 import type { PartitionReplica } from '../partition/partition-replica.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 
-/** With more than this unsent to the waiting client, values are asked for: one session's end may grant thousands of locks. */
+/**
+ * If more than this many bytes are queued for a client, grant replies omit values and the client reads them separately.
+ * The limit matters because the end of one session can grant thousands of locks.
+ */
 const UNSENT_BYTES_MAX: number = 1024 * 1024;
-/** The key of the lock at hand. */
+/** A scratch buffer for the key of the lock that is being granted. */
 const KEY: Uint8Array = new Uint8Array(KEY_BYTES_MAX);
 
 export interface GrantingPartition {
@@ -24,7 +29,7 @@ export interface GrantingPartition {
   logTimeMs(): number;
 }
 
-/** Whether the acquire in the entry at `position` asks for the value of its key. */
+/** Returns whether the lock request in the log entry at `position` asks for the value of its key. */
 export function fetchesAt(log: ReplicationLog, position: number): boolean {
   return hasFlag(log.data, requestStart(log, position), WriteFlag.wantsValue);
 }
@@ -36,7 +41,10 @@ export class GrantReplies {
     this.#partition = partition;
   }
 
-  /** The acquire in the entry at `position`, which was applied last, has been granted. */
+  /**
+   * Replies to a lock request that was granted immediately. `position` is its log entry, which must be the last one
+   * applied.
+   */
   grantedAt(position: number, to: ReplyTarget, messageId: number): void {
     const { log, state } = this.#partition;
     const request = requestStart(log, position);
@@ -44,7 +52,7 @@ export class GrantReplies {
     this.#granted(to, messageId, state.epoch, state.operation, log.data, request + WRITE_KEY, keyEnd);
   }
 
-  /** To the client that was granted its lock by `request`. */
+  /** Sends the grant reply for `request`, including the key's value if `fetches` is true. */
   answer(request: number, to: ReplyTarget, messageId: number, fetches: boolean): void {
     if (fetches) return this.#withValue(request, to, messageId);
     const { requests } = this.#partition.state.locks;
@@ -60,7 +68,10 @@ export class GrantReplies {
     this.#granted(to, messageId, requests.tokenEpoch(request), requests.tokenOperation(request), KEY, 0, length);
   }
 
-  /** The lock of the key `bytes[start, end)` is granted under the token (epoch, operation). */
+  /**
+   * Writes the grant reply for the key `bytes[start, end)` with the fencing token (`epoch`, `operation`). The reply
+   * includes the key's value if possible.
+   */
   #granted(
     to: ReplyTarget,
     messageId: number,
@@ -77,7 +88,8 @@ export class GrantReplies {
     const isFull = to.frames.queuedBytes > UNSENT_BYTES_MAX;
     const isLarge = slot >= 0 && keys.valueLength(slot) > (isFull ? 0 : INLINE_VALUE_BYTES_MAX);
     const { gate } = this.#partition.kept;
-    const isUnsettled = gate?.isKeyUnsettled(slot, bytes, start, end) === true; // S11
+    // In write-through mode, unpersisted values are not returned (S11).
+    const isUnsettled = gate?.isKeyUnsettled(slot, bytes, start, end) === true;
     const isDue = deadlineMs > 0 && ttlMs <= 0;
     if (isUnsettled || isLarge || isDue)
       replyLockedApart(to, messageId, epoch, operation, isUnsettled || (isDue && gate !== null));

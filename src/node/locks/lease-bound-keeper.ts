@@ -1,11 +1,13 @@
 /**
- * Maintains the lease bounds of the partitions of which this node is the primary (L15).
+ * Maintains the lease bounds of the partitions of which this node is the primary (L15). A lease bound is an upper
+ * limit, stored in the cluster map, on the lease plus lock-delay of every lock in a partition. It determines how long
+ * the partition must wait before granting locks after it has lost its lock state.
  *
- * - A request that needs a higher bound is parked until Raft has committed one. The node raises the bounds of all its partitions
- *   in the same proposal, so that only the first lock with a given lease pays for that round trip.
- * - A bound that was not needed for a minute is lowered.
- * - While any member is stopping, bounds are lowered immediately, and that member waits for it. It may be the last one that the
- *   Raft majority can lose, and the cluster restarts without a wait only if the bounds are 0 by then.
+ *   - A request that needs a higher bound is parked until Raft has committed one. The node raises the bounds of all
+ *     its partitions in the same proposal, so that only the first lock with a given lease pays for that round trip.
+ *   - A bound that was not needed for a minute is lowered.
+ *   - While any member is stopping, bounds are lowered immediately, and that member waits for the change. Raft may
+ *     lose its majority when that member exits, and the cluster restarts without a wait only if the bounds are 0.
  */
 import { readU32 } from '../../base/bytes.ts';
 import { RECOVERY_VERSION } from '../../base/versions.ts';
@@ -20,13 +22,19 @@ import type { ParkedRequests } from '../partition/parked-requests.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { LeaseGate } from './lease-gate.ts';
 
-/** The observation period after which an unused bound is lowered. */
+/** The observation period after which an unused lease bound is lowered. */
 export const LOWER_AFTER_MS = 60_000;
-/** A proposal that has had no effect is repeated after this time. */
+/** The interval at which a proposal that has not taken effect is resent. */
 const PROPOSE_AGAIN_MS = 200;
-/** No bound is lowered when the commander has been silent for this long, because it could not be raised again. */
+/**
+ * Lease bounds are not lowered once the commander has been silent for this long, because they could not be raised
+ * again.
+ */
 const COMMANDER_SILENT_MS = 1000;
-/** How long a stopping node waits for lower bounds: of partitions that it knows to have no locks, and of those it does not host. */
+/**
+ * How long a stopping node waits for the lease bounds of lock-free partitions to be lowered. The shorter time applies
+ * to partitions that the node does not host, because it cannot see whether they have locks.
+ */
 const STOP_WAIT_MS = 2000;
 const STOP_WAIT_UNHOSTED_MS = 500;
 const STOP_STEP_MS = 10;
@@ -56,18 +64,25 @@ export class LeaseBoundKeeper {
 
   // ---- requests
 
-  /** Returns false if the LCKK request in `bytes[start, end)` must be parked until the bound has been raised. */
+  /**
+   * Returns false if the lock request (LCKK) in `bytes[start, end)` must be parked until the partition's lease bound
+   * has been raised.
+   */
   admitsLock(primary: PartitionPrimary, bytes: Uint8Array, start: number, end: number): boolean {
     const gate = this.#gates.get(primary.id) as LeaseGate;
     const attachment = attachmentIn(primary.state.attachments, bytes, start);
-    // The primary rejects these requests, except for a conversion, whose lock is covered already.
+    // These requests need no check: the primary rejects them anyway, or they convert a lock that the bound already
+    // covers.
     if (!primary.writable || !gate.isOpen || attachment < 0 || converts(bytes, start)) return true;
     const keyEnd = keyEndOf(bytes, start);
     const delayMs = keyEnd === end ? 0 : readU32(bytes, keyEnd + LOCK_DELAY);
     return this.#admits(gate, gate.neededBy(attachment, delayMs));
   }
 
-  /** Does the same for an ATCH request, which extends the lease of a session that is attached already. */
+  /**
+   * Returns false if an ATCH request must be parked until the partition's lease bound has been raised. This can happen
+   * when the request extends the lease of a session that is already attached.
+   */
   admitsAttach(primary: PartitionPrimary, leaseMs: number, bytes: Uint8Array, start: number): boolean {
     if (!primary.writable) return true;
     const gate = this.#gates.get(primary.id) as LeaseGate;
@@ -90,7 +105,10 @@ export class LeaseBoundKeeper {
 
   // ---- time
 
-  /** Call this just before parked requests are retried. A raised bound takes effect here, so that no new request overtakes them. */
+  /**
+   * Applies changed lease bounds from the cluster map and sends due proposals. Call it just before parked requests are
+   * retried, so that no new request can overtake them.
+   */
   endOfTurn(): void {
     const { clusterMap } = this.#context;
     if (clusterMap !== null && clusterMap.leases !== this.#followed) {
@@ -133,7 +151,10 @@ export class LeaseBoundKeeper {
 
   // ---- stopping
 
-  /** Resolves when the bounds that can be lowered have been committed, or at `deadlineMs` (monotonic). The node is stopping. */
+  /**
+   * Waits during shutdown until the lease bounds that can be lowered have been committed, or until the monotonic time
+   * `deadlineMs`.
+   */
   async stop(deadlineMs: number): Promise<void> {
     const context = this.#context;
     const startMs = context.touch();
@@ -159,7 +180,10 @@ export class LeaseBoundKeeper {
     });
   }
 
-  /** Other primaries learn of the stop from the cluster map. Returns true if it had to be proposed. */
+  /**
+   * Proposes marking this node as leaving in the cluster map, so that other primaries lower their lease bounds. Returns
+   * true if a proposal was needed.
+   */
   #announceStop(): boolean {
     const { clusterMap, control, members, ports } = this.#context;
     const own = clusterMap?.members[members.self];

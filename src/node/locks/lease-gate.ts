@@ -1,10 +1,10 @@
 /**
- * Enforces the lease bound of one partition at its primary, for one epoch (L15). The invariant is that every lock and every
- * wait for a lock, applied or only appended, needs at most `#limitMs`, and that no value that the cluster map has or may still
- * get from a proposal in flight is below `#limitMs`. So the limit falls before a lower bound is proposed, and rises only after a
- * higher bound is committed.
+ * Enforces the lease bound of one partition at its primary, for one epoch (L15). Each lock needs a bound of its
+ * session's lease plus its lock-delay, capped at the longest lease that the cluster allows.
  *
- * A lock needs its session's lease plus its lock-delay, but never more than the longest lease that the cluster allows.
+ * Two invariants hold. No held or queued lock request, whether applied or only appended, needs more than `#limitMs`.
+ * And neither the bound in the cluster map nor any bound in a pending proposal is below `#limitMs`. The limit is
+ * therefore lowered before a lower bound is proposed, and raised only after a higher bound is committed.
  */
 import type { LeaseBound } from '../../cluster/cluster-map.ts';
 import type { LeaseBoundChange } from '../../cluster/lease-bounds.ts';
@@ -17,12 +17,18 @@ export class LeaseGate {
   readonly #maxLeaseMs: number;
   #bound: LeaseBound;
   #limitMs: number;
-  /** The highest bound that a parked request needs; 0 if there is none. */
+  /** The highest lease bound that a parked request needs, or 0 if no request is parked. */
   #wantedMs = 0;
-  /** The most that a request needed in the current period, and the log position at which that period started. */
+  /**
+   * The highest lease bound that an admitted request needed in the current observation period. `#periodStart` is the
+   * log position at which that period started.
+   */
   #admittedMs = 0;
   #periodStart: number;
-  /** The longest lease in attach entries that may not be applied yet, and the position after the last of them. */
+  /**
+   * The longest lease among the session attach entries that may not be applied yet. `#attachingUntil` is the log
+   * position after the last of those entries.
+   */
   #attachingMs = 0;
   #attachingUntil = 0;
 
@@ -35,12 +41,17 @@ export class LeaseGate {
     this.#periodStart = primary.log.next;
   }
 
-  /** The wait for previous holders has ended. Until then the bound must stay, in case the partition is lost again. */
+  /**
+   * True once the partition may grant locks, because the leases from before a restart have expired. Until then, the
+   * lease bound must not change, in case the partition is lost again.
+   */
   get isOpen(): boolean {
     return this.primary.nowMs >= this.primary.locksFromMs;
   }
 
-  /** Takes over the bound from the cluster map. A new version means that no earlier proposal can still take effect. */
+  /**
+   * Adopts the lease bound from the cluster map. A new version means that no earlier proposal can still take effect.
+   */
   follow(bound: LeaseBound): void {
     if (bound.version === this.#bound.version) return;
     this.#bound = bound;
@@ -51,7 +62,10 @@ export class LeaseGate {
 
   // ---- requests
 
-  /** Returns the bound that a lock of the session in slot `attachment` needs. */
+  /**
+   * Returns the lease bound that a lock with the lock-delay `delayMs` needs if it belongs to the session in slot
+   * `attachment`.
+   */
   neededBy(attachment: number, delayMs: number): number {
     const { state, applied } = this.primary;
     // An attach entry that is not applied yet may extend the lease of this session.
@@ -59,7 +73,10 @@ export class LeaseGate {
     return Math.max(state.attachments.leaseMs(attachment), attachingMs) + delayMs;
   }
 
-  /** Returns whether a request that needs `neededMs` may be appended now. The caller must append it in this turn or not at all. */
+  /**
+   * Returns whether a request that needs a lease bound of `neededMs` may be appended to the log now. The caller must
+   * append it in this event-loop turn or not at all.
+   */
   admits(neededMs: number): boolean {
     const cappedMs = Math.min(neededMs, this.#maxLeaseMs);
     if (cappedMs > this.#limitMs) return false;
@@ -67,14 +84,17 @@ export class LeaseGate {
     return true;
   }
 
-  /** Notes that an attach entry with this lease is about to be appended. */
+  /** Records that a session attach entry with this lease is about to be appended. */
   attaching(leaseMs: number): void {
     const { applied, log } = this.primary;
     this.#attachingMs = applied < this.#attachingUntil ? Math.max(this.#attachingMs, leaseMs) : leaseMs;
     this.#attachingUntil = log.next + 1;
   }
 
-  /** Requests a bound of at least `neededMs`. Returns false if that was requested before or is not necessary. */
+  /**
+   * Requests a lease bound of at least `neededMs`. Returns false if the current or an already requested bound is high
+   * enough.
+   */
   want(neededMs: number): boolean {
     const cappedMs = Math.min(neededMs, this.#maxLeaseMs);
     if (cappedMs <= Math.max(this.#limitMs, this.#wantedMs)) return false;
@@ -84,7 +104,10 @@ export class LeaseGate {
 
   // ---- lowering
 
-  /** Ends the observation period: lowers the limit to what the locks and that period's requests need. Returns true if it fell. */
+  /**
+   * Ends the observation period and lowers the lease limit to what the existing locks and that period's requests need.
+   * Returns true if the limit decreased.
+   */
   endPeriod(): boolean {
     const { applied, log, nowMs } = this.primary;
     if (!this.isOpen || applied < this.#periodStart) return false;
@@ -96,12 +119,12 @@ export class LeaseGate {
     return this.#limitMs < limitMs;
   }
 
-  /** The bound in the cluster map is higher than the applied locks need. */
+  /** True if the lease bound in the cluster map is higher than the existing locks need. */
   get canLower(): boolean {
     return this.isOpen && this.#heldMs() < this.#bound.leaseMs;
   }
 
-  /** Returns a bound that covers all applied locks, waits and lock-delays. */
+  /** Returns a lease bound that covers all held locks, queued lock requests and lock-delays in the applied state. */
   #heldMs(): number {
     const { attachments, locks } = this.primary.state;
     if (locks.size === 0) return 0;
@@ -112,7 +135,10 @@ export class LeaseGate {
     return leaseMs + locks.requests.longestDelayMs();
   }
 
-  /** Returns the change that the cluster map still lacks, or null. Any change also records that the wait has ended. */
+  /**
+   * Returns the lease bound change to propose, or null if there is none. Any change also records in the cluster map
+   * that the wait after a restart has ended.
+   */
   change(): LeaseBoundChange | null {
     const { leaseMs: currentMs, formerLeaseMs, version } = this.#bound;
     const isCurrent = this.#wantedMs === 0 && this.#limitMs === currentMs && formerLeaseMs === 0;

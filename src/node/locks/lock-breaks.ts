@@ -1,7 +1,9 @@
 /**
- * Locks that an operator takes away from their holders (L14): an entry of the log for each grant, so that every replica knows,
- * and knows why. The holder is told over the connection that its session was heard over last; a client that is connected anew, or
- * to another primary, is told again.
+ * Implements breaking locks, which lets an operator take a lock away from its holders (L14).
+ *
+ * The primary appends a log entry for each broken grant, so that every replica records the loss and its cause. The
+ * holder is notified (LOST) on the connection that its session used last, and again if it reconnects or moves to
+ * another primary.
  */
 import { writeU16, writeU32 } from '../../base/bytes.ts';
 import type { Conversion } from '../../lock/conversions.ts';
@@ -15,18 +17,23 @@ import { Connection } from '../connection/connection.ts';
 import { tokenText } from './lock-facts.ts';
 import type { LockingPartition } from './primary-locks.ts';
 
-/** Of the operator's name. */
+/** The maximum length of the operator's name, in bytes. */
 const BY_BYTES_MAX = 255;
-/** Grants that one request ends: many may have one token. */
+/** The maximum number of grants that one request breaks. Many shared holders can have the same fencing token. */
 const GRANTS_MAX = 1000;
 const NONE = -1;
 const utf8 = new TextEncoder();
 
-/** Called once: with what was taken away, or with null when the epoch ended before that was certain. */
+/**
+ * Called once when a lock break completes. `losses` lists the grants that were revoked, or is null if the primary's
+ * epoch ended and the outcome is unknown.
+ */
 export type Broken = (losses: readonly Loss[] | null) => void;
 
 interface Pending {
-  /** All is decided when the entry before this position is applied. */
+  /**
+   * The log position after the last entry of this lock break. The break is complete once the log is applied up to here.
+   */
   readonly until: number;
   readonly key: Uint8Array;
   readonly losses: Loss[];
@@ -36,7 +43,7 @@ interface Pending {
 export class LockBreaks {
   readonly #partition: LockingPartition;
   #pending: Pending[] = [];
-  /** Losses that have been looked at. */
+  /** The number of lock losses that have already been processed. */
   #seen: number;
 
   constructor(partition: LockingPartition) {
@@ -44,7 +51,10 @@ export class LockBreaks {
     this.#seen = partition.state.losses.added;
   }
 
-  /** False: nobody holds the lock under one of these tokens. */
+  /**
+   * Starts breaking the grants on `key` that have one of the fencing `tokens`. `by` is the operator's name. Returns
+   * false, without calling `done`, if no holder has any of the tokens.
+   */
   begin(key: Uint8Array, tokens: ReadonlySet<string>, by: string, done: Broken): boolean {
     const { locks } = this.#partition.state;
     const slot = locks.find(key, 0, key.length);
@@ -65,10 +75,12 @@ export class LockBreaks {
   }
 
   /**
-   * What a holder is known by, first by what one of these tokens brought; empty: it has none of them. The token from before a
-   * conversion upward is as good as the one it brought. Whether that conversion is undone, or followed by another, before the
-   * entry is applied, nobody knows yet: the holder is named by both, and broken once. The loss is that of the token that was
-   * named, so that the same request, sent again, finds it.
+   * Returns the grants that identify the holder `held`, starting with the one whose token is in `tokens`. Returns an
+   * empty array if no token matches.
+   *
+   * After an upward conversion, the holder can be identified by either its old or its new token. The conversion may be
+   * reverted or followed by another before the break is applied, so the break targets both grants and takes effect
+   * once. The loss is recorded under the token that the operator specified, so that a retry of the request finds it.
    */
   #grantsOf(held: number, tokens: ReadonlySet<string>): readonly Conversion[] {
     const { locks } = this.#partition.state;
@@ -93,7 +105,7 @@ export class LockBreaks {
     return primary.append(kind, this.#partition.logTimeMs(), body, 0, body.length);
   }
 
-  /** The entry applied last may have taken locks away. */
+  /** Notifies the holders of locks that the last applied entry broke, and completes finished break requests. */
   tellNews(): void {
     const { losses } = this.#partition.state;
     if (this.#seen !== losses.added) {
@@ -118,7 +130,10 @@ export class LockBreaks {
     for (const { done, losses } of settled) done(losses);
   }
 
-  /** The session was heard over another connection than before: what it was told over the former one may be lost. */
+  /**
+   * Resends the notices about a session's broken locks after the session has moved to another connection, because the
+   * earlier notices may have been lost.
+   */
   heardAnew(attachment: Attachment): void {
     const { losses } = this.#partition.state;
     for (const loss of losses.from(0))
@@ -136,7 +151,10 @@ export class LockBreaks {
     via.frames.end();
   }
 
-  /** R16: the epoch is over; the entries may become committed elsewhere. */
+  /**
+   * Completes all pending breaks with an unknown outcome when the primary's epoch ends. The next primary may still
+   * commit their entries (R16).
+   */
   end(): void {
     const pending = this.#pending;
     this.#pending = [];
@@ -157,7 +175,10 @@ function breakOf({ epoch, operation }: Attachment, sequence: number, named: Conv
   return body;
 }
 
-/** Whose token is to be filled in. That a name stands behind it tells it from one whose time is up. */
+/**
+ * Builds the body of an entry that ends a lock-delay early. The caller fills in the fencing token. The operator's name
+ * after the key distinguishes this entry from a normal expiry, so the name must not be empty.
+ */
 function endOfDelay(key: Uint8Array, by: Uint8Array): Uint8Array {
   const name = by.length === 0 ? utf8.encode('?') : by;
   const body = new Uint8Array(layout.EXPIRE_KEY + key.length + name.length);

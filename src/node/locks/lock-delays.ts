@@ -1,6 +1,6 @@
 /**
- * L13: what was lost with a lock-delay stays locked until its time is up; then the primary appends the end of it. The times
- * themselves are replicated, so that a new primary goes on with them.
+ * Ends lock-delays at the primary (L13). A lost lock that has a lock-delay stays locked until the delay expires, and
+ * the primary then appends an entry that releases it. The expiry times are replicated, so they survive a failover.
  */
 import { writeU16, writeU32 } from '../../base/bytes.ts';
 import type { LockTable } from '../../lock/lock-table.ts';
@@ -11,7 +11,10 @@ import type { Primary } from '../../replication/primary.ts';
 export class LockDelays {
   readonly #locks: LockTable;
   readonly #primary: Primary;
-  /** Requests whose end is appended, with when they are due: numbers are used again, and are due later then. */
+  /**
+   * The lock requests for which an `endDelay` entry has been appended, with their expiry times. The time is stored
+   * because request numbers are reused.
+   */
   readonly #ending: Map<number, number> = new Map();
 
   constructor(locks: LockTable, primary: Primary) {
@@ -19,7 +22,10 @@ export class LockDelays {
     this.#primary = primary;
   }
 
-  /** Appends the ends that are due at log time `nowMs`; true when there were any. */
+  /**
+   * Appends an `endDelay` entry for each lock-delay that has expired at log time `nowMs`. Returns true if any entry was
+   * appended.
+   */
   endDue(nowMs: number): boolean {
     const { requests } = this.#locks;
     if (requests.abandonedCount === 0) {

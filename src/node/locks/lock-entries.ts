@@ -1,6 +1,6 @@
 /**
- * What the entries of a partition's log do to its locks (L1, L5, L6, L7, L13). Who gets a lock is decided here, when the entry
- * is applied, on every replica alike.
+ * Applies the lock-related entries of a partition's log to its lock table (L1, L5, L6, L7, L13). Grants are decided
+ * when an entry is applied, so every replica reaches the same result.
  */
 
 import { readI32, readU16, readU32 } from '../../base/bytes.ts';
@@ -25,7 +25,7 @@ import type { EntryView } from '../partition/entry-view.ts';
 const NONE = -1;
 const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 
-/** What came of the entry. */
+/** Receives the result of applying a log entry. */
 interface Outcome {
   readonly losses: Losses;
   queuedRequest: number;
@@ -43,7 +43,9 @@ export class LockEntries {
     this.#outcome = outcome;
   }
 
-  /** A request for a lock; with a token, for another mode of one that is held (L7). */
+  /**
+   * Applies a lock request. A request that includes a fencing token converts an already held lock to another mode (L7).
+   */
   acquire(attachment: number, sequence: number): void {
     if (this.#entry.namedOperation !== 0) return this.#convert(attachment, sequence);
     const { data, keyStart, keyEnd, epoch, operation, timeMs, span } = this.#entry;
@@ -89,7 +91,10 @@ export class LockEntries {
     this.#outcome.refuse(RecordStatus.granted, requests.tokenEpoch(request), requests.tokenOperation(request));
   }
 
-  /** A wait that was queued waits still, holds its lock, or has ended. */
+  /**
+   * Sets the outcome to the current state of a previously queued lock request: still queued, granted, or ended without
+   * a grant (busy).
+   */
   whatBecameOfWait(attachment: number, sequence: number): void {
     const waiter = this.#locks.waiterOf(attachment, sequence);
     this.#outcome.queuedRequest = waiter;
@@ -99,14 +104,20 @@ export class LockEntries {
     else this.#granted(held);
   }
 
-  /** The request with which the attachment holds the lock of the entry's key under its token, or −1 (L6). */
+  /**
+   * Returns the request with which the session in slot `attachment` holds the lock on the entry's key under the entry's
+   * fencing token, or −1 if it does not hold that lock (L6).
+   */
   holding(attachment: number, sequence: number): number {
     const { data, keyStart, keyEnd, namedEpoch, namedOperation } = this.#entry;
     const slot = this.#locks.find(data, keyStart, keyEnd);
     return slot < 0 ? NONE : this.#locks.holding(slot, attachment, namedEpoch, namedOperation, sequence);
   }
 
-  /** Which of several grants under one token a release means: it stands behind everything else. 0: the exclusive one. */
+  /**
+   * Strips the trailing sequence number from a release entry and returns it. The number selects one of several grants
+   * that share a fencing token. Returns 0 if the entry has none, which selects the exclusive grant.
+   */
   takeGrantSequence(): number {
     const entry = this.#entry;
     if (!entry.hasFlag(WriteFlag.namesGrant)) return 0;
@@ -120,7 +131,10 @@ export class LockEntries {
     this.#locks.release(held, epoch, operation, timeMs);
   }
 
-  /** Ends the wait that an attachment began with `sequence`; with `takesBack` also what it was granted. */
+  /**
+   * Cancels the session's waiting lock request with this `sequence`. With `takesBack`, a request that has already been
+   * granted is undone too: the lock is released, or the conversion is reverted.
+   */
   cancel(attachment: Attachment, sequence: number, takesBack: boolean): void {
     const { epoch, operation, timeMs } = this.#entry;
     const locks = this.#locks;
@@ -133,16 +147,16 @@ export class LockEntries {
   }
 
   /**
-   * A conversion that was cancelled, and granted all the same: the lock is held as before. A client that has asked for the next
-   * one, or has converted downward since, had heard of it.
+   * Returns whether a granted conversion can be reverted because the client cancelled it without seeing the grant. A
+   * client that has since requested another conversion or converted downward must have seen the grant.
    */
   #isUnheard(held: number, sequence: number): boolean {
     return this.#locks.formerOf(held)?.sequence !== sequence && this.#locks.conversionOf(held) === undefined;
   }
 
   /**
-   * L14: an operator takes away what an attachment was granted under `sequence`, as what it was granted then: a conversion may
-   * have been granted before the break is applied. It is lost under the token that was named.
+   * Applies an operator's break of the grant that the session received for `sequence` (L14). The loss is recorded with
+   * the mode of that grant and the token that the operator specified, even if a conversion was granted in the meantime.
    */
   break(attachment: Attachment, sequence: number): void {
     const { data, body, end } = this.#entry;
@@ -156,7 +170,10 @@ export class LockEntries {
     this.release(held);
   }
 
-  /** L14: it is about to be let go of, and not because its holder wants it so. */
+  /**
+   * Records that a holder loses its lock without having released it (L14). Call it before the lock is removed from the
+   * table.
+   */
   lost(held: number, attachment: Attachment | null, cause: number, by = '', delayMs = 0): void {
     this.#lost(held, this.#locks.grantOf(held), attachment, cause, by, delayMs);
   }
@@ -184,7 +201,10 @@ export class LockEntries {
     });
   }
 
-  /** L13: a loss that nobody wanted; the lock stays locked for its delay, if it has one. */
+  /**
+   * Records an abnormal loss of a lock and releases the lock. A lock that has a lock-delay stays locked until the delay
+   * expires (L13).
+   */
   #lose(held: number, attachment: Attachment, cause: number): void {
     const delayMs = this.#locks.requests.delayMs(held);
     this.lost(held, attachment, cause, '', delayMs);
@@ -192,14 +212,20 @@ export class LockEntries {
     else this.release(held);
   }
 
-  /** Its client had lost it before: its lease had run out there, or its program hung. */
+  /**
+   * Applies the release of a lock that its client already considers lost, because the lease expired on the client or
+   * the program hung.
+   */
   giveBack(held: number, attachment: Attachment): void {
     const slot = this.#locks.requests.lock(held);
     this.#lose(held, attachment, LossCause.givenBack);
-    this.#settle(slot); // its conversion may have stood in the way of others
+    this.#settle(slot); // The holder's pending conversion may have blocked other waiters.
   }
 
-  /** A session's end: its waits end first, so that none of its locks passes to itself; then its locks pass on (L5). */
+  /**
+   * Removes the lock requests of a session that has ended (L5). Its waiting requests are removed first, so that none of
+   * its locks is granted to the same session again.
+   */
   detach(attachment: Attachment): void {
     const { slot: owner } = attachment;
     const locks = this.#locks;
@@ -223,13 +249,16 @@ export class LockEntries {
     this.#locks.settle(slot, epoch, operation, timeMs);
   }
 
-  /** Of a detach: the session has not said good-bye. */
+  /** True if the current detach entry ends a session that expired, rather than one that its client closed. */
   get #isLoss(): boolean {
     const at = this.#entry.body + layout.DETACH_LOST;
     return at < this.#entry.end && this.#entry.data[at] === 1;
   }
 
-  /** L13: the delay of a lock that was lost is over, or of several that were granted in one step. */
+  /**
+   * Applies the end of a lock-delay by releasing the lost grants that have the entry's fencing token (L13). Several
+   * grants can share one token.
+   */
   endDelay(): void {
     const { data, body, end, timeMs } = this.#entry;
     const keyStart = body + layout.EXPIRE_KEY;
@@ -238,7 +267,7 @@ export class LockEntries {
     if (slot < 0) return;
     const epoch = readU32(data, body);
     const operation = readI32(data, body + 4);
-    // An operator waits for nothing.
+    // An entry that carries an operator's name ends the delay even if it has not expired.
     const untilMs = keyEnd < end ? Number.POSITIVE_INFINITY : timeMs;
     const by = utf8.decode(data.subarray(keyEnd, end));
     let due = this.#locks.abandonedUnder(slot, epoch, operation, untilMs);

@@ -1,4 +1,7 @@
-/** A lock as operators are told of it (L14, protocol/lock-facts.ts): who holds it, who waits, and how it was lost. */
+/**
+ * Builds the descriptions of locks that operators can query: holders, waiters and past losses (L14). The types are
+ * defined in protocol/lock-facts.ts.
+ */
 
 import { type Loss, LossCause } from '../../lock/losses.ts';
 import type { HolderFacts, LockFacts, LossFacts, OwnerFacts, WaiterFacts } from '../../protocol/lock-facts.ts';
@@ -25,7 +28,7 @@ const causes: Readonly<Record<number, LossFactsCause>> = {
   [LossCause.delayEnded]: 'delay-ended',
 };
 
-/** As JSON can hold it. */
+/** Encodes a key for JSON: as `key` if it is valid UTF-8, otherwise as base64 in `key64`. */
 export function keyNameOf(key: Uint8Array): KeyName {
   try {
     return { key: strict.decode(key) };
@@ -34,7 +37,10 @@ export function keyNameOf(key: Uint8Array): KeyName {
   }
 }
 
-/** Of a JSON document; null: it names no key. An empty one is a prefix, and no key. */
+/**
+ * Decodes the `key` or `key64` field of a JSON object. Returns null unless exactly one of them is present and valid.
+ * The result can be empty, which is valid as a prefix but not as a key.
+ */
 export function keyBytesOf(name: unknown): Uint8Array | null {
   if (typeof name !== 'object' || name === null) return null;
   const { key, key64 } = name as Readonly<Record<string, unknown>>;
@@ -44,12 +50,12 @@ export function keyBytesOf(name: unknown): Uint8Array | null {
   return bytes.toString('base64') === key64 ? new Uint8Array(bytes) : null;
 }
 
-/** Decimal. */
+/** Formats a 64-bit fencing token as a decimal string. */
 export function tokenText(epoch: number, operation: number): string {
   return `${(BigInt(epoch) << 32n) | BigInt(operation >>> 0)}`;
 }
 
-/** How much of a lock is told. */
+/** Limits on how many holders, waiters and key bytes a lock description includes. */
 export interface Extent {
   readonly holders: number;
   readonly waiters: number;
@@ -109,7 +115,10 @@ function ownerFacts(partition: PartitionPrimary, request: number, mode: number):
   };
 }
 
-/** Where a client that is connected to this very node comes from. */
+/**
+ * Returns the remote address of a client that is connected directly to this node. Returns null if the connection is
+ * closed or comes from another node.
+ */
 function addressOf(via: object | null): string | null {
   return via instanceof Connection && !via.closed && via.peer < 0 ? via.channel.remoteAddress : null;
 }

@@ -1,14 +1,17 @@
-/** L14: locks that were lost because their sessions were not heard of: one line of the log a turn, however many there are. */
+/**
+ * Logs locks that were lost because their session's lease expired (L14). All losses of one event-loop turn are combined
+ * into a single log line.
+ */
 import type { NodeContext } from '../context.ts';
 
-/** Sessions named in a line. */
+/** The maximum number of sessions that one log line lists. */
 const NAMED_MAX = 4;
-/** Characters of a key. */
+/** The maximum number of characters of a key in the log line. */
 const KEY_SHOWN_MAX = 100;
 const utf8 = new TextDecoder();
 
 export class LockLosses {
-  /** Since the node started. */
+  /** The number of locks lost to lease expiry since the node started. */
   total = 0;
   #sessions = 0;
   #locks = 0;
@@ -19,7 +22,10 @@ export class LockLosses {
     this.#context = context;
   }
 
-  /** A session whose lease has run out held so many locks, that of `key` among them. */
+  /**
+   * Records that an expired session lost `locks` locks. `key` is the key of one of them, which the log line shows as an
+   * example.
+   */
   add(partition: number, session: string, locks: number, key: Uint8Array): void {
     this.#context.ports.turn.wake();
     this.#sessions += 1;

@@ -1,6 +1,8 @@
 /**
- * Holders that want to hear when they stand in somebody's way (L7, the blocking AST of VMS): WANT registers one, WNTD tells it,
- * once for each mode while somebody waits. Known to the primary alone: a holder that listens says so again to the next one.
+ * Notifies lock holders when they block another request, like the blocking AST of the VMS lock manager (L7).
+ *
+ * A holder subscribes with WANT and is notified with WNTD, once per requested mode for as long as the lock has waiters.
+ * Subscriptions are not replicated, so holders subscribe again after a failover.
  */
 import { isCompatible, LOCK_MODES } from '../../base/lock-mode.ts';
 import type { LockTable } from '../../lock/lock-table.ts';
@@ -9,22 +11,28 @@ import { Connection } from '../connection/connection.ts';
 import type { ReplyTarget } from '../connection/reply.ts';
 
 const NONE = -1;
-/** For a lock with more holders than this, further waiters in an announced mode do not visit the holders again. */
+/**
+ * For a lock with more holders than this, the primary remembers which modes the holders were notified of, so that each
+ * new waiter does not cause another pass over all holders.
+ */
 const REVISITED_HOLDERS_MAX = 16;
 
 interface Watch {
   readonly to: Connection;
   readonly operation: number;
-  /** A bit for each mode. */
+  /** A bitmask of the lock modes of which this holder has been notified. */
   sent: number;
 }
 
 export class LockNotices {
   readonly #partition: number;
   readonly #locks: LockTable;
-  /** By the request that is granted. */
+  /** The subscriptions, keyed by the holder's lock request. */
   readonly #watches: Map<number, Watch> = new Map();
-  /** By lock slot: a bit for each mode that all its holders were notified of. Only for locks with many holders. */
+  /**
+   * For each lock slot, a bitmask of the modes of which all holders have been notified. Only locks with many holders
+   * have an entry.
+   */
   readonly #announced: Map<number, number> = new Map();
 
   constructor(partition: number, locks: LockTable) {
@@ -33,8 +41,8 @@ export class LockNotices {
   }
 
   /**
-   * `to` is told from now on who waits for what `held` holds; at once, if somebody does. A peer that hands requests on, for one
-   * that does not find primaries itself, has nobody to tell.
+   * Subscribes `to` to notifications about requests that the grant `held` blocks, and notifies it immediately of
+   * existing waiters. Does nothing for forwarded requests, because notifications cannot be routed back to their client.
    */
   watch(held: number, to: ReplyTarget): void {
     if (!(to instanceof Connection) || !to.routes) return;
@@ -47,7 +55,7 @@ export class LockNotices {
     if (announced !== undefined) this.#announced.set(slot, announced & modes);
   }
 
-  /** Somebody waits from now on. */
+  /** Notifies the subscribed holders that block a newly queued lock request. */
   queued(request: number): void {
     if (this.#watches.size === 0) return;
     const locks = this.#locks;
@@ -70,13 +78,13 @@ export class LockNotices {
     else if (isAlone) this.#announced.delete(slot);
   }
 
-  /** Nobody waits but one that converts. */
+  /** Returns true if the lock's only waiting request is a single conversion. */
   #isOnly(slot: number): boolean {
     const first = this.#locks.firstConverting(slot);
     return this.#locks.firstWaiter(slot) === NONE && first !== NONE && this.#locks.convertingAfter(first) === NONE;
   }
 
-  /** Connections that are gone, and those whose grant is, are kept no longer. */
+  /** Removes the subscriptions whose connection has closed or whose grant has ended. */
   forgetGone(): void {
     for (const slot of this.#announced.keys())
       if (this.#locks.firstWaiter(slot) === NONE && this.#locks.firstConverting(slot) === NONE)

@@ -1,6 +1,7 @@
 /**
- * Lists all holders or all waiters of one lock, page by page (L14). The node stores nothing between pages: the cursor names the
- * request with which the next page starts. If that request has left the list, the page starts at the head again.
+ * Lists all holders or all waiters of one lock, page by page (L14). The node stores nothing between pages: the cursor
+ * identifies the request with which the next page starts. If that request has left the list, the listing restarts from
+ * the head.
  */
 import type { LockTable } from '../../lock/lock-table.ts';
 import type { LockPage, LockPageRequest, OwnerFacts } from '../../protocol/lock-facts.ts';
@@ -8,7 +9,10 @@ import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { holderFacts, waiterFacts } from './lock-facts.ts';
 
 const NONE = -1;
-/** The size of a page, estimated from the JSON of an entry without its texts and the longest escape of a character. */
+/**
+ * The maximum size of a page. An entry's size is estimated as ENTRY_BYTES of JSON plus the worst-case escaped length of
+ * its name and label.
+ */
 const PAGE_BYTES_MAX: number = 512 * 1024;
 const ENTRY_BYTES = 300;
 const CHARACTER_BYTES_MAX = 6;
@@ -40,7 +44,7 @@ const lists: Readonly<Record<LockPageRequest['list'], List>> = {
   },
 };
 
-/** Returns one page of the lock of `key`. The page is empty if the lock is free. */
+/** Returns one page of the holders or waiters of the lock on `key`. The page is empty if the lock is free. */
 export function lockPage(
   partition: PartitionPrimary,
   key: Uint8Array,
@@ -63,7 +67,10 @@ export function lockPage(
   return { entries, isFirst, next: request === NONE ? null : cursorOf(partition, request) };
 }
 
-/** Request numbers are reused, and a conversion can move a request, so the cursor also has what identifies its position. */
+/**
+ * Returns the pagination cursor for a lock request. Request numbers are reused and a conversion can move a request, so
+ * the cursor also includes the request's session, sequence, start time and mode.
+ */
 function cursorOf({ state: { locks } }: PartitionPrimary, request: number): string {
   const { requests } = locks;
   const identity = [requests.attachment(request), locks.waitSequence(request), requests.sinceMs(request)];

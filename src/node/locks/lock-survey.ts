@@ -1,17 +1,17 @@
 /**
- * A walk over the locks of the partitions that this node is primary of, for listings (L14): piece by piece, so that it never
- * holds up the node. What changes between two pieces is seen or not.
+ * Lists the locks in the partitions of which this node is primary (L14). The listing is paginated so that it never
+ * blocks the node. It is not a snapshot, so changes between two pages may or may not appear.
  */
 import { KeyvalError } from '../../errors.ts';
 import type { LockFacts, LocksAnswer, LocksCursor } from '../../protocol/lock-facts.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { LISTED, lockFacts, WHOLE } from './lock-facts.ts';
 
-/** Locks, and waits for them, that one piece looks at. */
+/** The maximum number of locks and waiters that are visited for one page. */
 export const LOOKED_AT_MAX = 10_000;
-/** A partition without locks costs this. */
+/** The cost of visiting a partition, counted against the page's budget even if the partition has no locks. */
 const PARTITION_COST = 1;
-/** Of locks with all who wait for them one piece has so many bytes, about. */
+/** The approximate size limit of a page that lists locks with all their waiters. */
 const BYTES_MAX: number = 512 * 1024;
 const OWNER_BYTES = 300;
 const NONE = -1;
@@ -23,7 +23,10 @@ export interface Survey {
   readonly waited: boolean;
 }
 
-/** Whether what it says of locks is true now: it serves, and nobody else can (R12). */
+/**
+ * Returns whether the primary's lock state is authoritative: it is serving and holds its lease, so no other node can be
+ * primary (R12).
+ */
 export function answersForLocks(partition: PartitionPrimary): boolean {
   return partition.serving && partition.lease.holds;
 }
@@ -35,7 +38,10 @@ interface Seen {
   readonly sinceMs: number;
 }
 
-/** @throws KeyvalError KV_NOT_FOUND when it cannot go on from there: another epoch has its locks in other places */
+/**
+ * Returns one page of the lock listing, starting at the cursor `survey.from`.
+ * @throws KeyvalError KV_NOT_FOUND if the cursor is invalid because the partition's primary or epoch has changed.
+ */
 export function surveyLocks(primaries: readonly (PartitionPrimary | null)[], survey: Survey): LocksAnswer {
   const walk = new Walk(survey);
   let { slot } = survey.from;
@@ -73,7 +79,10 @@ class Walk {
     this.#survey = survey;
   }
 
-  /** The slot at which to go on another time; −1: this partition is done. */
+  /**
+   * Visits the partition's locks from the slot `from`. Returns the slot at which the next page resumes, or −1 if the
+   * partition is complete.
+   */
   over(partition: PartitionPrimary, from: number): number {
     const before = this.#matching;
     const next = this.#walkOver(partition, from);

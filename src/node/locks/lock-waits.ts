@@ -1,6 +1,6 @@
 /**
- * Waits for locks at the primary: who is to be told about each, and when it ends (L5). The waits themselves are
- * replicated and stand in the lock table; this is what a new primary would start afresh.
+ * Tracks the reply target and the timeout of each waiting lock request at the primary (L5). The wait queues themselves
+ * are replicated in the lock table. The state in this file is local, and a new primary starts without it.
  */
 
 import { BinaryHeap } from '../../base/binary-heap.ts';
@@ -10,20 +10,23 @@ import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts'
 import { BUSY_TEXT, NO_SESSION_TEXT } from '../connection/texts.ts';
 import type { GrantReplies } from './grant-replies.ts';
 
-/** So many stale pairs are no matter. */
+/** The number of stale timeout entries that are tolerated before the heap is rebuilt. */
 const STALE_MAX = 1024;
 
 export class LockWaits {
-  // By waiter.
+  // These arrays are indexed by the waiter's request number.
   readonly #owners: (ReplyTarget | null)[] = [];
   readonly #tags: number[] = [];
-  /** The value of the key is to come with the grant. */
+  /** True if the grant reply should include the key's value. */
   readonly #fetches: boolean[] = [];
   readonly #deadlines: number[] = [];
-  /** (deadline, waiter); an entry whose deadline is no longer the waiter's is stale. */
+  /**
+   * The timeouts, as (deadline, waiter) pairs. A pair is stale if its deadline differs from the waiter's current
+   * deadline.
+   */
   readonly #heap: BinaryHeap = new BinaryHeap();
   #stale = 0;
-  /** Waits that are about to end because of a deadlock (L10), with what is told then. */
+  /** The waiters that were chosen as deadlock victims, with the error message that each will receive (L10). */
   readonly #condemned: Map<number, string> = new Map();
   readonly #grants: GrantReplies;
 
@@ -31,7 +34,10 @@ export class LockWaits {
     this.#grants = grants;
   }
 
-  /** `waiter` was queued at log time `nowMs` for at most `spanMs`; the answer goes to `to`. */
+  /**
+   * Registers a lock request that was queued at log time `nowMs` and times out after `spanMs`. Its reply will be sent
+   * to `to`.
+   */
   queued(
     waiter: number,
     to: ReplyTarget | null,
@@ -46,17 +52,20 @@ export class LockWaits {
     if (deadline !== Number.POSITIVE_INFINITY) this.#heap.push(deadline, waiter);
   }
 
-  /** False: it was queued under another primary. */
+  /**
+   * Returns whether this primary has registered the waiter. Returns false if the waiter was queued under a previous
+   * primary.
+   */
   isKnown(waiter: number): boolean {
     return this.#owners[waiter] !== undefined;
   }
 
-  /** Somebody is there to be told what becomes of it. */
+  /** Returns whether the waiter has an open connection on which it can receive its reply. */
   isHeard(waiter: number): boolean {
     return this.#owners[waiter]?.closed === false;
   }
 
-  /** Another primary has the waits now: waiting clients are sent there. */
+  /** Redirects all clients that are waiting for a lock to the partition's new primary. */
   moved(partition: number, primary: number): void {
     this.#owners.forEach((to, waiter) => {
       if (to !== null) replyMoved(to, this.#tags[waiter] as number, partition, primary, MovedFlag.unknown);
@@ -64,28 +73,36 @@ export class LockWaits {
     this.#owners.length = 0;
   }
 
-  /** The answer goes to `to` from now on: a retry has joined the wait. */
+  /**
+   * Sets where the waiter's reply is sent. A retried request uses this to take over its existing place in the queue.
+   */
   answerTo(waiter: number, to: ReplyTarget | null, messageId: number, fetches: boolean): void {
     this.#owners[waiter] = to;
     this.#tags[waiter] = messageId;
     this.#fetches[waiter] = fetches;
   }
 
-  /** Its end, unless a grant comes first, is told as a deadlock. False: nobody is there to be told. */
+  /**
+   * Marks a waiter as a deadlock victim, so that it fails with KV_DEADLOCK and `text` unless it is granted first.
+   * Returns false if the waiter has no open connection.
+   */
   condemn(waiter: number, text: string): boolean {
     if (!this.isHeard(waiter)) return false;
     this.#condemned.set(waiter, text);
     return true;
   }
 
-  /** The lock is now its own. */
+  /** Sends the grant reply to a waiter that has received the lock. */
   granted(waiter: number): void {
     const to = this.#owners[waiter] ?? null;
     if (to !== null) this.#grants.answer(waiter, to, this.#tags[waiter] as number, this.#fetches[waiter] === true);
     this.#forget(waiter);
   }
 
-  /** The wait ended without a grant: its time was up, or it was cancelled; with `withSession` because its session has ended. */
+  /**
+   * Sends the error reply to a waiter that timed out, was cancelled or was a deadlock victim. `withSession` is true if
+   * the wait ended because its session ended.
+   */
   ended(waiter: number, withSession: boolean): void {
     const to = this.#owners[waiter] ?? null;
     const messageId = this.#tags[waiter] as number;
@@ -105,7 +122,7 @@ export class LockWaits {
     if (this.#stale > STALE_MAX && this.#stale * 2 > this.#heap.size) this.#rebuild();
   }
 
-  /** Pairs of waits that ended before their time would stay until then. */
+  /** Rebuilds the timeout heap without its stale entries, which would otherwise remain until their deadlines. */
   #rebuild(): void {
     this.#heap.clear();
     this.#stale = 0;
@@ -114,7 +131,7 @@ export class LockWaits {
     });
   }
 
-  /** The next waiter whose time is up at log time `nowMs`, or −1. Each is given once. */
+  /** Removes and returns the next waiter that has timed out at log time `nowMs`, or −1 if there is none. */
   takeDue(nowMs: number): number {
     while (this.#heap.size > 0 && this.#heap.peekDeadline() <= nowMs) {
       const deadline = this.#heap.peekDeadline();

@@ -1,4 +1,7 @@
-/** Reads the waits of one partition for deadlock detection (L10, L16). Each method reads the lock table without pausing. */
+/**
+ * Reads the waiting lock requests of one partition for deadlock detection (L10, L16). Each method reads the lock table
+ * synchronously, without yielding to the event loop.
+ */
 import { assert } from '../../base/assert.ts';
 import { isCompatible } from '../../base/lock-mode.ts';
 import { clientNumber, type OwnerFilter, ownerBucket } from '../../base/owner-filter.ts';
@@ -12,7 +15,7 @@ const U32_MAX = 0xffff_ffff;
 const NO_SESSION: string = '0'.repeat(32);
 const utf8 = new TextDecoder();
 
-/** What is derived from an attachment once, because many requests share it. */
+/** Cached details of a session, which many lock requests share. */
 interface Client {
   readonly epoch: number;
   readonly operation: number;
@@ -22,7 +25,7 @@ interface Client {
 }
 
 export class PartitionWaits {
-  /** The number of requests visited since the caller last reset it. */
+  /** The number of lock requests visited since the caller last reset this counter. */
   visited = 0;
   readonly partition: PartitionPrimary;
   readonly #locks: LockTable;
@@ -31,7 +34,10 @@ export class PartitionWaits {
   readonly #nowMs: number;
   readonly #clients: Map<number, Client> = new Map();
 
-  /** Only waits that have lasted `afterMs` count. With `owners`, only the waits and grants of those owners count. */
+  /**
+   * Creates a reader that considers only requests that have waited for at least `afterMs`. If `owners` is set, it
+   * considers only the waits and grants of those owners.
+   */
   constructor(partition: PartitionPrimary, afterMs: number, owners: OwnerFilter | null) {
     this.partition = partition;
     this.#locks = partition.state.locks;
@@ -40,7 +46,7 @@ export class PartitionWaits {
     this.#nowMs = partition.logTimeMs();
   }
 
-  /** Returns the slots of the locks that have a wait that counts. */
+  /** Returns the slots of the locks with at least one waiter that is relevant for deadlock detection. */
   slots(): Set<number> {
     const locks = this.#locks;
     const slots: Set<number> = new Set();
@@ -60,7 +66,7 @@ export class PartitionWaits {
     }
   }
 
-  /** Returns the report of the lock in `slot`, or null if none of its waits counts any more. */
+  /** Returns the grants and waits of the lock in `slot`, or null if the lock no longer has a relevant waiter. */
   lock(slot: number): ReportedLock | null {
     const locks = this.#locks;
     const waits: ReportedWait[] = [];
@@ -74,7 +80,10 @@ export class PartitionWaits {
     return { partition: this.partition.id, key: shown(utf8.decode(key)), grants: this.#grants(slot, modes), waits };
   }
 
-  /** A wait counts if its owner is known and holds a lock, and it has lasted long enough. A conversion holds what it converts. */
+  /**
+   * Returns whether a waiting request can be part of a deadlock: its owner is known, holds another lock and has waited
+   * long enough. The owner of a conversion always holds a lock, namely the one being converted.
+   */
   #counts(wait: number): boolean {
     const tag = this.#locks.requests.flow(wait);
     const isOwned = this.#locks.requests.isWaiting(wait) ? (tag & 1) !== 0 : tag > 1;
@@ -97,7 +106,7 @@ export class PartitionWaits {
     const slot = this.#locks.requests.attachment(request);
     const { attachments } = this.partition.state;
     const known = this.#clients.get(slot);
-    // Another session can take the slot between two pages.
+    // The session's slot may have been reused since the previous page.
     if (known?.operation === attachments.operation(slot) && known.epoch === attachments.epoch(slot)) return known;
     const attachment = attachments.atSlot(slot);
     assert(attachment !== null, 'wait reports: waiters and holders are attached');
@@ -113,8 +122,9 @@ export class PartitionWaits {
   }
 
   /**
-   * Adds the waits in the queue that count, including conversions from the null mode. The waits in between matter only through
-   * the holders that block them, so the first one in each mode represents them all.
+   * Appends the relevant waiters in the lock's queue to `waits`, including conversions from the null mode. The other
+   * waiters between them matter only because of the holders that block them, so only the first in each mode is
+   * included.
    */
   #addQueue(slot: number, waits: ReportedWait[]): void {
     const locks = this.#locks;

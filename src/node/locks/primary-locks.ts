@@ -1,6 +1,7 @@
 /**
- * The locks of a partition at its primary: who is told of a grant and of the end of a wait, whose time is up, who wants to hear
- * that somebody waits, and what was lost (L5, L7, L13, L14). Who holds what is committed state (`lock/lock-table.ts`).
+ * Handles the lock work that only a partition's primary does: replying to waiters, timing out waits and lock-delays,
+ * notifying holders of contention and logging lost locks (L5, L7, L13, L14). The holders and queues themselves are
+ * replicated state (`lock/lock-table.ts`).
  */
 
 import { readI32, readU32, readU48, writeU32 } from '../../base/bytes.ts';
@@ -27,7 +28,7 @@ import { LockWaits } from './lock-waits.ts';
 
 const NONE = -1;
 
-/** The epoch that the locks belong to. */
+/** The parts of a partition's primary that lock handling needs. */
 export interface LockingPartition {
   readonly id: number;
   readonly state: PartitionState;
@@ -67,9 +68,9 @@ export class PrimaryLocks {
     this.#notices = new LockNotices(id, state.locks);
   }
 
-  // ---- what was applied
+  // ---- applied entries
 
-  /** The acquire in the entry at `position` has queued `request`. */
+  /** Registers `request` as waiting after the log entry at `position` has queued it. */
   queued(request: number, to: ReplyTarget | null, messageId: number, position: number): void {
     const { log } = this.#partition;
     const span = readU48(log.data, layout.requestStart(log, position) + WRITE_SPAN);
@@ -77,7 +78,10 @@ export class PrimaryLocks {
     this.#notices.queued(request);
   }
 
-  /** Tells those whose waits the entry of that kind, applied last, has ended, by a grant or without. */
+  /**
+   * Replies to the waiters that the last applied entry granted or removed, and reports the locks that it broke. `kind`
+   * is the kind of that entry.
+   */
   tellNews(kind: number): void {
     const { locks } = this.#partition.state;
     for (let index = 0; index < locks.grantedCount; index += 1) this.waits.granted(locks.granted[index] as number);
@@ -86,9 +90,9 @@ export class PrimaryLocks {
     this.breaks.tellNews();
   }
 
-  // ---- what clients ask
+  // ---- client requests
 
-  /** CNCL: ends the wait `sequence`, or takes back what it was granted (L5). */
+  /** Handles CNCL, which cancels a waiting lock request, or undoes its grant if it has already been granted (L5). */
   cancel(to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number): void {
     const partition = this.#partition;
     if (!partition.writable) return void partition.refuseNow(to, messageId);
@@ -116,7 +120,11 @@ export class PrimaryLocks {
     return this.#partition.primary.append(EntryKind.cancel, this.#partition.logTimeMs(), body, 0, body.length);
   }
 
-  /** L10: ends the wait `sequence` of that attachment, and tells why. False: there is none, or nobody is there to be told. */
+  /**
+   * Fails a waiting lock request as a deadlock victim, with the error message `text` (L10). `epoch` and `operation`
+   * identify its session's attachment. Returns false if the request is not waiting, its client is disconnected or the
+   * partition is not writable.
+   */
   condemn(epoch: number, operation: number, sequence: number, text: string): boolean {
     const partition = this.#partition;
     if (!partition.writable) return false;
@@ -129,7 +137,10 @@ export class PrimaryLocks {
     return true;
   }
 
-  /** WANT: the holder under that token wants to hear who waits for it, or only whether it is held (R12). */
+  /**
+   * Handles WANT, which checks that a lock is still held under a fencing token and optionally subscribes the holder to
+   * notifications about waiters. This is a read, so it requires the primary's lease (R12).
+   */
   watch(to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number): void {
     const { state, serving, lease } = this.#partition;
     if (!serving || !lease.holds) return void this.#partition.refuseNow(to, messageId);
@@ -146,9 +157,9 @@ export class PrimaryLocks {
     if (readU48(bytes, start + WRITE_SPAN) === WantSpan.watch) this.#notices.watch(held, to);
   }
 
-  // ---- what time does
+  // ---- timeouts
 
-  /** Waits whose time is up, lock-delays that are over, and watches of what is not held any more. */
+  /** Ends expired lock waits and lock-delays, and removes obsolete subscriptions. */
   tick(): void {
     this.#notices.forgetGone();
     const partition = this.#partition;
@@ -171,7 +182,7 @@ export class PrimaryLocks {
     return some;
   }
 
-  /** L14: what a session loses whose lease has run out. */
+  /** Logs the locks that a session loses because its lease has expired (L14). */
   ranOut({ slot, name }: Attachment): void {
     const { locks } = this.#partition.state;
     const first = locks.firstHeld(slot);

@@ -1,10 +1,10 @@
-/** One round of a deadlock search at the commander: it collects the pages of each member's report (L16). */
+/** Collects the pages of each member's report during one round of the commander's deadlock search (L16). */
 
 import { OwnerFilter } from '../../base/owner-filter.ts';
 import type { ReportedGrant, ReportedLock, ReportedWait, ReportPage } from '../../lock/messages.ts';
 import { entriesOf } from './wait-reports.ts';
 
-/** The round gives up on a member that has sent no page for this long. */
+/** The round stops waiting for a member that has sent no page for this long. */
 const PAGE_TIMEOUT_MS = 1000;
 /** Bounds the commander's memory: it requests no further pages once a round has this many grants and waits. */
 export const ROUND_ENTRIES_MAX = 1_000_000;
@@ -16,22 +16,22 @@ interface GrowingLock extends ReportedLock {
 
 interface Pending {
   heardAtMs: number;
-  /** The lock that the member's next page may continue. */
+  /** The last lock of the member's previous page, which its next page may continue. */
   lastLock: GrowingLock | null;
 }
 
 export class ReportRound {
   readonly number: number;
   readonly locks: ReportedLock[] = [];
-  /** The holders that the members have reported. */
+  /** The lock owners that the members have reported as holding a contended lock. */
   readonly holders: OwnerFilter = new OwnerFilter();
-  /** By partition: the slot of the member that reported it. */
+  /** Maps each partition to the slot of the member that reported its locks. */
   readonly reporters: Map<number, number> = new Map();
   /** The slots of the members that did not time out. */
   readonly responsive: Set<number>;
-  /** A member skipped a partition that has waits. */
+  /** True if a member skipped a partition that has waiting lock requests. */
   isPartial = false;
-  /** ROUND_ENTRIES_MAX was reached. */
+  /** True if a report was truncated because the round reached ROUND_ENTRIES_MAX. */
   isCut = false;
   readonly #pending: Map<number, Pending> = new Map();
   #entries = 0;
@@ -46,12 +46,12 @@ export class ReportRound {
     return this.#pending.size === 0;
   }
 
-  /** Whether the round expects another page from the member in `slot`. */
+  /** Returns whether the round expects another page from the member in `slot`. */
   expects(slot: number): boolean {
     return this.#pending.has(slot);
   }
 
-  /** Adds the next page of the member in `slot`, which the round must expect. */
+  /** Adds the next report page from the member in `slot`. Call it only if `expects(slot)` is true. */
   add(slot: number, page: ReportPage, nowMs: number): void {
     const pending = this.#pending.get(slot) as Pending;
     pending.heardAtMs = nowMs;
@@ -59,7 +59,7 @@ export class ReportRound {
     for (const bucket of page.holders?.buckets ?? []) this.holders.add(bucket);
     for (const [index, lock] of page.locks.entries()) {
       if (index > 0 || !page.continuesLock || pending.lastLock === null) {
-        // Only the last lock of a page can be continued, so only that one needs lists of its own.
+        // Only the last lock of a page can be continued, so only its arrays need to be copied.
         const isLast = index === page.locks.length - 1;
         pending.lastLock = isLast ? { ...lock, grants: [...lock.grants], waits: [...lock.waits] } : null;
         this.locks.push(pending.lastLock ?? lock);
@@ -75,7 +75,10 @@ export class ReportRound {
     this.#pending.delete(slot);
   }
 
-  /** Gives up on silent members. The pages that they have sent remain valid, because each fact in them was true. */
+  /**
+   * Stops waiting for members that have timed out. The pages that they have already sent are kept, because their
+   * contents were accurate when they were read.
+   */
   dropSilent(nowMs: number): void {
     for (const [slot, { heardAtMs }] of this.#pending) {
       if (nowMs - heardAtMs < PAGE_TIMEOUT_MS) continue;

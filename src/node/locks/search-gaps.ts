@@ -15,7 +15,10 @@ const explanations: Readonly<Record<SearchGap, string>> = {
   'too-many-deadlocks': `one search ends at most ${VICTIMS_MAX} waits, and fewer if their cycles overlap; the next search continues`,
 };
 
-/** A failover makes a search or two incomplete. That is counted, but a gap is logged only when it lasts this many searches. */
+/**
+ * The number of consecutive incomplete deadlock searches after which the cause is logged. A failover normally causes
+ * one or two, which are only counted.
+ */
 const LOGGED_AFTER = 3;
 
 export class SearchGaps {

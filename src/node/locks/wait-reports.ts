@@ -1,6 +1,7 @@
 /**
- * The reports that this node gives to the commander about the partitions it is primary of (L10, L16). A report is a sequence of
- * pages, and producing one page takes a bounded amount of work, apart from a single pass over one partition or one lock.
+ * Produces the reports on lock holders and waiters that this node sends to the commander for deadlock detection (L10,
+ * L16). A report is a sequence of pages. Each page takes a bounded amount of work, apart from a single pass over one
+ * partition or one lock.
  */
 
 import { OwnerFilter } from '../../base/owner-filter.ts';
@@ -8,22 +9,25 @@ import type { ReportedLock, ReportPage } from '../../lock/messages.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { PartitionWaits } from './partition-waits.ts';
 
-/** The most grants and waits in one page. */
+/** The maximum number of grants and waits in one report page. */
 export const PAGE_ENTRIES_MAX = 2048;
-/** A page ends after this many requests were visited for it, even if it is empty. */
+/** A report page ends after this many lock requests have been visited, even if the page is still empty. */
 const PAGE_VISITS_MAX = 32_768;
-/** The most grants and waits that a commander below protocol version 5 is sent. */
+/** The maximum number of grants and waits in the single-frame report for a commander below protocol version 5. */
 export const SINGLE_REPORT_ENTRIES_MAX = 8192;
-/** That report is produced without pausing, so it ends after this many locks that did not fit. */
+/** The single-frame report is built without yielding, so it stops after skipping this many locks that do not fit. */
 const SKIPPED_LOCKS_MAX = 16;
 
 type Primaries = readonly (PartitionPrimary | null)[];
-/** The last page has `isLast` set. */
+/** A deadlock detection report, produced one page at a time. The last page has `isLast` set. */
 export type Report = Generator<ReportPage, void, void>;
 
 const EMPTY: ReportPage = { isLast: false, isPartial: false, continuesLock: false, holders: null, locks: [] };
 
-/** Takes the time of all partitions at the start, so that the ages of their waits are comparable. */
+/**
+ * Creates a reader for each partition that has waiting lock requests. All readers capture their time now, so that the
+ * ages of waits are comparable across partitions.
+ */
 function readersOf(primaries: Primaries, afterMs: number, owners: OwnerFilter | null): PartitionWaits[] {
   const readers: PartitionWaits[] = [];
   for (const partition of primaries)
@@ -32,9 +36,12 @@ function readersOf(primaries: Primaries, afterMs: number, owners: OwnerFilter | 
   return readers;
 }
 
-/** Visits the locks that have a wait that counts, and keeps track of the work done for the current page. */
+/**
+ * Iterates over the locks that have waiters relevant for deadlock detection, and tracks the work done for the current
+ * page.
+ */
 class Walk {
-  /** A partition with waits was skipped, because this node could not be sure that it is the primary. */
+  /** True if a partition with waiters was skipped because this node could not be sure that it is still the primary. */
   isPartial = false;
   readonly #primaries: Primaries;
   readonly #readers: readonly PartitionWaits[];
@@ -45,7 +52,7 @@ class Walk {
     this.#readers = readersOf(primaries, afterMs, owners);
   }
 
-  /** Yields each lock, and null whenever the current page has taken enough work. */
+  /** Yields each lock, and yields null whenever the current page has used up its work budget. */
   *locks(): Generator<readonly [reader: PartitionWaits, slot: number] | null, void, void> {
     for (const reader of this.#readers) {
       if (!this.#isReadable(reader)) continue;
@@ -59,7 +66,10 @@ class Walk {
     }
   }
 
-  /** The epoch of a partition can end between two pages. Its state must not be read after that. */
+  /**
+   * Returns whether this node is still serving as the partition's primary. Its epoch can end between two pages, and its
+   * state must not be read after that.
+   */
   #isReadable({ partition }: PartitionWaits): boolean {
     const isReadable = partition.serving && this.#primaries[partition.id] === partition;
     this.isPartial ||= !isReadable;
@@ -74,7 +84,10 @@ class Walk {
     return true;
   }
 
-  /** Reads one lock. The result is valid only if no other node can have been the primary, so the lease is checked last (R12). */
+  /**
+   * Reads the grants and waits of one lock. Returns null if the primary's lease is not valid after the read, because
+   * another node may then have been primary (R12).
+   */
   read(reader: PartitionWaits, slot: number): ReportedLock | null {
     const lock = reader.lock(slot);
     if (reader.partition.lease.holds) return lock;
@@ -83,7 +96,10 @@ class Walk {
   }
 }
 
-/** Reports the owners that hold a lock for which a flow that holds another lock has waited `afterMs`. */
+/**
+ * Reports the owners that hold a contended lock. A lock counts as contended if an owner that holds another lock has
+ * been waiting for it for at least `afterMs`.
+ */
 export function* holdersReport(primaries: Primaries, afterMs: number): Report {
   const walk = new Walk(primaries, afterMs, null);
   const holders = new OwnerFilter();
@@ -94,7 +110,10 @@ export function* holdersReport(primaries: Primaries, afterMs: number): Report {
   yield { ...EMPTY, isLast: true, isPartial: walk.isPartial, holders };
 }
 
-/** Reports the locks for which one of `owners` has waited `afterMs`. A lock that does not fit continues on the next page. */
+/**
+ * Reports the locks for which one of `owners` has been waiting for at least `afterMs`. A lock that does not fit on a
+ * page continues on the next page.
+ */
 export function* waitsReport(primaries: Primaries, afterMs: number, owners: OwnerFilter): Report {
   const walk = new Walk(primaries, afterMs, owners);
   let locks: ReportedLock[] = [];
