@@ -1,13 +1,17 @@
 /**
- * How many clients are connected. A client that holds locks has a second connection, over which a thread of its own renews
- * them; both name their client in HELO (owner) and count as one. A third counts again: so the connections are bounded, too.
+ * Counts the connected clients for `--max-connections`. A client that holds locks opens a second connection for its
+ * lease renewal thread. Both connections send the same owner ID in HELO and count as one client. Each further pair
+ * counts as another client, so the number of connections is bounded too.
  */
 export class ClientCount {
   size = 0;
-  /** By client: its connections. */
+  /** The number of open connections for each client's owner ID. */
   readonly #connections: Map<string, number> = new Map();
 
-  /** Whether one more connection of `client` is one more client. Null: it has not named any. */
+  /**
+   * Returns whether another connection from `client` would increase the client count. `client` is null for a connection
+   * that sent no owner ID, which always counts.
+   */
   countsAgain(client: string | null): boolean {
     return client === null || (this.#connections.get(client) ?? 0) % 2 === 0;
   }

@@ -1,18 +1,21 @@
 /**
- * Values that clients are sending in pieces, by connection. All of them together have a bound of their own, so that
- * announcing values costs a node no more than that; one that does not grow any further is dropped.
+ * Tracks the large values that clients are uploading in chunks, per connection. The total announced size is capped so
+ * that clients cannot exhaust the node's memory by announcing values, and stalled uploads are discarded.
  */
 import type { NodeContext } from '../context.ts';
 import type { Connection } from './connection.ts';
 import { Uploads } from './uploads.ts';
 
-/** Values that one connection may have under way. */
+/** The maximum number of concurrent uploads per connection. */
 export const UPLOADS_PER_CONNECTION_MAX = 4;
-/** Announced bytes of all values on their way from clients to this node. */
+/** The maximum total announced size of all client uploads on this node, in bytes. */
 export const UPLOADED_BYTES_MAX: number = 1024 * 1024 * 1024;
-/** A value that is not whole and has not grown for this long is dropped; so is a whole one that no write has named. */
+/**
+ * An upload is discarded if it receives no data for this long, or if it is complete and no write refers to it within
+ * this time.
+ */
 export const UPLOAD_IDLE_MS = 30_000;
-/** Uploads are looked at this often. */
+/** The interval between checks for idle uploads. */
 const SWEEP_MS = 1000;
 
 export class ClientUploads {
@@ -24,7 +27,7 @@ export class ClientUploads {
     this.#context = context;
   }
 
-  /** Memory of whole and partial values that no entry names yet. */
+  /** The memory held by complete and partial uploads that no log entry refers to yet, in bytes. */
   get bytes(): number {
     let bytes = 0;
     for (const uploads of this.#uploads.values()) bytes += uploads.bytes;
@@ -35,7 +38,7 @@ export class ClientUploads {
     return this.#uploads.get(connection.id)?.bytes ?? 0;
   }
 
-  /** Those of `connection`. */
+  /** Returns the uploads of `connection`, creating the collection on first use. */
   of(connection: Connection): Uploads {
     let uploads = this.#uploads.get(connection.id);
     if (uploads === undefined) {
@@ -53,7 +56,7 @@ export class ClientUploads {
     this.#uploads.get(connection.id)?.drop(upload);
   }
 
-  /** Hands a whole value over; null when it is not there or not whole. */
+  /** Removes a complete upload and returns its value. Returns null if the upload is unknown or incomplete. */
   take(connection: Connection, upload: number): Uint8Array | null {
     return this.#uploads.get(connection.id)?.take(upload) ?? null;
   }
@@ -63,7 +66,7 @@ export class ClientUploads {
     this.#uploads.delete(connection.id);
   }
 
-  /** To be called often; drops what has not grown. */
+  /** Discards idle uploads, at most once per second. Call it on every tick. */
   tick(): void {
     const { nowMs } = this.#context;
     if (nowMs - this.#lastSweepMs < SWEEP_MS) return;

@@ -1,7 +1,10 @@
 /**
- * One connection at a node: bytes to frames, frames to a handler, replies to a bounded writer queue. What it may have
- * done for it in one turn is bounded (fair-share.ts). A connection whose replies pile up is not read any further until
- * they have left; one that never reads them is dropped.
+ * Implements one connection of a node. It decodes incoming bytes into frames, passes them to a handler and queues the
+ * replies.
+ *
+ * The work done for a connection in one event-loop turn is limited (fair-share.ts). For backpressure, the node stops
+ * reading from a connection while too many replies are queued, and closes the connection if the client never reads
+ * them.
  */
 import type { NumberSet } from '../../base/number-set.ts';
 import type { Channel, ChannelHandler, TimerHandle } from '../../base/ports.ts';
@@ -16,25 +19,31 @@ import { NO_AGE, sendLargeValue } from './large-values.ts';
 import type { LentValues, StoredValue } from './lent-values.ts';
 import { replyFail } from './reply.ts';
 
-/** Above this much unsent the connection is not read. */
+/** The node stops reading from a connection that has more than this many unsent bytes. */
 export const QUEUE_PAUSE_BYTES: number = 1024 * 1024;
-/** Above this much unsent it is dropped: replies to requests that were read before the pause. */
+/**
+ * The node closes a connection that has more than this many unsent bytes. Replies to requests that were read before the
+ * connection was paused can grow the queue this far.
+ */
 export const QUEUE_DROP_BYTES: number = 256 * 1024 * 1024;
-/** Large values on their way to it; while there are more it is not read. */
+/** The node stops reading from a connection while this many large values are queued for it. */
 export const LARGE_REPLIES_MAX = 16;
-/** Something waits for longer than this and the other side takes nothing: dropped. */
+/** The node closes a connection if it has unsent data and the other side has read nothing for this long. */
 export const STUCK_MS = 30_000;
-/** A client that was sent off must have closed after this. */
+/** How long a client has to close its side of the connection after the node has ended it. */
 export const GOODBYE_MS = 5000;
-/** The owner of a connection that has named no session: no id begins so. */
+/** The `owner` of a connection that has not used a session yet. It is not a prefix of any session ID. */
 export const NOBODY = '-';
-/** A frame that was begun must be whole after this. */
+/** The time within which a client must finish sending a frame that it has started. */
 export const FRAME_MS = 30_000;
 
 export interface FrameHandler {
-  /** One frame, readable through the connection's decoder until this returns. */
+  /** Handles one frame, which can be read from `connection.decoder` only until this method returns. */
   frame(connection: Connection): void;
-  /** The stream cannot be followed: `length` is out of bounds. The connection is closed afterwards. */
+  /**
+   * Called when a frame's `length` is out of range, so the stream can no longer be decoded. The connection is closed
+   * afterwards.
+   */
   badLength(connection: Connection, length: number): void;
   closed(connection: Connection, error: Error | null): void;
 }
@@ -44,62 +53,86 @@ export class Connection implements ChannelHandler, Sharer {
   readonly channel: Channel;
   readonly queue: WriterQueue;
   readonly decoder: FrameDecoder = new FrameDecoder(LOGIN_FRAME_LENGTH_MAX);
-  /** Who handles its frames: the login, later requests or a peer's messages. */
+  /** The current frame handler: the login handler at first, then the handler for client requests or peer messages. */
   handler: FrameHandler;
   closed = false;
-  /** The other side finds primaries itself. */
+  /** True if the client routes requests to the primaries itself, so the node redirects it instead of forwarding. */
   routes = false;
-  /** Number of the peer whose link this is, or −1. */
+  /** The index of the peer if this connection is a link to another node, otherwise −1. */
   peer = -1;
-  /** Shown in listings. */
+  /** The name shown in connection listings. */
   name = '';
-  /** With which the ids of the sessions begin that it speaks of, hexadecimal. */
+  /** The hex prefix shared by all session IDs on this connection. */
   owner: string = NOBODY;
-  /** Whose connection its HELO has said it is; null: it has not. */
+  /** The hex owner ID that identifies the client, from its HELO frame. Null if the client sent none. */
   client: string | null = null;
-  /** Whose rights bound it; null: it has proven the secret, or there is none. */
+  /**
+   * The user whose permissions apply to this connection. Null means full access, because the client logged in with the
+   * cluster secret or the cluster has none.
+   */
   user: User | null = null;
-  /** Of a user: the owner that its HELO has named, hexadecimal, and the one that stands for it in the cluster. */
+  /**
+   * For a user's connection, the owner ID that the client sent in HELO (`claimed`, in hex) and the user-specific ID
+   * that replaces it inside the cluster (`owner`).
+   */
   alias: { readonly claimed: string; readonly owner: Uint8Array } | null = null;
-  /** Sessions that it has brought, hexadecimal, and the partitions they were attached to over it. */
+  /**
+   * Maps the hex ID of each session used on this connection to the partitions to which it was attached through this
+   * connection.
+   */
   sessions: Map<string, NumberSet> | null = null;
-  /** Its requests that were handed on to other nodes and are not answered yet. */
+  /** The number of this connection's requests that were forwarded to other nodes and are still awaiting a reply. */
   forwards = 0;
-  /** The other connection of a relay. The frames that arrive here are written there. */
+  /** The other connection of a relay, to which incoming frames are copied. Null if this connection is not relayed. */
   partner: Connection | null = null;
-  /** Bounds the replaced values that it keeps alive; null: it is no client. */
+  /**
+   * Limits the memory of overwritten large values that are still being sent on this connection. Null for connections
+   * that are not from clients.
+   */
   lentValues: LentValues | null = null;
-  /** Closes it unless the login is done by then. */
+  /** The timer that closes the connection if the login takes too long. */
   loginTimer: TimerHandle | null = null;
-  /** Told when the channel has taken everything. */
+  /** Called when the channel's write buffer has drained. */
   onDrained: (() => void) | null = null;
-  /** Monotonic milliseconds. */
+  /** When the connection was opened, in monotonic milliseconds. */
   readonly openedAtMs: number;
-  /** Frames and bytes that came, for listings. */
+  /** The number of frames and bytes received, for connection listings. */
   framesIn = 0;
   bytesIn = 0;
-  /** Work for the frame at hand beyond its bytes; its handler adds it. */
+  /**
+   * Extra fair-share work units for the current frame, in addition to those for its size. The frame's handler adds to
+   * this field.
+   */
   units = 0;
   leased = false;
-  /** Told last that another node is primary, or that none can serve now. */
+  /**
+   * True if the client was redirected or told that a partition is unavailable, so it should get the next routing table
+   * first.
+   */
   turnedAway = false;
-  /** It was told the table, and has taken nothing since. */
+  /** True if a routing table was pushed to the client and the client has not read any data since. */
   tableUntaken = false;
-  /** When it sent something last, monotonic milliseconds. */
+  /** When data was last received, in monotonic milliseconds. */
   heardAtMs: number;
-  /** Above this much unsent it is not read; less while all connections together have much unsent. */
+  /**
+   * The number of unsent bytes above which the node stops reading from this connection. It is lowered while the total
+   * over all connections is high.
+   */
   pauseBytes: number = QUEUE_PAUSE_BYTES;
-  /** It is not read: its replies pile up, or it waits for its turn. */
+  /**
+   * True while reading is paused, because too many replies are queued or the connection is waiting for its fair share
+   * of work.
+   */
   #paused = false;
   #waiting = false;
   #beingServed = false;
-  /** The other side has said that it sends no more. */
+  /** True once the other side has half-closed the connection. */
   #finished = false;
-  /** When it was last seen that the other side had taken something, or nothing was waiting for it. */
+  /** The last time at which the other side was seen to have read data, or there was nothing to send. */
   #progressAtMs: number;
-  /** It has taken something since. */
+  /** True if the other side has read data since the last `overdue` check. */
   #progressed = false;
-  /** When the present cut frame was begun; 0: there is none. */
+  /** When the current incomplete frame started arriving, or 0 if there is none. */
   #frameSinceMs = 0;
   #framesBefore = 0;
   readonly #now: () => number;
@@ -107,8 +140,9 @@ export class Connection implements ChannelHandler, Sharer {
   #ending = false;
 
   /**
-   * `now` gives monotonic milliseconds; it is called once a chunk and keeps the node's own clock of the turn. Without a
-   * `share` everything is handled as it comes: links between nodes.
+   * `now` returns monotonic milliseconds. It is called for each received chunk and also updates the node's cached
+   * clock. `share` limits the work per event-loop turn. It is null for links between nodes, whose frames are always
+   * handled immediately.
    */
   constructor(
     id: number,
@@ -142,11 +176,14 @@ export class Connection implements ChannelHandler, Sharer {
     this.heardAtMs = this.#now();
     this.bytesIn += chunk.length;
     this.decoder.push(chunk);
-    if (this.#paused) return this.decoder.keepRest(); // it came before the channel had stopped
+    if (this.#paused) return this.decoder.keepRest(); // The chunk arrived before the pause took effect.
     this.#handleNow();
   }
 
-  /** The other side sends no more: what has come is still handled, and the answers of that turn leave. */
+  /**
+   * Handles a half-close by the other side. Frames that have already arrived are still handled, and the replies of that
+   * event-loop turn are sent before the connection closes.
+   */
   finished(): void {
     this.#finished = true;
     if (!this.#paused) this.endSoon();
@@ -159,20 +196,26 @@ export class Connection implements ChannelHandler, Sharer {
     if (this.#waiting && !this.#beingServed) share.wait(this);
   }
 
-  /** Its turn has come. True when more is left for later ones. */
+  /**
+   * Handles buffered frames for about `units` of work when the fair-share scheduler selects this connection. Returns
+   * true if more frames are waiting.
+   */
   serve(units: number): boolean {
     this.#waiting = false;
     if (this.closed) return false;
     this.#now();
-    if (this.full) return false; // it goes on when it has room again
+    if (this.full) return false; // Handling resumes when the reply queue has drained.
     this.#beingServed = true;
     this.#handleFrames(units);
-    if (!this.#waiting && !this.full) this.#resume(); // a channel in memory delivers at once, what it has held
+    if (!this.#waiting && !this.full) this.#resume(); // An in-memory channel delivers its buffered data synchronously.
     this.#beingServed = false;
     return this.#waiting;
   }
 
-  /** Handles what has come, for about `units` of work; gives the work done. What is left then waits. */
+  /**
+   * Handles received frames until about `units` of work are done, and returns the units spent. If frames remain,
+   * reading is paused.
+   */
   #handleFrames(units: number): number {
     const { decoder, queue } = this;
     let spent = 0;
@@ -210,8 +253,8 @@ export class Connection implements ChannelHandler, Sharer {
   }
 
   /**
-   * Replies pile up: nothing more is taken from it now. Links between nodes are never full in this sense: two that
-   * stopped reading each other would wait for ever; what they queue is bounded by their senders.
+   * True if too many replies are queued to read further requests. Links between nodes are never full, because two nodes
+   * that stopped reading from each other would deadlock. Their senders limit the queued data instead.
    */
   get full(): boolean {
     if (this.peer >= 0) return false;
@@ -238,12 +281,15 @@ export class Connection implements ChannelHandler, Sharer {
     this.#onRoom();
   }
 
-  /** The writer queue has room again, so the connection whose frames fill it may be read. */
+  /**
+   * Resumes reading when the writer queue has drained. In a relay, it resumes the partner connection, whose frames fill
+   * this queue.
+   */
   #onRoom(): void {
     (this.partner ?? this).#readOn();
   }
 
-  /** There may be room again: handles what was kept, then reads on. */
+  /** Handles the buffered frames of a paused connection and resumes reading, unless the connection is still blocked. */
   #readOn(): void {
     if (!this.#paused || this.#waiting || this.full || this.closed) return;
     this.#handleNow();
@@ -254,7 +300,8 @@ export class Connection implements ChannelHandler, Sharer {
     if (this.closed || this.#ending) return;
     this.#paused = false;
     if (this.#finished) return this.endSoon();
-    if (this.#frameSinceMs > 0) this.#frameSinceMs = this.#now(); // it could not go on meanwhile
+    // The client could not send during the pause, so the frame timeout restarts.
+    if (this.#frameSinceMs > 0) this.#frameSinceMs = this.#now();
     this.channel.resume();
   }
 
@@ -262,12 +309,15 @@ export class Connection implements ChannelHandler, Sharer {
     return this.#paused;
   }
 
-  /** Memory held for it: what it has sent and not been answered, and what it has not read. */
+  /** The memory held by the connection's receive buffer and reply queue, in bytes. */
   get memoryBytes(): number {
     return this.decoder.memoryBytes + this.queue.memoryBytes;
   }
 
-  /** Why it must go, or null: it does not take what it asked for, or does not finish a frame. To be asked every second. */
+  /**
+   * The reason why the connection must be closed, such as unread replies or an unfinished frame, or null if it is
+   * healthy. Reading this property also updates the progress tracking, so read it once per second.
+   */
   get overdue(): string | null {
     const { queuedBytes } = this.queue;
     const now = this.#now();
@@ -281,7 +331,7 @@ export class Connection implements ChannelHandler, Sharer {
     return slow && now - this.#frameSinceMs > FRAME_MS ? 'it does not finish a frame' : null;
   }
 
-  /** The login is over: nothing is kept of it. */
+  /** Cancels the login timeout. */
   loggedIn(): void {
     this.loginTimer?.cancel();
     this.loginTimer = null;
@@ -302,11 +352,11 @@ export class Connection implements ChannelHandler, Sharer {
     void this.lentValues?.lend({ value, isStored, cutOff }, sending);
   }
 
-  /** Handles no further frame, sends what is queued, closes. */
+  /** Closes the connection gracefully: handles no further frames, sends the queued data and then ends the channel. */
   endSoon(): void {
     if (this.#ending || this.closed) return;
     this.#ending = true;
-    this.#progressAtMs = this.#now(); // it has as long as one that does not read
+    this.#progressAtMs = this.#now(); // The timeout for a client that does not read starts now.
     void this.queue.whenEmpty().then(() => this.channel.end());
   }
 

@@ -1,6 +1,6 @@
 /**
- * All connections of a node: those that have not logged in, clients, and links to other nodes. Bounds what they may hold
- * together, and drops those that keep others waiting.
+ * Tracks all connections of a node: unauthenticated connections, clients and links to other nodes. It limits their
+ * number and their total unsent data, and closes connections that are stuck.
  */
 import type { Channel } from '../../base/ports.ts';
 import type { ConnectionFacts } from '../../protocol/node-facts.ts';
@@ -13,40 +13,52 @@ import { Connection, type FrameHandler, QUEUE_PAUSE_BYTES } from './connection.t
 import { FairShare } from './fair-share.ts';
 import { LentValues } from './lent-values.ts';
 
-/** Connections that have not logged in; one more pushes out the oldest, so that idle ones never lock others out. */
+/**
+ * The maximum number of unauthenticated connections. A new connection evicts the oldest one, so idle connections cannot
+ * lock out other clients.
+ */
 export const STRANGERS_MAX = 2000;
-/** Above so much unsent to all clients together, each is read only while it has little unsent. */
+/**
+ * When the unsent data of all clients exceeds this many bytes, the node pauses each connection at the lower threshold
+ * PAUSE_BYTES_CROWDED.
+ */
 export const UNSENT_BYTES_CROWDED: number = 64 * 1024 * 1024;
 export const PAUSE_BYTES_CROWDED: number = 64 * 1024;
-/** Above this, those with the most unsent are dropped. */
+/**
+ * When the unsent data of all clients exceeds this many bytes, the node closes the connections with the most unsent
+ * data.
+ */
 export const UNSENT_BYTES_MAX: number = 512 * 1024 * 1024;
-/** Connections are looked at this often. */
+/** The interval between checks for stuck connections. */
 const SWEEP_MS = 1000;
-/** Connections that a listing shows, those that hold most first. */
+/** The maximum number of connections in a listing. */
 const LISTED_MAX = 100;
 
-/** How many clients, and connections of clients, there may be. */
+/** The limits on the number of clients and of client connections. */
 export type Room = Pick<NodeSettings, 'connectionsMax' | 'connectionsFit'>;
 
 export class Connections {
-  /** Of these connections and those of HTTP. */
+  /** Tracks the large values that are being sent to clients, over both the native protocol and HTTP. */
   readonly lentValues: LentValues;
   readonly #context: NodeContext;
   readonly #uploads: Pick<ClientUploads, 'bytesOf'>;
   readonly #all: Map<number, Connection> = new Map();
-  /** In the order in which they came. */
+  /** The unauthenticated connections, oldest first. */
   readonly #strangers: Map<number, Connection> = new Map();
   readonly #share: FairShare;
   readonly #touch: () => number;
   readonly #clients: ClientCount = new ClientCount();
   #clientConnections = 0;
-  /** Two for each client that this node relays. The target counts the client. */
+  /**
+   * The number of relay connections, two for each relayed client. The client itself counts against the target node's
+   * limit.
+   */
   #relayedConnections = 0;
   #lastId = 0;
   #lastSweepMs = 0;
   #crowded = false;
 
-  /** `isCongested`: more is under way than can be finished soon. */
+  /** `isCongested` returns true while the node has more requests in flight than it can complete soon. */
   constructor(context: NodeContext, uploads: Pick<ClientUploads, 'bytesOf'>, isCongested: () => boolean) {
     this.#context = context;
     this.#uploads = uploads;
@@ -72,12 +84,15 @@ export class Connections {
     return this.#clients.size;
   }
 
-  /** Those of clients: each has one or two. */
+  /** The number of client connections. Each client has one or two. */
   get clientConnections(): number {
     return this.#clientConnections;
   }
 
-  /** Why `client` gets no further connection; null: it does. A client that is null has not said whose it is. */
+  /**
+   * Returns a description of the limit that prevents another connection from `client`, or null if the connection is
+   * allowed. `client` is null if the connection sent no owner ID.
+   */
   fullFor(client: string | null): string | null {
     const { connectionsMax } = this.#context.settings;
     const withoutFiles = this.lacksFiles(1);
@@ -86,14 +101,17 @@ export class Connections {
     return `its ${connectionsMax} clients (--max-connections; the two connections of one count once)`;
   }
 
-  /** Returns the reason why `count` more connections do not fit the limit on open files, or null if they do. */
+  /** Returns a description of the open-file limit if `count` more connections would exceed it, otherwise null. */
   lacksFiles(count: number): string | null {
     const { connectionsFit = Number.POSITIVE_INFINITY } = this.#context.settings;
     const fits = this.#clientConnections + this.#relayedConnections + count <= connectionsFit;
     return fits ? null : 'as many connections as it may open files for (ulimit -n)';
   }
 
-  /** All are to come anew: clients get what was written to them, links nothing more. */
+  /**
+   * Closes all connections so that clients and peers reconnect. Clients still receive their queued replies, while links
+   * to other nodes are closed immediately.
+   */
   endAll(): void {
     for (const connection of [...this]) {
       if (connection.peer >= 0) connection.destroy();
@@ -101,7 +119,10 @@ export class Connections {
     }
   }
 
-  /** What these users have under way (waits, exports, loads) ends. Their clients ask again, under the rights that hold now. */
+  /**
+   * Closes the connections of `users`, which ends their lock waits, exports and imports. The clients then retry under
+   * the current permissions.
+   */
   dropUsers(users: ReadonlySet<User>): void {
     for (const connection of [...this])
       if (connection.user !== null && users.has(connection.user)) connection.destroy();
@@ -111,7 +132,7 @@ export class Connections {
     return this.#all.values();
   }
 
-  /** Somebody has connected; `login` finds out who. */
+  /** Registers an incoming connection as unauthenticated. `login` handles its frames until it has logged in. */
   accept(channel: Channel, login: FrameHandler): Connection {
     const { turn } = this.#context.ports;
     const connection = new Connection(this.nextId(), channel, turn, login, this.#touch, this.#share);
@@ -122,7 +143,10 @@ export class Connections {
     return connection;
   }
 
-  /** Closes the oldest connection without a login, unless it is the only one. Gives its address, or null. */
+  /**
+   * Closes the oldest unauthenticated connection and returns its remote address. Returns null, and closes nothing, if
+   * there are fewer than two such connections.
+   */
   pushOutStranger(): string | null {
     const [oldest, next] = this.#strangers.values();
     if (oldest === undefined || next === undefined) return null;
@@ -131,7 +155,7 @@ export class Connections {
     return oldest.channel.remoteAddress;
   }
 
-  /** It is a client from now on. */
+  /** Registers a connection that has logged in as a client. */
   welcomeClient(connection: Connection): void {
     this.#strangers.delete(connection.id);
     this.#clients.add(connection.client);
@@ -139,7 +163,7 @@ export class Connections {
     this.#clientConnections += 1;
   }
 
-  /** It is a link to another node, from now on or because this node has opened it. */
+  /** Registers an incoming or outgoing connection as a link to another node. */
   keepLink(connection: Connection): void {
     this.#strangers.delete(connection.id);
     this.#all.set(connection.id, connection);
@@ -171,12 +195,14 @@ export class Connections {
     this.#all.delete(connection.id);
   }
 
-  /** Something under way has been finished: those who wait may go on. */
+  /** Resumes the connections that were held back by congestion, if the congestion has ended. */
   relieved(): void {
     this.#share.relieved();
   }
 
-  /** To be called often; looks at all connections now and then. */
+  /**
+   * Closes stuck connections and enforces the limits on unsent data, at most once per second. Call it on every tick.
+   */
   tick(): void {
     this.#share.tick();
     const { nowMs } = this.#context;
@@ -208,7 +234,10 @@ export class Connections {
     }
   }
 
-  /** Of strangers nothing is said: they come in any number, and the login has told what there is to tell. */
+  /**
+   * Closes a connection and logs the reason. Unauthenticated connections are not logged here, because they could flood
+   * the log and the login handler already reports their failures.
+   */
   #drop(connection: Connection, reason: string): void {
     if (this.#strangers.has(connection.id)) return connection.destroy();
     this.#context.log.write('warn', 'connection dropped', {
@@ -220,7 +249,7 @@ export class Connections {
     connection.destroy();
   }
 
-  /** Those that hold most, largest first. */
+  /** Returns up to 100 connections, sorted by memory usage with the largest first. */
   list(): ConnectionFacts[] {
     return [...this.#all.values()]
       .map((connection) => this.#factsOf(connection))
@@ -245,7 +274,7 @@ export class Connections {
     };
   }
 
-  /** Memory that all of them hold. */
+  /** The memory held by the buffers of all connections, in bytes. */
   get memoryBytes(): number {
     let bytes = 0;
     for (const connection of this.#all.values()) bytes += connection.memoryBytes;

@@ -1,51 +1,60 @@
 /**
- * Turns of the event loop shared among connections (deficit round robin: Shreedhar & Varghese 1995, with one quantum for
- * all). What a connection may have done for it in one turn is bounded; the rest of what it has sent waits, unread, and
- * is handled in later turns, everybody's in rotation. Who sends little is handled at once, whatever others have waiting.
+ * Shares the event loop fairly among connections, using deficit round robin with a single quantum (Shreedhar & Varghese
+ * 1995).
  *
- * Work is counted in units: one for a frame and one for every 256 bytes that come in or go out for it.
+ * The work done for one connection in an event-loop turn is limited. The rest of its input stays buffered and is
+ * handled round-robin in later turns. A connection that sends little is served immediately, regardless of the backlog
+ * of others.
  *
- * While the node is congested nobody who waits is served: what they would add would only stand in line, before everybody
- * else's requests.
+ * Work is counted in units: one per frame, plus one per 256 bytes received or sent.
+ *
+ * While the node is congested, connections with a backlog are not served, because their requests would only queue up
+ * ahead of those from other clients.
  */
 import { FixedQueue } from '../../base/fixed-queue.ts';
 
-/** Work of one turn, a few milliseconds; when it is done the loop looks for what else has arrived. */
+/**
+ * The work budget of one event-loop turn, which corresponds to a few milliseconds. When it is used up, the node polls
+ * its sockets again.
+ */
 export const TURN_UNITS = 1024;
-/** What somebody who is not waiting may spend at once, however busy the turn is. */
+/** The work units that a connection without a backlog may always spend immediately, however busy the node is. */
 export const NEWCOMER_UNITS = 32;
-/** Least that one who waits gets when it is its turn. */
+/** The minimum number of work units that a connection with a backlog gets when it is served. */
 const QUANTUM_UNITS_MIN = 8;
-/** After this much work, in one turn or in several, the turn's end is looked for: looking costs a round of the loop. */
+/**
+ * The end-of-turn callback that resets the budget is scheduled only after this much work, because it costs an extra
+ * event-loop iteration.
+ */
 const UNCOUNTED_UNITS: number = TURN_UNITS / 2;
-/** Log2 of the bytes in a unit. */
+/** The base-2 logarithm of the number of bytes per work unit. */
 const UNIT_SHIFT = 8;
-/** Log2 of the slots of a table, of the requests of a session, and of the bytes of bulk work, in a unit. */
+/** The base-2 logarithms of how many table slots, lock requests and bytes of bulk work make up one work unit. */
 const SLOT_SHIFT = 4;
 const REQUEST_SHIFT = 8;
 const BULK_SHIFT = 10;
 
 export interface Sharer {
-  /** Goes on with what it has kept, for about so many units. True when more is left. */
+  /** Handles buffered input for about `units` of work. Returns true if input remains. */
   serve(units: number): boolean;
 }
 
-/** Units of one frame for which so many bytes came in or went out. */
+/** Returns the work units for one frame whose request and reply total `bytes`. */
 export function unitsOf(bytes: number): number {
   return 1 + (bytes >>> UNIT_SHIFT);
 }
 
-/** Units of looking at so many slots of a table. */
+/** Returns the work units for scanning `slots` table slots. */
 export function unitsOfSlots(slots: number): number {
   return slots >>> SLOT_SHIFT;
 }
 
-/** Units of looking for one among so many requests for locks. */
+/** Returns the work units for searching through `requests` lock requests. */
 export function unitsOfRequests(requests: number): number {
   return requests >>> REQUEST_SHIFT;
 }
 
-/** Units of encoding or hashing so many bytes, or of handing them to a thread. */
+/** Returns the work units for encoding or hashing `bytes` bytes, or for passing them to a worker thread. */
 export function unitsOfBulk(bytes: number): number {
   return bytes >>> BULK_SHIFT;
 }
@@ -60,8 +69,8 @@ export class FairShare {
   #isStalled = false;
 
   /**
-   * `atTurnEnd` runs its argument when everything that is ready now has been handled. `isCongested` says whether there
-   * is more under way than can be finished soon.
+   * `atTurnEnd` schedules a callback to run after all pending I/O events have been handled. `isCongested` returns true
+   * while the node has more requests in flight than it can complete soon.
    */
   constructor(atTurnEnd: (run: () => void) => void, isCongested: () => boolean = () => false) {
     this.#atTurnEnd = atTurnEnd;
@@ -69,24 +78,24 @@ export class FairShare {
     this.#run = (): void => this.#endOfTurn();
   }
 
-  /** Connections that wait for their turn. */
+  /** The number of connections that have a backlog and are waiting to be served. */
   get waiting(): number {
     return this.#waiting.size;
   }
 
-  /** What somebody who is not waiting may spend now. */
+  /** The work units that a connection without a backlog may spend now. */
   get allowance(): number {
     if (this.#waiting.size > 0) return NEWCOMER_UNITS;
     return Math.max(NEWCOMER_UNITS, TURN_UNITS - this.#spent);
   }
 
-  /** So much has been done for somebody who is not waiting. */
+  /** Charges the work done for a connection without a backlog to the budget of the current event-loop turn. */
   charge(units: number): void {
     this.#spent += units;
     if (this.#spent >= UNCOUNTED_UNITS) this.#schedule();
   }
 
-  /** `sharer` has more to do than it may; it is called again when its turn has come. */
+  /** Queues a connection that has used up its allowance. Its `serve` method is called in a later round. */
   wait(sharer: Sharer): void {
     this.#waiting.push(sharer);
     if (!this.#isStalled) this.#schedule();
@@ -98,14 +107,20 @@ export class FairShare {
     this.#atTurnEnd(this.#run);
   }
 
-  /** Something under way has been finished. To be called often. */
+  /**
+   * Resumes serving queued connections if the congestion has ended. Call it whenever in-flight requests may have
+   * completed.
+   */
   relieved(): void {
     if (!this.#isStalled || this.#isCongested()) return;
     this.#isStalled = false;
     this.#schedule();
   }
 
-  /** Serves one turn's worth even while congested, so that those who wait always get on. To be called now and then. */
+  /**
+   * Serves one round even while the node is congested, so that queued connections always make progress. Call it on
+   * every tick.
+   */
   tick(): void {
     if (this.#isStalled) this.#serve();
   }

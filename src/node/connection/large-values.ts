@@ -1,13 +1,18 @@
-/** A large value on its way to a client: GOTK that announces it, then FRAG frames. */
+/**
+ * Sends a value that is too large for one frame to a client: a GOTK frame with the length, followed by FRAG frames with
+ * the data.
+ */
 import { GotFlag } from '../../protocol/client-codec.ts';
 import { GOTK } from '../../protocol/opcode.ts';
 import { sendFragments } from '../../protocol/pieces.ts';
 import type { Connection } from './connection.ts';
 
-/** For a value that is the latest: it has no age. */
+/** The `ageMs` of a value that is current rather than the result of a stale read. */
 export const NO_AGE: number = -1;
 
-/** Resolves when everything has left or the connection has closed. */
+/**
+ * Sends a large value as the reply to a read. Resolves when all fragments have been sent or the connection has closed.
+ */
 export function sendLargeValue(
   to: Connection,
   messageId: number,

@@ -1,12 +1,13 @@
 /**
- * Large values that are sent straight from this node's copies. That takes no memory until the key changes: from then on only the
- * readers keep the value, and those for which there is no room are cut off.
+ * Tracks large values that are sent to clients directly from the keyspace, without being copied. This costs no extra
+ * memory until the key is overwritten. From then on, only the readers keep the old value alive, so slow readers are
+ * disconnected if old values take too much memory.
  */
 import type { Timers } from '../../base/ports.ts';
 
 const REPLACED_BYTES_MAX: number = 256 * 1024 * 1024;
 const LOOK_MS = 250;
-/** A reader that is done within this time is never cut off, however fast the key changes. */
+/** A reader that finishes within this time is never disconnected, however often the key changes. */
 const GRACE_MS = 2000;
 
 export interface StoredValue {
@@ -21,7 +22,10 @@ export interface Loan extends StoredValue {
 export class LentValues {
   readonly #timers: Timers;
   readonly #bytesMax: number;
-  /** With their ages, counted in looks: a node that stood still does not blame its readers. */
+  /**
+   * The transfers in progress, with their ages in milliseconds. An age grows by a fixed amount per check, so a pause of
+   * the node does not count against its readers.
+   */
   readonly #loans: Map<Loan, number> = new Map();
   #isWatching = false;
 
@@ -41,7 +45,7 @@ export class LentValues {
     if (this.#isWatching) this.#timers.after(LOOK_MS, () => this.#look()).keepProcess?.(false);
   }
 
-  /** Those who have been reading for longest give way. */
+  /** Disconnects the oldest readers of overwritten values while those values exceed the memory limit. */
   #look(): void {
     const kept = new Set<Uint8Array>();
     let bytes = 0;

@@ -1,7 +1,9 @@
 /**
- * The node's side of the login: who may come in as what. A refused caller gets one FAIL with a code and is closed. Where a
- * secret is set, nothing of this node and its cluster is told before it was proven; a client that has proven it is told all.
- * Users come in as clients only, and their requests pass a gate.
+ * Handles the node's side of the login handshake for clients, users and other nodes.
+ *
+ * A rejected caller receives one FAIL frame and is disconnected. If the cluster has a secret, the node reveals nothing
+ * about itself or the cluster until the caller has authenticated. Users can log in only as clients, and their requests
+ * pass through a permission check.
  */
 import { assert } from '../../base/assert.ts';
 import { hexOf } from '../../base/bytes.ts';
@@ -31,7 +33,10 @@ import { RefusalLog } from './refusal-log.ts';
 import { Relay } from './relay.ts';
 import { UserCallee } from './user-callee.ts';
 
-/** Who handles the requests of clients. */
+/**
+ * The request handlers for logged-in clients: `unlimited` for clients with full access, and `ofUsers` for clients whose
+ * permissions must be checked.
+ */
 export interface ClientHandlers {
   readonly unlimited: FrameHandler;
   readonly ofUsers: FrameHandler;
@@ -50,12 +55,17 @@ export class LoginHandler implements FrameHandler {
   readonly #links: Pick<Links, 'accepted' | 'get'>;
   readonly #pending: Map<number, Pending> = new Map();
   readonly #guesses: SecretGuesses;
-  /** Apart, so that strangers cannot hide what the log says of those who have proven the secret. */
+  /**
+   * Rejected logins are logged with separate rate limits, so that unauthenticated callers cannot crowd out the messages
+   * about authenticated ones.
+   */
   readonly #strangers: RefusalLog;
   readonly #proven: RefusalLog;
   readonly overHttp: RefusalLog;
 
-  /** Clients go on to `requests`, other nodes to `links`. */
+  /**
+   * After a successful login, client connections are passed to `requests` and connections from other nodes to `links`.
+   */
   constructor(
     context: NodeContext,
     connections: Connections,
@@ -72,7 +82,7 @@ export class LoginHandler implements FrameHandler {
     this.overHttp = new RefusalLog(context.log, context.nowMs);
   }
 
-  /** To be called now and then. */
+  /** Logs the summaries of rejected logins when they are due. Call it on every tick. */
   tick(): void {
     this.#strangers.tick(this.#context.nowMs);
     this.#proven.tick(this.#context.nowMs);
@@ -105,7 +115,10 @@ export class LoginHandler implements FrameHandler {
     );
   }
 
-  /** Gives the node that the proof names. Guesses at passwords are limited by `Access`. */
+  /**
+   * Verifies the caller's authentication proof, with a rate limit on guessing the secret (`Access` limits password
+   * guesses). Returns the address of the node that the caller meant to reach, or '' if the proof contains none.
+   */
   #proof({ channel }: Connection, { callee, hello }: Pending, body: Uint8Array): string {
     if (callee instanceof UserCallee) return callee.proof(body);
     const { clusterId } = this.#context.identity;
@@ -128,7 +141,7 @@ export class LoginHandler implements FrameHandler {
       hello.user !== undefined && access.hasUsers
         ? new UserCallee(hello.user, connection.channel, access, ports.random)
         : new Callee(secret, ports.crypto, ports.random, settings.acceptSecret);
-    // Another node has to prove that it means this one; one of version 1 and clients cannot.
+    // From protocol version 2 on, a node's proof includes the address that it dialled. Clients use the version 1 proof.
     const version = hello.peer === null ? 1 : Math.min(hello.version, settings.own.protocolVersion);
     this.#pending.set(connection.id, { callee, hello, isProven: false });
     if (callee.hello(body, version, connection.frames)) this.#welcome(connection, callee, hello);
@@ -165,12 +178,15 @@ export class LoginHandler implements FrameHandler {
     this.#pending.delete(connection.id);
   }
 
-  /** Returns the user for whom a node has opened this connection. That node has proven the secret, so naming a user only restricts it. */
+  /**
+   * Returns the user on whose behalf a relaying node has opened this connection, or null. That node has authenticated
+   * with the secret, so naming a user can only reduce its permissions.
+   */
   #relayedUser({ onBehalfOf }: Hello): User | null {
     return onBehalfOf ? this.#context.access.byName(onBehalfOf) : null;
   }
 
-  /** A relayed connection is never relayed again. */
+  /** Returns whether the client asks to be relayed to another member. A relayed connection is never relayed again. */
   #wantsRelay({ target, onBehalfOf }: Hello): boolean {
     const { address, own } = this.#context.settings;
     return (
@@ -191,7 +207,7 @@ export class LoginHandler implements FrameHandler {
     new Relay(this.#context, this.#connections, { client, hello, target, sendWelcome }).start(peer);
   }
 
-  /** The connection is that of `user`; gives the owner of its sessions. */
+  /** Binds the connection to `user` and returns the user-specific prefix for its session IDs. */
   #bind(connection: Connection, user: User, claimed: Uint8Array): Uint8Array {
     const owner = this.#context.access.ownerOf(user, claimed);
     connection.user = user;
@@ -204,7 +220,11 @@ export class LoginHandler implements FrameHandler {
     this.#connections.welcomeClient(connection);
   }
 
-  /** Behind WLCM, for a link may have something to say at once. @throws KeyvalError when the peer is refused after all */
+  /**
+   * Passes an authenticated connection from another node to `Links`. Call it after writing WLCM, because the link may
+   * send frames immediately.
+   * @throws KeyvalError if `Links` rejects the peer.
+   */
   #welcomePeer(connection: Connection, hello: Hello): void {
     const { frames } = connection;
     const { length } = frames;
@@ -228,13 +248,13 @@ export class LoginHandler implements FrameHandler {
   }
 
   #fail(connection: Connection, messageId: number, code: Code, message: string): void {
-    connection.loggedIn(); // or out: there is no more time to run out
+    connection.loggedIn(); // The login has failed, so its timeout is no longer needed.
     writeFail(connection.frames, FAIL, messageId, codes[code].wire, message);
     const isProven = this.#pending.get(connection.id)?.isProven === true;
     (isProven ? this.#proven : this.#strangers).refused(connection.channel.remoteAddress, code, message);
   }
 
-  /** Nobody has heard it: there were too many connections. */
+  /** Logs a connection that was closed before its login because the node has too many connections. */
   turnedAway(from: string): void {
     this.#strangers.refused(
       from,
@@ -247,7 +267,7 @@ export class LoginHandler implements FrameHandler {
     return this.#strangers.total + this.#proven.total + this.overHttp.total;
   }
 
-  /** The login has taken too long. */
+  /** Closes a connection that has not logged in within the timeout. */
   tooLate(connection: Connection): void {
     if (connection.channel.tlsFault && connection.bytesIn === 0) return connection.destroy();
     this.#fail(connection, 0, 'KV_DEADLINE', `no login within ${LOGIN_TIMEOUT_MS} ms`);
@@ -266,7 +286,10 @@ function nameOf({ name }: Hello, user: User | null): string {
   return user === null ? name : `${user.name}@${name}`;
 }
 
-/** `isOpen`: there is no secret, and strangers may know which versions this node speaks. */
+/**
+ * Validates the protocol versions and the role in a HELO frame. `isOpen` is true if the cluster has no secret, in which
+ * case the error may reveal which versions this node supports.
+ */
 function checkHello(hello: Hello, isOpen: boolean): void {
   if (hello.versionOldest > PROTOCOL_VERSION || hello.version < PROTOCOL_VERSION_OLDEST) {
     const own = isOpen ? `${PROTOCOL_VERSION_OLDEST} to ${PROTOCOL_VERSION}` : 'none of them';
@@ -278,7 +301,7 @@ function checkHello(hello: Hello, isOpen: boolean): void {
   if (hello.role > Role.liveness) throw new KeyvalError('KV_BAD_REQUEST', `HELO: there is no role ${hello.role}`);
 }
 
-/** Callers of older versions would take KV_TLS for a bug. */
+/** The first protocol version that defines KV_TLS. Older callers would report that code as a bug. */
 const KV_TLS_SINCE = 4;
 
 function checkTls({ channel: { tlsFault } }: Connection, { version }: Hello): void {

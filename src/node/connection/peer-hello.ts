@@ -1,6 +1,7 @@
 /**
- * Two nodes join when they belong to one cluster; or when one of them does, and the other wants to join it; or when
- * neither does, and both were started with the same cluster in mind. Otherwise both print the difference.
+ * Checks during login that two nodes are compatible. They may connect if they belong to the same cluster, if only one
+ * of them belongs to a cluster, or if neither does and their bootstrap options match. Otherwise the login fails with an
+ * error that describes the difference.
  */
 import { isLoopback, parseAddress } from '../../base/address.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -10,18 +11,21 @@ import { checkPeerVersion } from '../../protocol/login.ts';
 
 export interface PeerIdentity {
   readonly address: string;
-  /** 48 bits; see raft/identity.ts. */
+  /** The node's 48-bit ID (see raft/identity.ts). */
   readonly nodeId: number;
-  /** Of the cluster that it belongs to; '': none yet. */
+  /** The ID of the node's cluster, or '' if the node has not joined one yet. */
   readonly clusterId: string;
-  /** Every member speaks it; 1 where there is no cluster yet. */
+  /** The protocol version that every member of the cluster supports, or 1 if there is no cluster yet. */
   readonly clusterVersion: number;
   readonly partitions: number;
   readonly replicas: number;
   readonly members: readonly string[];
 }
 
-/** @throws KeyvalError KV_VERSION, KV_CONFIG_MISMATCH, KV_WRONG_CLUSTER saying what differs */
+/**
+ * Checks that the node that sent `theirs` may connect to this node.
+ * @throws KeyvalError KV_VERSION, KV_CONFIG_MISMATCH or KV_WRONG_CLUSTER, with a message that describes the difference.
+ */
 export function checkPeerHello(theirs: PeerHello, version: number, ours: PeerIdentity): void {
   if (theirs.address === ours.address) {
     throw new KeyvalError('KV_CONFIG_MISMATCH', `both say that they are ${ours.address}`);
@@ -29,7 +33,7 @@ export function checkPeerHello(theirs: PeerHello, version: number, ours: PeerIde
   checkClusters(theirs.address, theirs.clusterId, ours.clusterId);
   checkPeerVersion(theirs.address, version, ours.clusterVersion);
   if (theirs.clusterId !== '' || ours.clusterId !== '') return;
-  // Who founds nothing together need not agree on what.
+  // The options must match only if both nodes take part in bootstrapping the cluster.
   if (theirs.members.length === 0 || ours.members.length === 0) return;
   const differences = [
     ...memberDifferences(theirs, ours),
@@ -43,7 +47,10 @@ export function checkPeerHello(theirs: PeerHello, version: number, ours: PeerIde
   );
 }
 
-/** @throws KeyvalError KV_CONFIG_MISMATCH: a login for another node, that came astray or was handed on */
+/**
+ * Checks that the address that a peer dialled is this node's own address.
+ * @throws KeyvalError KV_CONFIG_MISMATCH if the login was meant for another node and was misrouted or forwarded.
+ */
 export function checkCalled(called: string, ours: string): void {
   if (called === ours) return;
   const isLocal = (address: string): boolean => isLoopback(parseAddress(address)?.host ?? '');
@@ -57,7 +64,10 @@ export function checkCalled(called: string, ours: string): void {
   );
 }
 
-/** @throws KeyvalError KV_WRONG_CLUSTER: two clusters never become one */
+/**
+ * Checks that two nodes do not belong to different clusters, because clusters can never be merged.
+ * @throws KeyvalError KV_WRONG_CLUSTER if both cluster IDs are set and differ.
+ */
 export function checkClusters(address: string, theirs: string, ours: string): void {
   if (theirs === '' || ours === '' || theirs === ours) return;
   if (areOfOneCluster(theirs, ours)) throw recovered(address, theirs, ours);

@@ -1,6 +1,7 @@
 /**
- * What the log says of refused logins: each cause once, and no more than a few lines in a while, whatever names, addresses
- * and frames strangers send. All others are counted, and told in one line when the while is over.
+ * Logs rejected logins with a rate limit, so that unauthenticated clients cannot flood the log. Each distinct cause is
+ * logged once, up to LINES_MAX lines per period. All other rejections are counted and summarized in one line at the end
+ * of the period.
  */
 import type { Log } from '../../base/ports.ts';
 import type { Code } from '../../errors.ts';
@@ -10,7 +11,7 @@ export const PERIOD_MS = 600_000;
 const CAUSES_MAX = 1000;
 
 export class RefusalLog {
-  /** All refusals, logged or not. */
+  /** The number of rejected logins, including those that were not logged. */
   total = 0;
   readonly #log: Log;
   readonly #logged: Set<string> = new Set();
@@ -23,7 +24,7 @@ export class RefusalLog {
     this.#sinceMs = nowMs;
   }
 
-  /** `from`: host:port. */
+  /** Records a rejected login from the address `from` (`host:port`). */
   refused(from: string, code: Code, message: string): void {
     this.total += 1;
     const cause = `${code} ${from.replace(/:\d+$/, '')} ${message}`;
@@ -37,7 +38,7 @@ export class RefusalLog {
     this.#log.write('warn', 'login refused', { from, code, message });
   }
 
-  /** To be called now and then. */
+  /** Logs the summary of suppressed rejections when the period has ended. Call it on every tick. */
   tick(nowMs: number): void {
     const forMs = Math.round(nowMs - this.#sinceMs);
     if (forMs < PERIOD_MS) return;

@@ -21,7 +21,9 @@ import type { Peer } from '../peers/peer.ts';
 import { Connection, type FrameHandler } from './connection.ts';
 import type { Connections } from './connections.ts';
 
-/** The limit for connecting to the target and logging in there. It is shorter than the client's own limit for its login. */
+/**
+ * The timeout for connecting and logging in to the relay's target. It is shorter than the client's own login timeout.
+ */
 const TARGET_TIMEOUT_MS = 3000;
 
 export interface RelayRequest {
@@ -60,7 +62,10 @@ export class Relay implements FrameHandler {
     this.#caller = new Caller(fields, settings.secret, ports.crypto, ports.random);
   }
 
-  /** Takes over the client's connection. `peer` is the target, or null if it is not a member. */
+  /**
+   * Takes over the client's connection and connects to the target node. `peer` is the target, or null if the target is
+   * not a member of the cluster.
+   */
   start(peer: Peer | null): void {
     const { client, target } = this.#request;
     const { transport, timers } = this.#context.ports;
@@ -136,7 +141,10 @@ export class Relay implements FrameHandler {
     this.#upstream?.destroy();
   }
 
-  /** Both connections close afterwards. The target never sees the invalid frame. */
+  /**
+   * Reports an invalid frame length to the client. Both connections of the relay close afterwards, and the target never
+   * sees the invalid frame.
+   */
   badLength(from: Connection, length: number): void {
     if (from !== this.#request.client) return;
     const text = `a frame of ${length} bytes was announced; 8 to ${from.decoder.lengthMax} are allowed`;

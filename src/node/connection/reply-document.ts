@@ -1,4 +1,4 @@
-/** CLUD: a JSON document as a reply. */
+/** Writes a CLUD reply, whose body is a JSON document. */
 import { CLUD } from '../../protocol/opcode.ts';
 import type { ReplyTarget } from './reply.ts';
 

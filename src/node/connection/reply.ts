@@ -1,4 +1,6 @@
-/** Replies that several parts of a node write. A reply to a connection that has gone is dropped. */
+/**
+ * Writes the reply frames that several components of a node send. A reply to a closed connection is silently discarded.
+ */
 import { writeU32, writeU48 } from '../../base/bytes.ts';
 import { type Code, codes } from '../../errors.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
@@ -9,25 +11,31 @@ import { deadlockTextFor } from '../access/deadlock-text.ts';
 import type { User } from '../access/user.ts';
 import type { StoredValue } from './lent-values.ts';
 
-/** The caller: a connection. */
+/** The connection to which a reply is written. */
 export interface ReplyTarget {
-  /** From 1 on; no other connection of the node has, or had, the same. */
+  /** The connection's ID, which starts at 1 and is never reused while the node runs. */
   readonly id: number;
-  /** Number of the peer whose link this is, or −1. */
+  /** The index of the peer if this connection is a link to another node, otherwise −1. */
   readonly peer: number;
   readonly frames: FrameWriter;
   readonly closed: boolean;
-  /** Whose rights bound it, if anybody's. */
+  /** The user whose permissions apply to this connection, if any. */
   readonly user?: User | null;
-  /** With which the ids of the sessions begin that it speaks of, hexadecimal; or `NOBODY`. */
+  /** The hex prefix shared by all session IDs on this connection, or `NOBODY` if it has not used a session yet. */
   owner: string;
-  /** Work for the request at hand beyond its bytes, in units of fair-share.ts; its handler adds it. */
+  /**
+   * Extra fair-share work units for the current request, in addition to those for its size (fair-share.ts). The
+   * request's handler adds to this field.
+   */
   units: number;
-  /** It has answers under a lease in this turn (leased-answers.ts). */
+  /** True if replies that depend on the primary's lease were written in this event-loop turn (leased-answers.ts). */
   leased: boolean;
-  /** Told last that another node is primary, or that none can serve now: it waits for the cluster to change. */
+  /**
+   * True if the client was redirected or told that a partition is unavailable, so it is waiting for a new routing
+   * table.
+   */
   turnedAway: boolean;
-  /** Answers GETK with a value that does not fit one frame. `ageMs`: where the read was a stale one. */
+  /** Replies to a GETK request with a value that does not fit in one frame. `ageMs` is set only for stale reads. */
   sendLarge(
     messageId: number,
     stored: StoredValue,
@@ -36,7 +44,7 @@ export interface ReplyTarget {
     ttlMs: number,
     ageMs?: number,
   ): void;
-  /** Closes it, with what has not left. */
+  /** Closes the connection immediately and discards unsent data. */
   destroy(): void;
 }
 
@@ -47,7 +55,10 @@ export function replyFail(to: ReplyTarget, messageId: number, code: Code, text: 
   codec.writeFail(to.frames, FAIL, messageId, codes[code].wire, told);
 }
 
-/** Another member is primary of the partition; NO_MEMBER: none that is known. `flags`: `MovedFlag`. */
+/**
+ * Redirects the client to the partition's primary (MOVD). `member` is the primary's slot, or NO_MEMBER if it is
+ * unknown. `flags` is a combination of `MovedFlag` values.
+ */
 export function replyMoved(to: ReplyTarget, messageId: number, partition: number, member: number, flags = 0): void {
   if (to.closed) return;
   to.turnedAway = true;
@@ -83,7 +94,10 @@ export function replyLocked(to: ReplyTarget, messageId: number, epoch: number, o
   if (!to.closed) codec.writeLocked(to.frames, LKDK, messageId, epoch, operation);
 }
 
-/** LKDK with the value of the lock's key, which stands in `slot` and is small; −1: there is none. */
+/**
+ * Writes a lock grant (LKDK) that includes the value of the lock's key. `slot` is the key's slot in `keys`, or −1 if
+ * the key does not exist. The value must fit in one frame.
+ */
 export function replyLockedWith(
   to: ReplyTarget,
   messageId: number,
@@ -102,7 +116,10 @@ export function replyLockedWith(
   frames.end();
 }
 
-/** LKDK, when the client has to read the value of the lock's key itself. `awaitsStore`: that read waits for the store (S11). */
+/**
+ * Writes a lock grant (LKDK) that tells the client to read the key's value separately. `awaitsStore` is true if that
+ * read will wait for the durable store (S11).
+ */
 export function replyLockedApart(
   to: ReplyTarget,
   messageId: number,
@@ -126,7 +143,10 @@ export function replyQueued(to: ReplyTarget, messageId: number): void {
   to.frames.end();
 }
 
-/** GOTK for the key in `slot` (−1: absent) whose value is small, as of at most `ageMs` ago (R13). */
+/**
+ * Writes the reply to a stale read (GOTK), with `ageMs` as the upper bound on its age (R13). `slot` is −1 if the key
+ * does not exist. The value must fit in one frame.
+ */
 export function replyStale(
   to: ReplyTarget,
   messageId: number,
@@ -151,7 +171,10 @@ export function replyStale(
   frames.end();
 }
 
-/** GOTK for the key in `slot` (−1: absent) whose value is small. */
+/**
+ * Writes the reply to a read (GOTK). `slot` is the key's slot in `keys`, or −1 if the key does not exist. The value
+ * must fit in one frame.
+ */
 export function replyGot(to: ReplyTarget, messageId: number, keys: KeyTable, slot: number, ttlMs: number): void {
   if (to.closed) return;
   const { frames } = to;

@@ -1,7 +1,9 @@
 /**
- * In whose name a connection asks (L6, R22). The ids of all sessions of a client begin alike, and a connection speaks of the
- * sessions of one client: as its HELO has said, or else as the first that it names. On a link between nodes OWNR says it anew
- * ahead of each request that was handed on.
+ * Ensures that a connection uses only its own client's sessions (L6, R22).
+ *
+ * All session IDs of a client share a prefix, called the owner. A connection's owner comes from its HELO frame, or else
+ * from the first session that it uses. On a link between nodes, an OWNR frame sets the owner before each forwarded
+ * request.
  */
 
 import { readI32, readU32 } from '../../base/bytes.ts';
@@ -16,7 +18,10 @@ const SESSION_TEXT = `the session belongs to another client: this connection spe
 const ATTACHMENT_TEXT =
   'the attachment is that of another client; a connection names its own in HELO, or by ATCH or KEEP, before it writes';
 
-/** True: the session, hexadecimal, is one of somebody else, and the request has been refused. */
+/**
+ * Rejects the request and returns true if `session` (a hex ID) belongs to another client. A connection that has no
+ * owner yet takes it from this session.
+ */
 export function refusedAsOthers(from: ReplyTarget, messageId: number, session: string): boolean {
   if (from.owner === NOBODY) from.owner = session.slice(0, OWNER_DIGITS);
   if (session.startsWith(from.owner)) return false;
@@ -24,15 +29,16 @@ export function refusedAsOthers(from: ReplyTarget, messageId: number, session: s
   return true;
 }
 
-/** Slot of the attachment in whose name a write comes, or −1. */
+/** Returns the slot of the session attachment that a write request refers to, or −1 if there is no such attachment. */
 export function attachmentIn(attachments: Attachments, bytes: Uint8Array, start: number): number {
   const epoch = readU32(bytes, start + WRITE_ATTACH_EPOCH);
   return attachments.find(epoch, readI32(bytes, start + WRITE_ATTACH_OPERATION));
 }
 
 /**
- * An attachment is a number that others come by easily: by a bit that flips, by the key of another partition, where it is
- * somebody else's. True: so it is, and the request has been refused.
+ * Rejects the request and returns true if the session attachment belongs to another client. Attachments are identified
+ * by small numbers, so a flipped bit or a request sent to the wrong partition can easily match another client's
+ * attachment.
  */
 export function refusedAsForeign(
   attachments: Attachments,

@@ -1,4 +1,4 @@
-/** Sentences that several answers share. */
+/** Error messages that several kinds of replies share. */
 import type { Code } from '../../errors.ts';
 
 export const NO_COMMANDER_TEXT = 'this node has heard no commander for 25 s; others may have gone on without it';
@@ -12,13 +12,13 @@ export const FENCED_TEXT =
   'the lock that guards the write is not held under that token, or in a mode that only reads; nothing was written';
 export const NOT_INTEGER_TEXT = 'the value, or the sum, is not a 64-bit decimal integer';
 
-/** Why a write was refused before it was appended. */
+/** Returns the error message for a write that was rejected with `code` before it was appended to the log. */
 export function refusalText(code: Code): string {
   if (code === 'KV_OUT_OF_MEMORY') return 'a replica of the partition has reached --max-memory';
   return 'too many requests of this session, or of this partition, are under way';
 }
 
-/** Why no session can attach. */
+/** Returns the error message for a partition that cannot accept another session. */
 export function sessionsText(partition: number, sessions: number): string {
   return `partition ${partition} has ${sessions} sessions, and no room for one more now`;
 }

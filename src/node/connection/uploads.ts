@@ -1,6 +1,6 @@
 /**
- * Values on their way in pieces (STGE). A value is put together here before a small entry of the log names it, so that
- * a large write commits like a small one and the pieces of one never hold up the writes of others.
+ * Assembles large values that arrive in chunks (STGE frames). Once a value is complete, a small log entry refers to it.
+ * A large write therefore commits like a small one, and its chunks never delay other writes.
  */
 import { readU32 } from '../../base/bytes.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -10,7 +10,7 @@ import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 interface Upload {
   readonly value: Uint8Array;
   received: number;
-  /** `received` when idle ones were last looked for, and since when it is that. */
+  /** The value of `received` at the last idle check. `idleSinceMs` is the time at which a check last saw it change. */
   receivedBefore: number;
   idleSinceMs: number;
 }
@@ -21,20 +21,26 @@ export class Uploads {
   readonly #reserve: (bytes: number) => boolean;
   #bytes = 0;
 
-  /** `reserve` says whether so many bytes more may be kept. */
+  /**
+   * `limit` is the maximum number of concurrent uploads. `reserve` reserves memory for a new upload and returns false
+   * if there is not enough.
+   */
   constructor(limit: number, reserve: (bytes: number) => boolean) {
     this.#limit = limit;
     this.#reserve = reserve;
   }
 
-  /** Memory held by whole and partial values: announced size, for it will be needed. */
+  /**
+   * The memory held by complete and partial uploads, in bytes. A partial upload counts with its full announced size.
+   */
   get bytes(): number {
     return this.#bytes;
   }
 
   /**
-   * Takes the piece in `bytes[start, end)`, a STGE body. True when the value is whole.
-   * @throws KeyvalError KV_TOO_LARGE, KV_OUT_OF_MEMORY, KV_OVERLOADED, KV_BAD_REQUEST (pieces out of order)
+   * Adds the chunk in the STGE body `bytes[start, end)` to its upload. Returns true if the value is now complete.
+   * @throws KeyvalError KV_TOO_LARGE, KV_OUT_OF_MEMORY or KV_OVERLOADED if a new upload exceeds a limit, or
+   *   KV_BAD_REQUEST if the chunk is malformed or out of order.
    */
   receive(bytes: Uint8Array, start: number, end: number): boolean {
     if (end - start < UPLOAD_BYTES) throw new KeyvalError('KV_BAD_REQUEST', 'STGE: the body is cut short');
@@ -74,7 +80,7 @@ export class Uploads {
     return upload;
   }
 
-  /** Hands a whole value over; null when it is not there or not whole. */
+  /** Removes a complete upload and returns its value. Returns null if the upload is unknown or incomplete. */
   take(number: number): Uint8Array | null {
     const upload = this.#uploads.get(number);
     if (upload === undefined || upload.received !== upload.value.length) return null;
@@ -89,7 +95,7 @@ export class Uploads {
     this.#uploads.delete(number);
   }
 
-  /** Drops those that have not grown for `idleMs`. To be called now and then. */
+  /** Discards the uploads that have received no data for `idleMs`. Call it periodically. */
   dropIdle(nowMs: number, idleMs: number): void {
     for (const [number, upload] of this.#uploads) {
       if (upload.received !== upload.receivedBefore) {
@@ -99,7 +105,7 @@ export class Uploads {
     }
   }
 
-  /** The link that brought them has ended: what is not whole will never be. */
+  /** Discards all incomplete uploads. Call it when the link that carried them has closed. */
   dropPartial(): void {
     for (const [number, { value, received }] of this.#uploads) if (received < value.length) this.drop(number);
   }

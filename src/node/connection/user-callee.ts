@@ -1,4 +1,7 @@
-/** The node's side of a user's login, by password or by client certificate; `Callee` is the same for the secret. */
+/**
+ * Handles the node's side of a user's login, by password or by client certificate. `Callee` is the equivalent for
+ * logins with the cluster secret.
+ */
 import type { Channel, Random } from '../../base/ports.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { BY_CERTIFICATE, encodeWelcome, NO_PROOF, NONCE_BYTES, type Welcome } from '../../protocol/hello-codec.ts';
@@ -8,7 +11,7 @@ import type { Access } from '../access/access.ts';
 import type { User } from '../access/user.ts';
 
 export class UserCallee {
-  /** Null until the caller has proven who it is. */
+  /** The authenticated user, or null until authentication has succeeded. */
   user: User | null = null;
   readonly #name: string;
   readonly #channel: Channel;
@@ -24,7 +27,11 @@ export class UserCallee {
     this.#random = random;
   }
 
-  /** True: the certificate has proven the user. False: a challenge was sent. @throws KeyvalError KV_UNAUTHORIZED */
+  /**
+   * Handles the HELO frame. Returns true if the client certificate has authenticated the user, or false after sending a
+   * password challenge.
+   * @throws KeyvalError KV_UNAUTHORIZED if the certificate does not identify a user.
+   */
   hello(body: Uint8Array, _version: number, writer: FrameWriter): boolean {
     if (this.#name === BY_CERTIFICATE) {
       this.user = this.#access.byCertificate(this.#channel.certificateName ?? null);
@@ -40,7 +47,11 @@ export class UserCallee {
     return false;
   }
 
-  /** Gives '': a user's proof names no node. @throws KeyvalError KV_UNAUTHORIZED, KV_OVERLOADED */
+  /**
+   * Verifies the client's response to the password challenge. Always returns '', because a user's proof, unlike a
+   * node's, contains no target address.
+   * @throws KeyvalError KV_UNAUTHORIZED if the proof is wrong, or KV_OVERLOADED after too many failed attempts.
+   */
   proof(body: Uint8Array): string {
     const { user, proof } = this.#access.byProof(
       this.#name,

@@ -1,14 +1,15 @@
 /**
- * Searches for deadlocks once per period while this node is the commander (L10, L16). A search has up to three rounds, and it
- * ends as soon as a round leaves nothing to follow up:
+ * Searches for deadlocks once per period while this node is the commander (L10, L16). An owner is one flow of execution
+ * within a client. A search has up to three rounds, and it ends as soon as a round finds nothing:
  *
- *   1. Holders: the members report the owners that hold a lock for which another flow waits. Only their waits can close a cycle.
+ *   1. Holders: the members report the owners that hold a contended lock. Only their waits can close a cycle.
  *   2. Suspects: the members report the waits of those owners, and the commander looks for cycles.
- *   3. Confirmation: the members report the waits of the owners in those cycles again. A cycle that rounds 2 and 3 both show is a
- *      deadlock (lock/deadlock.ts).
+ *   3. Confirmation: the members report the waits of the owners in those cycles again. A cycle that appears in both
+ *      rounds 2 and 3 is a deadlock (lock/deadlock.ts).
  *
- * Reports arrive page by page and the analysis runs in slices, so a search does not delay heartbeats. No state survives a search,
- * so a new commander simply starts its own. A deposed commander does no harm, because what it found was true.
+ * Reports arrive page by page and the analysis runs in slices, so a search does not delay heartbeats. No state
+ * survives a search, so a new commander simply starts its own. A deposed commander does no harm, because the deadlocks
+ * that it found are real.
  */
 
 import type { OwnerFilter } from '../../base/owner-filter.ts';

@@ -45,8 +45,7 @@ export class RestartWaits {
     const { nowMs, members } = this.#context;
     if (old !== null && entry.firstEpoch !== old.firstEpoch) {
       this.#starts.set(partition, { seenMs: nowMs, isReplayed: members.self === NO_MEMBER });
-    // This happens in a forced recovery.
-    } else if (entry.locksFromMs !== old?.locksFromMs) this.#starts.delete(partition);
+    } else if (entry.locksFromMs !== old?.locksFromMs) this.#starts.delete(partition); // A forced recovery changes it.
   }
 
   /** Returns the monotonic time from which a new primary may grant locks. */

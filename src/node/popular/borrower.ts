@@ -1,6 +1,8 @@
 /**
- * Copies that this node holds of other primaries' keys. It asks for one when it is offered, asks again at half of its time,
- * whoever is primary then, and stops when few read it (P5). It answers cached reads from it, and lends it to nobody (P3).
+ * Caches copies of hot keys whose primary is another node, and serves cached reads from them.
+ *
+ * The node requests a copy when the primary offers one, renews it from the current primary after half of its lifetime,
+ * and drops it when it is rarely read (P5). Copies are never passed on to other caches (P3).
  */
 import { readU32 } from '../../base/bytes.ts';
 import { COPIES_VERSION } from '../../base/versions.ts';
@@ -13,12 +15,14 @@ import type { NodeContext } from '../context.ts';
 import { bytesInMap, KeyMap } from './key-map.ts';
 import { isBackedUp } from './loan.ts';
 
-/** P6. */
+/** The maximum memory for copies of hot keys on one node (P6). */
 const BYTES_MAX: number = 64 * 1024 * 1024;
-/** P5: a copy that serves less than this share of --hot-reads for so long is given back. */
+/** A copy of a hot key is dropped if its read rate stays below this fraction of --hot-reads for QUIET_MS (P5). */
 export const QUIET_SHARE = 0.1;
 const QUIET_MS = 10_000;
-/** Bounds of the time between two requests for a copy; an answer is waited for as long as the upper one. */
+/**
+ * The minimum and maximum interval between two requests for the same copy. The maximum is also the timeout for a reply.
+ */
 const AGAIN_MS_MIN = 20;
 const AGAIN_MS_MAX = 400;
 
@@ -26,11 +30,11 @@ export interface Borrowed {
   readonly key: Uint8Array;
   readonly partition: number;
   copy: LentCopy | null;
-  /** Of the last BORW; 0: it is answered. */
+  /** The message ID of the pending request for a copy (BORW), or 0 if no request is pending. */
   messageId: number;
   askedMs: number;
   askedUnixMs: number;
-  /** Since the last count, and a second before it. */
+  /** The number of reads in the current counting interval. `readsPerSecond` is the rate in the previous interval. */
   reads: number;
   readsPerSecond: number;
   busyAtMs: number;
@@ -39,11 +43,11 @@ export interface Borrowed {
 export class Borrower {
   readonly borrowed: KeyMap<Borrowed>;
   bytes = 0;
-  /** Reads answered from copies so far. */
+  /** The number of reads that this node has served from copies. */
   served = 0;
   readonly #context: NodeContext;
   #lastMessageId = 0;
-  /** The wall clock is read once for each reading of the monotonic one. */
+  /** The cached wall-clock time, which is refreshed only when the node's monotonic clock has advanced. */
   #unixMs = 0;
   #unixReadAtMs = -1;
 
@@ -52,7 +56,10 @@ export class Borrower {
     this.borrowed = new KeyMap(context.arena);
   }
 
-  /** Answers a cached read of the key `bytes[start, end)`; false: there is no copy. */
+  /**
+   * Replies to a cached read of the key `bytes[start, end)` from the local copy. Returns false if there is no valid
+   * copy.
+   */
   answer(to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number): boolean {
     const borrowed = this.borrowed.get(bytes, start, end);
     if (borrowed === null) return false;
@@ -69,7 +76,7 @@ export class Borrower {
     frames.u48(copy.ttlMs(nowMs));
     frames.u32(ageMs);
     frames.bytes(body, COPY_STAMP, COPY_LENT);
-    frames.u32(0); // lent for no time
+    frames.u32(0); // The client must not cache this reply.
     frames.u8(0);
     frames.u16(0);
     frames.bytes(body, copyValueStart(body, 0), body.length);
@@ -86,7 +93,7 @@ export class Borrower {
     return this.#unixMs;
   }
 
-  /** LEND. */
+  /** Handles a primary's offer of a hot key (LEND) by requesting a copy, if there is memory for it. */
   offered(partition: number, key: Uint8Array): void {
     const { settings, nowMs } = this.#context;
     if (settings.hotReads === 0 || settings.hotCopyMs === 0) return;
@@ -106,7 +113,10 @@ export class Borrower {
     this.#renew(borrowed);
   }
 
-  /** COPY: the answer to a BORW or, with message id 0, a new value. */
+  /**
+   * Handles a COPY frame, which is either the reply to a request for a copy or, with message ID 0, a pushed update of
+   * the value.
+   */
   received(messageId: number, body: Uint8Array): void {
     const borrowed = this.borrowed.get(body, copyKeyStart(body, 0), copyValueStart(body, 0));
     if (borrowed === null) return;
@@ -120,7 +130,7 @@ export class Borrower {
     if (!this.#grow(bytesOf(borrowed) - bytesBefore)) this.#giveBack(borrowed, bytesBefore);
   }
 
-  /** False: there is no room. */
+  /** Adjusts the memory accounted to copies by `bytes`. Returns false if an increase does not fit. */
   #grow(bytes: number): boolean {
     if (bytes > 0 && (this.bytes + bytes > BYTES_MAX || !this.#context.memory.reserveSpare(bytes))) return false;
     this.bytes += bytes;
@@ -158,7 +168,10 @@ export class Borrower {
     }
   }
 
-  /** The reads of the last `seconds` decide what is kept. */
+  /**
+   * Updates each copy's read rate over the last `seconds`, and drops the copies that have been rarely read for too
+   * long.
+   */
   count(seconds: number): void {
     const { nowMs, settings } = this.#context;
     for (const borrowed of this.borrowed.values()) {

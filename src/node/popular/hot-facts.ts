@@ -1,4 +1,7 @@
-/** What a node tells of popular keys (STAT): those that it is primary of and those that it holds copies of, the most read first. */
+/**
+ * Lists a node's hot keys for its status, most frequently read first. The list covers the keys of which the node is
+ * primary and those of which it holds a copy.
+ */
 import { shown } from '../../protocol/deadlock-cycle.ts';
 import type { HotKeyFacts } from '../../protocol/node-facts.ts';
 import type { User } from '../access/user.ts';
@@ -6,14 +9,14 @@ import type { Loan } from './loan.ts';
 import type { PopularKeys } from './popular-keys.ts';
 
 const KEYS_MAX = 100;
-/** More of a key is never shown. */
+/** Keys in the listing are truncated to this many bytes. */
 const SHOWN_BYTES_MAX = 1024;
 
 const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 
 type Row = Omit<HotKeyFacts, 'key'> & { readonly key: Uint8Array };
 
-/** A `user` is told only keys that it may read. */
+/** Returns up to 100 of the node's hot keys. If `user` is set, only keys that the user may read are included. */
 export function hotFacts({ popular, lender, borrower }: PopularKeys, user: User | null): HotKeyFacts[] {
   const counted = new Set(popular.map(({ key }) => lender.loans.get(key)));
   const rows: Row[] = [

@@ -1,11 +1,17 @@
-/** The options of a node that concern popular keys. */
+/** Defines and validates a node's options for hot keys. */
 import { type Kinds, number } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 
 export interface HotOptions {
-  /** A key that its primary serves more often than this in a second is popular; default 1,000; 0: none is. */
+  /**
+   * The number of reads per second above which a key counts as hot, so that its primary offers copies of it to other
+   * nodes. 0 disables hot-key detection. Default: 1,000.
+   */
   readonly hotReads?: number;
-  /** How old a copy of a key may get at other nodes and in near caches, milliseconds; default 1,000; 0: none is lent. */
+  /**
+   * The maximum age of a cached copy of a key on other nodes and in clients' near caches, in milliseconds (50 to
+   * 60,000). 0 disables copies. Default: 1,000.
+   */
   readonly hotCopyMs?: number;
 }
 
@@ -15,7 +21,10 @@ export const HOT_READS_MAX = 1_000_000_000;
 const HOT_COPY_MS_MIN = 50;
 const HOT_COPY_MS_MAX = 60_000;
 
-/** @throws KeyvalError KV_USAGE */
+/**
+ * Validates the hot-key options and fills in their defaults.
+ * @throws KeyvalError KV_USAGE if a value is out of range.
+ */
 export function hotSettingsOf(options: HotOptions): Required<HotOptions> {
   const { hotReads = usualHotSettings.hotReads, hotCopyMs = usualHotSettings.hotCopyMs } = options;
   if (!isWithin(hotReads, 0, HOT_READS_MAX))

@@ -1,4 +1,4 @@
-/** Objects by the bytes of their key. A look-up allocates nothing. */
+/** A map from binary keys to objects. Lookups do not allocate. */
 import type { Arena } from '../../base/arena.ts';
 import { KeyIndex } from '../../base/key-index.ts';
 
@@ -19,12 +19,12 @@ export class KeyMap<T extends { readonly key: Uint8Array }> {
     return slot < 0 ? null : (this.#bySlot[slot] as T);
   }
 
-  /** Its key must not be there. */
+  /** Adds an item. Its key must not already be in the map. */
   add(item: T): void {
     this.#bySlot[this.#index.insert(item.key, 0, item.key.length, 0)] = item;
   }
 
-  /** Its key must be there. */
+  /** Removes an item. Its key must be in the map. */
   delete({ key }: T): void {
     const slot = this.#index.find(key, 0, key.length);
     this.#index.remove(slot);
@@ -39,7 +39,7 @@ export class KeyMap<T extends { readonly key: Uint8Array }> {
   }
 }
 
-/** About what an object in such a map takes: its key twice, and what the engine adds. */
+/** Estimates the memory of one `KeyMap` item in bytes: two copies of the key plus JavaScript object overhead. */
 export function bytesInMap(keyLength: number): number {
   return 2 * keyLength + 512;
 }

@@ -1,4 +1,7 @@
-/** One key that its primary has lent: who holds copies of it, and the COPY that shows it as it is now. */
+/**
+ * Tracks one key of which the primary has handed out cached copies. A `Loan` records which nodes and clients hold a
+ * copy, and writes COPY frames with the key's current value.
+ */
 import { GotFlag } from '../../protocol/client-codec.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
@@ -6,13 +9,16 @@ import { COPY } from '../../protocol/opcode.ts';
 import type { ReplyTarget } from '../connection/reply.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 
-/** In place of a slot of the key table, where −1 is a key that is absent: too large for a frame (P3), or due (R23). */
+/**
+ * Returned instead of a key table slot if the key cannot be cached, because its value is too large for one frame (P3)
+ * or it is due to expire (R23).
+ */
 export const UNFIT = -2;
-/** The same: it is not in the store yet (S11). */
+/** Returned instead of a key table slot if the key's latest write has not reached the durable store yet (S11). */
 export const UNSETTLED = -3;
-/** P5: members that one answer names. */
+/** The maximum number of members that one reply lists as holders of a copy (P5). */
 const NAMED_MAX = 8;
-/** No copy is sent over a connection that has more than this unsent. */
+/** No copy is sent on a connection that has more than this many unsent bytes. */
 const QUEUED_BYTES_MAX: number = 256 * 1024;
 
 export function isBackedUp(to: ReplyTarget): boolean {
@@ -22,11 +28,11 @@ export function isBackedUp(to: ReplyTarget): boolean {
 export class Loan {
   readonly key: Uint8Array;
   readonly primary: PartitionPrimary;
-  /** Who is sent new values, and until when. */
+  /** The connections that receive updates of the key, each with the time at which its subscription expires. */
   readonly holders: Map<ReplyTarget, number> = new Map();
   /** Slots of the other members that hold a copy. */
   nodes: readonly number[] = [];
-  /** It waits for its new value to be sent. */
+  /** True while the key is queued for sending its new value to the holders of copies. */
   isChanged = false;
   #stampEpoch = 0;
   #stampOperation = 0;
@@ -38,13 +44,19 @@ export class Loan {
     this.stamp();
   }
 
-  /** The entry that was applied last may have changed the key. */
+  /**
+   * Records the last applied log entry as the point since which the key has not changed. Call it whenever an entry may
+   * have changed the key.
+   */
   stamp(): void {
     this.#stampEpoch = this.primary.state.appliedEpoch;
     this.#stampOperation = this.primary.state.appliedOperation;
   }
 
-  /** The slot of the key, −1, UNFIT or UNSETTLED. */
+  /**
+   * Returns the key's slot in the key table, −1 if the key does not exist, or UNFIT or UNSETTLED if it cannot be cached
+   * now.
+   */
   find(): number {
     const { key, primary } = this;
     const { keys } = primary.state;
@@ -55,7 +67,10 @@ export class Loan {
     return isDue || keys.valueLength(slot) > INLINE_VALUE_BYTES_MAX ? UNFIT : slot;
   }
 
-  /** Answers a GETK, and names by turns the members that answer the next ones: the holders and `self`. */
+  /**
+   * Replies to a cached read with a COPY frame. The reply also lists, in rotation, the members that can serve further
+   * reads: the holders of a copy and `self`.
+   */
   answer(frames: FrameWriter, messageId: number, slot: number, lentMs: number, self: number): void {
     const { nodes } = this;
     const count = nodes.length === 0 ? 0 : Math.min(NAMED_MAX, nodes.length + 1);
@@ -69,7 +84,7 @@ export class Loan {
     this.#end(frames, slot);
   }
 
-  /** A COPY that names its key. What cannot be lent is lent for no time. */
+  /** Writes a COPY frame that includes the key. If the key cannot be cached, the frame has a lifetime of 0. */
   send(frames: FrameWriter, messageId: number, slot: number, lentMs: number): void {
     this.#begin(frames, messageId, slot, slot <= UNFIT ? 0 : lentMs);
     frames.u8(0);

@@ -1,18 +1,22 @@
 /**
- * Sends holders the new values of their keys (P2). It is an extra that no write waits for (P1): it runs from a timer, sends the
- * latest value only, leaves out who does not read, and pauses by how much it has sent.
+ * Pushes the new values of hot keys to the nodes and clients that cache them (P2). This is best effort, and no write
+ * waits for it (P1). It runs on a timer, sends only the latest value, skips congested connections, and pauses in
+ * proportion to how much it has sent.
  */
 import { FixedQueue } from '../../base/fixed-queue.ts';
 import type { NodeContext } from '../context.ts';
 import { isBackedUp, type Loan, UNSETTLED } from './loan.ts';
 
-/** Work is counted in frames, and one more for each KiB. A round ends after this much, also amid the holders of a key. */
+/**
+ * The work budget of one round of updates. Each frame costs one unit, plus one per KiB. A key with very many holders is
+ * sent only to as many as fit in this budget.
+ */
 const ROUND_UNITS_MAX = 2048;
 const UNITS_PER_MS = 10;
 const PAUSE_MS_MIN = 10;
 
 export class NewValues {
-  /** Frames so far. */
+  /** The number of update frames sent so far. */
   sent = 0;
   readonly #context: NodeContext;
   readonly #changed: FixedQueue<Loan> = new FixedQueue();
@@ -45,7 +49,7 @@ export class NewValues {
     if (this.#changed.size > 0) this.#schedule();
   }
 
-  /** Gives the work done. */
+  /** Sends the key's current value to the holders of copies. Returns the work units spent. */
   #send(loan: Loan): number {
     const { settings, stopping } = this.#context;
     loan.isChanged = false;

@@ -1,7 +1,9 @@
 /**
- * Popular keys at one node, put together: reads are counted, and what is read much is offered to more nodes each second (P5).
+ * Coordinates hot-key handling on one node. The primary counts reads, and once per second it offers frequently read
+ * keys to more nodes (P5). Those nodes request a copy and then serve cached reads from it.
  *
- *      primary ── LEND ──► node ── BORW ──► primary ── COPY ──► node        client ── GETK cached ──► either ── COPY ──► client
+ *   primary ── LEND ──► node ── BORW ──► primary ── COPY ──► node
+ *   client ── cached GETK ──► primary or node ── COPY ──► client
  */
 import { hashSlot, partitionOfSlot } from '../../base/hash-slot.ts';
 import { COPIES_VERSION } from '../../base/versions.ts';
@@ -22,11 +24,11 @@ import { type CountedKey, ReadCounts } from './read-counts.ts';
 const COUNT_MS = 1000;
 
 export class PopularKeys {
-  /** Of the reads that come to this node as their primary. */
+  /** Counts the reads of keys of which this node is the primary. */
   readonly counts: ReadCounts;
   readonly lender: Lender;
   readonly borrower: Borrower;
-  /** Keys of the last count that were read more than --hot-reads, or are lent. */
+  /** The keys from the last counting interval that exceeded --hot-reads or have cached copies. */
   popular: readonly CountedKey[] = [];
   readonly #context: NodeContext;
   #countedAtMs: number;
@@ -47,7 +49,10 @@ export class PopularKeys {
     return this.lender.bytes + this.borrower.bytes;
   }
 
-  /** Counts the cached GETK in `bytes[start, end)`, and answers it with COPY. False: it is to be served as any read. */
+  /**
+   * Counts the cached read (GETK) in `bytes[start, end)` and replies with a COPY frame if possible. Returns false if
+   * the request must be served as a normal read.
+   */
   get(partition: number, to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number): boolean {
     const keyStart = start + READ_KEY;
     const primary = this.#context.primaries[partition] ?? null;
@@ -59,7 +64,7 @@ export class PopularKeys {
       : this.lender.name(primary, to, messageId, bytes, keyStart, end);
   }
 
-  /** LEND, BORW or COPY of a peer. False: it is malformed. */
+  /** Handles a LEND, BORW or COPY frame from a peer. Returns false if the frame is malformed. */
   frame(peer: Peer, connection: Connection): boolean {
     const { opcode, messageId, buffer, bodyStart, bodyEnd } = connection.decoder;
     const body = buffer.subarray(bodyStart, bodyEnd);
@@ -93,7 +98,10 @@ export class PopularKeys {
       if (movableReads > settings.hotReads && settings.hotCopyMs > 0) this.#spread(key);
   }
 
-  /** Offers the key to as many more nodes as hold it. */
+  /**
+   * Offers a hot key to randomly chosen nodes, doubling the number of nodes that hold a copy. The first offer goes to
+   * one node.
+   */
   #spread(key: Uint8Array): void {
     const { peers, random } = this.#context;
     const holders = this.lender.loans.get(key)?.nodes ?? [];

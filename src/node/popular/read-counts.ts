@@ -1,7 +1,10 @@
 /**
- * Which keys are read most (P4). One read in 16 is counted, at random distances, by Space-Saving (Metwally et al. 2005): a key
- * without a counter takes over the lowest one, with its count. The 256 counters stand in sets of 16, of which the key's hash
- * chooses one, so that a sample looks at few. A key itself is copied only once it has been counted often.
+ * Estimates which keys are read most often (P4).
+ *
+ * On average, one read in 16 is sampled and counted with the Space-Saving algorithm (Metwally et al. 2005): a key
+ * without a counter takes over the lowest counter, including its count. The 256 counters are divided into sets of 16,
+ * and the key's hash selects the set, so each sample examines only 16 counters. A key's bytes are copied only once it
+ * has been sampled often enough.
  */
 import { hashBytes } from '../../base/bytes.ts';
 import { Prng } from '../../base/prng.ts';
@@ -13,13 +16,16 @@ const SET_SIZE = 16;
 export interface CountedKey {
   readonly key: Uint8Array;
   readonly reads: number;
-  /** Those of them that a copy at another node could have answered. */
+  /** The part of `reads` that a copy on another node could have served. */
   readonly movableReads: number;
 }
 
 export class ReadCounts {
   readonly #hashes: Int32Array = new Int32Array(COUNTERS);
-  /** Samples with those that were taken over; of the present key alone; those of them that were movable. */
+  /**
+   * The sample counts for each counter. `#counts` includes samples inherited from previous keys, `#own` has only those
+   * of the current key, and `#movable` has those of `#own` that another node could have served.
+   */
   readonly #counts: Int32Array = new Int32Array(COUNTERS);
   readonly #own: Int32Array = new Int32Array(COUNTERS);
   readonly #movable: Int32Array = new Int32Array(COUNTERS);
@@ -29,7 +35,7 @@ export class ReadCounts {
   readonly #random: Prng;
   #untilSample: number = READS_PER_SAMPLE;
 
-  /** Keys with fewer than `readsMin` reads are not told. */
+  /** Keys with fewer than `readsMin` reads in a counting interval are not reported. */
   constructor(readsMin: number, seed: number) {
     this.#samplesMin = Math.max(1, Math.ceil(readsMin / READS_PER_SAMPLE));
     this.#seed = seed | 0;
@@ -65,7 +71,7 @@ export class ReadCounts {
     return lowest;
   }
 
-  /** The reads a second over the `seconds` that were counted; counting begins anew. */
+  /** Returns the frequently read keys with their reads per second over the last `seconds`, and resets the counters. */
   take(seconds: number): CountedKey[] {
     const rate = (samples = 0): number => Math.round((samples * READS_PER_SAMPLE) / seconds);
     const counted: CountedKey[] = [];
