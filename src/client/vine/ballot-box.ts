@@ -60,5 +60,9 @@ export function parseBox(key: string, text: string): BallotBox {
   } catch (error) {
     cause = error;
   }
-  throw new KeyvalError('KV_USAGE', `the key '${key}' holds no election; delete it, or take another topic`, { cause });
+  throw new KeyvalError(
+    'KV_USAGE',
+    `the key '${key}' does not contain a valid election; delete the key or use a different topic`,
+    { cause },
+  );
 }

@@ -133,7 +133,7 @@ export class ClusterElection implements OpenElection {
   #enter({ box, leftMs }: Found): void {
     const { topic, min, total } = this.#rules;
     if (box.min !== min || box.total !== total) {
-      const text = `the election '${topic}' was opened with min ${box.min} of ${box.total}, not ${min} of ${total}; give all voters the same`;
+      const text = `the election '${topic}' was started with min ${box.min} and total ${box.total}, but this voter passed min ${min} and total ${total}; all voters must use the same values`;
       throw new KeyvalError('KV_USAGE', text);
     }
     this.#round = box.round;

@@ -76,5 +76,5 @@ function noNode(errors: readonly KeyvalError[]): KeyvalError {
   const [first] = errors;
   if (first !== undefined && !errors.some(isNodeLost)) return first;
   const reasons = errors.slice(0, 5).map(({ message }) => message);
-  return new KeyvalError('KV_UNREACHABLE', `no node serves gossip: ${reasons.join('; ')}`);
+  return new KeyvalError('KV_UNREACHABLE', `no node is available to serve kv.vine: ${reasons.join('; ')}`);
 }

@@ -50,7 +50,10 @@ export class VineNode {
     const { clock } = this.#dispatcher.ports;
     if (!link.up || link.incarnation !== this.#incarnation) throw this.#declined('is not connected');
     if (link.version < GOSSIP_VERSION)
-      throw new KeyvalError('KV_VERSION', `${link.endpoint} is older than gossip; upgrade it to use kv.vine`);
+      throw new KeyvalError(
+        'KV_VERSION',
+        `${link.endpoint} runs a version that does not support gossip; upgrade it to use kv.vine`,
+      );
     const patientUntilMs = clock.monotonicMs() + PATIENCE_MS;
     const bound = this.#aheadMs === null ? {} : { untilMs: Math.floor(patientUntilMs + this.#aheadMs) };
     this.#underWay.add(stop);
@@ -74,7 +77,9 @@ export class VineNode {
     try {
       return { ...JSON.parse(utf8.decode(body)) };
     } catch (cause) {
-      throw new KeyvalError('KV_BAD_FRAME', `${this.link.endpoint} answered VINE with what is no JSON`, { cause });
+      throw new KeyvalError('KV_BAD_FRAME', `${this.link.endpoint} sent a VINE reply that is not valid JSON`, {
+        cause,
+      });
     }
   }
 

@@ -31,7 +31,7 @@ export class Gossip {
     if (name === '' || !name.isWellFormed() || utf8(name).length > NAME_BYTES_MAX) {
       throw new KeyvalError(
         'KV_USAGE',
-        `name: a member's name is a text of 1 to ${NAME_BYTES_MAX} bytes, not ${shownKey(name)}`,
+        `the gossip member name must be a string of 1 to ${NAME_BYTES_MAX} bytes, got ${shownKey(name)}`,
       );
     }
     this.#parts = new Parts(new GossipContext(settings, ports, listener));
@@ -175,7 +175,7 @@ export class Gossip {
 
   #check(key: string, value: Uint8Array | null): void {
     if (this.#ending !== null || this.#parts.context.isStopped)
-      throw new KeyvalError('KV_CLOSED', 'this member of the gossip has ended');
+      throw new KeyvalError('KV_CLOSED', 'this gossip member has shut down');
     checkWrite(key, value);
   }
 

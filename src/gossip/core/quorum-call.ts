@@ -60,7 +60,7 @@ export class QuorumCall {
     const parts = this.#parts;
     while (!parts.isSynced) {
       if (this.#leftMs <= 0)
-        throw this.#error(`this member has not joined the others within ${this.#quorum.timeoutMs} ms`);
+        throw this.#error(`this member did not sync with the group within ${this.#quorum.timeoutMs} ms`);
       await parts.context.sleep(Math.min(ASK_AGAIN_MS, this.#leftMs));
     }
     // Wait for enough members to join. The first member of a group counts as synced at once, and may get a call just
@@ -71,8 +71,10 @@ export class QuorumCall {
     this.#places = places.filter(isLive);
     if (this.#places.length >= needed) return;
     const dead = places.filter((member) => !isLive(member));
-    const why = dead.length > 0 ? `dead: ${namesOf(dead)}` : 'no more have joined';
-    throw this.#error(`${needed} of ${this.#quorum.n} members are needed, with ${this.#places.length} alive (${why})`);
+    const why = dead.length > 0 ? `dead: ${namesOf(dead)}` : 'no other members have joined';
+    throw this.#error(
+      `need ${needed} of ${this.#quorum.n} replicas, but found only ${this.#places.length} alive (${why})`,
+    );
   }
 
   #read(needed: number): Promise<(Entry | null)[]> {
@@ -127,15 +129,15 @@ export class QuorumCall {
     const silent = namesOf(this.#places.filter((member) => !answers.has(member)));
     const { n, timeoutMs } = this.#quorum;
     throw this.#error(
-      `${needed} of ${n} members are needed, and ${answers.size} answered within ${timeoutMs} ms${silent && ` (not ${silent})`}`,
+      `need ${needed} of ${n} replicas, but only ${answers.size} replied within ${timeoutMs} ms${silent && ` (no reply from ${silent})`}`,
     );
   }
 
   #error(why: string): KeyvalError {
     const { isStopped } = this.#parts.context;
-    const text = `no quorum for ${shownKey(this.#key)}: ${isStopped ? 'this member has ended' : why}`;
+    const text = `no quorum for ${shownKey(this.#key)}: ${isStopped ? 'this member has shut down' : why}`;
     if (this.#isWritten)
-      return new KeyvalError('KV_AMBIGUOUS', `${text}; the write spreads by gossip and may still win`);
+      return new KeyvalError('KV_AMBIGUOUS', `${text}; the write is still spreading by gossip and may take effect`);
     return new KeyvalError(isStopped ? 'KV_CLOSED' : 'KV_NO_QUORUM', `${text}; nothing was changed`);
   }
 }

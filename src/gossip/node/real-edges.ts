@@ -56,10 +56,12 @@ export class RealEdges implements GossipEdges {
     connect: async (address, handlerOf, timeoutMs) => {
       const { joined } = this.#member as NodeMember;
       const node = this.#nodes.nodeAt(address, joined, this.#context.nowMs);
-      if (node !== undefined && !joined.has(node)) throw new Error(`${node} is no member that gossips`);
+      if (node !== undefined && !joined.has(node))
+        throw new Error(`${node} is not a cluster member that supports gossip`);
       // Do not dial unknown addresses over TLS. The peer's certificate may not cover them, and the peer would log a
       // warning for each failed handshake.
-      if (node === undefined && this.#hasTls) throw new Error('no member of the cluster is known at this address');
+      if (node === undefined && this.#hasTls)
+        throw new Error('the address does not belong to any known cluster member');
       const foundAs = parseAddress(node ?? '')?.host ?? address.host;
       return this.#context.ports.transport.connect({ ...address, foundAs }, handlerOf, timeoutMs);
     },

@@ -20,7 +20,7 @@ const QUORUM_MS_MAX = 60_000;
 const whole = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
 const quorum = v.pipe(
   v.object({ n: whole, needed: whole, timeoutMs: v.pipe(v.number(), v.gtValue(0), v.toMaxValue(QUORUM_MS_MAX)) }),
-  v.check(({ n, needed }) => needed >= 1 && needed <= n, 'a quorum needs 1 to n members'),
+  v.check(({ n, needed }) => needed >= 1 && needed <= n, 'quorum.needed must be between 1 and quorum.n'),
 );
 const schema = v.object({
   untilMs: v.exactOptional(v.number()),
@@ -44,14 +44,15 @@ export function readVineRequest(body: Uint8Array): VineRequest {
   const request = parse(body);
   const { command, key, value } = request;
   if (key !== '' || command === codec.VineCommand.get || command === codec.VineCommand.set) checkWrite(key, null);
-  if (isReserved(key)) throw new KeyvalError('KV_BAD_KEY', 'keys of gossip that begin with U+0000 are reserved');
-  if (command === codec.VineCommand.set && value === undefined) throw malformedVine('set has no value');
+  if (isReserved(key)) throw new KeyvalError('KV_BAD_KEY', 'gossip keys that start with U+0000 are reserved');
+  if (command === codec.VineCommand.set && value === undefined) throw malformedVine('the set command requires a value');
   return request;
 }
 
 function parse(body: Uint8Array): VineRequest {
   const keyEnd = codec.vineKeyEnd(body, 0, body.length);
-  if (keyEnd < 0 || body.length > codec.VINE_BODY_BYTES_MAX) throw malformedVine(`a body of ${body.length} bytes`);
+  if (keyEnd < 0 || body.length > codec.VINE_BODY_BYTES_MAX)
+    throw malformedVine(`the body is truncated or too large (${body.length} bytes)`);
   try {
     const args = v.parse(schema, JSON.parse(utf8.decode(body.subarray(keyEnd))));
     const key = utf8.decode(body.subarray(codec.VINE_KEY, keyEnd));
@@ -62,5 +63,5 @@ function parse(body: Uint8Array): VineRequest {
 }
 
 export function malformedVine(why: string): KeyvalError {
-  return new KeyvalError('KV_BAD_REQUEST', `VINE does not have its layout: ${why}`);
+  return new KeyvalError('KV_BAD_REQUEST', `malformed VINE request: ${why}`);
 }

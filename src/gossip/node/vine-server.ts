@@ -85,9 +85,9 @@ export class VineServer implements GossipListener {
       // After this deadline the client has failed over to another node. Applying its write now could overwrite the
       // client's later writes.
       const isLate = call.untilMs !== undefined && this.#context.ports.clock.monotonicMs() > call.untilMs;
-      if (isLate) this.#reply(call, { declined: 'read the request too late' });
+      if (isLate) this.#reply(call, { declined: 'received the request after its deadline' });
       else if (this.#gossip !== null) this.#serve(this.#gossip, call);
-      else this.#reply(call, { declined: this.#context.clusterMap ? 'is stopping' : 'belongs to no cluster yet' });
+      else this.#reply(call, { declined: this.#context.clusterMap ? 'is stopping' : 'has not joined a cluster yet' });
     } catch (error) {
       refuse(from, messageId, error);
     }
@@ -106,7 +106,7 @@ export class VineServer implements GossipListener {
       case VineCommand.members:
         return this.#reply(call, { members: gossip.members(), announced: [...this.#announced] });
       default:
-        throw malformedVine(`there is no command ${call.command}`);
+        throw malformedVine(`unknown command ${call.command}`);
     }
   }
 
@@ -135,16 +135,22 @@ export class VineServer implements GossipListener {
     const isNews = !isKnown || page.hasMore || page.changes.length > 0 || page.floor > after;
     if (isNews || waitMs === 0) return this.#reply(call, page);
     if (!this.#polls.add(from, key, waitMs, () => this.#reply({ from, messageId }, page)))
-      throw new KeyvalError('KV_OVERLOADED', 'too many listeners wait for gossip at this node');
+      throw new KeyvalError(
+        'KV_OVERLOADED',
+        'this node has too many pending long polls from gossip listeners; use fewer listeners',
+      );
   }
 
   #replyLater(call: Call, run: () => Promise<object>): void {
     if (this.#quorumCalls >= QUORUM_CALLS_MAX)
-      throw new KeyvalError('KV_OVERLOADED', `${QUORUM_CALLS_MAX} quorum calls are under way at this node`);
+      throw new KeyvalError(
+        'KV_OVERLOADED',
+        `this node has reached its limit of ${QUORUM_CALLS_MAX} concurrent quorum calls; retry later`,
+      );
     if ((this.#quorumCallsOf.get(call.from) ?? 0) >= QUORUM_CALLS_OF_ONE_MAX)
       throw new KeyvalError(
         'KV_OVERLOADED',
-        `this client has ${QUORUM_CALLS_OF_ONE_MAX} quorum calls under way; wait for some`,
+        `this client has reached its limit of ${QUORUM_CALLS_OF_ONE_MAX} concurrent quorum calls; wait for some to finish`,
       );
     const running = run();
     this.#countQuorumCalls(call.from, 1);

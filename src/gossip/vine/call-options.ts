@@ -42,7 +42,7 @@ export function checked<T extends object>(table: OptionTable<T>, options: T): T 
 
 export function wholeNumber(name: string, value: number, least: number, most: number): number {
   if (Number.isInteger(value) && value >= least && value <= most) return value;
-  throw usage(`${name} is a whole number from ${least} to ${most}, not ${shown(value)}`);
+  throw usage(`${name} must be an integer from ${least} to ${most}, got ${shown(value)}`);
 }
 
 function majorityOf(count: number): number {
@@ -57,7 +57,7 @@ export function quorumOf(options: QuorumOptions, needed: 'r' | 'w'): Quorum {
   const { n = DEFAULT_N, timeoutMs = QUORUM_TIMEOUT_MS } = checked(quorumTable, options);
   return {
     n: wholeNumber('quorum: n', n, 1, MEMBERS_MAX),
-    needed: wholeNumber(`quorum: with n = ${n}, ${needed}`, options[needed] ?? majorityOf(n), 1, n),
+    needed: wholeNumber(`quorum: ${needed} (with n = ${n})`, options[needed] ?? majorityOf(n), 1, n),
     timeoutMs: wholeNumber('quorum: timeoutMs', Math.ceil(timeoutMs), 1, TIMEOUT_MS_MAX),
   };
 }
@@ -65,20 +65,20 @@ export function quorumOf(options: QuorumOptions, needed: 'r' | 'w'): Quorum {
 export function readyTimeoutOf(options: VineReadyOptions): number {
   const { timeoutMs = Number.POSITIVE_INFINITY } = checked(readyTable, options);
   if (timeoutMs > 0) return timeoutMs;
-  throw usage(`ready: timeoutMs is above 0, not ${timeoutMs}`);
+  throw usage(`ready: timeoutMs must be greater than 0, got ${timeoutMs}`);
 }
 
 export function electionRulesOf(options: ElectionOptions, unixMs: number): ElectionRules {
   const { topic, total, min = majorityOf(total), expire = DEFAULT_EXPIRE_MS } = checked(electionTable, options);
   if (!isText(topic, TOPIC_BYTES_MAX))
-    throw usage(`election: topic is a string of 1 to ${TOPIC_BYTES_MAX} bytes, not ${shown(topic)}`);
-  wholeNumber('election: total, the number of voters,', total, 1, MEMBERS_MAX);
+    throw usage(`election: topic must be a string of 1 to ${TOPIC_BYTES_MAX} bytes, got ${shown(topic)}`);
+  wholeNumber('election: total (the number of voters)', total, 1, MEMBERS_MAX);
   // A majority ensures that only one value can win (V23).
-  wholeNumber('election: so that only one value can win, min', min, majorityOf(total), total);
+  wholeNumber('election: min (a majority of total, so that only one value can win)', min, majorityOf(total), total);
   const leftMs = msUntil(expire, unixMs);
   if (!(leftMs <= DURATION_MS_MAX))
     throw usage(
-      `election: expire is a date, milliseconds or a duration such as '30s', within three years, not ${shown(expire)}`,
+      `election: expire must be a date, a number of milliseconds or a duration such as '30s', at most three years from now, got ${shown(expire)}`,
     );
   return { topic, total, min, leftMs: Math.max(0, Math.ceil(leftMs)) };
 }

@@ -22,12 +22,12 @@ export function checkedKey(key: unknown): string {
   if (!isText(key, KEY_BYTES_MAX))
     throw new KeyvalError(
       'KV_BAD_KEY',
-      `a vine's key is a string of 1 to ${KEY_BYTES_MAX} bytes of UTF-8, not ${shown(key)}`,
+      `a vine key must be a string of 1 to ${KEY_BYTES_MAX} bytes of UTF-8, got ${shown(key)}`,
     );
   if (isReserved(key))
     throw new KeyvalError(
       'KV_BAD_KEY',
-      `the key ${JSON.stringify(key)} begins with U+0000, which is reserved for elections`,
+      `the key ${JSON.stringify(key)} starts with U+0000, which is reserved for elections`,
     );
   return key;
 }

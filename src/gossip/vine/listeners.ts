@@ -37,11 +37,12 @@ const NONE: ReadonlySet<Listener> = new Set();
  */
 export function interestOf(name: unknown, second: unknown, third: unknown): Interest {
   const event = name === 'gossip' ? 'data' : EVENTS.find((known) => known === name);
-  if (event === undefined) throw usage(`a vine has no event ${shown(name)}; it has gossip, ${EVENTS.join(', ')}`);
+  if (event === undefined)
+    throw usage(`unknown vine event ${shown(name)}; expected one of gossip, ${EVENTS.join(', ')}`);
   const hasKey = event === 'data' && typeof second !== 'function';
   const callback = hasKey ? third : second;
   if (typeof callback !== 'function' && !(hasKey && callback === undefined))
-    throw usage(`a listener for '${name}' is a function, not ${shown(callback)}`);
+    throw usage(`the listener for '${name}' must be a function, got ${shown(callback)}`);
   return { event, key: hasKey ? checkedKey(second) : null, callback: callback as Callback | undefined };
 }
 

@@ -355,7 +355,7 @@ export class SharedVine<IsRemote extends boolean = boolean> implements AsyncDisp
     const timeoutMs = readyTimeoutOf(options);
     const ready = Promise.all([this.#map.ready(), ...this.#writes]);
     const { promise: failed, reject } = Promise.withResolvers<never>();
-    const late = `the vine has met no other member within ${timeoutMs} ms; check addresses, cluster name, secret and firewall`;
+    const late = `the vine did not sync with another member within ${timeoutMs} ms; check the join addresses, cluster name, secret and firewall`;
     const timer = Number.isFinite(timeoutMs)
       ? this.#backend.timers.after(timeoutMs, () => reject(new KeyvalError('KV_DEADLINE', late)))
       : null;

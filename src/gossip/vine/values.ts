@@ -33,7 +33,7 @@ export function encodeValue(value: unknown, subject: string, bytesMax: number = 
   if (body.length > bytesMax)
     throw new KeyvalError(
       'KV_TOO_LARGE',
-      `the value for ${shown(subject)} has ${body.length} bytes; a vine takes ${bytesMax}`,
+      `the value for ${shown(subject)} is ${body.length} bytes, but the limit is ${bytesMax} bytes`,
     );
   return withTag(tag, body);
 }
@@ -50,7 +50,7 @@ function tagged(value: unknown, subject: string): [number, Uint8Array] {
   if (typeof value === 'string' && value.isWellFormed()) return [Tag.string, Buffer.from(value)];
   if (isUint8Array(value)) return [Buffer.isBuffer(value) ? Tag.buffer : Tag.bytes, value];
   try {
-    if (value === undefined) throw new Error('it is undefined; delete(key) removes a key');
+    if (value === undefined) throw new Error('got undefined; use delete(key) to remove a key');
     return [Tag.json, Buffer.from(JSON.stringify(value, refuseLoss))];
   } catch (cause) {
     const [why] = (cause instanceof Error ? cause.message : String(cause)).split('\n');
@@ -63,7 +63,9 @@ function tagged(value: unknown, subject: string): [number, Uint8Array] {
 function refuseLoss(this: Record<string, unknown>, name: string): unknown {
   const part = this[name]; // Read the original value, before `toJSON` converted it.
   if (isJson(part) || (part === undefined && !Array.isArray(this))) return part;
-  throw new Error(`${name === '' ? 'it' : `'${name}'`} is ${shown(part)}; convert that first`);
+  throw new Error(
+    `${name === '' ? 'the value' : `property '${name}'`} is ${shown(part)}, which JSON cannot preserve; convert it first`,
+  );
 }
 
 function isJson(part: unknown): boolean {

@@ -29,7 +29,8 @@ export class Voter {
   call(options: ElectionOptions): void {
     const rules = electionRulesOf(options, this.#backend.unixMs());
     const { topic } = rules;
-    if (this.#open.has(topic)) throw usage(`the election ${shown(topic)} is still open; give a new one another topic`);
+    if (this.#open.has(topic))
+      throw usage(`the election ${shown(topic)} is still open; wait for it to end or use a different topic`);
     const listeners = this.#listeners;
     const election = this.#backend.elections.open(rules, {
       // Emit synchronously. If the vine ended before a deferred emit, the quorum would count as handled although no
@@ -48,11 +49,15 @@ export class Voter {
   vote(topic: string, value: unknown): void {
     const open = this.#open.get(topic);
     if (open === undefined && !this.#past.has(topic))
-      throw usage(`there is no election ${shown(topic)} here; each voter calls election({ topic, total }) first`);
+      throw usage(
+        `this vine has no election ${shown(topic)}; each voter must call election({ topic, total }) before vote()`,
+      );
     const vote = encodeValue(value, topic, VOTE_BYTES_MAX);
     if (open === undefined || isSameValue(open.vote, vote)) return;
     if (open.vote !== null)
-      throw usage(`this vine has voted otherwise in the election ${shown(topic)}, and a vote is final`);
+      throw usage(
+        `this vine has already voted for a different value in the election ${shown(topic)}, and a vote is final`,
+      );
     open.vote = vote;
     open.election.vote(vote);
   }

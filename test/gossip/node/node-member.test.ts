@@ -27,7 +27,7 @@ gossiping(
 
 gossiping('only nodes that speak version 4 are joined and asked', { isUpgraded: true }, async (t, cluster, gossip) => {
   const [first, second] = cluster.seats as [Seat, Seat];
-  await t.throwsAsync(cluster.client.vine.get('k'), { code: 'KV_VERSION', message: /older than gossip/ });
+  await t.throwsAsync(cluster.client.vine.get('k'), { code: 'KV_VERSION', message: /does not support gossip/ });
   await cluster.roll(null, [first, second]);
   t.deepEqual([...gossip.at(first).member.joined], [second.address]);
   await cluster.client.vine.set('k', 1, { n: 2, w: 2 });

@@ -17,7 +17,7 @@ test('expire is a date or a duration', (t) => {
     t.is(electionRulesOf({ topic: 't', total: 1, expire }, NOW_MS).leftMs, 5000, `${expire}`);
   t.is(electionRulesOf({ topic: 't', total: 1, expire: new Date(0) }, NOW_MS).leftMs, 0);
   for (const expire of ['in 5', -1, Number.POSITIVE_INFINITY, new Date(Number.NaN)])
-    t.throws(() => electionRulesOf({ topic: 't', total: 1, expire }, NOW_MS), { message: /expire is/ });
+    t.throws(() => electionRulesOf({ topic: 't', total: 1, expire }, NOW_MS), { message: /expire must be/ });
 });
 
 test('V23: min is more than half of total', (t) => {

@@ -51,8 +51,8 @@ test('bad keys, values and events are refused', async (t) => {
   for (const key of ['', 1, 'é'.repeat(257), '\ud800', '\0vote/'])
     t.throws(() => vine.set(key as string, 1), { code: 'KV_BAD_KEY' });
   await t.throwsAsync(vine.set('', 1, {}), { code: 'KV_BAD_KEY' });
-  t.throws(() => vine.on('date' as 'data', () => 1), { message: /no event 'date'/ });
-  t.throws(() => vine.on('member', 'k' as never), { message: /is a function/ });
+  t.throws(() => vine.on('date' as 'data', () => 1), { message: /unknown vine event 'date'/ });
+  t.throws(() => vine.on('member', 'k' as never), { message: /must be a function/ });
   t.deepEqual(vine.keys(), []);
 });
 

@@ -78,20 +78,20 @@ export function checkWrite(key: string, value: Uint8Array | null): void {
   if (key === '' || (3 * key.length > KEY_BYTES_MAX && utf8(key).length > KEY_BYTES_MAX)) {
     throw new KeyvalError(
       'KV_BAD_KEY',
-      `a gossiped key has 1 to ${KEY_BYTES_MAX} bytes; ${shownKey(key)} has ${utf8(key).length}`,
+      `a gossip key must be 1 to ${KEY_BYTES_MAX} bytes long, but ${shownKey(key)} is ${utf8(key).length} bytes`,
     );
   }
   if (!key.isWellFormed()) {
     throw new KeyvalError(
       'KV_BAD_KEY',
-      `the key ${shownKey(key)} has half of a surrogate pair, which UTF-8 cannot hold`,
+      `the key ${shownKey(key)} contains an unpaired surrogate, which cannot be encoded as UTF-8`,
     );
   }
   const bytes = (value?.length ?? 0) - VALUE_TAG_BYTES;
   if (bytes > VALUE_BYTES_MAX) {
     throw new KeyvalError(
       'KV_TOO_LARGE',
-      `the value of ${shownKey(key)} has ${bytes} bytes; a gossiped value has at most ${VALUE_BYTES_MAX} (64 KiB)`,
+      `the value of ${shownKey(key)} is ${bytes} bytes, but the limit for gossip values is ${VALUE_BYTES_MAX} bytes (64 KiB)`,
     );
   }
 }

@@ -76,10 +76,10 @@ export class GossipMap {
    */
   write(key: string, value: Uint8Array | null, above: Stamp | null = null): Entry {
     if (!this.#hasRoom({ key, value }, 1)) {
-      const held = `${this.valueCount} values, ${this.#deletions.size} deletions (kept for an hour) and ${this.bytes} bytes`;
+      const held = `${this.valueCount} values, ${this.#deletions.size} tombstones (retained for at least an hour) and ${this.bytes} bytes`;
       throw new KeyvalError(
         'KV_OUT_OF_MEMORY',
-        `${shownKey(key)} does not fit: the gossiped map takes ${KEYS_MAX} keys and 64 MiB, and holds ${held}; delete keys, or use fewer`,
+        `cannot write ${shownKey(key)}: the gossiped map is limited to ${KEYS_MAX} keys and 64 MiB, and already holds ${held}; delete keys or use fewer distinct keys`,
       );
     }
     const { timeMs, counter, writer } = stampAbove(newestOf([this.get(key), above]), this.#time.nowMs, this.#writer);

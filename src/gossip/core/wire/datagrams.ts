@@ -212,7 +212,7 @@ export class Datagrams {
   }
 
   #emit(datagram: Uint8Array, to: string): void {
-    assert(datagram.length <= DATAGRAM_BYTES_MAX, 'a datagram has at most 1,200 bytes');
+    assert(datagram.length <= DATAGRAM_BYTES_MAX, 'a gossip datagram must not exceed 1,200 bytes');
     const { counts, ports, isStopped } = this.#context;
     if (isStopped) return;
     counts.datagramsSent += 1;

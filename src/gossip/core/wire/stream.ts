@@ -60,7 +60,7 @@ export class Stream implements ChannelHandler {
     this.calledAt = address;
     this.#write(this.#handshake.greeting(Kind.hello, nonce));
     const challenge = await this.#greeting(Kind.challenge);
-    if (challenge.nonce !== nonce) throw this.#fail('the greeting was replayed');
+    if (challenge.nonce !== nonce) throw this.#fail('the handshake reply has the wrong nonce and may be a replay');
     this.#keys = this.#handshake.keys(challenge, true);
   }
 
@@ -89,7 +89,7 @@ export class Stream implements ChannelHandler {
     const message = plain && decode(layout, plain);
     if (message !== null) return message;
     this.#context.refuse('a message is damaged, replayed or too large', this.#channel.remoteAddress);
-    throw this.#fail('a message could not be read');
+    throw this.#fail('received a corrupt, replayed or oversized message');
   }
 
   /** Resolves when the socket's write buffer has drained or the connection has closed. */
@@ -130,14 +130,14 @@ export class Stream implements ChannelHandler {
 
   /** Handles the closing of the socket. Data that has already been received can still be read. */
   ended(error: Error | null): void {
-    this.failure ??= error?.message ?? 'the other side closed the connection';
+    this.failure ??= error?.message ?? 'the peer closed the connection';
     this.#closed(this);
     this.#wake();
   }
 
   async #greeting(kind: number): Promise<VerifiedGreeting> {
     const greeting = this.#handshake.read(await this.#read(GREETING_BYTES), kind, this.#channel.remoteAddress);
-    if (greeting === null) throw this.#fail('no member of this cluster answers');
+    if (greeting === null) throw this.#fail('the peer sent an invalid gossip handshake');
     this.id = greeting.id;
     return greeting;
   }
@@ -152,7 +152,7 @@ export class Stream implements ChannelHandler {
     this.#wanted = count;
     this.#throttle();
     await this.#until(() => this.#unread >= count);
-    if (this.#context.isStopped) throw this.#fail('the member has ended');
+    if (this.#context.isStopped) throw this.#fail('this gossip member has shut down');
     const all = this.#chunks.length === 1 ? (this.#chunks[0] as Uint8Array) : joined(this.#chunks);
     this.#chunks = all.length > count ? [all.subarray(count)] : [];
     this.#unread -= count;
@@ -170,7 +170,9 @@ export class Stream implements ChannelHandler {
 
   async #until(isDone: () => boolean): Promise<void> {
     if (isDone()) return;
-    const timer = this.#context.after(this.timeoutMs, () => this.#fail(`no answer within ${this.timeoutMs} ms`));
+    const timer = this.#context.after(this.timeoutMs, () =>
+      this.#fail(`the peer did not respond within ${this.timeoutMs} ms`),
+    );
     while (!isDone() && this.failure === null) await new Promise<void>((resolve) => this.#waiters.push(resolve));
     timer.cancel();
     if (!isDone()) throw new StreamError(this.failure as string);

@@ -41,7 +41,7 @@ export class Streams {
       const stream = await this.#dial(address);
       if (isReached || !member.answeredAs(stream.id, address)) {
         stream.close();
-        throw new StreamError('another incarnation answers');
+        throw new StreamError('a different process replied at this address, or another address connected first');
       }
       isReached = true;
       return stream;
@@ -51,7 +51,7 @@ export class Streams {
       return null;
     });
     member.connectsAt = stream?.calledAt ?? null;
-    if (stream === null) throw new StreamError(`${member.name} answers at none of its addresses`);
+    if (stream === null) throw new StreamError(`member ${member.name} is not reachable at any of its addresses`);
     return named(stream, purpose);
   }
 
@@ -81,10 +81,12 @@ export class Streams {
 
   async #dial(address: string): Promise<Stream> {
     const parsed = parseAddress(address);
-    if (parsed === null) throw new StreamError('this is no address');
+    if (parsed === null) throw new StreamError('the address is not a valid host:port');
     if (!this.#handshake.talksTo(address))
-      throw new StreamError('without a secret only private and loopback addresses are called');
-    if (this.#context.isStopped) throw new StreamError('the member has ended');
+      throw new StreamError(
+        'gossip without a secret connects only to private and loopback addresses; configure a secret',
+      );
+    if (this.#context.isStopped) throw new StreamError('this gossip member has shut down');
     let stream!: Stream;
     const handlerOf = (channel: Channel): Stream => {
       stream = this.#streamOn(channel);
@@ -96,7 +98,9 @@ export class Streams {
     if (this.#context.isStopped) stream.close();
     await stream.greet(address).catch((error: Error) => {
       streamFailed(error);
-      throw new StreamError(`${error.message}; is it a member with the same cluster name and secret?`);
+      throw new StreamError(
+        `${error.message}; check that the peer is a gossip member with the same cluster name and secret`,
+      );
     });
     return stream;
   }

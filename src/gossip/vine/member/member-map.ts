@@ -95,7 +95,7 @@ export class MemberMap implements MapBackend<false>, GossipListener {
     if (bytes > MAP_BYTES_MAX || (isNew && this.#early.size >= KEYS_MAX))
       throw new KeyvalError(
         'KV_OUT_OF_MEMORY',
-        `no room for ${shown(key)}: a vine holds ${KEYS_MAX} keys and ${MAP_BYTES_MAX} bytes`,
+        `cannot write ${shown(key)}: a vine is limited to ${KEYS_MAX} keys and ${MAP_BYTES_MAX} bytes`,
       );
     this.#earlyBytes = bytes;
     this.#early.set(key, value);
@@ -141,7 +141,7 @@ export class MemberMap implements MapBackend<false>, GossipListener {
     if (this.#member?.isSynced) return call(this.#member, quorum);
     const { timeoutMs } = quorum;
     const synced = Promise.withResolvers<number>();
-    const late = `no quorum for ${shown(key)}: this member has not joined the others within ${timeoutMs} ms; await ready() first`;
+    const late = `no quorum for ${shown(key)}: this member did not sync with the group within ${timeoutMs} ms; await ready() first`;
     const timer = this.#timers.after(timeoutMs, () => synced.reject(new KeyvalError('KV_NO_QUORUM', late)));
     const waitedMs = await this.#wait(synced).finally(() => timer.cancel());
     return call(this.#member as Member, { ...quorum, timeoutMs: Math.max(1, timeoutMs - waitedMs) });

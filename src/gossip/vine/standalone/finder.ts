@@ -31,7 +31,9 @@ export class Finder {
     const { host } = this.#bound;
     const usable = found.filter((address) => host === '::' || address.startsWith('[') === host.includes(':'));
     if (usable.length > 0 || found.length === 0) return usable;
-    throw new Error(`${found[0]} cannot be reached from ${host}; listen without a host for both IPv4 and IPv6`);
+    throw new Error(
+      `${found[0]} cannot be reached from ${host}; call listen() without a host to use both IPv4 and IPv6`,
+    );
   }
 
   #search(group: Address): MulticastSearch {

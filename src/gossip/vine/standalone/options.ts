@@ -74,7 +74,7 @@ export function settingsOf(options: VineOptions, report: (error: unknown) => voi
   const { name, cluster = DEFAULT_CLUSTER, secret, dnsServers = [], logLevel = 'warn', log } = checked(table, options);
   const advertise = [options.advertise ?? []].flat().map((address) => ipOf('advertise', address, 0));
   if (advertise.length > ADDRESSES_MAX)
-    throw usage(`Vine: advertise takes ${ADDRESSES_MAX} addresses, not ${advertise.length}`);
+    throw usage(`Vine: advertise accepts at most ${ADDRESSES_MAX} addresses, got ${advertise.length}`);
   return {
     name,
     cluster,
@@ -88,7 +88,7 @@ export function settingsOf(options: VineOptions, report: (error: unknown) => voi
 function ipOf(option: string, given: string, port: number): Address {
   const address = parseAddress(given, port);
   if (address === null || !isIp(address.host) || isWildcard(address.host))
-    throw usage(`Vine: ${option} takes a machine's IP address, with or without a port, not ${shown(given)}`);
+    throw usage(`Vine: ${option} must be a specific IP address with an optional port, got ${shown(given)}`);
   return { host: address.host, port: address.port || port };
 }
 

@@ -42,7 +42,7 @@ function isDigits(given: unknown): boolean {
 }
 
 function portOf(method: Method, port: number): number {
-  return wholeNumber(`${method}: a port`, port, method === 'listen' ? 0 : 1, PORT_MAX);
+  return wholeNumber(`${method}: port`, port, method === 'listen' ? 0 : 1, PORT_MAX);
 }
 
 function placesOf(method: Method, given: readonly unknown[]): Places {
@@ -54,7 +54,9 @@ function placesOf(method: Method, given: readonly unknown[]): Places {
     else if (typeof part === 'number' && port === undefined) port = portOf(method, part);
     else if (typeof part === 'function' && callback === undefined) callback = part as () => unknown;
     else if (part !== undefined)
-      throw usage(`${method} takes a host, one port and one callback, and has no use for ${shown(part)}`);
+      throw usage(
+        `${method}: unexpected argument ${shown(part)}; expected a host, at most one port and at most one callback`,
+      );
   }
   return { hosts, port, callback };
 }
@@ -75,8 +77,9 @@ export function listenPlaceOf(given: readonly unknown[]): {
   if (host === undefined) return { host: null, port: port ?? 0, callback };
   const address = hosts.length === 1 ? parseAddress(host, port ?? 0) : null;
   if (address === null)
-    throw usage(`listen takes one host, host:port or [v6]:port, not ${hosts.map(shown).join(' and ')}`);
-  if (port !== undefined && port !== address.port) throw usage(`listen: ${shown(host)} and ${port} name two ports`);
+    throw usage(`listen: expected a single host, host:port or [IPv6]:port, got ${hosts.map(shown).join(' and ')}`);
+  if (port !== undefined && port !== address.port)
+    throw usage(`listen: the port in ${shown(host)} conflicts with the port argument ${port}`);
   return { ...address, callback };
 }
 
@@ -85,12 +88,13 @@ export function joinPlacesOf(given: readonly unknown[]): Places {
   // An empty list of hosts is valid and joins nothing, because the first member of a group has no seeds.
   if (places.hosts.length === 0 && given.some((one) => Array.isArray(one) && one.length === 0))
     return { ...places, port: undefined };
-  if (places.hosts.length === 0 && places.port === undefined) throw usage(`join needs a port, or ${JOIN_RULE}`);
+  if (places.hosts.length === 0 && places.port === undefined)
+    throw usage(`join: no address given; expected a port, or ${JOIN_RULE}`);
   return places;
 }
 
 export function joinSourceOf(host: string, port?: number): JoinSource {
   const source = parseJoinSource(host, port);
-  if (source === null) throw usage(`join takes ${JOIN_RULE}, not ${shown(host)}`);
+  if (source === null) throw usage(`join: invalid address ${shown(host)}; expected ${JOIN_RULE}`);
   return source;
 }

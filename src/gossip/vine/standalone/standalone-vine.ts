@@ -83,7 +83,7 @@ export class StandaloneVine extends SharedVine<false> {
     this.mustBeOpen();
     const { host, port, callback } = listenPlaceOf(place);
     if (this.#starting !== null)
-      throw usage('the vine listens already; call listen once, before join or right after it');
+      throw usage('the vine is already listening; call listen() only once, before join() or immediately after it');
     this.#starting = this.#start(host, port).catch((error) => this.fail(error));
     this.#callAfter(this.#starting, callback);
     return this;
@@ -113,7 +113,7 @@ export class StandaloneVine extends SharedVine<false> {
     const isAnonymous = cluster === DEFAULT_CLUSTER && secret === null;
     if (isAnonymous && sources.some(({ kind }) => kind === 'multicast'))
       throw usage(
-        "join('multicast') needs Vine({ cluster }) or Vine({ secret }), or the maps of strangers in this network would merge",
+        "join('multicast') requires Vine({ cluster }) or Vine({ secret }); otherwise unrelated applications on this network would merge their maps",
       );
     if (this.#member === null) this.#earlyJoins.push(places);
     else this.#member.join(places);

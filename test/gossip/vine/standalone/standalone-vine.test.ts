@@ -169,6 +169,6 @@ test('wrong options and calls out of order are named', async (t) => {
   await t.throwsAsync(idle(t).ready(), { message: /listen or join first/ });
   const vine = await listening(t, { advertise: '127.0.0.9' });
   t.deepEqual(vine.members()[0]?.addresses, [`127.0.0.9:${portOf(vine)}`]);
-  t.throws(() => vine.listen('127.0.0.1'), { message: /listens already/ });
+  t.throws(() => vine.listen('127.0.0.1'), { message: /already listening/ });
   t.throws(() => vine.join('http://a'), { code: 'KV_USAGE' });
 });
