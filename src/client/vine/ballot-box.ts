@@ -29,9 +29,9 @@ export interface BallotBox {
   readonly choices: readonly Choice[];
 }
 
-export function nextBox({ min, total }: ElectionRules, former: BallotBox | null): BallotBox {
-  const lastDone = former?.state === 'done' ? former.round : (former?.lastDone ?? 0);
-  return { round: (former?.round ?? 0) + 1, lastDone, min, total, state: 'open', choices: [] };
+export function nextBox({ min, total }: ElectionRules, previous: BallotBox | null): BallotBox {
+  const lastDone = previous?.state === 'done' ? previous.round : (previous?.lastDone ?? 0);
+  return { round: (previous?.round ?? 0) + 1, lastDone, min, total, state: 'open', choices: [] };
 }
 
 /**
@@ -54,9 +54,9 @@ export function parseBox(key: string, text: string): BallotBox {
   let cause: unknown;
   try {
     const box = JSON.parse(text) as BallotBox;
-    const isWhole = box.choices.every(({ value, voters }) => typeof value === 'string' && Array.isArray(voters));
+    const isWellFormed = box.choices.every(({ value, voters }) => typeof value === 'string' && Array.isArray(voters));
     const hasWinner = box.state !== 'decided' || box.choices.length === 1;
-    if (isWhole && hasWinner && STATES.includes(box.state) && box.round >= 1) return box;
+    if (isWellFormed && hasWinner && STATES.includes(box.state) && box.round >= 1) return box;
   } catch (error) {
     cause = error;
   }

@@ -21,11 +21,11 @@ import { pause } from './pause.ts';
 
 /** How long the election's key is retained after the deadline, for voters that arrive late or need to take over. */
 const KEPT_MS = 3_600_000;
-const LOOK_MS = 250;
+const POLL_MS = 250;
 const LOCK_WAIT_MS = 10_000;
 
 /** Identifies the election whose `quorum` listener is running in the current async context. */
-const telling = new AsyncLocalStorage<ClusterElection>();
+const runningListener = new AsyncLocalStorage<ClusterElection>();
 
 export interface Voter {
   readonly kv: Client;
@@ -34,7 +34,7 @@ export interface Voter {
   readonly timers: Timers;
 }
 
-interface Found {
+interface StoredElection {
   readonly box: BallotBox;
   readonly revision: bigint;
   /** The time until the election's deadline, in milliseconds. Negative once the deadline has passed. */
@@ -59,10 +59,10 @@ export class ClusterElection implements OpenElection {
   #choice: string | null = null;
   #lock: Lock | null = null;
   #isDecided = false;
-  #isTold = false;
+  #wasNotified = false;
   #isOver = false;
   /** Stops waiting for the `quorum` listener. The argument is true if the listener's action counts as complete. */
-  #endTelling: ((hasFinished: boolean) => void) | null = null;
+  #stopWaitingForListener: ((hasFinished: boolean) => void) | null = null;
 
   constructor(voter: Voter, rules: ElectionRules, listener: ElectionListener) {
     this.#voter = voter;
@@ -83,8 +83,8 @@ export class ClusterElection implements OpenElection {
    * the listener is still running at the end of this event-loop turn, another voter takes over.
    */
   end(): void {
-    if (telling.getStore() === this) this.#endTelling?.(true);
-    else this.#voter.timers.atTurnEnd(() => this.#endTelling?.(false));
+    if (runningListener.getStore() === this) this.#stopWaitingForListener?.(true);
+    else this.#voter.timers.atTurnEnd(() => this.#stopWaitingForListener?.(false));
     this.#ending.abort();
     this.#wake.abort();
   }
@@ -95,17 +95,17 @@ export class ClusterElection implements OpenElection {
       try {
         await this.#step();
       } catch (error) {
-        await this.#stumbled(error as KeyvalError);
+        await this.#onStepError(error as KeyvalError);
       }
     }
     await this.#unlock();
   }
 
-  async #stumbled(error: KeyvalError): Promise<void> {
-    const mayPass =
+  async #onStepError(error: KeyvalError): Promise<void> {
+    const isTransient =
       error.retryable || error.outcome === 'unknown' || ['KV_FENCED', 'KV_NO_SESSION'].includes(error.code);
     const hasTime = this.#leftMs + (this.#isDecided && this.#choice !== null ? KEPT_MS : 0) > 0;
-    if (error.code === 'KV_LOCK_BUSY' || (mayPass && hasTime)) await this.#rest(LOOK_MS);
+    if (error.code === 'KV_LOCK_BUSY' || (isTransient && hasTime)) await this.#sleep(POLL_MS);
     else this.#finish(() => this.#listener.failed(error));
   }
 
@@ -116,7 +116,7 @@ export class ClusterElection implements OpenElection {
   async #step(): Promise<void> {
     const found = await this.#read();
     if (this.#round === 0 && !isCurrent(found)) return this.#openNext(found);
-    if (this.#round === 0) this.#enter(found as Found);
+    if (this.#round === 0) this.#enter(found as StoredElection);
     if (found?.box.round !== this.#round) return this.#conclude(this.#isDecided || found?.box.lastDone === this.#round);
     const { state } = found.box;
     if (state === 'open') return this.#whileOpen(found);
@@ -124,13 +124,13 @@ export class ClusterElection implements OpenElection {
     this.#conclude(state === 'done');
   }
 
-  async #openNext(former: Found | null): Promise<void> {
+  async #openNext(previous: StoredElection | null): Promise<void> {
     const leftMs = this.#leftMs;
-    if (leftMs <= 0) return this.#conclude(former?.box.state === 'done');
-    await this.#write({ revision: former?.revision ?? 0n, leftMs }, nextBox(this.#rules, former?.box ?? null));
+    if (leftMs <= 0) return this.#conclude(previous?.box.state === 'done');
+    await this.#write({ revision: previous?.revision ?? 0n, leftMs }, nextBox(this.#rules, previous?.box ?? null));
   }
 
-  #enter({ box, leftMs }: Found): void {
+  #enter({ box, leftMs }: StoredElection): void {
     const { topic, min, total } = this.#rules;
     if (box.min !== min || box.total !== total) {
       const text = `the election '${topic}' was started with min ${box.min} and total ${box.total}, but this voter passed min ${min} and total ${total}; all voters must use the same values`;
@@ -140,13 +140,13 @@ export class ClusterElection implements OpenElection {
     this.#untilMs = this.#voter.clock.monotonicMs() + leftMs;
   }
 
-  async #whileOpen(found: Found): Promise<void> {
+  async #whileOpen(found: StoredElection): Promise<void> {
     const { box, leftMs } = found;
     if (leftMs <= 0) return this.#write(found, { ...box, state: 'expired', choices: [] });
     const next = this.#choice === null ? null : withVote(box, this.#voter.name, this.#choice);
     if (next === null) {
       await this.#unlock();
-      return this.#rest(Math.min(LOOK_MS, leftMs));
+      return this.#sleep(Math.min(POLL_MS, leftMs));
     }
     // A voter that is shutting down casts its vote without taking the lock, so another voter gets the `quorum` event.
     if (next.state === 'open' || this.#ending.signal.aborted) return this.#write(found, next);
@@ -154,18 +154,18 @@ export class ClusterElection implements OpenElection {
     await this.#write(found, next, this.#lock);
   }
 
-  async #whileDecided(found: Found): Promise<void> {
+  async #whileDecided(found: StoredElection): Promise<void> {
     this.#isDecided = true;
-    if (this.#isTold) return this.#write(found, { ...found.box, state: 'done', choices: [] });
-    if (this.#choice === null && this.#voter.clock.monotonicMs() < this.#ownUntilMs) return this.#rest(LOOK_MS);
+    if (this.#wasNotified) return this.#write(found, { ...found.box, state: 'done', choices: [] });
+    if (this.#choice === null && this.#voter.clock.monotonicMs() < this.#ownUntilMs) return this.#sleep(POLL_MS);
     if (this.#choice === null || this.#ending.signal.aborted) return this.#conclude(true);
     if (!this.#lock?.held) return this.#takeLock(LOCK_WAIT_MS);
     const { value, voters } = found.box.choices[0] as Choice;
     const decision = { value: fromBase64(value), voters, token: this.#lock.token };
-    this.#isTold = true;
+    this.#wasNotified = true;
     const hasFinished = await new Promise<boolean>((resolve) => {
-      this.#endTelling = resolve;
-      void telling.run(this, () => this.#listener.quorum(decision)).then(() => resolve(true));
+      this.#stopWaitingForListener = resolve;
+      void runningListener.run(this, () => this.#listener.quorum(decision)).then(() => resolve(true));
     });
     this.#isOver = !hasFinished;
   }
@@ -174,25 +174,25 @@ export class ClusterElection implements OpenElection {
     this.#finish(() => (hadQuorum ? this.#listener.closed() : this.#listener.expired()));
   }
 
-  #finish(tell: () => void): void {
+  #finish(notify: () => void): void {
     this.#isOver = true;
-    if (!this.#isTold && !this.#ending.signal.aborted) tell();
+    if (!this.#wasNotified && !this.#ending.signal.aborted) notify();
   }
 
-  async #rest(ms: number): Promise<void> {
+  async #sleep(ms: number): Promise<void> {
     this.#isOver = this.#ending.signal.aborted;
     if (!this.#isOver) await pause(this.#voter.timers, ms, this.#wake.signal);
     this.#wake = new AbortController();
   }
 
-  async #read(): Promise<Found | null> {
+  async #read(): Promise<StoredElection | null> {
     const entry = await this.#voter.kv.getEntry(this.#key, { reads: 'strict' });
     if (entry === null) return null;
     return { box: parseBox(this.#key, entry.value), revision: entry.revision, leftMs: (entry.ttlMs ?? 1) - KEPT_MS };
   }
 
   /** Writes the election state with compare-and-set. The result is ignored, because the next step rereads the key. */
-  async #write({ revision, leftMs }: Omit<Found, 'box'>, box: BallotBox, fence?: Lock): Promise<void> {
+  async #write({ revision, leftMs }: Omit<StoredElection, 'box'>, box: BallotBox, fence?: Lock): Promise<void> {
     const options = { ttlMs: Math.ceil(leftMs + KEPT_MS), ...(fence && { fence }) };
     await this.#voter.kv.cas(this.#key, revision, JSON.stringify(box), options);
   }
@@ -213,6 +213,6 @@ export class ClusterElection implements OpenElection {
 }
 
 /** Returns true if a voter arriving now should join the stored election rather than start the topic's next round. */
-function isCurrent(found: Found | null): boolean {
+function isCurrent(found: StoredElection | null): boolean {
   return found !== null && found.box.state !== 'expired' && (found.leftMs > 0 || found.box.state === 'decided');
 }

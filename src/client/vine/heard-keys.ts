@@ -16,16 +16,16 @@ export class HeardKeys {
   /** The timestamps of the deletions delivered to the listener, oldest first. */
   readonly #deletions: Map<string, WireStamp> = new Map();
   /** The keys for which the current node has not yet shown a state at least as new as the one the listener received. */
-  #doubtedValues: Set<string> = new Set();
-  #doubtedDeletions: Set<string> = new Set();
+  #unverifiedValues: Set<string> = new Set();
+  #unverifiedDeletions: Set<string> = new Set();
 
   get hasDoubts(): boolean {
-    return this.#doubtedValues.size > 0;
+    return this.#unverifiedValues.size > 0;
   }
 
   doubtAll(): void {
-    this.#doubtedValues = new Set(this.#values.keys());
-    this.#doubtedDeletions = new Set(this.#deletions.keys());
+    this.#unverifiedValues = new Set(this.#values.keys());
+    this.#unverifiedDeletions = new Set(this.#deletions.keys());
   }
 
   /**
@@ -33,16 +33,16 @@ export class HeardKeys {
    * rotate through all such keys.
    */
   nextDoubts(count: number): Doubt[] {
-    const keys = firstOf(this.#doubtedValues, count);
+    const keys = firstOf(this.#unverifiedValues, count);
     for (const key of keys) {
-      this.#doubtedValues.delete(key);
-      this.#doubtedValues.add(key);
+      this.#unverifiedValues.delete(key);
+      this.#unverifiedValues.add(key);
     }
     return keys.map((key) => ({ key, since: this.#values.get(key) as WireStamp }));
   }
 
   forget(key: string): void {
-    this.#doubtedValues.delete(key);
+    this.#unverifiedValues.delete(key);
     this.#values.delete(key);
   }
 
@@ -50,8 +50,8 @@ export class HeardKeys {
   take(change: WireChange): boolean {
     const { key, value, stamp } = change;
     if (this.#isOlder(change)) return false;
-    this.#doubtedValues.delete(key);
-    this.#doubtedDeletions.delete(key);
+    this.#unverifiedValues.delete(key);
+    this.#unverifiedDeletions.delete(key);
     this.#deletions.delete(key);
     const hadValue = this.#values.delete(key);
     (value === null ? this.#deletions : this.#values).set(key, stamp);
@@ -64,14 +64,14 @@ export class HeardKeys {
    * the timestamp of the value that it removed, so on a tie the deletion wins.
    */
   #isOlder({ key, stamp }: WireChange): boolean {
-    if (this.#doubtedValues.has(key)) return compareWireStamps(stamp, this.#values.get(key) as WireStamp) < 0;
-    return this.#doubtedDeletions.has(key) && compareWireStamps(stamp, this.#deletions.get(key) as WireStamp) <= 0;
+    if (this.#unverifiedValues.has(key)) return compareWireStamps(stamp, this.#values.get(key) as WireStamp) < 0;
+    return this.#unverifiedDeletions.has(key) && compareWireStamps(stamp, this.#deletions.get(key) as WireStamp) <= 0;
   }
 
   #forgetDeletions(): void {
     for (const key of firstOf(this.#deletions.keys(), DELETIONS_KEPT / 10)) {
       this.#deletions.delete(key);
-      this.#doubtedDeletions.delete(key);
+      this.#unverifiedDeletions.delete(key);
     }
   }
 }

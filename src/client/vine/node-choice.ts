@@ -11,15 +11,15 @@ import { isNodeLost, VineNode } from './vine-node.ts';
 
 export class NodeChoice {
   readonly #dispatcher: Dispatcher;
-  readonly #given: readonly string[];
+  readonly #preferredEndpoints: readonly string[];
   /** The connections to nodes that have failed. These nodes are tried last. */
   readonly #failed: WeakSet<NodeLink> = new WeakSet();
   #chosen: VineNode | null = null;
   #searching: Promise<VineNode> | null = null;
 
-  constructor(dispatcher: Dispatcher, given: readonly string[]) {
+  constructor(dispatcher: Dispatcher, preferredEndpoints: readonly string[]) {
     this.#dispatcher = dispatcher;
-    this.#given = given;
+    this.#preferredEndpoints = preferredEndpoints;
   }
 
   /**
@@ -59,20 +59,22 @@ export class NodeChoice {
     }
     if (best?.link !== this.#chosen?.link) this.#chosen?.leave();
     this.#chosen = best;
-    if (best === null) throw noNode(errors);
+    if (best === null) throw noNodeError(errors);
     return best;
   }
 
   #candidates(): NodeLink[] {
     const { links, ports } = this.#dispatcher;
     const rankOf = (link: NodeLink): number =>
-      (this.#failed.has(link) ? 2 : 0) + (this.#given.includes(link.endpoint) ? 0 : 1) + ports.random.u32() / 2 ** 32;
+      (this.#failed.has(link) ? 2 : 0) +
+      (this.#preferredEndpoints.includes(link.endpoint) ? 0 : 1) +
+      ports.random.u32() / 2 ** 32;
     const ranked = links.map((link) => ({ link, rank: link === this.#chosen?.link ? -1 : rankOf(link) }));
     return ranked.sort((one, other) => one.rank - other.rank).map(({ link }) => link);
   }
 }
 
-function noNode(errors: readonly KeyvalError[]): KeyvalError {
+function noNodeError(errors: readonly KeyvalError[]): KeyvalError {
   const [first] = errors;
   if (first !== undefined && !errors.some(isNodeLost)) return first;
   const reasons = errors.slice(0, 5).map(({ message }) => message);

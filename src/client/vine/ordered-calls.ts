@@ -66,7 +66,7 @@ export class OrderedCalls {
       try {
         await this.#sendBatch(await this.#choice.node());
       } catch (error) {
-        this.#queue = this.#queue.filter((call) => this.#outlives(call, error as KeyvalError));
+        this.#queue = this.#queue.filter((call) => this.#keepOrReject(call, error as KeyvalError));
         if (this.#queue.length > 0) await pause(this.#ports.timers, RETRY_MS, signal);
       }
     }
@@ -90,7 +90,7 @@ export class OrderedCalls {
     const answers: Promise<unknown>[] = [];
     for (const call of this.#nextBatch()) {
       const answer = send(node, call);
-      if (call.args.quorum !== undefined) answer.then(call.resolve, (error) => this.#quorumFailed(node, call, error));
+      if (call.args.quorum !== undefined) answer.then(call.resolve, (error) => this.#onQuorumError(node, call, error));
       else {
         plain.push(call);
         answers.push(answer);
@@ -113,14 +113,14 @@ export class OrderedCalls {
    * Retries or rejects a failed quorum call. Quorum calls run outside the batch so that they do not block other calls.
    * A write that may have been applied is not retried, because it could overwrite a later, completed write (V22).
    */
-  #quorumFailed(node: VineNode, call: Call, error: KeyvalError): void {
+  #onQuorumError(node: VineNode, call: Call, error: KeyvalError): void {
     if (isNodeLost(error)) this.#choice.lost(node);
     if (call.isInDoubt) fail(call, error);
-    else if (this.#outlives(call, error)) this.#add(call);
+    else if (this.#keepOrReject(call, error)) this.#add(call);
   }
 
   /** Returns true if the call should be retried after `error`. Otherwise rejects the call and returns false. */
-  #outlives(call: Call, error: KeyvalError): boolean {
+  #keepOrReject(call: Call, error: KeyvalError): boolean {
     const waitedMs = this.#ports.clock.monotonicMs() - Math.max(call.calledAtMs, this.#answeredAtMs);
     if (isNodeLost(error) && waitedMs < this.#timeoutMs) return true;
     fail(call, isNodeLost(error) ? new KeyvalError('KV_UNREACHABLE', error.message) : error);

@@ -78,11 +78,11 @@ export class RemoteMap implements MapBackend<true> {
   }
 
   watch(key: string | null, changed: (change: Change) => void, failed: Failed): Unwatch {
-    return this.#watch((tell) => changeWatch(key ?? '', (change) => tell(changeOf(change))), changed, failed);
+    return this.#watch((notify) => changeWatch(key ?? '', (change) => notify(changeOf(change))), changed, failed);
   }
 
   watchMembers(changed: (member: MemberInfo) => void, failed: Failed): Unwatch {
-    return this.#watch((tell) => memberWatch(this.#timers, tell), changed, failed);
+    return this.#watch((notify) => memberWatch(this.#timers, notify), changed, failed);
   }
 
   async end(): Promise<void> {
@@ -90,7 +90,7 @@ export class RemoteMap implements MapBackend<true> {
     this.#calls.end();
   }
 
-  #watch<T>(stepOf: (tell: (news: T) => void) => WatchStep, changed: (news: T) => void, failed: Failed): Unwatch {
+  #watch<T>(stepOf: (notify: (news: T) => void) => WatchStep, changed: (news: T) => void, failed: Failed): Unwatch {
     const step = stepOf((news) => {
       if (this.#watches.has(unwatch)) changed(news);
     });

@@ -8,7 +8,7 @@ import { NO_PARTITION, requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 
 /** The reply timeout. The node replies from memory, so the client switches nodes if a reply takes longer. */
-const PATIENCE_MS = 1500;
+const REPLY_TIMEOUT_MS = 1500;
 /**
  * After this long without a reply, the client sends a new hello, because its estimate of the node's clock may have
  * drifted.
@@ -21,10 +21,10 @@ export class VineNode {
   readonly link: NodeLink;
   readonly #dispatcher: Dispatcher;
   readonly #incarnation: string | null;
-  readonly #underWay: Set<AbortController> = new Set();
+  readonly #inFlight: Set<AbortController> = new Set();
   /** A lower bound on how far the node's monotonic clock is ahead of the client's. Null until the first reply. */
   #aheadMs: number | null = null;
-  #heardAtMs = 0;
+  #lastReplyMs = 0;
 
   constructor(dispatcher: Dispatcher, link: NodeLink) {
     this.#dispatcher = dispatcher;
@@ -33,7 +33,7 @@ export class VineNode {
   }
 
   get isFresh(): boolean {
-    return this.#dispatcher.ports.clock.monotonicMs() - this.#heardAtMs < FRESH_MS;
+    return this.#dispatcher.ports.clock.monotonicMs() - this.#lastReplyMs < FRESH_MS;
   }
 
   /**
@@ -54,21 +54,21 @@ export class VineNode {
         'KV_VERSION',
         `${link.endpoint} runs a version that does not support gossip; upgrade it to use kv.vine`,
       );
-    const patientUntilMs = clock.monotonicMs() + PATIENCE_MS;
-    const bound = this.#aheadMs === null ? {} : { untilMs: Math.floor(patientUntilMs + this.#aheadMs) };
-    this.#underWay.add(stop);
+    const replyDeadlineMs = clock.monotonicMs() + REPLY_TIMEOUT_MS;
+    const bound = this.#aheadMs === null ? {} : { untilMs: Math.floor(replyDeadlineMs + this.#aheadMs) };
+    this.#inFlight.add(stop);
     const body = await requestBody(this.#dispatcher, {
       opcode: VINE,
       body: encodeVine(command, key, { ...args, ...bound }),
       partition: NO_PARTITION,
       link,
       once: true,
-      deadlineMs: patientUntilMs + (args.waitMs ?? args.quorum?.timeoutMs ?? 0),
+      deadlineMs: replyDeadlineMs + (args.waitMs ?? args.quorum?.timeoutMs ?? 0),
       signal: stop.signal,
-    }).finally(() => this.#underWay.delete(stop));
+    }).finally(() => this.#inFlight.delete(stop));
     const reply = this.#read(body);
-    this.#heardAtMs = clock.monotonicMs();
-    this.#aheadMs = reply.nowMs - this.#heardAtMs;
+    this.#lastReplyMs = clock.monotonicMs();
+    this.#aheadMs = reply.nowMs - this.#lastReplyMs;
     if (reply.declined !== undefined) throw this.#declined(reply.declined);
     return reply as T;
   }
@@ -89,7 +89,7 @@ export class VineNode {
 
   /** Aborts all in-flight requests to this node, which then fail with KV_ABORTED. */
   leave(): void {
-    for (const stop of this.#underWay) stop.abort();
+    for (const stop of this.#inFlight) stop.abort();
   }
 }
 

@@ -16,8 +16,8 @@ import { type Doubt, HeardKeys } from './heard-keys.ts';
 import { pause } from './pause.ts';
 import type { VineNode } from './vine-node.ts';
 
-const LOOK_MS = 1000;
-const DOUBTS_AT_A_TIME = 64;
+const POLL_MS = 1000;
+const RECHECK_BATCH_SIZE = 64;
 
 /** One iteration of a polling loop. Aborting `stop` cancels the request or sleep in progress. */
 export type WatchStep = (node: VineNode, stop: AbortController) => Promise<void>;
@@ -30,23 +30,23 @@ export interface MembersReply {
 
 /** Returns a polling step that reports changes to `key`, or to all keys if `key` is empty. */
 export function changeWatch(key: string, changed: (change: WireChange) => void): WatchStep {
-  const heard = new HeardKeys();
+  const delivered = new HeardKeys();
   let last = { feed: '', cursor: 0, floor: 0 };
   let waitMs = 0;
   const take = (change: WireChange | undefined): void => {
-    if (change !== undefined && heard.take(change)) changed(change);
+    if (change !== undefined && delivered.take(change)) changed(change);
   };
   return async (node, stop) => {
     const args: VineArguments = { feed: last.feed, cursor: last.cursor, waitMs };
     const { changes, hasMore, ...page } = await node.ask<ChangePage>(VineCommand.changes, key, args, stop);
-    if (page.feed !== last.feed || page.floor > Math.max(last.floor, last.cursor)) heard.doubtAll();
+    if (page.feed !== last.feed || page.floor > Math.max(last.floor, last.cursor)) delivered.doubtAll();
     last = page;
     changes.forEach(take);
-    const doubts = heard.nextDoubts(hasMore ? 0 : DOUBTS_AT_A_TIME);
-    const answers = await Promise.all(doubts.map((doubt) => changeSince(node, heard, doubt)));
+    const unverified = delivered.nextDoubts(hasMore ? 0 : RECHECK_BATCH_SIZE);
+    const answers = await Promise.all(unverified.map((unverifiedKey) => changeSince(node, delivered, unverifiedKey)));
     answers.forEach(take);
-    if (!heard.hasDoubts) waitMs = VINE_WAIT_MS_MAX;
-    else waitMs = answers.some((change) => change !== undefined) ? 0 : LOOK_MS;
+    if (!delivered.hasDoubts) waitMs = VINE_WAIT_MS_MAX;
+    else waitMs = answers.some((change) => change !== undefined) ? 0 : POLL_MS;
   };
 }
 
@@ -54,12 +54,16 @@ export function changeWatch(key: string, changed: (change: WireChange) => void):
  * Fetches the state of a key if the node has caught up with the write `since`, and otherwise returns undefined. If the
  * user may no longer read the key, stops tracking it so that the watch can continue for other keys.
  */
-async function changeSince(node: VineNode, heard: HeardKeys, { key, since }: Doubt): Promise<WireChange | undefined> {
+async function changeSince(
+  node: VineNode,
+  delivered: HeardKeys,
+  { key, since }: Doubt,
+): Promise<WireChange | undefined> {
   try {
     return (await node.ask<{ change?: WireChange }>(VineCommand.get, key, { since })).change;
   } catch (error) {
     if ((error as KeyvalError).code !== 'KV_FORBIDDEN') throw error;
-    heard.forget(key);
+    delivered.forget(key);
     return undefined;
   }
 }
@@ -84,7 +88,7 @@ export function memberWatch(timers: Timers, changed: (member: MemberInfo) => voi
         changed({ ...member, state: 'alive' });
     }
     before = now;
-    await pause(timers, LOOK_MS, stop.signal);
+    await pause(timers, POLL_MS, stop.signal);
   };
 }
 
@@ -94,7 +98,7 @@ export function memberWatch(timers: Timers, changed: (member: MemberInfo) => voi
  */
 export function heartbeat(timers: Timers): WatchStep {
   return async (node, stop) => {
-    await pause(timers, LOOK_MS, stop.signal);
+    await pause(timers, POLL_MS, stop.signal);
     await node.ask(VineCommand.hello, '', {}, stop);
   };
 }

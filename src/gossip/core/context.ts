@@ -6,7 +6,7 @@ import type { Random, TimerHandle } from '../../base/ports.ts';
 import type { GossipCounts, GossipListener, GossipPorts, GossipSettings } from './ports.ts';
 
 export const TICK_MS = 250;
-const WARN_AGAIN_MS = 60_000;
+const WARN_INTERVAL_MS = 60_000;
 
 /** Returns a random 53-bit integer, for use as an incarnation, a writer ID or a nonce. */
 export function randomId(random: Random): number {
@@ -90,7 +90,7 @@ export class GossipContext {
 
   /** Logs a warning, at most once a minute for each distinct `event`. */
   warn(event: string, fields: Record<string, unknown>): void {
-    if (this.isStopped || this.nowMs - (this.#warnedMs.get(event) ?? -Infinity) < WARN_AGAIN_MS) return;
+    if (this.isStopped || this.nowMs - (this.#warnedMs.get(event) ?? -Infinity) < WARN_INTERVAL_MS) return;
     this.#warnedMs.set(event, this.nowMs);
     this.ports.log.write('warn', event, fields);
   }

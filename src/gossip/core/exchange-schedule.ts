@@ -6,10 +6,10 @@ import type { Member } from './members/member.ts';
 import type { Parts } from './parts.ts';
 import type { Checksums } from './wire/messages.ts';
 
-const EVERY_MS = 30_000;
-const EVERY_WHILE_NEW_MS = 500;
+const INTERVAL_MS = 30_000;
+const UNSYNCED_INTERVAL_MS = 500;
 /** How long checksums must differ before an exchange starts. Just under two probe intervals, to allow for jitter. */
-const DIFFERS_FOR_MS = 1900;
+const MISMATCH_GRACE_MS = 1900;
 const CALLS_MAX = 2;
 
 export class ExchangeSchedule {
@@ -18,12 +18,12 @@ export class ExchangeSchedule {
    * For each checksum, the monotonic time since which every probe reply has shown a mismatch. Infinity if the checksums
    * match, or if an update has arrived since that could explain the mismatch.
    */
-  readonly #differsMs: Record<keyof Checksums, number> = { mapSum: Infinity, memberSum: Infinity };
+  readonly #mismatchSinceMs: Record<keyof Checksums, number> = { mapSum: Infinity, memberSum: Infinity };
   readonly #calls = new Set<Member>();
   /** The checksums that last triggered an exchange, and when. The same mismatch triggers at most one every 30 s. */
-  #tried = { sums: '', atMs: 0 };
+  #lastAttempt = { sums: '', atMs: 0 };
   #lastMs: number;
-  #pauseMs = EVERY_WHILE_NEW_MS;
+  #pauseMs = UNSYNCED_INTERVAL_MS;
 
   constructor(parts: Parts) {
     this.#parts = parts;
@@ -33,15 +33,15 @@ export class ExchangeSchedule {
   tick(): void {
     const { context, members, exchanges } = this.#parts;
     if (members.live.length === 0) this.#lastMs = context.nowMs;
-    if (context.nowMs - this.#lastMs < (exchanges.isSynced ? EVERY_MS : this.#pauseMs)) return;
+    if (context.nowMs - this.#lastMs < (exchanges.isSynced ? INTERVAL_MS : this.#pauseMs)) return;
     // Add jitter so that members that started together do not all sync at the same time.
-    this.#lastMs = context.nowMs - (exchanges.isSynced ? context.below(EVERY_MS / 10) : 0);
-    this.#pauseMs = Math.min(EVERY_MS, 1.2 * this.#pauseMs);
-    for (const member of context.sample(members.live, 1)) void this.#begin(member);
+    this.#lastMs = context.nowMs - (exchanges.isSynced ? context.below(INTERVAL_MS / 10) : 0);
+    this.#pauseMs = Math.min(INTERVAL_MS, 1.2 * this.#pauseMs);
+    for (const member of context.sample(members.live, 1)) void this.#startExchange(member);
   }
 
   heardNews(of: keyof Checksums): void {
-    this.#differsMs[of] = Infinity;
+    this.#mismatchSinceMs[of] = Infinity;
   }
 
   /**
@@ -51,18 +51,20 @@ export class ExchangeSchedule {
   compare(member: Member, theirs: Checksums, isUrgent: boolean): void {
     const { context, map, members } = this.#parts;
     const { nowMs } = context;
-    const differsMs = this.#differsMs;
-    differsMs.mapSum = theirs.mapSum === map.sum ? Infinity : Math.min(differsMs.mapSum, nowMs);
-    differsMs.memberSum = theirs.memberSum === members.sum ? Infinity : Math.min(differsMs.memberSum, nowMs);
-    if (nowMs - Math.min(differsMs.mapSum, differsMs.memberSum) < (isUrgent ? 0 : DIFFERS_FOR_MS)) return;
+    const mismatchSinceMs = this.#mismatchSinceMs;
+    mismatchSinceMs.mapSum = theirs.mapSum === map.sum ? Infinity : Math.min(mismatchSinceMs.mapSum, nowMs);
+    mismatchSinceMs.memberSum =
+      theirs.memberSum === members.sum ? Infinity : Math.min(mismatchSinceMs.memberSum, nowMs);
+    if (nowMs - Math.min(mismatchSinceMs.mapSum, mismatchSinceMs.memberSum) < (isUrgent ? 0 : MISMATCH_GRACE_MS))
+      return;
     const sums = [map.sum, members.sum, theirs.mapSum, theirs.memberSum].join();
-    if (sums === this.#tried.sums && nowMs - this.#tried.atMs < EVERY_MS) return;
-    void this.#begin(member).then((hasRun) => {
-      if (hasRun) this.#tried = { sums, atMs: nowMs };
+    if (sums === this.#lastAttempt.sums && nowMs - this.#lastAttempt.atMs < INTERVAL_MS) return;
+    void this.#startExchange(member).then((hasRun) => {
+      if (hasRun) this.#lastAttempt = { sums, atMs: nowMs };
     });
   }
 
-  async #begin(member: Member): Promise<boolean> {
+  async #startExchange(member: Member): Promise<boolean> {
     const { exchanges } = this.#parts;
     if (exchanges.isBusy || this.#calls.size >= CALLS_MAX || this.#calls.has(member)) return false;
     this.#calls.add(member);

@@ -16,7 +16,7 @@ import type { Parts } from './parts.ts';
 import { BATCH, CLOCK, DIGESTS, HASHES, MEETING, MEMBERS, type Meeting, RECEIPT, WRITERS } from './wire/messages.ts';
 import { type Stream, streamFailed } from './wire/stream.ts';
 
-const AT_ONCE = 2;
+const CONCURRENCY_MAX = 2;
 /** The maximum size of a batch of entries. With the pause between batches, this limits an exchange to 10 MiB/s. */
 const BATCH_BYTES = 256 * 1024;
 const BATCH_PAUSE_MS = 25;
@@ -42,7 +42,7 @@ export class Exchanges {
   }
 
   get isBusy(): boolean {
-    return this.#running >= AT_ONCE;
+    return this.#running >= CONCURRENCY_MAX;
   }
 
   async with(member: Member): Promise<Outcome> {
@@ -54,7 +54,7 @@ export class Exchanges {
   async run(stream: Stream): Promise<Outcome> {
     try {
       await this.#agreeOnTime(stream);
-      const outcome = await this.#meet(stream);
+      const outcome = await this.#syncState(stream);
       void stream.end();
       return outcome;
     } catch (error) {
@@ -69,19 +69,20 @@ export class Exchanges {
    */
   async #agreeOnTime(stream: Stream): Promise<void> {
     const { context, time, map, members } = this.#parts;
-    const tell = (): void => stream.send(CLOCK, { timeMs: time.nowMs, upMs: time.upMs, isSettled: time.isSettled });
+    const sendClock = (): void =>
+      stream.send(CLOCK, { timeMs: time.nowMs, upMs: time.upMs, isSettled: time.isSettled });
     const askedMs = context.nowMs;
-    if (stream.calledAt !== null) tell();
+    if (stream.calledAt !== null) sendClock();
     const theirs = await stream.receive(CLOCK);
     if (!time.isSettled) {
       const follows = theirs.isSettled || theirs.upMs > time.upMs;
       map.shiftStamps(time.settle(follows ? theirs.timeMs : time.nowMs, context.nowMs - askedMs));
       members.self.startedMs = Math.max(0, time.nowMs - time.upMs);
     }
-    if (stream.calledAt === null) tell();
+    if (stream.calledAt === null) sendClock();
   }
 
-  async #meet(stream: Stream): Promise<Outcome> {
+  async #syncState(stream: Stream): Promise<Outcome> {
     const { context, members, map } = this.#parts;
     const { id, calledAt } = stream;
     const mine: Meeting = {
@@ -112,8 +113,8 @@ export class Exchanges {
       }
       const differs = mine.mapSum !== theirs.mapSum || mine.vectorSum !== theirs.vectorSum;
       if (differs && (mine.isBusy || theirs.isBusy)) return 'failed';
-      const hasAll = !differs || (await this.#evenOut(stream, spreads));
-      this.isSynced ||= hasAll && (theirs.isSynced || this.#beginsCluster(id));
+      const hasAll = !differs || (await this.#reconcileMap(stream, spreads));
+      this.isSynced ||= hasAll && (theirs.isSynced || this.#canBootstrapWith(id));
       context.counts.exchanges += 1;
       return (await stream.swap(RECEIPT, hasAll && !this.#parts.isEnding)) ? 'kept' : 'unkept';
     } finally {
@@ -127,14 +128,14 @@ export class Exchanges {
    * when either side is the oldest. The exception is when unreached join addresses outnumber the live peers, since an
    * established cluster may be running at those addresses.
    */
-  #beginsCluster(id: number): boolean {
+  #canBootstrapWith(id: number): boolean {
     const { self, live } = this.#parts.members;
     const oldest = live.reduce((best, member) => (member.isOlderThan(best) ? member : best), self);
     return (oldest === self || oldest.id === id) && this.#parts.joiner.missing <= live.length;
   }
 
   /** Reconciles the local map with the peer's. Returns false if this member rejected any of the peer's entries. */
-  async #evenOut(stream: Stream, spreads: boolean): Promise<boolean> {
+  async #reconcileMap(stream: Stream, spreads: boolean): Promise<boolean> {
     const { map, members } = this.#parts;
     const before = map.snapshot();
     const theirs = await stream.swap(DIGESTS, before.digests());
@@ -146,8 +147,8 @@ export class Exchanges {
       differing.map(({ writer }) => writer),
     );
     const held = await stream.swap(HASHES, before.hashesOf(asked));
-    const teller = members.get(stream.id)?.name ?? '';
-    for (const entry of after.droppedBy(differing, held)) if (!refused.has(entry.key)) map.drop(entry, teller);
+    const peerName = members.get(stream.id)?.name ?? '';
+    for (const entry of after.droppedBy(differing, held)) if (!refused.has(entry.key)) map.drop(entry, peerName);
     if (refused.size === 0) map.catchUp(theirs);
     return refused.size === 0;
   }

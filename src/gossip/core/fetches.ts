@@ -6,11 +6,11 @@ import type { Write } from './map/entry.ts';
 import type { Member } from './members/member.ts';
 import type { Parts } from './parts.ts';
 
-const AT_ONCE = 3;
+const CONCURRENCY_MAX = 3;
 /** The maximum number of queued fetches. Further values arrive with the next full state sync instead. */
 const WAITING_MAX = 4096;
 /** After this long, a fetch frees its concurrency slot and the key may be requested from another member. */
-const PATIENCE_MS = 1000;
+const SLOT_TIMEOUT_MS = 1000;
 
 export class Fetches {
   readonly #parts: Parts;
@@ -29,7 +29,7 @@ export class Fetches {
 
   #start(): void {
     for (const [key, { write, teller }] of this.#waiting) {
-      if (this.#running.size >= AT_ONCE || this.#parts.context.isStopped) return;
+      if (this.#running.size >= CONCURRENCY_MAX || this.#parts.context.isStopped) return;
       if (this.#running.has(key)) continue;
       this.#waiting.delete(key);
       if (this.#parts.map.lacks(write)) void this.#fetch(key, teller);
@@ -42,7 +42,7 @@ export class Fetches {
     const fetched = requests.ask(teller, { kind: 'read', key }).then((reply) => {
       if (reply?.kind === 'found' && reply.entry !== null) this.#parts.take(reply.entry);
     });
-    await context.within(PATIENCE_MS, fetched);
+    await context.within(SLOT_TIMEOUT_MS, fetched);
     this.#running.delete(key);
     this.#start();
   }

@@ -16,8 +16,8 @@ import { QuorumCall } from './quorum-call.ts';
 import { utf8 } from './wire/fields.ts';
 import { serveRequests } from './wire/requests.ts';
 
-const GOOD_BYE_MS = 300;
-const GOOD_BYES = 3;
+const LEAVE_TIMEOUT_MS = 300;
+const LEAVE_FANOUT = 3;
 
 export class Gossip {
   readonly name: string;
@@ -155,7 +155,7 @@ export class Gossip {
     news.flush();
     const linked = members.live.filter((member) => datagrams.linkTo(member) !== null);
     const record = members.self.record(context.nowMs);
-    for (const member of context.sample(linked, GOOD_BYES)) datagrams.tell(member, { kind: 'member', record });
+    for (const member of context.sample(linked, LEAVE_FANOUT)) datagrams.tell(member, { kind: 'member', record });
     context.stop();
     streams.close();
   }
@@ -166,10 +166,10 @@ export class Gossip {
     if (map.bytes > 0) await handOver(this.#parts);
     members.self.state = 'left';
     members.self.sinceMs = context.nowMs;
-    const told = context
-      .sample(members.live, GOOD_BYES)
+    const notifications = context
+      .sample(members.live, LEAVE_FANOUT)
       .map((member) => requests.ask(member, { kind: 'ping', sequence: 0, records: members.recordsFor(member.id) }));
-    await context.within(GOOD_BYE_MS, Promise.all(told));
+    await context.within(LEAVE_TIMEOUT_MS, Promise.all(notifications));
     this.stop();
   }
 

@@ -7,8 +7,8 @@ import type { Parts } from './parts.ts';
 
 const HAND_OVER_MS = 1700;
 /** How long to wait for one peer. A slower peer may be dead, so another is then tried in parallel. */
-const PATIENCE_MS = 400;
-const AGAIN_MS = 40;
+const PEER_TIMEOUT_MS = 400;
+const RETRY_MS = 40;
 
 export async function handOver(parts: Parts): Promise<void> {
   const { context, members, exchanges } = parts;
@@ -24,7 +24,7 @@ export async function handOver(parts: Parts): Promise<void> {
     isKept ||= outcome === 'kept';
     if (outcome !== 'failed') return;
     asked.delete(member);
-    await context.sleep(AGAIN_MS);
+    await context.sleep(RETRY_MS);
   };
   while (!isKept && !context.isStopped && context.nowMs < untilMs) {
     const [member] = context.sample(
@@ -32,7 +32,7 @@ export async function handOver(parts: Parts): Promise<void> {
       1,
     );
     if (member === undefined && running === 0 && (parts.isSynced || asked.size > 0)) return;
-    const waitMs = Math.min(member === undefined ? AGAIN_MS : PATIENCE_MS, untilMs - context.nowMs);
+    const waitMs = Math.min(member === undefined ? RETRY_MS : PEER_TIMEOUT_MS, untilMs - context.nowMs);
     await context.within(waitMs, member && offer(member));
   }
   if (!isKept && parts.hasWritten) context.warn('gossip ends before another member has confirmed its last writes', {});

@@ -6,8 +6,8 @@ import { TICK_MS } from './context.ts';
 import type { Parts } from './parts.ts';
 import { streamFailed } from './wire/stream.ts';
 
-const CALL_EVERY_MS = 5000;
-const CALLS_WHEN_ALONE = 3;
+const DIAL_INTERVAL_MS = 5000;
+const DIALS_WHEN_ALONE = 3;
 /** How often a seed is re-resolved when all of its addresses already belong to live members. */
 const RESOLVE_AGAIN_MS = 30_000;
 /** How long join failures go unlogged. Processes that start together often fail to connect at first. */
@@ -27,9 +27,9 @@ interface Source {
 export class Joiner {
   readonly #parts: Parts;
   readonly #sources = new Map<string, Source>();
-  readonly #calling = new Set<string>();
-  #pauseMs = CALL_EVERY_MS;
-  #calledMs = 0;
+  readonly #dialing = new Set<string>();
+  #pauseMs = DIAL_INTERVAL_MS;
+  #dialedMs = 0;
 
   constructor(parts: Parts) {
     this.#parts = parts;
@@ -48,7 +48,9 @@ export class Joiner {
     const { self, live } = this.#parts.members;
     const known = new Set([self, ...live].flatMap(({ routes }) => routes));
     return new Set(
-      [...this.#sources.values()].flatMap((source) => this.#lost(source)).filter((address) => !known.has(address)),
+      [...this.#sources.values()]
+        .flatMap((source) => this.#unreachedAddresses(source))
+        .filter((address) => !known.has(address)),
     ).size;
   }
 
@@ -58,8 +60,8 @@ export class Joiner {
     const source: Source = { givenMs: nowMs, addresses: null, resolvedMs: -Infinity, isResolving: false };
     this.#sources.set(text, source);
     this.#pauseMs = TICK_MS;
-    this.#calledMs = nowMs;
-    void this.#seek(text, source, CALLS_WHEN_ALONE);
+    this.#dialedMs = nowMs;
+    void this.#resolveAndDial(text, source, DIALS_WHEN_ALONE);
   }
 
   unjoin(text: string): void {
@@ -68,12 +70,12 @@ export class Joiner {
 
   tick(): void {
     const { context, members, exchanges } = this.#parts;
-    if (context.nowMs - this.#calledMs < this.#pauseMs) return;
-    this.#calledMs = context.nowMs;
-    this.#pauseMs = Math.min(CALL_EVERY_MS, 1.5 * this.#pauseMs);
-    const calls = members.live.length === 0 ? CALLS_WHEN_ALONE : 1;
+    if (context.nowMs - this.#dialedMs < this.#pauseMs) return;
+    this.#dialedMs = context.nowMs;
+    this.#pauseMs = Math.min(DIAL_INTERVAL_MS, 1.5 * this.#pauseMs);
+    const calls = members.live.length === 0 ? DIALS_WHEN_ALONE : 1;
     const due = [...this.#sources].filter(([, source]) => this.#isDue(source));
-    for (const [text, source] of context.sample(due, calls)) void this.#seek(text, source, calls);
+    for (const [text, source] of context.sample(due, calls)) void this.#resolveAndDial(text, source, calls);
     // Pick a recently dead member half of the time, so that the long-dead ones do not use up all reconnect attempts.
     const lost = members.lost();
     const recent = lost.filter(({ state }) => state === 'dead');
@@ -87,18 +89,18 @@ export class Joiner {
     return (
       members.live.length === 0 ||
       context.nowMs - source.resolvedMs >= RESOLVE_AGAIN_MS ||
-      this.#lost(source).length > 0
+      this.#unreachedAddresses(source).length > 0
     );
   }
 
-  #lost({ addresses }: Source): string[] {
+  #unreachedAddresses({ addresses }: Source): string[] {
     const { context, members } = this.#parts;
     return [...(addresses ?? [])]
       .filter(([, id]) => id !== context.id && (id === null || !members.isLive(id)))
       .map(([address]) => address);
   }
 
-  async #seek(text: string, source: Source, calls: number): Promise<void> {
+  async #resolveAndDial(text: string, source: Source, calls: number): Promise<void> {
     const { context } = this.#parts;
     source.isResolving = true;
     try {
@@ -106,23 +108,23 @@ export class Joiner {
       source.addresses = new Map(found.map((address) => [address, source.addresses?.get(address) ?? null]));
       source.resolvedMs = context.nowMs;
     } catch (error) {
-      this.#failed(source, text, error as Error);
+      this.#warnJoinFailed(source, text, error as Error);
     }
     source.isResolving = false;
     if (this.#sources.get(text) !== source) return;
-    const lost = this.#lost(source);
+    const lost = this.#unreachedAddresses(source);
     // A load-balanced address can hide members other than the one that replied. Recheck known addresses with a
     // probability such that about two members of the whole group do so in each round.
-    const looksAgain = lost.length === 0 && context.below(this.#parts.members.live.length + 1) < 2;
-    const addresses = (looksAgain ? [...(source.addresses?.keys() ?? [])] : lost).filter(
-      (address) => !this.#calling.has(address) && !(looksAgain && context.settings.addresses.includes(address)),
+    const shouldRecheck = lost.length === 0 && context.below(this.#parts.members.live.length + 1) < 2;
+    const addresses = (shouldRecheck ? [...(source.addresses?.keys() ?? [])] : lost).filter(
+      (address) => !this.#dialing.has(address) && !(shouldRecheck && context.settings.addresses.includes(address)),
     );
-    for (const address of context.sample(addresses, calls)) void this.#call(source, address);
+    for (const address of context.sample(addresses, calls)) void this.#dial(source, address);
   }
 
-  async #call(source: Source, address: string): Promise<void> {
+  async #dial(source: Source, address: string): Promise<void> {
     const { context, members, streams, exchanges } = this.#parts;
-    this.#calling.add(address);
+    this.#dialing.add(address);
     try {
       const stream = await streams.toAddress(address, 'exchange');
       source.addresses?.set(address, stream.id);
@@ -130,12 +132,12 @@ export class Joiner {
       else await exchanges.run(stream);
     } catch (error) {
       streamFailed(error);
-      this.#failed(source, address, error as Error);
+      this.#warnJoinFailed(source, address, error as Error);
     }
-    this.#calling.delete(address);
+    this.#dialing.delete(address);
   }
 
-  #failed(source: Source, address: string, { message }: Error): void {
+  #warnJoinFailed(source: Source, address: string, { message }: Error): void {
     const { context, members } = this.#parts;
     if (members.live.length > 0 || context.nowMs - source.givenMs < WARN_AFTER_MS) return;
     context.warn('gossip cannot join, and keeps trying', { address, why: message });

@@ -20,7 +20,7 @@ const STALE_MS = 10_000;
  * Once this many membership changes are being retransmitted, further ones wait for the next retransmission round.
  * Sending each one immediately would cost up to 300 datagrams per second.
  */
-const CROWDED = 16;
+const MEMBER_BACKLOG_MAX = 16;
 
 interface Item {
   readonly addedMs: number;
@@ -63,7 +63,8 @@ export class News {
     const { context, members } = this.#parts;
     if (members.live.length === 0) return;
     this.#repeats.of(subject).delete(subject);
-    const waits = typeof subject !== 'string' && subject !== members.self && this.#repeats.members.size >= CROWDED;
+    const waits =
+      typeof subject !== 'string' && subject !== members.self && this.#repeats.members.size >= MEMBER_BACKLOG_MAX;
     this.#queue(waits ? this.#repeats : this.#first, subject, { addedMs: context.nowMs, bytes: null, sent: 0 });
   }
 
@@ -75,16 +76,16 @@ export class News {
   #queue(round: Round, subject: Subject, item: Item): void {
     const items = round.of(subject);
     if (items.size < MEMBERS_MAX || items.has(subject)) items.set(subject, item);
-    this.#time(round);
+    this.#schedule(round);
   }
 
-  #time(round: Round): void {
+  #schedule(round: Round): void {
     if (round.isTimed || round.members.size + round.keys.size === 0) return;
     round.isTimed = true;
     this.#parts.context.after(round === this.#first ? FIRST_MS : REPEAT_MS, () => {
       round.isTimed = false;
       this.#send(round);
-      this.#time(round);
+      this.#schedule(round);
     });
   }
 
@@ -96,7 +97,8 @@ export class News {
     for (const target of targets) {
       const items = [...due.values()].filter(({ sent }) => sent < sendsMax);
       for (const item of items) item.sent += 1;
-      for (const payload of packed(items.map(({ bytes }) => bytes as Uint8Array))) datagrams.send(target, payload);
+      for (const payload of packMessages(items.map(({ bytes }) => bytes as Uint8Array)))
+        datagrams.send(target, payload);
     }
     for (const [subject, item] of due)
       if (targets.length > 0 && item.sent < sendsMax) this.#queue(this.#repeats, subject, item);
@@ -147,7 +149,7 @@ function entryOrNotice(entry: Entry): Uint8Array {
     : encode(MESSAGE, { kind: 'notice', write: entry });
 }
 
-function packed(messages: readonly Uint8Array[]): Uint8Array[] {
+function packMessages(messages: readonly Uint8Array[]): Uint8Array[] {
   const payloads: Uint8Array[][] = [];
   let room = 0;
   for (const message of messages) {

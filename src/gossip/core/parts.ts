@@ -58,7 +58,7 @@ export class Parts {
       },
     });
     this.places = new Places(this.members);
-    this.datagrams = new Datagrams(context, handshake, (messages, link) => this.#heard(messages, link));
+    this.datagrams = new Datagrams(context, handshake, (messages, link) => this.#onMessages(messages, link));
     this.streams = new Streams(context, handshake);
     this.requests = new Requests(context, this.streams);
     this.schedule = new ExchangeSchedule(this);
@@ -97,7 +97,7 @@ export class Parts {
     return { kind: 'written', outcome: order < 0 ? 'gone' : 'held', later: order > 0 ? held : null };
   }
 
-  #heard(messages: readonly Message[], link: Link): void {
+  #onMessages(messages: readonly Message[], link: Link): void {
     if (!this.time.isSettled) return;
     const { sum } = this.members;
     for (const message of messages) this.#handle(message, link);

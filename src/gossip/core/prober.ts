@@ -12,7 +12,7 @@ import { type Ack, MESSAGE, type Ping } from './wire/messages.ts';
 /** The base length, in ticks, of each of a probe's two phases: the direct ping and the indirect pings. */
 const HALF_TICKS = 2;
 const HELPERS = 3;
-const SCORE_MAX = 8;
+const HEALTH_PENALTY_MAX = 8;
 const RELAYS_MAX = 64;
 /**
  * UDP is considered blocked after this many probes in a row were acknowledged over TCP with no datagram in between.
@@ -43,10 +43,10 @@ export class Prober {
   /** The pings that this member sent on behalf of other members, keyed by the local sequence number. */
   readonly #relays = new Map<number, { readonly link: Link; readonly sequence: number }>();
   /** Other members that have the same name as this one and have not yet acknowledged a probe. */
-  readonly #namesakes = new Set<Member>();
+  readonly #sameNameMembers = new Set<Member>();
   #probe: Probe | null = null;
   #sequence = 0;
-  #score = 0;
+  #healthPenalty = 0;
   #tcpAnswers = 0;
 
   constructor(parts: Parts) {
@@ -60,29 +60,29 @@ export class Prober {
   came(member: Member): void {
     const { self } = this.#parts.members;
     if (member.name !== self.name) return this.#shuffleIn(member);
-    this.#namesakes.add(member);
+    this.#sameNameMembers.add(member);
     member.reachedAt ??= member.addresses.every((address) => self.addresses.includes(address))
       ? (member.addresses[0] ?? null)
       : null;
   }
 
   doubtSelf(): void {
-    this.#score = Math.min(SCORE_MAX, this.#score + 1);
+    this.#healthPenalty = Math.min(HEALTH_PENALTY_MAX, this.#healthPenalty + 1);
   }
 
   tick(hasPaused: boolean): void {
     const probe = this.#probe;
     if (hasPaused) this.doubtSelf();
-    if (probe === null) return this.#begin(this.#next());
+    if (probe === null) return this.#startProbe(this.#next());
     // Restart the probe after a process pause, but only once, so that a member that pauses often still detects
     // failures.
     if (hasPaused && !probe.isAnswered && !probe.isRepeated && isLive(probe.target))
-      return this.#begin(probe.target, true);
+      return this.#startProbe(probe.target, true);
     probe.ticks += 1;
-    if (probe.ticks === probe.halfTicks && !probe.isAnswered) this.#tryOtherWays(probe);
+    if (probe.ticks === probe.halfTicks && !probe.isAnswered) this.#probeIndirectly(probe);
     if (probe.ticks < 2 * (probe.isAnswered ? HALF_TICKS : probe.halfTicks)) return;
-    this.#judge(probe);
-    this.#begin(this.#next());
+    this.#finishProbe(probe);
+    this.#startProbe(this.#next());
   }
 
   heardOn(link: Link): void {
@@ -152,9 +152,9 @@ export class Prober {
 
   #next(): Member | undefined {
     const { live } = this.#parts.members;
-    for (const namesake of this.#namesakes) {
+    for (const namesake of this.#sameNameMembers) {
       if (isLive(namesake)) return namesake;
-      this.#namesakes.delete(namesake);
+      this.#sameNameMembers.delete(namesake);
     }
     while (this.#order.length > 0) {
       const member = this.#order.pop() as Member;
@@ -168,7 +168,7 @@ export class Prober {
     return { kind: 'ping', sequence, records: this.#parts.members.recordsFor(target.id) };
   }
 
-  #begin(target: Member | undefined, isRepeated = false): void {
+  #startProbe(target: Member | undefined, isRepeated = false): void {
     this.#probe = null;
     if (target === undefined) return;
     this.#sequence += 1;
@@ -177,7 +177,7 @@ export class Prober {
       sequence: this.#sequence,
       sentMs: this.#parts.context.nowMs,
       refutation: target.refutation,
-      halfTicks: HALF_TICKS * (1 + this.#score),
+      halfTicks: HALF_TICKS * (1 + this.#healthPenalty),
       isRepeated,
       ticks: 0,
       isAnswered: false,
@@ -187,7 +187,7 @@ export class Prober {
     this.#parts.datagrams.tell(target, this.#ping(target, this.#sequence));
   }
 
-  #tryOtherWays(probe: Probe): void {
+  #probeIndirectly(probe: Probe): void {
     const { context, members, datagrams, requests } = this.#parts;
     const { target, sequence } = probe;
     const ping = this.#ping(target, sequence);
@@ -213,12 +213,12 @@ export class Prober {
     return true;
   }
 
-  #judge({ target, sequence, refutation, ticks, isAnswered, isUnheard }: Probe): void {
+  #finishProbe({ target, sequence, refutation, ticks, isAnswered, isUnheard }: Probe): void {
     const { context, members, datagrams } = this.#parts;
     if (isAnswered) {
       // Shorten the probe timeout again only if the reply would also have met the base timeout.
-      if (ticks <= 2 * HALF_TICKS) this.#score = Math.max(0, this.#score - 1);
-      if (this.#namesakes.delete(target)) this.#tellOfNamesake(target);
+      if (ticks <= 2 * HALF_TICKS) this.#healthPenalty = Math.max(0, this.#healthPenalty - 1);
+      if (this.#sameNameMembers.delete(target)) this.#reportNameConflict(target);
       return;
     }
     if (isUnheard) this.doubtSelf();
@@ -230,7 +230,7 @@ export class Prober {
     datagrams.tell(target, this.#ping(target, sequence));
   }
 
-  #tellOfNamesake(other: Member): void {
+  #reportNameConflict(other: Member): void {
     const { context, members } = this.#parts;
     const keepsName = members.self.isOlderThan(other);
     context.warn('two gossip members have one name: the older keeps it; give the other a name of its own', {

@@ -9,7 +9,7 @@ import type { Parts } from './parts.ts';
 import type { Quorum } from './ports.ts';
 import type { Reply, Request } from './wire/messages.ts';
 
-const ASK_AGAIN_MS = 50;
+const RETRY_MS = 50;
 
 export class QuorumCall {
   readonly #parts: Parts;
@@ -17,7 +17,7 @@ export class QuorumCall {
   readonly #quorum: Quorum;
   readonly #deadlineMs: number;
   readonly #majority: number;
-  #places: readonly Member[] = [];
+  #replicas: readonly Member[] = [];
   #isWritten = false;
 
   constructor(parts: Parts, key: string, quorum: Quorum) {
@@ -33,7 +33,7 @@ export class QuorumCall {
    */
   async get(): Promise<Entry | null> {
     const { needed } = this.#quorum;
-    await this.#place(needed);
+    await this.#selectReplicas(needed);
     const answers = await this.#read(needed);
     const newest = newestOf(answers);
     if (newest === null) return null;
@@ -45,7 +45,7 @@ export class QuorumCall {
 
   async set(value: Uint8Array | null): Promise<void> {
     const { needed } = this.#quorum;
-    await this.#place(Math.max(needed, this.#majority));
+    await this.#selectReplicas(Math.max(needed, this.#majority));
     const entry = this.#parts.write(this.#key, value, newestOf(await this.#read(this.#majority)));
     this.#isWritten = true;
     await this.#write(entry, needed);
@@ -56,24 +56,24 @@ export class QuorumCall {
     return context.isStopped ? 0 : this.#deadlineMs - context.nowMs;
   }
 
-  async #place(needed: number): Promise<void> {
+  async #selectReplicas(needed: number): Promise<void> {
     const parts = this.#parts;
     while (!parts.isSynced) {
       if (this.#leftMs <= 0)
         throw this.#error(`this member did not sync with the group within ${this.#quorum.timeoutMs} ms`);
-      await parts.context.sleep(Math.min(ASK_AGAIN_MS, this.#leftMs));
+      await parts.context.sleep(Math.min(RETRY_MS, this.#leftMs));
     }
     // Wait for enough members to join. The first member of a group counts as synced at once, and may get a call just
     // before the others arrive.
     while (parts.places.of(this.#key, needed).length < needed && this.#leftMs > 0)
-      await parts.context.sleep(Math.min(ASK_AGAIN_MS, this.#leftMs));
+      await parts.context.sleep(Math.min(RETRY_MS, this.#leftMs));
     const places = parts.places.of(this.#key, this.#quorum.n);
-    this.#places = places.filter(isLive);
-    if (this.#places.length >= needed) return;
+    this.#replicas = places.filter(isLive);
+    if (this.#replicas.length >= needed) return;
     const dead = places.filter((member) => !isLive(member));
     const why = dead.length > 0 ? `dead: ${namesOf(dead)}` : 'no other members have joined';
     throw this.#error(
-      `need ${needed} of ${this.#quorum.n} replicas, but found only ${this.#places.length} alive (${why})`,
+      `need ${needed} of ${this.#quorum.n} replicas, but found only ${this.#replicas.length} alive (${why})`,
     );
   }
 
@@ -120,13 +120,13 @@ export class QuorumCall {
           if (answers.set(member, answer).size >= needed) enough.resolve();
           return;
         }
-        await context.sleep(ASK_AGAIN_MS);
+        await context.sleep(RETRY_MS);
       } while (answers.size < needed && this.#leftMs > 0);
     };
-    for (const member of this.#places) void ask(member);
+    for (const member of this.#replicas) void ask(member);
     await context.within(this.#leftMs, enough.promise);
     if (answers.size >= needed) return [...answers.values()];
-    const silent = namesOf(this.#places.filter((member) => !answers.has(member)));
+    const silent = namesOf(this.#replicas.filter((member) => !answers.has(member)));
     const { n, timeoutMs } = this.#quorum;
     throw this.#error(
       `need ${needed} of ${n} replicas, but only ${answers.size} replied within ${timeoutMs} ms${silent && ` (no reply from ${silent})`}`,

@@ -21,7 +21,7 @@ export class ChangeFeed {
   cursor = 0;
   /** The cursor of the last evicted deletion. A client whose cursor is lower may have missed deletions. */
   floor = 0;
-  #places: Place[] = [];
+  #entries: Place[] = [];
   readonly #byKey: Map<string, Place> = new Map();
   /** The retained deletions by key, oldest first. */
   readonly #deletions: Map<string, Place> = new Map();
@@ -33,21 +33,21 @@ export class ChangeFeed {
   add(change: Change): void {
     this.#forget(change.key);
     this.cursor += 1;
-    const place = { cursor: this.cursor, change };
-    this.#places.push(place);
-    this.#byKey.set(change.key, place);
-    if (change.value === null) this.#deletions.set(change.key, place);
+    const entry = { cursor: this.cursor, change };
+    this.#entries.push(entry);
+    this.#byKey.set(change.key, entry);
+    if (change.value === null) this.#deletions.set(change.key, entry);
     if (this.#deletions.size > DELETIONS_KEPT) {
       const [key, oldest] = this.#deletions.entries().next().value as [string, Place];
       this.floor = oldest.cursor;
       this.#forget(key);
     }
-    if (this.#places.length > 2 * this.#byKey.size + SLACK) this.#places = [...this.#byKey.values()];
+    if (this.#entries.length > 2 * this.#byKey.size + SLACK) this.#entries = [...this.#byKey.values()];
   }
 
   #forget(key: string): void {
-    const place = this.#byKey.get(key);
-    if (place !== undefined) place.change = null;
+    const entry = this.#byKey.get(key);
+    if (entry !== undefined) entry.change = null;
     this.#byKey.delete(key);
     this.#deletions.delete(key);
   }
@@ -59,11 +59,11 @@ export class ChangeFeed {
   /** Returns up to `count` log entries that follow `cursor`, including superseded ones. */
   after(cursor: number, count: number): Place[] {
     let low = 0;
-    for (let high = this.#places.length; low < high; ) {
+    for (let high = this.#entries.length; low < high; ) {
       const middle = (low + high) >>> 1;
-      if ((this.#places[middle] as Place).cursor <= cursor) low = middle + 1;
+      if ((this.#entries[middle] as Place).cursor <= cursor) low = middle + 1;
       else high = middle;
     }
-    return this.#places.slice(low, low + count);
+    return this.#entries.slice(low, low + count);
   }
 }

@@ -9,7 +9,7 @@ import type { Change } from '../core/ports.ts';
 import { isReserved } from '../vine/keys.ts';
 import type { ChangeFeed } from './change-feed.ts';
 
-const PAGE_PLACES = 500;
+const PAGE_ENTRIES = 500;
 const PAGE_BYTES: number = 128 * 1024;
 
 const utf8 = new TextEncoder();
@@ -24,15 +24,15 @@ export function wireChange(change: Change, keysOnly = false): WireChange {
 }
 
 export function pageOfKey(feed: ChangeFeed, after: number, key: string): ChangePage {
-  const place = feed.placeOf(key);
-  return page(feed, feed.cursor, place?.change && place.cursor > after ? [wireChange(place.change)] : []);
+  const entry = feed.placeOf(key);
+  return page(feed, feed.cursor, entry?.change && entry.cursor > after ? [wireChange(entry.change)] : []);
 }
 
 export function pageOfAll(feed: ChangeFeed, after: number, to: Connection, keysOnly: boolean): ChangePage {
   const changes: WireChange[] = [];
   let bytes = 0;
   let reached = feed.cursor;
-  for (const { cursor, change } of feed.after(after, PAGE_PLACES)) {
+  for (const { cursor, change } of feed.after(after, PAGE_ENTRIES)) {
     reached = cursor;
     to.units += 1;
     if (change === null || !maySee(to, change.key)) continue;

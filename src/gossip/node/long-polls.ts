@@ -8,8 +8,8 @@ import type { Connection } from '../../node/connection/connection.ts';
 import { maySee } from './change-pages.ts';
 
 const POLLS_MAX = 100_000;
-const POLLS_OF_ONE_MAX = 10_000;
-const WOKEN_AT_A_TIME = 64;
+const POLLS_PER_CONNECTION_MAX = 10_000;
+const REPLIES_PER_TURN = 64;
 /** The key under which a poll waits for a change to any key. */
 export const EVERY_KEY = '';
 
@@ -36,7 +36,7 @@ export class LongPolls {
    * connection already has too many polls.
    */
   add(from: Connection, key: string, waitMs: number, answer: () => void): boolean {
-    if (this.#size >= POLLS_MAX || (this.#counts.get(from) ?? 0) >= POLLS_OF_ONE_MAX) return false;
+    if (this.#size >= POLLS_MAX || (this.#counts.get(from) ?? 0) >= POLLS_PER_CONNECTION_MAX) return false;
     const poll: Poll = { from, key, answer, timer: this.#timers.after(waitMs, () => this.#wake(poll)) };
     this.#byKey.set(key, (this.#byKey.get(key) ?? new Set<Poll>()).add(poll));
     this.#count(from, 1);
@@ -57,15 +57,15 @@ export class LongPolls {
     const polls = this.#byKey.get(poll.key) as Set<Poll>;
     polls.delete(poll);
     if (polls.size === 0) this.#byKey.delete(poll.key);
-    if (this.#woken.push(poll) === 1) this.#timers.atTurnEnd(() => this.#answerSome());
+    if (this.#woken.push(poll) === 1) this.#timers.atTurnEnd(() => this.#sendReplies());
   }
 
-  #answerSome(): void {
-    for (const { from, answer } of this.#woken.splice(0, WOKEN_AT_A_TIME)) {
+  #sendReplies(): void {
+    for (const { from, answer } of this.#woken.splice(0, REPLIES_PER_TURN)) {
       this.#count(from, -1);
       answer();
     }
-    if (this.#woken.length > 0) this.#timers.atTurnEnd(() => this.#answerSome());
+    if (this.#woken.length > 0) this.#timers.atTurnEnd(() => this.#sendReplies());
   }
 
   #count(from: Connection, by: number): void {

@@ -8,12 +8,12 @@ import { resolveAddress } from '../vine/member/resolve.ts';
 
 const KNOWN_MAX = 1000;
 /** The minimum interval between re-resolving all node names, which is triggered by an unknown IP address. */
-const LOOK_AGAIN_MS = 1000;
+const REFRESH_INTERVAL_MS = 1000;
 
 export class MemberAddresses {
   readonly #lookUps: LookUps;
   readonly #nodes: Map<string, string> = new Map();
-  #lookedAtMs: number = Number.NEGATIVE_INFINITY;
+  #refreshedAtMs: number = Number.NEGATIVE_INFINITY;
 
   constructor(lookUps: LookUps) {
     this.#lookUps = lookUps;
@@ -32,8 +32,8 @@ export class MemberAddresses {
    */
   nodeAt(address: Address, nodes: Iterable<string>, nowMs: number): string | undefined {
     const node = this.#nodes.get(formatAddress(address));
-    if (node === undefined && nowMs - this.#lookedAtMs >= LOOK_AGAIN_MS) {
-      this.#lookedAtMs = nowMs;
+    if (node === undefined && nowMs - this.#refreshedAtMs >= REFRESH_INTERVAL_MS) {
+      this.#refreshedAtMs = nowMs;
       void Promise.allSettled(Array.from(nodes, (one) => this.resolve(one)));
     }
     return node;

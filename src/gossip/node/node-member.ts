@@ -24,7 +24,7 @@ export interface GossipEdges extends Pick<GossipPorts, 'cipher' | 'log' | 'trans
 
 export class NodeMember implements GossipService {
   readonly #context: NodeContext;
-  readonly #edges: GossipEdges;
+  readonly #io: GossipEdges;
   readonly #map: MemberMap;
   readonly #server: VineServer;
   #gossip: Gossip | null = null;
@@ -32,26 +32,26 @@ export class NodeMember implements GossipService {
   #joined: ReadonlySet<string> = new Set();
   #isEnding = false;
 
-  constructor(context: NodeContext, edges: GossipEdges, map: MemberMap) {
+  constructor(context: NodeContext, io: GossipEdges, map: MemberMap) {
     this.#context = context;
-    this.#edges = edges;
+    this.#io = io;
     this.#map = map;
     this.#server = new VineServer(context, map);
   }
 
   tick(): void {
     const clusterId = this.#context.clusterMap?.settings.clusterId;
-    const { addresses } = this.#edges;
+    const { addresses } = this.#io;
     if (clusterId === undefined || addresses === null || this.#isEnding) return;
     if (clusterId === this.#clusterId) this.#followMembers(this.#gossip as Gossip);
-    else this.#begin(clusterId, addresses);
+    else this.#startGossip(clusterId, addresses);
   }
 
   /**
    * Starts a gossip member for the cluster ID `cluster`. A forced recovery changes the ID, so the node then replaces
    * its member and copies the existing values into the new one (V10).
    */
-  #begin(cluster: string, addresses: readonly string[]): void {
+  #startGossip(cluster: string, addresses: readonly string[]): void {
     const { address: name, secret, acceptSecret, connectionsFit = Number.POSITIVE_INFINITY } = this.#context.settings;
     const values = [...(this.#gossip?.values() ?? [])];
     this.#gossip?.stop();
@@ -63,7 +63,7 @@ export class NodeMember implements GossipService {
       addresses,
       strangersMax: Math.min(STRANGERS_MAX, Math.ceil(connectionsFit / 8)),
     };
-    const gossip = new Gossip(settings, this.#ports(), both(this.#map, this.#server));
+    const gossip = new Gossip(settings, this.#ports(), combineListeners(this.#map, this.#server));
     this.#gossip = gossip;
     this.#clusterId = cluster;
     this.#joined = new Set();
@@ -81,7 +81,7 @@ export class NodeMember implements GossipService {
 
   #ports(): GossipPorts {
     const { clock, timers, random, crypto } = this.#context.ports;
-    const { cipher, log, transport, send, resolve } = this.#edges;
+    const { cipher, log, transport, send, resolve } = this.#io;
     return { clock, timers, random, crypto, cipher, log, transport, send, resolve };
   }
 
@@ -123,7 +123,7 @@ export class NodeMember implements GossipService {
     if (this.#gossip === null) return null;
     const { size, counts } = this.#gossip;
     const living = this.#gossip.members().filter(({ state }) => state === 'alive' || state === 'suspect');
-    return { udp: this.#edges.hasUdp, members: living.length, ...size, ...counts };
+    return { udp: this.#io.hasUdp, members: living.length, ...size, ...counts };
   }
 
   /**
@@ -142,7 +142,7 @@ export class NodeMember implements GossipService {
   }
 }
 
-function both(one: GossipListener, other: GossipListener): GossipListener {
+function combineListeners(one: GossipListener, other: GossipListener): GossipListener {
   return {
     changed: (change) => {
       one.changed(change);

@@ -15,7 +15,7 @@ import { MemberAddresses } from './member-addresses.ts';
 import type { GossipEdges, NodeMember } from './node-member.ts';
 
 /** Matches gossip warnings that are lowered to debug level, because the node already warns about unreachable peers. */
-const TOLD_BY_THE_NODE = /^gossip (?:cannot join|ends before|member flaps)/;
+const REDUNDANT_WARNINGS = /^gossip (?:cannot join|ends before|member flaps)/;
 
 export class RealEdges implements GossipEdges {
   readonly cipher: Cipher = systemCipher;
@@ -105,7 +105,7 @@ export class RealEdges implements GossipEdges {
 
   #isExpected(event: string): boolean {
     if (event.startsWith('gossip has no secret')) return isLoopback(this.#bound.host);
-    return event.startsWith('UDP is blocked') ? !this.hasUdp : TOLD_BY_THE_NODE.test(event);
+    return event.startsWith('UDP is blocked') ? !this.hasUdp : REDUNDANT_WARNINGS.test(event);
   }
 }
 

@@ -17,19 +17,23 @@ export interface VineRequest extends codec.VineArguments {
  */
 const QUORUM_MS_MAX = 60_000;
 
-const whole = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
+const nonNegativeInteger = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
 const quorum = v.pipe(
-  v.object({ n: whole, needed: whole, timeoutMs: v.pipe(v.number(), v.gtValue(0), v.toMaxValue(QUORUM_MS_MAX)) }),
+  v.object({
+    n: nonNegativeInteger,
+    needed: nonNegativeInteger,
+    timeoutMs: v.pipe(v.number(), v.gtValue(0), v.toMaxValue(QUORUM_MS_MAX)),
+  }),
   v.check(({ n, needed }) => needed >= 1 && needed <= n, 'quorum.needed must be between 1 and quorum.n'),
 );
 const schema = v.object({
   untilMs: v.exactOptional(v.number()),
   quorum: v.exactOptional(quorum),
-  since: v.exactOptional(v.tuple([v.number(), whole, whole, whole])),
+  since: v.exactOptional(v.tuple([v.number(), nonNegativeInteger, nonNegativeInteger, nonNegativeInteger])),
   value: v.exactOptional(v.nullable(v.string())),
   feed: v.exactOptional(v.string()),
-  cursor: v.exactOptional(whole),
-  waitMs: v.exactOptional(v.pipe(whole, v.maxValue(codec.VINE_WAIT_MS_MAX))),
+  cursor: v.exactOptional(nonNegativeInteger),
+  waitMs: v.exactOptional(v.pipe(nonNegativeInteger, v.maxValue(codec.VINE_WAIT_MS_MAX))),
   keysOnly: v.exactOptional(v.boolean()),
 });
 

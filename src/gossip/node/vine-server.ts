@@ -24,7 +24,7 @@ import { malformedVine, readVineRequest, type VineRequest } from './vine-request
 
 /** The limit on concurrent quorum calls across all clients. It bounds memory, because each call may hold a value. */
 const QUORUM_CALLS_MAX = 2048;
-const QUORUM_CALLS_OF_ONE_MAX = 1024;
+const QUORUM_CALLS_PER_CONNECTION_MAX = 1024;
 /** The fixed cost charged to a connection for each request, in the fair-scheduling units of fair-share.ts. */
 const REQUEST_UNITS = 16;
 
@@ -89,7 +89,7 @@ export class VineServer implements GossipListener {
       else if (this.#gossip !== null) this.#serve(this.#gossip, call);
       else this.#reply(call, { declined: this.#context.clusterMap ? 'is stopping' : 'has not joined a cluster yet' });
     } catch (error) {
-      refuse(from, messageId, error);
+      replyWithError(from, messageId, error);
     }
   }
 
@@ -114,7 +114,8 @@ export class VineServer implements GossipListener {
     const { key, quorum, since } = call;
     const found = (change: Change | undefined): object => ({ change: change && wireChange(change) });
     if (quorum !== undefined) this.#replyLater(call, () => this.#map.quorumGet(key, quorum).then(found));
-    else this.#reply(call, since === undefined ? found(gossip.get(key)) : { change: notBefore(gossip, key, since) });
+    else
+      this.#reply(call, since === undefined ? found(gossip.get(key)) : { change: changeAtOrAfter(gossip, key, since) });
   }
 
   #set(gossip: Gossip, call: Call): void {
@@ -147,17 +148,17 @@ export class VineServer implements GossipListener {
         'KV_OVERLOADED',
         `this node has reached its limit of ${QUORUM_CALLS_MAX} concurrent quorum calls; retry later`,
       );
-    if ((this.#quorumCallsOf.get(call.from) ?? 0) >= QUORUM_CALLS_OF_ONE_MAX)
+    if ((this.#quorumCallsOf.get(call.from) ?? 0) >= QUORUM_CALLS_PER_CONNECTION_MAX)
       throw new KeyvalError(
         'KV_OVERLOADED',
-        `this client has reached its limit of ${QUORUM_CALLS_OF_ONE_MAX} concurrent quorum calls; wait for some to finish`,
+        `this client has reached its limit of ${QUORUM_CALLS_PER_CONNECTION_MAX} concurrent quorum calls; wait for some to finish`,
       );
     const running = run();
     this.#countQuorumCalls(call.from, 1);
     void running
       .then(
         (answer) => this.#reply(call, answer),
-        (error) => refuse(call.from, call.messageId, error),
+        (error) => replyWithError(call.from, call.messageId, error),
       )
       .finally(() => this.#countQuorumCalls(call.from, -1));
   }
@@ -180,7 +181,7 @@ export class VineServer implements GossipListener {
  * Returns the state of a key if it is at least as new as the write `since`, or undefined if this member has not caught
  * up that far. If the member has seen that write but no longer holds it, the key is reported as deleted (V15).
  */
-function notBefore(gossip: Gossip, key: string, since: WireStamp): WireChange | undefined {
+function changeAtOrAfter(gossip: Gossip, key: string, since: WireStamp): WireChange | undefined {
   const last = gossip.last(key);
   const change = last && wireChange(last);
   if (change !== undefined && compareWireStamps(change.stamp, since) >= 0) return change;
@@ -188,6 +189,6 @@ function notBefore(gossip: Gossip, key: string, since: WireStamp): WireChange | 
   return gossip.hasSeen(writer, number) ? { key, value: null, origin: gossip.name, stamp: since } : undefined;
 }
 
-function refuse(to: Connection, messageId: number, error: unknown): void {
+function replyWithError(to: Connection, messageId: number, error: unknown): void {
   replyFail(to, messageId, error instanceof KeyvalError ? error.code : 'KV_INTERNAL', (error as Error).message);
 }

@@ -40,9 +40,9 @@ export function checked<T extends object>(table: OptionTable<T>, options: T): T 
   return options;
 }
 
-export function wholeNumber(name: string, value: number, least: number, most: number): number {
-  if (Number.isInteger(value) && value >= least && value <= most) return value;
-  throw usage(`${name} must be an integer from ${least} to ${most}, got ${shown(value)}`);
+export function wholeNumber(name: string, value: number, lowest: number, highest: number): number {
+  if (Number.isInteger(value) && value >= lowest && value <= highest) return value;
+  throw usage(`${name} must be an integer from ${lowest} to ${highest}, got ${shown(value)}`);
 }
 
 function majorityOf(count: number): number {

@@ -77,7 +77,7 @@ export class SharedVine<IsRemote extends boolean = boolean> implements AsyncDisp
   get<T = unknown>(key: string, quorum: QuorumOptions): Promise<T | undefined>;
   get(key: string, quorum?: QuorumOptions): unknown {
     if (quorum !== undefined) return this.#quorumGet(key, quorum);
-    return this.#answer(this.#map.get(checkedKey(key)), (change) => decodeValue(change?.value));
+    return this.#mapResult(this.#map.get(checkedKey(key)), (change) => decodeValue(change?.value));
   }
 
   /**
@@ -171,7 +171,7 @@ export class SharedVine<IsRemote extends boolean = boolean> implements AsyncDisp
    * ```
    */
   keys(): Answer<string[], IsRemote> {
-    return this.#answer(this.#map.keys(), (keys) => keys.filter((key) => !isReserved(key)).sort());
+    return this.#mapResult(this.#map.keys(), (keys) => keys.filter((key) => !isReserved(key)).sort());
   }
 
   /**
@@ -185,7 +185,7 @@ export class SharedVine<IsRemote extends boolean = boolean> implements AsyncDisp
    * ```
    */
   members(): Answer<VineMember[], IsRemote> {
-    return this.#answer(this.#map.members(), (members) => structuredClone(members));
+    return this.#mapResult(this.#map.members(), (members) => structuredClone(members));
   }
 
   /**
@@ -397,7 +397,7 @@ export class SharedVine<IsRemote extends boolean = boolean> implements AsyncDisp
 
   /** @internal Throws if the vine has ended. */
   mustBeOpen(): void {
-    if (this.#ending !== null) throw this.#whyEnded();
+    if (this.#ending !== null) throw this.#closedError();
   }
 
   /** @internal Ends the vine because of `error`. Pending and later calls fail with that error. */
@@ -418,11 +418,11 @@ export class SharedVine<IsRemote extends boolean = boolean> implements AsyncDisp
     return this.#backend.map;
   }
 
-  #whyEnded(): Error {
+  #closedError(): Error {
     return this.#failure ?? new KeyvalError('KV_CLOSED', 'the vine has ended');
   }
 
-  #answer<T, U>(answer: T | Promise<T>, convert: (value: T) => U): Answer<U, IsRemote> {
+  #mapResult<T, U>(answer: T | Promise<T>, convert: (value: T) => U): Answer<U, IsRemote> {
     return (answer instanceof Promise ? answer.then(convert) : convert(answer)) as Answer<U, IsRemote>;
   }
 
@@ -459,7 +459,7 @@ export class SharedVine<IsRemote extends boolean = boolean> implements AsyncDisp
   async #end(): Promise<void> {
     this.#listeners.end();
     this.#iterators.end(this.#failure);
-    for (const reject of this.#waiting) reject(this.#whyEnded());
+    for (const reject of this.#waiting) reject(this.#closedError());
     await Promise.all([this.#backend.elections.end(), ...this.#writes]);
     await this.#backend.map.end();
   }

@@ -20,8 +20,8 @@ export class Subscription {
   readonly #timers: VineBackend['timers'];
   readonly #subscriber: Subscriber;
   readonly #unwatch: Unwatch;
-  readonly #heard = new Map<string, Uint8Array>();
-  #waiting = new Map<string, Change>();
+  readonly #delivered = new Map<string, Uint8Array>();
+  #pending = new Map<string, Change>();
   #isDue = false;
   #isEnded = false;
 
@@ -31,19 +31,19 @@ export class Subscription {
     this.#subscriber = subscriber;
     this.#unwatch = map.watch(
       key,
-      (change) => this.#note(change),
+      (change) => this.#onChange(change),
       (error) => this.#later(() => subscriber.failed(error)),
     );
   }
 
   take(): Change[] {
-    const changes = [...this.#waiting.values()].filter(
-      ({ key, value }) => !isSameValue(value, this.#heard.get(key) ?? null),
+    const changes = [...this.#pending.values()].filter(
+      ({ key, value }) => !isSameValue(value, this.#delivered.get(key) ?? null),
     );
-    this.#waiting = new Map();
+    this.#pending = new Map();
     for (const { key, value } of changes) {
-      if (value === null) this.#heard.delete(key);
-      else this.#heard.set(key, value);
+      if (value === null) this.#delivered.delete(key);
+      else this.#delivered.set(key, value);
     }
     return changes;
   }
@@ -54,9 +54,9 @@ export class Subscription {
     this.#unwatch();
   }
 
-  #note(change: Change): void {
+  #onChange(change: Change): void {
     if (isReserved(change.key)) return;
-    this.#waiting.set(change.key, change);
+    this.#pending.set(change.key, change);
     if (this.#isDue) return;
     this.#isDue = true;
     this.#later(() => {

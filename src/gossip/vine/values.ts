@@ -51,7 +51,7 @@ function tagged(value: unknown, subject: string): [number, Uint8Array] {
   if (isUint8Array(value)) return [Buffer.isBuffer(value) ? Tag.buffer : Tag.bytes, value];
   try {
     if (value === undefined) throw new Error('got undefined; use delete(key) to remove a key');
-    return [Tag.json, Buffer.from(JSON.stringify(value, refuseLoss))];
+    return [Tag.json, Buffer.from(JSON.stringify(value, rejectLossyJson))];
   } catch (cause) {
     const [why] = (cause instanceof Error ? cause.message : String(cause)).split('\n');
     throw new KeyvalError('KV_USAGE', `the value for ${shown(subject)} must be a string, bytes or JSON: ${why}`, {
@@ -60,7 +60,7 @@ function tagged(value: unknown, subject: string): [number, Uint8Array] {
   }
 }
 
-function refuseLoss(this: Record<string, unknown>, name: string): unknown {
+function rejectLossyJson(this: Record<string, unknown>, name: string): unknown {
   const part = this[name]; // Read the original value, before `toJSON` converted it.
   if (isJson(part) || (part === undefined && !Array.isArray(this))) return part;
   throw new Error(

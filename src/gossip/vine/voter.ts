@@ -62,10 +62,10 @@ export class Voter {
     open.election.vote(vote);
   }
 
-  async #close(topic: string, tell?: () => unknown): Promise<void> {
+  async #close(topic: string, notify?: () => unknown): Promise<void> {
     await Promise.resolve(); // Let the backend finish its current step before listeners run.
     this.#forget(topic);
-    await tell?.();
+    await notify?.();
   }
 
   #forget(topic: string): void {

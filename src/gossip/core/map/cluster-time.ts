@@ -16,15 +16,15 @@ export class ClusterTime {
    */
   isSettled = false;
   readonly #context: GossipContext;
-  readonly #beganMs: number;
+  readonly #startedMs: number;
   #offsetMs: number;
   #lastSampleMs: number | null = null;
   #isWallClockOff = false;
 
   constructor(context: GossipContext) {
     this.#context = context;
-    this.#beganMs = context.nowMs;
-    this.#offsetMs = context.ports.clock.unixMs() - this.#beganMs;
+    this.#startedMs = context.nowMs;
+    this.#offsetMs = context.ports.clock.unixMs() - this.#startedMs;
   }
 
   get nowMs(): number {
@@ -32,7 +32,7 @@ export class ClusterTime {
   }
 
   get upMs(): number {
-    return Math.floor(this.#context.nowMs - this.#beganMs);
+    return Math.floor(this.#context.nowMs - this.#startedMs);
   }
 
   /**

@@ -75,7 +75,7 @@ export class GossipMap {
    * @throws KeyvalError KV_OUT_OF_MEMORY if the write would exceed the map's key or byte limit.
    */
   write(key: string, value: Uint8Array | null, above: Stamp | null = null): Entry {
-    if (!this.#hasRoom({ key, value }, 1)) {
+    if (!this.#fits({ key, value }, 1)) {
       const held = `${this.valueCount} values, ${this.#deletions.size} tombstones (retained for at least an hour) and ${this.bytes} bytes`;
       throw new KeyvalError(
         'KV_OUT_OF_MEMORY',
@@ -119,10 +119,10 @@ export class GossipMap {
   take(entry: Entry): 'taken' | 'old' | 'refused' {
     if (entry.number <= this.vector.upTo(entry.writer)) return 'old';
     const isOld = this.#holds(entry);
-    if (!isOld && this.#refuses(entry)) return 'refused';
+    if (!isOld && this.#rejects(entry)) return 'refused';
     this.#checkOwnNumber(entry.writer, entry.number);
     this.vector.saw(entry.writer, entry.number, entry.timeMs, this.#context.nowMs);
-    if (isOld) this.#beat(this.#slots.get(entry.key) as Slot, entry, entry.beaten);
+    if (isOld) this.#recordSuperseded(this.#slots.get(entry.key) as Slot, entry, entry.beaten);
     else this.#replace(entry);
     return isOld ? 'old' : 'taken';
   }
@@ -163,10 +163,10 @@ export class GossipMap {
 
   /**
    * Removes the tombstones that are no longer needed because the version vector now rejects the values they deleted.
-   * @param missesMembers True if some members are unreachable. They may return with older writes, so tombstones are
+   * @param hasUnreachableMembers True if some members are unreachable. They may return with older writes, so tombstones are
    *   retained for a day instead of an hour.
    */
-  sweep(missesMembers: boolean): void {
+  sweep(hasUnreachableMembers: boolean): void {
     if (this.#deletions.size === 0) return;
     const { nowMs } = this.#context;
     const timeMs = this.#time.nowMs;
@@ -175,14 +175,14 @@ export class GossipMap {
       const keptMs = nowMs - slot.keptSinceMs;
       // A tombstone with a future timestamp must stay, so that the next write of the key gets a later timestamp.
       if (keptMs < HOUR_MS || slot.entry.timeMs >= timeMs || this.#uncovered(slot.beaten).length > 0) continue;
-      const mayBeNeeded = keptMs < DAY_MS && (missesMembers || oldestGapMs <= slot.keptSinceMs + HOUR_MS);
+      const mayBeNeeded = keptMs < DAY_MS && (hasUnreachableMembers || oldestGapMs <= slot.keptSinceMs + HOUR_MS);
       if (!mayBeNeeded || this.#slots.size > CROWDED_KEYS) this.#remove(slot);
     }
   }
 
-  #refuses(entry: Entry): boolean {
+  #rejects(entry: Entry): boolean {
     const isAhead = this.#time.isTooFarAhead(entry.timeMs);
-    if (!isAhead && this.#hasRoom(entry, 2)) return false;
+    if (!isAhead && this.#fits(entry, 2)) return false;
     const why = isAhead
       ? "its stamp is ten years ahead; check the writer's clock"
       : 'the map is at twice its limit; delete keys';
@@ -194,7 +194,7 @@ export class GossipMap {
    * Returns true if the entry fits within `times` the map's limits. An overwrite that does not grow the map always
    * fits.
    */
-  #hasRoom(entry: Pick<Entry, 'key' | 'value'>, times: number): boolean {
+  #fits(entry: Pick<Entry, 'key' | 'value'>, times: number): boolean {
     const slot = this.#slots.get(entry.key);
     if (slot === undefined && this.#slots.size >= times * KEYS_MAX) return false;
     const more = sizeOf(entry) - (slot === undefined ? 0 : sizeOf(slot.entry));
@@ -211,18 +211,18 @@ export class GossipMap {
   }
 
   #replace(entry: Entry): void {
-    const former = this.#slots.get(entry.key);
-    if (former !== undefined) this.#release(former);
+    const previous = this.#slots.get(entry.key);
+    if (previous !== undefined) this.#release(previous);
     const slot = this.#insert(entry);
-    if (former !== undefined) this.#beat(slot, former.entry, former.beaten);
-    if (entry.value !== null || (former !== undefined && former.entry.value !== null))
+    if (previous !== undefined) this.#recordSuperseded(slot, previous.entry, previous.beaten);
+    if (entry.value !== null || (previous !== undefined && previous.entry.value !== null))
       this.#context.listener.changed(entry);
   }
 
   /**
    * Records that the entry in `slot` supersedes `loser`, and also the writes that `loser` had superseded (`keptOut`).
    */
-  #beat(slot: Slot, loser: Entry, keptOut: Entry['beaten']): void {
+  #recordSuperseded(slot: Slot, loser: Entry, keptOut: Entry['beaten']): void {
     const { value, writer, number } = loser;
     const isValue = value !== null && compareStamps(slot.entry, loser) !== 0;
     if (isValue) slot.keptSinceMs = this.#context.nowMs;

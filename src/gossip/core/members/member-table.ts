@@ -22,7 +22,7 @@ const FORGET_MS = 24 * 3_600_000;
  * How many of its own addresses a member learns from peers. Each one costs a broadcast and may displace the address of
  * a local interface.
  */
-const ADDRESSES_LEARNT_MAX = 2;
+const LEARNED_ADDRESSES_MAX = 2;
 
 export interface MemberEvents {
   /** Called when a member's current record should be broadcast to the group. */
@@ -45,7 +45,7 @@ export class MemberTable {
   readonly #suspects = new Set<Member>();
   /** The members that are dead, retired or have left, in the order in which this member learned of it. */
   readonly #gone = new Set<Member>();
-  #addressesLearnt = 0;
+  #learnedAddressCount = 0;
   #neighbour: Member | undefined;
 
   constructor(context: GossipContext, events: MemberEvents) {
@@ -119,10 +119,10 @@ export class MemberTable {
    */
   mergeList(records: readonly MemberRecord[], spreads: boolean): void {
     for (const record of records) {
-      const isHearsay = (record.state === 'dead' || record.state === 'retired') && this.isLive(record.id);
+      const isUnconfirmedDeath = (record.state === 'dead' || record.state === 'retired') && this.isLive(record.id);
       this.merge(
-        isHearsay ? { ...record, state: 'suspect', accusers: NOBODY, ageMs: 0 } : record,
-        spreads || isHearsay,
+        isUnconfirmedDeath ? { ...record, state: 'suspect', accusers: NOBODY, ageMs: 0 } : record,
+        spreads || isUnconfirmedDeath,
       );
     }
   }
@@ -135,9 +135,9 @@ export class MemberTable {
   /** Advertises an additional address at which a peer has reached this member, for example through port forwarding. */
   reachedAt(address: string): void {
     const { self } = this;
-    if (self.addresses.includes(address) || this.#addressesLearnt === ADDRESSES_LEARNT_MAX) return;
+    if (self.addresses.includes(address) || this.#learnedAddressCount === LEARNED_ADDRESSES_MAX) return;
     if (self.addresses.length > 0 && isLoopback(hostOf(address))) return;
-    this.#addressesLearnt += 1;
+    this.#learnedAddressCount += 1;
     self.addresses = [address, ...self.addresses].slice(0, ADDRESSES_MAX);
     self.refutation += 1;
     this.#events.spread(self);

@@ -9,7 +9,7 @@ import type { MemberTable } from './member-table.ts';
 
 export class Places {
   readonly #table: MemberTable;
-  #holders: { readonly member: Member; readonly scores: Rendezvous }[] = [];
+  #candidates: { readonly member: Member; readonly scores: Rendezvous }[] = [];
   /**
    * The member table's checksum when the candidate list was built. A different checksum means that the list is stale.
    */
@@ -20,10 +20,10 @@ export class Places {
   }
 
   of(key: string, count: number): Member[] {
-    if (this.#sum !== this.#table.sum) this.#list();
+    if (this.#sum !== this.#table.sum) this.#rebuild();
     const hash = finish(absorbText(0, key));
     const best: { member: Member; score: number }[] = [];
-    for (const { member, scores } of this.#holders) {
+    for (const { member, scores } of this.#candidates) {
       const score = scores.score(hash);
       if (score <= (best[count - 1]?.score ?? 0)) continue;
       best.splice(best.findLastIndex((one) => one.score > score) + 1, 0, { member, score });
@@ -32,14 +32,14 @@ export class Places {
     return best.map(({ member }) => member);
   }
 
-  #list(): void {
+  #rebuild(): void {
     const byName = new Map<string, Member>();
     for (const member of this.#table.all()) {
       const rival = byName.get(member.name);
-      if (rival === undefined || holdsNameBefore(member, rival)) byName.set(member.name, member);
+      if (rival === undefined || takesPrecedence(member, rival)) byName.set(member.name, member);
     }
     this.#sum = this.#table.sum;
-    this.#holders = [...byName.values()]
+    this.#candidates = [...byName.values()]
       .filter((member) => isLive(member) || member.state === 'dead')
       .map((member) => ({ member, scores: new Rendezvous(member.name, 1) }));
   }
@@ -49,7 +49,7 @@ export class Places {
  * Returns true if `member` takes precedence over `rival`, which has the same name. The oldest live member wins (V6). If
  * neither is live, the one that died or left last wins.
  */
-function holdsNameBefore(member: Member, rival: Member): boolean {
+function takesPrecedence(member: Member, rival: Member): boolean {
   if (isLive(member) !== isLive(rival)) return isLive(member);
   return isLive(member) ? member.isOlderThan(rival) : member.sinceMs > rival.sinceMs;
 }

@@ -41,7 +41,7 @@ const LINK_IDLE_MS = 3 * COOKIE_PERIOD_MS;
 const UNCONFIRMED_MS = 0.8 * COOKIE_PERIOD_MS;
 
 /** A handshake in progress with one member. The hello sent to `addresses[n]` uses the nonce `nonce + n`. */
-interface Call {
+interface PendingHandshake {
   readonly nonce: number;
   readonly addresses: readonly string[];
   readonly queued: Uint8Array[];
@@ -51,16 +51,20 @@ interface Call {
 export class Datagrams {
   readonly #context: GossipContext;
   readonly #handshake: Handshake;
-  readonly #heard: (messages: readonly Message[], link: Link) => void;
+  readonly #onMessages: (messages: readonly Message[], link: Link) => void;
   /** The links to each peer, keyed by its incarnation. The first link in each list is used for sending. */
   readonly #links = new Map<number, Link[]>();
-  readonly #calls = new Map<Member, Call>();
+  readonly #pendingHandshakes = new Map<Member, PendingHandshake>();
   #linkCount = 0;
 
-  constructor(context: GossipContext, handshake: Handshake, heard: (messages: readonly Message[], link: Link) => void) {
+  constructor(
+    context: GossipContext,
+    handshake: Handshake,
+    onMessages: (messages: readonly Message[], link: Link) => void,
+  ) {
     this.#context = context;
     this.#handshake = handshake;
-    this.#heard = heard;
+    this.#onMessages = onMessages;
   }
 
   tell(member: Member, message: Message): void {
@@ -87,20 +91,20 @@ export class Datagrams {
 
   /** Starts a handshake at all of the member's addresses, and sends `payload` to the first one that replies (V6). */
   greet(member: Member, payload: Uint8Array): void {
-    let call = this.#calls.get(member);
+    let call = this.#pendingHandshakes.get(member);
     if (call === undefined) {
       const addresses = member.routes.filter((address) => this.#handshake.talksTo(address));
       call = { nonce: Math.floor(randomId(this.#context.ports.random) / 2), addresses, queued: [], hellosLeft: HELLOS };
-      this.#calls.set(member, call);
-      this.#sayHello(call);
+      this.#pendingHandshakes.set(member, call);
+      this.#sendHello(call);
     }
     if (call.queued.length < QUEUED_MAX) call.queued.push(payload);
   }
 
   tick(): void {
-    for (const [member, call] of this.#calls) {
-      if (call.hellosLeft === 0) this.#calls.delete(member);
-      else this.#sayHello(call);
+    for (const [member, call] of this.#pendingHandshakes) {
+      if (call.hellosLeft === 0) this.#pendingHandshakes.delete(member);
+      else this.#sendHello(call);
     }
   }
 
@@ -134,24 +138,24 @@ export class Datagrams {
     }
     const greeting = this.#handshake.read(datagram, kind === Kind.challenge ? kind : Kind.hello, from);
     if (greeting === null) return;
-    if (kind === Kind.challenge) return this.#challenged(greeting);
+    if (kind === Kind.challenge) return this.#onChallenge(greeting);
     const cookie = this.#handshake.cookie(greeting, from, 0);
     this.#emit(this.#handshake.greeting(Kind.challenge, greeting.nonce, cookie, greeting.secretIndex), from);
   }
 
-  #sayHello(call: Call): void {
+  #sendHello(call: PendingHandshake): void {
     call.hellosLeft -= 1;
     for (const [at, address] of call.addresses.entries())
       this.#emit(this.#handshake.greeting(Kind.hello, call.nonce + at), address);
   }
 
-  #challenged(greeting: VerifiedGreeting): void {
-    for (const [member, call] of this.#calls) {
+  #onChallenge(greeting: VerifiedGreeting): void {
+    for (const [member, call] of this.#pendingHandshakes) {
       const at = greeting.nonce - call.nonce;
       if (at < 0 || at >= call.addresses.length) continue;
       const address = call.addresses[at] as string;
       if (!member.answeredAs(greeting.id, address)) return;
-      this.#calls.delete(member);
+      this.#pendingHandshakes.delete(member);
       const link = this.#newLink(greeting, address, true);
       this.#prefer(link);
       for (const payload of call.queued) this.#sendOn(link, payload);
@@ -168,7 +172,7 @@ export class Datagrams {
     if (messages === null || !link.admit(header.counter)) return false;
     link.isConfirmed = true;
     this.#prefer(link);
-    this.#heard(messages, link);
+    this.#onMessages(messages, link);
     return true;
   }
 

@@ -17,7 +17,7 @@ const IDLE_MS = 5000;
 const REPLY_MS = 3000;
 const WAITING_MAX = 4096;
 
-interface Line {
+interface Pipeline {
   readonly stream: Promise<Stream | null>;
   /** The pending reply to the most recent request. The next request waits for it before reading its own reply. */
   last: Promise<Reply | null> | null;
@@ -28,7 +28,7 @@ interface Line {
 export class Requests {
   readonly #context: GossipContext;
   readonly #streams: Streams;
-  readonly #lines = new Map<Member, Line>();
+  readonly #pipelines = new Map<Member, Pipeline>();
 
   constructor(context: GossipContext, streams: Streams) {
     this.#context = context;
@@ -40,41 +40,41 @@ export class Requests {
    * requests.
    */
   async ask(member: Member, request: Request): Promise<Reply | null> {
-    const line = this.#lineTo(member);
-    if (line.waiting >= WAITING_MAX) return null;
-    line.waiting += 1;
-    line.last = replyTo(request, line.stream, line.last).catch(streamFailed);
-    const reply = await line.last;
-    line.waiting -= 1;
-    line.usedMs = this.#context.nowMs;
-    if (reply === null && this.#lines.get(member) === line) this.#lines.delete(member);
+    const pipeline = this.#pipelineTo(member);
+    if (pipeline.waiting >= WAITING_MAX) return null;
+    pipeline.waiting += 1;
+    pipeline.last = replyTo(request, pipeline.stream, pipeline.last).catch(streamFailed);
+    const reply = await pipeline.last;
+    pipeline.waiting -= 1;
+    pipeline.usedMs = this.#context.nowMs;
+    if (reply === null && this.#pipelines.get(member) === pipeline) this.#pipelines.delete(member);
     return reply;
   }
 
   tick(): void {
-    for (const [member, line] of this.#lines) {
-      if (line.waiting > 0 || this.#context.nowMs - line.usedMs < IDLE_MS) continue;
-      this.#lines.delete(member);
-      void line.stream.then((stream) => stream?.close());
+    for (const [member, pipeline] of this.#pipelines) {
+      if (pipeline.waiting > 0 || this.#context.nowMs - pipeline.usedMs < IDLE_MS) continue;
+      this.#pipelines.delete(member);
+      void pipeline.stream.then((stream) => stream?.close());
     }
   }
 
-  #lineTo(member: Member): Line {
-    let line = this.#lines.get(member);
-    if (line === undefined) {
-      line = {
+  #pipelineTo(member: Member): Pipeline {
+    let pipeline = this.#pipelines.get(member);
+    if (pipeline === undefined) {
+      pipeline = {
         stream: this.#streams.toMember(member, 'requests').catch(streamFailed),
         last: null,
         waiting: 0,
         usedMs: 0,
       };
-      this.#lines.set(member, line);
+      this.#pipelines.set(member, pipeline);
     }
-    return line;
+    return pipeline;
   }
 }
 
-async function replyTo(request: Request, opening: Line['stream'], before: Line['last']): Promise<Reply | null> {
+async function replyTo(request: Request, opening: Pipeline['stream'], before: Pipeline['last']): Promise<Reply | null> {
   const stream = await opening;
   if (stream === null) return null;
   stream.timeoutMs = REPLY_MS;

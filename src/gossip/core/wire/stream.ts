@@ -37,10 +37,10 @@ export class Stream implements ChannelHandler {
   readonly #context: GossipContext;
   readonly #handshake: Handshake;
   readonly #channel: Channel;
-  readonly #closed: (stream: Stream) => void;
+  readonly #onClosed: (stream: Stream) => void;
   #keys: Keys = null;
-  #sent = 0;
-  #taken = 0;
+  #sentCount = 0;
+  #receivedCount = 0;
   #chunks: Uint8Array[] = [];
   #unread = 0;
   #wanted = 0;
@@ -48,11 +48,11 @@ export class Stream implements ChannelHandler {
   #isDrained = true;
   #waiters: (() => void)[] = [];
 
-  constructor(context: GossipContext, handshake: Handshake, channel: Channel, closed: (stream: Stream) => void) {
+  constructor(context: GossipContext, handshake: Handshake, channel: Channel, onClosed: (stream: Stream) => void) {
     this.#context = context;
     this.#handshake = handshake;
     this.#channel = channel;
-    this.#closed = closed;
+    this.#onClosed = onClosed;
   }
 
   async greet(address: string): Promise<void> {
@@ -72,8 +72,8 @@ export class Stream implements ChannelHandler {
   }
 
   send<T>(layout: Layout<T>, message: T): void {
-    this.#sent += 1;
-    const sealed = this.#handshake.seal(this.#keys, this.#sent, encode(layout, message));
+    this.#sentCount += 1;
+    const sealed = this.#handshake.seal(this.#keys, this.#sentCount, encode(layout, message));
     this.#write(joined([encode(u32, sealed.length), sealed]));
   }
 
@@ -83,9 +83,9 @@ export class Stream implements ChannelHandler {
    */
   async receive<T>(layout: Layout<T>): Promise<T> {
     const length = readU32(await this.#read(4), 0);
-    this.#taken += 1;
+    this.#receivedCount += 1;
     const plain =
-      length > this.bytesMax ? null : this.#handshake.open(this.#keys, this.#taken, await this.#read(length));
+      length > this.bytesMax ? null : this.#handshake.open(this.#keys, this.#receivedCount, await this.#read(length));
     const message = plain && decode(layout, plain);
     if (message !== null) return message;
     this.#context.refuse('a message is damaged, replayed or too large', this.#channel.remoteAddress);
@@ -131,7 +131,7 @@ export class Stream implements ChannelHandler {
   /** Handles the closing of the socket. Data that has already been received can still be read. */
   ended(error: Error | null): void {
     this.failure ??= error?.message ?? 'the peer closed the connection';
-    this.#closed(this);
+    this.#onClosed(this);
     this.#wake();
   }
 

@@ -17,7 +17,7 @@ export class Streams {
   readonly #context: GossipContext;
   readonly #handshake: Handshake;
   readonly #all = new Set<Stream>();
-  readonly #strangers = new Set<Stream>();
+  readonly #unauthenticated = new Set<Stream>();
 
   constructor(context: GossipContext, handshake: Handshake) {
     this.#context = context;
@@ -27,7 +27,7 @@ export class Streams {
   /** Connects to whichever member listens at `address`, which may turn out to be this member itself. */
   async toAddress(address: string, purpose: Purpose): Promise<Stream> {
     const stream = await this.#dial(address);
-    return stream.id === this.#context.id ? stream : named(stream, purpose);
+    return stream.id === this.#context.id ? stream : declarePurpose(stream, purpose);
   }
 
   /**
@@ -52,20 +52,20 @@ export class Streams {
     });
     member.connectsAt = stream?.calledAt ?? null;
     if (stream === null) throw new StreamError(`member ${member.name} is not reachable at any of its addresses`);
-    return named(stream, purpose);
+    return declarePurpose(stream, purpose);
   }
 
   accept(channel: Channel, serve: (stream: Stream, purpose: Purpose) => Promise<unknown>): ChannelHandler {
     const stream = this.#streamOn(channel);
-    this.#strangers.add(stream);
+    this.#unauthenticated.add(stream);
     const { strangersMax = STRANGERS_MAX } = this.#context.settings;
-    if (this.#strangers.size > strangersMax) this.#strangers.values().next().value?.close();
+    if (this.#unauthenticated.size > strangersMax) this.#unauthenticated.values().next().value?.close();
     const run = async (): Promise<void> => {
       if (this.#context.isStopped || this.#all.size > STREAMS_MAX || !this.#handshake.hears(channel.remoteAddress))
         return;
       await stream.answerGreeting();
       const purpose = await stream.receive(PURPOSE);
-      this.#strangers.delete(stream);
+      this.#unauthenticated.delete(stream);
       stream.bytesMax = BYTES_MAX[purpose];
       await serve(stream, purpose);
     };
@@ -108,14 +108,14 @@ export class Streams {
   #streamOn(channel: Channel): Stream {
     const stream = new Stream(this.#context, this.#handshake, channel, (closed) => {
       this.#all.delete(closed);
-      this.#strangers.delete(closed);
+      this.#unauthenticated.delete(closed);
     });
     this.#all.add(stream);
     return stream;
   }
 }
 
-function named(stream: Stream, purpose: Purpose): Stream {
+function declarePurpose(stream: Stream, purpose: Purpose): Stream {
   stream.bytesMax = BYTES_MAX[purpose];
   stream.send(PURPOSE, purpose);
   return stream;

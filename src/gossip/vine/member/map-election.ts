@@ -34,7 +34,7 @@ export class MapElection implements OpenElection {
   readonly topic: string;
   readonly #rules: ElectionRules;
   readonly #listener: ElectionListener;
-  readonly #site: ElectionSite;
+  readonly #host: ElectionSite;
   /** The election's deadline on the monotonic clock. */
   readonly #endsMs: number;
   /** The keys of all ballots that have been valid at some point during this election. */
@@ -45,31 +45,31 @@ export class MapElection implements OpenElection {
    */
   #absentTicks = new Map<string, number>();
   #timer: TimerHandle | null = null;
-  #uncast: Uint8Array | null = null;
+  #pendingVote: Uint8Array | null = null;
   #ownKey: string | null = null;
   #state: 'open' | 'telling' | 'over' = 'open';
   #isDue = false;
 
-  constructor(rules: ElectionRules, listener: ElectionListener, site: ElectionSite) {
+  constructor(rules: ElectionRules, listener: ElectionListener, host: ElectionSite) {
     this.topic = rules.topic;
     this.#rules = rules;
     this.#listener = listener;
-    this.#site = site;
-    this.#endsMs = site.clock.monotonicMs() + rules.leftMs;
+    this.#host = host;
+    this.#endsMs = host.clock.monotonicMs() + rules.leftMs;
     this.#tick();
   }
 
   vote(value: Uint8Array): void {
-    this.#uncast = value;
+    this.#pendingVote = value;
     this.judgeSoon();
   }
 
   judgeSoon(): void {
     if (this.#isDue) return;
     this.#isDue = true;
-    this.#site.timers.atTurnEnd(() => {
+    this.#host.timers.atTurnEnd(() => {
       this.#isDue = false;
-      if (this.#state === 'open') this.#guarded(() => this.#judge());
+      if (this.#state === 'open') this.#guarded(() => this.#evaluate());
     });
   }
 
@@ -84,22 +84,22 @@ export class MapElection implements OpenElection {
   }
 
   get #leftMs(): number {
-    return this.#endsMs - this.#site.clock.monotonicMs();
+    return this.#endsMs - this.#host.clock.monotonicMs();
   }
 
   #tick(): void {
     const leftMs = this.#leftMs;
-    this.#timer = this.#site.timers.after(leftMs > 0 ? Math.min(Math.ceil(leftMs), TICK_MS) : TICK_MS, () =>
+    this.#timer = this.#host.timers.after(leftMs > 0 ? Math.min(Math.ceil(leftMs), TICK_MS) : TICK_MS, () =>
       this.#tick(),
     );
-    const absent = new Set(this.#site.ballots().map(({ incarnation }) => incarnation));
-    for (const { incarnation, state } of this.#site.member()?.members() ?? [])
+    const absent = new Set(this.#host.ballots().map(({ incarnation }) => incarnation));
+    for (const { incarnation, state } of this.#host.member()?.members() ?? [])
       if (state === 'alive' || state === 'suspect') absent.delete(incarnation);
     this.#absentTicks = new Map([...absent].map((voter) => [voter, (this.#absentTicks.get(voter) ?? 0) + 1]));
     this.judgeSoon();
   }
 
-  #isLiving({ incarnation }: Ballot): boolean {
+  #isAlive({ incarnation }: Ballot): boolean {
     return (this.#absentTicks.get(incarnation) ?? 0) < LOST_AFTER_TICKS;
   }
 
@@ -107,28 +107,28 @@ export class MapElection implements OpenElection {
    * Returns the valid ballots. A ballot is valid until its deadline, and after that for as long as its voter is alive
    * and still taking part in the nomination.
    */
-  #standing(): Ballot[] {
-    const nowMs = this.#site.member()?.nowMs() ?? 0;
-    const isSettling = (ballot: Ballot): boolean => ballot.nominee !== '' && !ballot.isClosed && this.#isLiving(ballot);
-    return this.#site.ballots().filter((ballot) => ballot.endsMs > nowMs || isSettling(ballot));
+  #validBallots(): Ballot[] {
+    const nowMs = this.#host.member()?.nowMs() ?? 0;
+    const isSettling = (ballot: Ballot): boolean => ballot.nominee !== '' && !ballot.isClosed && this.#isAlive(ballot);
+    return this.#host.ballots().filter((ballot) => ballot.endsMs > nowMs || isSettling(ballot));
   }
 
   #isClosed(): boolean {
-    for (const { key } of this.#standing()) this.#seen.add(key);
-    return this.#site.ballots().some(({ key, isClosed }) => isClosed && this.#seen.has(key));
+    for (const { key } of this.#validBallots()) this.#seen.add(key);
+    return this.#host.ballots().some(({ key, isClosed }) => isClosed && this.#seen.has(key));
   }
 
-  #judge(): void {
+  #evaluate(): void {
     if (this.#isClosed()) {
       this.#close();
       return this.#listener.closed();
     }
     this.#cast();
-    const standing = this.#standing();
+    const validBallots = this.#validBallots();
     // Do not count votes before the initial state sync, because the election may already be closed.
-    const winners = this.#site.member()?.isSynced ? winningBallots(standing) : [];
-    const own = standing.find(({ key }) => key === this.#ownKey);
-    if (winners.length > 0 && own !== undefined) return this.#settle(own, standing, winners);
+    const winners = this.#host.member()?.isSynced ? winningBallots(validBallots) : [];
+    const own = validBallots.find(({ key }) => key === this.#ownKey);
+    if (winners.length > 0 && own !== undefined) return this.#settle(own, validBallots, winners);
     if (this.#leftMs > 0) return;
     this.#withdraw();
     if (winners.length > 0) this.#listener.closed();
@@ -136,23 +136,23 @@ export class MapElection implements OpenElection {
   }
 
   #cast(): void {
-    const member = this.#site.member();
-    if (member === null || this.#uncast === null || this.#leftMs <= 0) return;
+    const member = this.#host.member();
+    if (member === null || this.#pendingVote === null || this.#leftMs <= 0) return;
     const self = member.members().find(({ isSelf }) => isSelf);
     if (self === undefined) return;
     const { name, incarnation } = self;
     const { topic, min, total } = this.#rules;
-    const key = ballotKey(incarnation, this.#site.serial);
-    const choice = Buffer.from(this.#uncast).toString('base64');
+    const key = ballotKey(incarnation, this.#host.serial);
+    const choice = Buffer.from(this.#pendingVote).toString('base64');
     const times = { castMs: member.nowMs(), endsMs: member.nowMs() + this.#leftMs };
-    this.#uncast = null;
+    this.#pendingVote = null;
     this.#ownKey = key;
     this.#write({ key, topic, name, incarnation, choice, min, total, ...times, nominee: '', isClosed: false });
   }
 
-  #settle(own: Ballot, standing: Ballot[], winners: Ballot[]): void {
+  #settle(own: Ballot, validBallots: Ballot[], winners: Ballot[]): void {
     const { choice } = winners[0] as Ballot;
-    const living = standing.filter((ballot) => this.#isLiving(ballot)).sort(byKey);
+    const living = validBallots.filter((ballot) => this.#isAlive(ballot)).sort(byKey);
     const nominee = nomineeOf(own, living, choice);
     if (nominee !== own.nominee) return this.#write({ ...own, nominee });
     if (living.some((ballot) => ballot.nominee !== own.key)) return;
@@ -171,7 +171,7 @@ export class MapElection implements OpenElection {
    * series of late voters could keep the topic closed forever.
    */
   #close(): void {
-    const ballots = this.#site.ballots();
+    const ballots = this.#host.ballots();
     const own = ballots.find(({ key }) => key === this.#ownKey);
     if (own === undefined || own.nominee === '') return this.#withdraw();
     this.#write({ ...own, isClosed: true, endsMs: largestOf(ballots.map(({ endsMs }) => endsMs)) });
@@ -179,12 +179,12 @@ export class MapElection implements OpenElection {
   }
 
   #withdraw(): void {
-    if (this.#ownKey !== null) this.#site.member()?.set(this.#ownKey, null);
+    if (this.#ownKey !== null) this.#host.member()?.set(this.#ownKey, null);
     this.#finish();
   }
 
   #write(ballot: Ballot): void {
-    const member = this.#site.member() as Member;
+    const member = this.#host.member() as Member;
     member.set(ballot.key, encodeBallot(ballot, member.nowMs()));
   }
 
@@ -201,7 +201,7 @@ export class MapElection implements OpenElection {
   #finish(): void {
     this.#state = 'over';
     this.#timer?.cancel();
-    this.#site.finished();
+    this.#host.finished();
   }
 }
 
@@ -210,7 +210,7 @@ export class MapElection implements OpenElection {
  * nominee is kept while it is alive and has not nominated another voter, because it may be about to act.
  */
 function nomineeOf(own: Ballot, living: readonly Ballot[], choice: string): string {
-  const present = living.find(({ key }) => key === own.nominee && key !== own.key);
-  if (present !== undefined && (present.nominee === '' || present.nominee === present.key)) return present.key;
+  const current = living.find(({ key }) => key === own.nominee && key !== own.key);
+  if (current !== undefined && (current.nominee === '' || current.nominee === current.key)) return current.key;
   return (living.find((ballot) => ballot.choice === choice) ?? living[0] ?? own).key;
 }

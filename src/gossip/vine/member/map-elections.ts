@@ -93,14 +93,14 @@ export class MapElections implements ElectionBackend {
   #sweep(member: Member): void {
     const members = member.members().filter(({ state }) => state === 'alive' || state === 'suspect');
     const living = new Set(members.map(({ incarnation }) => incarnation).sort());
-    const [heir] = living;
+    const [cleaner] = living;
     const self = members.find(({ isSelf }) => isSelf)?.incarnation;
     for (const change of [...this.#topics.keys()].flatMap((key) => member.get(key) ?? [])) {
       const ballot = decodeBallot(change);
       const hasVoter = ballot !== null && living.has(ballot.incarnation);
       const isInUse = hasVoter && !ballot.isClosed && [...this.#open].some(({ topic }) => topic === ballot.topic);
       const isOld = member.nowMs() > Math.max(ballot?.endsMs ?? 0, change.timeMs) + KEPT_MS;
-      if (isOld && !isInUse && (hasVoter ? ballot.incarnation : heir) === self) member.set(change.key, null);
+      if (isOld && !isInUse && (hasVoter ? ballot.incarnation : cleaner) === self) member.set(change.key, null);
     }
   }
 }

@@ -34,8 +34,8 @@ export class MemberMap implements MapBackend<false>, GossipListener {
   readonly #memberWatchers = new Set<(member: MemberInfo) => void>();
   readonly #waiters = new Set<Waiter>();
   /** Writes made before the member started. Watchers are notified only when these are applied to the member. */
-  readonly #early = new Map<string, Uint8Array | null>();
-  #earlyBytes = 0;
+  readonly #bufferedWrites = new Map<string, Uint8Array | null>();
+  #bufferedBytes = 0;
   #member: Member | null = null;
   #poll: TimerHandle | null = null;
   #failure: Error | null = null;
@@ -51,8 +51,8 @@ export class MemberMap implements MapBackend<false>, GossipListener {
   /** Attaches the started member and applies the buffered writes. The member must use this object as its listener. */
   attach(member: Member): void {
     this.#member = member;
-    for (const [key, value] of this.#early) member.set(key, value);
-    this.#early.clear();
+    for (const [key, value] of this.#bufferedWrites) member.set(key, value);
+    this.#bufferedWrites.clear();
   }
 
   /** Rejects all current and future waits for the initial state sync with `error`. */
@@ -73,13 +73,13 @@ export class MemberMap implements MapBackend<false>, GossipListener {
 
   get(key: string): Change | undefined {
     if (this.#member !== null) return this.#member.get(key);
-    const value = this.#early.get(key) ?? null;
+    const value = this.#bufferedWrites.get(key) ?? null;
     return value === null ? undefined : { key, value, origin: '', timeMs: 0, counter: 0, writer: 0, number: 0 };
   }
 
   keys(): string[] {
     if (this.#member !== null) return Array.from(this.#member.values(), ({ key }) => key);
-    return [...this.#early.keys()].filter((key) => this.#early.get(key) !== null);
+    return [...this.#bufferedWrites.keys()].filter((key) => this.#bufferedWrites.get(key) !== null);
   }
 
   members(): MemberInfo[] {
@@ -88,17 +88,17 @@ export class MemberMap implements MapBackend<false>, GossipListener {
 
   set(key: string, value: Uint8Array | null): void {
     if (this.#member !== null) return this.#member.set(key, value);
-    const former = this.#early.get(key);
-    const isNew = former === undefined;
+    const previous = this.#bufferedWrites.get(key);
+    const isNew = previous === undefined;
     const bytes =
-      this.#earlyBytes + (isNew ? Buffer.byteLength(key) : 0) + (value?.length ?? 0) - (former?.length ?? 0);
-    if (bytes > MAP_BYTES_MAX || (isNew && this.#early.size >= KEYS_MAX))
+      this.#bufferedBytes + (isNew ? Buffer.byteLength(key) : 0) + (value?.length ?? 0) - (previous?.length ?? 0);
+    if (bytes > MAP_BYTES_MAX || (isNew && this.#bufferedWrites.size >= KEYS_MAX))
       throw new KeyvalError(
         'KV_OUT_OF_MEMORY',
         `cannot write ${shown(key)}: a vine is limited to ${KEYS_MAX} keys and ${MAP_BYTES_MAX} bytes`,
       );
-    this.#earlyBytes = bytes;
-    this.#early.set(key, value);
+    this.#bufferedBytes = bytes;
+    this.#bufferedWrites.set(key, value);
   }
 
   quorumGet(key: string, quorum: Quorum): Promise<Change | undefined> {
@@ -112,8 +112,8 @@ export class MemberMap implements MapBackend<false>, GossipListener {
   watch(key: string | null, changed: Watcher): Unwatch {
     const watchers = this.#watchers.get(key) ?? new Set();
     this.#watchers.set(key, watchers.add(changed));
-    const present = key === null ? this.#member?.values() : [this.#member?.get(key)];
-    for (const change of present ?? []) if (change !== undefined) changed(change);
+    const current = key === null ? this.#member?.values() : [this.#member?.get(key)];
+    for (const change of current ?? []) if (change !== undefined) changed(change);
     return () => {
       if (watchers.delete(changed) && watchers.size === 0) this.#watchers.delete(key);
     };

@@ -45,7 +45,7 @@ function portOf(method: Method, port: number): number {
   return wholeNumber(`${method}: port`, port, method === 'listen' ? 0 : 1, PORT_MAX);
 }
 
-function placesOf(method: Method, given: readonly unknown[]): Places {
+function parseArguments(method: Method, given: readonly unknown[]): Places {
   const hosts: string[] = [];
   let port: number | undefined;
   let callback: Places['callback'];
@@ -69,7 +69,7 @@ export function listenPlaceOf(given: readonly unknown[]): {
   port: number;
   callback: Places['callback'];
 } {
-  const { hosts, port, callback } = placesOf(
+  const { hosts, port, callback } = parseArguments(
     'listen',
     given.map((one) => (typeof one === 'string' ? one.replace(/^:(?=\d+$)/, '') : one)),
   );
@@ -84,7 +84,7 @@ export function listenPlaceOf(given: readonly unknown[]): {
 }
 
 export function joinPlacesOf(given: readonly unknown[]): Places {
-  const places = placesOf('join', given);
+  const places = parseArguments('join', given);
   // An empty list of hosts is valid and joins nothing, because the first member of a group has no seeds.
   if (places.hosts.length === 0 && given.some((one) => Array.isArray(one) && one.length === 0))
     return { ...places, port: undefined };
