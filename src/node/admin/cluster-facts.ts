@@ -1,4 +1,7 @@
-/** The cluster map and the control plane as operators see them. Addresses stand for slots. */
+/**
+ * Converts the cluster map and the control plane status into the JSON documents that operators see, with member
+ * addresses instead of slots.
+ */
 import { smallestOf } from '../../base/arrays.ts';
 import { type ClusterMap, type MapMember, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import {
@@ -94,7 +97,7 @@ export function clusterSummary(clusterMap: ClusterMap, { voters }: ControlStatus
   };
 }
 
-/** H15. */
+/** Returns the zones whose failure would cost the cluster its Raft majority (H15). */
 function criticalZones(members: readonly MapMember[], voters: readonly string[]): string[] {
   const zones = [...new Set(members.map(({ zone }) => zone))].filter((zone) => zone !== '');
   const votesIn = (zone: string): number =>
@@ -102,7 +105,10 @@ function criticalZones(members: readonly MapMember[], voters: readonly string[])
   return zones.length < 2 ? [] : zones.filter((zone) => votesIn(zone) * 2 >= voters.length);
 }
 
-/** Voters must keep their majority, and every partition as many in-sync members as may commit. */
+/**
+ * Returns how many members can fail while the cluster stays available, that is, while Raft retains a majority and every
+ * partition has enough in-sync replicas to commit.
+ */
 function goesOnWithout(clusterMap: ClusterMap, voters: readonly string[]): number {
   const isUp = (address: string): boolean =>
     membersOf(clusterMap).some((one) => one.address === address && one.health === 'up');
@@ -147,7 +153,10 @@ export function keeps({ isr, eligible, target }: MapPartition, slot: number): bo
   return isr.includes(slot) || eligible.includes(slot) || target.includes(slot);
 }
 
-/** @throws KeyvalError KV_USAGE */
+/**
+ * Returns the slot of the member at `address`.
+ * @throws KeyvalError KV_USAGE if there is no such member.
+ */
 export function slotAt(clusterMap: ClusterMap, address: string): number {
   const member = memberAt(clusterMap, address);
   if (member !== null) return member.slot;

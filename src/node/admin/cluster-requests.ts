@@ -1,4 +1,7 @@
-/** Requests of operators about the cluster (CLUS): what the cluster map says, and what they may ask of it. */
+/**
+ * Handles the administrative cluster requests (CLUS frames), with which operators query the cluster map and request
+ * changes to it.
+ */
 
 import { outlasting } from '../../base/clock-drift.ts';
 import type { Clock } from '../../base/ports.ts';
@@ -39,35 +42,43 @@ import { raiseEpochsCommand } from './epoch-request.ts';
 import { type Asker, lockRequestIn, type OperatorLockRequests } from './operator-lock-requests.ts';
 import { removalIn, removalRequestIn } from './removal-request.ts';
 
-/** What the node lends. */
+/** The parts of the node that the cluster request handlers need. */
 export interface ClusterHost {
-  /** Own address. */
+  /** This node's address. */
   readonly address: string;
   readonly context: { readonly ports: { readonly clock: Pick<Clock, 'unixMs'> } };
-  /** As last applied; null: no cluster has been founded, or it is not known yet. */
+  /** The latest applied cluster map, or null if this node has none yet. */
   readonly clusterMap: ClusterMap | null;
-  /** Newest that this node speaks. */
+  /** The newest protocol version that this node supports. */
   readonly protocolVersion: number;
   controlStatus(): ControlStatus;
-  /** To the commander; it shows in the cluster map, or it was lost. */
+  /** Sends a command to the commander. There is no reply, so the caller must watch the cluster map for the result. */
   propose(command: Command): void;
-  /** Begins a planned hand-over of the partition to that slot (R17), which is in sync; gives why not, or null. */
+  /**
+   * Starts a planned hand-over of the partition to the in-sync replica in slot `to` (R17). Returns an error message, or
+   * null on success.
+   */
   requestTransfer(partition: number, to: number): string | null;
-  /** Makes this node the only voter, whatever the others say, or, on trial, does nothing; gives why not, or null. */
+  /**
+   * Starts a forced recovery that makes this node the only Raft voter, or only checks the preconditions if `isTrial` is
+   * set. Returns an error message, or null on success.
+   */
   recover(isTrial: boolean): string | null;
 }
 
-/** Partitions in one answer: far below the length of a frame. */
+/** The maximum number of partitions in one reply, which keeps it well below the frame size limit. */
 export const PARTITIONS_PER_ANSWER = 1024;
 const REQUEST_BYTES_MAX = 4096;
-/** Of a request about locks: the longest key in base64, and some more. */
+/** The maximum size of a lock request, which leaves room for the longest key in base64. */
 const LOCK_REQUEST_BYTES_MAX: number = 96 * 1024;
-/** What an answer costs beyond its bytes, in units of fair-share.ts. */
+/**
+ * The fixed cost that each request is charged against the connection's fair share of the event loop (fair-share.ts).
+ */
 const ANSWER_UNITS = 128;
 
 const decoder = new TextDecoder('utf-8', { fatal: true });
 
-/** Takes the body of a CLUS and replies. */
+/** Handles the body of a CLUS frame and sends the reply. */
 export function answerClusterFrame(
   host: ClusterHost,
   to: Asker,
@@ -90,7 +101,10 @@ export function answerClusterFrame(
   }
 }
 
-/** @throws KeyvalError KV_BAD_REQUEST */
+/**
+ * Parses and validates a cluster request.
+ * @throws KeyvalError KV_BAD_REQUEST if it is malformed or unknown.
+ */
 export function requestOf(body: Uint8Array): ClusterRequest {
   const request = parsed(body, REQUEST_BYTES_MAX);
   switch (request?.command) {
@@ -191,7 +205,11 @@ export type ClusterAnswer =
   | EpochsAnswer
   | RecoveryAnswer;
 
-/** @throws KeyvalError KV_USAGE for names and numbers that are none of the cluster map's, KV_NO_QUORUM for what cannot be now */
+/**
+ * Executes a cluster request and returns the reply.
+ * @throws KeyvalError KV_USAGE if an argument is invalid, such as an unknown member or partition.
+ * @throws KeyvalError KV_NO_QUORUM if the cluster cannot execute the request at the moment.
+ */
 export function answerClusterRequest(host: ClusterHost, request: ClusterRequest): ClusterAnswer {
   switch (request.command) {
     case 'status':
@@ -270,7 +288,10 @@ function transfer(host: ClusterHost, index: number, address: string | undefined)
   return answer;
 }
 
-/** Where placement would have it, else at any member in sync. */
+/**
+ * Returns the slot of the default new primary for a hand-over: the first other in-sync replica that is up, in placement
+ * order.
+ */
 function successorOf(clusterMap: ClusterMap, { primary, isr, target }: MapPartition, index: number): number {
   const preferred = [...target.filter((slot) => isr.includes(slot)), ...isr];
   const to = preferred.find((slot) => slot !== primary && isUpKeeper(clusterMap, slot));
@@ -303,7 +324,10 @@ function settings(
   return ttlDowntime === undefined ? answer : { ...answer, ttlDowntime };
 }
 
-/** Proposes what the cluster map does not show yet; null: it is so already. */
+/**
+ * Proposes the command unless the cluster map already reflects it, and reports which case applies. A null command means
+ * that there is nothing to do.
+ */
 function agree(host: ClusterHost, command: Command | null): SettingsAnswer {
   const clusterMap = mapOf(host);
   if (command === null) return { isDone: true };

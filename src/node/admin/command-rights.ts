@@ -1,11 +1,17 @@
-/** Which right a command of CLUS takes. One that is not listed takes `admin` for all keys. */
+/**
+ * Checks a user's permissions for administrative cluster requests (CLUS). A command that is not listed here requires
+ * the `admin` right on all keys.
+ */
 import { KeyvalError } from '../../errors.ts';
 import type { ClusterRequest } from '../../protocol/cluster-facts.ts';
 import type { LockRequest } from '../../protocol/lock-facts.ts';
 import { ALL_KEYS, forbiddenText, type User } from '../access/user.ts';
 import { keyBytesOf } from '../locks/lock-facts.ts';
 
-/** Gives the request back. A caller that is no user may do everything. @throws KeyvalError KV_FORBIDDEN */
+/**
+ * Returns the request if the user may execute it. A caller without a user account is unrestricted.
+ * @throws KeyvalError KV_FORBIDDEN otherwise.
+ */
 export function permitted<R extends ClusterRequest | LockRequest>(user: User | null | undefined, request: R): R {
   const refusal = user ? refusalOf(user, request) : null;
   if (refusal !== null) throw new KeyvalError('KV_FORBIDDEN', refusal);

@@ -1,14 +1,20 @@
-/** S26: turns the `raise-epochs` request of a restore into a command. */
+/** Converts the `raise-epochs` request, which precedes the restore of a backup, into a cluster map command (S26). */
 import { epochAtClock } from '../../cluster/clock-epochs.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { RaiseEpochsCommand } from '../../cluster/commands.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { EpochsChange } from '../../protocol/cluster-facts.ts';
 
-/** Epochs never go down, and epochs far ahead of the clock lose their protection against restored disks (L2). */
+/**
+ * How far a request may raise the epochs above the wall clock. Epochs never decrease, and while they are ahead of the
+ * clock, fencing tokens could repeat after a disk is restored (L2).
+ */
 const LEAD_SECONDS_MAX = 86_400;
 
-/** @throws KeyvalError KV_USAGE if the request would move an epoch more than a day ahead of this node's clock */
+/**
+ * Returns the command that raises all epochs above `above` and, if requested, above the current Unix second.
+ * @throws KeyvalError KV_USAGE if that would move an epoch more than a day ahead of this node's clock.
+ */
 export function raiseEpochsCommand(
   clusterMap: ClusterMap,
   { above, isAboveClock }: EpochsChange,

@@ -1,4 +1,4 @@
-/** Reports the memory of a node to operators: the fields of `keyval status`, reasons for `/readyz`, and warnings in the log. */
+/** Reports a node's memory state to operators through `keyval status`, `/readyz` and log warnings. */
 import { RECOVERY_VERSION } from '../../base/versions.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { MemoryState } from '../../protocol/node-facts.ts';
@@ -7,11 +7,11 @@ import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { CatchUp } from '../replication/catch-up.ts';
 import { fullFollowerOf } from '../replication/followers.ts';
 
-/** A condition that lasts is logged again after this time. */
+/** The interval at which a persistent condition is logged again. */
 const REPEAT_MS = 60_000;
 /** The warning is cleared below this fraction of its threshold, so that usage near the threshold does not flood the log. */
 const CLEARED_SHARE = 0.95;
-/** A primary that can send a snapshot starts to do so well within this time. */
+/** If a primary has sent no snapshot data for this long, it is assumed to be unable to. */
 const NO_SNAPSHOT_MS = 10_000;
 
 export class MemoryReport {
@@ -22,11 +22,14 @@ export class MemoryReport {
   #loggedRejected = 0;
   #rejectedLoggedAtMs: number = Number.NEGATIVE_INFINITY;
   #olderLoggedAtMs: number = Number.NEGATIVE_INFINITY;
-  /** Since when a primary of an older release has owed this node a copy; null if none does. */
+  /**
+   * The time since which this node has been waiting for a snapshot from a primary that runs an older release, or null
+   * if it is not waiting.
+   */
   #owedSinceMs: number | null = null;
   #olderPrimary = '';
 
-  /** `countRejected` returns how many requests this node has answered with KV_OUT_OF_MEMORY. */
+  /** @param countRejected returns the number of requests that this node has rejected with KV_OUT_OF_MEMORY */
   constructor(
     context: NodeContext,
     catchUp: Pick<CatchUp, 'lastSliceMs' | 'partitionsWithoutMemory'>,
@@ -57,7 +60,7 @@ export class MemoryReport {
     return `partition ${partition.id}: ${who} has reached --max-memory; delete keys or raise the limit`;
   }
 
-  /** Returns why this node does not receive partitions that it is assigned, as far as memory is the cause. */
+  /** Returns the memory-related reasons why this node is not receiving partitions that are assigned to it. */
   copyObstacles(): string[] {
     const reasons: string[] = [];
     const count = this.#catchUp.partitionsWithoutMemory;
@@ -73,7 +76,7 @@ export class MemoryReport {
     return reasons;
   }
 
-  /** Logs what has changed. Call it on every tick. */
+  /** Logs changes in the memory state. Call it on every tick. */
   tick(): void {
     this.#logLevel();
     this.#logRejections();
@@ -120,7 +123,10 @@ export class MemoryReport {
     log.write('warn', 'a primary of an older release sends no copy', { message: this.copyObstacles().at(-1) });
   }
 
-  /** Returns the name of a primary of an older release whose partition this node lacks entirely, or ''. */
+  /**
+   * Returns the address of a primary that runs an older release and leads a partition of which this node has no data
+   * yet, or '' if there is none.
+   */
   #findOlderPrimary(): string {
     const { clusterMap, members, backups } = this.#context;
     if (clusterMap === null || clusterMap.settings.clusterVersion >= RECOVERY_VERSION) return '';

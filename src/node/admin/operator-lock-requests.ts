@@ -1,4 +1,7 @@
-/** Requests of operators about locks (L14), by CLUS: who holds which, why one was lost, and taking one away. */
+/**
+ * Handles the operator requests about locks in CLUS frames: listing locks and their holders, explaining why a lock was
+ * lost, and breaking a lock (L14).
+ */
 import { hashSlot, partitionShift } from '../../base/hash-slot.ts';
 import { KeyvalError } from '../../errors.ts';
 import { type Loss, LossCause } from '../../lock/losses.ts';
@@ -21,18 +24,20 @@ import { lockPage } from '../locks/lock-pages.ts';
 import { answersForLocks, surveyLocks } from '../locks/lock-survey.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 
-/** The caller; `name`: of its connection. */
+/** The connection that sent a request, with the client's name if it has one. */
 export interface Asker extends ReplyTarget {
   readonly name?: string;
 }
 
-/** What a walk over locks costs, in units of fair-share.ts. */
+/**
+ * The cost that a scan of the locks is charged against the connection's fair share of the event loop (fair-share.ts).
+ */
 const SURVEY_UNITS = 512;
-/** Of a key in a line of the log. */
+/** The maximum number of key bytes shown in a log line. */
 const KEY_SHOWN_BYTES_MAX = 100;
 const NOTHING: Uint8Array = new Uint8Array(0);
 
-/** A document as a request, or null when it is none of these. */
+/** Parses a JSON document as a lock request. Returns null if it is not a valid lock request. */
 export function lockRequestIn(document: Readonly<Record<string, unknown>>): LockRequest | null {
   switch (document.command) {
     case 'locks':
@@ -90,7 +95,10 @@ export class OperatorLockRequests {
     this.#context = context;
   }
 
-  /** @throws KeyvalError KV_NO_QUORUM, KV_OVERLOADED, KV_NOT_HELD, KV_NOT_FOUND */
+  /**
+   * Executes a lock request and sends the reply, or redirects the client to the partition's primary.
+   * @throws KeyvalError KV_NO_QUORUM, KV_OVERLOADED, KV_NOT_HELD or KV_NOT_FOUND
+   */
   answer(request: LockRequest, to: Asker, messageId: number): void {
     if (request.command === 'locks') return this.#survey(request, to, messageId);
     const key = keyBytesOf(request.name) as Uint8Array;
@@ -129,7 +137,7 @@ export class OperatorLockRequests {
       replyDocument(to, messageId, brokenAnswer(partition, key, losses));
     });
     if (begun) return;
-    // Asked again because the answer was lost on its way: it is as was asked for.
+    // This may be a retry after a lost reply, so report success if these tokens were already broken.
     const before = partition.state.losses
       .of(key)
       .filter((loss) => isForced(loss) && tokens.has(tokenText(loss.epoch, loss.operation)));

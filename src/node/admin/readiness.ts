@@ -1,6 +1,7 @@
 /**
- * Whether a node does all that it can (/readyz): taken in, in sync wherever it is to keep keys, its partitions served. One
- * that has no primary is no fault of its: those who hold it are away, or it is lost and waits for an operator.
+ * Determines whether a node is ready (`/readyz`): it has joined the cluster, all replicas assigned to it are in sync,
+ * and all partitions that it leads accept writes. A partition without any primary does not make the node unready,
+ * because this node cannot fix that.
  */
 
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
@@ -8,10 +9,13 @@ import type { NodeContext } from '../context.ts';
 import type { ControlStatus } from '../control/host.ts';
 import type { Durability } from '../durable/durability.ts';
 
-/** An election takes less. */
+/** The commander is considered missing after this long without contact, which is longer than an election takes. */
 const NO_COMMANDER_MS = 3000;
 
-/** Returns true if this node has not heard from a commander for longer than an election takes. Its cluster map cannot change then. */
+/**
+ * Returns true if this node has had no contact with a commander for longer than an election takes. Its cluster map
+ * cannot change then.
+ */
 function isWithoutCommander({ control, nowMs }: NodeContext): boolean {
   return nowMs - control.commanderHeardMs > NO_COMMANDER_MS;
 }
@@ -23,7 +27,7 @@ export function waitsForLostBackup(context: NodeContext, partition: number): boo
   return isWithoutCommander(context) && clusterMap?.partitions[partition]?.isr.some(isLost) === true;
 }
 
-/** Reasons why not; none: it is. */
+/** Returns the reasons why the node is not ready, or an empty array if it is ready. */
 export function readiness(context: NodeContext): string[] {
   const { clusterMap, members, primaries, control, nowMs } = context;
   if (clusterMap === null || members.self === NO_MEMBER) return [waiting(control.status)];
@@ -44,7 +48,7 @@ export function readiness(context: NodeContext): string[] {
   return reasons;
 }
 
-/** What nobody serves, in words; null: there is no such partition. */
+/** Returns a message about the first partition that has no primary, or null if all partitions have one. */
 export function partitionWithoutPrimary(clusterMap: ClusterMap | null, durability?: Durability): string | null {
   const partition = clusterMap?.partitions.findIndex(({ primary }) => primary === NO_MEMBER) ?? -1;
   if (partition < 0) return null;

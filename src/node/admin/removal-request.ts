@@ -1,4 +1,4 @@
-/** An operator removes a member, or takes that back: into a command for the cluster map, or why not. */
+/** Converts an operator's request to remove a member, or to cancel a removal, into a cluster map command. */
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import type { DrainCommand, DropCommand } from '../../cluster/commands.ts';
 import { memberAt } from '../../cluster/electorate.ts';
@@ -6,7 +6,10 @@ import { KeyvalError } from '../../errors.ts';
 import type { RemovalChange } from '../../protocol/cluster-facts.ts';
 import { slotAt } from './cluster-facts.ts';
 
-/** @throws KeyvalError KV_USAGE when there is no such member; null: it is gone already */
+/**
+ * Returns the command for a removal request, or null if the member has already been removed.
+ * @throws KeyvalError KV_USAGE if the address is not a member, or if a member that is declared lost has restarted.
+ */
 export function removalIn(
   clusterMap: ClusterMap,
   { address, incarnation, to, isLost = false, mayLose = false, stays = false }: RemovalChange,
@@ -26,7 +29,7 @@ export function removalIn(
   return { kind: 'drop', ...named, nowMs, mayLose };
 }
 
-/** What a request has to be; null: it is none. */
+/** Validates the fields of a removal request. Returns null if they are malformed. */
 export function removalRequestIn(request: Readonly<Record<string, unknown>>): RemovalChange | null {
   const { address, incarnation, to, isLost, mayLose, stays } = request;
   const isText = (value: unknown): value is string | undefined => value === undefined || typeof value === 'string';

@@ -1,11 +1,11 @@
-/** What a node says of itself when asked (STAT): plain facts, one JSON object. */
+/** Builds the JSON document with which a node replies to a status request (STAT). */
 import { hexOf } from '../../base/bytes.ts';
 import { ALL_KEYS, type User } from '../access/user.ts';
 import type { Node } from '../node.ts';
 import { hotFacts } from '../popular/hot-facts.ts';
 import { partitionWithoutPrimary, waitsForLostBackup } from './readiness.ts';
 
-/** A `user` is told names of keys only where it may read them. */
+/** Returns the node's status. If `user` is given, key names are included only if that user may read them. */
 export function nodeStatus(node: Node, user: User | null = null): Record<string, unknown> {
   const { context, connections, memoryReport } = node;
   const { settings, ports, control, memory } = context;

@@ -1,4 +1,4 @@
-/** Addresses at which a node may be, as `--join` brings them: each once, and only so many. */
+/** A bounded set of the addresses that `--join` discovery has found, each of which may belong to a node. */
 import { formatAddress } from '../../base/address.ts';
 import type { Address } from '../../base/ports.ts';
 
@@ -7,18 +7,21 @@ export const CANDIDATES_MAX = 256;
 export interface Candidate {
   readonly text: string;
   readonly address: Address;
-  /** The last round of questions that brought it. */
+  /** The last discovery round that returned this address. */
   round: number;
-  /** As the node there called itself when it was asked last; '' nobody has answered yet. */
+  /** The address that the node there advertised when it was last probed, or '' if no probe has succeeded. */
   name: string;
 }
 
 export class Candidates {
   readonly #byText = new Map<string, Candidate>();
-  /** There were more than fit. */
+  /** True if an address was dropped because the set was full. */
   isOverfull = false;
 
-  /** An address that is known stays what it is. For one that has no room the one goes that was named longest ago. */
+  /**
+   * Adds an address, or updates its round if it is already known. If the set is full, the address that was seen longest
+   * ago is evicted.
+   */
   add(address: Address, round: number): void {
     const text = formatAddress(address);
     const known = this.#byText.get(text);

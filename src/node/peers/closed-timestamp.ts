@@ -1,30 +1,40 @@
 /**
- * Up to when a peer has told everything that it had committed as a primary (R13). A heartbeat that vouches says: at `sent`
- * nobody else could be primary of what you follow in sync from me. Each tick of the peer sends its heartbeat first, then
- * tells every commit point that it has not told yet, on the same link:
+ * Tracks the time up to which a primary has sent this node all its commits, which bounds the staleness of reads from a
+ * backup (R13).
  *
- *     its clock   ── BEAT n−1 ── commit points ─────────── BEAT n ──►
- *                       └ everything committed before is told now
+ * A heartbeat with the `vouches` flag asserts that, when it was sent, no other node could have been primary of the
+ * partitions that this node replicates from the sender. On each tick, the peer sends its heartbeat and then all unsent
+ * commit points on the same connection:
  *
- * So with two in a row that vouch, nothing committed before the first is missing here. What the peer's clock shows means
- * nothing here; but BEAT n echoes a heartbeat of this node, and so left after that one: BEAT n−1 left so much earlier as
- * the peer itself says.
+ *     peer's clock   ── BEAT n−1 ── commit points ─────────── BEAT n ──►
+ *                           └ all earlier commits are sent now
+ *
+ * After two consecutive heartbeats with the flag, this node therefore has everything that was committed before the
+ * first. To convert that moment to the local clock, it uses the fact that BEAT n echoes a local heartbeat and so was
+ * sent after it, and subtracts the interval between the two heartbeats on the peer's clock.
  */
 import { CLOCK_DRIFT } from '../../base/clock-drift.ts';
 
 export class ClosedTimestamp {
-  /** Own monotonic milliseconds; −∞: nothing was vouched for. */
+  /**
+   * The local monotonic time up to which all of the peer's commits have been received, or −Infinity if there is no such
+   * guarantee.
+   */
   untilMs: number = Number.NEGATIVE_INFINITY;
-  /** Version of the cluster map that the peer had applied by then: it knew of no later configuration. */
+  /** The version of the cluster map that the peer had applied at `untilMs`. */
   version = 0;
-  // The heartbeat before: the peer's clock in microseconds, its version; whether it vouched on this link.
+  // The previous heartbeat's send time (peer's clock, microseconds), map version and `vouches` flag.
   #sent = 0;
   #sentVersion = 0;
   #hasVouched = false;
-  /** What this node has sent before that counts for nothing. */
+  /** Echoes of heartbeats that this node sent before this time are ignored. */
   #fromMs: number = Number.NEGATIVE_INFINITY;
 
-  /** A heartbeat came that echoes what this node sent at `askedMs`; the cluster map is applied here through `applied`. */
+  /**
+   * Handles a heartbeat from the peer.
+   * @param askedMs the local time at which this node sent the heartbeat that the peer echoes
+   * @param applied the version of the cluster map that this node has applied
+   */
   heard(vouches: boolean, sent: number, askedMs: number, version: number, applied: number): void {
     const lagMs = (sent - this.#sent) / 1000;
     const isPair = vouches && this.#hasVouched && lagMs >= 0;
@@ -32,7 +42,8 @@ export class ClosedTimestamp {
     this.#sent = sent;
     this.#sentVersion = version;
     this.#hasVouched = vouches;
-    // What the peer takes for in sync must be known here, too: like a lease (R12).
+    // As with a lease, the guarantee counts only once this node has applied the peer's version of the cluster map
+    // (R12).
     if (!isPair || version > applied || askedMs < this.#fromMs) return;
     const untilMs = askedMs - lagMs * (1 + CLOCK_DRIFT);
     if (untilMs < this.untilMs) return;
@@ -40,12 +51,15 @@ export class ClosedTimestamp {
     this.version = before;
   }
 
-  /** The link is another one: what was told on the former one may be lost. */
+  /**
+   * Discards the previous heartbeat after a reconnect, because commit points sent on the old connection may have been
+   * lost.
+   */
   linkChanged(): void {
     this.#hasVouched = false;
   }
 
-  /** It is another incarnation, or a clock here cannot be trusted. */
+  /** Invalidates the timestamp because the peer has restarted or the local clock has jumped. */
   void(nowMs: number): void {
     this.untilMs = Number.NEGATIVE_INFINITY;
     this.#hasVouched = false;

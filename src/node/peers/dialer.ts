@@ -1,6 +1,6 @@
 /**
- * Keeps one link to one peer: dials, logs in, and after a loss dials again with decorrelated jitter, for as long as the
- * node lives. A node that starts before its peers waits for them here.
+ * Maintains one outgoing connection to a peer. It connects, logs in, and reconnects with jittered backoff until it is
+ * stopped. This is also how a node waits for peers that start later.
  */
 import { Backoff } from '../../base/jitter.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -16,12 +16,15 @@ const RETRY_BASE_MS = 50;
 const RETRY_CAP_MS = 1000;
 const CONNECT_TIMEOUT_MS = 2000;
 
-/** What a dialer asks of those who want the link. */
+/** The callbacks that a dialer needs from the owner of the connection. */
 export interface LinkWanted {
   hello(): HelloFields;
-  /** There is a link already, which the other has opened. */
+  /** Returns true if a connection already exists, for example because the peer opened it. */
   isThere(): boolean;
-  /** The link is up. @throws KeyvalError when this node refuses the peer */
+  /**
+   * Called when the login has succeeded.
+   * @throws KeyvalError if this node rejects the peer.
+   */
   linked(connection: Connection, welcome: Welcome): void;
   refused(error: KeyvalError): void;
 }
@@ -106,12 +109,12 @@ export class Dialer implements FrameHandler {
     connection.destroy();
   }
 
-  /** The channel closed during the login. */
+  /** Handles a connection that closed during the login. */
   closed(connection: Connection): void {
     this.lost(connection);
   }
 
-  /** A link is gone: if it is this dialer's, dial again. */
+  /** Handles a closed connection, and reconnects if this dialer had opened it. */
   lost(connection: Connection): void {
     if (connection !== this.#connection) return;
     this.#connection = null;
@@ -123,7 +126,7 @@ export class Dialer implements FrameHandler {
     this.#context.ports.timers.after(this.#backoff.next(), () => void this.start());
   }
 
-  /** Keeps the present link and opens no other. */
+  /** Stops reconnecting, but leaves the current connection open. */
   stopDialling(): void {
     this.#stopped = true;
   }

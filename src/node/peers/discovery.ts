@@ -1,10 +1,11 @@
 /**
- * Finds other nodes where `--join` says, while somebody is missing: no commander is heard, or a member is down. It brings
- * addresses, never facts: who is there a login tells, and the link is made to the address by which that node calls itself.
+ * Discovers other nodes through the `--join` sources while the node has no contact with a commander or a member is
+ * down.
  *
- *     names, groups ─► addresses ─► who is there? ─► of one cluster: a link to each; of several: to none
+ *     DNS names, multicast groups ─► addresses ─► probe each ─► one cluster: connect to all; several: connect to none
  *
- * Nobody is given up because of an answer, and nothing found here founds a cluster.
+ * Discovery only supplies addresses. A node's identity comes from its login, and the connection is made to the address
+ * that the node advertises. Discovery results never remove a member or bootstrap a cluster by themselves.
  */
 import { isLoopback, parseAddress } from '../../base/address.ts';
 import type { JoinSource } from '../../base/join-source.ts';
@@ -17,29 +18,29 @@ import { MulticastSearch } from './multicast-search.ts';
 import type { Peer } from './peer.ts';
 import { type Answer, whoIsAt } from './probe.ts';
 
-/** After the first round; each is twice as far from the one before, up to the last. */
+/** The pause after the first discovery round. It doubles after each round, up to `LAST_PAUSE_MS`. */
 const FIRST_PAUSE_MS = 1000;
 const LAST_PAUSE_MS = 30_000;
-/** A round waits so long for names; what comes later is for the next one. */
+/** How long a round waits for name lookups. Later results are used in the next round. */
 const NAMES_MS = 5000;
-/** A commander says something ten times a second. */
+/** Discovery starts after this long without a message from the commander, which normally sends ten per second. */
 const NO_COMMANDER_MS = 1000;
-/** Who was found, is no member and cannot be reached for so long is not dialled any more. */
+/** A discovered node that is not a member is no longer dialed after it has been unreachable for this long. */
 const GIVEN_UP_MS = 30_000;
-/** Of what went wrong, as many are told. */
+/** The maximum number of problems listed in the discovery report. */
 const TROUBLES_TOLD = 5;
 
-/** The links that there are. */
+/** The operations on peer connections that discovery needs. */
 export interface FoundLinks {
   get(address: string): Peer | null;
   to(address: string): Peer;
-  /** The node there does not know of this one. */
+  /** Connects to a node that does not know this node and would therefore never dial it. */
   toUnaware(address: string): void;
   forget(address: string): void;
 }
 
 interface Found extends Answer {
-  /** Where it was asked. */
+  /** The candidate address at which the node was probed. */
   readonly at: Candidate;
 }
 
@@ -49,12 +50,12 @@ export class Discovery {
   readonly #links: FoundLinks;
   readonly #ask: typeof whoIsAt;
   readonly #sources: readonly JoinSource[];
-  /** By source. */
+  /** The multicast search for each multicast `--join` source. */
   readonly #groups: ReadonlyMap<JoinSource, MulticastSearch>;
   readonly #candidates = new Candidates();
-  /** Names of nodes that are dialled because they were found, and since when. */
+  /** The addresses that are being dialed because discovery found them, with the time at which dialing started. */
   readonly #dialled = new Map<string, number>();
-  /** By source or address, what is wrong there. */
+  /** The problems found in the current round, by source or address. */
   readonly #troubles = new Map<string, string>();
   #round = 0;
   #isAsking = false;
@@ -98,11 +99,12 @@ export class Discovery {
     for (const group of this.#groups.values()) group.stop();
   }
 
-  /** Others are answered also while this node misses nobody. */
+  /** Joins the multicast groups, so that this node replies to other nodes even while it is not searching itself. */
   #listen(nowMs: number): void {
     if (nowMs < this.#listenAtMs) return;
     this.#listenAtMs = nowMs + LAST_PAUSE_MS;
-    for (const group of this.#groups.values()) group.listen().catch(() => undefined); // a question tells why
+    // The next search reports the error.
+    for (const group of this.#groups.values()) group.listen().catch(() => undefined);
   }
 
   get #isSomebodyMissing(): boolean {
@@ -127,7 +129,7 @@ export class Discovery {
 
   // ── addresses ──
 
-  /** Of all sources, as far as they answer in time. */
+  /** Collects candidate addresses from all sources that respond in time. */
   #addresses(): Promise<void> {
     return new Promise((resolve) => {
       const timer = this.#context.ports.timers.after(NAMES_MS, resolve);
@@ -158,7 +160,7 @@ export class Discovery {
     return hosts.map((host) => ({ host, port: source.port, foundAs: source.name }));
   }
 
-  // ── who is there ──
+  // ── probing ──
 
   #isLinked(name: string): boolean {
     return name !== '' && (this.#links.get(name)?.control ?? null) !== null;
@@ -186,7 +188,7 @@ export class Discovery {
     }
   }
 
-  /** Not this node itself, and of an address that leads to it from here. */
+  /** Returns true if the probed node is not this node and advertises an address that is reachable from here. */
   #isOther({ at, address, nodeId }: Found): boolean {
     const { identity } = this.#context;
     if (address === identity.address) {
@@ -225,7 +227,10 @@ export class Discovery {
     }
   }
 
-  /** Members stay: they are dialled for as long as the cluster map names them. */
+  /**
+   * Stops dialing discovered nodes that have been unreachable for too long. Members are dialed for as long as they are
+   * in the cluster map.
+   */
   #giveUp(): void {
     const { nowMs, settings } = this.#context;
     for (const [address, sinceMs] of this.#dialled) {
@@ -237,7 +242,7 @@ export class Discovery {
     }
   }
 
-  /** Once, until it is something else. */
+  /** Publishes and logs the discovery report if it has changed. */
   #tell(): void {
     const told = [...this.#troubles].sort().map(([where, what]) => (where === '' ? what : `${where}: ${what}`));
     const more = told.length - TROUBLES_TOLD;

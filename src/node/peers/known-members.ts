@@ -1,6 +1,6 @@
 /**
- * The members of the cluster map as this node meets them: which peer is in which slot, whether it is the incarnation that the
- * cluster map names (R3), and which slot is this node's own.
+ * Maps the members of the cluster map to this node's peers. It tracks which peer is in which slot, whether each peer is
+ * the incarnation listed in the map (R3), and this node's own slot.
  */
 import { hexOf } from '../../base/bytes.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
@@ -10,9 +10,9 @@ import type { Links } from './links.ts';
 import type { Peer } from './peer.ts';
 
 export class KnownMembers {
-  /** Own slot; NO_MEMBER: the cluster map does not name this incarnation of this node. */
+  /** This node's slot, or NO_MEMBER if the cluster map does not list its current incarnation. */
   self: number = NO_MEMBER;
-  /** The own slot has just changed. */
+  /** True if the last cluster map update changed this node's slot. */
   changedSelf = false;
   readonly #context: NodeContext;
   readonly #incarnation: string;
@@ -24,7 +24,7 @@ export class KnownMembers {
     this.#incarnation = hexOf(context.incarnation);
   }
 
-  /** `links` are kept to all members from now on, and to nobody else. */
+  /** Updates the peers from a new cluster map. Connects to all members and stops dialing removed ones. */
   clusterMapChanged(clusterMap: ClusterMap, links: Pick<Links, 'to' | 'forget'>): void {
     const { control, settings, nowMs } = this.#context;
     const own = memberOf(clusterMap, control.nodeId);
@@ -33,7 +33,7 @@ export class KnownMembers {
     this.self = self;
     const gone = new Set(this.#bySlot.filter((peer) => peer !== null));
     this.#bySlot = clusterMap.members.map((member) =>
-      // Under the own address may stand who this node was before it lost its directory.
+      // This node's address may still be listed under the ID that it had before it lost its state directory.
       member === null || member.address === settings.address ? null : links.to(member.address),
     );
     this.#incarnations = clusterMap.members.map((member) => member?.incarnation ?? '');
@@ -50,10 +50,11 @@ export class KnownMembers {
   #leave(peer: Peer, links: Pick<Links, 'forget'>): void {
     peer.slot = NO_MEMBER;
     peer.isNamed = false;
-    if (!this.#context.settings.members.includes(peer.name)) links.forget(peer.name); // founders are dialled for ever
+    // Nodes in --peers are always dialed.
+    if (!this.#context.settings.members.includes(peer.name)) links.forget(peer.name);
   }
 
-  /** The peer is another incarnation than before. */
+  /** Checks a peer against the cluster map after it has logged in with a new incarnation. */
   met(peer: Peer): void {
     this.#name(peer);
   }
@@ -63,23 +64,23 @@ export class KnownMembers {
     peer.isNamed = slot !== NO_MEMBER && incarnation !== null && hexOf(incarnation) === this.#incarnations[slot];
   }
 
-  /** Who is in a slot, if it is the incarnation that the cluster map names. */
+  /** Returns the peer in `slot` if it is the incarnation that the cluster map lists, and null otherwise. */
   peerOf(slot: number): Peer | null {
     const peer = this.#bySlot[slot] ?? null;
     return peer?.isNamed ? peer : null;
   }
 
-  /** Who is in a slot, whatever its incarnation. */
+  /** Returns the peer in `slot` regardless of its incarnation, or null if there is none. */
   anyPeerOf(slot: number): Peer | null {
     return this.#bySlot[slot] ?? null;
   }
 
-  /** Until when the member in `slot` may believe in what this node has granted. */
+  /** Returns the time until which the member in `slot` may rely on the read lease that this node granted to it. */
   grantedUntilMs(slot: number): number {
     return this.#bySlot[slot]?.lease.grantedUntilMs ?? Number.NEGATIVE_INFINITY;
   }
 
-  /** The same for the one that comes last. */
+  /** Returns the latest expiry time of any read lease that this node has granted to a peer. */
   latestGrantMs(): number {
     return this.#context.peers.reduce(
       (latest, { lease }) => Math.max(latest, lease.grantedUntilMs),
@@ -87,13 +88,13 @@ export class KnownMembers {
     );
   }
 
-  /** Until when the member in `slot` has granted its lease to this node. */
+  /** Returns the expiry time of the read lease that the member in `slot` has granted to this node. */
   leaseUntilMs(slot: number): number {
     const peer = this.#bySlot[slot];
     return peer?.isNamed ? peer.lease.untilMs : Number.NEGATIVE_INFINITY;
   }
 
-  /** Since when it has granted it without a gap. */
+  /** Returns the time since which this node has continuously held a read lease from the member in `slot`. */
   leaseFromMs(slot: number): number {
     return this.#bySlot[slot]?.lease.fromMs ?? Number.POSITIVE_INFINITY;
   }

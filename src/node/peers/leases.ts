@@ -1,6 +1,6 @@
 /**
- * Heartbeats between nodes and the leases they carry (R12, peer-lease.ts): what is granted, what was received, and when
- * nothing of it counts any more because a clock here has jumped.
+ * Sends and receives the heartbeats between nodes, which carry the leases that let a primary serve reads locally (R12,
+ * peer-lease.ts). It also invalidates all received leases when the local clock jumps.
  */
 
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
@@ -12,20 +12,20 @@ import type { NodeContext } from '../context.ts';
 import type { Peer } from './peer.ts';
 
 /**
- * Wall clock and monotonic clock may drift apart by so much between two ticks before leases are void. One that is slewed
- * (base/clock-drift.ts) does not come this far while a lease lasts.
+ * Leases are invalidated if the wall clock and the monotonic clock diverge by more than this between two ticks. Normal
+ * clock slewing (base/clock-drift.ts) stays below this limit for the duration of a lease.
  */
 const CLOCK_JUMP_MS = 100;
 
 export class Leases {
   readonly #context: NodeContext;
   readonly #voided: () => void;
-  /** Wall clock minus monotonic clock at the last tick. */
+  /** The wall clock minus the monotonic clock at the last tick. */
   #clockDistanceMs: number;
-  /** Renewals asked for before this moment count for nothing. */
+  /** Lease renewals that were requested before this time are ignored. */
   #fromMs: number = Number.NEGATIVE_INFINITY;
 
-  /** `voided`: leases that were granted to this node count no more. */
+  /** @param voided called when the leases granted to this node become invalid because of a clock jump */
   constructor(context: NodeContext, voided: () => void) {
     const { clock } = context.ports;
     this.#context = context;
@@ -33,7 +33,10 @@ export class Leases {
     this.#clockDistanceMs = clock.unixMs() - clock.monotonicMs();
   }
 
-  /** Says something to a peer: asks for its lease, and grants this node's where it was asked for. */
+  /**
+   * Sends a heartbeat to a peer. It requests a lease from the peer, and grants the peer's pending lease request, if
+   * any.
+   */
   beat(peer: Peer, connection: Connection): void {
     const { incarnation, memory, members, clusterMap, nowMs } = this.#context;
     const { frames } = connection;
@@ -50,7 +53,11 @@ export class Leases {
     peer.lease.granted(this.#context.touch());
   }
 
-  /** A peer has asked at `sent`, its microseconds, and grants what was asked at `echo`, this node's; 0: nothing. */
+  /**
+   * Handles a heartbeat from a peer.
+   * @param sent the peer's send time in microseconds, which identifies its lease request
+   * @param echo the send time of this node's lease request that the peer grants, or 0 if it grants none
+   */
   beaten(peer: Peer, version: number, sent: number, echo: number): void {
     peer.lease.heardSent = sent;
     peer.namedVersion(version);
@@ -59,7 +66,10 @@ export class Leases {
     peer.lease.received(askedMs, version, this.#context.clusterMap?.version ?? 0, this.#context.nowMs);
   }
 
-  /** While clocks jump nobody knows how long a lease has held. To be called with each tick, and before answers leave. */
+  /**
+   * Invalidates all received leases if a clock has jumped, because their remaining time is then unknown. Call it on
+   * every tick and before replies are sent.
+   */
   checkClocks(): void {
     const nowMs = this.#context.touch();
     const distance = this.#context.ports.clock.unixMs() - nowMs;

@@ -1,6 +1,7 @@
 /**
- * The links to the other nodes, named by their addresses: dialled or accepted, renewed after a loss, told apart by
- * incarnation (R3), and watched for silence. A link that is replaced counts as lost for everything that was under way on it.
+ * Manages the connections to other nodes, which are identified by address. It dials and accepts connections, reconnects
+ * after failures, detects restarts by incarnation (R3), and monitors heartbeats. When a connection is replaced,
+ * everything in flight on the old one is treated as lost.
  */
 import { parseAddress } from '../../base/address.ts';
 import { assert } from '../../base/assert.ts';
@@ -22,16 +23,22 @@ import { Discovery } from './discovery.ts';
 import { LivenessLinks } from './liveness-links.ts';
 import { HEARTBEAT_MS, Peer, type PeerState, SILENCE_MS } from './peer.ts';
 
-/** Large values that one primary may have uploaded here at a time. */
+/** The maximum number of large values that one primary may have uploaded to this node at a time. */
 const PEER_UPLOADS_MAX = 64;
-/** Members, and nodes that are or were about to be some. */
+/** The maximum number of tracked peers, including past and prospective members. */
 const PEERS_MAX = 1024;
-/** After a gap between ticks longer than this the node itself had stopped: nobody else is called silent for it. */
+/** A longer gap between ticks means that this process was paused, so the peers' heartbeat timeouts are reset. */
 const OWN_PAUSE_MS: number = 2 * HEARTBEAT_MS;
 
-/** A link that brings nothing for this long is given up and dialled anew: packets may vanish without a word. */
+/**
+ * A connection that receives nothing for this long is closed and reopened, because the network may be dropping packets
+ * silently.
+ */
 const GIVE_UP_MS = 15_000;
-/** Of each pair the one that sorts first dials; when no link has come about for this long, the other does, too. */
+/**
+ * Normally only the node with the lower address dials. The other node also dials once there has been no connection for
+ * this long.
+ */
 const DIAL_TOO_MS = 1000;
 
 export class Links {
@@ -48,7 +55,7 @@ export class Links {
   #started = false;
   #stopped = false;
 
-  /** `handler` takes the frames of peers. */
+  /** @param handler receives the frames from peers */
   constructor(
     context: NodeContext,
     connections: Connections,
@@ -75,7 +82,7 @@ export class Links {
     return this.#byName.get(address) ?? null;
   }
 
-  /** The peer at `address`; a link to it is kept from now on. */
+  /** Returns the peer at `address`, creating it if necessary, and maintains a connection to it from now on. */
   to(address: string): Peer {
     const known = this.#byName.get(address);
     if (known?.forgotten) {
@@ -94,12 +101,18 @@ export class Links {
     return peer;
   }
 
-  /** The same for one that does not know of this node, and would not dial it. */
+  /**
+   * Dials `address` regardless of the address order, because that node does not know this node and would never dial it.
+   */
   toUnaware(address: string): void {
     this.#dial(this.to(address));
   }
 
-  /** Every caller that logs in as a node is remembered, but not without end: the place of one that is no member is used again. */
+  /**
+   * Returns the index for a new peer. If the table is full, it evicts the non-member that has been disconnected the
+   * longest.
+   * @throws KeyvalError KV_OVERLOADED if no peer can be evicted.
+   */
   #freePlace(): number {
     if (this.#context.peers.length < PEERS_MAX) return this.#context.peers.length;
     let oldest: Peer | null = null;
@@ -114,7 +127,7 @@ export class Links {
     return oldest.index;
   }
 
-  /** The node at `address` is no member any more: it is not dialled again. */
+  /** Stops dialing the node at `address`, because it is no longer a member. */
   forget(address: string): void {
     const peer = this.#byName.get(address);
     if (peer === undefined) return;
@@ -123,7 +136,7 @@ export class Links {
     this.#dialers.delete(peer);
   }
 
-  /** Of each pair the one that sorts first dials. */
+  /** Dials the peer if this node has the lower address of the two. */
   #dialFirst(peer: Peer): void {
     if (this.#context.settings.address < peer.name) this.#dial(peer);
   }
@@ -169,7 +182,10 @@ export class Links {
     this.#connections.keepLink(connection);
   }
 
-  /** A peer has logged in here. @throws KeyvalError KV_CONFIG_MISMATCH */
+  /**
+   * Takes over an incoming connection on which a peer has logged in.
+   * @throws KeyvalError KV_CONFIG_MISMATCH if the peer's address or node ID is already in use.
+   */
   accepted(connection: Connection, hello: Hello): void {
     const { peer, role, version } = hello;
     assert(peer !== null, 'links: a peer says who it is');
@@ -196,7 +212,10 @@ export class Links {
     else this.#takeControl(peer, connection, clusterId);
   }
 
-  /** @throws KeyvalError KV_CONFIG_MISMATCH: a state directory was copied, two nodes would vote as one */
+  /**
+   * Checks that no other node has the peer's node ID. A copied state directory would let two nodes vote under one ID.
+   * @throws KeyvalError KV_CONFIG_MISMATCH
+   */
   #checkTwins(peer: Peer, nodeId: number): void {
     const { identity, settings } = this.#context;
     const twin = this.#context.peers.find((one) => one !== peer && one.nodeId === nodeId && one.healthy)?.name;
@@ -208,7 +227,11 @@ export class Links {
     );
   }
 
-  /** @throws KeyvalError KV_CONFIG_MISMATCH while the incarnation before is still heard: two processes claim one address */
+  /**
+   * Resets the state of a peer that has restarted.
+   * @throws KeyvalError KV_CONFIG_MISMATCH if the previous process is still sending, which means that two processes use
+   *   one address.
+   */
   #newIncarnation(peer: Peer, incarnation: Uint8Array): void {
     if (peer.control !== null && this.#context.nowMs - peer.heardAtMs < SILENCE_MS) {
       throw new KeyvalError(
@@ -258,7 +281,7 @@ export class Links {
     this.#dataPlane.linked(peer);
   }
 
-  /** Nothing that was sent on it can be counted on. */
+  /** Handles the loss of a control connection. Anything that was sent on it may not have arrived. */
   #controlLost(peer: Peer): void {
     this.#forwarder.linkLost(peer.index, peer.name);
     this.#context.control.unlinked(peer.name);
@@ -268,7 +291,7 @@ export class Links {
     if (peer.control === null) this.#setState(peer, 'refused', `${error.code}: ${error.message}`);
   }
 
-  /** A connection to a peer has closed. */
+  /** Handles a closed connection to a peer. */
   closed(connection: Connection, error: Error | null): void {
     this.#connections.linkClosed(connection);
     const peer = this.#context.peers[connection.peer] as Peer;
@@ -302,7 +325,7 @@ export class Links {
     });
   }
 
-  /** Beats, and looks who is silent. */
+  /** Sends heartbeats and detects peers that have stopped sending theirs. */
   tick(): void {
     const { nowMs } = this.#context;
     const paused = nowMs - this.#lastTickMs > OWN_PAUSE_MS;
@@ -326,7 +349,10 @@ export class Links {
     if (peer.control.frames.queuedBytes <= FRAME_LENGTH_MAX) this.#dataPlane.leases.beat(peer, peer.control);
   }
 
-  /** Keeps the links there are, dials no more. What stands still from now on is over, not busy. */
+  /**
+   * Prepares for shutdown. Existing connections stay open, but no new ones are dialed and main-thread stalls are no
+   * longer reported.
+   */
   stopDialling(): void {
     this.#stopped = true;
     this.#discovery.stop();

@@ -1,7 +1,8 @@
 /**
- * Stalls told and heard. While the main thread of a node stands still, its liveness thread says so to the others (STLL), on
- * links of its own: then silence is death at 2 s and no longer at 600 ms, here and at the commander. A process that is
- * stopped as a whole says nothing. Leases stay with the main thread.
+ * Sends and receives reports of a blocked main thread. While a node's main thread is blocked, its liveness thread sends
+ * STLL frames to the peers on separate connections. The peers, including the commander, then wait 2 s instead of 600 ms
+ * before they consider the node down. A process that is suspended entirely sends no reports. Only the main thread
+ * renews leases.
  */
 
 import { KeyvalError } from '../../errors.ts';
@@ -14,17 +15,17 @@ import type { Connection, FrameHandler } from '../connection/connection.ts';
 import type { NodeContext } from '../context.ts';
 import type { Peer } from './peer.ts';
 
-/** It is told every 100 ms: it may be late, or come not at all, once. */
+/** How long a stall report stays valid. Reports are sent every 100 ms, so one of them may be late or lost. */
 export const BELIEVED_MS = 300;
 
 export class LivenessLinks implements FrameHandler {
   readonly #context: NodeContext;
   readonly #handler: Pick<FrameHandler, 'closed'>;
-  /** What the thread was told last, of whom it is to tell and of this node. */
+  /** The peer list and identity that were last passed to the liveness thread, used to detect changes. */
   #sent = '';
   #stopped = false;
 
-  /** `handler` is told of closed links, as of those of any peer. */
+  /** @param handler notified when a liveness connection closes, like for any other peer connection */
   constructor(context: NodeContext, handler: Pick<FrameHandler, 'closed'>) {
     this.#context = context;
     this.#handler = handler;
@@ -32,7 +33,10 @@ export class LivenessLinks implements FrameHandler {
 
   // ---- this node's own stalls
 
-  /** The main thread comes round. Those with a control link know this incarnation: they are to be told when it does not. */
+  /**
+   * Signals to the liveness thread that the main thread is running, and updates the peers to notify of a stall. These
+   * are the peers with a control connection, because they know this incarnation.
+   */
   tick(hello: () => HelloFields): void {
     const { liveness } = this.#context.ports;
     if (liveness === undefined || this.#stopped) return;
@@ -45,15 +49,18 @@ export class LivenessLinks implements FrameHandler {
     liveness.peers(addresses, fields);
   }
 
-  /** It will not come round again, and that is no stall. */
+  /** Stops the liveness thread, so that the shutdown is not reported as a stall. */
   stop(): void {
     this.#stopped = true;
     void this.#context.ports.liveness?.close();
   }
 
-  // ---- those of others
+  // ---- stalls of peers
 
-  /** One for each peer: the last. @throws KeyvalError KV_BAD_REQUEST: this incarnation of it has no other link here */
+  /**
+   * Takes over a peer's liveness connection, replacing any previous one.
+   * @throws KeyvalError KV_BAD_REQUEST if this incarnation of the peer has not logged in on a regular connection.
+   */
   accepted(connection: Connection, hello: PeerHello): void {
     const peer = this.#context.peers.find(({ name }) => name === hello.address) ?? null;
     if (peer === null || peer.incarnation === null || !sameIncarnation(peer.incarnation, 0, hello.incarnation)) {

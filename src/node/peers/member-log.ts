@@ -1,4 +1,7 @@
-/** What has become of members and of partitions that were lost, told in the log: the causes of all changes of roles. */
+/**
+ * Logs membership changes and lost partitions from the cluster map, so that operators can see why primaries and
+ * replicas changed.
+ */
 import type { Log } from '../../base/ports.ts';
 import type { ClusterMap, MapMember } from '../../cluster/cluster-map.ts';
 
@@ -28,10 +31,10 @@ function eventOf(now: MapMember | null, then: MapMember | null): string | null {
   return then.health === now.health ? null : `member ${now.health}`;
 }
 
-/** Partitions shown in a line of the log. */
+/** The maximum number of partitions listed in one log line. */
 const SHOWN_MAX = 16;
 
-/** R9: never silently. */
+/** Logs the partitions that were lost or restarted empty since `before`. Data loss must never be silent (R9). */
 export function logLost(log: Log, clusterMap: ClusterMap, before: ClusterMap | null): void {
   if (before === null || clusterMap.partitions === before.partitions) return;
   const lost: number[] = [];

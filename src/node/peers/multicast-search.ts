@@ -1,7 +1,7 @@
 /**
- * Finds nodes of the same cluster name and secret in this network: asks the group who is there, and answers those who ask. All
- * that an answer brings is an address. To strangers nothing is answered, to anybody no more than it has sent, and to all
- * together only so often.
+ * Uses multicast to find nodes with the same cluster name and secret on the local network, and replies to their
+ * queries. A reply contains only an address. To prevent abuse, queries with a wrong secret are ignored, a reply is
+ * never larger than its query, and replies are rate-limited.
  */
 import { isWildcard, parseAddress } from '../../base/address.ts';
 import type { Address, Clock, Crypto, Multicast, MulticastGroup, Random } from '../../base/ports.ts';
@@ -13,11 +13,11 @@ import {
 } from '../../protocol/multicast-codec.ts';
 import { CANDIDATES_MAX } from './candidates.ts';
 
-/** So long answers are waited for. */
+/** How long to wait for replies to a query. */
 const ANSWERS_MS = 1000;
 const ANSWERS_PER_SECOND = 10;
 
-/** A node, or a vine without one. */
+/** The context of the searching process, which is either a node or a standalone gossip member (vine). */
 interface Searcher {
   readonly settings: {
     readonly cluster: string;
@@ -32,15 +32,15 @@ interface Searcher {
 
 export class MulticastSearch {
   readonly #context: Searcher;
-  /** How users ask for the search, for messages. */
+  /** The name of the option that enables the search, for use in error messages. */
   readonly #option: string;
   readonly #group: Address;
   #opening: Promise<MulticastGroup> | null = null;
   #isStopped = false;
-  /** Of the question that is open. */
+  /** The nonce of the current query. */
   #nonce: Uint8Array = new Uint8Array(MULTICAST_NONCE_BYTES);
   #found: Address[] = [];
-  /** In the present second. */
+  /** The number of queries received in the current second, for rate limiting. */
   #answers = 0;
   #secondMs = Number.NEGATIVE_INFINITY;
 
@@ -50,7 +50,10 @@ export class MulticastSearch {
     this.#group = group;
   }
 
-  /** From now on those who ask are answered. Rejects with an Error that says why not; then it may be tried again. */
+  /**
+   * Joins the multicast group and starts replying to queries. If that fails, the promise is rejected and the call can
+   * be retried.
+   */
   listen(): Promise<MulticastGroup> {
     this.#opening ??= this.#open();
     return this.#opening;
@@ -69,7 +72,7 @@ export class MulticastSearch {
     }
   }
 
-  /** Where others are who have answered in time. */
+  /** Sends a query and returns the addresses of the nodes that replied in time. Rejects if there were none. */
   async addresses(): Promise<readonly Address[]> {
     const { settings, ports, random } = this.#context;
     const group = await this.listen();
@@ -107,7 +110,7 @@ export class MulticastSearch {
       if (!isOwn) void this.#answer(datagram, from);
     } else if (isOwn && this.#found.length < CANDIDATES_MAX) {
       const address = parseAddress(datagram.address);
-      // A vine that listens on all interfaces is reached where its answer came from.
+      // A gossip member that listens on all interfaces is reachable at the source address of its reply.
       if (address !== null) this.#found.push(isWildcard(address.host) ? { ...address, host: from.host } : address);
     }
   }

@@ -1,7 +1,9 @@
 /**
- * Messages of peers: batches of log entries, acknowledgements, heartbeats with leases, pieces of uploaded values and of
- * snapshots, the control plane, forwarded requests and the replies to them. What speaks of a partition carries the sender's
- * incarnation, or comes on a link that is bound to one (R2); only the incarnation that the cluster map names counts (R3).
+ * Dispatches the frames from other nodes: log entries, acknowledgements, heartbeats, chunks of large values and
+ * snapshots, control plane messages, and forwarded requests and their replies.
+ *
+ * Every message about a partition carries the sender's incarnation or arrives on a connection that is bound to it (R2).
+ * Only the incarnation listed in the cluster map is accepted (R3).
  */
 import { hexOf, readI32, readU16, readU32, readU48 } from '../../base/bytes.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -18,11 +20,11 @@ import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Forwarder } from '../requests/forwarder.ts';
 import type { Peer } from './peer.ts';
 
-/** Who takes what is not for the data plane. */
+/** The handlers for peer messages that do not belong to replication. */
 export interface PeerHost {
-  /** A request that a peer hands on for its client, or asks itself. */
+  /** Handles a request that a peer has forwarded for a client or sent on its own behalf. */
   request(connection: Connection): void;
-  /** A primary cannot reach the members in `slots` (R18). */
+  /** Handles a primary's report that it cannot reach the replicas in `slots` (R18). */
   reported(peer: Peer, partition: number, epoch: number, slots: readonly number[]): void;
   peerClosed(connection: Connection, error: Error | null): void;
 }
@@ -104,7 +106,7 @@ export class PeerHandler implements FrameHandler {
     }
   }
 
-  /** Whose sessions the request behind it speaks of. */
+  /** Handles an OWNR frame, which identifies the client whose sessions the following forwarded request refers to. */
   #owner(connection: Connection): void {
     const { buffer, bodyStart, bodyEnd } = connection.decoder;
     this.#check(bodyEnd === bodyStart || bodyEnd - bodyStart === OWNER_BYTES, connection);
@@ -115,7 +117,7 @@ export class PeerHandler implements FrameHandler {
     if (!sound) this.#malformed(connection, op.opcodeName(connection.decoder.opcode));
   }
 
-  /** Short messages that begin with a partition and an epoch. */
+  /** Handles the short messages that start with a partition and an epoch. */
   #named(peer: Peer, connection: Connection): void {
     const { opcode, messageId, buffer, bodyStart, bodyEnd } = connection.decoder;
     if (bodyEnd - bodyStart < codec.NAMED_REST) return this.#check(false, connection);
@@ -152,7 +154,10 @@ export class PeerHandler implements FrameHandler {
     return codec.sameIncarnation(buffer, bodyStart, peer.incarnation);
   }
 
-  /** R2: what is below the configuration known here is refused; what is above it waits for the cluster map. */
+  /**
+   * Handles a batch of log entries from a primary. Entries are ignored unless their sender and epoch match the local
+   * cluster map (R2).
+   */
   #append(peer: Peer, connection: Connection): void {
     if (!this.#known(peer, connection) || !peer.isNamed) return;
     const { buffer, bodyStart, bodyEnd } = connection.decoder;
@@ -174,7 +179,8 @@ export class PeerHandler implements FrameHandler {
       }
       at = end;
     }
-    if (this.#dataPlane.durability.isThrough) this.#context.ports.turn.wake(); // what was applied is to be stored at once
+    // In write-through mode, store the applied entries immediately.
+    if (this.#dataPlane.durability.isThrough) this.#context.ports.turn.wake();
   }
 
   #acknowledged(peer: Peer, connection: Connection): void {
@@ -187,18 +193,22 @@ export class PeerHandler implements FrameHandler {
     }
   }
 
-  /** One acknowledgement for an epoch of this node. False: it cannot be true. */
+  /**
+   * Processes one acknowledgement for a partition that this node leads. Returns false if it refers to an entry that was
+   * never appended.
+   */
   #taken(peer: Peer, partition: PartitionPrimary, buffer: Uint8Array, at: number): boolean {
     const follower = partition.primary.follower(peer.slot);
     if (follower === null) return true;
     const epoch = readU32(buffer, at + codec.ACK_EPOCH);
     const operation = readI32(buffer, at + codec.ACK_OPERATION);
     if (!partition.primary.hasAppended(epoch, operation)) return false;
-    // R13: it was left out when the commit point was told, and no further entry may come to tell it.
+    // The follower was skipped when the commit point was sent. Send it again, because no further entry may come to
+    // carry it (R13).
     if (follower.state !== FollowerState.following) partition.commitTold = 0;
     if (buffer[at + codec.ACK_STATUS] === codec.AckStatus.held) partition.acknowledged(follower, epoch, operation);
     else if (buffer[at + codec.ACK_STATUS] === codec.AckStatus.mismatch) {
-      // What it has of this epoch came from here: so has everything before.
+      // An entry of the current epoch came from this primary, so the follower's log matches up to that entry.
       if (epoch === partition.epoch) partition.acknowledged(follower, epoch, operation);
       partition.primary.mismatched(follower, epoch, operation);
       partition.commitTold = 0;
@@ -219,7 +229,7 @@ export class PeerHandler implements FrameHandler {
     this.#dataPlane.beaten(peer, (flags & codec.BeatFlag.vouches) !== 0, version, sent, echo);
   }
 
-  /** A piece of a value that this peer will name in an entry. */
+  /** Handles a chunk of a large value, which the peer will reference in a later log entry. */
   #upload(peer: Peer, connection: Connection): void {
     const { buffer, bodyStart, bodyEnd, messageId } = connection.decoder;
     try {
@@ -248,7 +258,7 @@ export class PeerHandler implements FrameHandler {
   }
 }
 
-/** Requests that a peer hands on for its clients, or asks itself. */
+/** Returns true if the opcode is not a control plane message, and is therefore handled as a client request. */
 function isOfClients(opcode: number): boolean {
   return !CONTROL_OPCODES.has(opcode);
 }

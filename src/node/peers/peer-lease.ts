@@ -1,38 +1,51 @@
 /**
- * The leases between this node and one other (R12; Gray & Cheriton 1989), per pair of incarnations. Each asks with every
- * heartbeat, naming its own clock; the answer echoes that clock, so that the holder counts from when it asked, and the
- * grantor from when it granted, which is later. A grant says which version of the cluster map its grantor has applied, and counts
- * once the holder has applied it, too: a primary that was deposed by then knows it.
+ * The read leases that this node and one peer grant each other, for one pair of incarnations (R12; Gray & Cheriton
+ * 1989).
+ *
+ * Every heartbeat is a lease request that carries the sender's clock, and the grant echoes that value. The holder
+ * counts the lease from the time of its request, and the grantor from the later time of the grant. A grant includes the
+ * grantor's cluster map version and takes effect only once the holder has applied that version, so a deposed primary
+ * learns of its replacement first.
  */
 import { outlastedBy } from '../../base/clock-drift.ts';
 
 /**
- * How long its grantor keeps a grant. When a primary dies, this and the silence after which it counts as dead (peer.ts) run
- * beside each other, so that its successor hardly waits.
+ * How long the grantor honors a lease. When a primary dies, this period overlaps with the failure detection timeout
+ * (peer.ts), so its successor barely has to wait.
  */
 export const GRACE_MS = 600;
-/** How long it counts at its holder: 458 ms. */
+/** How long the holder relies on a lease: 458 ms, which allows for clock drift. */
 export const LEASE_MS: number = outlastedBy(GRACE_MS);
 
 export class PeerLease {
-  /** The last `sent` of the other's heartbeats, its own microseconds; 0: none. Echoed with the next one. */
+  /**
+   * The send time of the peer's last heartbeat, in microseconds of its clock, to be echoed in the next heartbeat. 0 if
+   * no request is pending.
+   */
   heardSent = 0;
-  /** Until when the other may believe in what was granted to it here, monotonic milliseconds. */
+  /** The monotonic time until which the peer may rely on the lease that this node granted. */
   grantedUntilMs: number = Number.NEGATIVE_INFINITY;
-  /** Since when the other's grants count here without a gap. */
+  /** The time since which this node has continuously held the peer's lease. */
   fromMs: number = Number.NEGATIVE_INFINITY;
-  /** Until when the other's grant counts here. */
+  /** The time at which the lease from the peer expires. */
   untilMs: number = Number.NEGATIVE_INFINITY;
-  /** A later grant that waits for the cluster map to reach its version. */
+  /**
+   * The expiry time of a newer grant that takes effect once this node has applied cluster map version `#nextVersion`.
+   */
   #nextUntilMs: number = Number.NEGATIVE_INFINITY;
   #nextVersion = 0;
 
-  /** A heartbeat leaves that echoes what was heard: the other may count on it. */
+  /** Records that this node has just granted a lease to the peer. */
   granted(nowMs: number): void {
     this.grantedUntilMs = nowMs + GRACE_MS;
   }
 
-  /** The other grants, as of its cluster map's `version`, what was asked for at `askedMs`; here the cluster map has `applied`. */
+  /**
+   * Records a lease grant from the peer.
+   * @param askedMs the time at which this node requested the lease
+   * @param version the peer's cluster map version
+   * @param applied this node's cluster map version
+   */
   received(askedMs: number, version: number, applied: number, nowMs: number): void {
     const until = askedMs + LEASE_MS;
     if (version <= applied) this.#counts(until, nowMs);
@@ -48,18 +61,18 @@ export class PeerLease {
     this.untilMs = untilMs;
   }
 
-  /** The cluster map has moved on to version `applied`. */
+  /** Activates a pending grant once this node has applied the cluster map version that it requires. */
   mapApplied(applied: number, nowMs: number): void {
     if (this.#nextVersion <= applied) this.#counts(this.#nextUntilMs, nowMs);
   }
 
-  /** What the other has granted counts no more: it is another incarnation, or a clock here cannot be trusted. */
+  /** Invalidates the lease from the peer, because the peer has restarted or the local clock has jumped. */
   void(): void {
     this.untilMs = Number.NEGATIVE_INFINITY;
     this.#nextUntilMs = Number.NEGATIVE_INFINITY;
   }
 
-  /** Another incarnation of the other: it has been granted nothing yet. */
+  /** Resets the lease after the peer has restarted, and discards the lease request of its previous incarnation. */
   restart(): void {
     this.void();
     this.heardSent = 0;

@@ -1,6 +1,6 @@
 /**
- * Another node, as this one sees it: its links, its incarnation, whether it can be counted on, and the leases that the two
- * have granted each other. One control link and one bulk link join each pair.
+ * This node's view of another node: its connections, incarnation and health, and the leases between the two. Each pair
+ * of nodes has one control connection, and one bulk connection for large transfers.
  */
 import type { Address } from '../../base/ports.ts';
 import { NO_MEMBER } from '../../protocol/hello-codec.ts';
@@ -10,63 +10,75 @@ import { ClosedTimestamp } from './closed-timestamp.ts';
 import { PeerLease } from './peer-lease.ts';
 import { EntryDrops, PieceDrops } from './upload-drops.ts';
 
-/** A peer says something at least this often. */
+/** The interval between heartbeats. */
 export const HEARTBEAT_MS = 100;
-/** Silent for this long: down. */
+/** A peer that has sent nothing for this long is considered down. */
 export const SILENCE_MS = 600;
 
 export type PeerState = 'connecting' | 'up' | 'silent' | 'refused';
 
 export class Peer {
-  /** Place among the peers of this node. */
+  /** The peer's index in this node's list of peers. */
   readonly index: number;
   readonly name: string;
   readonly address: Address;
-  /** Place in the cluster map; NO_MEMBER: it is not in it. */
+  /** The peer's slot in the cluster map, or NO_MEMBER if it is not a member. */
   slot: number = NO_MEMBER;
-  /** It was a member and is none any more: it is not dialled. */
+  /** True if the peer is no longer a member and is not dialed anymore. */
   forgotten = false;
-  /** It is the incarnation of that member which the cluster map names: only then does it count for anything (R3). */
+  /**
+   * True if the peer's incarnation is the one listed in the cluster map. Otherwise its replication messages and leases
+   * are ignored (R3).
+   */
   isNamed = false;
-  /** As it said at its login; 0: not yet. */
+  /** The node ID from the peer's login, or 0 before the first login. */
   nodeId = 0;
-  /** Newest protocol version that both speak; 0: it has not logged in yet. */
+  /** The newest protocol version that both nodes support, or 0 before the first login. */
   protocolVersion = 0;
   control: Connection | null = null;
   bulk: Connection | null = null;
-  /** From its liveness thread: says nothing while all is well. */
+  /** The connection from the peer's liveness thread, which is idle unless the peer's main thread is blocked. */
   liveness: Connection | null = null;
   incarnation: Uint8Array | null = null;
   heardAtMs = 0;
   #presumedAtMs: number = Number.NEGATIVE_INFINITY;
-  /** When its control link broke, monotonic milliseconds. */
+  /** The monotonic time at which the control connection was last lost. */
   lostAtMs: number = Number.NEGATIVE_INFINITY;
-  /** Until when it is believed that its main thread stands still: silence counts for less meanwhile. */
+  /**
+   * The time until which the peer's main thread is assumed to be blocked. A longer heartbeat timeout applies until
+   * then.
+   */
   stalledUntilMs: number = Number.NEGATIVE_INFINITY;
   state: PeerState = 'connecting';
-  /** Why it is not up, for people. */
+  /** A message for operators that explains why the peer is not up. */
   reason = 'not connected yet';
-  /** It has reached its memory limit. */
+  /** True if the peer has reached its memory limit. */
   memoryFull = false;
-  /** Values in pieces that it is to forget: of writes that came to nothing, and of entries that it will not be sent. */
+  /**
+   * The uploaded large values that the peer should discard: values of failed writes (`pieceDrops`) and of log entries
+   * that it will not receive (`entryDrops`).
+   */
   readonly pieceDrops: PieceDrops = new PieceDrops();
   readonly entryDrops: EntryDrops = new EntryDrops();
-  // Batches being encoded at the end of a turn.
+  // True while a batch of entries or acknowledgements is being encoded at the end of an event-loop turn.
   appending = false;
   acknowledging = false;
-  /** Values that this peer, as a primary, has uploaded here. */
+  /** The large values that this peer, as a primary, has uploaded to this node. */
   readonly uploads: Uploads;
   readonly lease: PeerLease = new PeerLease();
-  /** Up to when it has told what it had committed (R13). */
+  /** The time up to which the peer has sent this node all its commits (R13). */
   readonly closedTimestamp: ClosedTimestamp = new ClosedTimestamp();
-  /** Version of the cluster map that its last heartbeat on this link named, and the one before. */
+  /** The cluster map version in the peer's latest heartbeat on the current connection. */
   #namedVersion = 0;
   /**
-   * Version of the cluster map that it had applied for certain when it said whatever was heard since: what a heartbeat names may be
-   * applied in the same turn, and what follows from that is told at the turn's end. With the next heartbeat it has been heard.
+   * The cluster map version in the peer's second-to-last heartbeat. The peer sends the messages that result from a new
+   * version at the end of the event-loop turn, so they are known to have arrived only when the next heartbeat does.
    */
   settledVersion = 0;
-  /** The next heartbeat to it vouches for what it follows from here in sync. */
+  /**
+   * True if the next heartbeat to this peer should assert that this node is still the primary of the partitions that
+   * the peer replicates from it.
+   */
   vouches = false;
 
   constructor(index: number, name: string, address: Address, uploads: Uploads) {
@@ -76,30 +88,33 @@ export class Peer {
     this.address = address;
   }
 
-  /** A heartbeat names the version that it has applied. */
+  /** Records the cluster map version from a heartbeat of the peer. */
   namedVersion(version: number): void {
     this.settledVersion = this.#namedVersion;
     this.#namedVersion = version;
   }
 
-  /** Its control link is gone, and with it whatever was under way. */
+  /**
+   * Resets the recorded cluster map versions after the control connection was lost, because messages in flight were
+   * lost with it.
+   */
   unsettled(): void {
     this.settledVersion = 0;
     this.#namedVersion = 0;
   }
 
-  /** Its liveness thread has told lately that its main thread stands still. */
+  /** Returns true if the peer's liveness thread has recently reported that its main thread is blocked. */
   isStalled(nowMs: number): boolean {
     return nowMs < this.stalledUntilMs;
   }
 
-  /** This node did not run for a while: what the peer said meanwhile is unknown, and its silence is counted anew. */
+  /** Restarts the peer's heartbeat timeout after this process was paused and could not receive anything. */
   presumeHeard(nowMs: number): void {
     this.heardAtMs = nowMs;
     this.#presumedAtMs = nowMs;
   }
 
-  /** It has said nothing since this node went on: it may be dead. */
+  /** True if the peer has sent nothing since this process resumed from a pause, so it may be dead. */
   get isPresumed(): boolean {
     return this.heardAtMs === this.#presumedAtMs;
   }

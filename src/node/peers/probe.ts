@@ -1,6 +1,7 @@
 /**
- * Asks who answers at an address. Found there may be a node that calls itself otherwise, and a node proves itself only to one
- * that it can name (login-proofs.ts): so this logs in as a client, reads the welcome, and goes.
+ * Finds out which node is listening at an address. The node may advertise a different address, and a peer login
+ * requires the caller to know that address (login-proofs.ts). The probe therefore logs in as a client, reads the
+ * welcome message, and disconnects.
  */
 import { formatAddress } from '../../base/address.ts';
 import type { Address, Channel } from '../../base/ports.ts';
@@ -12,18 +13,18 @@ import { Connection, type FrameHandler } from '../connection/connection.ts';
 import type { Connections } from '../connection/connections.ts';
 import type { NodeContext } from '../context.ts';
 
-/** For connection and login each. */
+/** The timeout for connecting, and separately for the login. */
 const PROBE_MS = 2000;
 
-/** Who answers: as it says itself. */
+/** The identity that a probed node reports. */
 export interface Answer {
   readonly address: string;
   readonly nodeId: number;
-  /** '' none yet. */
+  /** The ID of the node's cluster, or '' if it has none yet. */
   readonly clusterId: string;
 }
 
-/** Rejects with an Error that says why nothing came of it. */
+/** Returns the identity of the node at `address`. Rejects if the connection or the login fails. */
 export async function whoIsAt(address: Address, context: NodeContext, connections: Connections): Promise<Answer> {
   const probe = new Probe(formatAddress(address), context, connections);
   await context.ports.transport.connect(address, (channel) => probe.open(channel), PROBE_MS);
@@ -58,7 +59,7 @@ class Probe implements FrameHandler {
       this.#resolve = resolve;
       this.#reject = reject;
     });
-    this.answer.catch(() => undefined); // it may fail before anybody waits for it
+    this.answer.catch(() => undefined); // Avoid an unhandled rejection before the promise is awaited.
   }
 
   open(channel: Channel): Connection {

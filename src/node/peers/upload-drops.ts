@@ -1,6 +1,7 @@
 /**
- * Values that a peer was sent in pieces and is to forget (DROP). A link may break before it brings a drop: it is told again on
- * the next one until the peer has answered something that left later on the same link.
+ * Tracks the large values that were uploaded to a peer in chunks and that the peer should discard (DROP). A connection
+ * can break before a DROP arrives, so the DROP is resent after every reconnect until the peer has replied to a later
+ * message on the same connection.
  */
 import { DROP } from '../../protocol/opcode.ts';
 import type { Connection } from '../connection/connection.ts';
@@ -12,25 +13,31 @@ function tellDrop({ frames }: Connection, upload: number): void {
 
 const NONE = -1;
 
-/** Of writes that came to nothing: told on the bulk link, behind the pieces. */
+/**
+ * Pending DROP messages for the values of failed writes. They are sent on the bulk connection, after the values'
+ * chunks.
+ */
 export class PieceDrops {
-  /** In the order in which they were added; NONE: it is on its way again. */
+  /** The IDs of the uploads to drop, oldest first. NONE marks an upload that is being sent again. */
   readonly #uploads: number[] = [];
-  /** So many were added before these. */
+  /** The number of drops that have been confirmed and removed from the list. */
   #before = 0;
 
-  /** So many have been added. */
+  /** The total number of drops added so far. */
   get added(): number {
     return this.#before + this.#uploads.length;
   }
 
-  /** `bulk` is null while there is no link. */
+  /** Requests that the peer discard an upload. If `bulk` is null, the DROP is sent once there is a connection. */
   add(upload: number, bulk: Connection | null): void {
     this.#uploads.push(upload);
     if (bulk !== null) tellDrop(bulk, upload);
   }
 
-  /** The value is sent again, on the present link: what was told there comes before it. */
+  /**
+   * Cancels the pending drop of a value that is being uploaded again. A DROP that was already sent arrives before the
+   * new chunks.
+   */
   takeBack(upload: number): void {
     const at = this.#uploads.indexOf(upload);
     if (at >= 0) this.#uploads[at] = NONE;
@@ -40,14 +47,14 @@ export class PieceDrops {
     for (const upload of this.#uploads) if (upload !== NONE) tellDrop(bulk, upload);
   }
 
-  /** The peer has answered pieces that left when so many had been added. */
+  /** Confirms the first `added` drops, because the peer has acknowledged chunks that were sent after them. */
   answered(added: number): void {
     if (added <= this.#before) return;
     this.#uploads.splice(0, added - this.#before);
     this.#before = added;
   }
 
-  /** The peer is another incarnation, which holds nothing. */
+  /** Discards all pending drops because the peer has restarted and holds no uploads. */
   clear(): void {
     this.answered(this.added);
   }
@@ -55,9 +62,15 @@ export class PieceDrops {
 
 const NOT_ORDERED: number = Number.POSITIVE_INFINITY;
 
-/** Of entries that this node will not send the peer any more: told on the control link, behind those that it has sent. */
+/**
+ * Pending DROP messages for the values of log entries that this node will no longer send to the peer. They are sent on
+ * the control connection, after the entries already sent.
+ */
 export class EntryDrops {
-  /** By upload: when it was told on the present link, monotonic milliseconds. */
+  /**
+   * For each upload, the monotonic time at which its DROP was sent on the current connection, or NOT_ORDERED if it is
+   * unsent.
+   */
   readonly #orderedAtMs: Map<number, number> = new Map();
 
   has(upload: number): boolean {
@@ -68,7 +81,7 @@ export class EntryDrops {
     this.#orderedAtMs.set(upload, NOT_ORDERED);
   }
 
-  /** Tells what was not told yet. */
+  /** Sends the DROP messages that have not been sent on the current connection yet. */
   tell(control: Connection, nowMs: number): void {
     if (this.#orderedAtMs.size === 0) return;
     for (const [upload, orderedAtMs] of this.#orderedAtMs) {
@@ -78,7 +91,10 @@ export class EntryDrops {
     }
   }
 
-  /** The heartbeat that left at `sentMs` was answered. True when drops had left before it. */
+  /**
+   * Confirms the drops that were sent before the heartbeat of `sentMs`, which the peer has echoed. Returns true if
+   * there were any.
+   */
   answered(sentMs: number): boolean {
     const { size } = this.#orderedAtMs;
     if (size === 0) return false;
@@ -86,12 +102,12 @@ export class EntryDrops {
     return this.#orderedAtMs.size < size;
   }
 
-  /** The control link is another one. */
+  /** Marks all drops as unsent after the control connection was replaced. */
   linkChanged(): void {
     for (const upload of this.#orderedAtMs.keys()) this.#orderedAtMs.set(upload, NOT_ORDERED);
   }
 
-  /** The peer is another incarnation, which holds nothing. */
+  /** Discards all pending drops because the peer has restarted and holds no uploads. */
   clear(): void {
     this.#orderedAtMs.clear();
   }
