@@ -1,51 +1,40 @@
 /**
- * Rendezvous hashing (Thaler and Ravishankar 1998): every node has a score for every partition, and the highest scores
- * keep it. Every process that knows the nodes knows the answer, and a node that leaves changes only what it kept.
+ * Rendezvous hashing (Thaler and Ravishankar 1998). Every node has a pseudo-random score for every partition, and the
+ * nodes with the highest scores host it. Any process with the same node list computes the same assignment, and removing
+ * a node moves only that node's partitions.
  *
- * Weights (Schindelhauer and Schomaker 2005, the logarithmic method): with u = hash(node, partition) spread evenly over
- * 0 … 1,
- *
- *     score = weight / −ln u
- *
- * −ln u / weight is exponentially distributed with rate `weight`, and the least of several such times belongs to each in
- * proportion to its rate. So the shares are exact, a change of one weight moves partitions only to or from that node,
- * and equal weights of any size give the same order. Virtual points have neither exactness nor such small moves. The
- * logarithm is our own (natural-log.ts), so that all nodes agree.
+ * The score is 1 / −ln u, where u is a hash of node and partition that is uniform between 0 and 1. Nodes of different
+ * releases must rank identically, so the formula is fixed, and natural-log.ts computes it identically on every engine.
  */
 
-import { assert } from './assert.ts';
 import { absorb, absorbText, finish } from './mix.ts';
 import { naturalLog } from './natural-log.ts';
 
-/** Seeds of the two hash lanes: the fractions of the golden ratio and of π. */
+/** The seeds of the two 32-bit hashes: the fractional parts of the golden ratio and of π. */
 const LANE_HIGH = 0x9e3779b9;
 const LANE_LOW = 0x243f6a88;
 
-/** Bits of `u`: with the half added below, the most that a double holds exactly. */
+/** The number of hash bits used. This is the most that a double represents exactly after 0.5 is added. */
 const HASH_BITS = 52;
 const HIGH_LANE_BITS = HASH_BITS - 32;
 
-/** Scores of one node. */
+/** Computes one node's rendezvous scores. */
 export class Rendezvous {
-  readonly #weight: number;
-  /** Hash states after the id: each partition goes on from here. */
+  /** The two hash states after the node ID has been hashed, which are reused for every partition. */
   readonly #laneHigh: number;
   readonly #laneLow: number;
 
-  /** @param weight share of the partitions relative to other nodes, more than 0 */
-  constructor(id: string, weight: number) {
-    assert(weight > 0 && Number.isFinite(weight), 'a weight must be more than 0');
-    this.#weight = weight;
+  constructor(id: string) {
     this.#laneHigh = absorbText(LANE_HIGH, id);
     this.#laneLow = absorbText(LANE_LOW, id);
   }
 
-  /** More than 0; the higher, the more this node wants the partition. Two nodes are equal in 1 of 2⁵² cases. */
+  /** Returns the node's score for a partition, a positive number. Two nodes tie with a probability of about 2⁻⁵². */
   score(partition: number): number {
-    return this.#weight / -naturalLog(this.#uniform(partition));
+    return 1 / -naturalLog(this.#uniform(partition));
   }
 
-  /** The hash as a number between 0 and 1, neither included. */
+  /** Returns the hash of node and partition as a number between 0 and 1, exclusive. */
   #uniform(partition: number): number {
     const high = finish(absorb(this.#laneHigh, partition)) >>> (32 - HIGH_LANE_BITS);
     const low = finish(absorb(this.#laneLow, partition));

@@ -10,7 +10,6 @@
 import { pushAll } from '../base/arrays.ts';
 import { compareRanks } from '../base/ranks.ts';
 import { balancePrimaries } from './balance.ts';
-import { primaryCaps } from './capacity.ts';
 import type { MapMember } from './cluster-map.ts';
 import { type Copyset, copysetsOf } from './copysets.ts';
 import { dataMembers, type Roll } from './electorate.ts';
@@ -190,10 +189,7 @@ function spreadPrimaries(
     const first = now !== undefined && target.includes(now) ? now : (turned[0] as number);
     return [first, ...turned.filter((slot) => slot !== first)].map((slot) => places.get(slot) as number);
   });
-  const caps = primaryCaps(
-    keepers.map(() => 1),
-    kept.length,
-  );
+  const caps = keepers.map(() => Math.ceil(kept.length / keepers.length));
   return balancePrimaries(candidates, caps).map((place) => (keepers[place] as MapMember).slot);
 }
 

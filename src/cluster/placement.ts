@@ -1,70 +1,58 @@
 /**
- * Which members keep which partition: weighted rendezvous hashing with a cap per member, since plain rendezvous spreads
- * ±12 % at 5 members. A pure function of the members' ids and weights: every node comes to the same answer.
+ * Replica placement for cluster versions 1 and 2: rendezvous hashing with a limit per member, because plain rendezvous
+ * hashing is uneven by ±12 % with five members. With P partitions of k replicas on N members, a member hosts at most
+ * ⌈P·k/N⌉ replicas and ⌈P/N⌉ primaries. The result depends only on the arguments, so every node computes the same one.
  *
- * Partition by partition, the members with the highest scores that are below their cap. The caps may add up to exactly
- * what is needed, so a careless choice early could leave the last partitions with fewer than k members that have room.
- * With `left` partitions still to come, they can be served if and only if
+ * Each partition in turn goes to the highest-scoring members that are below their limit. The limits may add up to exactly
+ * what is needed, so a greedy choice could leave fewer than k members with free capacity (`room`) for the last
+ * partitions. Because no member hosts a partition twice, the `left` remaining partitions fit if and only if
  *
  *     Σ min(room of a member, left) ≥ k · left              (Gale 1957, Ryser 1957)
  *
- * since no member keeps a partition twice. A member with more room than `left` loses nothing by being chosen now; every
- * other one lowers the sum by one. So at most `slack` = Σ min(room, left) − k · left of those may be chosen, and the
- * other places go to members with room to spare. There are always enough: the condition held for `left + 1`.
+ * Choosing a member whose room exceeds `left` does not change the sum, and choosing any other member lowers it by one. At
+ * most `slack` = Σ min(room, left) − k · left of the latter may therefore be chosen. There are always enough of the
+ * former, because the condition held for `left + 1`.
  */
 
 import { assert } from '../base/assert.ts';
 import { Rendezvous } from '../base/rendezvous.ts';
 import { balancePrimaries } from './balance.ts';
-import { primaryCaps, replicaCaps } from './capacity.ts';
-
-/** The greatest weight, so that products with partitions and replicas stay exact. */
-export const WEIGHT_MAX = 65_535;
-
-export interface PlacementMember {
-  readonly id: string;
-  /** Share of the partitions relative to other members: a whole number from 1 to 65535. */
-  readonly weight: number;
-}
 
 export interface Placement {
-  /** Ids of the members, sorted by code unit. A member index points in here. */
+  /** The member IDs, sorted by code unit. The indexes in `replicas` refer to this list. */
   readonly members: readonly string[];
-  /** For each partition the indexes of the members that keep it: the primary, then the backups, highest score first. */
+  /** For each partition, the indexes of the members that host it: the primary, then the backups by descending score. */
   readonly replicas: readonly (readonly number[])[];
 }
 
 /**
  * Places each partition on `min(replicas, members.length)` members.
- * @param members in any order, ids distinct, at least one
+ * @param members at least one unique member ID, in any order
  */
-export function place(members: readonly PlacementMember[], partitions: number, replicas: number): Placement {
-  const sorted = [...members].sort((one, other) => (one.id < other.id ? -1 : 1));
+export function place(members: readonly string[], partitions: number, replicas: number): Placement {
+  const sorted = [...members].sort();
   checkArguments(sorted, partitions, replicas);
-  const weights = sorted.map((member) => member.weight);
   const preferences = preferencesOf(sorted, partitions);
   const perPartition = Math.min(replicas, sorted.length);
-  const kept = chooseReplicas(preferences, replicaCaps(weights, partitions, perPartition), perPartition);
-  const primaries = balancePrimaries(kept, primaryCaps(weights, partitions));
+  const evenCaps = (total: number): number[] => sorted.map(() => Math.ceil(total / sorted.length));
+  const kept = chooseReplicas(preferences, evenCaps(partitions * perPartition), perPartition);
+  const primaries = balancePrimaries(kept, evenCaps(partitions));
   return {
-    members: sorted.map((member) => member.id),
+    members: sorted,
     replicas: kept.map((chosen, partition) => withFirst(chosen, primaries[partition] as number)),
   };
 }
 
-function checkArguments(sorted: readonly PlacementMember[], partitions: number, replicas: number): void {
+function checkArguments(sorted: readonly string[], partitions: number, replicas: number): void {
   assert(sorted.length >= 1, 'placement needs a member');
   assert(Number.isInteger(partitions) && partitions >= 1, 'placement needs a partition');
   assert(Number.isInteger(replicas) && replicas >= 1, 'placement needs a replica');
-  for (const [i, { id, weight }] of sorted.entries()) {
-    assert(Number.isInteger(weight) && weight >= 1 && weight <= WEIGHT_MAX, 'a weight must be from 1 to 65535');
-    assert(sorted[i + 1]?.id !== id, 'the ids of members must be distinct');
-  }
+  assert(new Set(sorted).size === sorted.length, 'the ids of members must be distinct');
 }
 
-/** For each partition all members, highest score first; the order of ids decides between equals. */
-function preferencesOf(sorted: readonly PlacementMember[], partitions: number): number[][] {
-  const nodes = sorted.map(({ id, weight }) => new Rendezvous(id, weight));
+/** Returns, for each partition, the indexes of all members by descending score. Ties are broken by member ID. */
+function preferencesOf(sorted: readonly string[], partitions: number): number[][] {
+  const nodes = sorted.map((id) => new Rendezvous(id));
   return Array.from({ length: partitions }, (_, partition) => {
     const scores = nodes.map((node) => node.score(partition));
     return [...scores.keys()].sort((one, other) => (scores[other] as number) - (scores[one] as number) || one - other);
@@ -80,7 +68,7 @@ function chooseReplicas(preferences: readonly number[][], caps: readonly number[
   });
 }
 
-/** The best members with room, of which at most `slack` have no more room than partitions are left. */
+/** Returns the best-ranked members for one partition that leave enough capacity for the `left` remaining partitions. */
 function chooseForOne(
   preference: readonly number[],
   room: readonly number[],

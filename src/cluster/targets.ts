@@ -6,8 +6,6 @@ import type { MapPartition } from './cluster-map.ts';
 import { dataMembers, type Roll } from './electorate.ts';
 import { place } from './placement.ts';
 
-const WEIGHT = 1;
-
 /**
  * Returns the slots assigned to each partition, with the preferred primary first. The lists are empty if there are no
  * data members.
@@ -18,7 +16,7 @@ export function placeTargets(roll: Roll): readonly (readonly number[])[] {
   if (keepers.length === 0) return new Array<readonly number[]>(partitions).fill([]);
   const slots = new Map(keepers.map((member) => [member.address, member.slot]));
   const placement = place(
-    keepers.map((member) => ({ id: member.address, weight: WEIGHT })),
+    keepers.map((member) => member.address),
     partitions,
     Math.min(replicas, keepers.length),
   );

@@ -1,5 +1,4 @@
 import test from 'ava';
-import { AssertionError } from '../../src/base/assert.ts';
 import { Rendezvous } from '../../src/base/rendezvous.ts';
 
 const PARTITIONS = 16_384;
@@ -21,39 +20,27 @@ function tolerance(share: number): number {
   return 5 * Math.sqrt(PARTITIONS * share * (1 - share));
 }
 
-function nodesOf(weights: number[], name = '127.0.0'): Rendezvous[] {
-  return weights.map((weight, i) => new Rendezvous(`${name}.${i + 1}:6234`, weight));
+function nodesOf(count: number): Rendezvous[] {
+  return Array.from({ length: count }, (_, i) => new Rendezvous(`127.0.0.${i + 1}:6234`));
 }
 
 test('scores are fixed: a change here would move every partition', (t) => {
-  const node = new Rendezvous('127.0.0.1:6234', 1);
+  const node = new Rendezvous('127.0.0.1:6234');
   t.deepEqual(
     [node.score(0), node.score(1), node.score(16_383)],
     [0.7515866423981656, 2.1700758429610865, 4.672296185808101],
   );
 });
 
-for (const weights of [
-  [1, 1],
-  [1, 1, 1],
-  [1, 1, 1, 1, 1],
-  new Array<number>(20).fill(1),
-  [1, 3],
-  [4, 2, 1, 1],
-  [100, 1],
-]) {
-  test(`each node wins its share of the partitions: weights ${weights.join(' ')}`, (t) => {
-    const total = weights.reduce((sum, weight) => sum + weight, 0);
-    const won = counts(winners(nodesOf(weights)), weights.length);
-    for (const [node, weight] of weights.entries()) {
-      const share = weight / total;
-      t.true(Math.abs((won[node] as number) - PARTITIONS * share) <= tolerance(share), `${won.join(' ')}`);
-    }
+for (const nodes of [2, 3, 5, 20]) {
+  test(`each of ${nodes} nodes wins an equal share of the partitions`, (t) => {
+    const won = counts(winners(nodesOf(nodes)), nodes);
+    for (const count of won) t.true(Math.abs(count - PARTITIONS / nodes) <= tolerance(1 / nodes), won.join(' '));
   });
 }
 
 test('the second choice of one node’s partitions is spread over all the others', (t) => {
-  const nodes = nodesOf([1, 1, 1, 1, 1]);
+  const nodes = nodesOf(5);
   const before = winners(nodes);
   const after = winners(nodes.slice(0, 4));
   const inherited = [0, 0, 0, 0];
@@ -64,18 +51,6 @@ test('the second choice of one node’s partitions is spread over all the others
   for (const count of inherited) t.true(Math.abs(count - PARTITIONS / 20) <= tolerance(1 / 20), inherited.join());
 });
 
-test('a greater weight only takes, and only for its own node', (t) => {
-  const before = winners(nodesOf([1, 1, 1, 1]));
-  const after = winners(nodesOf([1, 1, 2, 1]));
-  const moved = after.filter((node, partition) => node !== before[partition]);
-  t.true(moved.length > 0);
-  t.true(moved.every((node) => node === 2));
-});
-
-test('equal weights of any size give the same order', (t) => {
-  t.deepEqual(winners(nodesOf([1, 1, 1])), winners(nodesOf([7, 7, 7])));
-});
-
 test('ids that differ in one character, or in their order, share no pattern', (t) => {
   for (const [one, other] of [
     ['node-1', 'node-2'],
@@ -83,13 +58,7 @@ test('ids that differ in one character, or in their order, share no pattern', (t
     ['a', 'aa'],
     ['', ' '],
   ] as const) {
-    const won = counts(winners([new Rendezvous(one, 1), new Rendezvous(other, 1)]), 2);
+    const won = counts(winners([new Rendezvous(one), new Rendezvous(other)]), 2);
     t.true(Math.abs((won[0] as number) - PARTITIONS / 2) <= tolerance(1 / 2), `${one} ${other}: ${won.join(' ')}`);
-  }
-});
-
-test('a weight that is not more than 0 is a bug', (t) => {
-  for (const weight of [0, -1, Number.NaN, Number.POSITIVE_INFINITY]) {
-    t.throws(() => new Rendezvous('a', weight), { instanceOf: AssertionError });
   }
 });

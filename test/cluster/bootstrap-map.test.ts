@@ -21,7 +21,7 @@ test('founders take the slots in their order, up and equally old', (t) => {
 
 test('at version 1 partitions lie where its placement puts them for these addresses, all in sync', (t) => {
   const clusterMap = mapOf(5, { partitions: 64, clusterVersion: 1 });
-  const members = clusterMap.members.map((member) => ({ id: member?.address ?? '', weight: 1 }));
+  const members = clusterMap.members.map((member) => member?.address ?? '');
   const { replicas, members: sorted } = place(members, 64, 3);
   t.deepEqual(
     clusterMap.partitions.map((partition) => partition.target.map((slot) => clusterMap.members[slot]?.address)),

@@ -1,11 +1,10 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { AssertionError } from '../../src/base/assert.ts';
-import { primaryCaps, replicaCaps } from '../../src/cluster/capacity.ts';
-import { type Placement, type PlacementMember, place } from '../../src/cluster/placement.ts';
+import { type Placement, place } from '../../src/cluster/placement.ts';
 
-function membersOf(count: number, name = 'node'): PlacementMember[] {
-  return Array.from({ length: count }, (_, i) => ({ id: `${name}-${i + 1}`, weight: 1 }));
+function membersOf(count: number, name = 'node'): string[] {
+  return Array.from({ length: count }, (_, i) => `${name}-${i + 1}`);
 }
 
 /** For each member in how many partitions it stands at a place that counts. */
@@ -22,33 +21,25 @@ function byId(placement: Placement): string[][] {
   return placement.replicas.map((replicas) => replicas.map((member) => placement.members[member] as string));
 }
 
-const ids = (minLength: number): fc.Arbitrary<string[]> =>
-  fc.uniqueArray(fc.string({ maxLength: 24 }), { minLength, maxLength: 20, size: 'max' });
-const equals = ids(1).map((all) => all.map((id) => ({ id, weight: 1 })));
-const weighted = fc
-  .tuple(
-    ids(1),
-    fc.array(fc.oneof(fc.integer({ min: 1, max: 4 }), fc.integer({ min: 1, max: 1_000 })), { minLength: 20 }),
-  )
-  .map(([all, weights]) => all.map((id, i) => ({ id, weight: weights[i] as number })));
+const memberLists = fc.uniqueArray(fc.string({ maxLength: 24 }), { minLength: 1, maxLength: 20, size: 'max' });
 const partitionCounts = fc.constantFrom(1, 16, 256, 1_024);
 const replicaCounts = fc.integer({ min: 1, max: 5 });
 
 test('each partition is kept by k distinct members, or by all where there are fewer', (t) => {
   fc.assert(
-    fc.property(fc.oneof(equals, weighted), partitionCounts, replicaCounts, (members, partitions, replicas) => {
+    fc.property(memberLists, partitionCounts, replicaCounts, (members, partitions, replicas) => {
       const placement = place(members, partitions, replicas);
       const expected = Math.min(replicas, members.length);
       t.is(placement.replicas.length, partitions);
       t.true(placement.replicas.every((kept) => kept.length === expected && new Set(kept).size === expected));
-      t.deepEqual(placement.members, members.map((member) => member.id).sort());
+      t.deepEqual(placement.members, [...members].sort());
     }),
   );
 });
 
-test('equal members: nobody keeps more than ⌈P·k/N⌉ replicas and ⌈P/N⌉ primaries', (t) => {
+test('nobody keeps more than ⌈P·k/N⌉ replicas and ⌈P/N⌉ primaries', (t) => {
   fc.assert(
-    fc.property(equals, partitionCounts, replicaCounts, (members, partitions, replicas) => {
+    fc.property(memberLists, partitionCounts, replicaCounts, (members, partitions, replicas) => {
       const placement = place(members, partitions, replicas);
       const each = Math.min(replicas, members.length);
       t.true(Math.max(...loads(placement, () => true)) <= Math.ceil((partitions * each) / members.length));
@@ -57,22 +48,8 @@ test('equal members: nobody keeps more than ⌈P·k/N⌉ replicas and ⌈P/N⌉ 
   );
 });
 
-test('weighted members: nobody exceeds its share, rounded up', (t) => {
-  fc.assert(
-    fc.property(weighted, partitionCounts, replicaCounts, (members, partitions, replicas) => {
-      const placement = place(members, partitions, replicas);
-      const weightOf = new Map(members.map(({ id, weight }) => [id, weight]));
-      const weights = placement.members.map((id) => weightOf.get(id) as number);
-      const most = replicaCaps(weights, partitions, Math.min(replicas, members.length));
-      const mostPrimaries = primaryCaps(weights, partitions);
-      t.true(loads(placement, () => true).every((load, member) => load <= (most[member] as number)));
-      t.true(loads(placement, (at) => at === 0).every((load, member) => load <= (mostPrimaries[member] as number)));
-    }),
-  );
-});
-
 test('the order in which members are given does not matter', (t) => {
-  const shuffled = weighted.chain((members) =>
+  const shuffled = memberLists.chain((members) =>
     fc.tuple(fc.constant(members), fc.shuffledSubarray(members, { minLength: members.length })),
   );
   fc.assert(
@@ -82,13 +59,8 @@ test('the order in which members are given does not matter', (t) => {
   );
 });
 
-test('equal weights of any size place the same', (t) => {
-  const heavy = membersOf(7).map(({ id }) => ({ id, weight: 65_535 }));
-  t.deepEqual(place(heavy, 256, 3), place(membersOf(7), 256, 3));
-});
-
 test('the answer is fixed: nodes of different versions must agree on it', (t) => {
-  const members = [1, 2, 3, 4, 5].map((host) => ({ id: `127.0.0.${host}:6234`, weight: 1 }));
+  const members = [1, 2, 3, 4, 5].map((host) => `127.0.0.${host}:6234`);
   t.deepEqual(place(members, 8, 3).replicas, [
     [1, 0, 4],
     [4, 1, 0],
@@ -113,7 +85,7 @@ function movedPrimaries(before: Placement, after: Placement): number {
   return byId(after).filter((kept, p) => kept[0] !== old[p]?.[0]).length;
 }
 
-function without(members: readonly PlacementMember[], left: PlacementMember): PlacementMember[] {
+function without(members: readonly string[], left: string): string[] {
   return members.filter((member) => member !== left);
 }
 
@@ -131,8 +103,8 @@ for (const { from, partitions, replicas, timesMost } of [
     const keptByOne = (partitions * replicas) / from;
     for (const left of members) {
       const count = copied(before, place(without(members, left), partitions, replicas));
-      t.true(count >= Math.floor(keptByOne) - 1, `without ${left.id}: ${count} copies, it kept ${keptByOne}`);
-      t.true(count <= timesMost * Math.ceil(keptByOne), `without ${left.id}: ${count} copies, it kept ${keptByOne}`);
+      t.true(count >= Math.floor(keptByOne) - 1, `without ${left}: ${count} copies, it kept ${keptByOne}`);
+      t.true(count <= timesMost * Math.ceil(keptByOne), `without ${left}: ${count} copies, it kept ${keptByOne}`);
     }
   });
 }
@@ -143,7 +115,7 @@ test('a member that leaves moves the primaries it had, and few others', (t) => {
   for (const left of members) {
     const count = movedPrimaries(before, place(without(members, left), 256, 3));
     // Its own 52 at most, and less than a tenth of the rest.
-    t.true(count <= 52 + 20, `without ${left.id}: ${count}`);
+    t.true(count <= 52 + 20, `without ${left}: ${count}`);
   }
 });
 
@@ -166,11 +138,10 @@ test('the second of two replicas is spread: when one member dies, its primaries 
 });
 
 test('arguments that make no sense are bugs', (t) => {
-  const one = { id: 'a', weight: 1 };
+  const one = 'a';
   const bug = { instanceOf: AssertionError };
   t.throws(() => place([], 16, 1), bug);
   t.throws(() => place([one, one], 16, 1), bug);
   t.throws(() => place([one], 0, 1), bug);
   t.throws(() => place([one], 16, 0), bug);
-  for (const weight of [0, 0.5, 65_536, Number.NaN]) t.throws(() => place([{ id: 'a', weight }], 16, 1), bug);
 });

@@ -41,7 +41,7 @@ export class Places {
     this.#sum = this.#table.sum;
     this.#candidates = [...byName.values()]
       .filter((member) => isLive(member) || member.state === 'dead')
-      .map((member) => ({ member, scores: new Rendezvous(member.name, 1) }));
+      .map((member) => ({ member, scores: new Rendezvous(member.name) }));
   }
 }
 
