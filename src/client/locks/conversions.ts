@@ -1,11 +1,14 @@
 /**
- * Other modes for locks that are held (L7). Upward is a wait like any other, and a cancelled one is taken back: the lock is
- * held as before. Downward takes effect here when it is asked for, for others may come in from then on. Between concurrent
- * write and protected read, of which neither has all of the other, it goes down to concurrent read first.
+ * Changes the mode of a held lock (L7).
  *
- * The caller waits in bounds; what was asked does not end with that. Cancelled upward: CNCL, downward: the request itself is
- * repeated until the node has answered. Until then the node keeps the lock in the mode that counts here or in a stronger one, and
- * nobody asks it for another.
+ * An upgrade waits in the node's queue like any lock request. If it is cancelled, the lock keeps its previous mode. A
+ * downgrade takes effect in the client as soon as it is requested, because the node may admit other holders from then
+ * on. Neither concurrent-write nor protected-read includes the other, so a conversion between them first downgrades to
+ * concurrent-read.
+ *
+ * The caller's wait is bounded, but the conversion can outlive it: the client repeats the cancellation (CNCL) of an
+ * upgrade, or the downgrade request itself, until the node replies. Until then, the node holds the lock in the client's
+ * mode or a stronger one, and the client starts no other conversion of that lock.
  */
 import { isDownward, LockMode } from '../../base/lock-mode.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
@@ -29,10 +32,13 @@ import type { HeldLock } from './held-lock.ts';
 import type { HeldLocks } from './held-locks.ts';
 import type { Granted, LockRequests } from './lock-requests.ts';
 
-/** In place of what the key holds: it was asked for and could not be had. */
+/** A sentinel for a key's value that was requested but could not be read. */
 export const UNREAD: Content = { bytes: null, revision: 0n };
 
-/** Whether a read of a lock's key failed because the key is not stored (S11). `awaitsStore`: the grant said so. */
+/**
+ * Returns true if a read of a lock's key failed because the key's last change has not reached the durable store yet
+ * (S11). `awaitsStore` is true if the lock grant reported such a pending change.
+ */
 export function isUnstored(error: unknown, awaitsStore: boolean): error is KeyvalError {
   if (!(error instanceof KeyvalError)) return false;
   return isStoreStall(error) || (awaitsStore && (error.code === 'KV_DEADLINE' || error.code === 'KV_OVERLOADED'));
@@ -49,10 +55,10 @@ export class Conversions {
   readonly #keys: Keys;
   readonly #held: HeldLocks;
   readonly #settled: (held: HeldLock) => void;
-  /** Locks that are being converted, in whatever direction. */
+  /** The locks that have an upgrade or downgrade in progress. */
   readonly #underWay: Set<HeldLock> = new Set();
 
-  /** `settled` is told when the node has done with a conversion whose caller waits for it no longer. */
+  /** `settled` is called when the node finishes a conversion whose caller has already stopped waiting. */
   constructor(
     dispatcher: Dispatcher,
     requests: LockRequests,
@@ -67,7 +73,11 @@ export class Conversions {
     this.#settled = settled;
   }
 
-  /** Gives what the key holds, UNREAD, or the error of a store that lacks it; null: it was not asked for, or the mode is weaker than before. */
+  /**
+   * Converts a held lock to another mode. Returns the key's value and revision, UNREAD if they could not be read, or
+   * the read error if the durable store lacks the key's last change. Returns null if no value was requested or the mode
+   * was not upgraded.
+   */
   async convert(held: HeldLock, name: LockModeName, options: ConvertOptions): Promise<Content | KeyvalError | null> {
     const mode = modeOf(name);
     const { timeoutMs } = this.#keys;
@@ -88,7 +98,11 @@ export class Conversions {
     return this.#dispatcher.session.pauses.timeouts(this.#dispatcher.ports);
   }
 
-  /** @throws KeyvalError KV_DEADLINE, KV_ABORTED, KV_LOCK_LOST */
+  /**
+   * Waits for the node to finish the lock's previous conversion.
+   * @throws KeyvalError KV_DEADLINE after `timeoutMs`; KV_ABORTED if the wait is aborted or the lock is released;
+   *   KV_LOCK_LOST.
+   */
   async #settledBefore(held: HeldLock, unsettled: Promise<void>, settings: WaitSettings): Promise<void> {
     const { timeoutMs: ms, signal } = settings;
     const text = `the conversion of the lock on ${held.name} before this one has not been answered yet`;
@@ -109,13 +123,14 @@ export class Conversions {
       await this.#downward(held, mode, settings);
       return null;
     }
-    // Others may be let in under the new mode before this client hears of its grant: what only the former had ends first.
+    // The node may admit holders that are compatible with the new mode before this client receives the grant, so first
+    // give up the rights that only the previous mode had.
     await this.#downward(held, LockMode.concurrentRead, settings);
     mustBeHeld(held);
     return this.#upward(held, mode, settings);
   }
 
-  /** No request takes back a conversion cancelled so: it is repeated until a node has answered, as a release is. */
+  /** Downgrades a lock. A downgrade cannot be cancelled: like a release, it is retried until a node replies. */
   async #downward(held: HeldLock, mode: number, { timeoutMs: ms, signal }: WaitSettings): Promise<void> {
     const { mode: former } = held;
     held.mode = mode;
@@ -126,7 +141,7 @@ export class Conversions {
       .then(
         () => undefined,
         (error: KeyvalError) => {
-          if (error.outcome === 'not-done') held.mode = former; // the node has refused it
+          if (error.outcome === 'not-done') held.mode = former; // The node rejected the downgrade.
           throw error;
         },
       )
@@ -141,7 +156,7 @@ export class Conversions {
     }
   }
 
-  /** The caller waits no longer. */
+  /** Tracks a conversion whose caller has stopped waiting, until the node replies to it. */
   #settleLater(held: HeldLock, answered: Promise<void>): void {
     const settled = (): void => {
       held.unsettled = null;
@@ -156,7 +171,10 @@ export class Conversions {
     return settings.fetch && grant.content === null ? this.#read(held, settings, grant.awaitsStore) : grant.content;
   }
 
-  /** A value that did not come along. Whether it can be had or not, the lock has its new mode. */
+  /**
+   * Reads the key's value when the grant of an upgrade did not include it. The lock keeps its new mode even if the read
+   * fails.
+   */
   async #read(
     held: HeldLock,
     { timeoutMs, signal }: WaitSettings,
@@ -203,7 +221,10 @@ export class Conversions {
     }
   }
 
-  /** A caller that releases the lock waits for its node no longer than for a lease. */
+  /**
+   * Resolves when the node has confirmed the cancellation of an upgrade, or after one lease, so that a release cannot
+   * block forever.
+   */
   #endedWithin(cancelled: Promise<void>): Promise<void> {
     const { ports, session } = this.#dispatcher;
     return new Promise((resolve) => {
@@ -216,7 +237,8 @@ export class Conversions {
   }
 
   /**
-   * To a node that keeps a stronger mode than is believed here it was one downward: then token and grant are the same as before.
+   * Records a granted upgrade. If the node held the lock in a stronger mode than the client assumed, the node treats
+   * the request as a downgrade, and the token and the grant's sequence number stay the same.
    */
   #become(held: HeldLock, mode: number, { grant, operation }: Granted): void {
     held.mode = mode;
@@ -227,8 +249,9 @@ export class Conversions {
 }
 
 /**
- * Of one that was let go of meanwhile the release is under way: it would miss a grant. @throws KeyvalError KV_LOCK_LOST,
- * KV_ABORTED
+ * Throws unless the lock is still held. A released lock must not be converted, because its in-flight release would not
+ * cover the new grant.
+ * @throws KeyvalError KV_LOCK_LOST if the lock was lost; KV_ABORTED if it was released.
  */
 function mustBeHeld(held: HeldLock): void {
   held.signal.throwIfAborted();
@@ -239,7 +262,7 @@ function letGo({ name }: HeldLock): KeyvalError {
   return new KeyvalError('KV_ABORTED', `the lock on ${name} was let go of`);
 }
 
-/** The node has said that nothing came of it. */
+/** Returns true if the node definitely rejected the conversion, so that there is nothing to cancel. */
 function isSettled(error: unknown, { unknown }: Operation): boolean {
   return error instanceof KeyvalError && REFUSALS.has(error.code) && !unknown;
 }

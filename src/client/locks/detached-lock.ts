@@ -1,6 +1,7 @@
 /**
- * Locks whose holder is somewhere else (L3, L4). Each has a session of its own, which is renewed only when the holder asks, and of
- * which nothing is kept here: any client with the same owner renews or releases it, and closing a client ends none.
+ * Manages locks on behalf of a remote holder, such as an HTTP client (L3, L4). Each lock has its own session, which is
+ * renewed only at the holder's request. This process retains no state for the lock: any client with the same owner ID
+ * can renew or release it, and closing a client does not release it.
  */
 import { writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
 import { hashSlot, partitionOfSlot } from '../../base/hash-slot.ts';
@@ -16,21 +17,24 @@ import type { Dispatcher } from '../requests/dispatcher.ts';
 import { Operation } from '../requests/operation.ts';
 import { retried } from '../requests/verdict.ts';
 
-/** Only reads name the attachment of a grant, so one that a caller has made up changes nothing. */
+/**
+ * Identifies a granted lock by its fencing token and its attachment (the session's registration with the partition).
+ * Only read requests include the attachment, so a forged value cannot change any state.
+ */
 export interface DetachedGrant {
   readonly attachment: bigint;
   readonly token: bigint;
 }
 
 export interface DetachedWait {
-  /** Of the holder, as listings show it. */
+  /** The holder's name, as shown in lock listings. */
   readonly name: string;
   readonly leaseMs: number;
   readonly waitMs: number;
   readonly signal: AbortSignal;
 }
 
-/** Of the session's only write. */
+/** The sequence number of the lock request, which is the only write that the session makes. */
 const SEQUENCE = 1;
 const TIMEOUT_MS = 5000;
 const PAUSE_MS_MAX = 100;
@@ -40,7 +44,7 @@ export class DetachedLock {
   readonly #session: Uint8Array;
   readonly #key: Uint8Array;
   readonly #partition: number;
-  /** The lease counts from no earlier than this, monotonic milliseconds. */
+  /** A lower bound for the start of the current lease, in monotonic milliseconds. */
   renewedAtMs = 0;
 
   constructor(dispatcher: Dispatcher, session: Uint8Array, key: Uint8Array) {
@@ -54,7 +58,12 @@ export class DetachedLock {
     return this.#dispatcher.ports.clock.monotonicMs();
   }
 
-  /** L5: a wait that fails leaves nothing behind. @throws KeyvalError KV_LOCK_BUSY, the reason of the signal, … */
+  /**
+   * Waits for the lock and returns the grant. On failure, it closes the session so that no queued request or lock
+   * remains (L5).
+   * @throws KeyvalError KV_LOCK_BUSY after `waitMs`; the signal's reason if it aborts; KV_AMBIGUOUS if the lock may
+   *   have been granted and the session could not be closed.
+   */
   async acquire(wait: DetachedWait): Promise<DetachedGrant> {
     const body = attachBody(this.#session, this.#partition, wait.leaseMs, new TextEncoder().encode(wait.name));
     const attachment = await this.#repeat((deadlineMs) => this.#ask<bigint>(op.ATCH, body, deadlineMs, Shape.revision));
@@ -66,7 +75,7 @@ export class DetachedLock {
       wait.signal.throwIfAborted();
       return grant;
     } catch (error) {
-      // Where this fails too, the lease ends the session.
+      // If closing the session also fails, the session ends when its lease expires.
       const hasLeft = await this.#repeat((deadlineMs) => this.#leave(deadlineMs)).catch(() => false);
       const mayHold = !hasLeft && (this.renewedAtMs > 0 || wait.signal.aborted);
       if (mayHold) {
@@ -77,7 +86,9 @@ export class DetachedLock {
     }
   }
 
-  /** The session is renewed from here for as long as it waits. */
+  /**
+   * Queues the lock request and resolves with the fencing token. It keeps renewing the session while the request waits.
+   */
   async #waitInLine(attachment: bigint, { leaseMs, waitMs, signal }: DetachedWait): Promise<bigint> {
     const dispatcher = this.#dispatcher;
     const { promise, resolve, reject } = Promise.withResolvers<unknown>();
@@ -102,13 +113,16 @@ export class DetachedLock {
     }
   }
 
-  /** False: the session has ended, or an operator has broken the lock (L14). */
+  /** Renews the lock's lease. Returns false if the session has ended or an operator has broken the lock (L14). */
   async renew(grant: DetachedGrant): Promise<boolean> {
     this.renewedAtMs = this.#nowMs;
     return this.#repeat(async (deadlineMs) => (await this.#keep(deadlineMs)) && this.#isHeld(grant, deadlineMs));
   }
 
-  /** Resolves when the release is committed. False: the lock was not held. @throws KeyvalError KV_AMBIGUOUS, … */
+  /**
+   * Releases the lock and resolves when the release is committed. Returns false if the lock was not held.
+   * @throws KeyvalError KV_AMBIGUOUS if the release could not be confirmed.
+   */
   async release(grant: DetachedGrant): Promise<boolean> {
     if (!(await this.renew(grant))) return false;
     return this.#repeat(async (deadlineMs) => {
@@ -119,7 +133,9 @@ export class DetachedLock {
     });
   }
 
-  /** Null: the node that was asked cannot tell. */
+  /**
+   * Renews the session and returns whether it still exists, or null if the queried node does not serve the partition.
+   */
   async #keep(deadlineMs: number): Promise<boolean | null> {
     const kept = keptIn(await this.#ask(op.KEEP, keepBody(this.#session, [this.#partition]), deadlineMs));
     return kept.elsewhere.size > 0 ? null : kept.renewed.size > 0;
@@ -160,7 +176,10 @@ export class DetachedLock {
     return requestBody<T>(this.#dispatcher, { opcode, body, partition: this.#partition, deadlineMs, shape });
   }
 
-  /** Until `step` gives something else than null: the dispatcher leaves it to the sender to repeat requests about sessions. */
+  /**
+   * Retries `step` with exponential backoff until it returns a non-null result or the timeout expires. The dispatcher
+   * does not retry session requests itself.
+   */
   async #repeat<T>(step: (deadlineMs: number) => Promise<T | null>): Promise<T> {
     const deadlineMs = this.#nowMs + TIMEOUT_MS;
     for (let pauseMs = 1; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MS_MAX)) {

@@ -1,10 +1,11 @@
 /**
- * Flows: what a program does one step after the other, across its awaits (`AsyncLocalStorage`). What the body of `withLock`
- * calls may take its lock again; branches that run beside each other below it are flows of their own, and never hold a lock
- * together that one of them has taken. A flow is the owner of its locks where deadlocks are looked for (L10).
+ * Tracks flows. A flow is a sequential async task, followed across its awaits with `AsyncLocalStorage`. Flows make
+ * locks reentrant: code called from the body of `withLock` may acquire the same lock again. Concurrent branches inside
+ * that body become separate flows and never share a lock that one of them has acquired. Deadlock detection treats a
+ * flow as the owner of its locks (L10).
  *
- *      withLock a ─► body ─► withLock b ─► body         one flow: 1
- *                      └───► withLock c ─► body         begun while the other is under way: another, 2
+ *      withLock a ─► body ─► withLock b ─► body         all part of flow 1
+ *                      └───► withLock c ─► body         started while b is in progress, so it is flow 2
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { isCompatible, isDownward } from '../../base/lock-mode.ts';
@@ -15,7 +16,7 @@ import { type Key, keyText } from '../input/key-buffer.ts';
 import { modeName } from '../input/lock-options.ts';
 import type { HeldLock } from './held-lock.ts';
 
-/** Numbers of flows go on the wire, with a bit more, in 32 bits. */
+/** The highest flow number. A flow number and one flag bit must fit in 32 bits on the wire. */
 const NUMBERS = 2 ** 31 - 1;
 
 export class Flow {
@@ -26,7 +27,10 @@ export class Flow {
     this.number = number;
   }
 
-  /** As LCKK says it: the number, and whether it holds a lock. */
+  /**
+   * The flow as encoded in a lock request: its number shifted left by one, with the low bit set if the flow holds a
+   * lock.
+   */
   get tag(): number {
     return (this.number * 2 + (this.#held.size > 0 ? 1 : 0)) >>> 0;
   }
@@ -42,19 +46,21 @@ export class Flow {
 
 interface Slot {
   flow: Flow;
-  /** Something in it is under way: what begins now runs beside it. */
+  /**
+   * True while a lock call is in progress in this flow. A call that starts meanwhile is concurrent and gets a new flow.
+   */
   isBusy: boolean;
 }
 
-/** A flow that asks for a lock, until it has asked, or until what runs under the lock has ended. */
+/** A lock call's claim on its flow. It lasts until the lock request settles or, for `withLock`, until the body ends. */
 export interface Turn {
   readonly flow: Flow;
-  /** Of what runs under the lock. */
+  /** The flow state of the `withLock` body, or null if no body has started. */
   below: Slot | null;
   end(): void;
 }
 
-/** What a body runs under: a lock, or several. */
+/** The lock or lock group that a `withLock` body runs under. */
 interface Holding {
   /** Returns the grant for the key with this `keyText`, or null if there is none or its holder has released it. */
   grantOf(name: string): HeldLock | null;
@@ -63,8 +69,8 @@ interface Holding {
 const NOTHING: Holding = { grantOf: () => null };
 
 /**
- * What runs below `withLock`, or below `flow`, until it is disposed of. What it leaves behind (timers, listeners, promises that
- * nobody has awaited) still runs in its context, and belongs to nothing any more.
+ * The async context of a `withLock` or `flow` callback. Timers, listeners and unawaited promises that outlive the
+ * callback still run in this context, but after it is disposed they belong to no flow and cannot re-enter its locks.
  */
 export class Body implements Disposable {
   readonly slots: Map<Flows, Slot> = new Map();
@@ -77,13 +83,16 @@ export class Body implements Disposable {
     this.#holding = holding;
   }
 
-  /** The one that the caller runs in. */
+  /** The context that the caller runs in, or null if there is none or it has ended. */
   static get present(): Body | null {
     const body = bodies.getStore();
     return body === undefined || body.#hasEnded ? null : body;
   }
 
-  /** Yields the locks on one key that the body runs under, innermost first. Locks around a body that has ended are left out. */
+  /**
+   * Yields the locks on a key that this context and its enclosing contexts hold, innermost first. It stops at an ended
+   * context.
+   */
   *locksOn(name: string): Iterable<HeldLock> {
     for (let body: Body | null = this; body !== null; body = body.#parent) {
       const held = body.#holding.grantOf(name);
@@ -95,7 +104,10 @@ export class Body implements Disposable {
     return bodies.run(this, body);
   }
 
-  /** What is left behind may live for long: it keeps nothing of this in memory. */
+  /**
+   * Ends the context and drops its references, because a leftover timer or listener may retain this object for a long
+   * time.
+   */
   [Symbol.dispose](): void {
     this.#hasEnded = true;
     this.#parent = null;
@@ -106,8 +118,8 @@ export class Body implements Disposable {
 const bodies = new AsyncLocalStorage<Body>();
 
 /**
- * Tells of an event: it came over a connection or from a timer that some body may have begun, and who listens is not called
- * by that body.
+ * Runs an event callback outside of any flow. The event may come from a socket or timer that was created inside a
+ * `withLock` body, and listeners must not inherit that body's locks.
  */
 export function outside(tell: () => void): void {
   bodies.exit(tell);
@@ -115,8 +127,8 @@ export function outside(tell: () => void): void {
 
 export class Flows {
   /**
-   * With which the ids of all sessions of the client begin, so that a flow is one owner whatever the leases of its locks, and a
-   * node knows which sessions the client may speak of.
+   * The random prefix shared by all session IDs of this client. It lets deadlock detection treat a flow as one owner
+   * across sessions, and lets a node check which sessions the client may act on.
    */
   readonly owner: Uint8Array = new Uint8Array(OWNER_BYTES);
   #last = 0;
@@ -130,7 +142,10 @@ export class Flows {
     return new Flow(this.#last);
   }
 
-  /** The flow of the caller asks for a lock; null: it belongs to none. */
+  /**
+   * Claims the caller's flow for a lock call, or starts a new flow if that one is busy. Returns null if the caller is
+   * not in a flow.
+   */
   ask(): Turn | null {
     const body = Body.present;
     if (body === null) return null;
@@ -144,19 +159,20 @@ export class Flows {
       below: null,
       end: () => {
         slot.isBusy = false;
-        // What was begun below, and not awaited, goes on as this flow: the caller now runs beside it.
+        // Unawaited work from the body continues as this flow. The caller now runs concurrently with it and needs a new
+        // flow.
         if (turn.below?.isBusy || (turn.below ?? slot).flow !== flow) slot.flow = this.#new();
       },
     };
     return turn;
   }
 
-  /** A flow that begins. */
+  /** Starts a new flow and returns the claim on it. */
   begin(): Turn {
     return { flow: this.#new(), below: null, end: () => undefined };
   }
 
-  /** For what runs under locks that the flow of `turn` has taken. */
+  /** Creates the context for a `withLock` body that runs under the locks that the claimed flow has acquired. */
   under(holding: Holding, turn: Turn): Body {
     const body = new Body(Body.present, holding);
     turn.below = { flow: turn.flow, isBusy: false };
@@ -164,14 +180,14 @@ export class Flows {
     return body;
   }
 
-  /** Runs `body` as a flow of its own. */
+  /** Runs `body` as a new flow that inherits no locks from the caller. */
   run<T>(body: () => T): T {
     const flow = new Body(null, NOTHING);
     const end = (): void => flow[Symbol.dispose]();
     try {
       const result = flow.run(body);
       if (result instanceof Promise) return result.finally(end) as T;
-      // Another thenable is left alone, for to listen to it may begin it: it stays a flow.
+      // Calling `then` on a foreign thenable could start its work, so it is not observed and its flow is never ended.
       if (!isThenable(result)) end();
       return result;
     } catch (error) {
@@ -181,8 +197,10 @@ export class Flows {
   }
 
   /**
-   * What the caller runs under of a key that is as strong as `mode`, or null.
-   * @throws KeyvalError KV_DEADLOCK when it would wait for itself
+   * Returns the lock on `key` that the caller can re-enter because it holds it in `mode` or a stronger mode, or null if
+   * there is none.
+   * @throws KeyvalError KV_DEADLOCK if the caller holds the lock in a weaker, conflicting mode and would wait for
+   *   itself.
    */
   again(key: Key, mode: number): HeldLock | null {
     const body = Body.present;

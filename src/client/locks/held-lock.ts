@@ -1,4 +1,7 @@
-/** A lock that the session holds, as the client keeps it; a flow that took it several times has a handle for each (`Lock`). */
+/**
+ * The client's internal state of a granted lock. A flow that re-enters a lock gets several `Lock` handles that share
+ * this state.
+ */
 import { KeyvalError } from '../../errors.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
 import type { FullLockModeName } from '../input/lock-options.ts';
@@ -7,17 +10,18 @@ import { type Flow, type Flows, outside } from './flows.ts';
 import { tellAll } from './listeners.ts';
 import { type LockLoss, type LossCause, publishLoss } from './lock-loss.ts';
 
-/** Somebody waits for the lock, and its holder stands in the way. */
+/** The payload of a lock's `wanted` event: the lock is blocking another request. */
 export interface LockWanted {
+  /** The key of the lock. */
   readonly key: Key;
-  /** How it is wanted. */
+  /** The mode that the blocked request is waiting for. */
   readonly mode: FullLockModeName;
 }
 
-/** Whose session holds it, and which flows of the program it is known to. */
+/** The session that holds a lock, and the flow tracker of that session's client. */
 export interface LockOwner {
   readonly flows: Flows;
-  /** True while the lease of the lock has not run out. */
+  /** Returns true while the lock's lease has not expired. */
   leaseHolds(held: HeldLock): boolean;
 }
 
@@ -25,42 +29,53 @@ export class HeldLock<O extends LockOwner = LockOwner> {
   readonly owner: O;
   readonly key: Key;
   readonly partition: number;
-  /** The attachment that it was granted to. */
+  /**
+   * With `attachOperation`, identifies the attachment (the session's registration with the partition) that received the
+   * grant.
+   */
   readonly attachEpoch: number;
   readonly attachOperation: number;
   readonly flow: Flow | null;
-  /** Fencing token (L2); a conversion upward brings a new one. */
+  /** The fencing token (L2). Upgrading the lock to a stronger mode assigns a new token. */
   token: bigint;
-  /** `LockMode`. */
+  /** The current mode, as a `LockMode` value. */
   mode: number;
-  /** Of the request that was granted. */
+  /** The sequence number of the request that was granted. */
   sequence: number;
   handles = 1;
-  /** How long its key stays locked when it is lost (L13). */
+  /** The lock-delay in milliseconds: how long the key stays locked after the lock is lost (L13). */
   delayMs = 0;
   state: 'held' | 'storing' | 'released' | 'lost' = 'held';
-  /** It may have been taken away while a value was stored with its release. */
+  /** True if an operator may have broken the lock while a release that stores a value was in flight. */
   isDoubted = false;
-  /** Without renewal: monotonic milliseconds at which the holder lets it go. */
+  /**
+   * For a lock with `renew: false`, the monotonic time in milliseconds at which it expires. Infinity for a renewed
+   * lock.
+   */
   untilMs: number = Number.POSITIVE_INFINITY;
   /** The lease that was requested, in milliseconds. The lease of the session may be longer (L18). */
   leaseMs = 0;
-  /** Its entry in `LockExpiries`, or -1. */
+  /** The ID of the lock's entry in `LockExpiries`, or -1 if it has none. */
   expiryId = -1;
-  /** Ends a conversion upward that the node may not have done with, and resolves when it has forgotten it, or after a lease. */
+  /**
+   * Cancels a pending upgrade, and resolves when the node has confirmed that or after one lease. Null if no upgrade is
+   * pending.
+   */
   endConversion: (() => Promise<void>) | null = null;
-  /** Resolves when the node has done with a conversion whose caller waits for it no longer. */
+  /**
+   * Resolves when the node finishes a conversion whose caller has stopped waiting. Null if there is no such conversion.
+   */
   unsettled: Promise<void> | null = null;
   loss: LockLoss | null = null;
-  /** Among the locks of its partition. */
+  /** The lock's index in the `Bag` of its partition's held locks, or -1 if it is not in the bag. */
   place = -1;
-  // Most locks are never listened to.
+  // These fields are created lazily, because most locks never get a listener.
   #wanted: Set<(wanted: LockWanted) => void> | null = null;
   #losing: Set<(loss: LockLoss) => void> | null = null;
   #abort: AbortController | null = null;
   #keyText: string | null = null;
 
-  /** `request`: what was granted. */
+  /** `request` is the lock request that was granted. */
   constructor(owner: O, request: Operation, flow: Flow | null, token: bigint, mode: number) {
     this.owner = owner;
     this.key = request.key;
@@ -95,7 +110,7 @@ export class HeldLock<O extends LockOwner = LockOwner> {
     return this.#wanted;
   }
 
-  /** Told of its loss, once. */
+  /** The listeners that are called once when the lock is lost. */
   get losing(): Set<(loss: LockLoss) => void> {
     this.#losing ??= new Set();
     return this.#losing;
@@ -117,7 +132,10 @@ export class HeldLock<O extends LockOwner = LockOwner> {
     this.#tell(loss);
   }
 
-  /** L6: a plain release has failed. Its holder has gone on: nothing is aborted any more. */
+  /**
+   * Reports a failed unconfirmed release as a lock loss (L6). The signal is not aborted, because the holder has already
+   * moved on.
+   */
   staysLocked(cause: LossCause, reason: string, failure: KeyvalError): void {
     const text = `the lock on ${this.name} was released, and that has failed: ${reason}`;
     this.#tell(this.#lost(cause, new KeyvalError('KV_LOCK_LOST', text, { cause: failure })));

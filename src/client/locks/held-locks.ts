@@ -1,13 +1,13 @@
-/** The locks that a session holds, by partition and by token. */
+/** The collection of locks that a session holds, indexed by partition and by fencing token. */
 import { Bag } from '../../base/bag.ts';
 import type { HeldLock } from './held-lock.ts';
 
 const NONE: readonly HeldLock[] = [];
 
 export class HeldLocks {
-  /** By partition; what was needed once stays. */
+  /** The held locks, indexed by partition. Each bag is created on first use and never removed. */
   readonly #bags: Bag<HeldLock>[] = [];
-  /** It is built on the first lookup by token, which most programs never make. */
+  /** The index by fencing token. It is built on the first lookup by token, which most programs never make. */
   #byToken: Map<bigint, Set<HeldLock>> | null = null;
   #size = 0;
 
@@ -26,21 +26,21 @@ export class HeldLocks {
     this.#index(held);
   }
 
-  /** Nothing, if it is not there. */
+  /** Removes a lock. Does nothing if the lock is not in the collection. */
   delete(held: HeldLock): void {
     if (!this.#bags[held.partition]?.delete(held)) return;
     this.#size -= 1;
     this.#unindex(held);
   }
 
-  /** Gives a lock the token that its conversion was granted. */
+  /** Replaces a lock's fencing token after an upgrade, and updates the index. */
   setToken(held: HeldLock, token: bigint): void {
     this.#unindex(held);
     held.token = token;
     if (this.#bags[held.partition]?.has(held)) this.#index(held);
   }
 
-  /** Returns the locks with this token. Tokens are unique only per key. */
+  /** Returns the locks with this fencing token. There can be several, because tokens are unique only per key. */
   withToken(token: bigint): HeldLock[] {
     if (this.#byToken === null) {
       if (this.#size === 0) return [];
@@ -59,7 +59,7 @@ export class HeldLocks {
     if (locks?.delete(held) && locks.size === 0) this.#byToken?.delete(held.token);
   }
 
-  /** Those of `partition`, whatever becomes of them meanwhile. */
+  /** Returns a snapshot of the locks held in `partition`. Later changes to the collection do not affect it. */
   at(partition: number): readonly HeldLock[] {
     const bag = this.#bags[partition];
     return bag === undefined || bag.size === 0 ? NONE : bag.all();
@@ -69,7 +69,7 @@ export class HeldLocks {
     return this.#bags.flatMap((bag) => bag.all());
   }
 
-  /** Where there are some. */
+  /** Returns the partitions in which at least one lock is held. */
   partitions(): number[] {
     const found: number[] = [];
     this.#bags.forEach((bag, partition) => {

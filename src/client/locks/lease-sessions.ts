@@ -10,13 +10,16 @@ import { LEASE_MS_MAX } from '../../protocol/limits.ts';
 
 /** The lengths to which leases are rounded up. Each is at most twice the previous one. */
 export const LEASE_STEPS_MS: readonly number[] = [125, 250, 500, 1000, 2000, 4000, 8000, 15_000, 30_000, LEASE_MS_MAX];
-/** The most sessions whose lease is not one of the steps. */
+/** The maximum number of sessions whose lease is not one of the standard lengths in `LEASE_STEPS_MS`. */
 export const EXACT_SESSIONS_MAX = 6;
-/** A session is closed after it has been unused for a full period. */
+/** The interval of the idle check. An extra session is closed after it has been unused for a full interval. */
 export const IDLE_PERIOD_MS = 5000;
 
 export interface LeaseSession {
-  /** The current lease. It is shorter than the one that the session was opened with if the cluster's limit is lower. */
+  /**
+   * The session's current lease in milliseconds. It is shorter than the requested lease if the cluster's limit is
+   * lower.
+   */
   readonly sessionLeaseMs: number;
   /** True while the session holds a lock or still has to send something for one, such as a release. */
   readonly isInUse: boolean;
@@ -27,7 +30,7 @@ interface Entry<S> {
   readonly session: S;
   /** The number of lock calls in progress. */
   calls: number;
-  /** The session was used during the current period. */
+  /** True if the session was used since the last idle check. */
   wasUsed: boolean;
 }
 
@@ -35,20 +38,26 @@ export class LeaseSessions<S extends LeaseSession> {
   readonly #own: S;
   readonly #timers: Timers;
   readonly #open: (leaseMs: number) => S;
-  /** By the lease that the session was opened with. */
+  /** The open sessions, keyed by the lease in milliseconds that each was opened with. */
   readonly #entries: Map<number, Entry<S>> = new Map();
   readonly #closing: Set<Promise<void>> = new Set();
   #timer: TimerHandle | null = null;
   #isClosed = false;
 
-  /** `own` is the client's main session. It is shared like the others, but never closed here. */
+  /**
+   * `own` is the client's main session. Locks can be assigned to it like to any other session, but this class never
+   * closes it.
+   */
   constructor(own: S, timers: Timers, open: (leaseMs: number) => S) {
     this.#own = own;
     this.#timers = timers;
     this.#open = open;
   }
 
-  /** Calls `take` with the session for a lock that requests `leaseMs`. @throws KeyvalError KV_CLOSED */
+  /**
+   * Selects or opens the session for a lock that requests `leaseMs`, and calls `take` with it.
+   * @throws KeyvalError KV_CLOSED if the client is closed.
+   */
   async use<T>(leaseMs: number, take: (session: S) => Promise<T>): Promise<T> {
     if (this.#isClosed) throw new KeyvalError('KV_CLOSED', 'the client was closed');
     const chosenMs = this.#choose(leaseMs);
@@ -59,7 +68,8 @@ export class LeaseSessions<S extends LeaseSession> {
       return await take(entry.session);
     } finally {
       entry.calls -= 1;
-      // Rejected leases do not keep a session open, so that a cluster with a higher limit is asked again.
+      // A lease that exceeds the cluster's limit does not count as use. The session then closes, and a later request
+      // can discover a raised limit.
       if (leaseMs <= entry.session.sessionLeaseMs) entry.wasUsed = true;
     }
   }

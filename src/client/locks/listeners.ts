@@ -1,4 +1,7 @@
-/** Listeners of a lock. What one of them throws is its own affair, and that of nobody who comes after it. */
+/**
+ * Calls a lock's event listeners. If a listener throws, the error is rethrown asynchronously and the other listeners
+ * still run.
+ */
 import { KeyvalError } from '../../errors.ts';
 import { outside } from './flows.ts';
 

@@ -5,18 +5,21 @@ import type { HeldLock } from './held-lock.ts';
 const IDS = 2 ** 31;
 
 export class LockExpiries {
-  /** An entry may be earlier than its lock's deadline, because extending a lock does not move it. */
+  /**
+   * The deadlines in a min-heap. An entry may be earlier than its lock's deadline, because extending a lock does not
+   * update the heap.
+   */
   readonly #heap: BinaryHeap = new BinaryHeap();
-  /** By the ID of their heap entry. Entries of removed locks stay in the heap until they are due. */
+  /** The locks, keyed by the ID of their heap entry. Entries of removed locks stay in the heap until they are due. */
   readonly #locks: Map<number, HeldLock> = new Map();
   #lastId = 0;
 
-  /** No lock expires before this time. Infinity if there is none. */
+  /** A lower bound for the next lock expiry, in monotonic milliseconds. Infinity if no lock has a deadline. */
   get nextMs(): number {
     return this.#heap.peekDeadline();
   }
 
-  /** Registers `held.untilMs`. Call it again when that deadline has moved to an earlier time. */
+  /** Schedules the lock to expire at `held.untilMs`. Call it again if that deadline moves to an earlier time. */
   add(held: HeldLock): void {
     this.delete(held);
     this.#lastId = (this.#lastId + 1) % IDS;

@@ -1,6 +1,6 @@
 /**
- * Several locks that are held together (L11). They are taken one by one, in an order that is the same for everybody, so that
- * two programs which want the same locks never wait for each other in a circle.
+ * Acquires and holds several locks together (L11). Every client acquires them one by one in the same order, so two
+ * programs that request the same locks cannot deadlock.
  */
 import { hashSlot } from '../../base/hash-slot.ts';
 import { flag, OptionTable } from '../../base/option-table.ts';
@@ -12,19 +12,31 @@ import { onAbort } from '../requests/abort-listeners.ts';
 import type { HeldLock } from './held-lock.ts';
 import type { Lock, LockHost, ReleaseOptions } from './lock.ts';
 
-/** A value would belong to one of them. */
+/** The release options of a lock group. There is no `value` option, because a value belongs to a single key. */
 type GroupReleaseOptions = Pick<ReleaseOptions, 'confirm'>;
 
 const releaseTable: OptionTable<GroupReleaseOptions> = new OptionTable('release of several locks', { confirm: flag });
 
+/**
+ * Several locks that were acquired together by passing a list of keys to `lock`, `tryLock` or `withLock`. A group
+ * cannot be used as a `fence`: fence each write with one of its `locks`.
+ * @example
+ * ```ts
+ * await using group = await kv.lock(['job:1', 'job:2']);
+ * for (const lock of group.locks) await lock.put('done'); // lock.put is a fenced write
+ * ```
+ */
 export class LockGroup<V = string> implements AsyncDisposable {
-  /** In the order in which the keys were given. */
+  /** The individual locks, in the order in which their keys were given. */
   readonly locks: readonly Lock<V>[];
-  /** A signal from `AbortSignal.any` would visit all of its sources each time `aborted` is read. */
+  /**
+   * Aborts when any lock is lost. `AbortSignal.any` is avoided because it would visit all of its sources on each read
+   * of `aborted`.
+   */
   readonly #loss: AbortController = new AbortController();
   /** The sessions that hold the locks. There are several if the flow already held some of the locks under other leases. */
   readonly #hosts: ReadonlySet<LockHost<V>>;
-  /** By `keyText`. It is built on the first re-entry. */
+  /** The locks, indexed by `keyText`. The map is built when a nested call first tries to re-enter a lock. */
   #byKey: Map<string, Lock<V>> | null = null;
   #isPartlyReleased = false;
 
@@ -45,7 +57,10 @@ export class LockGroup<V = string> implements AsyncDisposable {
     });
   }
 
-  /** Aborts with KV_LOCK_LOST when one of the locks is lost. Reading the property checks the leases, as it does for one lock. */
+  /**
+   * A signal that aborts with KV_LOCK_LOST when any lock of the group is lost. Reading this property also checks the
+   * leases.
+   */
   get signal(): AbortSignal {
     for (const host of this.#hosts) host.checkLeases();
     return this.#loss.signal;
@@ -57,24 +72,47 @@ export class LockGroup<V = string> implements AsyncDisposable {
     return this.#byKey.get(name)?.grantOf(name) ?? null;
   }
 
-  /** True until one of them is released or lost. */
+  /** True until any lock of the group is released or lost. */
   get held(): boolean {
     if (this.#isPartlyReleased) return this.locks.every(({ held }) => held);
-    // The end of the program releases all locks without aborting a signal, so one lock is checked directly.
+    // Process exit releases all locks without aborting their signals, so one lock is also checked directly.
     return !this.signal.aborted && this.locks[0]?.held === true;
   }
 
-  /** @throws KeyvalError KV_LOCK_LOST, KV_NOT_HELD */
+  /**
+   * Throws unless every lock of the group is still held. Use it to stop work early; it does not replace fencing.
+   * @throws KeyvalError KV_LOCK_LOST if a lock was lost; KV_NOT_HELD if a lock was released.
+   * @example
+   * ```ts
+   * await using group = await kv.lock(['job:1', 'job:2']);
+   * const result = await compute();
+   * group.assertHeld();
+   * for (const lock of group.locks) await lock.put(result); // a fenced write
+   * ```
+   */
   assertHeld(): void {
     if (!this.held) for (const lock of this.locks) lock.assertHeld();
   }
 
-  /** @internal Released is not lost. @throws KeyvalError KV_LOCK_LOST */
+  /** @internal Throws KV_LOCK_LOST if any lock of the group was lost. A released lock does not count as lost. */
   throwIfLost(): void {
     for (const lock of this.locks) lock.throwIfLost();
   }
 
-  /** Lets go of all that are still held. @throws KeyvalError with `confirm` as `Lock.release` does, when all have been tried */
+  /**
+   * Releases every lock of the group that is still held. With `confirm: true`, it waits until all releases are
+   * committed.
+   * @throws KeyvalError the first error from {@link Lock.release}, after all releases have been attempted.
+   * @example
+   * ```ts
+   * const group = await kv.lock(['job:1', 'job:2']);
+   * try {
+   *   for (const lock of group.locks) await lock.put('done'); // a fenced write
+   * } finally {
+   *   await group.release();
+   * }
+   * ```
+   */
   async release(options: GroupReleaseOptions = {}): Promise<void> {
     mustFit(releaseTable, options);
     const held = this.locks.filter((lock) => lock.held);
@@ -82,6 +120,7 @@ export class LockGroup<V = string> implements AsyncDisposable {
     for (const result of results) if (result.status === 'rejected') throw result.reason;
   }
 
+  /** Releases the locks that are still held at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await Promise.all(this.locks.map((lock) => lock[Symbol.asyncDispose]()));
   }
@@ -89,7 +128,10 @@ export class LockGroup<V = string> implements AsyncDisposable {
 
 showAs(LockGroup, ({ held, locks }) => ({ held, locks }));
 
-/** Takes one lock. The wait must end when `stop` aborts: the caller has given up, or a lock taken earlier is lost. */
+/**
+ * Acquires one lock of a group. The wait must end when `stop` aborts, which happens if the caller aborts or an earlier
+ * lock is lost.
+ */
 type Take<V> = (key: Key, stop: AbortSignal) => Promise<Lock<V>>;
 
 /**
@@ -130,7 +172,11 @@ export async function lockAll<V>(
   }
 }
 
-/** By partition, then by bytes: of two hash slots the larger one is never in the lower partition. */
+/**
+ * Sorts keys into the global acquisition order: by hash slot, then by bytes. This also orders them by partition,
+ * because a higher slot never maps to a lower partition.
+ * @throws KeyvalError KV_USAGE if the list is empty or contains a key twice.
+ */
 function inOrder(keys: readonly Key[]): Key[] {
   if (keys.length === 0) throw new KeyvalError('KV_USAGE', 'lock: the list of keys is empty');
   const buffer = new KeyBuffer();

@@ -1,4 +1,7 @@
-/** LCKK, ULKK, CNCL and WANT as requests of the client. */
+/**
+ * Builds and sends the client's lock requests: acquire or convert (LCKK), release (ULKK), cancel (CNCL), and watch or
+ * verify (WANT).
+ */
 
 import { Bag } from '../../base/bag.ts';
 import { highU32, lowU32, writeU32 } from '../../base/bytes.ts';
@@ -17,19 +20,22 @@ import { type Fail, Operation } from '../requests/operation.ts';
 import { Pauses } from '../requests/pauses.ts';
 import type { HeldLock } from './held-lock.ts';
 
-/** A grant, and the request that it answers. */
+/** A lock grant and the request that obtained it. */
 export interface Granted {
   readonly grant: Grant;
   readonly operation: Operation;
 }
 
-/** A request under way, and its grant. */
+/** A lock request in flight and the promise of its grant. */
 export interface Asking {
   readonly operation: Operation;
   readonly granted: Promise<Granted>;
 }
 
-/** A lock that is asked for, again and again while none is granted at all. */
+/**
+ * The parameters of a lock acquisition, retained so that it can be retried while the partition temporarily grants no
+ * locks.
+ */
 interface Wanted {
   readonly key: Key;
   readonly settings: LockSettings;
@@ -37,12 +43,15 @@ interface Wanted {
   readonly untilMs: number;
 }
 
-/** L12: on top of the time for which no lock is granted; those who wait do not come back together. */
+/**
+ * The minimum random delay before a lock request is retried after a period in which no locks are granted. The jitter
+ * keeps waiting clients from retrying simultaneously (L12).
+ */
 const PAUSE_MS = 50;
 const PAUSE_MS_MAX = 200;
 /** A node ends expired waits at its next 100 ms tick. The client allows this long for that reply, even with a shorter `timeoutMs`. */
 const WAIT_END_MS = 500;
-/** Nobody stands in the way of a weaker mode. */
+/** The wait settings of a downgrade, which never has to wait for other holders. */
 const AT_ONCE: WaitSettings = { waitMs: 0, timeoutMs: 0, fetch: false, signal: undefined };
 
 export class LockRequests {
@@ -59,7 +68,7 @@ export class LockRequests {
     return this.#dispatcher.ports.clock.monotonicMs();
   }
 
-  /** `flow`: as `Flow.tag` says it, 0 for none. */
+  /** Requests a lock and resolves with its grant. `flow` is the requesting flow's `Flow.tag`, or 0 outside a flow. */
   acquire(key: Key, settings: LockSettings, flow: number): Promise<Granted> {
     const { mode, delayMs, label } = settings;
     const isPlain = mode === LockMode.exclusive && flow === 0 && delayMs === 0 && label === '';
@@ -87,7 +96,10 @@ export class LockRequests {
     this.#ask(operation, settings, waitMs, nowMs);
   }
 
-  /** R9: while no lock is granted at all, one is waited for as if somebody held it; any other error ends the wait. */
+  /**
+   * Schedules a retry if the partition temporarily grants no locks, as after a full restart, so that the caller waits
+   * as for a busy lock (R9). Any other error, or the end of the caller's wait time, rejects the request.
+   */
   #askLater(
     error: KeyvalError,
     untilMs: number,
@@ -100,7 +112,7 @@ export class LockRequests {
     if (forMs === null || leftMs <= 0) return reject(error);
     const { random } = this.#dispatcher.ports;
     const jitterMs = nextDelayMs(PAUSE_MS, PAUSE_MS, PAUSE_MS_MAX, () => random.u32() / 2 ** 32);
-    // Told in whole seconds, rounded up.
+    // The node rounds the remaining time up to whole seconds, so retry up to a second early.
     const pauseMs = Math.max(forMs - 1000, 0) + jitterMs;
     this.#pauses.begin(Math.min(pauseMs, leftMs), signal, (ended) => {
       if (ended === null) ask(Math.max(0, untilMs - this.#nowMs));
@@ -108,12 +120,12 @@ export class LockRequests {
     });
   }
 
-  /** Asks for a stronger mode of a lock that is held. */
+  /** Requests an upgrade of a held lock to a stronger mode. */
   convert(held: HeldLock, mode: number, settings: WaitSettings): Asking {
     return this.#convert(held, mode, this.#nowMs + settings.timeoutMs, settings);
   }
 
-  /** Asks for a weaker one. Repeated until a node has answered it. */
+  /** Requests a downgrade of a held lock to a weaker mode. The request is retried until a node replies. */
   weaken(held: HeldLock, mode: number): Asking {
     return this.#convert(held, mode, Number.POSITIVE_INFINITY, AT_ONCE);
   }
@@ -145,7 +157,9 @@ export class LockRequests {
     operation.unlisten = onAbort(signal, aborted);
   }
 
-  /** The session is about to say good-bye, which ends its waits at the nodes. */
+  /**
+   * Fails all pending lock requests locally. The session is about to close, which removes them from the nodes' queues.
+   */
   giveUpAll(error: KeyvalError): void {
     for (const operation of this.#waiting.all()) this.giveUp(operation, error);
     this.#pauses.endAll(error);
@@ -156,8 +170,8 @@ export class LockRequests {
   }
 
   /**
-   * L5: a cancelled wait leaves nothing behind; this is repeated until the node has acknowledged it, which resolves.
-   * What was granted is released, or, after a conversion, held as before.
+   * Cancels a lock request, retrying until the node acknowledges the cancellation (L5). If the request was granted
+   * meanwhile, the node releases the lock or, for a conversion, restores the previous mode.
    */
   cancel({ key, attempts, sequence, attachEpoch, attachOperation }: Operation): Promise<void> {
     if (attempts === 0 || attachEpoch === 0 || this.#dispatcher.closed) return Promise.resolve();
@@ -172,8 +186,9 @@ export class LockRequests {
   }
 
   /**
-   * Repeated until a node has answered it. `payload` and `span`: a value to be stored, with the flag for it. Such a release waits for
-   * a stalled store for at most `storeWaitMs`, so that the lock does not stay taken for the whole outage.
+   * Sends a release and retries it until a node replies. To store a value with the release, pass the value as
+   * `payload`, its TTL as `span` and the store flag in `flags`. Such a release waits at most `storeWaitMs` for a
+   * stalled durable store, so that the lock does not stay taken for the whole outage.
    */
   release(
     held: HeldLock,
@@ -197,13 +212,16 @@ export class LockRequests {
     this.#dispatcher.submit(operation);
   }
 
-  /** Asks to be told when somebody waits for the lock. */
+  /** Subscribes to notifications that this lock is blocking another request. */
   watch(held: HeldLock): void {
     const ignore = (): void => undefined;
     this.#want(held, WantSpan.watch, ignore, ignore);
   }
 
-  /** Whether its node says that it is held under its token; true, too, when the session ends before an answer. */
+  /**
+   * Queries the node whether the lock is still held with its token. Resolves with false only if the node replies
+   * KV_NOT_HELD; any other failure, such as the end of the session, resolves with true.
+   */
   isHeld(held: HeldLock): Promise<boolean> {
     return new Promise((resolve) => {
       this.#want(
@@ -228,12 +246,14 @@ export class LockRequests {
   }
 }
 
-/** The node has answered that the wait is over, or has not begun: it keeps nothing of it. */
+/**
+ * Returns true if the node rejected the lock request and retains no state for it, so that no cancellation is needed.
+ */
 function isRefusal(error: KeyvalError): boolean {
   return error.code === 'KV_LOCK_BUSY' || error.code === 'KV_DEADLOCK' || tooEarlyMs(error) !== null;
 }
 
-/** As CNCL and WANT name a request. */
+/** Encodes the sequence number by which cancel (CNCL) and watch (WANT) requests refer to an earlier lock request. */
 function sequenceBytes(sequence: number): Uint8Array {
   const bytes = new Uint8Array(4);
   writeU32(bytes, 0, sequence);

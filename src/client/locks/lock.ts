@@ -1,4 +1,7 @@
-/** A lock that was granted: its fencing token, a signal that aborts when it is lost, and its key, guarded by the token. */
+/**
+ * The public `Lock` handle, which provides the fencing token, a signal that aborts on loss, and fenced access to the
+ * lock's key.
+ */
 import { mayWrite } from '../../base/lock-mode.ts';
 import { anything, flag, number, OptionTable, shown } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -16,44 +19,52 @@ import { showAs } from '../input/shown.ts';
 import type { HeldLock, LockWanted } from './held-lock.ts';
 import type { LockLoss } from './lock-loss.ts';
 
-/** What the holder of a lock does through it. */
+/** The operations that a `Lock` handle delegates to the session that holds the lock. */
 export interface LockHost<V> {
-  /** Whether the lease of the lock has not run out. */
+  /** Returns true while the lock's lease has not expired. */
   leaseHolds(held: HeldLock): boolean;
-  /** Marks every lock of the session as lost whose lease has expired. */
+  /** Checks the leases of all locks in the session, and marks the expired locks as lost. */
   checkLeases(): void;
-  /** Without a promise: it stands in its queue. */
+  /**
+   * Releases the lock. Returns undefined if the release is already queued for sending and there is nothing to wait for.
+   */
   release(held: HeldLock, options: { readonly confirm?: boolean }): Promise<void> | undefined;
   store(held: HeldLock, value: V, ttlMs: number | undefined): Promise<void>;
-  /** What the key holds; null: it was not asked for; an error: it is not stored; undefined: it could not be had. */
+  /**
+   * Changes the lock's mode and returns the key's value and revision. Returns null if no value was fetched, an error if
+   * the durable store lacks the key's last change, and undefined if the read failed for another reason.
+   */
   convert(
     held: HeldLock,
     mode: LockModeName,
     options: ConvertOptions,
   ): Promise<LockContent<V> | KeyvalError | null | undefined>;
   extend(held: HeldLock, ms: number | undefined): void;
-  /** Somebody listens to `wanted` from now on. */
+  /** Subscribes to `wanted` notifications for the lock. It is called when the first listener is added. */
   watch(held: HeldLock): void;
   get(key: Key, options?: ReadOptions): Promise<V | null>;
   put(key: Key, value: V, options?: PutOptions): Promise<bigint>;
   delete(key: Key, options?: DeleteOptions): Promise<boolean>;
 }
 
-/** What a release gives that waits for nothing: the same for all. */
+/** A shared resolved promise, which saves an allocation for each release that does not wait for confirmation. */
 const SENT: Promise<void> = Promise.resolve();
 
-/** What the key held when the lock was granted (L8). */
+/** The value and revision of the lock's key at the time of the grant (L8). */
 export interface LockContent<V> {
   readonly revision: bigint;
   readonly decode: () => V | null;
 }
 
+/** The options of {@link Lock.release}. */
 export interface ReleaseOptions<V = string> {
-  /** Wait until the release is committed. A release that stores a value does so in any case. */
+  /**
+   * Whether to wait until the release is committed. The default is false. A release that stores a value always waits.
+   */
   readonly confirm?: boolean;
-  /** Stored under the lock's key in the same step: nobody sees the one without the other. */
+  /** A value to store under the lock's key, atomically with the release. By default, the key is left unchanged. */
   readonly value?: V;
-  /** With `value`: milliseconds the key lives; default: until it is deleted. */
+  /** The time to live of `value`, in milliseconds. It requires `value`. By default, the key does not expire. */
   readonly ttlMs?: number;
 }
 
@@ -63,16 +74,34 @@ const releaseTable: OptionTable<ReleaseOptions<unknown>> = new OptionTable('rele
   ttlMs: number,
 });
 
+/**
+ * A granted lock, as returned by `lock` and `tryLock` or passed to the body of `withLock`.
+ *
+ * The lock is backed by a lease and can be lost at any time, for example if the process pauses or the network fails.
+ * Use `signal` and `assertHeld()` to stop work early, and fence every write: use `lock.put()`, pass the lock as the
+ * `fence` option, or have the external resource check `token`.
+ * @example
+ * ```ts
+ * await using lock = await kv.lock('{report}');
+ * const response = await fetch('https://example.com/data', { signal: lock.signal });
+ * await kv.put('{report}.data', await response.text(), { fence: lock });
+ * ```
+ */
 export class Lock<V = string> implements AsyncDisposable {
   readonly #host: LockHost<V>;
   readonly #held: HeldLock;
   #released = false;
-  /** Its release let go of the lock: of several handles it was the last. */
+  /**
+   * True if this was the last handle of a re-entered lock to be released, so that its release actually freed the lock.
+   */
   #isLast = false;
   #onRelease: ((isFinal: boolean) => void) | null = null;
-  /** The release that stores a value, while it is under way. */
+  /** The promise of the most recent release that stores a value, or null if there was none. */
   #storing: Promise<void> | null = null;
-  /** An error: the store was unavailable and lacked the key's last change (S11). */
+  /**
+   * The key's value at the time of the grant, or null if it was not fetched. It is an error if the read failed because
+   * the unavailable durable store lacked the key's last change (S11).
+   */
   #content: LockContent<V> | KeyvalError | null;
 
   /** @internal */
@@ -97,35 +126,41 @@ export class Lock<V = string> implements AsyncDisposable {
     return this.#host;
   }
 
-  /** @internal Calls `listener` when a release starts. One that stores a value may fail, so it is not final. For the group only. */
+  /**
+   * @internal Lets a `LockGroup` observe the start of a release. `isFinal` is false for a release that stores a value,
+   *   because that release can fail and leave the lock held.
+   */
   onRelease(listener: (isFinal: boolean) => void): void {
     this.#onRelease = listener;
   }
 
+  /** The key that is locked. */
   get key(): Key {
     return this.#held.key;
   }
 
   /**
-   * Fencing token: the revision of the operation that granted the lock, 64 bits. Tokens of a key only grow, so a
-   * resource that remembers the largest it has seen can refuse a holder from the past. A conversion upward brings a new one.
+   * The fencing token: the unsigned 64-bit revision of the operation that granted the lock. The tokens of a key always
+   * increase, so a resource that remembers the highest token it has seen can reject a previous holder. Upgrading the
+   * lock assigns a new token.
    */
   get token(): bigint {
     return this.#held.token;
   }
 
-  /** By its full name: what was asked for as `read` is held as `protected-read`. */
+  /** The current lock mode. The alias `read` is reported as `protected-read`. */
   get mode(): FullLockModeName {
     return modeName(this.#held.mode);
   }
 
+  /** The number of the partition that contains the lock's key. */
   get partition(): number {
     return this.#held.partition;
   }
 
   /**
-   * Aborts with KV_LOCK_LOST when the lock is lost. Hand it to whatever must stop then. A loop that lets nothing else run
-   * asks for it anew each time, or asks `held`.
+   * A signal that aborts with KV_LOCK_LOST when the lock is lost. Pass it to any work that must stop then. Reading this
+   * property checks the lease, so a synchronous loop should read it, or `held`, in every iteration.
    */
   get signal(): AbortSignal {
     if (!this.#released && this.#held.state !== 'lost') this.#host.leaseHolds(this.#held);
@@ -133,15 +168,19 @@ export class Lock<V = string> implements AsyncDisposable {
   }
 
   /**
-   * What the key held when the lock was granted, or a moment later; null: nothing. Decoded each time it is asked for.
-   * @throws KeyvalError KV_USAGE for a lock taken with `fetch: false`, or when it could not be read; the error of the read, usually
-   * KV_NO_QUORUM, if the key has a change that an unavailable `through` store lacks; whatever the codec throws
+   * The value of the lock's key when the lock was granted or shortly after, or null if the key did not exist. It does
+   * not reflect later writes. Each access decodes the value again and propagates any error from the codec.
+   * @throws KeyvalError KV_USAGE if the lock was acquired with `fetch: false` or the value could not be read; the read
+   *   error, usually KV_NO_QUORUM, if an unavailable write-through store lacks the key's last change.
    */
   get value(): V | null {
     return this.#fetched.decode();
   }
 
-  /** Its revision; 0n: the key was absent. @throws KeyvalError as `value` */
+  /**
+   * The revision of {@link Lock.value}, or 0n if the key did not exist.
+   * @throws KeyvalError the same errors as {@link Lock.value}.
+   */
   get revision(): bigint {
     return this.#fetched.revision;
   }
@@ -153,12 +192,26 @@ export class Lock<V = string> implements AsyncDisposable {
     throw new KeyvalError('KV_USAGE', text);
   }
 
-  /** True until it is released or lost. */
+  /** True until the lock is released or lost. Reading this property checks the lease against the local clock. */
   get held(): boolean {
     return !this.#released && this.#held.state === 'held' && this.#host.leaseHolds(this.#held);
   }
 
-  /** @throws KeyvalError KV_LOCK_LOST, KV_NOT_HELD after a release */
+  /**
+   * Throws unless the lock is still held. The check is local, and the lock can be lost right after it, so use it to
+   * stop work early and still fence your writes.
+   * @throws KeyvalError KV_LOCK_LOST if the lock was lost; KV_NOT_HELD if it was released.
+   * @example
+   * ```ts
+   * await using lock = await kv.lock('total');
+   * let total = 0;
+   * for (const amount of amounts) {
+   *   lock.assertHeld();
+   *   total += amount;
+   * }
+   * await lock.put(String(total)); // a fenced write
+   * ```
+   */
   assertHeld(): void {
     if (this.held) return;
     this.throwIfLost();
@@ -166,12 +219,22 @@ export class Lock<V = string> implements AsyncDisposable {
     throw new KeyvalError('KV_NOT_HELD', `the lock on ${this.#held.name} ${how}`);
   }
 
-  /** @internal Released is not lost. @throws KeyvalError KV_LOCK_LOST */
+  /** @internal Throws KV_LOCK_LOST if the lock was lost. A released lock does not count as lost. */
   throwIfLost(): void {
     if (!this.held && !this.#released) this.#held.signal.throwIfAborted();
   }
 
-  /** The value of the lock's key, read while the lock was held. @throws KeyvalError KV_LOCK_LOST, KV_NOT_HELD, … */
+  /**
+   * Reads the current value of the lock's key, and checks that the lock is held both before and after the read. Returns
+   * null if the key does not exist.
+   * @throws KeyvalError KV_LOCK_LOST if the lock was lost; KV_NOT_HELD if it was released; the errors of `Client.get`.
+   * @example
+   * ```ts
+   * await using lock = await kv.lock('counter', { fetch: false });
+   * const count = Number((await lock.get()) ?? 0);
+   * await lock.put(String(count + 1)); // a fenced write
+   * ```
+   */
   async get(options?: ReadOptions): Promise<V | null> {
     mustFit(tables.lockGet, options);
     this.assertHeld();
@@ -181,8 +244,16 @@ export class Lock<V = string> implements AsyncDisposable {
   }
 
   /**
-   * Stores a value under the lock's key.
-   * @throws KeyvalError KV_FENCED when the lock is no longer held; KV_USAGE in a mode that only reads; …
+   * Stores a value under the lock's key and returns the new revision. The write is fenced: it takes effect only while
+   * the lock is still held.
+   * @throws KeyvalError KV_LOCK_LOST or KV_NOT_HELD if the client already knows that the lock was lost or released;
+   *   KV_FENCED if the cluster finds that it is no longer held; KV_USAGE in a read-only mode; the errors of
+   *   `Client.put`.
+   * @example
+   * ```ts
+   * await using lock = await kv.lock('job:1');
+   * await lock.put('running', { ttlMs: 60_000 });
+   * ```
    */
   async put(value: V, options?: Omit<PutOptions, 'fence'>): Promise<bigint> {
     mustFit(tables.lockPut, options);
@@ -190,7 +261,15 @@ export class Lock<V = string> implements AsyncDisposable {
     return this.#host.put(this.key, value, { ...options, fence: this });
   }
 
-  /** Deletes the lock's key. @throws KeyvalError as `put` */
+  /**
+   * Deletes the lock's key and returns whether it existed. The write is fenced, and the lock stays held.
+   * @throws KeyvalError the same errors as {@link Lock.put}.
+   * @example
+   * ```ts
+   * await using lock = await kv.lock('job:1');
+   * if (lock.value === 'done') await lock.delete();
+   * ```
+   */
   async delete(options?: Omit<DeleteOptions, 'fence'>): Promise<boolean> {
     mustFit(tables.lockRemove, options);
     this.#assertWrites('delete');
@@ -206,13 +285,27 @@ export class Lock<V = string> implements AsyncDisposable {
   }
 
   /**
-   * Asks for another mode. Downward it takes effect at once; otherwise it waits for the other holders, before all who
-   * wait for the lock, and brings a new token. Until then, and if it fails, the lock is held as it was; between
-   * `concurrent-write` and `read`, of which neither includes the other, as `concurrent-read`. Downward with KV_AMBIGUOUS or
-   * KV_ABORTED it has its new mode here, and is asked for until the node has answered. What the node has not answered yet the
-   * next conversion waits for, at most `timeoutMs`.
-   * @throws KeyvalError KV_LOCK_BUSY after `waitMs`; KV_DEADLOCK when another holder converts, too, and each stands in the
-   * other's way; KV_DEADLINE when the conversion before is not answered yet; KV_ABORTED, KV_LOCK_LOST, KV_NOT_HELD, KV_USAGE, …
+   * Changes the mode of the lock without releasing it.
+   *
+   * An upgrade waits for conflicting holders, ahead of all queued lock requests, and assigns a new fencing token. While
+   * it waits, and if it fails, the lock keeps its previous mode. A conversion between `concurrent-write` and `read` is
+   * the exception: neither includes the other, so the lock drops to `concurrent-read` first.
+   *
+   * A downgrade takes effect immediately. Even if the call fails with KV_AMBIGUOUS or KV_ABORTED after the request was
+   * made, the client uses the weaker mode and retries until the node replies. The next conversion waits up to
+   * `timeoutMs` for any such outstanding reply.
+   * @throws KeyvalError KV_LOCK_BUSY if `waitMs` elapses; KV_DEADLOCK if two holders upgrade and block each other;
+   *   KV_DEADLINE if the previous conversion is still unacknowledged; KV_ABORTED if the signal aborts; KV_LOCK_LOST or
+   *   KV_NOT_HELD if the lock is no longer held; KV_USAGE if another conversion is in progress, or if a re-entered lock
+   *   is downgraded.
+   * @example
+   * ```ts
+   * await using lock = await kv.lock('catalog', { mode: 'read' });
+   * if (lock.value === null) {
+   *   await lock.convert('exclusive', { waitMs: 5000 });
+   *   await lock.put('first edition'); // a fenced write
+   * }
+   * ```
    */
   async convert(mode: LockModeName, options: ConvertOptions = {}): Promise<void> {
     mustFit(convertTable, options);
@@ -222,8 +315,18 @@ export class Lock<V = string> implements AsyncDisposable {
   }
 
   /**
-   * Of a lock taken with `renew: false`: it lasts for `ms` from now on; default: its lease.
-   * @throws KeyvalError KV_USAGE for a lock that is renewed by itself, KV_LOCK_LOST, KV_NOT_HELD
+   * Sets a lock that was acquired with `renew: false` to expire `ms` milliseconds from now. The default is the lock's
+   * lease. The call is local, so the lock is still lost if the client cannot renew its session.
+   * @throws KeyvalError KV_USAGE if the lock is renewed automatically or `ms` is not an integer from 100 to 60,000;
+   *   KV_LOCK_LOST if the lock was lost; KV_NOT_HELD if it was released.
+   * @example
+   * ```ts
+   * await using lock = await kv.lock('import', { renew: false, leaseMs: 5000 });
+   * for (const step of ['download', 'parse', 'index']) {
+   *   lock.extend(); // throws if the lock has expired
+   *   await lock.put(step); // a fenced write
+   * }
+   * ```
    */
   extend(ms?: number): void {
     this.assertHeld();
@@ -231,11 +334,31 @@ export class Lock<V = string> implements AsyncDisposable {
   }
 
   /**
-   * `lost`: `listener` is called when the lock is lost, with the cause; at once, if that has happened. Also when a plain release,
-   * which waits for no answer, has failed: then nothing is aborted any more.
-   * `wanted`: somebody waits for whom this lock stands in the way (the blocking AST of VMS); told once for each mode.
+   * Adds a listener that is called once when the lock is lost, or immediately if it is already lost. The listener is
+   * also called if an unconfirmed release fails, but `signal` does not abort in that case.
+   * @throws KeyvalError KV_USAGE if the event is unknown or the listener is not a function.
+   * @example
+   * ```ts
+   * await using lock = await kv.lock('report');
+   * lock.on('lost', ({ cause }) => console.error('lost the lock:', cause));
+   * await lock.put('done'); // a fenced write: it throws if the lock was lost
+   * ```
    */
   on(event: 'lost', listener: (loss: LockLoss) => void): this;
+  /**
+   * Adds a listener that is called when this lock blocks another lock request, once for each requested mode. A holder
+   * can use it to finish early and release the lock.
+   * @throws KeyvalError KV_USAGE if the listener is not a function.
+   * @example
+   * ```ts
+   * await using lock = await kv.lock('indexer');
+   * let isWanted = false;
+   * lock.on('wanted', () => {
+   *   isWanted = true;
+   * });
+   * while (!isWanted) await lock.put(await compute()); // a fenced write: it throws if the lock was lost
+   * ```
+   */
   on(event: 'wanted', listener: (wanted: LockWanted) => void): this;
   on(event: 'lost' | 'wanted', listener: ((loss: LockLoss) => void) & ((wanted: LockWanted) => void)): this {
     if (typeof listener !== 'function')
@@ -259,11 +382,20 @@ export class Lock<V = string> implements AsyncDisposable {
   }
 
   /**
-   * Lets go. Plain: resolves once the message stands in order in the connection's queue; should it fail, `on('lost')` tells.
-   * `confirm`, and with a `value`: once it is committed. When a value cannot be stored, the lock is still held. A flow that took
-   * the lock several times holds it until the last is let go of.
-   * @throws KeyvalError KV_NOT_HELD when it was released or lost before; KV_AMBIGUOUS; with a value also KV_TOO_LARGE,
-   * KV_OUT_OF_MEMORY, KV_NO_QUORUM while a `through` store is unavailable, KV_USAGE in a mode that only reads
+   * Releases the lock.
+   *
+   * By default, it resolves as soon as the release is queued on the connection, and a later failure is reported through
+   * the `lost` event. With `confirm` or `value`, it resolves when the release is committed. If the value is rejected,
+   * the lock stays held. A re-entered lock is freed when its last handle is released.
+   * @throws KeyvalError KV_NOT_HELD if the lock was already released or lost; KV_AMBIGUOUS if the confirmation does not
+   *   arrive in time. With `value` also KV_TOO_LARGE, KV_OUT_OF_MEMORY, KV_NO_QUORUM while a write-through store is
+   *   unavailable, and KV_USAGE in a read-only mode.
+   * @example
+   * ```ts
+   * await using lock = await kv.lock('balance');
+   * // Stores the value and releases the lock atomically. Nothing is stored if the lock was lost.
+   * await lock.release({ value: String(Number(lock.value ?? 0) + 10) });
+   * ```
    */
   release(options: ReleaseOptions<V> = {}): Promise<void> {
     try {
@@ -318,16 +450,19 @@ export class Lock<V = string> implements AsyncDisposable {
     }
   }
 
-  /** Releases it, unless that has been done, or it is lost. */
+  /** Releases the lock at the end of an `await using` block. Does nothing if the lock was already released or lost. */
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.#storing?.catch(() => undefined); // after one that failed it may be held
+    await this.#storing?.catch(() => undefined); // If a release that stores a value fails, the lock may still be held.
     if (this.held) await this.#letGo({});
   }
 }
 
 showAs(Lock, ({ key, mode, token, held }) => ({ key, mode, token, held }));
 
-/** Whether a lock is held still after a release that was to store a value has failed so: certainly nothing was done. */
+/**
+ * Returns true if the lock is still held after a release that stores a value has failed with `error`, because the
+ * release certainly had no effect.
+ */
 export function isHeldAfter(error: unknown): boolean {
   return !(error instanceof KeyvalError) || (error.outcome === 'not-done' && error.code !== 'KV_NOT_HELD');
 }

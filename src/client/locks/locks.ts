@@ -1,7 +1,7 @@
 /**
- * The locks this client holds (L3, L4, L6). Each lives under the lease of its partition, counted from the moment the last
- * acknowledged renewal was sent: when it has run out the lock counts as lost here, whatever the node thinks, and its
- * signal aborts.
+ * Manages the locks that one client session holds (L3, L4, L6). Each lock depends on the session's lease in its
+ * partition, measured from when the last acknowledged renewal was sent. When that lease expires, the client treats the
+ * lock as lost and aborts its signal, even if the node still considers it held.
  */
 
 import type { TimerHandle } from '../../base/ports.ts';
@@ -32,11 +32,13 @@ import { WantedLocks } from './wanted-locks.ts';
 
 const CLOSED_TEXT = 'the client was closed';
 
-/** Keys as the client reads and writes them. */
+/** The client's key-value operations that locks use to access their keys. */
 interface Keys<V> extends Pick<LockHost<V>, 'put' | 'delete'> {
-  /** Deadline of a request, milliseconds. */
+  /** The default request timeout, in milliseconds. */
   readonly timeoutMs: number;
-  /** As the holder of a lock reads: never what may be old, unless it is asked for. */
+  /**
+   * Reads a key for a lock holder. It never returns a cached or stale value unless `options` explicitly requests one.
+   */
   getFresh(key: Key, options?: ReadOptions): Promise<V | null>;
   contentOf(key: Key, options: ReadOptions): Promise<Content>;
 }
@@ -46,7 +48,7 @@ export class Locks<V> implements LockHost<V> {
   readonly #keys: Keys<V>;
   readonly #codec: Codec<V>;
   readonly flows: Flows;
-  /** Null: the main thread alone renews. */
+  /** The link to the renewal worker thread, or null if only the main thread renews leases. */
   readonly #renewal: Renewal | null;
   readonly #requests: LockRequests;
   readonly #conversions: Conversions;
@@ -54,9 +56,12 @@ export class Locks<V> implements LockHost<V> {
   readonly #wanted: WantedLocks;
   readonly #held: HeldLocks = new HeldLocks();
   readonly #expiries: LockExpiries = new LockExpiries();
-  /** The session is about to say good-bye: no lock is taken any more. */
+  /** True once the session has started to close. No more locks are acquired after that. */
   #isClosing = false;
-  /** How often somebody has said that locks may be gone. */
+  /**
+   * Counts the events that suggest that an operator may have broken locks. If it changes while a lock request is in
+   * flight, the granted lock is verified with the node.
+   */
   #doubts = 0;
   #leaseTimer: TimerHandle | null = null;
   #wakesAtMs = 0;
@@ -90,8 +95,9 @@ export class Locks<V> implements LockHost<V> {
   }
 
   /**
-   * Resolves with the lock, which `flow` owns.
-   * @throws KeyvalError KV_LOCK_BUSY, KV_ABORTED, KV_NO_QUORUM, KV_UNREACHABLE, KV_AMBIGUOUS, KV_DEADLOCK, KV_LOCK_LOST, …
+   * Acquires a lock on behalf of `flow`, or re-enters it if the caller already holds it.
+   * @throws KeyvalError KV_LOCK_BUSY, KV_ABORTED, KV_NO_QUORUM, KV_UNREACHABLE, KV_AMBIGUOUS, KV_DEADLOCK or
+   *   KV_LOCK_LOST, among others.
    */
   async acquire(key: Key, settings: LockSettings, flow: Flow | null): Promise<Lock<V>> {
     if (this.#isClosing) throw closed();
@@ -99,19 +105,24 @@ export class Locks<V> implements LockHost<V> {
     if (again?.owner.leaseHolds(again)) return (again.owner as Locks<V>).#again(again, settings);
     const doubts = this.#doubts;
     const { grant, operation } = await this.#requests.acquire(key, settings, flow?.tag ?? 0);
-    if (this.#isClosing) throw closed(); // the session's end frees it
+    if (this.#isClosing) throw closed(); // Closing the session releases the lock.
     this.#mustBePresent(operation);
     const held = new HeldLock(this, operation, flow, grant.token, settings.mode);
     held.delayMs = settings.delayMs;
     held.leaseMs = Math.min(settings.leaseMs, this.#dispatcher.session.leaseMs);
-    if (!settings.renew) held.untilMs = this.#nowMs + held.leaseMs; // not from when it began to wait in line
+    // The lock's lifetime starts at the grant, not when the request was queued.
+    if (!settings.renew) held.untilMs = this.#nowMs + held.leaseMs;
     this.#register(held);
     if (doubts !== this.#doubts) this.#ask(held);
     if (settings.fetch && grant.content === null) return this.#fetched(held, settings, grant.awaitsStore);
     return new Lock(this, held, grant.content === null ? null : this.#decoded(grant.content));
   }
 
-  /** The caller runs under it already. @throws KeyvalError KV_USAGE when it is to be renewed, and the lock is not */
+  /**
+   * Returns another handle for a lock that the caller already holds.
+   * @throws KeyvalError KV_USAGE if the caller requests automatic renewal but the lock was acquired with `renew:
+   *   false`.
+   */
   async #again(held: HeldLock, settings: LockSettings): Promise<Lock<V>> {
     if (settings.renew && held.untilMs !== Number.POSITIVE_INFINITY) throw notRenewed(held);
     held.handles += 1;
@@ -119,8 +130,9 @@ export class Locks<V> implements LockHost<V> {
   }
 
   /**
-   * Reads a value that did not come with the grant: it is large, about to expire or not stored yet, or the lock was held already.
-   * If the store is unavailable, the lock is returned without the value (S11).
+   * Reads the key's value separately and returns the lock with it. A grant omits the value if it is large, about to
+   * expire or not yet in the durable store, and a re-entry has no grant. If the store is unavailable, the lock is
+   * returned without the value (S11).
    */
   async #fetched(held: HeldLock, { timeoutMs, signal }: LockSettings, awaitsStore: boolean): Promise<Lock<V>> {
     const lock = new Lock(this, held, null);
@@ -129,10 +141,11 @@ export class Locks<V> implements LockHost<V> {
         held.key,
         signal === undefined ? { timeoutMs } : { timeoutMs, signal },
       );
-      lock.assertHeld(); // else it may be the value of the next holder
+      lock.assertHeld(); // If the lock was lost meanwhile, the next holder may have written this value.
       return new Lock(this, held, this.#decoded(content));
     } catch (error) {
-      if ((error as KeyvalError).code === 'KV_FORBIDDEN' && lock.held) return lock; // the user may lock and not read
+      // The user may have permission to lock the key but not to read it.
+      if ((error as KeyvalError).code === 'KV_FORBIDDEN' && lock.held) return lock;
       if (isUnstored(error, awaitsStore) && lock.held) return new Lock(this, held, error);
       await lock[Symbol.asyncDispose]();
       throw error;
@@ -143,15 +156,22 @@ export class Locks<V> implements LockHost<V> {
     return { revision, decode: () => (bytes === null ? null : this.#codec.decode(bytes, 0, bytes.length)) };
   }
 
-  /** L3: what an attachment was granted that has ended meanwhile is gone with it. @throws KeyvalError KV_LOCK_LOST */
+  /**
+   * Rejects a grant if the session's attachment to the partition has ended since the request, because the lock ended
+   * with it (L3).
+   * @throws KeyvalError KV_LOCK_LOST
+   */
   #mustBePresent({ partition, attachEpoch, attachOperation }: Operation): void {
     if (this.#dispatcher.session.at(partition).is(attachEpoch, attachOperation)) return;
     throw new KeyvalError('KV_LOCK_LOST', 'the session had ended when the lock was granted');
   }
 
-  /** @throws KeyvalError KV_LOCK_LOST when its lease has run out before it came */
+  /**
+   * Starts tracking a granted lock and its lease.
+   * @throws KeyvalError KV_LOCK_LOST if the lease expired before the grant arrived.
+   */
   #register(held: HeldLock): void {
-    this.endHung(); // what was held before; this one comes afterwards
+    this.endHung(); // An earlier main-thread hang affects only the locks held before this one.
     this.#renewal?.hold();
     const leaseUntilMs = this.#leaseUntilMs(held);
     if (leaseUntilMs <= this.#nowMs) {
@@ -162,10 +182,10 @@ export class Locks<V> implements LockHost<V> {
     if (held.untilMs !== Number.POSITIVE_INFINITY) this.#expiries.add(held);
     held.flow?.add(held);
     this.#wakeBy(leaseUntilMs);
-    if (this.#held.size === 1) this.#leaseTimer?.keepProcess?.(true); // for as long as locks are held
+    if (this.#held.size === 1) this.#leaseTimer?.keepProcess?.(true); // Held locks keep the process alive.
   }
 
-  /** The lock of that key, if it is held under that token. */
+  /** Returns the lock that matches the fence's key and token, or null if this session does not hold it. */
   heldUnder({ key, token }: Fence): HeldLock | null {
     const name = keyText(key);
     return this.#held.withToken(token).find((held) => held.keyText === name) ?? null;
@@ -184,7 +204,10 @@ export class Locks<V> implements LockHost<V> {
     return Math.min(untilMs, this.leaseUntilMs(partition));
   }
 
-  /** True while the lease of the lock's partition has not run out. The end counts at once, even while timers are late. */
+  /**
+   * Returns true while the lock's lease is valid, and otherwise marks the lock as lost. It reads the clock directly, so
+   * it detects an expiry even if timers are late.
+   */
   leaseHolds(held: HeldLock): boolean {
     if (this.endHung()) return false;
     const now = this.#nowMs;
@@ -194,7 +217,7 @@ export class Locks<V> implements LockHost<V> {
     return false;
   }
 
-  /** Wakes at the end of the lease that ends first. */
+  /** Schedules the lease timer for the earliest expiry of any held lock. */
   #watchLeases(): void {
     if (this.#held.size === 0) return;
     let earliest = this.#expiries.nextMs;
@@ -202,7 +225,7 @@ export class Locks<V> implements LockHost<V> {
     this.#wakeBy(earliest);
   }
 
-  /** Wakes then, or before. */
+  /** Ensures that the lease timer fires no later than `untilMs`. */
   #wakeBy(untilMs: number): void {
     if (this.#leaseTimer !== null && this.#wakesAtMs <= untilMs) return;
     this.#leaseTimer?.cancel();
@@ -214,7 +237,7 @@ export class Locks<V> implements LockHost<V> {
     });
   }
 
-  /** Marks every lock as lost whose lease has expired. The cost does not depend on the number of locks that remain. */
+  /** Marks every lock whose lease has expired as lost. The cost does not depend on the number of locks that remain. */
   checkLeases(): void {
     if (this.endHung()) return;
     const nowMs = this.#nowMs;
@@ -224,8 +247,8 @@ export class Locks<V> implements LockHost<V> {
   }
 
   /**
-   * The lease has run out here; the session may live on at the node, which then keeps the locks. They are given back, so
-   * that others need not wait for the session's end.
+   * Handles the local expiry of the lease in a partition. The node may still consider the session alive, so the client
+   * releases the locks explicitly to spare other clients the wait for the session's expiry.
    */
   #runOut(partition: number): void {
     if (this.#dispatcher.session.at(partition).isForgotten)
@@ -239,19 +262,22 @@ export class Locks<V> implements LockHost<V> {
     for (const held of locks) this.#releaseLost(held);
   }
 
-  /** A release of what is lost already: the node is to know that it was. */
+  /** Releases a lock that the client has already lost, with a flag that makes the node record the release as a loss. */
   #releaseLost(held: HeldLock): void {
     this.#drop(held);
     void this.#releases.silent(held, WriteFlag.givenBack);
   }
 
-  /** It was not to be renewed. */
+  /** Handles the expiry of a lock that was acquired with `renew: false`: marks it as lost and releases it. */
   #giveUp(held: HeldLock): void {
     held.lose('lease', 'its lease ran out, and it was taken without renewal (renew: false)');
     this.#releaseLost(held);
   }
 
-  /** @throws KeyvalError KV_USAGE */
+  /**
+   * Sets a lock that was acquired with `renew: false` to expire `ms` milliseconds from now.
+   * @throws KeyvalError KV_USAGE if the lock is renewed automatically or `ms` is not a valid lease.
+   */
   extend(held: HeldLock, ms: number = held.leaseMs): void {
     if (held.untilMs === Number.POSITIVE_INFINITY)
       throw new KeyvalError(
@@ -264,7 +290,10 @@ export class Locks<V> implements LockHost<V> {
     this.#wakeBy(this.#leaseUntilMs(held));
   }
 
-  /** True: the main thread stood still for longer than its budget, and every lock held then is lost (L4). */
+  /**
+   * Gives up all held locks if the main thread was blocked for longer than `hangBudgetMs`, and returns true in that
+   * case (L4).
+   */
   endHung(): boolean {
     const hungMs = this.#renewal?.hungMs ?? 0;
     if (hungMs === 0) return false;
@@ -273,7 +302,7 @@ export class Locks<V> implements LockHost<V> {
     return true;
   }
 
-  /** Every lock in `partition` is lost. */
+  /** Marks every lock in `partition` as lost. */
   lost(partition: number, cause: LossCause, reason: string): void {
     this.endHung();
     this.#lose(partition, cause, reason);
@@ -292,7 +321,10 @@ export class Locks<V> implements LockHost<V> {
     if (this.#held.size === 0) this.#leaseTimer?.keepProcess?.(false);
   }
 
-  /** The node that serves these is another, or a new connection: it has to hear again what is listened to. */
+  /**
+   * Handles a new primary or a new connection for these partitions: subscribes to `wanted` notifications again, and
+   * verifies that the locks there are still held.
+   */
   found(partitions: readonly number[]): void {
     for (const partition of partitions) for (const held of this.#held.at(partition)) this.#wanted.again(held);
     this.doubt(partitions);
@@ -302,7 +334,10 @@ export class Locks<V> implements LockHost<V> {
     this.#wanted.watch(held);
   }
 
-  /** A node says that somebody waits for a lock; without a `sequence`, for one of those under that token. */
+  /**
+   * Handles a node's notification that a lock is blocking another request. If `sequence` is NO_SEQUENCE, every lock in
+   * the partition with that token is notified.
+   */
   wanted(partition: number, token: bigint, sequence: number, mode: number): void {
     for (const held of this.#held.withToken(token))
       if (held.partition === partition && (held.sequence === sequence || sequence === NO_SEQUENCE))
@@ -310,22 +345,22 @@ export class Locks<V> implements LockHost<V> {
   }
 
   /**
-   * L14: an operator has taken locks away, or may have, and nobody was reached to be told: the node is asked for each that is
-   * held there.
+   * Verifies each lock in these partitions with its primary. It is called when an operator has broken a lock, or when
+   * the client may have missed the notification of such a break (L14).
    */
   doubt(partitions: Iterable<number>): void {
     this.#doubts += 1;
     for (const partition of partitions) for (const held of this.#held.at(partition)) this.#ask(held);
   }
 
-  /** The same for every partition. */
+  /** Verifies every held lock with its primary, in case an operator has broken it. */
   doubtAll(): void {
     this.doubt(this.#held.partitions());
   }
 
   /**
-   * While it is being converted upward nobody can say under which token it is held, and while it is being released nobody need;
-   * it is asked for afterwards.
+   * Queries the primary whether the lock is still held, and marks it as broken if not. The check is deferred during an
+   * upgrade, when the current token is unknown, and during a release that stores a value.
    */
   #ask(held: HeldLock): void {
     if (held.state === 'storing') held.isDoubted = true;
@@ -336,11 +371,15 @@ export class Locks<V> implements LockHost<V> {
       if (isHeld || held.state !== 'held' || held.token !== token || held.endConversion !== null) return;
       held.lose('broken', 'an operator has taken it away; its node says that nobody holds it under this token');
       this.#drop(held);
-      void this.#releases.silent(held); // the node may have been asked too early
+      // The query may have come too early, so release the lock in case the node does hold it.
+      void this.#releases.silent(held);
     });
   }
 
-  /** L7. Null: no value was asked for; undefined: it could not be had. */
+  /**
+   * Changes the lock's mode and returns the key's value and revision (L7). Returns null if no value was fetched, an
+   * error if the durable store lacks the key's last change, and undefined if the read failed for another reason.
+   */
   async convert(
     held: HeldLock,
     mode: LockModeName,
@@ -360,16 +399,20 @@ export class Locks<V> implements LockHost<V> {
     }
   }
 
-  /** The node has done with a conversion that was cancelled, or in doubt. */
+  /**
+   * Re-subscribes to `wanted` notifications and verifies the lock after the node has finished a cancelled or timed-out
+   * conversion.
+   */
   #settled(held: HeldLock): void {
     this.#wanted.again(held);
     this.#ask(held);
   }
 
   /**
-   * L6. The release is repeated until a node has answered it, for as long as the session lives. Unconfirmed: resolves at
-   * once; the message stands in order in its queue, or goes out when the node is back. Confirmed: resolves when it is
-   * committed. @throws KeyvalError KV_NOT_HELD, KV_AMBIGUOUS when a lease has passed without an answer
+   * Releases a lock, retrying until a node replies or the session ends (L6). Without `confirm`, it returns as soon as
+   * the release is queued. With `confirm`, it resolves when the release is committed.
+   * @throws KeyvalError KV_NOT_HELD if the node no longer holds the lock; KV_AMBIGUOUS if no reply arrives within one
+   *   lease.
    */
   release(held: HeldLock, { confirm = false }: { readonly confirm?: boolean }): Promise<void> | undefined {
     this.#drop(held);
@@ -382,9 +425,9 @@ export class Locks<V> implements LockHost<V> {
   }
 
   /**
-   * L8: stores a value and lets go of the lock in one step. Until that is certain the lock counts as held here; what becomes
-   * of a store in doubt, the lock is given back.
-   * @throws KeyvalError KV_NOT_HELD, KV_AMBIGUOUS, KV_OUT_OF_MEMORY, …
+   * Stores a value and releases the lock atomically (L8). The client keeps tracking the lock until the reply arrives.
+   * If the write is rejected, the lock stays held. If the outcome is unknown, the lock is released anyway.
+   * @throws KeyvalError KV_NOT_HELD, KV_AMBIGUOUS or KV_OUT_OF_MEMORY, among others.
    */
   async store(held: HeldLock, value: V, ttlMs: number | undefined): Promise<void> {
     const bytes = encodeValue(this.#codec, value, held.key);
@@ -414,20 +457,24 @@ export class Locks<V> implements LockHost<V> {
     return within(committed, { timers: session.pauses.timeouts(ports), ms, late });
   }
 
-  /** Nobody waits for a lock any more, and nobody begins to: what came back behind the good-bye would outlive the client. */
+  /**
+   * Fails all pending lock requests and rejects new ones. A request that was retried after the end-of-session message
+   * could acquire a lock that outlives the client.
+   */
   endWaits(): void {
     this.#isClosing = true;
     this.#requests.giveUpAll(closed());
   }
 
-  /** These partitions have heard the good-bye. */
+  /** Records that these partitions have acknowledged the end of the session. */
   hasLeft(partitions: ReadonlySet<number>): void {
     this.#releases.hasLeft(partitions);
   }
 
   /**
-   * The program ends with this call, and the good-bye follows. What has a lock-delay is told as lost first: a good-bye ends it at
-   * once, but what its holder had set going may not have come to rest.
+   * Marks all locks as released because the process is exiting and the session is about to end. Locks with a lock-delay
+   * are first reported to the node as lost: ending the session would free them immediately, although the holder's work
+   * may still be in flight.
    */
   abandon(): void {
     this.#isClosing = true;
@@ -437,7 +484,10 @@ export class Locks<V> implements LockHost<V> {
     }
   }
 
-  /** What is held counts as lost; nothing is released: the good-bye, which is to come after this, does that. */
+  /**
+   * Marks all held locks as lost. It sends no releases, because the end-of-session message that follows frees the
+   * locks.
+   */
   close(): void {
     for (const partition of this.#held.partitions()) this.lost(partition, 'closed', CLOSED_TEXT);
     this.#leaseTimer?.cancel();

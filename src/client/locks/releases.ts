@@ -1,7 +1,7 @@
 /**
- * Letting go of locks at their nodes (L6). A release is repeated under its sequence until a node has answered it: one that was
- * executed is answered so, however often it is sent (R22). Of a plain one nobody awaits the answer; when it fails, the lock is
- * told as lost.
+ * Sends lock releases to the nodes (L6). A release is retried with the same sequence number until a node replies, and
+ * the node deduplicates the retries (R22). The caller does not wait for an unconfirmed release, so its failure is
+ * reported as a lock loss.
  */
 import type { KeyvalError } from '../../errors.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
@@ -9,9 +9,9 @@ import type { HeldLock } from './held-lock.ts';
 import type { LossCause } from './lock-loss.ts';
 import type { LockRequests } from './lock-requests.ts';
 
-/** A release that stands in order in its queue, or goes out when the node is back. */
+/** A release that is queued on its connection, or that will be sent when the node is reachable again. */
 export interface Sent {
-  /** When it is committed. */
+  /** Resolves when the release is committed. */
   readonly done: Promise<void>;
 }
 
@@ -20,7 +20,7 @@ const nothing = (): void => undefined;
 export class Releases {
   readonly #dispatcher: Dispatcher;
   readonly #requests: LockRequests;
-  /** Where the end of the session has let go of everything. */
+  /** The partitions that have acknowledged the end of the session, which released all of its locks there. */
   readonly #left: Set<number> = new Set();
 
   constructor(dispatcher: Dispatcher, requests: LockRequests) {
@@ -28,13 +28,18 @@ export class Releases {
     this.#requests = requests;
   }
 
-  /** A conversion that is under way ends first, for a lease at most. */
+  /**
+   * Queues the release of a lock. A pending upgrade is cancelled first, which delays the release by at most one lease.
+   */
   async send(held: HeldLock, flags = 0): Promise<Sent> {
     if (held.endConversion !== null) await held.endConversion();
     return { done: this.#done(held, flags, held.unsettled, null) };
   }
 
-  /** Its holder waits for no answer, and is told when it fails. A promise: until it has been sent. */
+  /**
+   * Releases a lock without waiting for the reply, and reports a failure as a lock loss. Returns a promise only if a
+   * pending upgrade must be cancelled before the release can be queued.
+   */
   plain(held: HeldLock): Promise<void> | undefined {
     if (held.endConversion !== null) return this.#afterConversion(held);
     const { unsettled } = held;
@@ -51,16 +56,22 @@ export class Releases {
     done.catch((error: KeyvalError) => this.#failed(held, error));
   }
 
-  /** Of what is lost, or was never handed out: its holder knows all there is to know. */
+  /**
+   * Releases a lock and ignores any failure. It is used for locks that are already lost or were never returned to the
+   * caller.
+   */
   async silent(held: HeldLock, flags = 0): Promise<void> {
     const { done } = await this.send(held, flags);
-    done.catch(nothing); // the session's end frees it
+    done.catch(nothing); // If the release fails, the end of the session frees the lock.
   }
 
   /**
-   * A node that has granted a conversion before it hears that this was cancelled takes the release for one of another token;
-   * and one that says that it does not know what became of a release (KV_AMBIGUOUS) has executed it, perhaps, or has not. Both
-   * are asked again, and `isDone` says no more than that. `failure`: what the first attempt has ended in, if there was one.
+   * Releases a lock and resolves when the release is committed. `failure` is the error of an earlier attempt, or null
+   * to make the first attempt here. Two errors are retried:
+   *
+   * - KV_NOT_HELD while a conversion is unsettled. The node may have granted the upgrade before it received the
+   *   cancellation, so the token did not match.
+   * - KV_AMBIGUOUS, once. The first attempt may have succeeded, so KV_NOT_HELD on the retry counts as success.
    */
   async #done(
     held: HeldLock,
@@ -84,17 +95,20 @@ export class Releases {
     }
   }
 
-  /** Null: it is released. */
+  /** Sends one release request. Resolves with null on success, or with the error. */
   #attempt(held: HeldLock, flags: number): Promise<KeyvalError | null> {
     return new Promise((resolve) => this.#requests.release(held, null, 0, flags, () => resolve(null), resolve));
   }
 
-  /** The attachment that it was granted to has not ended. */
+  /** Returns true if the session is still attached to the lock's partition as it was when the lock was granted. */
   #isPresent({ partition, attachEpoch, attachOperation }: HeldLock): boolean {
     return this.#dispatcher.session.at(partition).is(attachEpoch, attachOperation);
   }
 
-  /** These partitions have heard the good-bye: what they have not answered is done all the same. */
+  /**
+   * Records that these partitions have acknowledged the end of the session. Unacknowledged releases there no longer
+   * count as failed.
+   */
   hasLeft(partitions: ReadonlySet<number>): void {
     for (const partition of partitions) this.#left.add(partition);
   }

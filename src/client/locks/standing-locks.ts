@@ -1,10 +1,16 @@
-/** Whether the lock that is to guard a write still stands here (L4, L9), looked at before the write leaves. */
+/**
+ * Checks locally, before a fenced write is sent, whether the client still holds the lock that guards the write (L4,
+ * L9).
+ */
 import { KeyvalError } from '../../errors.ts';
 import type { Fence } from '../input/fence.ts';
 import type { HeldLock } from './held-lock.ts';
 import { Lock } from './lock.ts';
 
-/** The lock that it is, or, by key and token, one of those that `sessions` hold. */
+/**
+ * Returns the lock that a fence refers to: the grant of a `Lock` handle, or the lock with the fence's key and token in
+ * one of `sessions`. Returns null if there is no match.
+ */
 export function heldUnder(
   fence: Fence,
   sessions: Iterable<{ heldUnder(fence: Fence): HeldLock | null }>,
@@ -18,10 +24,10 @@ export function heldUnder(
 }
 
 /**
- * L4: a write that is about to leave counts only under a lock whose lease, and whose program's hang budget, has not run out. What
- * has is given back: by the session that sends the write, ahead of it; by another one over connections of its own, where the
- * write may be faster.
- * @throws KeyvalError KV_FENCED
+ * Checks the lease and the hang budget of the lock that guards a write, and releases the lock if either has expired
+ * (L4). If the lock belongs to the session that sends the write, the release precedes the write and the node rejects
+ * the write. Another session's release uses other connections and could be overtaken, so the write is rejected here.
+ * @throws KeyvalError KV_FENCED if the lock belongs to another session and is no longer held.
  */
 export function mustStand(held: HeldLock, sender: HeldLock['owner']): void {
   const { owner, name } = held;

@@ -1,4 +1,4 @@
-/** Holders that want to hear when somebody waits for their lock (L7, the blocking AST): who listens, and what nodes tell. */
+/** Implements a lock's `wanted` event, which notifies the holder that its lock is blocking another request (L7). */
 
 import { modeName } from '../input/lock-options.ts';
 import type { HeldLock } from './held-lock.ts';
@@ -12,12 +12,14 @@ export class WantedLocks {
     this.#requests = requests;
   }
 
-  /** Somebody listens from now on. */
+  /** Subscribes to `wanted` notifications for the lock at its primary. */
   watch(held: HeldLock): void {
     this.#requests.watch(held);
   }
 
-  /** The node has to hear of it anew. */
+  /**
+   * Renews the subscription of a watched lock, which is necessary after a failover, a reconnect or a mode conversion.
+   */
   again(held: HeldLock): void {
     if (held.isWatched && held.state === 'held') this.#requests.watch(held);
   }
