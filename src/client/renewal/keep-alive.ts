@@ -1,11 +1,16 @@
 /**
- * Keeps the session alive (L3): a third of the lease apart, one KEEP per node names the partitions attached there, and again a
- * twelfth later, until it is answered. The answer names those renewed, and those that the node does not serve; a partition that
- * is neither is lost, unless it has another primary by now. The session goes along when a primary changes; its lease is renewed
- * there at once.
+ * Renews the client's session from the main thread (L3).
  *
- *      asked │ 4/12 5/12 6/12 …           no answer: at each look
- *      lease ├──┼──┼──┼──┼──┼──┼──┼──┼──┼──┼──┤    of 12 looks
+ * A timer checks the leases twelve times per lease. When a third of a lease has elapsed, the client sends each node one
+ * renewal (KEEP) that lists the session's partitions on that node, and repeats it at every check until the node
+ * replies:
+ *
+ *      renewal sent │           ▼  ▼  ▼ …                   repeated until a reply arrives
+ *      lease        ├──┼──┼──┼──┼──┼──┼──┼──┼──┼──┼──┼──┤   12 checks
+ *
+ * The reply lists the partitions that were renewed and those that the node does not serve. The session is lost in any
+ * partition that is in neither list, unless the primary has changed meanwhile. A session survives a failover, and the
+ * client renews it at the new primary immediately.
  */
 
 import type { TimerHandle } from '../../base/ports.ts';
@@ -15,19 +20,25 @@ import { NO_PARTITION, requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { ask, type Kept, LOOKS_PER_LEASE } from './keep.ts';
 
-/** A node that has not answered for a lease and this is dialled anew. */
+/** The client reconnects to a node that has pending requests and has been silent for one lease plus this time. */
 const SILENCE_MS = 5000;
-/** A lease is renewed when so much of it has passed: a third, give or take half a look. */
+/** The fraction of a lease after which it is due for renewal: one third, minus half the interval between two checks. */
 const DUE = 7 / 24;
-/** Between two attempts at a primary that was found and does not serve yet. */
+/** The interval between renewal attempts at a new primary that is not serving yet. */
 const FOUND_RETRY_MS = 100;
-/** How long the probe of a connection stays pending after a pause. It is enough to replace a connection that stays silent. */
+/**
+ * The timeout of the ping that probes a connection after a process pause. It is long enough for a dead connection to be
+ * detected and replaced.
+ */
 const PROBE_MS = 5000;
 
 export class KeepAlive {
   readonly #dispatcher: Dispatcher;
   #timer: TimerHandle | null = null;
-  /** Partitions whose primary has not heard of the session yet, and whom of it was asked and has not answered. */
+  /**
+   * The partitions that need an immediate renewal, such as after a failover. Each maps to the connection on which its
+   * renewal is in flight, or to null.
+   */
   readonly #found: Map<number, NodeLink | null> = new Map();
   #foundTimer: TimerHandle | null = null;
   #isLeaving = false;
@@ -44,7 +55,10 @@ export class KeepAlive {
     this.#later();
   }
 
-  /** Detects a pause between a call and the end of its turn, while the request can still be withdrawn. */
+  /**
+   * Detects a process pause between a write call and the end of its event-loop turn, while the write can still be held
+   * back.
+   */
   readonly #beforeFlush = (): void => {
     const { session, ports } = this.#dispatcher;
     if (session.hasWritten) session.pauses.observe(ports.clock);
@@ -52,8 +66,8 @@ export class KeepAlive {
   };
 
   /**
-   * Finds out what the pause has cost: renews every attachment, and probes the connections that carry no renewal. If the primary
-   * has failed meanwhile, only those can bring the new routing table.
+   * Recovers from a long process pause: renews the session in every partition, and pings the connections that carry no
+   * renewal. If a primary has failed meanwhile, only those other connections can deliver the new routing table.
    */
   #onLongPause(): void {
     if (this.#isLeaving) return;
@@ -76,14 +90,14 @@ export class KeepAlive {
     this.#timer.keepProcess?.(this.#keepsProcess);
   }
 
-  /** Restarts the timer, because the lease has become shorter. */
+  /** Restarts the renewal timer after the session's lease has been shortened. */
   reschedule(): void {
     if (this.#isLeaving) return;
     this.#timer?.cancel();
     this.#later();
   }
 
-  /** Whether the process stays alive although nothing is asked of the client. */
+  /** Sets whether the renewal timer keeps the process alive while the client is idle. */
   keepProcess(keep: boolean): void {
     this.#keepsProcess = keep;
     if (!this.#isLeaving) this.#timer?.keepProcess?.(keep);
@@ -108,7 +122,8 @@ export class KeepAlive {
   }
 
   /**
-   * The session is attached anew. Where that took long for the lease, the next question goes ahead of what was waiting for it.
+   * Handles a new attachment of the session to a partition. If attaching took so long that the lease is already due, a
+   * renewal is sent ahead of the requests that were waiting for the attachment.
    */
   attached(partition: number): void {
     const { router, session, ports } = this.#dispatcher;
@@ -117,7 +132,10 @@ export class KeepAlive {
     if (this.#isDue(partition, ports.clock.monotonicMs())) this.#renew(link, [partition]);
   }
 
-  /** These have a primary that has not heard of the session for a while, or never: it hears of it at once. */
+  /**
+   * Renews the session in these partitions immediately, because their primary is new or has not received a renewal
+   * recently.
+   */
   renewSoon(partitions: readonly number[]): void {
     if (this.#isLeaving) return;
     const attached = new Set(this.#dispatcher.session.attached());
@@ -178,9 +196,9 @@ export class KeepAlive {
   }
 
   /**
-   * The session leaves every partition: locks are released, waits end. Resolves when the nodes have heard it, or after
-   * `timeoutMs`;
-   * `left` is told of the partitions of each that has.
+   * Ends the session in every partition, which releases its locks and cancels its lock waits. Resolves when the nodes
+   * have acknowledged that, or after `timeoutMs`. For each reply, `left` is called with the partitions that the node
+   * confirmed.
    */
   async leave(timeoutMs: number, left: (partitions: ReadonlySet<number>) => void): Promise<void> {
     this.#isLeaving = true;
@@ -188,7 +206,8 @@ export class KeepAlive {
     this.#foundTimer?.cancel();
     const { router, session, ports } = this.#dispatcher;
     ports.turn.removeHook(this.#beforeFlush);
-    // A pause that is detected later would hold writes back again, and the end of the session would overtake them.
+    // Check for a process pause now. Detecting it later would hold back queued writes, and the end-of-session message
+    // would overtake them.
     session.pauses.observe(ports.clock);
     session.trustAll();
     const attached = session.attached();

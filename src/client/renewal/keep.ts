@@ -1,4 +1,7 @@
-/** KEEP and CLOS, which have one layout, and their answer KEPT: what a node says of the session's partitions (L3). */
+/**
+ * Sends the requests that renew (KEEP) and close (CLOS) a session, which share one layout, and decodes their reply
+ * (KEPT) (L3).
+ */
 import { readU16, writeU16 } from '../../base/bytes.ts';
 import { KEEP_COUNT, KEEP_PARTITIONS, KEEP_SESSION } from '../../protocol/client-codec.ts';
 import { Shape } from '../connection/answers.ts';
@@ -7,26 +10,30 @@ import type { Dispatcher } from '../requests/dispatcher.ts';
 import { Operation } from '../requests/operation.ts';
 
 /**
- * Of each lease so often somebody looks whether it is to be renewed. What was asked and is not answered is asked again at the
- * next look: an answer that was lost, or takes long, is made up for. Each answer counts from when its own question was sent (L4).
+ * How many times per lease the client checks whether a renewal is due. An unacknowledged renewal is sent again at the
+ * next check, in case its reply is lost or slow. Each reply extends the lease from the time when its own request was
+ * sent (L4).
  */
 export const LOOKS_PER_LEASE = 12;
 
 export interface Kept {
   readonly renewed: ReadonlySet<number>;
-  /** Not served by the node that was asked. */
+  /** The requested partitions that the replying node does not serve. */
   readonly elsewhere: ReadonlySet<number>;
 }
 
 export interface KeepRequest {
-  /** KEEP or CLOS. */
+  /** The opcode: KEEP to renew the session, or CLOS to close it. */
   readonly opcode: number;
   readonly link: NodeLink;
   readonly partitions: readonly number[];
   readonly timeoutMs: number;
 }
 
-/** `answered` with null: no answer came. */
+/**
+ * Sends a session renewal or close request to one node. The callback receives the decoded reply, or null if the request
+ * failed.
+ */
 export function ask(
   dispatcher: Dispatcher,
   { opcode, link, partitions, timeoutMs }: KeepRequest,
@@ -52,7 +59,10 @@ export function keepBody(session: Uint8Array, partitions: readonly number[]): Ui
   return body;
 }
 
-/** KEPT: two lists. The second may be left out. */
+/**
+ * Decodes a KEPT reply: the list of renewed partitions, followed by an optional list of partitions that the node does
+ * not serve.
+ */
 export function keptIn(body: Uint8Array): Kept {
   const [renewed, end] = listIn(body, 0);
   const [elsewhere] = listIn(body, end);

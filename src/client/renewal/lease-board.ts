@@ -1,21 +1,25 @@
 /**
- * The leases of a session by partition, in memory that two threads share: the main thread tells what is attached, both
- * renew, and each sees at once what the other has heard, even while the other stands still (L4).
+ * Stores a session's lease expiry for each partition in memory that the main thread shares with the renewal thread
+ * (L4). The main thread records which partitions the session is attached to. Both threads record renewals, and each
+ * sees the other's updates immediately, even while the other is blocked.
  *
- *      one cell, 64 bits:   stamp (23) │ until (40), milliseconds of the clock that all threads share
+ *      one 64-bit cell per partition:   stamp (23 bits) │ expiry (40 bits, milliseconds on the process-wide clock)
  *
- * A stamp names one attachment. Who renews says which one it had asked about, so that the answer to a question about a
- * former attachment gives the present one nothing; stamp and end of the lease change in one step.
+ * The stamp changes with every attachment. A renewal passes the stamp that it read before sending its request, so a
+ * late reply for a previous attachment cannot extend the current one. The stamp and the expiry are updated atomically.
  */
 
 const UNTIL_BITS = 40n;
 const UNTIL_MASK: bigint = (1n << UNTIL_BITS) - 1n;
 const STAMP_MASK: bigint = (1n << 23n) - 1n;
-/** In place of an end: the session is not attached. */
+/** A sentinel expiry which means that the session is not attached to the partition. */
 const NONE = 0n;
-/** In place of an end: its node has said that it does not know the attachment any more. */
+/** A sentinel expiry which means that the partition's primary no longer has the session. */
 const FORGOTTEN = 1n;
-/** A lease ends this much earlier for those who share it: the clocks of two threads are not read at the same moment. */
+/**
+ * A safety margin that is subtracted from shared lease expiries, because the two threads' clocks are not aligned
+ * exactly.
+ */
 const READING_MS = 1;
 
 export type LeaseCells = BigInt64Array<SharedArrayBuffer>;
@@ -24,7 +28,7 @@ export class LeaseBoard {
   readonly cells: LeaseCells;
   readonly #originMs: number;
 
-  /** `originMs`: of the monotonic clock of the thread that this object is in. */
+  /** `originMs` is the offset from the calling thread's monotonic clock to the process-wide clock. */
   constructor(cells: LeaseCells, originMs: number) {
     this.cells = cells;
     this.#originMs = originMs;
@@ -39,12 +43,15 @@ export class LeaseBoard {
     return partition < this.cells.length;
   }
 
-  /** The session is attached anew. For the main thread alone. */
+  /**
+   * Records a new attachment to the partition, with a lease that expires at `untilMs`. Only the main thread may call
+   * this.
+   */
   begin(partition: number, untilMs: number): void {
     this.#renew(partition, this.#shared(untilMs));
   }
 
-  /** The attachment is lost. For the main thread alone. */
+  /** Records that the session is no longer attached to the partition. Only the main thread may call this. */
   end(partition: number): void {
     this.#renew(partition, NONE);
   }
@@ -54,20 +61,20 @@ export class LeaseBoard {
     Atomics.store(this.cells, partition, (stamp << UNTIL_BITS) | until);
   }
 
-  /** Names the present attachment. */
+  /** Returns the stamp that identifies the session's current attachment to the partition. */
   stamp(partition: number): bigint {
     return Atomics.load(this.cells, partition) >> UNTIL_BITS;
   }
 
-  /** The attachment named so was renewed, unless it has ended since. */
+  /** Extends the lease to `untilMs`, unless the attachment that `stamp` identifies has ended. */
   renew(partition: number, stamp: bigint, untilMs: number): void {
     const until = this.#shared(untilMs);
     this.#change(partition, stamp, (present) => (until > present ? until : present));
   }
 
   /**
-   * The main thread has heard that the present attachment was renewed. What another thread has heard to the contrary came
-   * from a node that is not primary any more. For the main thread alone.
+   * Extends the lease of the current attachment, even if the renewal thread has marked it as forgotten. That mark must
+   * have come from a node that is no longer the primary. Only the main thread may call this.
    */
   affirm(partition: number, untilMs: number): void {
     const stamp = this.stamp(partition);
@@ -75,12 +82,15 @@ export class LeaseBoard {
     this.#change(partition, stamp, (present) => (until > present ? until : present), FORGOTTEN);
   }
 
-  /** The node does not know the attachment named so any more. */
+  /** Records that the primary no longer has the attachment that `stamp` identifies. */
   forget(partition: number, stamp: bigint): void {
     this.#change(partition, stamp, () => FORGOTTEN);
   }
 
-  /** `least`: what is below stays as it is. */
+  /**
+   * Atomically replaces a lease expiry with the result of `next`. Does nothing if the stamp differs or the expiry is
+   * below `least`, which by default protects the sentinel values.
+   */
   #change(partition: number, stamp: bigint, next: (present: bigint) => bigint, least: bigint = FORGOTTEN + 1n): void {
     for (;;) {
       const cell = Atomics.load(this.cells, partition);
@@ -91,7 +101,7 @@ export class LeaseBoard {
     }
   }
 
-  /** When the lease ends by the monotonic clock of this thread; 0: there is none. */
+  /** Returns the lease expiry on this thread's monotonic clock, or 0 if the session has no lease in the partition. */
   untilMs(partition: number): number {
     const until = Atomics.load(this.cells, partition) & UNTIL_MASK;
     return until === NONE || until === FORGOTTEN ? 0 : Number(until) - this.#originMs;
@@ -101,7 +111,10 @@ export class LeaseBoard {
     return (Atomics.load(this.cells, partition) & UNTIL_MASK) === FORGOTTEN;
   }
 
-  /** Those attached whose lease ends before `beforeMs`, or has ended. */
+  /**
+   * Returns the attached partitions whose lease expires before `beforeMs`, including those whose lease has already
+   * expired.
+   */
   endingBefore(beforeMs: number): number[] {
     const ending: number[] = [];
     for (let partition = 0; partition < this.cells.length; partition += 1) {

@@ -1,5 +1,5 @@
 /**
- * What the renewal thread runs: worker.ts. The build puts the program itself in place of its address, so that it is there where
- * all is bundled into one file (tools/build/embed.ts).
+ * Locates the script of the lock renewal thread (worker.ts). The build replaces this URL with the inlined script, so
+ * that the thread also works when the client is bundled into one file (tools/build/embed.ts).
  */
 export const program: string = new URL('./worker.ts', import.meta.url).href;

@@ -1,12 +1,15 @@
 /**
- * For how long the main thread has not come round to anything, in memory that it shares with the renewal thread (L4). Time
- * is counted by the renewal thread's own looks: while the whole process stands still (stopped, the computer asleep) none
- * passes, so that this is not taken for a hang.
+ * Measures how long the main thread's event loop has been blocked, using memory shared with the renewal thread (L4).
+ * Only the renewal thread advances the time. A pause of the whole process, such as SIGSTOP or system sleep, is
+ * therefore not mistaken for a hang.
  */
 
-/** Milliseconds that the renewal thread has run. They go round the 32-bit integers. */
+/**
+ * The index of the cell that counts the renewal thread's running time in milliseconds. The counter wraps around at 32
+ * bits.
+ */
 const RUN = 0;
-/** What that was when the main thread came round last. */
+/** The index of the cell that holds the running-time counter as of the main thread's last heartbeat. */
 const TICK = 1;
 
 export type PulseCells = Int32Array<SharedArrayBuffer>;
@@ -18,12 +21,12 @@ export class Pulse {
     this.cells = cells;
   }
 
-  /** The renewal thread has run for this much longer. */
+  /** Adds `ms` to the renewal thread's running time. */
   ran(ms: number): void {
     Atomics.add(this.cells, RUN, Math.round(ms));
   }
 
-  /** The main thread has come round. */
+  /** Records a heartbeat of the main thread. */
   tick(): void {
     Atomics.store(this.cells, TICK, Atomics.load(this.cells, RUN));
   }

@@ -1,6 +1,7 @@
 /**
- * The main thread's side of renewal by a thread, for one client (L4): begun with its first lock; it ticks for the thread to
- * see that it runs, and tells whether it has stood still for longer than the budget.
+ * The main thread's side of background lease renewal for one client (L4). It registers the client with the renewal
+ * thread when the first lock is granted, sends heartbeats to that thread, and detects when the main thread was blocked
+ * for longer than `hangBudgetMs`.
  */
 import type { TimerHandle } from '../../base/ports.ts';
 import type { KeyvalError } from '../../errors.ts';
@@ -20,11 +21,11 @@ export interface RenewalParts {
   readonly login: LinkOptions;
   readonly endpoints: readonly string[];
   readonly hangBudgetMs: number;
-  /** The main thread has come round, after longer than the budget. */
+  /** Called when the main thread resumes after being blocked for longer than `hangBudgetMs`. */
   readonly onHang: () => void;
-  /** The thread renews nothing any more. */
+  /** Called when the renewal thread has failed and no longer renews leases. */
   readonly onFailure: (error: KeyvalError) => void;
-  /** Locks may have been taken away. */
+  /** Called when an operator may have broken some of the client's locks. */
   readonly onDoubt: () => void;
 }
 
@@ -43,21 +44,22 @@ export class Renewal {
     return this.#parts.hangBudgetMs;
   }
 
-  /** For how long the main thread stood still, if that is longer than the budget; 0: it is not. */
+  /** How long the main thread has been blocked, in milliseconds, if that exceeds `hangBudgetMs`; otherwise 0. */
   get hungMs(): number {
     const { stalledMs } = this.#pulse;
     return stalledMs > this.#parts.hangBudgetMs ? stalledMs : 0;
   }
 
-  /** A lock is granted: its lease is to be renewed, and the main thread runs. */
+  /** Handles a lock grant: records a main-thread heartbeat, and starts background renewal if it is not running yet. */
   hold(): void {
     this.#pulse.tick();
     if (this.#end === null && !this.#isOver) this.#begin();
   }
 
   /**
-   * The session's lease has become shorter. A thread that is already renewing would still count the previous lease, so it gets
-   * new work and a new board. Late replies to its earlier renewals go to the previous board, which is no longer read.
+   * Restarts background renewal after the session's lease has been shortened, because the thread would keep using the
+   * previous length. The thread gets a new shared lease table, so late replies to earlier renewals update a table that
+   * is no longer read.
    */
   onLeaseLowered(hangBudgetMs: number): void {
     this.#parts = { ...this.#parts, hangBudgetMs };
@@ -78,7 +80,8 @@ export class Renewal {
     const members = router.links.flatMap((link) => link.routes.directEndpoint ?? []);
     const work = {
       endpoints: [...new Set([...members, ...endpoints])],
-      // Of a view the whole memory behind it would be copied, whatever else is in it.
+      // Byte arrays are copied, because posting a view to a worker would clone the entire underlying buffer, including
+      // unrelated data.
       login: {
         tls: login.tls ?? null,
         cluster,

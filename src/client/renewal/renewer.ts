@@ -1,6 +1,7 @@
 /**
- * What the renewal thread does for one client (L4): it renews what the main thread has not renewed in time, for as long as
- * that is within its budget. While the main thread runs, it keeps its connections and says nothing.
+ * Renews one client's leases from the renewal thread (L4). It renews only the leases that the main thread has not
+ * renewed in time, and stops once the main thread has been blocked for longer than `hangBudgetMs`. While the main
+ * thread is responsive, it keeps its connections open but sends no renewals.
  */
 import { KEEP } from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
@@ -9,14 +10,20 @@ import { ask, type Kept, LOOKS_PER_LEASE } from './keep.ts';
 import type { LeaseBoard } from './lease-board.ts';
 import type { Pulse } from './pulse.ts';
 
-/** The main thread renews when a third of the lease has passed; a twelfth later it is late. */
+/** The fraction of a lease after which the renewal thread takes over. The main thread normally renews at 4/12. */
 const LATE = 5 / 12;
 const LOOKS_PER_BUDGET = 10;
 const LOOK_MS_MIN = 20;
 const LOOK_MS_MAX = 500;
-/** Of a longer gap between two looks only so many count: the process was stopped. */
+/**
+ * A gap between two checks counts as at most this many check intervals, because a longer gap means that the whole
+ * process was paused.
+ */
 const GAP_LOOKS = 3;
-/** A node that has said nothing for so long is dialled anew; for long leases it is a third of them. */
+/**
+ * The minimum timeout of a renewal; for long leases, the timeout is a third of the lease. If the node stays silent for
+ * that long, the thread reconnects.
+ */
 const SILENCE_MS = 2000;
 
 interface Question {
@@ -35,7 +42,7 @@ export class Renewer {
   readonly #parts: RenewerParts;
   readonly #lookMs: number;
   #lookedMs: number;
-  /** By partition: the last question that is not answered. */
+  /** The latest unacknowledged renewal request for each partition. */
   readonly #asked: Map<number, Question> = new Map();
   #isClosed = false;
 
@@ -70,7 +77,10 @@ export class Renewer {
     }
   }
 
-  /** It was asked a short while ago: of a question that has been under way for longer the answer may be lost. */
+  /**
+   * Returns true if a renewal for the partition was sent on this connection recently. An older request is repeated,
+   * because its reply may be lost.
+   */
   #isAsked(partition: number, link: NodeLink, nowMs: number): boolean {
     const asked = this.#asked.get(partition);
     const { leaseMs } = this.#parts.dispatcher.session;
@@ -94,7 +104,10 @@ export class Renewer {
     });
   }
 
-  /** Neither renewed nor served by another: the same node is primary still, and the session is not there. */
+  /**
+   * Returns true if an unrenewed partition has lost the session: the replying node serves the partition and is still
+   * its primary.
+   */
   #isForgotten(partition: number, link: NodeLink, { elsewhere }: Kept): boolean {
     return !elsewhere.has(partition) && this.#parts.dispatcher.router.linkOf(partition) === link;
   }
@@ -105,7 +118,10 @@ export class Renewer {
   }
 }
 
-/** How often to look: often enough for the lease, and for a budget that is not to be overrun by much. */
+/**
+ * Returns the interval between lease checks, in milliseconds. It is short enough to renew on time and to detect a hang
+ * promptly.
+ */
 export function lookMsOf(leaseMs: number, hangBudgetMs: number): number {
   const wantedMs = Math.min(leaseMs / LOOKS_PER_LEASE, hangBudgetMs / LOOKS_PER_BUDGET);
   return Math.min(LOOK_MS_MAX, Math.max(LOOK_MS_MIN, wantedMs));

@@ -1,17 +1,21 @@
 /**
- * The renewal thread (L4): one for all clients of this thread, started for the first that holds a lock, ended with the last.
- * Should it fail, each client goes on by the main thread alone.
+ * Manages the worker thread that renews lock leases while the main thread is busy (L4). All clients share one worker,
+ * which starts with the first lock and stops when the last client that uses it closes. If the worker fails, the clients
+ * renew from the main thread only.
  */
 import { Worker } from 'node:worker_threads';
 import { KeyvalError } from '../../errors.ts';
 import { program } from './program.ts';
 import type { RenewalEnd, RenewalHost, RenewalNews, RenewalOrder, RenewalWork } from './work.ts';
 
-/** It keeps some connections and nothing else; a leak in it must not take the program along. */
+/**
+ * The worker's heap limit. The worker holds only a few connections, and a leak in it must not exhaust the program's
+ * memory.
+ */
 const HEAP_MEBIBYTES_MAX = 64;
 
 interface RenewedClient {
-  /** The thread has failed. */
+  /** Called when the renewal thread has failed. */
   readonly failed: (error: KeyvalError) => void;
   readonly breakSuspected: () => void;
 }
@@ -23,7 +27,7 @@ export class RenewalThread implements RenewalHost {
   #worker: Worker | null = null;
   #lastClient = 0;
 
-  /** `url`: of what the thread runs; for tests. */
+  /** `url` locates the worker's script. Only tests override it. */
   constructor(originMs: number, url: string = program) {
     this.originMs = originMs;
     this.#program = url;
@@ -43,7 +47,7 @@ export class RenewalThread implements RenewalHost {
   }
 
   #start(): Worker {
-    // What this thread was started with (preloads, a program given as text) is no concern of the other.
+    // The worker must not inherit this thread's Node.js options, such as preloaded modules or an `--eval` script.
     const worker = new Worker(new URL(this.#program), {
       name: 'keyval renewal',
       execArgv: [],
@@ -53,7 +57,7 @@ export class RenewalThread implements RenewalHost {
     worker.on('message', ({ client }: RenewalNews) => this.#clients.get(client)?.breakSuspected());
     worker.on('error', (error) => this.#failed(worker, error));
     worker.on('exit', (code) => this.#failed(worker, `it ended with ${code}`));
-    worker.unref(); // behind the listeners, of which that for messages would undo it
+    worker.unref(); // This must come last, because adding a `message` listener would ref the worker again.
     return worker;
   }
 

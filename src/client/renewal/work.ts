@@ -1,10 +1,10 @@
-/** What the main thread and the renewal thread say to each other. */
+/** The messages and interfaces between the main thread and the lock renewal thread. */
 import type { KeyvalError } from '../../errors.ts';
 import type { LinkOptions } from '../connection/node-link.ts';
 import type { LeaseCells } from './lease-board.ts';
 import type { PulseCells } from './pulse.ts';
 
-/** One client whose leases are to be renewed. */
+/** Everything that the renewal thread needs to renew the leases of one client. */
 export interface RenewalWork {
   readonly endpoints: readonly string[];
   readonly login: LinkOptions;
@@ -15,24 +15,27 @@ export interface RenewalWork {
   readonly pulse: PulseCells;
 }
 
-/** To the thread: without work the client named so is at its end. */
+/** A message to the renewal thread that starts renewing for a client, or stops it if `work` is null. */
 export interface RenewalOrder {
   readonly client: number;
   readonly work: RenewalWork | null;
 }
 
-/** From the thread: a node has told this client that locks of it were taken away. */
+/** A message from the renewal thread: a node has reported that an operator broke a lock of this client. */
 export interface RenewalNews {
   readonly client: number;
 }
 
-/** Renews leases while the main thread is busy. */
+/** A service that renews lock leases while the main thread is busy. */
 export interface RenewalHost {
-  /** Of this thread's monotonic clock. */
+  /** The offset from this thread's monotonic clock to the process-wide clock, in milliseconds. */
   readonly originMs: number;
-  /** `failed`: it renews nothing from now on. Called once at most. `breakSuspected`: locks may have been taken away. */
+  /**
+   * Starts renewing a client's leases and returns a function that stops it. `failed` is called at most once, when
+   * renewal has stopped permanently. `breakSuspected` is called when an operator may have broken a lock.
+   */
   begin(work: RenewalWork, failed: (error: KeyvalError) => void, breakSuspected: () => void): RenewalEnd;
 }
 
-/** Nothing is renewed any more. */
+/** Stops background renewal for a client. */
 export type RenewalEnd = () => Promise<void>;

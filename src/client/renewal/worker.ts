@@ -1,6 +1,6 @@
 /**
- * What the renewal thread runs (thread.ts): for each client of the process connections of its own, and a renewer. It goes on
- * while the main thread is busy, and stops when the whole process does.
+ * The script of the lock renewal thread (see thread.ts). For each client, it opens separate connections and runs a
+ * `Renewer`. It keeps running while the main thread is busy, and pauses only when the whole process does.
  */
 import { parentPort } from 'node:worker_threads';
 import { Turn } from '../../base/turn.ts';
