@@ -1,22 +1,38 @@
-/** How values become bytes and come back. */
+/** The codecs that convert values to and from bytes: UTF-8 strings, raw buffers and JSON. */
 import { KeyvalError } from '../../errors.ts';
 
+/**
+ * Converts values to and from the bytes that the cluster stores. Pass one as the `codec` option of `connect`.
+ * @example
+ * ```ts
+ * const dates: Codec<Date> = {
+ *   encode: (date) => new TextEncoder().encode(date.toISOString()),
+ *   decode: (bytes, start, end) => new Date(new TextDecoder().decode(bytes.subarray(start, end))),
+ * };
+ * const kv = await connect({ codec: dates });
+ * ```
+ */
 export interface Codec<V> {
-  /** The bytes of a value. They are not changed until the request has settled. */
+  /** Returns the bytes of a value. The bytes must not be modified until the request has settled. */
   encode(value: V): Uint8Array;
-  /** The value in `bytes[start, end)`; the array is reused, so a codec that keeps bytes copies them. */
+  /**
+   * Decodes the value in `bytes[start, end)`. The client reuses the array, so copy any bytes that the result retains.
+   */
   decode(bytes: Uint8Array, start: number, end: number): V;
 }
 
 const encoder = new TextEncoder();
 
-/** Short texts are written one behind the other into a common array: one of its own costs more than all else of a put. */
+/**
+ * The size of the shared buffer into which short strings are encoded back to back. Allocating a buffer for each value
+ * would cost more than the rest of a put.
+ */
 const COMMON_BYTES: number = 64 * 1024;
 const SHORT_TEXT_MAX = 1024;
 let common = new Uint8Array(COMMON_BYTES);
 let commonUsed = 0;
 
-/** Null: it is long, or has more than ASCII. */
+/** Encodes a short ASCII string into the shared buffer. Returns null if the string is too long or is not ASCII. */
 function encodeShort(text: string): Uint8Array | null {
   const { length } = text;
   if (length > SHORT_TEXT_MAX) return null;
@@ -35,7 +51,7 @@ function encodeShort(text: string): Uint8Array | null {
   return new Uint8Array(bytes.buffer, start, length);
 }
 
-/** Decodes text from chunks without a view object per value: one for each chunk is enough. */
+/** Decodes UTF-8 strings from received chunks. It creates one Buffer view per chunk instead of one per value. */
 export class TextReader {
   #chunk: Uint8Array | null = null;
   #view: Buffer = Buffer.alloc(0);
@@ -75,7 +91,7 @@ export const bufferCodec: Codec<Uint8Array> = {
 
 export const jsonCodec: Codec<unknown> = {
   encode: (value) => {
-    const text = jsonOf(value); // half a surrogate pair is escaped, and comes back as it was
+    const text = jsonOf(value); // JSON.stringify escapes lone surrogates, so they survive the round trip.
     if (text === undefined) throw new KeyvalError('KV_USAGE', `JSON has no form for ${describe(value)}`);
     return encodeShort(text) ?? encoder.encode(text);
   },
@@ -100,7 +116,7 @@ function jsonOf(value: unknown): string | undefined {
   }
 }
 
-/** What a codec throws that cannot read a value. */
+/** Wraps an exception from a codec's `decode` in a KV_USAGE error. A KeyvalError is returned unchanged. */
 export function undecodable(cause: unknown): KeyvalError {
   if (cause instanceof KeyvalError) return cause;
   const text = cause instanceof Error ? cause.message : String(cause);

@@ -1,11 +1,14 @@
-/** Conditions on the revision of a key, as a write carries them. */
+/** Adds a compare-and-set condition on the key's revision to a write request. */
 
 import { shown } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { WriteFlag } from '../../protocol/write.ts';
 import type { Operation } from '../requests/operation.ts';
 
-/** The write counts only if the key has `revision`; 0n: if it is absent. @throws KeyvalError KV_USAGE */
+/**
+ * Makes the write conditional on the key having `revision`. The revision 0n requires that the key does not exist.
+ * @throws KeyvalError KV_USAGE if `revision` is not an unsigned 64-bit bigint.
+ */
 export function requireRevision(operation: Operation, revision: bigint): void {
   if (typeof revision !== 'bigint' || BigInt.asUintN(64, revision) !== revision) {
     throw new KeyvalError('KV_USAGE', `a revision is a 64-bit bigint, not ${shown(revision)}`);

@@ -12,7 +12,7 @@ export interface ConnectArguments<V> {
   readonly options: ConnectOptions<V>;
 }
 
-/** The options in which other clients take their addresses. */
+/** The option names that other client libraries use for server addresses. `connect` rejects them with a hint. */
 const FOREIGN_ADDRESS_OPTIONS: readonly string[] = ['url', 'hosts', 'endpoints', 'socket'];
 
 /**
@@ -34,13 +34,16 @@ export function resolveConnectArguments<V>(
     throw new KeyvalError('KV_USAGE', `connect: unknown option '${foreign}'; ${fix}`);
   }
   const endpoints = host === undefined && port === undefined ? defaultEndpoints(variable) : { host, port };
-  // The option table rejects a second argument that is not an object.
+  // A second argument that is not an object is passed through, so that option validation rejects it later.
   if (!isOptionsObject(options)) return { endpoints, options };
   const overrides = Object.entries(options).filter(([, value]) => value !== undefined);
   return { endpoints, options: { ...inline, ...Object.fromEntries(overrides) } };
 }
 
-/** An empty variable counts as unset. An invalid one is an error and never falls back to the local node. */
+/**
+ * Returns the value of KEYVAL_ENDPOINTS, or the local node if the variable is unset or empty. An invalid value throws
+ * KV_USAGE and never falls back to the local node.
+ */
 function defaultEndpoints(variable: string | undefined): string {
   if (variable === undefined || variable === '') return DEFAULT_ENDPOINT;
   try {

@@ -1,27 +1,30 @@
 /**
- * The nodes to connect to, as people write them: `host`, `host:port`, `[v6]:port`, several with commas, `keyval://` before them
- * and a slash behind, a `URL`; with the secret, where it stands there: `keyval://:SECRET@host`, or with a user:
- * `keyval://NAME:PASSWORD@host`. No message shows these. A `ws://` or `wss://` URL may also have a path.
+ * Parses the endpoints passed to `connect`. An endpoint is `host`, `host:port` or `[v6]:port`. Several can be separated
+ * by commas, with an optional `keyval://` prefix and trailing slash. A `ws://` or `wss://` URL may also have a path.
+ *
+ * A URL may contain the cluster secret (`keyval://:SECRET@host`) or a login (`keyval://NAME:PASSWORD@host`). Error
+ * messages never include these credentials.
  */
 import { DEFAULT_HOST, formatAddress, parseAddress } from '../../base/address.ts';
 import { isWebSocketEndpoint, parseEndpoint } from '../../base/endpoint.ts';
 import { shown } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 
+/** The address of a node. */
 export interface HostAndPort {
-  /** A host name or an IP address; default 127.0.0.1. */
+  /** A host name or an IP address. The default is 127.0.0.1. */
   readonly host?: string | undefined;
-  /** A number, or its digits as read from an environment variable; default 6234. */
+  /** The TCP port, as a number or a string of digits. The default is 6234. */
   readonly port?: number | string | undefined;
 }
 
-/** Text, a `URL`, or `{ host, port }`. */
+/** The address of one or more nodes: a string such as `keyval://db1,db2:7000`, a `URL`, or `{ host, port }`. */
 export type Endpoint = string | { readonly href: string } | HostAndPort;
 
 export interface Endpoints {
-  /** As `host:port` or `ws[s]://host:port/path`, each once. */
+  /** The node addresses without duplicates, each as `host:port` or `ws[s]://host:port/path`. */
   readonly addresses: readonly string[];
-  /** Undefined: none is named. */
+  /** The cluster secret from the URL, or undefined if the URL contains none. */
   readonly secret: string | undefined;
   readonly user?: string;
   readonly password?: string;
@@ -29,14 +32,20 @@ export interface Endpoints {
 
 type Login = Partial<Omit<Endpoints, 'addresses'>>;
 
-/** A comma between endpoints. One in a secret has an @ behind it, before any other URL begins. */
+/**
+ * Matches a comma that separates endpoints. A comma that is followed by an @ before the next URL scheme is part of a
+ * secret.
+ */
 const COMMA = /,(?!(?:(?!(?:keyvals?|wss?):\/\/).)*@)/is;
 const ENDPOINT = /^\s*(keyvals?:\/\/)?(?:(.*)@)?(.*?)\/?\s*$/is;
 const WEB_SOCKET_ENDPOINT = /^\s*(wss?:\/\/)(?:(.*)@)?(.*)$/is;
-/** A zone of IPv6 as URLs write it (RFC 6874). */
+/** Matches the percent-encoded `%` that introduces an IPv6 zone ID in a URL (RFC 6874). */
 const ZONE = /%25(?=\w+\])/;
 
-/** @throws KeyvalError KV_USAGE */
+/**
+ * Parses endpoints into normalized addresses and the credentials that they contain.
+ * @throws KeyvalError KV_USAGE if an endpoint is invalid or the endpoints contain different credentials.
+ */
 export function parseEndpoints(given: Endpoint | readonly Endpoint[]): Endpoints {
   const texts = (Array.isArray(given) ? given : [given]).flatMap((one) => splitEndpoints(textOf(one)));
   if (texts.length === 0) throw usage('no endpoint is given; write host, host:port or [v6]:port');
@@ -53,7 +62,7 @@ export function parseEndpoints(given: Endpoint | readonly Endpoint[]): Endpoints
     const host = scheme === undefined ? rest : rest.replace(ZONE, '%');
     const address = parseAddress(host);
     if (address !== null && address.port > 0) return formatAddress(address);
-    // What begins with a colon may be a secret whose @ is missing; so may a port that is none be a password.
+    // Redact text that may be a credential whose @ is missing: anything after a leading colon, and a non-numeric port.
     const told = scheme === undefined ? rest : rest.replace(/(?<=^[^:[]+:)(?!\d{1,5}$).*/s, '…');
     throw usage(`'${told.replace(/^:.*/s, '')}' is no endpoint; write host, host:port or [v6]:port`);
   });
@@ -67,7 +76,7 @@ function webSocketUrlIn(text: string, logins: Login[]): string {
   const [, scheme, user, rest] = WEB_SOCKET_ENDPOINT.exec(text) ?? [];
   // The second host of `wss://a,b` must not become a TCP endpoint.
   if (scheme === undefined) throw usage('if one endpoint is a WebSocket URL, each must start with ws:// or wss://');
-  // Otherwise the text after an @ in the path would be taken for the host.
+  // Without this check, the text after an @ in the URL's path would be parsed as the host.
   if (user !== undefined && /[/?]/.test(user))
     throw usage('a WebSocket URL is ambiguous; write / and ? in a password as %2F and %3F, and @ in the path as %40');
   if (user !== undefined) logins.push(loginIn(user));
@@ -76,12 +85,12 @@ function webSocketUrlIn(text: string, logins: Login[]): string {
   throw usage(`a WebSocket URL is invalid; write ${scheme}host, ${scheme}host:port or ${scheme}host:port/path`);
 }
 
-/** Whether any of them begins with `keyvals://` or `wss://`: then all nodes are called with TLS. */
+/** Returns true if any endpoint starts with `keyvals://` or `wss://`. The client then uses TLS for all nodes. */
 export function asksForTls(given: Endpoint | readonly Endpoint[]): boolean {
   return [given].flat().some((one) => /(?:^|,)\s*(?:keyvals|wss):\/\//i.test(textOf(one)));
 }
 
-/** The endpoints in a text with commas. */
+/** Splits a comma-separated list of endpoints, leaving commas inside credentials intact. */
 export function splitEndpoints(text: string): string[] {
   return text.split(COMMA);
 }
@@ -104,7 +113,7 @@ function hostAndPortText({ host, port, ...others }: HostAndPort): string {
   if (other !== undefined) throw usage(`an endpoint in a list has only host and port, but this one has '${other}'`);
   if (host === undefined && port === undefined) throw usage('an endpoint in a list needs a host or a port');
   const name = host ?? DEFAULT_HOST;
-  // With a default port of 0, any other port was part of `host`.
+  // The default port is 0 here, so a non-zero port in the result must have been part of `host`.
   const address = typeof name === 'string' ? parseAddress(name, 0) : null;
   if (address === null || (address.port !== 0 && port !== undefined)) {
     // The value is not shown, because a URL given here may contain a password.
@@ -116,7 +125,7 @@ function hostAndPortText({ host, port, ...others }: HostAndPort): string {
   return formatAddress({ host: address.host, port: Number(port) });
 }
 
-/** What stands before the @. */
+/** Parses the credentials before the @ of a URL: `user`, `user:password` or `:secret`. */
 function loginIn(text: string): Login {
   const colon = text.indexOf(':');
   if (colon < 0) return { user: unescaped(text) };
@@ -128,7 +137,7 @@ function unescaped(text: string): string {
   try {
     return decodeURIComponent(text);
   } catch {
-    return text; // a % of its own
+    return text; // The text is not valid percent-encoding, so treat % as a literal character.
   }
 }
 

@@ -1,6 +1,6 @@
 /**
- * Writes that count only under a lock: the store compares the token itself, so that a holder from the past, however
- * long it slept, changes nothing.
+ * Validates the `fence` option, which makes a write conditional on holding a lock. The partition checks the fencing
+ * token when it applies the write, so a previous holder cannot modify data, however long it was paused.
  */
 
 import { shown } from '../../base/option-table.ts';
@@ -9,13 +9,22 @@ import { WriteFlag } from '../../protocol/write.ts';
 import type { Operation } from '../requests/operation.ts';
 import type { Key } from './key-buffer.ts';
 
-/** A lock and its token; a `Lock` is one. The lock's key and the key written share a partition: give both the same {tag}. */
+/**
+ * Identifies the lock that guards a write. A `Lock` can be used as a `Fence`. The lock's key and the written key must
+ * be in the same partition, so give both the same `{tag}`.
+ */
 export interface Fence {
+  /** The key of the lock. */
   readonly key: Key;
+  /** The fencing token with which the lock was granted. */
   readonly token: bigint;
 }
 
-/** The write counts only while the lock of `fence` is held under its token. @throws KeyvalError KV_USAGE */
+/**
+ * Makes the write conditional on the lock of `fence` still being held with its token. Does nothing if `fence` is
+ * undefined.
+ * @throws KeyvalError KV_USAGE if `fence` is invalid.
+ */
 export function guard(operation: Operation, fence: Fence | undefined): void {
   if (fence === undefined) return;
   const fault = faultOf(fence);
@@ -24,7 +33,7 @@ export function guard(operation: Operation, fence: Fence | undefined): void {
   operation.flags |= WriteFlag.fenced;
 }
 
-/** What is wrong with it, in words; null: nothing. */
+/** Returns an error message if `fence` is invalid, or null if it is valid. */
 function faultOf(fence: Fence): string | null {
   if (fence === null) return 'fence is null: tryLock gives that when somebody else holds the lock';
   if (typeof fence !== 'object') return `fence is a lock, or its { key, token }, not ${shown(fence)}`;
@@ -38,7 +47,10 @@ function faultOf(fence: Fence): string | null {
   return null;
 }
 
-/** The lock lies in another partition than the key, so that no replica could compare. */
+/**
+ * Creates the error for a fenced write whose lock is in a different partition than its key. No replica could check such
+ * a fence.
+ */
 export function fenceElsewhere(key: Key, fence: Fence): KeyvalError {
   const text =
     typeof key === 'string' && typeof fence.key === 'string'
@@ -47,7 +59,7 @@ export function fenceElsewhere(key: Key, fence: Fence): KeyvalError {
   return new KeyvalError('KV_FENCE_PARTITION', text);
 }
 
-/** `key` with the tag of the lock, which puts it where the lock is. */
+/** Returns `key` prefixed with the lock's hash tag, which places the key in the lock's partition. */
 function taggedLike(key: string, lock: string): string {
   const tag = /\{([^}]+)\}/.exec(lock)?.[1] ?? lock;
   return `{${tag}}${key.replace(/\{[^}]*\}/, '')}`;

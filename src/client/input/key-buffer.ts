@@ -1,9 +1,15 @@
-/** The key of the request being sent, as bytes. One buffer serves all requests: a key is used up before the next comes. */
+/**
+ * Validates keys and encodes them as bytes. One buffer serves all requests, because each key is consumed before the
+ * next is encoded.
+ */
 import { shown } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 
-/** A string is UTF-8 on the wire. 1 to 65,535 bytes. */
+/**
+ * A key of 1 to 65,535 bytes. A string is encoded as UTF-8. If the key contains a `{tag}`, only the tag determines its
+ * partition.
+ */
 export type Key = string | Uint8Array;
 
 const encoder = new TextEncoder();
@@ -12,7 +18,11 @@ export class KeyBuffer {
   readonly bytes: Uint8Array = new Uint8Array(KEY_BYTES_MAX + 1);
   length = 0;
 
-  /** @throws KeyvalError KV_BAD_KEY, KV_USAGE */
+  /**
+   * Encodes `key` into the buffer, replacing the previous key.
+   * @throws KeyvalError KV_BAD_KEY if the key is empty, too long or not valid Unicode; KV_USAGE if it has the wrong
+   *   type.
+   */
   set(key: Key): void {
     if (typeof key === 'string') this.length = this.#setText(key);
     else if (key instanceof Uint8Array) this.length = this.#setBytes(key);
@@ -47,7 +57,8 @@ export class KeyBuffer {
 }
 
 /**
- * Encoding a lone surrogate as UTF-8 yields U+FFFD, so such a key would collide with another one.
+ * Rejects a key that contains a lone surrogate. UTF-8 encoding would turn it into U+FFFD, so the key could collide with
+ * another.
  * @throws KeyvalError KV_BAD_KEY
  */
 export function requireWellFormed(key: string): void {
@@ -63,13 +74,16 @@ function tooLong(): KeyvalError {
   return new KeyvalError('KV_BAD_KEY', 'the key is too long; a key has 1 to 65,535 bytes');
 }
 
-/** What was given for a key is none. */
+/** Creates the error for a key argument that is neither a string nor a Uint8Array. */
 export function noKey(given: unknown): KeyvalError {
   const advice = Array.isArray(given) ? '; for several keys use getMany, deleteMany or batch' : '';
   return new KeyvalError('KV_USAGE', `a key is a string or a Uint8Array, not ${shown(given)}${advice}`);
 }
 
-/** The bytes of a key as a text of their own, for maps: each character stands for one byte. @throws KeyvalError KV_USAGE, KV_BAD_KEY */
+/**
+ * Returns the key's bytes as a Latin-1 string (one character per byte), for use as a `Map` key.
+ * @throws KeyvalError KV_USAGE if the key has the wrong type; KV_BAD_KEY if it contains a lone surrogate.
+ */
 export function keyText(key: Key): string {
   if (typeof key !== 'string' && !(key instanceof Uint8Array)) throw noKey(key);
   if (typeof key === 'string') requireWellFormed(key);

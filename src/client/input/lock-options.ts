@@ -1,4 +1,4 @@
-/** What `lock`, `tryLock`, `withLock` and `convert` take, checked and with its defaults. */
+/** Defines and validates the options of `lock`, `tryLock`, `withLock` and `convert`, and applies their defaults. */
 
 import { LockMode } from '../../base/lock-mode.ts';
 import { anything, flag, type Kinds, number, OptionTable, shown, text } from '../../base/option-table.ts';
@@ -26,65 +26,86 @@ const modes: {
 };
 
 /**
- * How a lock is held. `exclusive`: by one alone. `protected-read`, of which `read` is another name: by many, and nobody
- * writes.
- * `protected-write`: by one who writes, beside `concurrent-read`. `concurrent-write`: by many who write and know how.
- * `null`: a place in line, to be converted.
+ * The mode of a lock, which determines who else may hold the lock at the same time. Every mode is compatible with
+ * `null`.
+ *
+ * - `exclusive`: a single holder.
+ * - `protected-write`: a single writer, alongside `concurrent-read` holders.
+ * - `protected-read`, or its alias `read`: any number of readers and no writer.
+ * - `concurrent-write`: any number of writers that coordinate by other means, alongside `concurrent-read` holders.
+ * - `concurrent-read`: a reader that tolerates writers. It conflicts only with `exclusive`.
+ * - `null`: a placeholder that blocks no other holder and can be converted to another mode later.
  */
 export type LockModeName = keyof typeof modes;
 
-/** A mode as locks and listings say it: `read` is said as `protected-read`, which it is. */
+/** A lock mode as reported by locks and lock listings, where the alias `read` appears as `protected-read`. */
 export type FullLockModeName = Exclude<LockModeName, 'read'>;
 
 export const MODE_NAMES = Object.keys(modes) as readonly LockModeName[];
 
-/** The name of a mode by its number. */
+/** Returns the full name of a numeric lock mode. */
 export function modeName(mode: number): FullLockModeName {
   return MODE_NAMES.find((name) => modes[name] === mode && name !== 'read') as FullLockModeName;
 }
 
-/** @throws KeyvalError KV_USAGE */
+/**
+ * Returns the numeric lock mode for a name.
+ * @throws KeyvalError KV_USAGE if the name is unknown.
+ */
 export function modeOf(name: LockModeName): number {
   if (typeof name === 'string' && Object.hasOwn(modes, name)) return modes[name];
   if (name === null) throw new KeyvalError('KV_USAGE', "mode is null: the lock mode of that name is the string 'null'");
   throw new KeyvalError('KV_USAGE', `there is no lock mode ${shown(name)}; use ${MODE_NAMES.join(', ')}`);
 }
 
+/** The options of `Lock.convert`. They also apply when a lock is acquired. */
 export interface ConvertOptions extends RequestOptions {
   /**
    * How long to retry while the cluster cannot take the request, in milliseconds; default: the client's `timeoutMs`. It does
    * not limit the wait for a lock that another client holds: use `waitMs` for that.
    */
   readonly timeoutMs?: number;
-  /** Longest wait for the other holders, milliseconds. 0: try once. Default: until granted, or until `signal` aborts. */
+  /**
+   * The maximum time to wait for other holders, in milliseconds; 0 tries only once. By default, the request waits until
+   * the lock is granted or `signal` aborts.
+   */
   readonly waitMs?: number;
-  /** Bring the value of the key along, as `lock.value` and `lock.revision`; default true. */
+  /**
+   * Whether to fetch the key's value and revision along with the lock, as `lock.value` and `lock.revision`. The default
+   * is true.
+   */
   readonly fetch?: boolean;
 }
 
+/** The options of `lock`, `tryLock` and `withLock`. */
 export interface LockOptions extends ConvertOptions {
-  /** Default `exclusive`. */
+  /** The lock mode. The default is `exclusive`. */
   readonly mode?: LockModeName;
   /**
-   * The lease in milliseconds, from 100 to the nodes' `--max-lease`; default: the client's. When more than six other lengths are
-   * in use, the lock may share a session whose lease is longer, but less than twice as long.
+   * The lock's lease in milliseconds, from 100 to the nodes' `--max-lease`. The default is the client's `leaseMs`. If
+   * the client already uses six other lease lengths, the lease may be rounded up, to less than twice the requested
+   * length.
    */
   readonly leaseMs?: number;
   /**
-   * False: the lock ends with its lease, unless `lock.extend()` is called. Default true. Who runs under a lock that is not
-   * renewed, and asks for it again, says so as well (KV_USAGE).
+   * Whether the client renews the lease automatically. The default is true. With false, the lock expires after its
+   * lease unless you call `lock.extend()`. A nested call that re-acquires such a lock must also pass `renew: false`, or
+   * it fails with KV_USAGE.
    */
   readonly renew?: boolean;
   /**
-   * Lock-delay: when the holder is lost, the key stays locked this long on top, milliseconds up to 3,600,000; default 0.
+   * The lock-delay in milliseconds, at most 3,600,000: how long the key stays locked after the holder loses the lock
+   * without releasing it. This gives the holder's in-flight work time to finish. The default is 0.
    */
   readonly delayMs?: number;
-  /** Shown in listings of locks: what it is for. At most 255 bytes. */
+  /**
+   * A description of the lock's purpose, shown in lock listings. It may have at most 255 bytes and is empty by default.
+   */
   readonly label?: string;
 }
 
 const convertKinds: Kinds<ConvertOptions> = { ...requestKinds, waitMs: number, fetch: flag };
-/** `modeOf` looks at `mode`. */
+/** The table accepts any `mode`, because `modeOf` validates it. */
 const takeKinds: Kinds<Omit<LockOptions, keyof ConvertOptions>> = {
   mode: anything,
   leaseMs: number,
@@ -101,11 +122,13 @@ export const tryLockTable: OptionTable<Omit<LockOptions, 'waitMs'>> = new Option
 export const convertTable: OptionTable<ConvertOptions> = new OptionTable('convert', convertKinds);
 
 export interface WaitSettings {
-  /** 0: try once. Infinity: until it is granted or `signal` aborts. */
+  /**
+   * The maximum wait in milliseconds. 0 tries once, and Infinity waits until the lock is granted or `signal` aborts.
+   */
   readonly waitMs: number;
-  /** How long to go on trying while the cluster cannot take the request. */
+  /** How long to retry while the cluster cannot take the request, in milliseconds. */
   readonly timeoutMs: number;
-  /** The value of the key is to come with the grant (L8). */
+  /** True if the grant should include the value of the lock's key (L8). */
   readonly fetch: boolean;
   readonly signal: AbortSignal | undefined;
 }
@@ -125,7 +148,10 @@ interface Defaults {
   readonly leaseMs: number;
 }
 
-/** @throws KeyvalError KV_USAGE naming the option */
+/**
+ * Validates the options that control a lock wait and applies their defaults.
+ * @throws KeyvalError KV_USAGE if an option is out of range.
+ */
 export function waitSettings(options: ConvertOptions, defaults: Defaults): WaitSettings {
   const { waitMs = Number.POSITIVE_INFINITY, timeoutMs = defaults.timeoutMs, fetch = true, signal } = options;
   if (!(waitMs >= 0)) throw new KeyvalError('KV_USAGE', `waitMs must be 0 or more, not ${waitMs}`);
@@ -133,7 +159,10 @@ export function waitSettings(options: ConvertOptions, defaults: Defaults): WaitS
   return { waitMs, timeoutMs, fetch, signal };
 }
 
-/** @throws KeyvalError KV_USAGE naming the option */
+/**
+ * Validates the options of a lock request and applies their defaults.
+ * @throws KeyvalError KV_USAGE if an option is invalid.
+ */
 export function lockSettings(options: LockOptions, defaults: Defaults): LockSettings {
   const { mode = 'exclusive', leaseMs = defaults.leaseMs, renew = true, delayMs = 0, label = '' } = options;
   if (!Number.isInteger(delayMs) || delayMs < 0 || delayMs > LOCK_DELAY_MS_MAX)
@@ -151,7 +180,10 @@ export function lockSettings(options: LockOptions, defaults: Defaults): LockSett
   };
 }
 
-/** @throws KeyvalError KV_USAGE */
+/**
+ * Validates a lease length and returns it.
+ * @throws KeyvalError KV_USAGE if it is not an integer in the allowed range.
+ */
 export function mustBeLease(leaseMs: number): number {
   if (Number.isInteger(leaseMs) && leaseMs >= LEASE_MS_MIN && leaseMs <= LEASE_MS_MAX) return leaseMs;
   const limit = leaseMs > LEASE_MS_MAX ? "; the nodes' --max-lease may set a lower limit" : '';

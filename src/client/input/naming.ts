@@ -1,13 +1,18 @@
-/** Errors name their key: a caller with a hundred requests under way cannot tell otherwise. */
+/**
+ * Adds the key to error messages, so that a caller with many requests in flight can identify the request that failed.
+ */
 import { printable } from '../../base/printable.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { Key } from './key-buffer.ts';
 
-/** Of longer keys the first characters are told. */
+/** The maximum number of characters of a key that an error message shows. */
 const SHOWN_MAX = 64;
 const utf8 = new TextDecoder('utf-8', { fatal: true });
 
-/** The same error, with the key in its text, unless it is named there already. */
+/**
+ * Returns a copy of `error` with the key appended to its message, or `error` itself if the message already contains the
+ * key.
+ */
 export function naming(error: KeyvalError, key: Key): KeyvalError {
   const name = nameOf(key);
   if (name === '' || error.message.includes(name)) return error;
@@ -20,7 +25,10 @@ export function naming(error: KeyvalError, key: Key): KeyvalError {
   );
 }
 
-/** A key for people, on one line; empty for what is none. */
+/**
+ * Formats a key for a one-line message: quoted if it is text, in hexadecimal otherwise. Returns '' for an empty key or
+ * a non-key.
+ */
 export function nameOf(key: Key): string {
   if (typeof key === 'string') return key === '' ? '' : quoted(key);
   if (!(key instanceof Uint8Array) || key.length === 0) return '';

@@ -1,12 +1,16 @@
-/** The option `nearCache` of `connect`, checked and with its defaults. */
+/** Validates the `nearCache` option of `connect` and applies its defaults. */
 import { number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { mustFit } from './request-options.ts';
 
+/** The limits of the near cache, which caches frequently read keys inside the client's process. */
 export interface NearCacheOptions {
-  /** Most keys in it, up to 1,000,000; default 10,000. Keys and values take at most 64 MiB. */
+  /** The maximum number of cached keys, up to 1,000,000. The default is 10,000. The cache also never exceeds 64 MiB. */
   readonly keys?: number;
-  /** How old a value may get, in whole milliseconds. Default, and at most: the nodes' --hot-copy. */
+  /**
+   * The maximum age of a cached value, in milliseconds. The nodes' `--hot-copy` setting is both the default and the
+   * upper limit.
+   */
   readonly maxAgeMs?: number;
 }
 
@@ -15,7 +19,10 @@ export type NearCacheSettings = Required<NearCacheOptions>;
 const KEYS_MAX = 1_000_000;
 const table: OptionTable<NearCacheOptions> = new OptionTable('connect, nearCache', { keys: number, maxAgeMs: number });
 
-/** @throws KeyvalError KV_USAGE */
+/**
+ * Returns the near cache settings, or null if the cache is disabled.
+ * @throws KeyvalError KV_USAGE if an option is invalid.
+ */
 export function nearCacheOf(given: boolean | NearCacheOptions = false): NearCacheSettings | null {
   if (given === false) return null;
   const options = given === true ? {} : given;

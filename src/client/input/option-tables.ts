@@ -1,4 +1,6 @@
-/** What each method of a client and of a lock takes, by its name. */
+/**
+ * The options that each method of `Client` and `Lock` accepts, and their types. Each table is named after its method.
+ */
 import { anything, bigint, flag, type Kinds, number, OptionTable } from '../../base/option-table.ts';
 import {
   type DeleteOptions,
@@ -15,7 +17,7 @@ import {
 
 const changeKinds: Kinds<Omit<DeleteOptions, 'fence'>> = { ...requestKinds, ifRevision: bigint };
 const storeKinds: Kinds<Omit<PutOptions, 'fence'>> = { ...changeKinds, ttlMs: number, ifAbsent: flag };
-/** `guard` looks at it. */
+/** The tables accept any `fence`, because fence.ts validates it with more specific messages. */
 const fence = anything;
 
 export const get: OptionTable<ReadOptions> = new OptionTable('get', readKinds);
@@ -45,7 +47,10 @@ export const status: OptionTable<RequestOptions> = requestTable('status');
 export const admin: OptionTable<RequestOptions> = requestTable('admin');
 export const connections: OptionTable<RequestOptions> = requestTable('connections');
 
-/** Of the key of a lock, whose token guards what is written. */
+/**
+ * The tables for `lock.get`, `lock.put` and `lock.delete` have no `fence` option, because the lock itself fences its
+ * writes.
+ */
 export const lockGet: OptionTable<ReadOptions> = new OptionTable('lock.get', readKinds);
 export const lockPut: OptionTable<Omit<PutOptions, 'fence'>> = new OptionTable('lock.put', storeKinds);
 export const lockRemove: OptionTable<Omit<DeleteOptions, 'fence'>> = new OptionTable('lock.delete', changeKinds);

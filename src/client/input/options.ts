@@ -1,4 +1,4 @@
-/** What `connect` takes, checked and with its defaults. */
+/** Defines and validates the options of `connect`, and applies their defaults. */
 import { isWebSocketEndpoint } from '../../base/endpoint.ts';
 import { anything, bytes, flag, type Kind, number, OptionTable, signal, text } from '../../base/option-table.ts';
 import type { TlsSettings } from '../../base/ports.ts';
@@ -14,70 +14,105 @@ import { type TlsOptions, tlsSettingsOf } from './tls-options.ts';
 import { type UserLogin, userLoginOf } from './user-login.ts';
 
 /**
- * `strict`: the latest, whatever clocks do; costs a round between the nodes. `lease`: the latest, as long as clocks run
- * evenly. `stale`: what some replica holds, possibly old; any node that is connected is asked, and answers even while the
- * primary does not. `cached`: as `lease`, or from a copy of a popular key that is no older than the nodes' --hot-copy.
- * Of these two `getEntry` tells how old the value may be. Scans ask the primary all the same.
+ * The consistency level of a read.
+ *
+ * - `strict`: returns the latest value without relying on clocks, at the cost of a round trip between the nodes.
+ * - `lease`: returns the latest value, provided that the nodes' clocks run at about the same rate.
+ * - `cached`: like `lease`, but a hot key may be served from a cached copy that is no older than the nodes'
+ *   `--hot-copy`.
+ * - `stale`: returns the possibly outdated value of any connected replica, even while the primary is unavailable.
+ *
+ * For `cached` and `stale` reads, `getEntry` reports how old the value may be. Scans always read from the primary.
  */
 export type ReadMode = 'strict' | 'lease' | 'cached' | 'stale';
 
 export const USUAL_LEASE_MS = 10_000;
 
+/** Selects which threads renew lock leases. See {@link ConnectOptions.renewal}. */
 export type RenewalMode = 'thread' | 'main';
 
+/** The options of `connect`. An unknown option or a value of the wrong type is rejected with KV_USAGE. */
 export interface ConnectOptions<V = string> {
-  /** How values become bytes: `string` (UTF-8, the default), `buffer`, `json`, or your own. */
+  /**
+   * How values are converted to and from bytes: `string` (UTF-8, the default), `buffer`, `json`, or a custom {@link
+   * Codec}.
+   */
   readonly codec?: 'string' | 'buffer' | 'json' | Codec<V>;
-  /** Deadline of a request in milliseconds; default 5000. */
+  /**
+   * The default timeout of each request, in milliseconds. The default is 5000. It does not limit the wait for a busy
+   * lock.
+   */
   readonly timeoutMs?: number;
-  /** How long `connect` waits for the first node; default 5000. */
+  /** How long `connect` waits for the first node to accept the connection, in milliseconds. The default is 5000. */
   readonly connectTimeoutMs?: number;
   /**
-   * Lease of the session, and so of its locks, in milliseconds: from 100 to the nodes' `--max-lease`, which is at most 60,000.
-   * The default is 10,000, or `--max-lease` if that is lower. The lease is renewed after a third of it.
+   * The lease of the client's session, and thus of its locks, in milliseconds: from 100 to the nodes' `--max-lease`,
+   * which is at most 60,000. The default is 10,000, or `--max-lease` if that is lower. The client renews the lease when
+   * a third of it has elapsed.
    */
   readonly leaseMs?: number;
   /**
-   * Who renews the leases of a client that holds locks. `thread` (the default): while the main thread is busy, a worker thread
-   * with connections of its own. `main`: the main thread alone; locks are lost when it is busy for a lease.
+   * Which threads renew the leases of held locks. With `thread` (the default), a worker thread with its own connections
+   * takes over while the main thread is busy. With `main`, only the main thread renews, so locks are lost if it is
+   * blocked for a full lease.
    */
   readonly renewal?: RenewalMode;
   /**
-   * With `renewal: 'thread'`: a main thread that has not come round to anything for this long, in milliseconds, counts as hung,
-   * and its locks as lost. Default: half the lease; 100 at least. More than the lease will do; Infinity: never.
+   * How long the main thread's event loop may be blocked before the client treats the process as hung and gives up its
+   * locks, in milliseconds. It applies only with `renewal: 'thread'`. The default is half the lease, and the minimum is
+   * 100. The value may exceed the lease, and Infinity disables the check.
    */
   readonly hangBudgetMs?: number;
   /**
-   * Whether locks are free at once when the program ends, instead of after a lease. `'exit'` (the default): when it ends by
-   * itself, by
-   * `process.exit()` or an error that nobody catches. `true`: also when SIGTERM, SIGINT or SIGHUP ends it; a program that handles
-   * the signal itself is left to do so. `false`: never.
+   * Whether locks are released immediately when the process exits, instead of when their lease expires.
+   *
+   * - `'exit'` (the default): release them on a normal exit, on `process.exit()` and on an uncaught error.
+   * - `true`: also release them on SIGTERM, SIGINT and SIGHUP, unless the program handles the signal itself.
+   * - `false`: never release them on exit.
    */
   readonly releaseOnExit?: boolean | 'exit';
-  /** How fresh what is read must be; default: as the nodes were told (--reads), with `nearCache` `cached`. */
+  /**
+   * The default consistency level of reads. If unset, it is `cached` when `nearCache` is on, and otherwise the nodes'
+   * `--reads`.
+   */
   readonly reads?: ReadMode;
-  /** Keeps copies of keys that are read again and again in this process, for `cached` reads; default false. */
+  /** Caches frequently read keys in this process and serves `cached` reads from that cache. The default is false. */
   readonly nearCache?: boolean | NearCacheOptions;
-  /** TLS to all nodes, whose certificates are always verified. Default: true with `keyvals://` or `wss://`. */
+  /**
+   * Uses TLS for all connections. The nodes' certificates are always verified. The default is true for `keyvals://` and
+   * `wss://` endpoints, and false otherwise.
+   */
   readonly tls?: boolean | TlsOptions;
   /**
    * Whether the client also dials the addresses that the nodes advertise; default true, or false with WebSocket endpoints.
    * With `false` it only dials the given endpoints, and the nodes there relay its connections to the other nodes.
    */
   readonly directRouting?: boolean;
-  /** Name of the cluster; default `keyval`. */
+  /** The name of the cluster, which must match the nodes' `--cluster`. The default is `keyval`. */
   readonly cluster?: string;
-  /** Shared secret, when the nodes have one (--secret-file); before one that stands in a URL. */
+  /**
+   * The cluster's shared secret, required if the nodes run with `--secret-file`. It takes precedence over a secret in
+   * the URL.
+   */
   readonly secret?: string | Uint8Array;
-  /** User to log in as, when the nodes have --users; before one that stands in a URL, and before any secret. */
+  /**
+   * The user to log in as, if the nodes run with `--users`. It takes precedence over a user in the URL and over any
+   * secret.
+   */
   readonly user?: string;
-  /** Its password. It is proven, never sent. */
+  /** The user's password. The client proves that it knows the password without sending it. */
   readonly password?: string;
-  /** Shown in listings of sessions, and votes in elections; default: host name and process id. */
+  /**
+   * The client's name, which identifies it in session and lock listings and as a voter in elections. The default is
+   * `hostname:pid`.
+   */
   readonly name?: string;
-  /** Errors tell where in the program the call was made. Costs some microseconds a call; default false. */
+  /**
+   * Adds the application's call site to the stack trace of errors, at a cost of a few microseconds per call. The
+   * default is false.
+   */
   readonly traceCalls?: boolean;
-  /** Ends `connect`. */
+  /** Aborts the connection attempt. It has no effect after `connect` has resolved. */
   readonly signal?: AbortSignal;
 }
 
@@ -106,7 +141,7 @@ const connectTable: OptionTable<ConnectOptions<never>> = new OptionTable('connec
   cluster: text,
   secret: bytes,
   user: text,
-  password: anything, // a complaint from this table would show it
+  password: anything, // Validated separately, because an error from this table would reveal the value.
   name: text,
   traceCalls: flag,
   signal,
@@ -123,7 +158,7 @@ export interface ClientSettings<V> {
   readonly renewal: RenewalMode;
   readonly hangBudgetMs: number;
   readonly releaseOnExit: boolean | 'exit';
-  /** `ReadsFlag` of every read that does not say otherwise. */
+  /** The `ReadsFlag` for reads that do not specify a consistency level. */
   readonly readFlags: number;
   readonly nearCache: NearCacheSettings | null;
   readonly tls: TlsSettings | null;
@@ -132,15 +167,18 @@ export interface ClientSettings<V> {
   readonly secret: Uint8Array | null;
   readonly user: UserLogin | null;
   readonly name: string;
-  /** The caller has given the name. */
+  /** True if the caller specified `name`, false if it is the default. */
   readonly isNamed: boolean;
   readonly traceCalls: boolean;
 }
 
-/** Less would take a few late timers for a hang. */
+/** With a smaller budget, a few late timers would be mistaken for a hung main thread. */
 const HANG_BUDGET_MS_MIN = 100;
 
-/** @throws KeyvalError KV_USAGE naming the option */
+/**
+ * Validates the arguments of `connect` and returns the client's settings with all defaults applied.
+ * @throws KeyvalError KV_USAGE if an endpoint or option is invalid.
+ */
 export function clientSettings<V>(
   endpoints: Endpoint | readonly Endpoint[],
   options: ConnectOptions<V>,
@@ -183,7 +221,10 @@ function codecOf<V>(codec: ConnectOptions<V>['codec']): Codec<V> {
   return named[name] as Codec<unknown> as Codec<V>;
 }
 
-/** @throws KeyvalError KV_USAGE */
+/**
+ * Returns the request flags for a read consistency level, or `otherwise` if `reads` is undefined.
+ * @throws KeyvalError KV_USAGE if the level is unknown.
+ */
 export function readFlagsOf(reads: ReadMode | undefined, otherwise: number): number {
   switch (reads) {
     case undefined:
@@ -208,7 +249,10 @@ function usualHangBudget(leaseMs: number): number {
   return Math.max(leaseMs / 2, HANG_BUDGET_MS_MIN);
 }
 
-/** The same for another lease: what follows from the lease follows. */
+/**
+ * Returns a copy of the settings with another lease. A `hangBudgetMs` that has its default value is recomputed for that
+ * lease.
+ */
 export function withLease<V>(settings: ClientSettings<V>, leaseMs: number): ClientSettings<V> {
   const isUsual = settings.hangBudgetMs === usualHangBudget(settings.leaseMs);
   return { ...settings, leaseMs, hangBudgetMs: isUsual ? usualHangBudget(leaseMs) : settings.hangBudgetMs };

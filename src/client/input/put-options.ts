@@ -3,7 +3,10 @@ import type { OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { PutOptions } from './request-options.ts';
 
-/** What to write instead of each Redis option, by its upper-case name. `expiration` and `condition` come from node-redis. */
+/**
+ * Maps each upper-cased Redis SET option to its keyval equivalent. `expiration` and `condition` are option names of
+ * node-redis.
+ */
 const REPLACEMENTS: ReadonlyMap<string, string> = new Map([
   ['EX', '{ ttlMs: seconds * 1000 }'],
   ['PX', '{ ttlMs: milliseconds }'],

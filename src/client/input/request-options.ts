@@ -1,53 +1,78 @@
-/** What requests take besides keys and values. It is looked at before anything is done: see `OptionTable`. */
+/** Defines the options of client requests. They are validated against an `OptionTable` before a request is sent. */
 import { anything, type Kinds, number, type OptionTable, signal } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { Fence } from './fence.ts';
 import type { ReadMode } from './options.ts';
 
+/** The options that every request accepts. */
 export interface RequestOptions {
-  /** Milliseconds until the request fails; default: the client's `timeoutMs` (5000). */
+  /** The timeout of the request in milliseconds, including retries. The default is the client's `timeoutMs` (5000). */
   readonly timeoutMs?: number;
-  /** Ends the wait for the answer. A write that was sent may still take effect: KV_AMBIGUOUS. */
+  /**
+   * Aborts the request with KV_ABORTED. A write that was already sent may still take effect, so it fails with
+   * KV_AMBIGUOUS instead.
+   */
   readonly signal?: AbortSignal;
 }
 
+/** The options of reads such as `get`, `getEntry` and `getMany`. */
 export interface ReadOptions extends RequestOptions {
-  /** How fresh the answer must be; default: the client's `reads`. */
+  /** The consistency level of this read. The default is the client's `reads` option. */
   readonly reads?: ReadMode;
 }
 
+/** The options that every write accepts. */
 export interface WriteOptions extends RequestOptions {
-  /** Only while this lock is held under this token; a `Lock` will do. Refused with KV_FENCED. */
+  /**
+   * Applies the write only while this lock is still held with this fencing token; otherwise the write fails with
+   * KV_FENCED. Pass a `Lock` or `{ key, token }`. By default, a write ignores locks.
+   */
   readonly fence?: Fence;
 }
 
+/** The options of `incr`. */
 export interface IncrementOptions extends WriteOptions {
-  /** Milliseconds the key lives when this call makes it; one that is there keeps its time. */
+  /**
+   * The TTL in milliseconds if this call creates the key; by default, the key does not expire. An existing key keeps
+   * its TTL.
+   */
   readonly ttlMs?: number;
 }
 
+/** The options of `delete`. */
 export interface DeleteOptions extends WriteOptions {
-  /** Only if the key has this revision. */
+  /** Applies the write only if the key has this revision; otherwise the write fails with KV_CONFLICT. */
   readonly ifRevision?: bigint;
 }
 
+/** The options of `expire` and `touch`. */
 export type ExpireOptions = DeleteOptions;
 
+/** The options of `cas`. */
 export interface SwapOptions extends WriteOptions {
-  /** Milliseconds the key lives; default: until it is deleted. */
+  /** The key's time to live, in milliseconds. By default, the key does not expire. */
   readonly ttlMs?: number;
 }
 
+/** The options of `put` and `set`. */
 export interface PutOptions extends WriteOptions {
-  /** Milliseconds the key lives; default: until it is deleted. */
+  /** The key's time to live, in milliseconds. By default, the key does not expire. */
   readonly ttlMs?: number;
-  /** Only if the key has this revision; 0n: only if it is absent. */
+  /**
+   * Writes only if the key has this revision, where 0n means that the key does not exist; otherwise the write fails
+   * with KV_CONFLICT.
+   */
   readonly ifRevision?: bigint;
-  /** Only if the key is absent. */
+  /**
+   * If true, writes only if the key does not exist; otherwise the write fails with KV_CONFLICT. The default is false.
+   */
   readonly ifAbsent?: boolean;
 }
 
-/** @throws KeyvalError KV_USAGE naming the option that `table` does not know, or whose value is of another kind */
+/**
+ * Validates an options object against the table of accepted options.
+ * @throws KeyvalError KV_USAGE if an option is unknown or has the wrong type.
+ */
 export function mustFit<T extends object>(table: OptionTable<T>, options: T | undefined): void {
   if (options === undefined) return;
   const fault = table.fault(options);
@@ -55,5 +80,5 @@ export function mustFit<T extends object>(table: OptionTable<T>, options: T | un
 }
 
 export const requestKinds: Kinds<RequestOptions> = { timeoutMs: number, signal };
-/** `readFlagsOf` looks at `reads`. */
+/** The option types of reads. Any `reads` value is accepted here, because `readFlagsOf` validates it. */
 export const readKinds: Kinds<ReadOptions> = { ...requestKinds, reads: anything };

@@ -1,7 +1,13 @@
-/** How objects of the client, whose fields are private, show themselves to `console.log`. */
+/**
+ * Customizes how `console.log` and `util.inspect` print client objects, whose private fields would otherwise be
+ * invisible.
+ */
 import { type InspectOptions, inspect } from 'node:util';
 
-/** Objects of the class `type` show `facts`. */
+/**
+ * Makes `util.inspect` print instances of `type` as the class name followed by the properties that the callback
+ * returns.
+ */
 export function showAs<T extends object>(
   type: { readonly name: string; readonly prototype: T },
   facts: (shown: T) => object,

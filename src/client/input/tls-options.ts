@@ -1,19 +1,32 @@
-/** The option `tls` of `connect`. No message shows a value of it: one may be a private key. */
+/**
+ * Validates the `tls` option of `connect`. Error messages never include its values, because they may contain a private
+ * key.
+ */
 import { resolve } from 'node:path';
 import { bytes, OptionTable, text } from '../../base/option-table.ts';
 import type { TlsSettings, TlsTexts } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 
-/** Each in PEM form, or as the path of a file that is read again for every new connection. */
+/**
+ * The client's TLS certificates and key. Give each one either as PEM data or as the path of a PEM file. Files are read
+ * again for every new connection.
+ */
 export interface TlsOptions {
-  /** Authorities that sign the nodes' certificates; default: those that Node.js trusts. */
+  /**
+   * The CA certificates that the nodes' certificates are verified against. The default is the set that Node.js trusts.
+   */
   readonly ca?: string | Uint8Array | undefined;
+  /** The path of a file with the CA certificates, as an alternative to `ca`. */
   readonly caFile?: string | undefined;
-  /** A client certificate, whose common name is a user's; default none. */
+  /**
+   * A client certificate whose common name is the user to log in as. By default, the client presents no certificate.
+   */
   readonly cert?: string | Uint8Array | undefined;
+  /** The path of a file with the client certificate, as an alternative to `cert`. */
   readonly certFile?: string | undefined;
-  /** Its private key. */
+  /** The private key of the client certificate. */
   readonly key?: string | Uint8Array | undefined;
+  /** The path of a file with the private key, as an alternative to `key`. */
   readonly keyFile?: string | undefined;
 }
 
@@ -26,7 +39,11 @@ const table: OptionTable<TlsOptions> = new OptionTable('connect: tls', {
   keyFile: text,
 });
 
-/** `isAsked`: an endpoint begins with `keyvals://` or `wss://`. Null: no TLS. @throws KeyvalError KV_USAGE */
+/**
+ * Returns the TLS settings, or null if TLS is off. `isAsked` is true if an endpoint starts with `keyvals://` or
+ * `wss://`.
+ * @throws KeyvalError KV_USAGE if the option is invalid or contradicts the URL scheme.
+ */
 export function tlsSettingsOf(given: boolean | TlsOptions | undefined, isAsked: boolean): TlsSettings | null {
   const tls = given === undefined ? isAsked : given;
   if (tls === false && isAsked)

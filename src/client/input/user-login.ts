@@ -1,16 +1,22 @@
-/** Name and password of a client, from its options or its URL. No message shows either: they may have been mixed up. */
+/**
+ * Validates the user name and password from the client's options or URL. Error messages include neither, because the
+ * caller may have swapped them.
+ */
 import { KeyvalError } from '../../errors.ts';
 import { PASSWORD_BYTES_MAX, passwordBytes, USER_NAME_FORM, USER_NAME_RULE } from '../../protocol/password-proofs.ts';
 
-/** Plain data: the renewal thread gets a copy. */
+/** A user's credentials. They must be plain data, because they are copied to the lock renewal thread. */
 export interface UserLogin {
   readonly name: string;
   readonly password: Uint8Array;
-  /** By salt, hexadecimal: what scrypt has made of the password. */
+  /** Caches the scrypt hash of the password for each salt, keyed by the salt in hexadecimal. */
   readonly stretched: Map<string, Uint8Array>;
 }
 
-/** Null: neither is given. @throws KeyvalError KV_USAGE */
+/**
+ * Returns the credentials, or null if neither a user name nor a password is given.
+ * @throws KeyvalError KV_USAGE if only one of them is given, or if either is invalid.
+ */
 export function userLoginOf(name: string | undefined, given: unknown): UserLogin | null {
   if (name === undefined && given === undefined) return null;
   if (name === undefined) throw usage('a password is given without a user; name one with --user (or the option user)');
@@ -23,7 +29,10 @@ export function userLoginOf(name: string | undefined, given: unknown): UserLogin
   return { name, password: passwordBytes(mustBePassword(given)), stretched: new Map() };
 }
 
-/** @throws KeyvalError KV_USAGE */
+/**
+ * Validates a password and returns it.
+ * @throws KeyvalError KV_USAGE if it is not a string, or is empty, too long or not valid Unicode.
+ */
 export function mustBePassword(given: unknown): string {
   if (typeof given === 'string' && !given.isWellFormed())
     throw usage('the password contains a lone surrogate, which UTF-8 cannot encode');

@@ -1,4 +1,4 @@
-/** Values, times to live and summands, on their way to a node. */
+/** Validates and encodes the values, TTLs and increments of write requests. */
 import { shown } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
@@ -8,7 +8,10 @@ import { naming } from './naming.ts';
 
 const SPAN_MS_MAX: number = 2 ** 47;
 
-/** @throws KeyvalError KV_TOO_LARGE, and whatever the codec throws */
+/**
+ * Encodes a value with the codec. Errors from the codec are propagated.
+ * @throws KeyvalError KV_TOO_LARGE if the encoded value exceeds the size limit.
+ */
 export function encodeValue<V>(codec: Codec<V>, value: V, key: Key): Uint8Array {
   const bytes = encoded(codec, value, key);
   if (bytes.length <= VALUE_BYTES_MAX) return bytes;
@@ -23,7 +26,10 @@ function encoded<V>(codec: Codec<V>, value: V, key: Key): Uint8Array {
   }
 }
 
-/** @throws KeyvalError KV_USAGE */
+/**
+ * Encodes the amount of an `incr` as a big-endian signed 64-bit integer.
+ * @throws KeyvalError KV_USAGE if the amount is not an integer or is out of range.
+ */
 export function encodeSummand(by: bigint | number): Uint8Array {
   if (typeof by !== 'bigint' && !Number.isSafeInteger(by))
     throw new KeyvalError('KV_USAGE', `incr adds whole numbers, not ${shown(by)}`);
@@ -34,7 +40,10 @@ export function encodeSummand(by: bigint | number): Uint8Array {
   return bytes;
 }
 
-/** Milliseconds to live; 0: for ever. @throws KeyvalError KV_USAGE */
+/**
+ * Converts the `ttlMs` option to its wire value: whole milliseconds, or 0 if the key does not expire.
+ * @throws KeyvalError KV_USAGE if the TTL is out of range.
+ */
 export function spanOf(ttlMs: number | undefined): number {
   if (ttlMs === undefined || ttlMs === Number.POSITIVE_INFINITY) return 0;
   if (!(ttlMs > 0) || ttlMs > SPAN_MS_MAX)
