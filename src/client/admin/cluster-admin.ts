@@ -1,4 +1,4 @@
-/** What operators ask about the cluster, and of it: any node answers from its copy of the cluster map. */
+/** The cluster administration API. Any node can answer its queries from its own copy of the cluster map. */
 import { pushAll } from '../../base/arrays.ts';
 import { anything, flag, OptionTable, text } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -32,7 +32,7 @@ import {
 } from './lock-admin.ts';
 import { obstacleSeen, type SeenNode } from './recovery-check.ts';
 
-/** What one node says, or why it says nothing. */
+/** One node's view of the cluster (`answer`), or the `error` that prevented the node at `endpoint` from replying. */
 export type ClusterView =
   | { readonly endpoint: string; readonly answer: StatusAnswer }
   | { readonly endpoint: string; readonly error: KeyvalError };
@@ -42,10 +42,11 @@ interface Answered<T> {
   readonly by: NodeLink;
 }
 
+/** The filters of {@link ClusterAdmin.partitions}. By default, all partitions are returned. */
 export interface PartitionsOptions {
-  /** Only those that the node at this address keeps, or is to keep. */
+  /** Returns only the partitions that the node at this address hosts or is assigned to host. */
   readonly of?: string;
-  /** Only those whose every copy is gone. */
+  /** If true, returns only the partitions that have lost all of their replicas. */
   readonly lost?: boolean;
 }
 
@@ -60,14 +61,24 @@ const settingsTable: OptionTable<SettingsChange> = new OptionTable('changeSettin
   ttlDowntime: text,
 });
 
+/** The options of {@link ClusterAdmin.removeMember}. */
 export interface RemovalOptions {
-  /** Address of the member that is to take over what it keeps, where that is possible. */
+  /**
+   * The address of the member that should take over the removed member's partitions where possible. By default, the
+   * cluster chooses.
+   */
   readonly to?: string;
-  /** It is down for good: it goes at once. Refused where it alone holds something. */
+  /**
+   * Declares the member permanently down, so that it is removed immediately. The request is rejected if the member
+   * holds the only copy of a partition. The default is false.
+   */
   readonly isLost?: boolean;
-  /** With `isLost`: also where it alone holds something, which is lost then. */
+  /**
+   * With `isLost`, removes the member even if it holds the only copy of a partition, whose data is then lost. The
+   * default is false.
+   */
   readonly mayLose?: boolean;
-  /** It is to stay after all. */
+  /** If true, cancels a pending removal of the member. The default is false. */
   readonly stays?: boolean;
 }
 
@@ -78,16 +89,34 @@ const removalTable: OptionTable<RemovalOptions> = new OptionTable('removeMember'
   stays: flag,
 });
 
+/** The options of {@link ClusterAdmin.loadFromStore}. */
 export interface StoreLoadOptions {
-  /** Also where the best copy is old, damaged or missing: what it lacks is given up. */
+  /**
+   * Loads a partition even if its best stored copy is outdated, damaged or missing, and accepts the data loss. The
+   * default is false.
+   */
   readonly acceptsLoss?: boolean;
 }
 
 const storeLoadTable: OptionTable<StoreLoadOptions> = new OptionTable('loadFromStore', { acceptsLoss: flag });
 
-/** A proposal shows in every member's cluster map about so soon. */
+/**
+ * The interval for polling whether a change was applied. A change takes about this long to reach every member's cluster
+ * map.
+ */
 const SETTLE_MS = 50;
 
+/**
+ * Inspects and manages the members, partitions, settings and locks of a cluster. Get an instance from `Client.admin()`.
+ * Besides the errors that each method lists, a request can fail with KV_UNREACHABLE, KV_DEADLINE, KV_ABORTED or
+ * KV_FORBIDDEN.
+ * @example
+ * ```ts
+ * const admin = kv.admin();
+ * const lost = await admin.partitions({ lost: true });
+ * console.log(`${lost.length} partitions have lost all replicas`);
+ * ```
+ */
 export class ClusterAdmin {
   readonly #dispatcher: Dispatcher;
   readonly #bounds: () => Bounds;
@@ -99,14 +128,24 @@ export class ClusterAdmin {
     this.#bounds = bounds;
   }
 
-  /** @internal One that asks this node what any could answer. */
+  /** @internal Returns a `ClusterAdmin` that queries the node at `endpoint` wherever any node could answer. */
   at(endpoint: string): ClusterAdmin {
     const admin = new ClusterAdmin(this.#dispatcher, this.#bounds);
     admin.#chosen = this.#links.find((link) => link.endpoint === endpoint);
     return admin;
   }
 
-  /** What every node says: they may differ while some cannot reach the others. */
+  /**
+   * Returns each node's view of the cluster. The views can differ during a network partition. A node that does not
+   * reply is listed with its error.
+   * @throws KeyvalError KV_ABORTED if the signal aborts.
+   * @example
+   * ```ts
+   * for (const view of await kv.admin().views()) {
+   *   console.log(view.endpoint, 'answer' in view ? view.answer.node.commander : view.error.code);
+   * }
+   * ```
+   */
   views(): Promise<ClusterView[]> {
     return Promise.all(this.#links.map((link) => this.#viewOf(link)));
   }
@@ -122,10 +161,27 @@ export class ClusterAdmin {
     }
   }
 
+  /**
+   * Returns the members of the cluster, oldest first, with their roles, health and partition counts.
+   * @throws KeyvalError KV_NO_QUORUM before the cluster is bootstrapped.
+   * @example
+   * ```ts
+   * const { members } = await kv.admin().members();
+   * for (const { address, health } of members) console.log(address, health);
+   * ```
+   */
   async members(): Promise<MembersAnswer> {
     return (await this.#askAny<MembersAnswer>(this.#anyLink(), { command: 'members' })).answer;
   }
 
+  /**
+   * Returns the replication state, primary and replicas of each partition that matches the filters.
+   * @throws KeyvalError KV_USAGE if an option is invalid; KV_NO_QUORUM before the cluster is bootstrapped.
+   * @example
+   * ```ts
+   * for (const { partition, state, primary } of await kv.admin().partitions()) console.log(partition, state, primary);
+   * ```
+   */
   async partitions(options: PartitionsOptions = {}): Promise<PartitionFacts[]> {
     mustFit(partitionsTable, options);
     let link = this.#anyLink();
@@ -143,7 +199,17 @@ export class ClusterAdmin {
     return found;
   }
 
-  /** Asks the present primary, as the routing table has it. @throws KeyvalError KV_USAGE, KV_NO_QUORUM */
+  /**
+   * Starts moving the primary role of a partition to the replica at the address `to`, or to one that the current
+   * primary chooses. It resolves when the handover has started; {@link ClusterAdmin.partitions} shows when it is
+   * complete.
+   * @throws KeyvalError KV_USAGE if the partition or the target is invalid; KV_NO_QUORUM if the handover is not
+   *   possible now.
+   * @example
+   * ```ts
+   * const { from, to } = await kv.admin().transfer(3, '10.0.0.2:6234');
+   * ```
+   */
   transfer(partition: number, to?: string): Promise<TransferAnswer> {
     const { router } = this.#dispatcher;
     const primary = router.known ? router.linkOf(partition) : null;
@@ -155,8 +221,13 @@ export class ClusterAdmin {
   }
 
   /**
-   * Changes settings of the cluster; resolves when they count.
-   * @throws KeyvalError KV_USAGE, KV_VERSION while a member is older than this, KV_AMBIGUOUS when it does not show in time
+   * Changes cluster-wide settings and resolves when they are in effect. Settings that `change` omits keep their values.
+   * @throws KeyvalError KV_USAGE if a setting is invalid; KV_VERSION if a member is too old to support it; KV_AMBIGUOUS
+   *   if the change was proposed but not confirmed before the timeout.
+   * @example
+   * ```ts
+   * await kv.admin().changeSettings({ replicas: 3 });
+   * ```
    */
   async changeSettings(change: SettingsChange): Promise<void> {
     mustFit(settingsTable, change);
@@ -167,9 +238,15 @@ export class ClusterAdmin {
   }
 
   /**
-   * Removes the member at `address`: what it keeps goes to others first, and then it is off the cluster's map; `members()` shows how
-   * far that is. Resolves when the cluster has taken note of it.
-   * @throws KeyvalError KV_USAGE where it must not go, and says why; KV_VERSION while a member is older than this; KV_AMBIGUOUS
+   * Starts removing the member at `address`. Its partitions are first copied to other members, and then it leaves the
+   * cluster map. The call resolves when the cluster has recorded the request; {@link ClusterAdmin.members} shows the
+   * progress.
+   * @throws KeyvalError KV_USAGE if the member cannot be removed; KV_VERSION if a member is too old to support
+   *   removals; KV_AMBIGUOUS if the removal was proposed but not confirmed before the timeout.
+   * @example
+   * ```ts
+   * await kv.admin().removeMember('10.0.0.3:6234', { to: '10.0.0.4:6234' });
+   * ```
    */
   async removeMember(address: string, options: RemovalOptions = {}): Promise<void> {
     mustFit(removalTable, options);
@@ -180,8 +257,14 @@ export class ClusterAdmin {
   }
 
   /**
-   * Has the partitions that have no primary now loaded from the store. Resolves when the cluster has taken note of it.
-   * @throws KeyvalError KV_USAGE where the cluster has no store; KV_VERSION while a member is older than this; KV_AMBIGUOUS
+   * Makes the cluster load every partition that currently has no primary from the durable store. The call resolves when
+   * the cluster has recorded the request.
+   * @throws KeyvalError KV_USAGE if the cluster has no store; KV_VERSION if a member is too old to support this;
+   *   KV_AMBIGUOUS if the load was proposed but not confirmed before the timeout.
+   * @example
+   * ```ts
+   * await kv.admin().loadFromStore();
+   * ```
    */
   async loadFromStore(options: StoreLoadOptions = {}): Promise<void> {
     mustFit(storeLoadTable, options);
@@ -220,9 +303,16 @@ export class ClusterAdmin {
   }
 
   /**
-   * Makes the node at `endpoint` the only voter of a new history of its cluster, or says what that would mean.
-   * @throws KeyvalError KV_USAGE where there is nothing to recover; KV_NO_QUORUM where it must not be now, as for every other
-   * member that the node or this client reaches
+   * Forces recovery after the permanent loss of a majority, by making the node at `endpoint` the cluster's only Raft
+   * voter. This can lose data, and all other members must be stopped first. With `isTrial`, it is a dry run that only
+   * reports the steps and any reason why recovery is blocked.
+   * @throws KeyvalError KV_USAGE if `endpoint` is not a member or there is nothing to recover; KV_NO_QUORUM if recovery
+   *   is unsafe now, for example because that node or this client can still reach another member.
+   * @example
+   * ```ts
+   * const { steps, obstacle } = await kv.admin().recover('10.0.0.1:6234', true); // a dry run
+   * console.log(steps, obstacle);
+   * ```
    */
   async recover(endpoint: string, isTrial: boolean): Promise<RecoveryAnswer> {
     const link = this.#links.find((one) => one.endpoint === endpoint);
@@ -234,7 +324,7 @@ export class ClusterAdmin {
     throw new KeyvalError('KV_NO_QUORUM', `the cluster cannot be recovered by force: ${obstacle}`);
   }
 
-  /** The former name of `recover`. */
+  /** An alias of {@link ClusterAdmin.recover}, kept for compatibility. */
   reform(endpoint: string, isTrial: boolean): Promise<RecoveryAnswer> {
     return this.recover(endpoint, isTrial);
   }
@@ -246,38 +336,74 @@ export class ClusterAdmin {
     return obstacleSeen(node as SeenNode, others.filter((one) => !(one instanceof KeyvalError)) as SeenNode[]);
   }
 
-  /** The error of one that says nothing. */
+  /** Returns a node's address, cluster ID and commander, or the error if the node does not reply. */
   async #seen(link: NodeLink): Promise<SeenNode | KeyvalError> {
     const view = await this.#viewOf(link);
     if ('answer' in view) {
       const { node, cluster } = view.answer;
       return { address: node.address, clusterId: cluster?.id ?? '', commander: node.commander };
     }
-    // It is there, and belongs to another history of the cluster.
+    // The node is running but has a different cluster ID, as after a forced recovery.
     if (view.error.code === 'KV_WRONG_CLUSTER')
       return { address: link.endpoint, clusterId: link.clusterId, commander: '' };
     return view.error;
   }
 
-  /** Locks that are held, over all nodes. @throws KeyvalError KV_USAGE */
+  /**
+   * Lists the held locks across all nodes: first the locks with the most waiters, then those held longest. If a node
+   * does not reply, the result is marked as `truncated`.
+   * @throws KeyvalError KV_USAGE if an option is invalid.
+   * @example
+   * ```ts
+   * const { locks } = await kv.admin().locks({ prefix: 'job:', limit: 10 });
+   * for (const { key, holders, waiterCount } of locks) console.log(key, holders[0]?.name, waiterCount);
+   * ```
+   */
   locks(options: LocksOptions = {}): Promise<LockList> {
     return this.#lockAdmin.list(options);
   }
 
-  /** All locks that somebody waits for, with those who hold them and those who wait. */
+  /**
+   * Lists every lock that has waiters, with all of its holders and waiters. An incomplete result is marked as
+   * `truncated`.
+   * @throws KeyvalError KV_FORBIDDEN unless the user has the `lock` or `admin` permission for all keys.
+   * @example
+   * ```ts
+   * const { locks } = await kv.admin().waitedLocks();
+   * for (const { key, waiters } of locks) console.log(key, waiters.length);
+   * ```
+   */
   waitedLocks(): Promise<LockList> {
     return this.#lockAdmin.waited();
   }
 
-  /** Who holds the lock of a key, who waits for it, and how it was lost last. */
+  /**
+   * Returns the first 100 holders and waiters of the lock on a key, and its recent losses. It does not acquire the
+   * lock.
+   * @throws KeyvalError KV_BAD_KEY if the key is invalid; KV_NO_QUORUM if the key's partition is unavailable.
+   * @example
+   * ```ts
+   * const { lock, losses } = await kv.admin().lock('nightly-job');
+   * console.log(lock?.holders[0]?.name, losses[0]?.cause);
+   * ```
+   */
   lock(key: Key): Promise<LockState> {
     return this.#lockAdmin.state(key);
   }
 
   /**
-   * Takes the lock of a key away from its holder, or only from the holder under `token`. The next in line gets it at
-   * once; the former holder is told (`on('lost')` with cause `broken`), and may go on working until then.
-   * @throws KeyvalError KV_NOT_FOUND when nobody holds it, KV_NOT_HELD when nobody does under `token`, KV_NO_QUORUM, …
+   * Forcibly releases the lock on a key, for all current holders or only for the holder with `options.token`. The next
+   * waiter is granted the lock immediately. The previous holder receives a `lost` event with the cause `broken` and may
+   * keep working until then, but its fenced writes are rejected.
+   * @throws KeyvalError KV_NOT_FOUND if the lock is not held; KV_NOT_HELD if it is not held with `token`; KV_NO_QUORUM
+   *   if the key's partition is unavailable.
+   * @example
+   * ```ts
+   * const { lock } = await kv.admin().lock('nightly-job');
+   * const holder = lock?.holders[0];
+   * // The token ensures that a newer holder keeps its lock.
+   * if (holder !== undefined) await kv.admin().breakLock('nightly-job', { token: holder.token });
+   * ```
    */
   breakLock(key: Key, options: BreakOptions = {}): Promise<BrokenLock> {
     return this.#lockAdmin.break(key, options);
@@ -287,7 +413,10 @@ export class ClusterAdmin {
     return new LockAdmin({ dispatcher: this.#dispatcher, links: this.#links, bounds: this.#bounds });
   }
 
-  /** Members of the table, or the endpoints given while none is known. */
+  /**
+   * The connections to the members in the routing table, or to the configured endpoints until a routing table has
+   * arrived.
+   */
   get #links(): readonly NodeLink[] {
     const { router, links } = this.#dispatcher;
     return router.links.length > 0 ? router.links : links;
@@ -298,7 +427,10 @@ export class ClusterAdmin {
     return this.#chosen ?? links.find(({ up }) => up) ?? (links[0] as NodeLink);
   }
 
-  /** For requests that change nothing: where `first` is silent the others are asked too. Only the error of `first` counts. */
+  /**
+   * Sends a read-only request to `first`, and also to all other nodes if `first` is slow to reply. Returns the first
+   * successful reply. Only an error from `first` fails the call.
+   */
   async #askAny<T>(first: NodeLink, request: ClusterRequest): Promise<Answered<T>> {
     const over = new AbortController();
     const { deadlineMs, signal } = this.#bounds();

@@ -1,4 +1,4 @@
-/** Sends one CLUS request to one node and parses the reply. */
+/** Sends one cluster administration request (CLUS) to one node and parses the JSON reply. */
 import { KeyvalError } from '../../errors.ts';
 import type { ClusterRequest } from '../../protocol/cluster-facts.ts';
 import { CLUS } from '../../protocol/opcode.ts';

@@ -1,4 +1,4 @@
-/** Asking nodes about themselves: `ping` and `status`. */
+/** Implements the client's `ping`, `status` and `connections` methods, which query each node about itself. */
 import { KeyvalError } from '../../errors.ts';
 import { StatusOf } from '../../protocol/client-codec.ts';
 import type {
@@ -14,55 +14,84 @@ import type { NodeLink } from '../connection/node-link.ts';
 import { type Bounds, NO_PARTITION, requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 
+/** The result of pinging one node. */
 export interface PingResult {
-  /** Address of the node. */
+  /** The address of the node. */
   readonly node: string;
+  /** The round-trip time, in milliseconds. */
   readonly roundTripMs: number;
 }
 
-/** What a node says of itself. Numbers of keys, locks, waiters and sessions count what it is primary of. */
+/**
+ * The status that a node reports. The counts of keys, locks, waiters and sessions cover only the partitions of which it
+ * is the primary.
+ */
 export interface NodeFacts {
+  /** The address that the node advertises, as `host:port`. */
   readonly address: string;
+  /** The ID of the node, in hexadecimal. */
   readonly id: string;
+  /** The ID of this run of the node. It changes on every restart. */
   readonly incarnation: string;
+  /** The keyval version that the node runs. */
   readonly version: string;
+  /** The newest protocol version that the node supports. */
   readonly protocol: number;
+  /** The process ID of the node. */
   readonly pid: number;
+  /** The time since the node started, in milliseconds. */
   readonly uptimeMs: number;
-  /** Processor time used since the start, user and system. */
+  /** The user and system CPU time used since the start, in microseconds. */
   readonly cpuMicros: number;
+  /** The node's memory usage and limit. */
   readonly memory: MemoryFacts;
+  /** Where the node serves its keys from. The value is always `memory`. */
   readonly keptIn: 'memory';
-  /** The durable store behind the memory, where there is one. */
+  /** The status of the durable store. Absent if the node has no store. */
   readonly store?: StoreFacts;
-  /** Its popular keys, at most 100; absent: none. */
+  /** Up to 100 of the node's hot (frequently read) keys. Absent if there are none. */
   readonly hot?: readonly HotKeyFacts[];
-  /** Absent where gossip is off, or the node belongs to no cluster yet. */
+  /** The status of the gossip protocol. Absent if gossip is off or the node has not joined a cluster yet. */
   readonly gossip?: GossipFacts;
+  /** The status of the node's worker threads. */
   readonly workers: WorkerFacts;
+  /** The number of keys in the partitions of which this node is the primary. */
   readonly keys: number;
-  /** All keys in this node's memory, as a primary or as a backup. Nodes before protocol version 5 omit it. */
+  /** The number of keys in this node's memory, as a primary or as a backup. Nodes before protocol version 5 omit it. */
   readonly heldKeys?: number;
+  /** The number of held locks in the partitions of which this node is the primary. */
   readonly locks: number;
+  /** The number of queued lock requests in the partitions of which this node is the primary. */
   readonly waiters: number;
+  /** The number of client sessions in the partitions of which this node is the primary. */
   readonly sessions: number;
-  /** Clients connected now; a node of an older version does not say. */
+  /** The number of connected clients. Older nodes omit it. */
   readonly clients?: number;
-  /** Their connections: one that holds locks has two. */
+  /** The number of client connections. A client that holds locks has a second connection for its renewal thread. */
   readonly connections: number;
-  /** Memory held for all connections: buffers, requests and replies on their way. */
+  /** The memory used by all connections for buffers and in-flight requests and replies, in bytes. */
   readonly connectionBytes: number;
+  /** The node's partition counts. */
   readonly partitions: {
+    /** The number of partitions in the cluster. */
     readonly total: number;
+    /** The number of partitions of which this node is the primary. */
     readonly primary: number;
+    /** The number of partitions of which this node is a backup. */
     readonly backup: number;
+    /** The number of partitions of which this node is the primary and that currently accept writes. */
     readonly serving: number;
   };
-  /** Why some partition does not take writes now, or null. */
+  /** The reason why one of the node's partitions currently rejects writes, or null if all accept writes. */
   readonly obstacle: string | null;
+  /** The state of the node's connection to each other node, with the reason if that connection is down. */
   readonly peers: readonly { readonly address: string; readonly state: string; readonly reason: string | null }[];
 }
 
+/**
+ * The status of the node at `endpoint`: its own report if `state` is `up`, or the error of the query if `state` is
+ * `down`.
+ */
 export type NodeStatus =
   | ({ readonly endpoint: string; readonly state: 'up' } & NodeFacts)
   | {
@@ -71,16 +100,21 @@ export type NodeStatus =
       readonly error: { readonly code: string; readonly message: string };
     };
 
+/** The result of `Client.status`. */
 export interface ClusterStatus {
+  /** The name of the cluster. */
   readonly cluster: string;
+  /** The status of each node. */
   readonly nodes: readonly NodeStatus[];
 }
 
+/** One node's entry in the result of `Client.connections`. */
 export interface NodeConnections {
+  /** The address of the node. */
   readonly endpoint: string;
-  /** Those that hold most memory, largest first; at most 100. Empty when the node does not answer. */
+  /** Up to 100 connections that use the most memory, largest first. Empty if the node did not reply. */
   readonly connections: readonly ConnectionFacts[];
-  /** Why the node does not answer, or null. */
+  /** The reason why the node did not reply, or null if it replied. */
   readonly error: { readonly code: string; readonly message: string } | null;
 }
 
@@ -97,12 +131,18 @@ function ask(
   return requestBody(dispatcher, { opcode, body, partition: NO_PARTITION, link, ...bounds });
 }
 
-/** Members of the table, or the endpoints given while none is known. */
+/**
+ * Returns the connections to the members in the routing table, or to the configured endpoints until a routing table has
+ * arrived.
+ */
 function nodesOf(dispatcher: Dispatcher): readonly NodeLink[] {
   return dispatcher.router.links.length > 0 ? dispatcher.router.links : dispatcher.links;
 }
 
-/** @throws KeyvalError when one of them does not answer in time; KV_USAGE for an endpoint that is no member */
+/**
+ * Measures the round-trip time to every node, or only to `endpoint`. It rejects if any of them does not reply in time.
+ * @throws KeyvalError KV_USAGE if `endpoint` is not a cluster member.
+ */
 export function pingNodes(dispatcher: Dispatcher, bounds: Bounds, endpoint?: string): Promise<PingResult[]> {
   const links = nodesOf(dispatcher).filter((link) => endpoint === undefined || link.endpoint === endpoint);
   if (links.length === 0) throw new KeyvalError('KV_USAGE', `${endpoint} is not a member of the cluster`);
@@ -148,7 +188,10 @@ async function connectionsOf(dispatcher: Dispatcher, link: NodeLink, bounds: Bou
   }
 }
 
-/** @throws KeyvalError KV_ABORTED, KV_FORBIDDEN: these say nothing of the node */
+/**
+ * Converts the error of a status query to its code and message. KV_ABORTED and KV_FORBIDDEN are rethrown, because they
+ * do not indicate that the node is down.
+ */
 function failureOf(error: unknown): { code: string; message: string } {
   if (error instanceof KeyvalError && (error.code === 'KV_ABORTED' || error.code === 'KV_FORBIDDEN')) throw error;
   const code = error instanceof KeyvalError ? error.code : 'KV_INTERNAL';

@@ -1,4 +1,7 @@
-/** Finds the nodes that store a key. It uses the `partitions` command of CLUS, which every release answers for every user. */
+/**
+ * Finds the nodes that store a key. It uses the `partitions` admin request, which all node versions support and any
+ * user may send.
+ */
 import { KeyvalError } from '../../errors.ts';
 import type { ClusterRequest, PartitionFacts, PartitionState, PartitionsAnswer } from '../../protocol/cluster-facts.ts';
 import type { NodeLink } from '../connection/node-link.ts';
@@ -10,20 +13,25 @@ import { ASK_OTHERS_MS, requestCluster } from './cluster-request.ts';
 
 /** Where a key is stored, or would be stored if it existed. Nodes are named by their addresses. */
 export interface KeyLocation {
+  /** The number of the key's partition. */
   readonly partition: number;
   /** The replication state of the partition, as in `keyval cluster partitions`. */
   readonly state: PartitionState;
-  /** Null while the partition has no primary. */
+  /** The address of the partition's primary, or null while it has none. */
   readonly primary: string | null;
   /** The nodes that hold every committed write, the primary first. */
   readonly replicas: readonly string[];
   /** The nodes that are assigned to the partition but are down or still catching up. */
   readonly outOfSync: readonly string[];
-  /** Present if the reachable nodes have no commander. The other fields then describe the time before it was lost. */
+  /** Present if the reachable nodes have no commander (Raft leader). The other fields may then be out of date. */
   readonly stale?: true;
 }
 
-/** @throws KeyvalError KV_BAD_KEY, KV_USAGE; KV_NO_QUORUM before the cluster is bootstrapped; KV_DEADLINE, KV_ABORTED */
+/**
+ * Returns the partition of a key and the nodes that host it.
+ * @throws KeyvalError KV_BAD_KEY or KV_USAGE if the key is invalid; KV_NO_QUORUM before the cluster is bootstrapped;
+ *   KV_DEADLINE or KV_ABORTED.
+ */
 export async function locateKey(dispatcher: Dispatcher, key: Key, bounds: Bounds): Promise<KeyLocation> {
   const buffer = new KeyBuffer();
   buffer.set(key);
@@ -44,8 +52,8 @@ function locationOf({ partition, state, primary, inSync, target }: PartitionFact
 }
 
 /**
- * Queries one node, and all others if that one fails, is silent, has no commander or has an older cluster map than this client has seen. Returns
- * the first reply that is up to date, or else the newest one.
+ * Fetches the state of a partition from one node. If that node fails, is slow, has no commander or has an outdated
+ * cluster map, all other nodes are queried too. Returns the first reply that is up to date, or else the newest one.
  */
 async function requestNewest(dispatcher: Dispatcher, partition: number, bounds: Bounds): Promise<PartitionsAnswer> {
   const { router, ports } = dispatcher;

@@ -1,4 +1,7 @@
-/** What operators ask about locks (L14): who holds which, who waits, why one was lost; and taking one away. */
+/**
+ * Implements lock administration: listing holders and waiters, showing why a lock was lost, and forcibly releasing a
+ * lock (L14).
+ */
 import { hashSlot, partitionShift } from '../../base/hash-slot.ts';
 import { bigint, bytes, number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -29,78 +32,104 @@ import type { Dispatcher } from '../requests/dispatcher.ts';
 import { together } from './lock-lists.ts';
 import { completed, isCut } from './lock-pages.ts';
 
-/** Mode by name. */
+/** A lock record from a node's reply, with the numeric lock mode replaced by its name and the token fields removed. */
 type Named<T extends OwnerFacts | LossFacts> = Omit<T, 'mode' | 'token' | 'holds'> & {
   readonly mode: FullLockModeName;
 };
 
+/** A holder of a lock, with its mode and fencing token. */
 export type LockHolder = Named<HolderFacts> & { readonly token: bigint };
-/** `holds`: the token under which it holds the lock already, and waits for another mode. */
+/**
+ * A request that waits for a lock. For a mode conversion, `holds` is the waiter's current fencing token; otherwise it
+ * is null.
+ */
 export type LockWaiter = Named<WaiterFacts> & { readonly holds: bigint | null };
+/** The record of a holder that lost a lock without releasing it, with the cause and the fencing token. */
 export type PastLoss = Named<LossFacts> & { readonly token: bigint };
 
-/** A lock that somebody holds, or whose lock-delay is not over. Of many holders and waiters the first ones are named. */
+/** A lock that is held or whose lock-delay has not ended. Long lists of holders and waiters are truncated. */
 export interface LockInfo {
+  /** The key of the lock. */
   readonly key: Key;
+  /** The number of the key's partition. */
   readonly partition: number;
-  /** Bytes of the key; a listing has only the first 1024 of a longer one. */
+  /** The full length of the key, in bytes. In a listing, `key` is truncated to the first 1024 bytes. */
   readonly keyBytes: number;
+  /** The holders of the lock. The list may be shorter than `holderCount`. */
   readonly holders: readonly LockHolder[];
+  /** The total number of holders. */
   readonly holderCount: number;
+  /** The waiting requests in queue order, conversions first. The list may be shorter than `waiterCount`. */
   readonly waiters: readonly LockWaiter[];
+  /** The total number of waiting requests. */
   readonly waiterCount: number;
 }
 
+/** The options of `ClusterAdmin.locks`. */
 export interface LocksOptions {
-  /** Only keys that begin with it. */
+  /** Lists only the locks whose key starts with this prefix. By default, all locks match. */
   readonly prefix?: Key;
-  /** At most so many, 1 to 1000: those that most wait for, then those held longest. Default 100. */
+  /**
+   * The maximum number of locks to return, from 1 to 1000. The default is 100. Locks with the most waiters come first,
+   * then those held longest.
+   */
   readonly limit?: number;
 }
 
+/** The options of `ClusterAdmin.breakLock`. */
 export interface BreakOptions {
-  /** Only if it is held under this token; default: the present holder. */
+  /** Breaks the lock only for the holder with this fencing token. By default, it is broken for the current holders. */
   readonly token?: bigint;
 }
 
 const locksTable: OptionTable<LocksOptions> = new OptionTable('locks', { prefix: bytes, limit: number });
 const breakTable: OptionTable<BreakOptions> = new OptionTable('breakLock', { token: bigint });
 
+/** The result of `ClusterAdmin.locks` and `ClusterAdmin.waitedLocks`. */
 export interface LockList {
+  /** The listed locks. */
   readonly locks: readonly LockInfo[];
-  /** So many locks are as was asked; more than `locks.length` when `limit` cut them off. */
+  /** The number of locks that match the query. It exceeds `locks.length` if `limit` truncated the list. */
   readonly matching: number;
   /**
-   * The list is incomplete: `limit` has cut off locks, a partition has no primary that replies, or `waitedLocks` could not read
-   * all holders and waiters of a lock.
+   * True if the list is incomplete: `limit` truncated it, a partition has no primary that replies, or `waitedLocks`
+   * could not read all holders and waiters of a lock.
    */
   readonly truncated: boolean;
-  /** Partitions whose locks nobody told of. */
+  /** The number of partitions whose locks are missing from the list because no node reported them. */
   readonly silentPartitions: number;
-  /** Nodes that did not answer, and why. */
+  /** The nodes that did not reply, each with its error. */
   readonly errors: readonly { readonly endpoint: string; readonly error: KeyvalError }[];
 }
 
+/** The result of `ClusterAdmin.lock`: the current state and recent losses of one lock. */
 export interface LockState {
+  /** The key of the lock. */
   readonly key: Key;
+  /** The number of the key's partition. */
   readonly partition: number;
-  /** Null: nobody holds it. */
+  /** The holders and waiters of the lock, or null if the lock is free. */
   readonly lock: LockInfo | null;
-  /** The last ones, newest first. */
+  /** The most recent losses of this lock, newest first. */
   readonly losses: readonly PastLoss[];
-  /** For so many milliseconds every loss in the partition is known; of what was before, some may be forgotten. */
+  /**
+   * How far back the partition's record of lock losses is complete, in milliseconds. Older losses may have been
+   * discarded.
+   */
   readonly lossesKnownMs: number;
 }
 
+/** The result of `ClusterAdmin.breakLock`. */
 export interface BrokenLock {
+  /** The key of the lock. */
   readonly key: Key;
-  /** What was taken away. Empty: it was let go of before. */
+  /** The holders that lost the lock. Empty if they had already released it. */
   readonly broken: readonly PastLoss[];
-  /** Who has it now; null: nobody. */
+  /** The state of the lock after it was broken, or null if it is now free. */
   readonly lock: LockInfo | null;
 }
 
-/** How to reach the nodes. */
+/** The connections and request limits that lock administration uses to reach the nodes. */
 export interface LockAdminHost {
   readonly dispatcher: Dispatcher;
   readonly links: readonly NodeLink[];
@@ -113,7 +142,9 @@ const encoder = new TextEncoder();
 const decoder = new TextDecoder();
 const strict = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-/** A listing that cannot go on, because a partition got another primary, is begun again so often. */
+/**
+ * The maximum number of attempts to list one node's locks. A listing must restart when a partition changes its primary.
+ */
 const SURVEYS_MAX = 4;
 
 export class LockAdmin {
@@ -124,7 +155,10 @@ export class LockAdmin {
     this.#host = host;
   }
 
-  /** @throws KeyvalError KV_USAGE */
+  /**
+   * Lists the held locks of all nodes, ordered by waiter count and then by holding time.
+   * @throws KeyvalError KV_USAGE if an option is invalid.
+   */
   async list(options: LocksOptions): Promise<LockList> {
     mustFit(locksTable, options);
     const { prefix, limit = LIMIT_USUAL } = options;
@@ -141,7 +175,10 @@ export class LockAdmin {
     return { ...all, truncated: all.truncated || all.locks.some(isCut) };
   }
 
-  /** Fetches the holders and waiters that the listing has left out. After a failure, the other locks of that partition stay cut. */
+  /**
+   * Fetches the holders and waiters that a lock listing has omitted. After a failure, the partition's remaining locks
+   * stay truncated.
+   */
   async #complete(listed: readonly LockFacts[]): Promise<LockFacts[]> {
     const failed: Set<number> = new Set();
     const locks: LockFacts[] = [];
@@ -220,7 +257,10 @@ export class LockAdmin {
     }));
   }
 
-  /** @throws KeyvalError KV_NOT_FOUND when nobody holds it, KV_NOT_HELD when nobody holds it under `token` */
+  /**
+   * Forcibly releases the lock on a key.
+   * @throws KeyvalError KV_NOT_FOUND if the lock is not held; KV_NOT_HELD if it is not held with `token`.
+   */
   async break(key: Key, options: BreakOptions): Promise<BrokenLock> {
     mustFit(breakTable, options);
     const { token } = options;
@@ -230,7 +270,10 @@ export class LockAdmin {
     return understood(() => ({ key, broken: broken.map(lossIn), lock: lock === null ? null : lockIn(lock) }));
   }
 
-  /** Asked for again after a lost answer, the request must not hit the next holder: so it names the one that it means. */
+  /**
+   * Returns the fencing tokens of the lock's current holders. A break request lists them explicitly, so that a retry
+   * after a lost reply cannot break the next holder's lock.
+   */
   async #tokensOf(key: Key): Promise<string[]> {
     const { lock } = await this.state(key);
     if (lock === null) throw new KeyvalError('KV_NOT_FOUND', `nobody holds the lock of ${shown(key)}`);
@@ -267,7 +310,10 @@ function isOfNode(error: unknown): error is KeyvalError {
   return error instanceof KeyvalError && error.code !== 'KV_ABORTED' && error.code !== 'KV_FORBIDDEN';
 }
 
-/** @throws KeyvalError KV_BAD_FRAME when the answer does not have its form */
+/**
+ * Runs a function that parses a node's reply, and returns its result.
+ * @throws KeyvalError KV_BAD_FRAME if the function throws, which means that the reply is malformed.
+ */
 function understood<T>(read: () => T): T {
   try {
     return read();
@@ -280,7 +326,10 @@ function protocolError(cause?: unknown): KeyvalError {
   return new KeyvalError('KV_BAD_FRAME', 'a node answers a question about locks with what is no answer', { cause });
 }
 
-/** A walk gets on, or it would never end. */
+/**
+ * Returns true if the cursor `next` comes after `from`. A cursor that does not advance would make the listing loop
+ * forever.
+ */
 function isBehind(next: LocksCursor, from: LocksCursor): boolean {
   return next.partition > from.partition || (next.partition === from.partition && next.slot > from.slot);
 }

@@ -1,17 +1,17 @@
 /**
- * Puts together what nodes have told of the locks of the partitions that each is primary of. A partition that was handed over
- * meanwhile may have been told of by two nodes: it counts once. Or by none: then it is missing in `partitions`.
+ * Merges the lock listings of all nodes. Each node lists the partitions of which it is the primary. A partition that
+ * changed its primary during the listing may be reported twice, in which case it counts once, or not at all.
  */
 import type { LockFacts, LocksAnswer } from '../../protocol/lock-facts.ts';
 
 export interface LocksTogether {
   readonly locks: readonly LockFacts[];
   readonly matching: number;
-  /** Told of. */
+  /** The number of partitions that the merged listing covers. */
   readonly partitions: number;
 }
 
-/** `answers`: of each node all pieces of one listing. */
+/** Merges the lock listings of all nodes. `answers` holds, for each node, all pages of its listing. */
 export function together(answers: readonly (readonly LocksAnswer[])[]): LocksTogether {
   const locks: LockFacts[] = [];
   const counted = new Set<number>();
@@ -23,7 +23,7 @@ export function together(answers: readonly (readonly LocksAnswer[])[]): LocksTog
       const shown = listed.filter(({ partition }) => !counted.has(partition));
       for (const lock of shown) locks.push(lock);
       if (walked === undefined) {
-        // A node of the first release: which partitions it has told of is known of those with locks.
+        // Older nodes do not list the partitions that they covered, so infer those from the locks that they returned.
         for (const { partition } of shown) own.add(partition);
         matching += piece.matching - (listed.length - shown.length);
         partitions += piece.partitions;

@@ -8,10 +8,13 @@ import type {
   WaiterFacts,
 } from '../../protocol/lock-facts.ts';
 
-/** Resolves with a page, or with undefined if the node cannot provide it. */
+/** Fetches one page of a lock's holders or waiters. Resolves with undefined if the node cannot provide the page. */
 export type PageSource = (request: LockPageRequest) => Promise<LockPage | undefined>;
 
-/** A list that changes quickly can restart or grow forever. Reading stops after this many times its initial length. */
+/**
+ * Paging through a lock's holders or waiters stops after this many times the list's initial length, because a list that
+ * changes quickly could restart or grow forever.
+ */
 const LENGTHS_READ_MAX = 4;
 
 /** Whether a lock has holders or waiters that are counted but not listed. */
@@ -24,7 +27,10 @@ export function isCut(lock: {
   return lock.holders.length < lock.holderCount || lock.waiters.length < lock.waiterCount;
 }
 
-/** Resolves with `lock` and all its holders and waiters. A list that cannot be read to its end stays as it was. */
+/**
+ * Returns a copy of `lock` with all of its holders and waiters. A list that cannot be read completely is left
+ * unchanged.
+ */
 export async function completed(lock: LockFacts, source: PageSource): Promise<LockFacts> {
   const holders = await readAll<HolderFacts>(source, 'holders', lock.holders.length, lock.holderCount);
   const waiters = await readAll<WaiterFacts>(source, 'waiters', lock.waiters.length, lock.waiterCount);
@@ -35,7 +41,10 @@ export async function completed(lock: LockFacts, source: PageSource): Promise<Lo
   };
 }
 
-/** Resolves with null if the list is already complete or cannot be read. */
+/**
+ * Reads all pages of a lock's holder or waiter list. Resolves with null if the list is already complete or cannot be
+ * read.
+ */
 async function readAll<T extends OwnerFacts>(
   source: PageSource,
   list: LockPageRequest['list'],

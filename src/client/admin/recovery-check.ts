@@ -1,19 +1,23 @@
 /**
- * R9, as far as the operator's client can see: a member that answers it may be serving, or come to be led again, though the
- * node that is to be the only voter cannot reach it. That node looks at its own links (node/control/forced-recovery.ts).
+ * The client's safety check before a forced recovery (R9). Another member that this client can reach may still be
+ * serving, or may get a commander again, even if the recovering node cannot reach it. The recovering node checks its
+ * own connections separately (node/control/forced-recovery.ts).
  */
 import { areOfOneCluster } from '../../protocol/cluster-id.ts';
 
-/** What a node says of itself. */
+/** The parts of a node's status that the check before a forced recovery needs. */
 export interface SeenNode {
   readonly address: string;
-  /** '' it belongs to none. */
+  /** The ID of the node's cluster, or '' if it has not joined one. */
   readonly clusterId: string;
-  /** '' it knows none. */
+  /** The address of the commander according to this node, or '' if it has none. */
   readonly commander: string;
 }
 
-/** Why `node` must not recover its cluster, in words; null: nobody else of it, or of another history of it, answers. */
+/**
+ * Returns the reason why `node` must not force a recovery, or null if no other member of its cluster is reachable.
+ * Members whose cluster ID differs only because of an earlier forced recovery count too.
+ */
 export function obstacleSeen(node: SeenNode, all: readonly SeenNode[]): string | null {
   if (node.clusterId === '') return null;
   const others = all.filter(

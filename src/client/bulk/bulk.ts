@@ -1,4 +1,7 @@
-/** `load`: a chunk of rows to any node, which parses and writes them. Chunks go to the connected nodes in turn. */
+/**
+ * Implements `Client.load`. It sends chunks of NDJSON rows to the connected nodes in round-robin order, and the
+ * receiving node parses and writes the rows.
+ */
 import { KeyvalError } from '../../errors.ts';
 import { LOAD_BYTES_MAX } from '../../protocol/limits.ts';
 import { decodeLoaded, encodeLoad, type LoadResult } from '../../protocol/load-codec.ts';
@@ -11,7 +14,7 @@ import { Operation } from '../requests/operation.ts';
 export type { LoadFailure, LoadResult } from '../../protocol/load-codec.ts';
 
 const encoder = new TextEncoder();
-/** Replaced when the request leaves: see RequestEncoder. */
+/** A placeholder for the request's remaining time. RequestEncoder fills in the real value when the request is sent. */
 const LATER_MS = 0;
 
 export class BulkLoader {
@@ -23,8 +26,10 @@ export class BulkLoader {
   }
 
   /**
-   * Sends a chunk. `listen` may tie the request to an AbortSignal; false: it has been aborted already.
-   * @throws KeyvalError KV_TOO_LARGE; KV_AMBIGUOUS when the answer does not come: some of the rows may be written
+   * Sends one chunk and returns the node's report. `listen` may attach an AbortSignal to the request, and returns false
+   * if the signal is already aborted.
+   * @throws KeyvalError KV_TOO_LARGE if the chunk exceeds the limit; KV_AMBIGUOUS if no reply arrives, in which case
+   *   some rows may have been written.
    */
   async load(
     chunk: Uint8Array | string,
@@ -58,7 +63,7 @@ export class BulkLoader {
     });
   }
 
-  /** The connected nodes in turn; while there is none, the first that may become one. */
+  /** Returns the next connected node in round-robin order, or the first known node if none is connected. */
   #nextLink(): NodeLink {
     const { router, links } = this.#dispatcher;
     const known = router.links.length > 0 ? router.links : links;
@@ -68,7 +73,9 @@ export class BulkLoader {
   }
 }
 
-/** Once it was sent, a connection that broke says nothing of what was written. */
+/**
+ * Converts a connection failure to KV_AMBIGUOUS if the chunk was already sent, because some rows may have been written.
+ */
 function verdict(operation: Operation, error: KeyvalError): KeyvalError {
   if (operation.attempts === 0 || error.code !== 'KV_UNREACHABLE') return error;
   const text = `some rows of the chunk may have been written: ${error.message}; loading it again writes the same rows once more`;

@@ -1,9 +1,9 @@
-/** Decides which nodes must reply for the check of a partition to be complete. */
+/** Decides which nodes must reply for the replica consistency check of a partition to be complete. */
 import { KeyvalError } from '../../errors.ts';
 import type { MemberFacts, PartitionFacts } from '../../protocol/cluster-facts.ts';
 import type { ClusterAdmin } from '../admin/cluster-admin.ts';
 
-/** A view of the cluster map at the start of a check. */
+/** A snapshot of the partition assignments and member health at the start of a replica consistency check. */
 export class CheckScope {
   readonly #partitions: readonly PartitionFacts[];
   readonly #down: ReadonlySet<string>;
@@ -13,7 +13,10 @@ export class CheckScope {
     this.#down = new Set(members.filter(({ health }) => health === 'down').map(({ address }) => address));
   }
 
-  /** If no node reports the cluster map, every node is required. @throws KeyvalError KV_ABORTED, KV_USAGE */
+  /**
+   * Reads the cluster map and creates the scope. If the map is unavailable, every node is required for every partition.
+   * @throws KeyvalError KV_ABORTED or KV_USAGE.
+   */
   static async load(admin: ClusterAdmin): Promise<CheckScope> {
     try {
       const [partitions, { members }] = await Promise.all([admin.partitions(), admin.members()]);
@@ -24,14 +27,20 @@ export class CheckScope {
     }
   }
 
-  /** Returns false only if the partition has all its replicas and the node is neither one of them nor assigned to become one. */
+  /**
+   * Returns whether the node must reply for the partition's check to be complete. It is false only if the partition is
+   * fully replicated and the node is neither a replica nor assigned to become one.
+   */
   requires(address: string, partition: number): boolean {
     const entry = this.#partitions[partition];
     if (entry?.state !== 'ok') return true;
     return entry.inSync.includes(address) || entry.eligible.includes(address) || entry.target.includes(address);
   }
 
-  /** A node that is not required is still queried unless it is down, because it may have become a replica since. */
+  /**
+   * Returns whether to query the node. A node that is not required is still queried unless it is down, because it may
+   * have become a replica since the check started.
+   */
   includes(address: string, partition: number): boolean {
     return !this.#down.has(address) || this.requires(address, partition);
   }

@@ -1,7 +1,10 @@
 /**
- * Do the replicas of a partition hold the same? All of them are asked for a digest at one operation: first at the one
- * where the primary is now; while writes go on some replica will have passed that, and then at one a little ahead, which
- * each comes to in its own time. No writer is held up.
+ * Implements `Client.check`, which verifies that the replicas of a partition hold the same data without blocking
+ * writers.
+ *
+ * The client requests a digest from every replica at a common revision, starting with the primary's current one. If
+ * concurrent writes have already moved a replica past that revision, the client retries with a future revision, and
+ * each replica computes its digest when it gets there.
  */
 import { KeyvalError } from '../../errors.ts';
 import { ClusterAdmin } from '../admin/cluster-admin.ts';
@@ -11,30 +14,41 @@ import type { Dispatcher } from '../requests/dispatcher.ts';
 import { CheckScope } from './check-scope.ts';
 import { digestOfReplica, type ReplicaDigest } from './digest.ts';
 
+/** The state of one replica at the revision at which a partition's replicas were compared. */
 export interface CheckedReplica {
+  /** The address of the node that hosts the replica. */
   readonly node: string;
+  /** True if the replica is the partition's primary. */
   readonly primary: boolean;
+  /** The number of keys in the replica. */
   readonly keys: number;
+  /** The digest of the replica's contents, in hexadecimal. */
   readonly digest: string;
 }
 
+/** The result of comparing the replicas of one partition. */
 export interface PartitionCheck {
+  /** The number of the partition. */
   readonly partition: number;
-  /** `unknown`: they could not all be compared; `reason` says why. */
+  /** Whether the replicas hold the same data. `unknown` means that not all of them could be compared; see `reason`. */
   readonly verdict: 'same' | 'differs' | 'unknown';
-  /** The operation at which they were compared, 0n when they were not. */
+  /** The revision at which the replicas were compared, or 0n if no comparison took place. */
   readonly revision: bigint;
-  /** Those compared. */
+  /** The replicas that were compared. */
   readonly replicas: readonly CheckedReplica[];
+  /** The reason why some replicas could not be compared, or null if all were. */
   readonly reason: string | null;
 }
 
-/** How long a replica may take to come to an operation that has been committed, or soon will be. */
+/** How long a replica may wait to reach the requested revision before it replies without a digest. */
 const WAIT_MS = 1000;
 const ATTEMPTS = 8;
-/** Operations to look ahead: at least this many, and twice as many as came between two answers. */
+/**
+ * The minimum number of operations by which a retry aims ahead of the furthest replica. The distance grows to at least
+ * twice the amount by which the previous target was overshot.
+ */
 const AHEAD_MIN = 16;
-/** A node that has not answered for this long is not asked about further partitions. */
+/** A node that has not replied within this time is skipped for the remaining partitions. */
 const SILENT_MS = 1000;
 const TOO_FAST = 'writes go on too fast to catch all replicas at one operation';
 
@@ -44,7 +58,7 @@ type Answer = { readonly link: NodeLink } & (
   | { readonly kind: 'failed'; readonly error: KeyvalError }
 );
 
-/** Nodes that were asked in vain, and with what result. */
+/** The nodes that timed out earlier in the check, each with its error. */
 type Silent = Map<NodeLink, KeyvalError>;
 
 export class PartitionChecker {
@@ -81,7 +95,7 @@ export class PartitionChecker {
       const digests = answers.flatMap((answer) => (answer.kind === 'digest' ? [answer.digest] : []));
       if (digests.every(({ state }) => state === 'digest')) return this.#compare(answers, at);
       const furthest = digests.reduce((most, { revision }) => (revision > most ? revision : most), 0n);
-      // Nobody has come so far: the writes have paused, and the next attempt finds them at rest.
+      // No replica reached the target, so writes have paused. The next attempt uses the primary's current revision.
       if (furthest < at) target = 0n;
       else {
         ahead = Math.max(ahead * 2, Number(furthest - at) * 2);
@@ -91,7 +105,7 @@ export class PartitionChecker {
     return this.#unknown(answers, behindText(answers) ?? TOO_FAST);
   }
 
-  /** The primary does not serve, so nothing is written, and the backups are compared as they are. */
+  /** Compares the backups at their current revision. The primary is not serving, so no writes are changing them. */
   async #withoutPrimary(primary: Answer): Promise<PartitionCheck> {
     const backups = await this.#ask(0n, false);
     const at = backups.reduce(
@@ -110,7 +124,9 @@ export class PartitionChecker {
     return this.#compare([primary, ...answers], at);
   }
 
-  /** Another one after a failover or a hand-over. */
+  /**
+   * The connection to the partition's current primary, which can change during the check. Null if there is no primary.
+   */
   get #primary(): NodeLink | null {
     return this.#dispatcher.router.linkOf(this.#partition);
   }
@@ -173,7 +189,10 @@ function reasonOf(answers: readonly Answer[]): string | null {
 
 const NOTHING_TEXT = 'this replica holds nothing yet, or was restarted';
 
-/** Who did not come to the operation in time; null: nobody lags behind. */
+/**
+ * Returns a message that lists the replicas that did not reach the target revision in time, or null if lag was not the
+ * cause.
+ */
 function behindText(answers: readonly Answer[]): string | null {
   if (answers.some((answer) => answer.kind === 'digest' && answer.digest.state === 'passed')) return null;
   const late = answers.filter((answer) => answer.kind === 'digest' && answer.digest.state === 'notReached');
@@ -181,7 +200,7 @@ function behindText(answers: readonly Answer[]): string | null {
   return `${late.map(({ link }) => link.endpoint).join(', ')} did not come to the operation in time`;
 }
 
-/** All partitions, a few at a time, in order. */
+/** Checks all partitions, several concurrently, and yields the results in partition order. */
 export async function* checkReplicas(dispatcher: Dispatcher, boundsOf: () => Bounds): AsyncGenerator<PartitionCheck> {
   const scope = await CheckScope.load(new ClusterAdmin(dispatcher, boundsOf));
   const { partitions } = dispatcher.router;
@@ -191,7 +210,7 @@ export async function* checkReplicas(dispatcher: Dispatcher, boundsOf: () => Bou
   const begin = (): void => {
     if (next >= partitions) return;
     const check = new PartitionChecker(dispatcher, next, boundsOf(), scope, silent).check();
-    check.catch(() => undefined); // the caller hears of the first that fails and asks for no more
+    check.catch(() => undefined); // Avoid an unhandled rejection: the caller stops iterating at the first failure.
     running.push(check);
     next += 1;
   };
@@ -202,5 +221,7 @@ export async function* checkReplicas(dispatcher: Dispatcher, boundsOf: () => Bou
   }
 }
 
-/** Each holds at most one digest under way per node. */
+/**
+ * The number of partitions that are checked concurrently. Each check has at most one digest request in flight per node.
+ */
 const CHECKS_AT_ONCE = 8;

@@ -1,4 +1,4 @@
-/** Digests that nodes compute: of one value, or of a replica of a partition (HASH, HSHD). */
+/** Requests digests from the nodes (HASH), either of a single value or of an entire replica of a partition. */
 import { hexOf, readBigU64, readU32, readU48, writeU16, writeU32 } from '../../base/bytes.ts';
 import * as codec from '../../protocol/export-codec.ts';
 import { HASH } from '../../protocol/opcode.ts';
@@ -8,25 +8,27 @@ import { type Key, KeyBuffer } from '../input/key-buffer.ts';
 import { type Bounds, requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 
+/** The result of `Client.digest`. */
 export interface ValueDigest {
-  /** SHA-256 of the value, hexadecimal. */
+  /** The SHA-256 hash of the value, in hexadecimal. */
   readonly sha256: string;
-  /** Bytes of the value. */
+  /** The length of the value, in bytes. */
   readonly length: number;
+  /** The revision of the key. */
   readonly revision: bigint;
 }
 
 export interface ReplicaDigest {
-  /** `passed`, `notReached`: the replica is not at the revision that was asked for. */
+  /** `digest` on success. `passed` or `notReached` if the replica is ahead of or behind the requested revision. */
   readonly state: 'digest' | 'passed' | 'notReached';
-  /** Where the replica is. */
+  /** The revision that the replica has reached. */
   readonly revision: bigint;
   readonly keys: number;
-  /** Hexadecimal; empty unless `state` is `digest`. */
+  /** The digest of the replica in hexadecimal. It is valid only if `state` is `digest`. */
   readonly digest: string;
 }
 
-/** Null when the key is not there. */
+/** Returns the SHA-256 hash, length and revision of a key's value, or null if the key does not exist. */
 export async function digestOfValue(dispatcher: Dispatcher, key: Key, bounds: Bounds): Promise<ValueDigest | null> {
   const buffer = new KeyBuffer();
   buffer.set(key);
@@ -46,9 +48,10 @@ export async function digestOfValue(dispatcher: Dispatcher, key: Key, bounds: Bo
 }
 
 /**
- * Of the replica that `link` keeps, at `revision`, which it may have to come to within `waitMs`; 0n: as it is now.
- * @throws KeyvalError KV_MOVED when it keeps none; KV_RESTARTED, KV_NO_QUORUM, without another attempt, when it has nothing
- * that could be compared
+ * Returns the digest of a partition's replica on one node, taken at `revision`. The node waits up to `waitMs` to reach
+ * that revision; 0n selects its current state. The request is not retried.
+ * @throws KeyvalError KV_MOVED if the node hosts no replica; KV_RESTARTED or KV_NO_QUORUM if its replica has no
+ *   comparable state.
  */
 export async function digestOfReplica(
   dispatcher: Dispatcher,

@@ -1,12 +1,12 @@
 /**
- * Keeps an export at its node while nobody asks for the next page: the reader of the pages may pause (a pager, a slow
- * pipe). Not for ever: the node sets memory aside for the state it keeps.
+ * Sends keep-alive requests for an export while its consumer is paused, for example by a slow pipe, so that the node
+ * retains the snapshot. The keep-alives eventually stop, because the snapshot uses memory on the node.
  */
 import type { TimerHandle, Timers } from '../../base/ports.ts';
 
-/** A third of the time after which a node forgets an export. */
+/** The interval between keep-alive requests: a third of the time after which a node discards an idle export. */
 export const KEEP_PERIOD_MS = 10_000;
-/** Ten minutes. */
+/** The maximum number of keep-alive requests between two pages of an export, which covers ten minutes. */
 export const KEEPS_MAX = 60;
 
 export class ExportKeeper {
@@ -15,7 +15,9 @@ export class ExportKeeper {
   #timer: TimerHandle | null = null;
   #left: number = KEEPS_MAX;
 
-  /** `keep` asks the node; when it fails it is not asked again, and the next page tells why. */
+  /**
+   * `keep` sends one keep-alive request. After a failure no more are sent, and the next page request reports the error.
+   */
   constructor(timers: Pick<Timers, 'after'>, keep: () => Promise<unknown>) {
     this.#timers = timers;
     this.#keep = keep;

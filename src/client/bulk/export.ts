@@ -1,6 +1,6 @@
 /**
- * Everything that a partition holds, at one committed state, as NDJSON text in pages. Each page is checked against the
- * one number that comes with the last: a text that is torn or mixed up is noticed.
+ * Exports a consistent snapshot of a partition as pages of NDJSON. The last page carries a checksum over all pages, so
+ * the client detects missing, corrupted or reordered pages.
  */
 import { createHash } from 'node:crypto';
 import { bytesEqual, readBigU64, readU32, writeU16, writeU32 } from '../../base/bytes.ts';
@@ -18,10 +18,11 @@ import type { Dispatcher } from '../requests/dispatcher.ts';
 import { bytesOfPrefix } from '../requests/scan.ts';
 import { ExportKeeper } from './export-keeper.ts';
 
+/** The options of `Client.export` and `Client.exportPartition`. `timeoutMs` applies to each page. */
 export interface ExportOptions extends RequestOptions {
-  /** Only keys that begin with these bytes. */
+  /** Exports only the keys that start with this prefix. By default, all keys are exported. */
   readonly prefix?: Key;
-  /** Most rows of one page; default: as many as fit. */
+  /** The maximum number of rows per page. By default, a page holds as many rows as fit. */
   readonly pageRows?: number;
 }
 
@@ -29,20 +30,30 @@ const kinds: Kinds<ExportOptions> = { ...requestKinds, prefix: bytes, pageRows: 
 const exportTable: OptionTable<ExportOptions> = new OptionTable('export', kinds);
 const exportPartitionTable: OptionTable<ExportOptions> = new OptionTable('exportPartition', kinds);
 
+/** One page of an export. */
 export interface ExportedPage {
+  /** The partition that the rows belong to. */
   readonly partition: number;
-  /** The state that is exported: everything committed up to here, the same for all pages of a partition. */
+  /**
+   * The revision of the snapshot, which includes every write committed up to it. It is the same for all pages of a
+   * partition.
+   */
   readonly revision: bigint;
-  /** Whole lines. */
+  /** The rows as UTF-8 NDJSON. A page always contains complete lines. */
   readonly text: Uint8Array;
+  /** The number of rows in `text`. */
   readonly rows: number;
-  /** The partition is complete, and its text has been checked. */
+  /** True on the last page of a partition. The checksum of all of the partition's pages has then been verified. */
   readonly last: boolean;
 }
 
 type DeadlineOf = (options: RequestOptions) => number;
 
-/** @throws KeyvalError KV_NOT_FOUND when the node has forgotten the export: begin again */
+/**
+ * Yields the pages of a snapshot of one partition.
+ * @throws KeyvalError KV_NOT_FOUND if the node has discarded the snapshot or the primary has changed; restart the
+ *   export.
+ */
 export async function* exportPartition(
   dispatcher: Dispatcher,
   partition: number,
@@ -66,7 +77,7 @@ export async function* exportPartition(
       const revision = readBigU64(head, codec.EXPORTED_EPOCH);
       if (snapshot === 0) begun = revision;
       else if (revision !== begun) {
-        snapshot = 0; // it is not there, and the export that has that number there goes on
+        snapshot = 0; // On this node the snapshot ID belongs to another export, which must not be closed.
         throw another(partition);
       }
       snapshot = readU32(head, codec.EXPORTED_SNAPSHOT);
@@ -85,7 +96,8 @@ export async function* exportPartition(
     }
   } finally {
     dispatcher.openExports -= 1;
-    // A caller that stops early lets the node forget it at once; if that fails it forgets by itself.
+    // If the caller stopped early, free the snapshot now. Should this request fail, the node discards it after a
+    // timeout.
     if (snapshot !== 0) forget(dispatcher, partition, snapshot, deadlineOf(options));
   }
 }
@@ -97,7 +109,7 @@ function keeperOf(dispatcher: Dispatcher, partition: number, snapshot: number, d
   );
 }
 
-/** All partitions, one after the other. */
+/** Yields the pages of all partitions, one partition after another. */
 export async function* exportAll(
   dispatcher: Dispatcher,
   options: ExportOptions,
@@ -133,7 +145,10 @@ function forget(dispatcher: Dispatcher, partition: number, snapshot: number, dea
   requestPage(dispatcher, partition, snapshot, codec.ExportFlag.close, {}, deadlineMs).catch(() => undefined);
 }
 
-/** Nodes of the first release count their exports from 1: one may take the number of another's for that of its own. */
+/**
+ * Creates the error for a page that belongs to a different snapshot. Older nodes all number their exports from 1, so
+ * after a failover the new primary can mistake the ID for one of its own exports.
+ */
 function another(partition: number): KeyvalError {
   const text = `partition ${partition} has another primary than when the export began: begin again`;
   return new KeyvalError('KV_NOT_FOUND', text);

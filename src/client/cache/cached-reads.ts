@@ -1,9 +1,11 @@
 /**
- * Reads that take copies (P1): from the near cache where there is one, otherwise from the nodes that the primary has named (P5).
+ * Serves `cached` reads (P1): from the in-process near cache if it is enabled, and otherwise from the nodes that the
+ * primary has named as holding a copy of the hot key (P5).
  *
- * A client reads its own writes. When one ends, all that is known of its key is forgotten, and what reads under way would tell
- * of it; so the next read goes to the primary. Copies at nodes count only from the stamp of that answer on.
- * The grant of a lock does the same to all keys: its holder reads what former holders wrote.
+ * A client always reads its own writes. When a write completes, the client discards all cached state for the key and
+ * does not cache the replies of reads that are in flight, so the next read goes to the primary. Copies on other nodes
+ * are accepted only if they are at least as new as the primary's reply. A lock grant invalidates all keys in the same
+ * way, so that the holder sees the writes of previous holders.
  */
 import { readU16 } from '../../base/bytes.ts';
 import { absorbText, finish } from '../../base/mix.ts';
@@ -18,7 +20,7 @@ import type { Operation } from '../requests/operation.ts';
 import { NearCache } from './near-cache.ts';
 import { RecentMap } from './recent-map.ts';
 
-/** Members that a primary has named are asked for so long. */
+/** How long the client uses the primary's list of nodes that hold a copy of a hot key. */
 const NAMED_MS = 1000;
 const NAMED_KEYS_MAX = 4096;
 const NAMED_BYTES_MAX: number = 4 * 1024 * 1024;
@@ -26,18 +28,21 @@ const WRITE_MARKS = 4096;
 
 interface Named {
   members: readonly number[];
-  /** The fixed fields of the COPY that named them. */
+  /**
+   * The header of the primary's reply (COPY) that listed the nodes. Copies with an older stamp than this header are
+   * rejected.
+   */
   readonly head: Uint8Array;
   readonly untilMs: number;
 }
 
-/** A cached read on its way. */
+/** The state of a cached read that is in flight. */
 export interface CachedRead extends Asked {
   readonly name: string;
-  /** How many writes of the client had ended before it. */
+  /** The number of writes that this client had completed when the read started. */
   readonly writes: number;
   readonly named: Named | null;
-  /** The member that is asked first; −1: the primary. */
+  /** The index of the cluster member to query first, or -1 for the primary. */
   readonly member: number;
 }
 
@@ -46,9 +51,12 @@ export class CachedReads {
   readonly #near: NearCache | null;
   readonly #named: RecentMap<Named> = new RecentMap(NAMED_KEYS_MAX, NAMED_BYTES_MAX);
   #writes = 0;
-  /** The number of the last one that counts for all keys. */
+  /** The value of the write counter when the whole cache was last invalidated. */
   #cleared = 0;
-  /** By the hash of a key: the number of its last write. Null until the first cached read: writes cost nothing before. */
+  /**
+   * The write counter at each key's last write, indexed by the key's hash. It is null until the first cached read, so
+   * that clients without cached reads pay nothing for writes.
+   */
   #written: Float64Array | null = null;
 
   constructor({ nearCache, codec }: ClientSettings<unknown>, ports: ClientPorts) {
@@ -56,7 +64,10 @@ export class CachedReads {
     this.#near = nearCache === null ? null : new NearCache(nearCache, codec, ports);
   }
 
-  /** True: the read is settled. Otherwise it is ready to be sent. */
+  /**
+   * Starts a cached read. Returns true if the near cache served it. Otherwise it prepares the request for sending and
+   * returns false.
+   */
   begin(operation: Operation): boolean {
     const name = nameOf(operation.key);
     if (name === null) return false;
@@ -77,7 +88,10 @@ export class CachedReads {
     return named !== undefined && nowMs < named.untilMs ? named : null;
   }
 
-  /** The read was answered with the COPY in `bytes[start, end)`. False: it may lack a write of this client. */
+  /**
+   * Processes the reply (COPY) to a cached read in `bytes[start, end)`, and caches it if that is safe. Returns false if
+   * the reply must be discarded because it may predate one of this client's writes.
+   */
   accepts(read: CachedRead, bytes: Uint8Array, start: number, end: number): boolean {
     const { name, named, askedMs } = read;
     const isOfHolder = ((bytes[start + GOT_FLAGS] as number) & GotFlag.stale) !== 0;
@@ -95,16 +109,18 @@ export class CachedReads {
     return true;
   }
 
-  /** A COPY that came unasked. */
+  /** Handles an updated copy of a key that the primary pushed without a request. */
   pushed(body: Uint8Array): void {
     this.#near?.update(keyText(body.subarray(copyKeyStart(body, 0), copyValueStart(body, 0))), body);
   }
 
-  /** Any request has ended, in whatever way; its caller is told next. */
+  /**
+   * Updates the cache when any request completes, successfully or not. It runs before the caller receives the result.
+   */
   ended(operation: Operation): void {
     if (this.#written === null) return;
     const { cached } = operation;
-    // The member had no copy or did not answer. One whose copy was only behind is asked again.
+    // Stop using a node that had no copy or did not reply. A node whose copy was merely outdated stays in the list.
     if (cached?.named && operation.attempts > 1 && operation.isCached)
       cached.named.members = cached.named.members.filter((member) => member !== cached.member);
     if (operation.row.mutates) this.#wrote(operation, this.#written);
@@ -120,7 +136,7 @@ export class CachedReads {
     this.#near?.delete(name);
   }
 
-  /** Later reads have everything that is committed now. */
+  /** Invalidates the whole cache, so that later reads see every write that is committed by now. */
   clear(): void {
     if (this.#written === null) return;
     this.#writes += 1;
@@ -132,7 +148,10 @@ export class CachedReads {
 
 const PLAIN = /^[ -~]*$/;
 
-/** The same for a text and its bytes; null: it is no key, and will be refused. */
+/**
+ * Returns the cache key, which is the same for a string and its UTF-8 bytes. Returns null for an invalid key, which is
+ * rejected later.
+ */
 function nameOf(key: Key): string | null {
   if (typeof key !== 'string') return key instanceof Uint8Array ? keyText(key) : null;
   if (PLAIN.test(key)) return key;

@@ -1,6 +1,7 @@
 /**
- * A loop that awaits hits of the near cache would never leave the queue of promises: no timer would run, no socket be read, no
- * lock be renewed. So after a millisecond of hits, or many of them, the next ones are settled in the next turn of the event loop.
+ * Keeps near cache hits from starving the event loop. A loop that awaits only cache hits would never leave the
+ * microtask queue, so timers, socket reads and lock renewals would not run. After 1 ms or 1000 hits, further hits are
+ * deferred to the next event-loop turn.
  */
 import type { Timers } from '../../base/ports.ts';
 import type { Settle } from '../requests/operation.ts';

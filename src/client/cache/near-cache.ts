@@ -1,4 +1,7 @@
-/** Copies that primaries have lent to this client. It keeps bytes and decodes each hit: callers may change what they get. */
+/**
+ * The near cache, which holds time-limited copies of keys inside the client's process. It stores bytes and decodes them
+ * on every hit, so callers may safely mutate the values that they receive.
+ */
 import { readU32 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/ports.ts';
 import { COPY_LENT } from '../../protocol/copy-codec.ts';
@@ -12,10 +15,10 @@ import type { Operation } from '../requests/operation.ts';
 import { HitPacer } from './hit-pacer.ts';
 import { RecentMap } from './recent-map.ts';
 
-/** P6: of the copies, and of the names whose reads are counted. */
+/** The memory limits for the cached values and for the per-key read counters (P6). */
 const COPIES_BYTES_MAX: number = 60 * 1024 * 1024;
 const COUNTED_BYTES_MAX: number = 4 * 1024 * 1024;
-/** P4: this read of a key asks for a copy, so that keys that are read once push none out. */
+/** A key is cached starting with its Nth read, so that keys that are read only once do not evict others (P4). */
 const ASKING_READ = 3;
 
 export class NearCache {
@@ -35,7 +38,7 @@ export class NearCache {
     this.#pacer = new HitPacer(timers);
   }
 
-  /** Settles the read; false: there is no copy, or it has ended. */
+  /** Settles a read from the cache and returns true. Returns false if the key is not cached or its copy has expired. */
   answer(name: string, { key, shape, resolve, reject }: Operation): boolean {
     const copy = this.#copies.get(name);
     if (copy === undefined) return false;
@@ -52,7 +55,7 @@ export class NearCache {
     return true;
   }
 
-  /** Counts a read that goes to the primary. True: it is to ask for a copy. */
+  /** Counts a read that goes to the primary. Returns true if the read should request a cacheable copy of the key. */
   wants(name: string): boolean {
     if (this.#copies.peek(name) !== undefined) return true;
     const counted = this.#counted.get(name) ?? { reads: 0 };
@@ -61,13 +64,13 @@ export class NearCache {
     return counted.reads >= ASKING_READ;
   }
 
-  /** The primary has answered with this COPY. */
+  /** Caches the primary's reply (COPY) to a read, unless the primary did not permit caching it. */
   keep(name: string, body: Uint8Array, asked: Asked): void {
     if (readU32(body, COPY_LENT) === 0) return;
     this.#copies.set(name, new LentCopy(body.slice(), asked, this.#clock.monotonicMs(), this.#ageMsMax), body.length);
   }
 
-  /** It has sent this one unasked. */
+  /** Applies an update that the primary pushed for a key. Does nothing if the key is not cached. */
   update(name: string, body: Uint8Array): void {
     const copy = this.#copies.peek(name);
     if (copy === undefined) return;

@@ -1,4 +1,4 @@
-/** A map that is bounded in entries and bytes: what was used least recently goes. */
+/** An LRU map that is bounded by both its number of entries and their total size in bytes. */
 
 interface Entry<T> {
   readonly name: string;
@@ -21,7 +21,7 @@ export class RecentMap<T> {
     this.#bytesMax = bytesMax;
   }
 
-  /** It counts as used. */
+  /** Returns the item and marks it as most recently used, or returns undefined if there is none. */
   get(name: string): T | undefined {
     const entry = this.#entries.get(name);
     if (entry !== undefined && entry !== this.#newest) {
@@ -35,7 +35,7 @@ export class RecentMap<T> {
     return this.#entries.get(name)?.item;
   }
 
-  /** `bytes`: what the item takes beside its name. */
+  /** Inserts or replaces an item, and evicts entries as needed. `bytes` is the size of the item, excluding its name. */
   set(name: string, item: T, bytes = 0): void {
     this.delete(name);
     const entry: Entry<T> = { name, item, bytes: 0, older: null, newer: null };
@@ -44,7 +44,10 @@ export class RecentMap<T> {
     this.resize(name, bytes);
   }
 
-  /** Of an item that is there. */
+  /**
+   * Updates the recorded size of an existing item, and evicts the least recently used entries until the map is within
+   * its limits.
+   */
   resize(name: string, bytes: number): void {
     const entry = this.#entries.get(name) as Entry<T>;
     this.#bytes += name.length + bytes - entry.bytes;
