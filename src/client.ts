@@ -1,4 +1,7 @@
-/** The public interface of the client, `keyval/client`: all of `keyval` but the node. It loads no package and no server. */
+/**
+ * The entry point `keyval/client`: everything in `keyval` except the server. Importing it loads no dependencies and no
+ * server code.
+ */
 
 export type { ClusterAdmin, ClusterView, PartitionsOptions } from './client/admin/cluster-admin.ts';
 export type {

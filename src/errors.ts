@@ -1,32 +1,42 @@
 /**
- * Every error keyval reports, in one table: code, number on the wire, whether a retry can help, what is known of the
- * outcome, and the exit code of the command line. Callers match on `code`; messages may change, codes do not.
+ * Defines every error that keyval reports. Each error code has a number in the wire protocol, a retryable flag, an
+ * outcome and a process exit code. Callers should match on `code`: codes are stable, but messages may change.
  */
 
-/** What is known about a request that failed: it certainly did nothing, or nobody can say. */
+/** The effect of a failed request: `not-done` if it certainly had no effect, `unknown` if it may have taken effect. */
 export type Outcome = 'not-done' | 'unknown';
 
+/** The fixed properties of an error code. */
 export interface CodeInfo {
-  /** Number on the wire, fixed for ever. */
+  /** The number that identifies the code in the wire protocol. It never changes. */
   readonly wire: number;
-  /** Trying again later may succeed. */
+  /** True if the same call may succeed when it is retried later. */
   readonly retryable: boolean;
+  /** Whether a request that fails with this code may have taken effect. */
   readonly outcome: Outcome;
-  /** Exit code of `keyval` and `keyval-node`. */
+  /** The exit code of the `keyval` and `keyval-node` commands when they fail with this error. */
   readonly exitCode: number;
-  /** What it means and what to do, for the table in the docs. */
+  /** A description of the error and its remedy, as shown in the manual's table of errors. */
   readonly meaning: string;
 }
 
+/** The exit codes of the `keyval` and `keyval-node` commands. */
 export const ExitCode = {
+  /** The command succeeded. */
   ok: 0,
+  /** The command failed with an error that has no more specific exit code. */
   error: 1,
+  /** An option or argument is invalid. */
   usage: 2,
+  /** The key does not exist. */
   notFound: 3,
+  /** The key does not have the expected revision, or its value cannot be incremented. */
   conflict: 4,
+  /** Too few replicas are available, or the outcome of a write is unknown. */
   noQuorum: 5,
+  /** A lock is busy, lost, not held or part of a deadlock, or a fenced write was rejected. */
   lock: 6,
-  /** EX_SOFTWARE of sysexits.h: an uncaught error ended the process. */
+  /** An internal error ended the process. This is EX_SOFTWARE from sysexits.h. */
   software: 70,
 } as const;
 
@@ -36,6 +46,7 @@ function row(wire: number, retryable: boolean, outcome: Outcome, exitCode: numbe
   return { wire, retryable, outcome, exitCode, meaning };
 }
 
+/** The stable identifier of an error. {@link codes} describes each code. */
 export type Code =
   | 'KV_USAGE'
   | 'KV_BAD_FRAME'
@@ -75,6 +86,7 @@ export type Code =
   | 'KV_FORBIDDEN'
   | 'KV_TLS';
 
+/** The properties and the description of every error code. */
 export const codes: Readonly<Record<Code, CodeInfo>> = {
   KV_USAGE: row(1, false, 'not-done', usage, 'An option or argument is wrong; the message names it.'),
   KV_BAD_FRAME: row(2, false, 'unknown', error, 'The bytes received are not keyval frames; the connection is closed.'),
@@ -220,48 +232,85 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
 const byWire: (Code | undefined)[] = [];
 for (const [code, info] of Object.entries(codes)) byWire[info.wire] = code as Code;
 
-/** The code of a number on the wire; an unknown number, from a newer peer, is `KV_INTERNAL`. */
+/**
+ * Returns the error code for a number in the wire protocol. An unknown number, which a newer peer may send, maps to
+ * `KV_INTERNAL`.
+ */
 export function codeOfWire(wire: number): Code {
   return byWire[wire] ?? 'KV_INTERNAL';
 }
 
-/** One wait of a deadlock: it waits for the next one, the last for the first. */
+/**
+ * One lock wait in a deadlock cycle. Each wait is blocked by the next step of the cycle, and the last wait by the
+ * first.
+ */
 export interface DeadlockStep {
-  /** Whose wait it is: session, 32 hexadecimal digits, its name (host and process, mostly), and number of the flow in it. */
+  /** The ID of the waiting session, as 32 hexadecimal digits. */
   readonly session: string;
+  /** The name of the waiting client, by default its host name and process ID. */
   readonly name: string;
+  /** The number of the waiting flow within its client. See `Client.flow`. */
   readonly flow: number;
-  /** What it waits for, as text: cut when it is long, U+FFFD for what is no UTF-8. */
+  /** The key of the requested lock. A long key is truncated, and bytes that are not valid UTF-8 appear as U+FFFD. */
   readonly key: string;
-  /** How it wants it. */
+  /** The requested lock mode. */
   readonly mode: string;
-  /** For how long it had waited. */
+  /** How long the request had been waiting, in milliseconds. */
   readonly waitsMs: number;
-  /** The next one does not stand in the way by what it holds, but comes before in line, or holds up somebody who does. */
+  /**
+   * True if the next step of the cycle blocks this wait through the queue order instead of holding a conflicting lock:
+   * it is queued ahead of this wait, or it blocks a request that is.
+   */
   readonly isBehind: boolean;
 }
 
+/** Optional details for the constructor of {@link KeyvalError}. */
 export interface KeyvalErrorOptions {
+  /** The underlying error. */
   readonly cause?: unknown;
-  /** Present revision of the key, with KV_CONFLICT; 0n when it is absent. */
+  /** For KV_CONFLICT, the current revision of the key, or 0n if the key does not exist. */
   readonly revision?: bigint;
-  /** Overrides the outcome of the code: the verdict over several attempts is the worst of them. */
+  /**
+   * Overrides the code's default outcome. For example, a retried request has the outcome `unknown` if any attempt had.
+   */
   readonly outcome?: Outcome;
-  /** With KV_DEADLOCK. */
+  /** For KV_DEADLOCK, the lock waits that form the cycle. */
   readonly cycle?: readonly DeadlockStep[] | undefined;
 }
 
-/** The one error class of keyval. Match on `code`. */
+/**
+ * The class of all errors that keyval throws. Match on `code`, because messages may change.
+ * @example
+ * ```ts
+ * try {
+ *   await kv.put('user:1', 'Ada', { ifAbsent: true });
+ * } catch (error) {
+ *   if (!(error instanceof KeyvalError) || error.code !== 'KV_CONFLICT') throw error;
+ *   console.log('the key already exists with revision', error.revision);
+ * }
+ * ```
+ */
 export class KeyvalError extends Error {
   override readonly name = 'KeyvalError';
+  /** The stable identifier of the error. */
   readonly code: Code;
+  /** True if the same call may succeed when it is retried later. */
   readonly retryable: boolean;
+  /**
+   * `not-done` if the request certainly had no effect. `unknown` if it may have taken effect: read before you retry.
+   */
   readonly outcome: Outcome;
+  /** The exit code that the `keyval` command uses for this error. */
   readonly exitCode: number;
+  /** For KV_CONFLICT, the current revision of the key, or 0n if the key does not exist. */
   readonly revision: bigint | undefined;
-  /** With KV_DEADLOCK: who waits for whom, this wait first, at most 16. Undefined where one lock alone is in question. */
+  /**
+   * For KV_DEADLOCK, up to 16 lock waits of the cycle, starting with the wait that failed. Undefined if the deadlock
+   * involves only one lock.
+   */
   readonly cycle: readonly DeadlockStep[] | undefined;
 
+  /** Creates an error. `retryable`, `exitCode` and the default `outcome` are derived from `code`. */
   constructor(code: Code, message: string, options: KeyvalErrorOptions = {}) {
     super(message, options.cause === undefined ? undefined : { cause: options.cause });
     const info = codes[code];
@@ -273,7 +322,14 @@ export class KeyvalError extends Error {
     this.cycle = options.cycle;
   }
 
-  /** For `JSON.stringify`, which would leave the message out, and takes no bigint: the revision is text. */
+  /**
+   * Returns the fields of the error for `JSON.stringify`, including the message. The revision is converted to a string
+   * because JSON cannot represent a bigint.
+   * @example
+   * ```ts
+   * console.log(JSON.stringify(new KeyvalError('KV_USAGE', 'the key is missing')));
+   * ```
+   */
   toJSON(): Record<string, unknown> {
     const { name, code, message, outcome, retryable, exitCode, revision, cycle } = this;
     const text = revision === undefined ? undefined : `${revision}`;

@@ -14,10 +14,12 @@ export { version } from './version.ts';
  * @throws KeyvalError KV_USAGE if an option is invalid or another node is using the state directory, KV_ADDRESS_IN_USE
  *   if the port is taken, or KV_STATE if the state directory is damaged or cannot be used.
  * @example
+ * ```ts
  * await using node = await startNode({ port: 0 });
  * await node.ready();
  * await using kv = await node.client();
  * await kv.put('greeting', 'hello');
+ * ```
  */
 export async function startNode(options?: NodeOptions): Promise<RunningNode> {
   const server = await import('./server/start-node.ts');

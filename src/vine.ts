@@ -1,4 +1,7 @@
-/** The public interface of gossip without a cluster, `keyval/vine`. It loads no package. */
+/**
+ * The entry point `keyval/vine`: a map that is replicated by gossip and needs no keyval cluster. Importing it loads no
+ * dependencies.
+ */
 import type { VineOptions } from './gossip/vine/standalone/options.ts';
 import { StandaloneVine } from './gossip/vine/standalone/standalone-vine.ts';
 
@@ -19,8 +22,12 @@ export type {
 } from './gossip/vine/types.ts';
 export type { VineOptions };
 
+/**
+ * A member of a gossip group. It holds a local copy of the group's shared map, in which the last write of a key wins.
+ */
 export type Vine = StandaloneVine;
 
+/** The type of the `Vine` function, which can be called with or without `new`. */
 export interface VineConstructor {
   (options?: VineOptions | string): Vine;
   new (options?: VineOptions | string): Vine;
@@ -35,6 +42,17 @@ function createVine(options: VineOptions | string = {}): Vine {
 }
 createVine.prototype = StandaloneVine.prototype;
 
-/** A new member, with or without `new`; a string is its name. */
+/**
+ * Creates a member of a gossip group. It can be called with or without `new`. A string argument is short for `{ name
+ * }`.
+ * @throws KeyvalError KV_USAGE if an option is invalid.
+ * @example
+ * ```ts
+ * const vine = Vine('web-1').listen(8000).join(8000, '192.168.0.2');
+ * vine.set('motd', 'hello, world');
+ * await vine.ready({ timeoutMs: 5000 });
+ * await vine.end();
+ * ```
+ */
 export const Vine = createVine as VineConstructor;
 export default Vine;

@@ -1,12 +1,12 @@
 /**
- * Calls of a client on the tracing channel `keyval:call` of `node:diagnostics_channel`. Methods are wrapped only where the channel
- * has subscribers when the client is made, so that other clients pay nothing.
+ * Publishes client calls on the `node:diagnostics_channel` tracing channel `keyval:call`. A client's methods are
+ * wrapped only if the channel has subscribers when the client is created, so untraced clients have no overhead.
  */
 import { tracingChannel } from 'node:diagnostics_channel';
 
 const calls = tracingChannel('keyval:call');
 
-/** Their first argument is a key, or several. */
+/** The traced methods whose first argument is a key or a list of keys. */
 const KEYED = [
   'get',
   'getEntry',
@@ -30,7 +30,8 @@ export function publishCalls(client: object, cluster: string): void {
   if (!calls.hasSubscribers) return;
   for (const name of [...KEYED, ...OTHERS]) {
     const method = Reflect.get(client, name) as (...args: unknown[]) => Promise<unknown>;
-    // As OpenTelemetry names them for clients of databases. The key stands apart: it may not be fit for a trace.
+    // The attribute names follow the OpenTelemetry conventions for database clients. The key is published separately
+    // because it may be too sensitive to record in a trace.
     const attributes = Object.freeze({
       'db.system.name': 'keyval',
       'db.namespace': cluster,

@@ -1,6 +1,7 @@
 /**
- * `traceCalls`: errors tell where the program made the call. They are made when the answer comes, when nothing of the program
- * is on the stack any more; so each call keeps its place until then. Without the option nothing is kept.
+ * Implements the `traceCalls` option, which adds the application's call site to the stack of an error. Errors are
+ * created when a reply arrives, and by then the caller is no longer on the stack, so each traced call captures its
+ * stack up front.
  */
 import { EventEmitter } from 'node:events';
 import { KeyvalError } from '../errors.ts';
@@ -8,31 +9,34 @@ import { ClusterAdmin } from './admin/cluster-admin.ts';
 import { Lock } from './locks/lock.ts';
 import { LockGroup } from './locks/lock-group.ts';
 
-/** Where a call was made. */
+/** The stack trace that was captured when a call was made. */
 interface Place {
   readonly stack: string;
 }
 
 type Method = (...args: unknown[]) => unknown;
 
-/** Errors that have their place: the call closest to the program's own code counts. */
+/** The errors that already include a call site. It is never added twice, so nested traced calls report only one. */
 const placed: WeakSet<KeyvalError> = new WeakSet();
-/** Objects whose methods are traced. */
+/** The objects whose methods are already wrapped for tracing. */
 const followed: WeakSet<object> = new WeakSet();
 
-/** Errors of `promise` tell who has called `callee`. */
+/** Returns a promise like `promise` whose KeyvalError rejection includes the stack of the caller of `callee`. */
 export function tracedTo<T>(callee: Method, promise: Promise<T>): Promise<T> {
   return follow(promise, placeOf(callee)) as Promise<T>;
 }
 
-/** Who has called `callee`. */
+/** Captures the current stack, starting at the caller of `callee`. */
 function placeOf(callee: Method): Place {
   const place = {} as Place;
   Error.captureStackTrace(place, callee);
   return place;
 }
 
-/** From now on calls of the methods of `object` are traced, and of what they give. */
+/**
+ * Wraps the methods of `object` so that their errors include the call site. Locks, admin objects and async iterators
+ * that these methods return are wrapped too.
+ */
 export function traceCalls(object: object): void {
   if (followed.has(object)) return;
   followed.add(object);
@@ -46,7 +50,9 @@ export function traceCalls(object: object): void {
   }
 }
 
-/** Those of its classes, but what every object or emitter has. */
+/**
+ * Returns the method names of an object's class and superclasses, except those inherited from Object or EventEmitter.
+ */
 function methodsOf(object: object): Set<string> {
   const names = new Set<string>();
   for (
@@ -60,7 +66,9 @@ function methodsOf(object: object): Set<string> {
   return names;
 }
 
-/** What the program does with a lock that its function is given is traced, too. */
+/**
+ * Wraps a callback argument, such as the body of `withLock`, so that calls on the lock that it receives are traced too.
+ */
 function handOver(argument: unknown): unknown {
   if (typeof argument !== 'function') return argument;
   return (...given: unknown[]) => argument(...given.map((one) => follow(one, null)));
@@ -85,7 +93,10 @@ function hasMethods(result: unknown): result is object {
   return typeof result === 'object' && result !== null && Symbol.asyncIterator in result;
 }
 
-/** A copy: one error may end many calls. */
+/**
+ * Returns a copy of `error` with the call site prepended to its stack. It must be a copy because many calls can fail
+ * with the same error object.
+ */
 function withPlace(error: unknown, { stack }: Place): unknown {
   if (!(error instanceof KeyvalError) || placed.has(error)) return error;
   const copy = Object.assign(new KeyvalError(error.code, error.message, { cause: error.cause }), error);

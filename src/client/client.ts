@@ -1,4 +1,7 @@
-/** The client: what a program calls. Requests go straight to the primary of their key. */
+/**
+ * The `Client` class, which is the main public API. It sends each request directly to the primary of the key's
+ * partition.
+ */
 
 import { type OptionTable, shown } from '../base/option-table.ts';
 import { printable } from '../base/printable.ts';
@@ -54,31 +57,49 @@ import type { Operation } from './requests/operation.ts';
 import { type ScannedEntry, type ScanOptions, scan } from './requests/scan.ts';
 import { clientVine } from './vine/client-vine.ts';
 
-/** How long `close` waits for the nodes to hear that the session ends. */
+/** How long `close` waits for the nodes to acknowledge the end of the session. */
 const GOODBYE_MS = 1000;
 
+/**
+ * A client of a keyval cluster. Create one with {@link connect} and share it across your program. It keeps a connection
+ * to each node, sends each request to the primary of the key's partition, and follows failovers automatically.
+ *
+ * The client emits `status` when the connection to a node changes, and `warning` if the thread that renews locks fails.
+ * Besides the errors that each method lists, a request can fail with KV_USAGE, KV_UNREACHABLE, KV_NO_QUORUM,
+ * KV_DEADLINE, KV_ABORTED, KV_FORBIDDEN or KV_CLOSED.
+ * @typeParam V - The type of the values, which the `codec` option determines.
+ * @example
+ * ```ts
+ * await using kv = await connect('keyval://db1,db2,db3');
+ * await kv.put('greeting', 'hello');
+ * console.log(await kv.get('greeting'));
+ * ```
+ */
 export class Client<V = string> extends KeyRequests<V> implements AsyncDisposable {
   #usualLock: LockSettings;
   #settings: ClientSettings<V>;
   readonly #codec: Codec<V>;
   readonly #ports: ClientPorts;
   readonly #dispatcher: Dispatcher;
-  /** Shared with the sessions for other leases, whose writes are this client's own, too. */
+  /**
+   * The read cache. The extra sessions for other lease lengths share it, so that their writes also invalidate its
+   * entries.
+   */
   readonly #cache: CachedReads;
   #ownsCache = true;
   readonly #bulk: BulkLoader;
   readonly #locks: Locks<V>;
   readonly #keepAlive: KeepAlive;
   readonly #flows: Flows;
-  /** For locks with other leases. */
+  /** The extra sessions for locks that request a different lease length than the client's. */
   readonly #sessions: LeaseSessions<Client<V>>;
   readonly #renewal: Renewal | null;
-  /** Ends listening to the end of the program. */
+  /** Removes the process exit listener. Null until the first lock request installs that listener. */
   #deaf: (() => void) | null = null;
   #vine: SharedVine<true> | null = null;
   #closing: Promise<void> | null = null;
 
-  /** @internal `connect` makes clients. */
+  /** @internal Applications create clients with `connect`. */
   constructor(
     settings: ClientSettings<V>,
     ports: ClientPorts,
@@ -118,13 +139,16 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     this.#locks = new Locks<V>(this.#dispatcher, this, settings.codec, flows, this.#renewal);
     this.#sessions = new LeaseSessions<Client<V>>(this, ports.timers, (leaseMs) => this.#openSession(leaseMs));
     this.#keepAlive = new KeepAlive(this.#dispatcher);
-    // Who listens waits for something: the process stays alive for that, as it does for requests and locks.
+    // A `status` listener keeps the process alive, just as pending requests and held locks do.
     watchListeners(this, 'status', (isHeard) => this.#keepAlive.keepProcess(isHeard));
     publishCalls(this, settings.cluster);
     if (settings.traceCalls) traceCalls(this);
   }
 
-  /** The lease may have been rounded up beyond the cluster's limit, so it is flexible. Each lock checks its own minimum. */
+  /**
+   * Opens an extra session for locks with another lease length. The length may have been rounded up beyond the
+   * cluster's limit, so the session may lower it. Each lock request checks its own minimum lease.
+   */
   #openSession(leaseMs: number): Client<V> {
     const settings = { ...withLease(this.#settings, leaseMs), isLeaseFlexible: true };
     const session = new Client(settings, this.#ports, this.#flows, this.#cache);
@@ -176,18 +200,24 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     this.emit('status', { endpoint, state, ...(error === null ? {} : { error }), ...relay });
   }
 
-  /** @internal What `connect` waits on, and what tests look at. */
+  /** @internal The request dispatcher, exposed for `connect` and for tests. */
   get dispatcher(): Dispatcher {
     return this.#dispatcher;
   }
 
-  /** @internal By address: the incarnation of each member when it let this client in last. A restarted node has another. */
+  /**
+   * @internal Maps each node's address to the incarnation (process instance ID) that it reported in its last handshake.
+   *   The incarnation changes when a node restarts.
+   */
   get incarnations(): ReadonlyMap<string, string> {
     const known = this.#dispatcher.router.links.filter(({ incarnation }) => incarnation !== null);
     return new Map(known.map(({ endpoint, incarnation }) => [endpoint, incarnation as string]));
   }
 
-  /** @throws KeyvalError KV_USAGE, KV_ABORTED */
+  /**
+   * Validates request options and returns the deadline and abort signal of the request.
+   * @throws KeyvalError KV_USAGE if an option is invalid; KV_ABORTED if the signal is already aborted.
+   */
   #bounds(options: RequestOptions | undefined, table: OptionTable<RequestOptions>): Bounds {
     mustFit(table, options);
     const deadlineMs = this.deadline(options);
@@ -210,10 +240,14 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     return pauses.pausedMs;
   }
 
-  /** @throws KeyvalError KV_FENCED */
+  /**
+   * Checks the lock of a fenced write before the write is sent.
+   * @throws KeyvalError KV_FENCED if another session of this client held the lock and has lost or released it.
+   */
   #mustStand(fence: Fence): void {
     const held = heldUnder(fence, this.#sessions);
-    this.#locks.endHung(); // locks lost to the hang are released ahead of it
+    // If a main-thread hang has cost this session its locks, their releases must be sent before the write.
+    this.#locks.endHung();
     if (held !== null) mustStand(held, this.#locks);
   }
 
@@ -223,10 +257,19 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   }
 
   /**
-   * Stores the rows of a chunk of NDJSON, whole lines of at most 1 MiB in all: `{"key":"k","value":"v","ttlMs":1000}`, `key64`
-   * and `value64` in base64 for bytes that are no text. Rows are stored whatever the keys held, each by itself; a line
-   * that cannot be is a failure of that line. Loading a chunk again stores the same once more.
-   * @throws KeyvalError KV_TOO_LARGE; KV_AMBIGUOUS when no answer came: any of the rows may be stored
+   * Bulk-loads a chunk of NDJSON and returns the number of stored rows and the lines that failed.
+   *
+   * The chunk must consist of complete lines and be at most 1 MiB. Each line has the form
+   * `{"key":"k","value":"v","ttlMs":1000}`; use `key64` and `value64` for base64-encoded binary data. Rows overwrite
+   * existing keys. The load is not atomic: an invalid line is reported in the result, and the other lines are still
+   * stored. Loading a chunk again writes the same rows again.
+   * @throws KeyvalError KV_TOO_LARGE if the chunk exceeds 1 MiB; KV_AMBIGUOUS if no reply arrived, in which case any of
+   *   the rows may have been stored.
+   * @example
+   * ```ts
+   * const { rows, failures } = await kv.load('{"key":"a","value":"1"}\n{"key":"b","value":"2"}\n');
+   * console.log(`stored ${rows} rows`, failures);
+   * ```
    */
   async load(chunk: Uint8Array | string, options?: RequestOptions): Promise<LoadResult> {
     mustFit(tables.load, options);
@@ -239,60 +282,125 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   }
 
   /**
-   * All keys with a prefix, in no order, page by page; a page is one partition's committed state. A key that is there all the
-   * time comes exactly once, whatever becomes of its primary.
-   * @throws KeyvalError KV_MOVED when a partition got another primary after some three million of its keys were read: scan again
+   * Iterates over all keys, or those that start with `options.prefix`, in no particular order.
+   *
+   * Entries are fetched in pages, and each page reflects a committed state of one partition. A key that exists during
+   * the entire scan is returned exactly once, even across a failover.
+   * @throws KeyvalError KV_MOVED if a partition's primary changes after about three million of its keys were read;
+   *   restart the scan.
+   * @example
+   * ```ts
+   * for await (const { key, value } of kv.scan({ prefix: 'user:' })) console.log(key, value);
+   * ```
    */
   scan(options: ScanOptions = {}): AsyncIterable<ScannedEntry<V>> {
     return scan(this, this.#dispatcher, this.#codec, options, this.readFlags(options), (o) => this.deadline(o));
   }
 
-  /** Number of partitions of the cluster. */
+  /** The number of partitions in the cluster. */
   get partitions(): number {
     return this.#dispatcher.router.partitions;
   }
 
   /**
-   * One committed state of a partition as pages of NDJSON, while writes go on.
-   * @throws KeyvalError KV_NOT_FOUND when the node forgot the export, KV_OUT_OF_MEMORY when it could not keep the state
+   * Exports a consistent snapshot of one partition as pages of NDJSON, in the format that {@link Client.load} accepts.
+   * The export does not block writes.
+   * @throws KeyvalError KV_USAGE if the partition does not exist; KV_NOT_FOUND if the node has discarded the snapshot
+   *   or the primary has changed; KV_OUT_OF_MEMORY if the node lacks the memory to retain the snapshot.
+   * @example
+   * ```ts
+   * for await (const page of kv.exportPartition(0)) process.stdout.write(page.text);
+   * ```
    */
   exportPartition(partition: number, options: ExportOptions = {}): AsyncIterable<ExportedPage> {
     return exportPartition(this.#dispatcher, partition, options, (o) => this.deadline(o));
   }
 
-  /** The same of every partition, one after the other, each at a state of its own. */
+  /**
+   * Exports all partitions, one after another, as pages of NDJSON. Each partition is a consistent snapshot, but the
+   * snapshots are taken at different times.
+   * @throws KeyvalError the same errors as {@link Client.exportPartition}.
+   * @example
+   * ```ts
+   * for await (const page of kv.export({ prefix: 'user:' })) process.stdout.write(page.text);
+   * ```
+   */
   export(options: ExportOptions = {}): AsyncIterable<ExportedPage> {
     return exportAll(this.#dispatcher, options, (o) => this.deadline(o));
   }
 
-  /** SHA-256 of a value, made by its node; null when the key is absent. */
+  /**
+   * Returns the SHA-256 hash, length and revision of a key's value, or null if the key does not exist. The node
+   * computes the hash, so the value is not transferred.
+   * @throws KeyvalError KV_BAD_KEY if the key is empty or too long.
+   * @example
+   * ```ts
+   * const digest = await kv.digest('report.pdf');
+   * if (digest !== null) console.log(digest.sha256, digest.length);
+   * ```
+   */
   async digest(key: Key, options?: RequestOptions): Promise<ValueDigest | null> {
     return digestOfValue(this.#dispatcher, key, this.#bounds(options, tables.digest));
   }
 
   /**
-   * Returns the partition of a key, its primary and its replicas. The key does not have to exist, and any user may call this.
-   * It does not wait for a failover to finish: until then, `primary` is the previous primary or null.
-   * @throws KeyvalError KV_BAD_KEY; KV_NO_QUORUM before the cluster is bootstrapped
+   * Returns the partition of a key, its primary and its replicas. The key does not have to exist, and any user may call
+   * this. It does not wait for a failover to finish: until then, `primary` is the previous primary or null.
+   * @throws KeyvalError KV_BAD_KEY if the key is empty or too long; KV_NO_QUORUM before the cluster is bootstrapped.
    * @example
+   * ```ts
    * const { partition, primary, replicas } = await kv.locate('greeting');
+   * ```
    */
   async locate(key: Key, options?: RequestOptions): Promise<KeyLocation> {
     return locateKey(this.#dispatcher, key, this.#bounds(options, tables.locate));
   }
 
-  /** Compares the replicas of every partition, each at one operation, while writes go on. */
+  /**
+   * Verifies that the replicas of each partition hold the same data, and yields one result per partition. The replicas
+   * are compared by digest at a common revision, without blocking writes. An unreachable replica produces the verdict
+   * `unknown` instead of an error. `timeoutMs` applies to each partition separately.
+   * @throws KeyvalError KV_ABORTED if the signal aborts; KV_FORBIDDEN if the user lacks the permission.
+   * @example
+   * ```ts
+   * for await (const { partition, verdict, reason } of kv.check()) {
+   *   if (verdict !== 'same') console.log(partition, verdict, reason);
+   * }
+   * ```
+   */
   check(options?: RequestOptions): AsyncIterable<PartitionCheck> {
     return checkReplicas(this.#dispatcher, () => this.#bounds(options, tables.check));
   }
 
   /**
-   * Takes the lock of a key, waiting in line; of several keys one by one, in an order that is the same for everybody, all or
-   * none: then `waitMs` is for all of them together.
-   * @throws KeyvalError KV_LOCK_BUSY after `waitMs`, KV_ABORTED, …
+   * Acquires the lock on a key and returns it. If the lock is busy, the request waits in a FIFO queue, by default
+   * without a time limit. The client renews the lock's lease until you release the lock.
+   *
+   * Locks are advisory, and a lock can be lost at any time, for example during a network partition. Pass the lock as
+   * the `fence` of each write, so that the cluster rejects writes made after the loss.
+   * @throws KeyvalError KV_LOCK_BUSY if `waitMs` elapses; KV_ABORTED if the signal aborts; KV_DEADLOCK if the wait is
+   *   part of a deadlock; KV_LOCK_LOST if the lease expired before the grant arrived.
+   * @example
+   * ```ts
+   * await using lock = await kv.lock('{order-7}', { waitMs: 5000 });
+   * // The {order-7} tag puts the key in the lock's partition, which a fence requires.
+   * await kv.put('{order-7}.state', 'paid', { fence: lock });
+   * ```
    */
   lock(key: Key, options?: LockOptions): Promise<Lock<V>>;
+  /**
+   * Acquires the locks on several keys, either all or none, and returns them as a group. Every client acquires the
+   * locks one by one in the same order, so two such calls cannot deadlock each other. `waitMs` limits the total wait.
+   * @throws KeyvalError KV_USAGE if the list is empty or contains a key twice; otherwise the same errors as for a
+   *   single key.
+   * @example
+   * ```ts
+   * await using group = await kv.lock(['job:1', 'job:2'], { waitMs: 5000 });
+   * for (const lock of group.locks) await lock.put('done'); // lock.put is a fenced write
+   * ```
+   */
   lock(keys: readonly Key[], options?: LockOptions): Promise<LockGroup<V>>;
+  /** Acquires one lock or a group of locks, depending on whether the argument is a key or a list of keys. */
   lock(wanted: Key | readonly Key[], options?: LockOptions): Promise<Lock<V> | LockGroup<V>>;
   lock(wanted: Key | readonly Key[], options: LockOptions = NO_OPTIONS): Promise<Lock<V> | LockGroup<V>> {
     try {
@@ -319,7 +427,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     return this.#sessions.use(leaseMs, (session) => session.#acquire(wanted, settings, flow));
   }
 
-  /** Takes the locks in this client's own session. */
+  /** Acquires the locks in this client's main session. */
   #acquire(wanted: Key | readonly Key[], settings: LockSettings, flow: Flow | null): Promise<Lock<V> | LockGroup<V>> {
     this.#listenToEnd();
     if (isKey(wanted)) {
@@ -335,7 +443,10 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     });
   }
 
-  /** Who waits in line may hold the lock by the time the program ends. */
+  /**
+   * Installs the process exit listener that releases locks. This happens before the lock is granted, because a queued
+   * request may have been granted by the time the process exits.
+   */
   #listenToEnd(): void {
     const { releaseOnExit } = this.#settings;
     if (releaseOnExit === false || this.#deaf !== null || this.#closing !== null) return;
@@ -343,8 +454,8 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   }
 
   /**
-   * The program ends before anything is answered: what is queued, and the good-bye, leave now. Nobody is told of a loss, for that
-   * could change how it ends.
+   * Flushes the queued requests and the end-of-session message synchronously, because the process is exiting and cannot
+   * wait for replies. No lock loss is reported, since a listener could change how the process exits.
    */
   #leaveAtOnce(): void {
     this.#locks.abandon();
@@ -352,8 +463,29 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     this.#ports.turn.end();
   }
 
-  /** Takes the lock, or all of them, if free; null when somebody else holds it, or one of them. */
+  /**
+   * Acquires the lock on a key without waiting. Returns the lock, or null if the lock is busy.
+   * @throws KeyvalError KV_NO_QUORUM if the cluster cannot grant locks, such as shortly after a restart of all nodes;
+   *   otherwise the errors of {@link Client.lock}, except KV_LOCK_BUSY.
+   * @example
+   * ```ts
+   * await using lock = await kv.tryLock('nightly-job');
+   * if (lock === null) throw new Error('the job is already running');
+   * await lock.put('started'); // a fenced write
+   * ```
+   */
   async tryLock(key: Key, options?: Omit<LockOptions, 'waitMs'>): Promise<Lock<V> | null>;
+  /**
+   * Acquires the locks on several keys without waiting, either all or none. Returns null if any of the locks is busy.
+   * @throws KeyvalError KV_USAGE if the list is empty or contains a key twice; otherwise the same errors as for a
+   *   single key.
+   * @example
+   * ```ts
+   * await using group = await kv.tryLock(['job:1', 'job:2']);
+   * if (group === null) throw new Error('a job is already running');
+   * for (const lock of group.locks) await lock.put('started'); // a fenced write
+   * ```
+   */
   async tryLock(keys: readonly Key[], options?: Omit<LockOptions, 'waitMs'>): Promise<LockGroup<V> | null>;
   async tryLock(
     wanted: Key | readonly Key[],
@@ -369,13 +501,45 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   }
 
   /**
-   * Runs `body` while holding the lock of a key, or of several, and releases it afterwards. Hand `lock.signal` on to what the
-   * body does.
-   * @throws KeyvalError KV_LOCK_LOST when the lock was lost before the body ended; whatever the body throws
+   * Acquires the lock on a key, runs `body`, and releases the lock when `body` returns or throws. Returns the result of
+   * `body`.
+   *
+   * Losing the lock does not interrupt `body`, so fence its writes and pass `lock.signal` to long-running work. The
+   * lock is reentrant: code that `body` calls can acquire it again, in the same or a weaker mode, without waiting.
+   * @throws KeyvalError KV_LOCK_LOST if the lock was lost before `body` finished; the errors of {@link Client.lock}. An
+   *   error thrown by `body` is rethrown.
+   * @example
+   * ```ts
+   * await kv.withLock('balance', async (lock) => {
+   *   const balance = Number(lock.value ?? 0);
+   *   await lock.put(String(balance + 10)); // a fenced write: it fails if the lock was lost
+   * });
+   * ```
    */
   async withLock<T>(key: Key, body: Body<Lock<V>, T>): Promise<T>;
+  /**
+   * Runs `body` while holding the lock on a key, which is acquired with the given options. Returns the result of
+   * `body`.
+   * @example
+   * ```ts
+   * await kv.withLock('{order-7}', { waitMs: 5000 }, (lock) => kv.put('{order-7}.state', 'paid', { fence: lock }));
+   * ```
+   */
   async withLock<T>(key: Key, options: LockOptions, body: Body<Lock<V>, T>): Promise<T>;
+  /**
+   * Runs `body` while holding the locks on several keys, which are acquired all or none. Returns the result of `body`.
+   * @example
+   * ```ts
+   * await kv.withLock(['job:1', 'job:2'], async ({ locks }) => {
+   *   for (const lock of locks) await lock.put('done'); // a fenced write
+   * });
+   * ```
+   */
   async withLock<T>(keys: readonly Key[], body: Body<LockGroup<V>, T>): Promise<T>;
+  /**
+   * Runs `body` while holding the locks on several keys, which are acquired with the given options. Returns the result
+   * of `body`.
+   */
   async withLock<T>(keys: readonly Key[], options: LockOptions, body: Body<LockGroup<V>, T>): Promise<T>;
   async withLock<T>(
     wanted: Key | readonly Key[],
@@ -390,7 +554,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
       await using lock = await this.#take(wanted, options as LockOptions, turn.flow);
       using section = this.#flows.under(lock, turn);
       const result = await section.run(() => body(lock as never));
-      lock.throwIfLost(); // that the body has released it is its own affair
+      lock.throwIfLost(); // It is not an error if the body released the lock itself.
       return result;
     } finally {
       turn.end();
@@ -398,9 +562,20 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   }
 
   /**
-   * Runs `body` as a flow of its own: what it does, one step after the other, owns the locks it takes, and none of those around
-   * it. Where flows wait for each other in a circle, one of them gets KV_DEADLOCK. `withLock` begins a flow unless it is called
-   * in one.
+   * Runs `body` as a new flow and returns its result. A flow is a sequential async task that owns the locks it
+   * acquires, as a thread owns a mutex. The new flow does not inherit the locks of its caller.
+   *
+   * If flows wait for each other's locks in a cycle, the most recent wait fails with KV_DEADLOCK. `withLock` starts a
+   * flow automatically unless it is called inside one.
+   * @throws KeyvalError KV_USAGE if `body` is not a function.
+   * @example
+   * ```ts
+   * await kv.flow(async () => {
+   *   await using source = await kv.lock('draft');
+   *   await using target = await kv.lock('published'); // throws KV_DEADLOCK instead of waiting forever
+   *   await target.put(source.value ?? ''); // a fenced write
+   * });
+   * ```
    */
   flow<T>(body: () => T): T {
     if (typeof body !== 'function')
@@ -408,7 +583,15 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     return this.#flows.run(body);
   }
 
-  /** The map that the nodes gossip, and elections. It costs nothing until it is used, and ends with the client. */
+  /**
+   * The eventually consistent map that the nodes share by gossip, along with its elections. It is separate from the
+   * cluster's keys. It is created on first access and closed together with the client.
+   * @example
+   * ```ts
+   * kv.vine.set('motd', 'hello, world');
+   * console.log(await kv.vine.get('motd'));
+   * ```
+   */
   get vine(): SharedVine<true> {
     this.#vine ??= clientVine(this.#dispatcher, this.#settings, () => {
       const settings = { ...this.#settings, codec: stringCodec };
@@ -418,28 +601,73 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     return this.#vine;
   }
 
-  /** Round trips to every node that the client knows. */
+  /**
+   * Measures the round-trip time to every node of the cluster, or only to the node at `endpoint` (`host:port`).
+   * @throws KeyvalError KV_USAGE if `endpoint` is not a cluster member; KV_UNREACHABLE or KV_DEADLINE if a node does
+   *   not reply.
+   * @example
+   * ```ts
+   * for (const { node, roundTripMs } of await kv.ping()) console.log(node, roundTripMs);
+   * ```
+   */
   async ping(endpoint?: string, options?: RequestOptions): Promise<PingResult[]> {
     return pingNodes(this.#dispatcher, this.#bounds(options, tables.ping), endpoint);
   }
 
-  /** Asks every node how it is. A node that does not answer is reported as down, not as an error. */
+  /**
+   * Returns the status of every node. A node that does not reply is reported with the state `down` and causes no error.
+   * @throws KeyvalError KV_ABORTED if the signal aborts; KV_FORBIDDEN if the user lacks the permission.
+   * @example
+   * ```ts
+   * const { nodes } = await kv.status();
+   * for (const { endpoint, state } of nodes) console.log(endpoint, state);
+   * ```
+   */
   async status(options?: RequestOptions): Promise<ClusterStatus> {
     return clusterStatus(this.#dispatcher, this.#settings.cluster, this.#bounds(options, tables.status));
   }
 
-  /** What operators ask about the cluster, and of it. */
+  /**
+   * Returns the administration API, which inspects and manages members, partitions, settings and locks. `options`
+   * applies to each request that is made through the returned object.
+   * @throws KeyvalError KV_USAGE if an option is invalid.
+   * @example
+   * ```ts
+   * const { members } = await kv.admin({ timeoutMs: 2000 }).members();
+   * ```
+   */
   admin(options?: RequestOptions): ClusterAdmin {
     mustFit(tables.admin, options);
     return new ClusterAdmin(this.#dispatcher, () => this.#bounds(options, tables.admin));
   }
 
-  /** Of every node the connections that hold most of its memory, at most 100. */
+  /**
+   * Returns up to 100 connections per node: those that use the most memory. For a node that does not reply, the result
+   * contains the error and an empty list.
+   * @throws KeyvalError KV_ABORTED if the signal aborts; KV_FORBIDDEN if the user lacks the permission.
+   * @example
+   * ```ts
+   * for (const { endpoint, connections } of await kv.connections()) console.log(endpoint, connections[0]);
+   * ```
+   */
   async connections(options?: RequestOptions): Promise<NodeConnections[]> {
     return nodeConnections(this.#dispatcher, this.#bounds(options, tables.connections));
   }
 
-  /** Ends the session, which releases its locks, sends what is queued, and closes the connections. */
+  /**
+   * Closes the client. It sends the queued requests, ends the session, which releases its locks, and closes the
+   * connections. Locks that are still held are reported as lost, and pending lock waits and later requests fail with
+   * KV_CLOSED. Calling it again returns the same promise.
+   * @example
+   * ```ts
+   * const kv = await connect();
+   * try {
+   *   await kv.put('greeting', 'hello');
+   * } finally {
+   *   await kv.close();
+   * }
+   * ```
+   */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
@@ -449,7 +677,8 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     this.#locks.endWaits();
     if (this.#vine !== null) await this.#vine.end();
     await this.#sessions.close();
-    this.#locks.close(); // others have them as soon as the good-bye arrives
+    // Mark the locks as lost first, because other clients can acquire them as soon as the session ends.
+    this.#locks.close();
     const leaving = this.#keepAlive.leave(GOODBYE_MS, (partitions) => this.#locks.hasLeft(partitions));
     await Promise.all([leaving, this.#renewal?.close()]);
     this.#deaf?.();
@@ -457,12 +686,13 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     if (this.#ownsCache) this.#cache.clear();
   }
 
+  /** Closes the client at the end of an `await using` block. See {@link Client.close}. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
 }
 
-/** Most locks are asked for without any. */
+/** The shared default for lock calls without options. Such calls reuse precomputed settings. */
 const NO_OPTIONS: LockOptions = {};
 
 type Body<L, T> = (lock: L) => Promise<T> | T;

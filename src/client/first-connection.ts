@@ -1,9 +1,13 @@
-/** Waits until one node has let the client in, or all have refused it, or time is up. */
+/** Waits for the first connection of a new client. */
 import { KeyvalError } from '../errors.ts';
 import type { Client } from './client.ts';
 import type { StatusEvent } from './events.ts';
 
-/** @throws KeyvalError what the nodes refused with, KV_UNREACHABLE, KV_ABORTED; the client is closed then */
+/**
+ * Resolves when any node has accepted the client's handshake. On failure, it closes the client before it throws.
+ * @throws KeyvalError the handshake error if all nodes reject the client; KV_UNREACHABLE after `timeoutMs`; KV_ABORTED
+ *   if the signal aborts.
+ */
 export async function firstConnection<V>(
   client: Client<V>,
   timeoutMs: number,
@@ -39,7 +43,7 @@ export async function firstConnection<V>(
 
 function unreachable<V>(client: Client<V>): KeyvalError {
   const reasons = client.dispatcher.links.map((link) => link.lastError?.message ?? `${link.endpoint}: no answer`);
-  // If an HTTP server has replied, the reason already says what to do.
+  // If an HTTP server has replied, its error message already contains the appropriate advice.
   const advice = reasons.some((reason) => /HTTP server|WebSocket/.test(reason)) ? '' : '. Start one with: keyval-node';
   return new KeyvalError('KV_UNREACHABLE', `no node answers: ${reasons.join('; ')}${advice}`);
 }

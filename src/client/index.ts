@@ -1,4 +1,4 @@
-/** `connect`: a client over real sockets. */
+/** Implements `connect`, which creates a client that uses real sockets, timers and clocks. */
 import { hostname } from 'node:os';
 import { Turn } from '../base/turn.ts';
 import { KeyvalError } from '../errors.ts';
@@ -17,30 +17,76 @@ import { type ConnectOptions, clientSettings } from './input/options.ts';
 import { RenewalThread } from './renewal/thread.ts';
 
 /**
- * Connects to a cluster through any of its nodes: `keyval://host,host:port`, a `URL`, `{ host, port }`, or a list of these.
- * Without endpoints it uses the environment variable KEYVAL_ENDPOINTS, or else the local node at 127.0.0.1:6234. The URL may
- * contain the secret (`keyval://:SECRET@host`), and `keyvals://` selects TLS. `ws://host:port` and `wss://host/path` use WebSocket.
- * @throws KeyvalError KV_UNREACHABLE, KV_UNAUTHORIZED, KV_WRONG_CLUSTER, KV_TLS, KV_USAGE
+ * Connects to a cluster and returns a client as soon as one node has accepted the connection. The client discovers the
+ * other nodes automatically.
+ *
+ * Without `host` or `port`, it connects to the nodes in the environment variable KEYVAL_ENDPOINTS, or else to
+ * 127.0.0.1:6234. Values are strings unless you set `codec`.
+ * @throws KeyvalError KV_UNREACHABLE if no node replies within `connectTimeoutMs`; KV_UNAUTHORIZED, KV_WRONG_CLUSTER or
+ *   KV_TLS if the handshake fails; KV_USAGE if an option is invalid; KV_ABORTED if the signal aborts.
  * @example
- * const kv = await connect();
- * const users = await connect({ host: 'db1', port: 6234, codec: 'json' });
- * const cluster = await connect('keyval://db1,db2,db3', { timeoutMs: 2000 });
+ * ```ts
+ * const local = await connect();
+ * const remote = await connect({ host: 'db1', port: 6234, timeoutMs: 2000 });
+ * ```
  */
 export async function connect(
   options?: HostAndPort & ConnectOptions<string> & { readonly codec?: 'string' },
 ): Promise<Client<string>>;
+/**
+ * Connects to a cluster and returns a client whose values are bytes.
+ * @example
+ * ```ts
+ * const files = await connect({ host: 'db1', codec: 'buffer' });
+ * ```
+ */
 export async function connect(
   options: HostAndPort & ConnectOptions<Uint8Array> & { readonly codec: 'buffer' },
 ): Promise<Client<Uint8Array>>;
+/**
+ * Connects to a cluster through any of the given nodes, and returns a client whose values are strings.
+ *
+ * `endpoints` is a string such as `keyval://host,host:port`, a `URL`, `{ host, port }`, or a list of these. A URL may
+ * contain the cluster secret (`keyval://:SECRET@host`) or a login (`keyval://NAME:PASSWORD@host`). `keyvals://` selects
+ * TLS, and `ws://host:port` and `wss://host/path` select WebSocket.
+ * @throws KeyvalError KV_UNREACHABLE if no node replies within `connectTimeoutMs`; KV_UNAUTHORIZED, KV_WRONG_CLUSTER or
+ *   KV_TLS if the handshake fails; KV_USAGE if an argument is invalid; KV_ABORTED if the signal aborts.
+ * @example
+ * ```ts
+ * const kv = await connect('keyval://db1,db2,db3', { timeoutMs: 2000 });
+ * ```
+ */
 export async function connect(
   endpoints: Endpoint | readonly Endpoint[] | undefined,
   options?: ConnectOptions<string> & { readonly codec?: 'string' },
 ): Promise<Client<string>>;
+/**
+ * Connects to a cluster through any of the given nodes, and returns a client whose values are bytes.
+ * @example
+ * ```ts
+ * const files = await connect('keyval://db1,db2,db3', { codec: 'buffer' });
+ * ```
+ */
 export async function connect(
   endpoints: Endpoint | readonly Endpoint[] | undefined,
   options: ConnectOptions<Uint8Array> & { readonly codec: 'buffer' },
 ): Promise<Client<Uint8Array>>;
+/**
+ * Connects to a cluster and returns a client whose values have the type `V`, for use with the JSON codec or a custom
+ * codec.
+ * @example
+ * ```ts
+ * const users = await connect<{ name: string }>({ host: 'db1', codec: 'json' });
+ * ```
+ */
 export async function connect<V = unknown>(options: HostAndPort & ConnectOptions<V>): Promise<Client<V>>;
+/**
+ * Connects to a cluster through any of the given nodes, and returns a client whose values have the type `V`.
+ * @example
+ * ```ts
+ * const users = await connect<{ name: string }>('keyval://db1,db2,db3', { codec: 'json' });
+ * ```
+ */
 export async function connect<V = unknown>(
   endpoints: Endpoint | readonly Endpoint[] | undefined,
   options: ConnectOptions<V>,
@@ -57,13 +103,16 @@ export async function connect<V>(target?: ConnectTarget<V>, given: ConnectOption
   return client;
 }
 
-/** A turn with this many requests is busy: answers that set more going are about to arrive. */
+/**
+ * An event-loop turn with this many requests counts as busy: replies that trigger further requests are likely to arrive
+ * soon.
+ */
 const BUSY_TURN = 4;
 
-/** For all clients of this thread. */
+/** The lock renewal worker, shared by all clients that were created on this thread. */
 const renewal: RenewalThread = new RenewalThread(threadOriginMs());
 
-/** Real clock, timers, randomness and sockets. */
+/** Returns the real clock, timers, random source and sockets for a client. Simulations substitute their own. */
 export function systemPorts(): ClientPorts {
   return {
     transport: tcpTransport,

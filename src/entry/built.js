@@ -1,10 +1,11 @@
 /**
- * An installation from git without scripts lacks the build. Nothing else would say so: Node.js would name a file that nobody knows.
- * Plain JavaScript, for it is there before any build is.
+ * Detects an installation from git that was made with install scripts disabled and therefore has no build output.
+ * Without this check, Node.js would only report a missing internal file. This file is plain JavaScript because it must
+ * run without a build.
  */
 import { existsSync } from 'node:fs';
 
-/** Null, or what is missing and what to do. */
+/** Returns a message that explains how to get the missing build, or null if the build exists. */
 export function missingBuild() {
   if (existsSync(new URL('../../.dist', import.meta.url))) return null;
   return (
@@ -13,11 +14,11 @@ export function missingBuild() {
   );
 }
 
-/** @throws Error */
+/** Throws an Error with installation instructions if the build output is missing. */
 export function mustBeBuilt() {
   const message = missingBuild();
   if (message === null) return;
   const error = new Error(message);
-  error.stack = `Error: ${message}`; // where it was found is no help
+  error.stack = `Error: ${message}`; // A stack trace would not help the user.
   throw error;
 }

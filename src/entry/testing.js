@@ -1,4 +1,5 @@
-// `keyval/testing` in Node.js: the build, or what to do where there is none. Bundlers go to the build directly.
+// The Node.js entry point of `keyval/testing`. It loads the build, or throws a helpful error if the build is missing.
+// Bundlers resolve to the build directly.
 import { createRequire } from 'node:module';
 import { mustBeBuilt } from './built.js';
 
