@@ -1,4 +1,4 @@
-/** Addresses as people write them: `host`, `host:port`, `[v6]:port`, `v6`. */
+/** Parses and formats network addresses of the forms `host`, `host:port`, `[v6]:port` and `v6`. */
 import type { Address } from './ports.ts';
 
 export const DEFAULT_PORT = 6234;
@@ -6,7 +6,7 @@ export const DEFAULT_HOST = '127.0.0.1';
 /** The local node, which clients use when no endpoint is configured. */
 export const DEFAULT_ENDPOINT: string = `${DEFAULT_HOST}:${DEFAULT_PORT}`;
 
-/** The address in `text`, or null when it is none. A port that is missing is `defaultPort`. */
+/** Parses an address, using `defaultPort` if it has no port. Returns null if the text is not a valid address. */
 export function parseAddress(text: string, defaultPort: number = DEFAULT_PORT): Address | null {
   const trimmed = text.trim();
   const bracketed = /^\[([0-9a-fA-F:.]+(?:%\w+)?)\](?::(\d{1,5}))?$/.exec(trimmed);
@@ -22,7 +22,7 @@ export function parseAddress(text: string, defaultPort: number = DEFAULT_PORT): 
   return withPort(plain[1] as string, plain[2], defaultPort);
 }
 
-/** RFC 4291 §2.2: eight groups of hexadecimal digits, one run of zeros left out, perhaps IPv4 at the end, perhaps a zone. */
+/** Returns true if `host` is a valid IPv6 address (RFC 4291 §2.2), optionally with an IPv4 suffix and a zone ID. */
 function isIpv6(host: string): boolean {
   const [address, zone, more] = host.split('%') as [string, string?, string?];
   if (more !== undefined || (zone !== undefined && !/^\w+$/.test(zone))) return false;
@@ -37,7 +37,7 @@ function isIpv6(host: string): boolean {
   return halves.length === 2 ? count < 8 : count === 8;
 }
 
-/** Digits and dots only, and not four numbers below 256: a mistyped address rather than a name. */
+/** Returns true if `host` consists of digits and dots but is not a valid IPv4 address, so it is probably a typo. */
 function isBadIpv4(host: string): boolean {
   if (!/^[\d.]+$/.test(host)) return false;
   const parts = host.split('.');
@@ -49,13 +49,19 @@ function withPort(host: string, port: string | undefined, defaultPort: number): 
   return number <= 65_535 ? { host, port: number } : null;
 }
 
-/** `host:port`, with brackets around an IPv6 host. Two spellings of one address give the same text. */
+/**
+ * Formats an address as `host:port`, with brackets around an IPv6 host. The result is normalized, so different
+ * spellings of one address compare equal.
+ */
 export function formatAddress(address: Address): string {
   const { host, port } = address;
   return host.includes(':') ? `[${shortIpv6(host.toLowerCase())}]:${port}` : `${host.toLowerCase()}:${port}`;
 }
 
-/** The short form of RFC 5952: no leading zeros, the longest run of zero groups left out. IPv4 at the end stays. */
+/**
+ * Returns the canonical form of an IPv6 address (RFC 5952), without leading zeros and with the longest run of zero
+ * groups compressed. An IPv4 suffix is preserved.
+ */
 function shortIpv6(host: string): string {
   const [address = '', zone] = host.split('%');
   const [front = '', back] = address.split('::');
@@ -70,7 +76,7 @@ function shortIpv6(host: string): string {
   return zone === undefined ? short : `${short}%${zone}`;
 }
 
-/** Leaves out the first of the longest runs of at least two zero groups. */
+/** Joins IPv6 groups and replaces the longest run of two or more zero groups with `::`. The first run wins a tie. */
 function withoutZeros(groups: readonly string[]): string {
   let start = -1;
   let length = 1;
@@ -91,7 +97,7 @@ export function isWildcard(host: string): boolean {
   return /^(?:[0.:]+|::ffff:0\.0\.0\.0)$/i.test(host);
 }
 
-/** 127/8, ::1 or localhost. */
+/** Returns true if `host` is a loopback address (127.0.0.0/8 or ::1) or `localhost`. */
 export function isLoopback(host: string): boolean {
   return /^127\.\d+\.\d+\.\d+$/.test(host) || host === '::1' || host === 'localhost' || /^::ffff:127\./.test(host);
 }

@@ -1,38 +1,43 @@
 /**
- * Memory for millions of small blocks without one object each: a slab allocator (J. Bonwick, "The Slab Allocator",
- * 1994) with jemalloc's size classes, four to a doubling. A chunk holds blocks of one class until all of them are free;
- * then any class may have it.
+ * A slab allocator for millions of small blocks, which avoids one JavaScript object per block (J. Bonwick, "The Slab
+ * Allocator", 1994). It uses jemalloc's size classes, four per power of two. A chunk holds blocks of a single size
+ * class, and can be reused for any class once all its blocks are free. A block is identified by an integer called a
+ * ref.
  *
- *     chunk   ┌───────┬───────┬───────┬───────┬─ ─ ─ ─ ─ ─┬──────────────────────────────────┐
- *             │ block │ free ─┼─► free│ block │   fresh   │ one bit per 16 bytes: block here │
- *             └───────┴───────┴───────┴───────┴─ ─ ─ ─ ─ ─┴──────────────────────────────────┘
- *     ref     chunk number · 2¹⁴ + offset / 16        an int32 ≥ 0, so 32 GiB in all
+ *     chunk   ┌───────┬───────┬───────┬───────┬─ ─ ─ ─ ─ ─┬───────────────────────────────────┐
+ *             │ block │ free ─┼─► free│ block │  unused   │ in-use bitmap, 1 bit per 16 bytes │
+ *             └───────┴───────┴───────┴───────┴─ ─ ─ ─ ─ ─┴───────────────────────────────────┘
+ *     ref     chunk number · 2¹⁴ + offset / 16        a non-negative int32, which addresses 32 GiB
  *
- * The free list of a chunk lies in its free blocks; the bits tell a block in use from anything else, so that a double
- * free and a made-up ref crash instead of corrupting. Nothing is allocated per operation, except a chunk when all are full.
+ * A chunk's free list is stored in its free blocks. The bitmap marks the start of each allocated block, so that freeing
+ * a block twice or freeing an invalid ref fails an assertion instead of corrupting memory. The arena allocates memory
+ * only when it needs a new chunk.
  */
 
 import { assert } from './assert.ts';
 import { readU16, writeU16 } from './bytes.ts';
 import type { HashKey } from './keyed-hash.ts';
 
-/** Largest block; what is larger is better off on its own. */
+/** The size of the largest block. Callers must store larger data in separate arrays. */
 export const BLOCK_BYTES_MAX: number = 32 * 1024;
 
-/** Blocks begin at multiples of this and are multiples of it long. */
+/** The alignment of blocks. Every block's offset and size are multiples of this. */
 const UNIT_BYTES = 16;
 const UNIT_BITS = 14;
 const UNITS_PER_CHUNK = 1 << UNIT_BITS;
 const UNIT_MASK = UNITS_PER_CHUNK - 1;
 const BLOCKS_BYTES = UNITS_PER_CHUNK * UNIT_BYTES;
-/** Bytes of a chunk: blocks, and the bits. */
+/** The size of a chunk, including its in-use bitmap. */
 export const CHUNK_BYTES: number = BLOCKS_BYTES + UNITS_PER_CHUNK / 8;
 const CHUNKS_MAX = 2 ** (31 - UNIT_BITS);
 
-/** Empty chunks kept for the next class that needs one (4 MiB); more go back to the garbage collector. */
+/** The maximum number of empty chunks retained for reuse (4 MiB). Further chunks are left to the garbage collector. */
 const SPARE_CHUNKS_MAX = 16;
 
-/** Up to here every multiple of 16 is a class; above, four classes to a doubling: at most a fifth of a block is lost. */
+/**
+ * Up to this size, every multiple of 16 bytes is a size class. Above it there are four classes per power of two, which
+ * wastes at most a fifth of a block.
+ */
 const FINE_CLASS_BYTES_MAX = 64;
 const FINE_CLASSES = FINE_CLASS_BYTES_MAX / UNIT_BYTES;
 const SIZE_CLASSES = classOf(BLOCK_BYTES_MAX) + 1;
@@ -42,43 +47,45 @@ const PUBLIC_HASH_KEY: HashKey = { low: 0, high: 0 };
 const NO_MEMORY = new Uint8Array(0);
 
 export class Arena {
-  /** By which the tables that lie in this memory hash their keys: a secret of the process. */
+  /** The per-process secret with which the hash tables stored in this arena hash their keys. */
   readonly hashKey: HashKey;
   #chunks: Uint8Array[] = [];
-  /** Columns by chunk number, all of one length. */
+  /** The size class of each chunk. This array and the following five are indexed by chunk number. */
   #sizeClass = new Int32Array(4);
   #liveBlocks = new Int32Array(4);
-  #firstFree = new Int32Array(4); // unit of the first block of the free list, or NONE
-  #freshUnit = new Int32Array(4); // blocks from here on were never used
-  #previous = new Int32Array(4); // in the list of the class
-  #next = new Int32Array(4); // in the list of the class, of the spare or of the vacant chunks
+  #firstFree = new Int32Array(4); // The head of the free list in 16-byte units, or NONE.
+  #freshUnit = new Int32Array(4); // The start of the never-used space, in 16-byte units.
+  #previous = new Int32Array(4); // The previous chunk in the size class's list.
+  #next = new Int32Array(4); // The next chunk in the class, spare or vacant list.
 
-  /** By class: a chunk with a free block, the head of a doubly linked list. */
+  /** For each size class, the head of a doubly linked list of the chunks that have a free block. */
   #open = new Int32Array(SIZE_CLASSES).fill(NONE);
-  /** Chunks with memory and without a class. */
+  /** The head of the list of empty chunks that are retained for reuse. */
   #spare: number = NONE;
   #spareCount = 0;
-  /** Chunk numbers without memory. */
+  /** The head of the list of chunk numbers whose memory has been released. */
   #vacant: number = NONE;
   #usedBytes = 0;
   #reservedBytes = 0;
 
-  /** Without a `hashKey` look-ups are only as fast as those who choose the keys let them be. */
+  /** Without a secret `hashKey`, clients could choose colliding keys and slow down lookups. */
   constructor(hashKey: HashKey = PUBLIC_HASH_KEY) {
     this.hashKey = hashKey;
   }
 
-  /** Bytes of the blocks in use, each counted with the size of its class. */
+  /** The total size of the allocated blocks, each rounded up to its size class. */
   get usedBytes(): number {
     return this.#usedBytes;
   }
 
-  /** Bytes of the chunks held, whatever is in them. */
+  /** The total size of all chunks, including their free space. */
   get reservedBytes(): number {
     return this.#reservedBytes;
   }
 
-  /** A block of at least `bytes` (0 to BLOCK_BYTES_MAX), with whatever was in it before. Returns its ref. */
+  /**
+   * Allocates a block of at least `bytes` bytes (0 to BLOCK_BYTES_MAX) and returns its ref. The block is not zeroed.
+   */
   allocate(bytes: number): number {
     assert(bytes >= 0 && bytes <= BLOCK_BYTES_MAX, 'a block has 0 to BLOCK_BYTES_MAX bytes');
     const sizeClass = classOf(bytes);
@@ -92,7 +99,7 @@ export class Arena {
     return (number << UNIT_BITS) | unit;
   }
 
-  /** Gives a block back. Its bytes may be overwritten at once. */
+  /** Frees a block. Its contents may be overwritten immediately. */
   free(ref: number): void {
     assert(this.#isInUse(ref), 'only a block in use can be freed');
     const number = ref >>> UNIT_BITS;
@@ -105,7 +112,7 @@ export class Arena {
     this.#usedBytes -= bytesOfClass(sizeClass);
   }
 
-  /** The array that holds the block, from `offset(ref)` on. Valid until the block is freed. */
+  /** Returns the array that contains the block, which starts at `offset(ref)`. Valid until the block is freed. */
   chunk(ref: number): Uint8Array {
     return this.#chunks[ref >>> UNIT_BITS] as Uint8Array;
   }
@@ -114,7 +121,7 @@ export class Arena {
     return (ref & UNIT_MASK) * UNIT_BYTES;
   }
 
-  /** Bytes of the block, at least what was asked for. */
+  /** Returns the actual size of a block, which may be larger than the requested size. */
   capacity(ref: number): number {
     return bytesOfClass(this.#sizeClass[ref >>> UNIT_BITS] as number);
   }
@@ -147,7 +154,7 @@ export class Arena {
     this.#firstFree[number] = unit;
   }
 
-  /** An empty chunk for the class: a spare one, else a vacant number or a new one with new memory. */
+  /** Assigns an empty chunk to a size class and returns its number. Reuses a spare chunk if possible. */
   #openChunk(sizeClass: number): number {
     const number = this.#spare === NONE ? this.#newChunk() : this.#takeSpare();
     this.#sizeClass[number] = sizeClass;
@@ -223,12 +230,14 @@ export class Arena {
   }
 }
 
-/** What a block of `bytes` takes: the size of the smallest class that holds them. */
+/** Returns the size of the block that an allocation of `bytes` bytes would get. */
 export function blockBytes(bytes: number): number {
   return bytesOfClass(classOf(bytes));
 }
 
-/** 16, 32, 48, 64, then 80, 96, 112, 128, then 160, 192, … */
+/**
+ * Returns the smallest size class that fits `bytes`. The class sizes are 16, 32, 48, 64, 80, 96, 112, 128, 160, 192, …
+ */
 function classOf(bytes: number): number {
   if (bytes <= FINE_CLASS_BYTES_MAX) return Math.max(0, (bytes - 1) >> 4);
   const exponent = 31 - Math.clz32(bytes - 1);

@@ -1,20 +1,20 @@
 /**
- * Assertions for bugs, not for failed operations: they crash, and they stay on in production (TigerStyle, "Safety").
- * A failed operation is a value or a `KeyvalError` instead. The message is built before the condition is looked at, so
- * give hot paths a constant string.
+ * Assertions that detect bugs. They stay enabled in production and crash the process (TigerStyle, "Safety"). Expected
+ * failures are reported as return values or as a `KeyvalError` instead. The message is evaluated even when the
+ * condition holds, so use a constant string on hot paths.
  */
 
-/** A bug in keyval itself. Nothing catches it: the process ends. */
+/** Indicates a bug in keyval itself. It is not meant to be caught and terminates the process. */
 export class AssertionError extends Error {
   override readonly name = 'AssertionError';
 }
 
-/** @throws AssertionError unless `condition` holds; the compiler knows it afterwards. */
+/** Throws an AssertionError if `condition` is false, and narrows types for the compiler otherwise. */
 export function assert(condition: boolean, message: string): asserts condition {
   if (!condition) throw new AssertionError(message);
 }
 
-/** Ends a `switch` over a union: a missing case is a compile error, and a crash if it happens all the same. */
+/** Marks the default case of an exhaustive `switch`. A missing case is a compile error, and throws at run time. */
 export function unreachable(x: never): never {
   throw new AssertionError(`unreachable: ${String(x)}`);
 }

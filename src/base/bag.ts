@@ -1,13 +1,15 @@
 /**
- * A set of objects that know their place in it, without an order. For what comes and goes all the time: a JavaScript `Set` is
- * built anew every so often, and each former table holds on to the next one and to what stood in it. Once such a table has become
- * old, the garbage collector moves everything that ever stood in the set to the old space, for milliseconds each time (V8:
- * ordered hash tables, scavenges).
+ * An unordered set in which each object stores its own array index. Use it instead of a `Set` when objects are added
+ * and removed at a high rate.
+ *
+ * V8 periodically rebuilds a Set's hash table, and each old table references its successor and its former elements.
+ * Once one such table is in the old generation, the garbage collector promotes every object that passes through the
+ * Set, which causes pauses of milliseconds.
  */
 import { assert } from './assert.ts';
 
 export interface Placed {
-  /** Its place in the bag that it is in; −1: it is in none. */
+  /** The object's index in its bag, or -1 if it is not in a bag. */
   place: number;
 }
 
@@ -23,7 +25,7 @@ export class Bag<T extends Placed> {
     return item.place >= 0 && this.#items[item.place] === item;
   }
 
-  /** `item` must be in no bag. */
+  /** Adds an item, which must not be in any bag. */
   add(item: T): void {
     assert(item.place < 0, 'bag: an object is in one bag at a time');
     item.place = this.#size;
@@ -31,7 +33,7 @@ export class Bag<T extends Placed> {
     this.#size += 1;
   }
 
-  /** False: it was not there. */
+  /** Removes an item. Returns false if it was not in this bag. */
   delete(item: T): boolean {
     if (!this.has(item)) return false;
     this.#size -= 1;
@@ -43,7 +45,7 @@ export class Bag<T extends Placed> {
     return true;
   }
 
-  /** Those that are in it now, whatever comes and goes meanwhile. */
+  /** Returns a copy of the items, which is safe to iterate while the bag changes. */
   all(): T[] {
     return this.#items.slice(0, this.#size) as T[];
   }

@@ -1,7 +1,7 @@
 /**
- * A binary heap of (deadline, id) pairs in two typed arrays: the least deadline on top, among equals the least id.
- * Children of place `i` are at `2i + 1` and `2i + 2` (Williams 1964). No operation allocates, except when the arrays
- * double. There is no removal from the middle: who cancels leaves the pair and ignores it when it comes up.
+ * A binary min-heap of (deadline, id) pairs in two typed arrays, ordered by deadline and then by ID. It allocates only
+ * when the arrays double in size. Only the top pair can be removed, so callers cancel a deadline by ignoring its pair
+ * when it reaches the top.
  */
 
 import { assert } from './assert.ts';
@@ -24,8 +24,9 @@ export class BinaryHeap {
   }
 
   /**
-   * @param deadline any number but NaN
-   * @param id a 32-bit integer, at least 0; the same pair may be there twice
+   * Adds a pair to the heap. Duplicate pairs are allowed.
+   * @param deadline Any number except NaN.
+   * @param id A non-negative 32-bit integer.
    */
   push(deadline: number, id: number): void {
     assert(!Number.isNaN(deadline), 'a deadline must be a number');
@@ -34,17 +35,17 @@ export class BinaryHeap {
     this.#place(this.#emptyPlaceAbove(this.#size++, deadline, id), deadline, id);
   }
 
-  /** The least deadline; Infinity when empty. */
+  /** Returns the earliest deadline, or Infinity if the heap is empty. */
   peekDeadline(): number {
     return this.#size === 0 ? Number.POSITIVE_INFINITY : (this.#deadlines[0] as number);
   }
 
-  /** The id of the least deadline; −1 when empty. */
+  /** Returns the ID with the earliest deadline, or -1 if the heap is empty. */
   peekId(): number {
     return this.#size === 0 ? -1 : (this.#ids[0] as number);
   }
 
-  /** Takes the top pair away and returns its id; −1 when empty. */
+  /** Removes the pair with the earliest deadline and returns its ID, or returns -1 if the heap is empty. */
   pop(): number {
     if (this.#size === 0) return -1;
     const id = this.#ids[0] as number;
@@ -53,12 +54,12 @@ export class BinaryHeap {
     return id;
   }
 
-  /** Forgets all pairs and keeps the arrays. */
+  /** Removes all pairs without shrinking the arrays. */
   clear(): void {
     this.#size = 0;
   }
 
-  /** Moves later parents down, from the empty place `at`, until the pair fits; returns the place left for it. */
+  /** Sifts up from the empty index `at` and returns the index at which the new pair belongs. */
   #emptyPlaceAbove(at: number, deadline: number, id: number): number {
     let empty = at;
     while (empty > 0) {
@@ -70,7 +71,7 @@ export class BinaryHeap {
     return empty;
   }
 
-  /** Places the pair after the top was taken: earlier children move up until it fits. */
+  /** Inserts a pair at the vacated root and sifts it down to its correct position. */
   #sinkFromTop(deadline: number, id: number): void {
     let empty = 0;
     for (let child = 1; child < this.#size; child = 2 * empty + 1) {

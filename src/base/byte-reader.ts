@@ -1,6 +1,6 @@
 /**
- * Reads fields front to back. Reading past the end gives zeros and is remembered in `isShort`: who reads a whole record
- * asks once, at its end. What is read is copied.
+ * Reads big-endian fields sequentially from a byte array. Reading past the end returns zeros and sets `isShort`, so a
+ * decoder needs to check only once, after the last field. Byte ranges are returned as copies.
  */
 import { readU16, readU32, readU48 } from './bytes.ts';
 
@@ -10,7 +10,7 @@ export class ByteReader {
   readonly #bytes: Uint8Array;
   readonly #end: number;
   #at: number;
-  /** Something was read that was not there. */
+  /** True if a read has gone past the end of the input. */
   isShort = false;
 
   constructor(bytes: Uint8Array, start = 0, end: number = bytes.length) {
@@ -19,7 +19,7 @@ export class ByteReader {
     this.#end = end;
   }
 
-  /** Everything was there, and nothing is left over. */
+  /** True if the input has been consumed exactly, with no bytes missing or left over. */
   get isComplete(): boolean {
     return !this.isShort && this.#at === this.#end;
   }

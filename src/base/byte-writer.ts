@@ -1,4 +1,4 @@
-/** Fields one after another into bytes that grow: for what is written now and then, not for the hot path. */
+/** Writes big-endian fields sequentially into a growing buffer. It allocates, so it is not meant for hot paths. */
 import { copyBytes, writeU16, writeU32, writeU48 } from './bytes.ts';
 
 const BYTES_AT_FIRST = 256;
@@ -36,12 +36,12 @@ export class ByteWriter {
     copyBytes(source, start, end, this.#bytes, at);
   }
 
-  /** A copy of what was written. */
+  /** Returns a copy of the bytes written so far. */
   finish(): Uint8Array {
     return this.#bytes.slice(0, this.#length);
   }
 
-  /** Begins anew in the same memory. */
+  /** Discards the written bytes and reuses the buffer. */
   clear(): void {
     this.#length = 0;
   }

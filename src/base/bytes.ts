@@ -1,7 +1,7 @@
 /**
- * Big-endian numbers in bytes, and the three loops every hot path needs: compare, copy, hash. Offsets are not checked
- * here: who parses a message has checked its length first. All are monomorphic as long as callers hand in plain
- * `Uint8Array`; mixing in `Buffer` works and costs the byte loops about a fifth.
+ * Hot-path helpers that read and write big-endian integers and compare, copy and hash byte ranges. They do not check
+ * bounds, so the caller must validate lengths first. Pass plain `Uint8Array`s to keep them monomorphic. Mixing in
+ * `Buffer`s works, but slows the byte loops by about 20 %.
  */
 
 import { absorb, finish } from './mix.ts';
@@ -9,20 +9,24 @@ import { absorb, finish } from './mix.ts';
 const TWO_TO_32 = 0x1_0000_0000;
 
 /**
- * From this many bytes on, `set` on a subarray beats a byte loop. The view it allocates costs about as much as looping
- * over 32 bytes: at 16 bytes the loop takes 0.6 of its time, at 64 bytes 1.8, at 1 KiB 18 (Node 24, x64).
+ * The length from which `set` with a subarray copies faster than a byte loop. Allocating the subarray costs about as
+ * much as looping over 32 bytes. The loop takes 0.6 times as long as `set` at 16 bytes, 1.8 times at 64 bytes and 18
+ * times at 1 KiB (Node 24, x64).
  */
 const COPY_BY_SET_BYTES = 32;
 
-/** The same for moves inside one array: `copyWithin` allocates nothing and costs as much as looping over 16 bytes. */
+/** The length from which `copyWithin` moves bytes within one array faster than a byte loop. */
 const MOVE_BY_COPY_WITHIN_BYTES = 16;
 
-/** Unsigned 16-bit number at `at`. */
+/** Reads a big-endian unsigned 16-bit integer at offset `at`. */
 export function readU16(bytes: Uint8Array, at: number): number {
   return ((bytes[at] as number) << 8) | (bytes[at + 1] as number);
 }
 
-/** Signed 32-bit number at `at`: always an int32, so never boxed on a hot path. */
+/**
+ * Reads a big-endian signed 32-bit integer at offset `at`. V8 does not need to box the result, which matters on hot
+ * paths.
+ */
 export function readI32(bytes: Uint8Array, at: number): number {
   return (
     ((bytes[at] as number) << 24) |
@@ -32,20 +36,28 @@ export function readI32(bytes: Uint8Array, at: number): number {
   );
 }
 
-/** Unsigned 32-bit number at `at`. */
+/** Reads a big-endian unsigned 32-bit integer at offset `at`. */
 export function readU32(bytes: Uint8Array, at: number): number {
   return readI32(bytes, at) >>> 0;
 }
 
-/** Unsigned 48-bit number at `at`; milliseconds of wall time fit until the year 10889. */
+/**
+ * Reads a big-endian unsigned 48-bit integer at offset `at`. This is enough for Unix milliseconds until the year 10889.
+ */
 export function readU48(bytes: Uint8Array, at: number): number {
   return readU16(bytes, at) * TWO_TO_32 + readU32(bytes, at + 2);
 }
 
-/** Converts between a bigint and its halves. Shifting and masking would allocate a bigint for each step. */
+/**
+ * A scratch buffer for converting between a bigint and its 32-bit halves. Shifting and masking would allocate a bigint
+ * for each step.
+ */
 const halves = new DataView(new ArrayBuffer(8));
 
-/** Unsigned 64-bit number at `at`. Allocates: for the client's edge, not for the server's data path. */
+/**
+ * Reads a big-endian unsigned 64-bit integer at offset `at`. It allocates a bigint, so avoid it on the server's hot
+ * path.
+ */
 export function readBigU64(bytes: Uint8Array, at: number): bigint {
   halves.setUint32(0, readU32(bytes, at));
   halves.setUint32(4, readU32(bytes, at + 4));
@@ -69,7 +81,7 @@ export function writeU16(target: Uint8Array, at: number, value: number): void {
   target[at + 1] = value;
 }
 
-/** Writes the low 32 bits of `value`, signed or not. */
+/** Writes the low 32 bits of a signed or unsigned `value` in big-endian order. */
 export function writeU32(target: Uint8Array, at: number, value: number): void {
   target[at] = value >>> 24;
   target[at + 1] = value >>> 16;
@@ -77,13 +89,13 @@ export function writeU32(target: Uint8Array, at: number, value: number): void {
   target[at + 3] = value;
 }
 
-/** Writes a whole number from 0 to 2⁴⁸ − 1. */
+/** Writes an integer from 0 to 2⁴⁸ − 1 in big-endian order. */
 export function writeU48(target: Uint8Array, at: number, value: number): void {
   writeU16(target, at, Math.floor(value / TWO_TO_32));
   writeU32(target, at + 2, value % TWO_TO_32);
 }
 
-/** Whether `length` bytes of `a` from `aStart` and of `b` from `bStart` are the same. */
+/** Returns true if the `length` bytes at `a[aStart]` equal those at `b[bStart]`. */
 export function bytesEqual(a: Uint8Array, aStart: number, b: Uint8Array, bStart: number, length: number): boolean {
   for (let index = 0; index < length; index++) {
     if (a[aStart + index] !== b[bStart + index]) return false;
@@ -92,8 +104,8 @@ export function bytesEqual(a: Uint8Array, aStart: number, b: Uint8Array, bStart:
 }
 
 /**
- * Copies `source[start, end)` to `target` at `at`. The two may be the same array and may overlap; two views of one
- * buffer may not.
+ * Copies `source[start, end)` to `target` at offset `at`. The ranges may overlap if `source` and `target` are the same
+ * array, but not if they are different views of one buffer.
  */
 export function copyBytes(source: Uint8Array, start: number, end: number, target: Uint8Array, at: number): void {
   const length = end - start;
@@ -113,7 +125,7 @@ function copyBackward(source: Uint8Array, start: number, end: number, target: Ui
   for (let index = end - 1; index >= start; index--) target[index + shift] = source[index] as number;
 }
 
-/** Two hexadecimal digits for each byte of `bytes[start, end)`. */
+/** Returns `bytes[start, end)` as a lower-case hex string. */
 export function hexOf(bytes: Uint8Array, start = 0, end: number = bytes.length): string {
   let text = '';
   for (let at = start; at < end; at += 1) text += (bytes[at] as number).toString(16).padStart(2, '0');
@@ -121,8 +133,9 @@ export function hexOf(bytes: Uint8Array, start = 0, end: number = bytes.length):
 }
 
 /**
- * 32-bit hash of `bytes[start, end)` as an int32: MurmurHash3_x86_32 (mix.ts), except that the last one to three bytes
- * are taken in like a whole word. Fast and well spread, but not keyed: who chooses keys freely can make them collide.
+ * Returns a signed 32-bit hash of `bytes[start, end)`. The algorithm is MurmurHash3_x86_32, except that the last one to
+ * three bytes are mixed in like a full word. An attacker can construct collisions, so use `keyedHash` for hash tables
+ * of client-chosen keys.
  */
 export function hashBytes(bytes: Uint8Array, start: number, end: number, seed = 0): number {
   const wordsEnd = end - ((end - start) & 3);

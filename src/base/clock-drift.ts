@@ -1,21 +1,21 @@
 /**
- * How differently two machines count time: what everybody goes by who grants a lease, or waits for the end of one. The
- * holder counts it by its own clock from when it asked, the grantor by another one from when it granted, and for longer.
+ * The allowance for clock drift in all lease calculations. The holder of a lease measures it on its own clock, from the
+ * time it sent the request. The grantor measures it on another clock, from the time of the grant, and must wait longer.
  *
- * A clock that is wrong is set right by letting it run fast or slow: chrony does so by up to a twelfth (8.3 %), and the
- * monotonic clock goes along. Two machines may be on opposite ways: while one counts 11 s, the other counts 13 s, which is
- * 18 % more. The rest is for the clocks themselves.
+ * NTP daemons correct a clock by speeding it up or slowing it down, which also affects the monotonic clock. chrony does
+ * so by up to one twelfth (8.3 %). If two machines are corrected in opposite directions, one counts 13 s while the
+ * other counts 11 s, which is 18 % more. The rest of the 20 % allowance covers hardware drift.
  */
 export const CLOCK_DRIFT = 0.2;
-/** Timers come late, and clocks are not read at the moment that counts. */
+/** A fixed safety margin on leases, for late timers and for delays between reading the clock and acting on it. */
 export const CLOCK_SLACK_MS = 50;
 
-/** How long a grantor waits for the end of a lease whose holder counts `leaseMs`. */
+/** Returns how long the grantor of a lease of `leaseMs` must wait to be sure that it has expired for the holder. */
 export function outlasting(leaseMs: number): number {
   return leaseMs * (1 + CLOCK_DRIFT) + CLOCK_SLACK_MS;
 }
 
-/** How long a holder may count a lease whose grantor waits `waitMs` for its end. */
+/** Returns the longest lease that a holder may assume if the grantor waits `waitMs`. The inverse of `outlasting`. */
 export function outlastedBy(waitMs: number): number {
   return Math.floor((waitMs - CLOCK_SLACK_MS) / (1 + CLOCK_DRIFT));
 }

@@ -1,6 +1,7 @@
 /**
- * CRC-32 (ISO-HDLC: polynomial 0x04C11DB7 reflected, start and end inverted), as zlib, gzip and PNG have it. By table, a
- * byte at a time: it checks kilobytes of the control plane, in cores that know no zlib.
+ * The CRC-32 checksum used by zlib, gzip and PNG (ISO-HDLC, reflected polynomial 0x04C11DB7). It is implemented here
+ * because its callers must not depend on Node.js modules. A simple byte-wise table is fast enough for the kilobytes of
+ * control-plane data that it checks.
  */
 
 const POLYNOMIAL_REFLECTED = 0xedb88320;
@@ -12,7 +13,7 @@ for (let byte = 0; byte < 256; byte += 1) {
   table[byte] = rest;
 }
 
-/** The checksum of `bytes[start, end)`; `before` is the checksum of what stands in front of them. */
+/** Returns the CRC-32 of `bytes[start, end)`. To continue a checksum, pass that of the preceding bytes as `before`. */
 export function crc32(bytes: Uint8Array, start = 0, end: number = bytes.length, before = 0): number {
   let rest = ~before;
   for (let at = start; at < end; at += 1) {

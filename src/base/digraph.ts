@@ -9,17 +9,20 @@ import type { Steps } from './steps.ts';
 const NONE = -1;
 /** A search yields after this many steps. */
 const STEPS_PER_YIELD = 16;
-/** Values of `#order`: the vertex is not part of the current search, or the search has not reached it yet. */
+/**
+ * Special values in `#order`. OUTSIDE marks a vertex that is not part of the current search, and UNVISITED one that the
+ * search has not reached yet.
+ */
 const OUTSIDE = 0;
 const UNVISITED = -1;
 
 export class Digraph {
-  /** By vertex: its most recently added edge. */
+  /** The head of each vertex's edge list, which is its most recently added edge. */
   readonly #firstEdge: number[] = [];
-  // By edge.
+  // These arrays are indexed by edge.
   readonly #nextEdge: number[] = [];
   readonly #target: number[] = [];
-  // By vertex: the state of the current search. `#order` is OUTSIDE everywhere between searches.
+  // The per-vertex state of the current search. Between searches, every element of `#order` is OUTSIDE.
   #order: Int32Array = new Int32Array(0);
   #low: Int32Array = new Int32Array(0);
   #cursor: Int32Array = new Int32Array(0);

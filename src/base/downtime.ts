@@ -1,15 +1,19 @@
 /**
- * S18: how long a stored copy or a backup was out of service, and whether the wall clock can be trusted to measure that.
+ * Computes how long data in the durable store or in a backup was out of service, so that TTLs can account for the
+ * downtime, and checks whether the result is plausible (S18).
  *
- * No monotonic clock survives a restart of every node, so downtime is the difference between two wall-clock readings: the one in the
- * copy's mark and the current one. A clock that is far ahead would expire every key that has a TTL, and a clock that is behind would
- * serve keys that expired long ago.
+ * No monotonic clock survives a restart of all nodes, so downtime is the difference between the wall-clock time stored
+ * with the data and the current one. A clock that is far ahead would expire every key that has a TTL, and a clock that
+ * is behind would serve keys that expired long ago.
  */
 
 const DAY_MS = 86_400_000;
-/** The clocks of two machines may differ by this much without either being called wrong. */
+/**
+ * The current time may be this much earlier than the stored time, due to clock skew, before a clock is considered
+ * wrong.
+ */
 export const CLOCK_BEHIND_MS_MAX = 60_000;
-/** Longer downtime is more likely to be a wrong date, such as the wrong year. */
+/** The longest plausible downtime. Anything longer more likely indicates a wrong date, such as the wrong year. */
 export const DOWNTIME_MS_MAX: number = 180 * DAY_MS;
 
 /** Returns the time between two Unix times, or 0 if the clock has gone back. */
@@ -23,7 +27,10 @@ export function isPlausibleDowntime(writtenUnixMs: number, nowUnixMs: number): b
   return elapsedMs >= -CLOCK_BEHIND_MS_MAX && elapsedMs <= DOWNTIME_MS_MAX;
 }
 
-/** Explains to an operator why a copy with TTLs is not loaded at the node `address`, and what to do. */
+/**
+ * Returns a message that explains why the node at `address` does not load stored keys with TTLs, and what to do about
+ * it.
+ */
 export function describeWrongClock(address: string, writtenUnixMs: number, nowUnixMs: number): string {
   const when = `${spanText(Math.abs(nowUnixMs - writtenUnixMs))} ${nowUnixMs < writtenUnixMs ? 'in the future' : 'ago'}`;
   const problem = `the stored copy has keys with a TTL, and by the clock of ${address} it was written ${when}`;

@@ -1,4 +1,7 @@
-/** The endpoints that a client dials: `host:port` for TCP, or a `ws://` or `wss://` URL without credentials. */
+/**
+ * Parses the endpoints that a client connects to: `host:port` for TCP, or a `ws://` or `wss://` URL without
+ * credentials.
+ */
 import { formatAddress, parseAddress } from './address.ts';
 import type { Address } from './ports.ts';
 

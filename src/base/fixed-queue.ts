@@ -1,6 +1,6 @@
 /**
- * First in, first out, in one array used as a ring: no node per item, no shifting (after `FixedQueue` of Node.js and
- * undici, but one ring that doubles instead of a chain of rings).
+ * A FIFO queue with an optional capacity, implemented as a ring buffer so that it needs no allocation per item and no
+ * shifting. It resembles `FixedQueue` in Node.js and undici, but grows one ring instead of chaining several.
  *
  *                head                 (head + size) & mask
  *                  │                     │
@@ -9,7 +9,7 @@
  *     └──────┴──────┴──────┴──────┴───────┴──────┴──────┴──────┘
  *              shift ►              ► push
  *
- * A full ring doubles until it holds `capacity` items; after that `push` refuses.
+ * The ring doubles when it is full. Once the queue holds `capacity` items, `push` returns false.
  */
 
 import { assert } from './assert.ts';
@@ -17,15 +17,15 @@ import { assert } from './assert.ts';
 const RING_LENGTH_AT_FIRST = 16;
 
 export class FixedQueue<T> {
-  /** Most items it ever holds. */
+  /** The maximum number of items. */
   readonly capacity: number;
-  /** A taken slot is set to null, so that the queue keeps nothing alive. */
+  /** The ring buffer. Vacated elements are set to null, so that removed items can be garbage-collected. */
   #ring: (T | null)[];
   #mask: number; // ring.length - 1
   #head: number; // 0 <= head <= mask
   #size: number; // 0 <= size <= min(capacity, ring.length)
 
-  /** @param capacity most items it may hold, at least 1; without it only memory is the limit */
+  /** @param capacity The maximum number of items, at least 1. By default the queue is unbounded. */
   constructor(capacity: number = Number.POSITIVE_INFINITY) {
     assert(capacity >= 1, 'capacity must be at least 1');
     this.capacity = capacity;
@@ -39,7 +39,7 @@ export class FixedQueue<T> {
     return this.#size;
   }
 
-  /** Appends; false when the queue is full, and then nothing has changed. */
+  /** Appends an item. Returns false, without adding it, if the queue is full. */
   push(item: T): boolean {
     if (this.#size >= this.capacity) return false;
     if (this.#size > this.#mask) this.#double();
@@ -48,7 +48,7 @@ export class FixedQueue<T> {
     return true;
   }
 
-  /** Takes the oldest item; null when empty. */
+  /** Removes and returns the oldest item, or returns null if the queue is empty. */
   shift(): T | null {
     if (this.#size === 0) return null;
     const item = this.#ring[this.#head] as T;
@@ -58,18 +58,18 @@ export class FixedQueue<T> {
     return item;
   }
 
-  /** The oldest item, left in place; null when empty. */
+  /** Returns the oldest item without removing it, or null if the queue is empty. */
   peek(): T | null {
     return this.#ring[this.#head] as T | null;
   }
 
-  /** The item `index` places behind the oldest; null when there are not so many. */
+  /** Returns the item at `index`, where 0 is the oldest, or null if the index is out of range. */
   at(index: number): T | null {
     if (index < 0 || index >= this.#size) return null;
     return this.#ring[(this.#head + index) & this.#mask] as T;
   }
 
-  /** Drops all items, and the memory of a burst. */
+  /** Removes all items and shrinks the ring to its initial size. */
   clear(): void {
     this.#ring = emptyRing(RING_LENGTH_AT_FIRST);
     this.#mask = RING_LENGTH_AT_FIRST - 1;

@@ -1,12 +1,12 @@
 /**
- * Key → slot → partition, exactly as Redis Cluster does it (cluster specification, "Key distribution model" and "Hash
- * tags"), so that any cluster-aware client can route.
+ * Maps keys to hash slots and slots to partitions. Slots are computed exactly as in Redis Cluster (cluster
+ * specification, "Key distribution model" and "Hash tags"), so any cluster-aware client can route requests.
  *
  *     slot      = CRC16(tag or key) mod 16384       CRC16/XMODEM: polynomial 0x1021, initial 0, not reflected
- *     partition = slot / (16384 / partitions)       contiguous ranges of slots
+ *     partition = slot / (16384 / partitions)       each partition is a contiguous range of slots
  *
- *     {user1}.name      the tag is what stands between the first `{` and the first `}` after it: here `user1`
- *     {}name, {name     an empty tag, or one that never ends, is no tag: the whole key counts
+ *     {user1}.name      the hash tag is the text between the first `{` and the next `}`, here `user1`
+ *     {}name, {name     an empty or unterminated tag is ignored, and the entire key is hashed
  */
 
 import { assert } from './assert.ts';
@@ -22,7 +22,7 @@ const CLOSING_BRACE = 0x7d;
 /** `CRC_OF_BYTE[b]` is the checksum of the single byte `b`. */
 const CRC_OF_BYTE: Uint16Array = Uint16Array.from({ length: 256 }, (_, byte) => crcOfByte(byte));
 
-/** Slot (0..16383) of the key in `key[start, end)`. Allocates nothing. */
+/** Returns the hash slot (0 to 16383) of the key `key[start, end)`. Does not allocate. */
 export function hashSlot(key: Uint8Array, start: number, end: number): number {
   const open = indexOfByte(key, OPENING_BRACE, start, end);
   if (open === end) return crc16(key, start, end) & SLOT_MASK;
@@ -32,7 +32,7 @@ export function hashSlot(key: Uint8Array, start: number, end: number): number {
   return crc16(key, tagStart, tagEnd) & SLOT_MASK;
 }
 
-/** CRC16/XMODEM of `bytes[start, end)`: 0x31C3 for `123456789`. */
+/** Returns the CRC16/XMODEM checksum of `bytes[start, end)`. For example, `123456789` yields 0x31C3. */
 export function crc16(bytes: Uint8Array, start: number, end: number): number {
   let crc = 0;
   for (let i = start; i < end; i++) {
@@ -41,13 +41,13 @@ export function crc16(bytes: Uint8Array, start: number, end: number): number {
   return crc;
 }
 
-/** Partition of a slot; `partitions` is a power of two from 1 to 16384. A shift and a leading-zero count: no branch. */
+/** Returns the partition that owns a hash slot. `partitions` must be a power of two from 1 to 16384. */
 export function partitionOfSlot(slot: number, partitions: number): number {
   return slot >>> (SLOT_BITS - (31 - Math.clz32(partitions)));
 }
 
 /**
- * How far to shift a slot for its partition (`slot >>> shift`), for code that routes many keys over the same table.
+ * Returns the shift that maps a hash slot to its partition (`slot >>> shift`), for callers that route many keys.
  * @throws AssertionError unless `partitions` is a power of two from 1 to 16384.
  */
 export function partitionShift(partitions: number): number {
@@ -55,14 +55,17 @@ export function partitionShift(partitions: number): number {
   return SLOT_BITS - (31 - Math.clz32(partitions));
 }
 
-/** Whether a cluster can have this many partitions: a power of two from 1 to 16384. */
+/** Returns true if `partitions` is a valid partition count, which is a power of two from 1 to 16384. */
 export function isPartitionCount(partitions: number): boolean {
   return (
     Number.isInteger(partitions) && partitions >= 1 && partitions <= SLOTS && (partitions & (partitions - 1)) === 0
   );
 }
 
-/** Where `byte` stands first in `bytes[start, end)`, or `end`. For short keys a loop beats `indexOf` and its call. */
+/**
+ * Returns the first index of `byte` in `bytes[start, end)`, or `end` if it does not occur. For short keys, this loop is
+ * faster than `indexOf`.
+ */
 function indexOfByte(bytes: Uint8Array, byte: number, start: number, end: number): number {
   let i = start;
   while (i < end && bytes[i] !== byte) i++;

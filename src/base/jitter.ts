@@ -1,11 +1,11 @@
 /**
- * How long to wait before trying again: decorrelated jitter (Marc Brooker, "Exponential Backoff And Jitter", AWS
- * Architecture Blog, 2015):
+ * Computes retry delays with decorrelated jitter (Marc Brooker, "Exponential Backoff And Jitter", AWS Architecture
+ * Blog, 2015):
  *
  *     next = random between base and min(cap, 3 · previous)
  *
- * Differs in where the cap stands: the article caps the result, so that a client at the cap waits exactly `cap` two
- * times out of three, and clients that failed together come back together. Here only the upper end is capped.
+ * Unlike the article, this caps the upper end of the range instead of the result. With a capped result, a client at the
+ * cap would wait exactly `cap` two times out of three, so clients that failed together would retry together.
  */
 
 import { assert } from './assert.ts';
@@ -13,9 +13,9 @@ import { assert } from './assert.ts';
 const GROWTH = 3;
 
 /**
- * The next delay in whole milliseconds, from `baseMs` to `capMs`.
- * @param previousMs the delay before; `baseMs` or less at the start
- * @param random from 0 up to, not including, 1
+ * Returns the next retry delay, an integer from `baseMs` to `capMs`.
+ * @param previousMs The previous delay, or at most `baseMs` for the first retry.
+ * @param random Returns a random number in [0, 1).
  */
 export function nextDelayMs(previousMs: number, baseMs: number, capMs: number, random: () => number): number {
   const upperMs = Math.max(baseMs, Math.min(capMs, previousMs * GROWTH));
@@ -23,15 +23,15 @@ export function nextDelayMs(previousMs: number, baseMs: number, capMs: number, r
 }
 
 export interface BackoffOptions {
-  /** Least delay, whole milliseconds, at least 1. */
+  /** The minimum delay in milliseconds, an integer of at least 1. */
   readonly baseMs: number;
-  /** Greatest delay, whole milliseconds, at least `baseMs`. */
+  /** The maximum delay in milliseconds, an integer of at least `baseMs`. */
   readonly capMs: number;
-  /** From 0 up to, not including, 1. */
+  /** Returns a random number in [0, 1). */
   readonly random: () => number;
 }
 
-/** The delays of one thing that is tried again and again. */
+/** Generates the growing, randomized delays between the retries of one operation. */
 export class Backoff {
   readonly #options: BackoffOptions;
   #previousMs: number;
@@ -44,14 +44,14 @@ export class Backoff {
     this.#previousMs = baseMs;
   }
 
-  /** Milliseconds to wait before the next attempt. */
+  /** Returns the number of milliseconds to wait before the next attempt. */
   next(): number {
     const { baseMs, capMs, random } = this.#options;
     this.#previousMs = nextDelayMs(this.#previousMs, baseMs, capMs, random);
     return this.#previousMs;
   }
 
-  /** It worked: the next delay is short again. */
+  /** Resets the delay to its minimum, typically after a successful attempt. */
   reset(): void {
     this.#previousMs = this.#options.baseMs;
   }

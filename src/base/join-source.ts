@@ -1,28 +1,31 @@
 /**
- * Where `--join` finds other nodes, as people write it: an address, `dns:NAME[:PORT]`, `srv:NAME` or
- * `multicast[:GROUP[:PORT]]`; the words before the colon in any letter case.
+ * Parses the values of `--join`, which specify how a node discovers other nodes: an address, `dns:NAME[:PORT]`,
+ * `srv:NAME` or `multicast[:GROUP[:PORT]]`. The prefixes are case-insensitive.
  */
 import { DEFAULT_PORT, formatAddress, parseAddress } from './address.ts';
 import type { Address } from './ports.ts';
 
 export type JoinSource =
   | { readonly kind: 'address'; readonly text: string; readonly address: Address }
-  /** All addresses that the name leads to, with this port. */
+  /** Contacts every IP address that the DNS name resolves to, on this port. */
   | { readonly kind: 'dns'; readonly text: string; readonly name: string; readonly port: number }
-  /** Hosts and ports that the SRV records of the name tell. */
+  /** Contacts the hosts and ports in the name's SRV records. */
   | { readonly kind: 'srv'; readonly text: string; readonly name: string }
-  /** Whoever answers in the group. */
+  /** Contacts the nodes that reply to a query sent to the multicast group. */
   | { readonly kind: 'multicast'; readonly text: string; readonly group: Address };
 
 export const JOIN_RULE = 'host, host:port, [v6]:port, dns:NAME, srv:NAME or multicast[:GROUP:PORT]';
 
-/** Of the range for one site (RFC 2365). */
+/** The default multicast group, from the administratively scoped range for local use (RFC 2365). */
 const MULTICAST_GROUP = '239.255.62.34';
 const NAME_MAX = 253;
 const LABEL = '[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?';
 const NAME_FORM = new RegExp(`^${LABEL}(?:\\.${LABEL})*\\.?$`);
 
-/** Null: it is none of them. A port that is missing is `port`; that of a group is the usual one, whatever the nodes listen on. */
+/**
+ * Parses one `--join` value. Returns null if it is invalid. A missing port defaults to `port`, except that a multicast
+ * group always defaults to DEFAULT_PORT.
+ */
 export function parseJoinSource(given: string, port: number = DEFAULT_PORT): JoinSource | null {
   const text = given.trim();
   if (/^multicast$/i.test(text)) return multicastSource(MULTICAST_GROUP);
@@ -48,7 +51,7 @@ function multicastSource(text: string): JoinSource | null {
   return { kind: 'multicast', text: `multicast:${formatAddress(group)}`, group };
 }
 
-/** Digits alone are a port whose name is missing. */
+/** Returns true if `name` is a valid DNS name. A name of only digits is rejected, because it is probably a port. */
 function isName(name: string): boolean {
   return name.length <= NAME_MAX && NAME_FORM.test(name) && !/^\d+$/.test(name);
 }

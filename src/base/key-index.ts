@@ -1,18 +1,19 @@
 /**
- * From key bytes to a small number, the slot, which stays the same while the key lives: other columns are kept by slot.
- * A key and `payloadBytes` of the owner's lie in one arena block:
+ * A hash table from byte-string keys to slots. A slot is a small integer that stays the same while its key exists, so
+ * callers can store further data in arrays indexed by slot. Each key shares one arena block with a caller-defined
+ * payload.
  *
- *     buckets   [slot + 1, hash, ref] …       open addressing, linear probing (Knuth, TAOCP 6.4 L); 0: free
- *     refs      [ref] …                       by slot; a free slot has −2 − next free slot instead
- *     block     [key length][key][payload]    a key over 16 KiB lies outside the arena: [key length][payload]
+ *     buckets   [slot + 1, hash, ref] …       open addressing with linear probing (Knuth, TAOCP 6.4 L); 0 if empty
+ *     refs      [ref] …                       the arena block of each slot; a free slot holds −2 − next free slot
+ *     block     [key length][key][payload]    a key over 16 KiB is stored outside the arena: [key length][payload]
  *
- * Among millions of keys time is cache misses, and a look-up has two: bucket, block. That is why the bucket repeats the
- * ref, the block has the length, and the ref of the last slot is remembered for what is read from it next: about a
- * fifth less time than with ref and length by slot.
+ * With millions of keys, lookup time is dominated by cache misses. A lookup has only two, for the bucket and the block,
+ * because the bucket duplicates the ref, the block contains the key length, and the most recent slot's ref is cached.
+ * This is about 20 % faster than reading the ref and length from per-slot arrays.
  *
- * A removal moves later buckets back (Knuth's algorithm R), so there are no tombstones. Hashes are kept, so that growing
- * reads no key. Neither buckets nor refs shrink: slots do not move, and a table that was large tends to be so again;
- * `clear` gives everything back.
+ * Removal shifts later buckets back (Knuth's algorithm R), so there are no tombstones. Buckets store the hash, so
+ * growing the table reads no keys. The arrays shrink only in `clear`, because slots must not move and a table that was
+ * once large tends to grow again.
  */
 
 import { type Arena, BLOCK_BYTES_MAX, blockBytes } from './arena.ts';
@@ -22,15 +23,18 @@ import { type HashKey, keyedHash } from './keyed-hash.ts';
 
 export const KEY_BYTES_MAX = 65_535;
 
-/** Longer keys, rare ones, are objects of their own. Shorter ones leave half a block to the payload. */
+/**
+ * The longest key that is stored in its arena block, leaving half a block for the payload. Longer keys get separate
+ * arrays.
+ */
 const INLINE_KEY_BYTES_MAX = BLOCK_BYTES_MAX / 2;
 
-/** A u16 before the key, or before the payload of a long one. */
+/** The size of the key length field at the start of each block. */
 const KEY_LENGTH_BYTES = 2;
 
 const SLOTS_AT_FIRST = 4;
 const BUCKETS_AT_FIRST = 8;
-/** Numbers in a bucket: slot + 1, hash, ref. */
+/** The number of integers per bucket: slot + 1, hash and block ref. */
 const BUCKET = 3;
 const NONE = -1;
 
@@ -38,14 +42,14 @@ export class KeyIndex {
   readonly #arena: Arena;
   readonly #hashKey: HashKey;
   #buckets: Int32Array<ArrayBuffer>;
-  #mask: number; // number of buckets − 1; they are a power of two
+  #mask: number; // The number of buckets, a power of two, minus 1.
   #refs: Int32Array<ArrayBuffer>;
-  #freeSlot: number; // head of the list of freed slots, or NONE
-  #slotsTouched: number; // slots from here on were never used
-  #size: number; // ≤ ¾ of the buckets
-  #blockBytes: number; // of all blocks and long keys
-  #lastSlot: number; // the slot in use that was found or placed last, or NONE
-  #lastRef: number; // its ref
+  #freeSlot: number; // The head of the free list of slots, or NONE.
+  #slotsTouched: number; // Slots from this number onwards have never been used.
+  #size: number; // At most three quarters of the number of buckets.
+  #blockBytes: number; // The total size of all blocks and long keys.
+  #lastSlot: number; // The most recently found or inserted slot, or NONE.
+  #lastRef: number; // The cached block ref of `#lastSlot`.
   readonly #longKeys: Map<number, Uint8Array>;
 
   constructor(arena: Arena) {
@@ -63,17 +67,17 @@ export class KeyIndex {
     this.#longKeys = new Map();
   }
 
-  /** Keys in it. */
+  /** The number of keys. */
   get size(): number {
     return this.#size;
   }
 
-  /** Every slot is below this. It grows by doubling, in `insert` only; `clear` sets it back. */
+  /** The number of allocated slots. Every slot number is less than this. Only `insert` and `clear` change it. */
   get capacity(): number {
     return this.#refs.length;
   }
 
-  /** Bytes held: blocks with the size of their class, long keys, buckets and refs. */
+  /** The memory used by the blocks, long keys, buckets and refs, in bytes. */
   get bytes(): number {
     return this.#blockBytes + this.#buckets.byteLength + this.#refs.byteLength;
   }
@@ -83,14 +87,14 @@ export class KeyIndex {
     return this.#blockBytes;
   }
 
-  /** The slot of the key `key[start, end)`, or −1. */
+  /** Returns the slot of the key `key[start, end)`, or -1 if the key does not exist. */
   find(key: Uint8Array, start: number, end: number): number {
     return this.#findHashed(key, start, end, keyedHash(key, start, end, this.#hashKey));
   }
 
   /**
-   * Adds a key (1 to KEY_BYTES_MAX bytes) that is not there, with room for `payloadBytes` (at most `payloadBytesMax` of
-   * its length). The payload is whatever lay there before. Returns its slot.
+   * Inserts a key of 1 to KEY_BYTES_MAX bytes that does not exist yet, and returns its slot. Reserves an uninitialized
+   * payload of `payloadBytes`, which must not exceed `payloadBytesMax` for the key's length.
    */
   insert(key: Uint8Array, start: number, end: number, payloadBytes: number): number {
     const length = end - start;
@@ -107,7 +111,7 @@ export class KeyIndex {
     return slot;
   }
 
-  /** Makes room for another payload; the old one is lost and the block may move, the key and its slot stay. */
+  /** Resizes a key's payload without preserving its contents. The block may move, but the slot stays the same. */
   resizePayload(slot: number, payloadBytes: number): void {
     const old = this.#ref(slot);
     assert(old >= 0, 'only a slot in use has a payload');
@@ -121,7 +125,7 @@ export class KeyIndex {
     this.#freeBlock(old);
   }
 
-  /** Forgets the key of a slot in use; the slot may come back for another key. */
+  /** Removes the existing key in `slot`. The slot may later be reused for another key. */
   remove(slot: number): void {
     const ref = this.#ref(slot);
     assert(ref >= 0, 'only a slot in use can be removed');
@@ -134,7 +138,7 @@ export class KeyIndex {
     this.#size--;
   }
 
-  /** Forgets all keys, frees their blocks and shrinks to the size of a new index. */
+  /** Removes all keys, frees their blocks and shrinks the index to its initial size. */
   clear(): void {
     for (let slot = this.next(0); slot !== NONE; slot = this.next(slot + 1)) this.#freeBlock(this.#ref(slot));
     this.#buckets = new Int32Array(BUCKET * BUCKETS_AT_FIRST);
@@ -149,8 +153,8 @@ export class KeyIndex {
   }
 
   /**
-   * The least slot in use that is ≥ `slot` and below `end`, or −1. A key that stays while a caller walks is met exactly
-   * once.
+   * Returns the first occupied slot at or after `slot` and before `end`, or -1 if there is none. An iteration with this
+   * method visits every key that exists throughout it exactly once.
    */
   next(slot: number, end: number = this.#slotsTouched): number {
     const stop = Math.min(end, this.#slotsTouched);
@@ -165,7 +169,7 @@ export class KeyIndex {
     return readU16(this.#arena.chunk(ref), this.#arena.offset(ref));
   }
 
-  /** The array that holds the key, from `keyOffset(slot)` on. Valid until the next change. */
+  /** Returns the array that contains the key, which starts at `keyOffset(slot)`. Valid until the index next changes. */
   keyChunk(slot: number): Uint8Array {
     if (this.keyLength(slot) > INLINE_KEY_BYTES_MAX) return this.#longKeys.get(slot) as Uint8Array;
     return this.chunk(slot);
@@ -175,7 +179,7 @@ export class KeyIndex {
     return this.keyLength(slot) > INLINE_KEY_BYTES_MAX ? 0 : this.#blockOffset(slot);
   }
 
-  /** Copies the whole key to `target` at `at`. */
+  /** Copies the key in `slot` to `target` at offset `at`. */
   copyKey(slot: number, target: Uint8Array, at: number): void {
     const offset = this.keyOffset(slot);
     copyBytes(this.keyChunk(slot), offset, offset + this.keyLength(slot), target, at);
@@ -186,7 +190,10 @@ export class KeyIndex {
     return bytesEqual(prefix, start, this.keyChunk(slot), this.keyOffset(slot), end - start);
   }
 
-  /** The array that holds the payload, from `payloadOffset(slot)` on. Valid until the next change. */
+  /**
+   * Returns the array that contains the payload, which starts at `payloadOffset(slot)`. Valid until the index next
+   * changes.
+   */
   chunk(slot: number): Uint8Array {
     return this.#arena.chunk(this.#ref(slot));
   }
@@ -206,7 +213,7 @@ export class KeyIndex {
     this.#lastRef = NONE;
   }
 
-  /** Where the block goes on after the length of the key. */
+  /** Returns the offset just after the key length field in the slot's block. */
   #blockOffset(slot: number): number {
     return this.#arena.offset(this.#ref(slot)) + KEY_LENGTH_BYTES;
   }
@@ -247,14 +254,16 @@ export class KeyIndex {
     this.#buckets[BUCKET * bucket + 2] = ref;
   }
 
-  /** Fills the gap with the next bucket that may stand there, then the gap this leaves, until the run ends. */
+  /**
+   * Empties a bucket with backward-shift deletion: later buckets of the same probe sequence move up to close the gap.
+   */
   #emptyBucket(emptied: number): void {
     const buckets = this.#buckets;
     const mask = this.#mask;
     let gap = emptied;
     for (let bucket = (gap + 1) & mask; buckets[BUCKET * bucket] !== 0; bucket = (bucket + 1) & mask) {
       const home = (buckets[BUCKET * bucket + 1] as number) & mask;
-      if (((bucket - home) & mask) < ((bucket - gap) & mask)) continue; // it would stand before its home
+      if (((bucket - home) & mask) < ((bucket - gap) & mask)) continue; // Do not move it before its home.
       for (let part = 0; part < BUCKET; part++)
         buckets[BUCKET * gap + part] = buckets[BUCKET * bucket + part] as number;
       gap = bucket;
@@ -288,7 +297,7 @@ export class KeyIndex {
     this.#refs = grown;
   }
 
-  /** Gives the slot a new block; the old one, if any, is the caller's. */
+  /** Allocates a new block for the slot. The caller must free the old block, if there is one. */
   #placeBlock(slot: number, keyLength: number, payloadBytes: number): void {
     const ref = this.#arena.allocate(blockLength(keyLength, payloadBytes));
     writeU16(this.#arena.chunk(ref), this.#arena.offset(ref), keyLength);
@@ -314,18 +323,21 @@ export class KeyIndex {
   }
 }
 
-/** Largest payload of a key of `keyLength` bytes: just under 16 KiB or more. */
+/** Returns the maximum payload size for a key of `keyLength` bytes. It is never much less than 16 KiB. */
 export function payloadBytesMax(keyLength: number): number {
   return BLOCK_BYTES_MAX - blockLength(keyLength, 0);
 }
 
-/** Upper bound of what `bytes` grows by, over many inserts, for each key of this length and payload. */
+/** Returns an amortized upper bound on the memory that one key with this length and payload adds to an index. */
 export function indexBytesNeeded(keyLength: number, payloadBytes: number): number {
   const outside = keyLength - inlineKeyBytes(keyLength);
   return COLUMN_BYTES_PER_KEY_MAX + outside + blockBytes(blockLength(keyLength, payloadBytes));
 }
 
-/** Just after a doubling half of the refs (4 bytes) and five eighths of the buckets (12 bytes) are free. */
+/**
+ * The worst-case array memory per key. Just after doubling, half of the 4-byte refs and five eighths of the 12-byte
+ * buckets are unused.
+ */
 const COLUMN_BYTES_PER_KEY_MAX = 2 * 4 + (12 * 8) / 3;
 
 function blockLength(keyLength: number, payloadBytes: number): number {

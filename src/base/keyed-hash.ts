@@ -1,19 +1,22 @@
 /**
- * Hash of keys that others choose: HalfSipHash (Aumasson & Bernstein, "SipHash: a fast short-input PRF", 2012; the
- * variant for 32-bit words, as Linux uses it for its tables) with 1 round a word and 3 at the end. Who does not know the
- * 64-bit secret cannot choose keys that meet in one place of a table, and so cannot make look-ups slow.
+ * A keyed hash function for hash tables whose keys are chosen by clients. Without the 64-bit secret, an attacker cannot
+ * construct colliding keys to slow down lookups. The algorithm is HalfSipHash-1-3, the 32-bit variant that Linux uses
+ * for its hash tables (Aumasson and Bernstein, "SipHash: a fast short-input PRF", 2012).
  */
 
-/** Two random words, the same for the life of a process. */
+/** The secret key of the hash function: two random 32-bit words that are generated once per process. */
 export interface HashKey {
   readonly low: number;
   readonly high: number;
 }
 
-/** The last word's round and the three at the end. */
+/** One round for the last word, plus three finalization rounds. */
 const LAST_ROUNDS = 4;
 
-/** Hash of `bytes[start, end)` as an int32. The round stands there twice, for calls would cost as much as it does. */
+/**
+ * Returns a signed 32-bit hash of `bytes[start, end)`. The round is inlined twice, because a function call would cost
+ * as much as the round itself.
+ */
 export function keyedHash(bytes: Uint8Array, start: number, end: number, key: HashKey): number {
   const wordsEnd = end - ((end - start) & 3);
   let v0 = key.low;

@@ -1,25 +1,31 @@
 /**
- * Hashing of small things, the same on every engine: MurmurHash3 (x86, 32 bits; Austin Appleby) taken apart into its
- * steps, so that a hash can be continued. One lane has 32 bits; who needs more runs two lanes with different seeds.
- * Not for keys (hash-slot.ts) and not against an adversary.
+ * The mixing steps of MurmurHash3 (x86, 32 bits; Austin Appleby), exposed separately so that a hash can be computed
+ * incrementally. The results are identical on every JavaScript engine. For more than 32 bits, run two hashes with
+ * different seeds. The hash is not cryptographic and is not used to route keys (see hash-slot.ts).
  *
  *     state = absorb(absorb(seed, word), word)      hash = finish(state)
  */
 
-/** Takes one 32-bit word into the state. */
+/** Mixes one 32-bit word into the hash state and returns the new state. */
 export function absorb(state: number, word: number): number {
   const scrambled = Math.imul(rotateLeft(Math.imul(word, 0xcc9e2d51), 15), 0x1b873593);
   return (Math.imul(rotateLeft(state ^ scrambled, 13), 5) + 0xe6546b64) | 0;
 }
 
-/** Takes a text into the state: one word per UTF-16 code unit, then the length, so that no two texts run together. */
+/**
+ * Mixes a string into the hash state, one UTF-16 code unit at a time. The length is mixed in last, so that the
+ * boundaries between consecutive strings affect the hash.
+ */
 export function absorbText(state: number, text: string): number {
   let next = state;
   for (let i = 0; i < text.length; i++) next = absorb(next, text.charCodeAt(i));
   return absorb(next, text.length);
 }
 
-/** The hash (0..2³²−1) of a state: every bit of it depends on every bit of the state. A bijection. */
+/**
+ * Converts a hash state to the final unsigned 32-bit hash. This is a bijection in which every output bit depends on
+ * every input bit.
+ */
 export function finish(state: number): number {
   let hash = state;
   hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);

@@ -1,9 +1,11 @@
-/** "Did you mean": the known word that a mistyped one was probably meant to be. */
+/** Finds the known word that is closest to a mistyped one, for "did you mean" hints. */
 
-/** Of a word's letters, the share that may differ: `--prots` finds `--port`, `--x` finds nothing. */
+/**
+ * The maximum edit distance as a fraction of the word's length. `--prots` matches `--port`, but `--x` matches nothing.
+ */
 const DIFFERENCE_MAX = 0.4;
 
-/** The word of `words` nearest to `word`, or null when none is near. */
+/** Returns the element of `words` that is most similar to `word`, or null if none is similar enough. */
 export function nearest(word: string, words: readonly string[]): string | null {
   let best: string | null = null;
   let least = Math.floor(word.length * DIFFERENCE_MAX) + 1;
@@ -17,7 +19,10 @@ export function nearest(word: string, words: readonly string[]): string | null {
   return best;
 }
 
-/** Letters to insert, delete, replace, or swap with their neighbour (optimal string alignment). */
+/**
+ * Returns the number of insertions, deletions, substitutions and swaps of adjacent characters needed to turn `a` into
+ * `b` (optimal string alignment distance).
+ */
 export function editDistance(a: string, b: string): number {
   let before: number[] = [];
   let row = Array.from({ length: b.length + 1 }, (_, column) => column);

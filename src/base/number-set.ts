@@ -1,4 +1,4 @@
-/** A set of small numbers, one bit each: what a `Set` of a few hundred would take a hundred times the memory for. */
+/** A set of small non-negative integers, stored as a bitmap. It uses about a hundredth of the memory of a `Set`. */
 const BYTES_MIN = 32;
 
 export class NumberSet {
@@ -24,7 +24,7 @@ export class NumberSet {
     this.#size += 1;
   }
 
-  /** False: it was not there. */
+  /** Removes a number. Returns false if it was not in the set. */
   delete(number: number): boolean {
     if (!this.has(number)) return false;
     this.#flip(number);

@@ -1,21 +1,22 @@
 /**
- * What an object of options may hold: names, and for each the kind of its value. A name that nobody knows is a slip of the pen
- * that would change what is done without a word (`fenc` for `fence`), so it is a fault. Undefined counts as absent.
+ * Validates options objects at run time against a table of option names and types. Unknown names are errors, because a
+ * typo such as `fenc` for `fence` would otherwise silently change behaviour. An option whose value is undefined is
+ * treated as absent.
  */
 import { nearest } from './nearest.ts';
 import { withoutSecret } from './secret.ts';
 
-/** Of a value. */
+/** The expected type of an option's value. */
 export interface Kind {
-  /** What it is: 'a number'. */
+  /** The type's description for error messages, such as 'a number'. */
   readonly words: string;
   readonly fits: (value: unknown) => boolean;
 }
 
-/** Every option of `T`, no more and no less. */
+/** Maps every option of `T`, including the optional ones, to its expected type. */
 export type Kinds<T> = { readonly [K in keyof T]-?: Kind };
 
-/** A value that its user checks itself. */
+/** Accepts any value, for options that the caller validates itself. */
 export const anything: Kind = { words: 'anything', fits: () => true };
 export const number: Kind = { words: 'a number', fits: (value) => typeof value === 'number' };
 export const flag: Kind = { words: 'true or false', fits: (value) => typeof value === 'boolean' };
@@ -29,7 +30,7 @@ export const texts: Kind = {
   words: 'a list of strings',
   fits: (value) => Array.isArray(value) && value.every((one) => typeof one === 'string'),
 };
-/** Told by what is called of it: it may come from another realm. */
+/** Checks for an AbortSignal by its properties instead of with `instanceof`, because it may come from another realm. */
 export const signal: Kind = {
   words: 'an AbortSignal',
   fits: (value) => {
@@ -42,13 +43,13 @@ export class OptionTable<T extends object> {
   readonly #method: string;
   readonly #kinds: ReadonlyMap<string, Kind>;
 
-  /** `method`: what is called with these options. */
+  /** @param method The name of the method that takes these options, for error messages. */
   constructor(method: string, kinds: Kinds<NoInfer<T>>) {
     this.#method = method;
     this.#kinds = new Map(Object.entries<Kind>(kinds));
   }
 
-  /** What is wrong, in words; null: nothing. */
+  /** Validates an options object. Returns an error message, or null if the options are valid. */
   fault(options: T): string | null {
     if (typeof options !== 'object' || options === null) return this.#noOptions(options);
     let isEmpty = true;
@@ -60,7 +61,7 @@ export class OptionTable<T extends object> {
       if (kind === undefined) return this.#unknown(name);
       if (!kind.fits(value)) return `${this.#method}: ${name} is ${kind.words}, not ${shown(value)}`;
     }
-    // A lock or a list, put where the options go, shows no names, and would go unnoticed.
+    // A lock or an empty array passed by mistake has no enumerable properties and would otherwise be accepted.
     return isEmpty && classOf(options) !== undefined ? this.#noOptions(options) : null;
   }
 
@@ -70,23 +71,23 @@ export class OptionTable<T extends object> {
 
   #unknown(name: string): string {
     const names = [...this.#kinds.keys()];
-    const near = nearest(name, names) ?? nearest(`${name}Ms`, names); // the unit is forgotten most easily
+    const near = nearest(name, names) ?? nearest(`${name}Ms`, names); // Users often omit the unit suffix.
     const hint = near === null ? `it takes ${names.join(', ')}` : `did you mean ${near}?`;
     return `${this.#method}: unknown option '${name}'; ${hint}`;
   }
 }
 
-/** The name of its class; undefined: it is an object as braces make it, in whatever realm. */
+/** Returns the name of an object's class, or undefined for a plain object from any realm. */
 function classOf(value: object): string | undefined {
   if (Array.isArray(value)) return 'Array';
   const name = value.constructor?.name;
   return name === 'Object' ? undefined : name;
 }
 
-/** Characters of a string in a message. */
+/** The maximum number of characters of a string value that an error message quotes. */
 const SHOWN_MAX = 64;
 
-/** A value as a message names it. */
+/** Describes a value for an error message. Strings are truncated, and credentials in URLs are removed. */
 export function shown(value: unknown): string {
   if (typeof value === 'string') return shownText(withoutSecret(value));
   if (typeof value === 'bigint') return `${value}n`;

@@ -1,6 +1,7 @@
 /**
- * A set of lock owners in bounded memory (L16). An owner is a flow of a client. Each owner maps to one of 2²⁰ buckets, so the
- * set can contain owners that were never added. That only makes a report longer; it never hides a wait.
+ * An approximate set of lock owners with bounded memory, used to filter the reports for deadlock detection (L16). An
+ * owner is a flow, which is a sequential task within a client. Owners are hashed into 2²⁰ buckets, so false positives
+ * are possible. They only make a report longer and never hide a waiting request.
  */
 export const OWNER_BUCKETS: number = 1 << 20;
 export const OWNER_BITMAP_BYTES: number = OWNER_BUCKETS / 8;
@@ -10,13 +11,13 @@ export function clientNumber(session: string): number {
   return Number.parseInt(session.slice(0, 8), 16);
 }
 
-/** Returns the bucket of a flow. Consecutive flows of one client never share a bucket. */
+/** Returns the bucket of a lock owner. Consecutive flow IDs of one client never share a bucket. */
 export function ownerBucket(client: number, flow: number): number {
   return (client + flow) & (OWNER_BUCKETS - 1);
 }
 
 export class OwnerFilter {
-  /** Allocated for the first bucket, because most searches find no owner. */
+  /** Allocated on first use, because most deadlock searches find no owner. */
   #bitmap: Uint8Array | null = null;
   readonly #buckets: number[] = [];
 
@@ -25,7 +26,7 @@ export class OwnerFilter {
     return this.#buckets;
   }
 
-  /** Bucket N is bit N mod 8 of byte N ÷ 8. */
+  /** The set as a bitmap, in which bucket N is bit N mod 8 of byte N ÷ 8. */
   get bitmap(): Uint8Array {
     this.#bitmap ??= new Uint8Array(OWNER_BITMAP_BYTES);
     return this.#bitmap;

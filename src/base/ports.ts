@@ -1,80 +1,95 @@
 /**
- * The replaceable edges: time, randomness and byte streams. Everything above them runs unchanged in the simulator
- * (shared design, "Simulation"); `io/` holds the real ones.
+ * The interfaces through which keyval accesses the outside world: time, randomness, the network, the disk and logging.
+ * `io/` contains the real implementations. The simulator substitutes its own, so all other code runs unchanged in
+ * simulation.
  */
 
-/** Two clocks. Only the monotonic one measures durations; the wall clock founds epochs and is shown to people. */
+/**
+ * The source of time. Durations are measured with the monotonic clock. The wall clock is used for purposes such as
+ * choosing a new cluster's first epoch and displaying timestamps.
+ */
 export interface Clock {
-  /** Milliseconds since some fixed moment, never going back; fractions allowed. */
+  /** Returns the milliseconds since an arbitrary fixed point. The value never decreases and may be fractional. */
   monotonicMs(): number;
-  /** Milliseconds since 1970-01-01 UTC; may jump. */
+  /** Returns the Unix time in milliseconds. The value may jump forwards or backwards. */
   unixMs(): number;
 }
 
 export interface TimerHandle {
   cancel(): void;
-  /** Whether the process stays alive for it, as it does unless told otherwise. Where no process could end, nobody asks. */
+  /**
+   * Sets whether this timer keeps the process alive, like `ref` and `unref` in Node.js. The default is true. Absent in
+   * environments that have no process to keep alive.
+   */
   keepProcess?(keep: boolean): void;
 }
 
 export interface Timers {
   /** Calls `run` once after at least `afterMs`. */
   after(afterMs: number, run: () => void): TimerHandle;
-  /** Calls `run` when the present event has been handled, before the next one. */
+  /** Calls `run` after the current event has been handled and before the next I/O event. */
   soon(run: () => void): void;
-  /** Calls `run` when everything that is ready now has been handled: once per event-loop turn. */
+  /** Calls `run` at the end of the current event-loop turn, after all ready I/O events have been handled. */
   atTurnEnd(run: () => void): void;
 }
 
 export interface Random {
-  /** 32 uniform bits as an unsigned integer. */
+  /** Returns a uniformly distributed unsigned 32-bit integer. */
   u32(): number;
-  /** Fills `target` with bytes that nobody can guess. */
+  /** Fills `target` with cryptographically secure random bytes. */
   fill(target: Uint8Array): void;
 }
 
-/** Remote address of a channel within this process. */
+/** The `remoteAddress` of a channel whose other end is in the same process. */
 export const IN_PROCESS = 'in-process:0';
 
-/** One ordered, reliable byte stream: a socket, a pipe in memory, a simulated link. */
+/** An ordered, reliable byte stream, such as a socket, an in-memory pipe or a simulated connection. */
 export interface Channel {
-  /** Where the other side is, for logs and errors: `host:port`. */
+  /** The peer's address as `host:port`, for logs and error messages. */
   readonly remoteAddress: string;
-  /** Of an accepted channel this and the next two are known with its first chunk. */
+  /**
+   * True if the channel uses TLS. On an accepted channel, this and the other TLS fields are set when the first data
+   * arrives.
+   */
   readonly isTls?: boolean;
   /** The common name of a verified client certificate. */
   readonly certificateName?: string | null;
-  /** Why it must not log in: TLS is missing or unfinished, or its certificate is bad. */
+  /**
+   * The reason why the peer must not log in, such as missing TLS or an invalid certificate, or null if there is none.
+   */
   readonly tlsFault?: string | null;
   /**
-   * Hands over `bytes`. True: all of them are gone, the caller may reuse the memory at once. False: they must stay as
-   * they are until `drained` or `ended` is called.
+   * Writes `bytes` to the channel. Returns true if all bytes were written, so the caller may reuse the buffer
+   * immediately. After false, the caller must not modify the buffer until the handler's `drained` or `ended` is called.
    */
   write(bytes: Uint8Array): boolean;
-  /** Stops and restarts the calls of `received`. */
+  /** Stops delivering data to the handler's `received` until `resume` is called. */
   pause(): void;
   resume(): void;
-  /** Sends what was written, then closes. */
+  /** Flushes pending writes and then closes the channel. */
   end(): void;
-  /** Closes now. */
+  /** Closes the channel immediately, discarding pending writes. */
   destroy(): void;
 }
 
-/** What the owner of a channel is told. `received` must copy what it keeps: the chunk is reused. */
+/** Receives the events of a channel. `received` must copy any data that it retains, because the buffer is reused. */
 export interface ChannelHandler {
   received(chunk: Uint8Array): void;
-  /** The other side sends no more; what it asked for may still be written. Without this the channel ends by itself. */
+  /**
+   * Called when the peer has half-closed the connection. Pending replies can still be written. If this method is
+   * absent, the channel closes automatically.
+   */
   finished?(): void;
-  /** Everything written so far is gone. */
+  /** Called when all pending writes have been flushed. */
   drained(): void;
-  /** The channel is gone. Called exactly once. */
+  /** Called exactly once, when the channel has closed. */
   ended(error: Error | null): void;
 }
 
-/** In PEM form: the authorities that are trusted, the own certificate and its key. */
+/** The trusted CA certificates, and this side's certificate and private key, in PEM format. */
 export type TlsTexts = { [Part in 'ca' | 'cert' | 'key']?: string | undefined };
 
-/** A node's files by their paths, and whether it refuses plain text. */
+/** The paths of a node's TLS files, and whether the node rejects plaintext connections. */
 export interface NodeTlsFiles {
   readonly cert: string;
   readonly key: string;
@@ -82,19 +97,22 @@ export interface NodeTlsFiles {
   readonly isRequired: boolean;
 }
 
-/** How a caller speaks TLS. Plain data: it is sent to threads. */
+/** The TLS settings for outgoing connections. They are plain data so that they can be sent to worker threads. */
 export interface TlsSettings {
-  /** As given, or as the files had them when they could last be used. */
+  /** The PEM data that was passed directly, or the last usable contents of `files`. */
   texts: TlsTexts;
-  /** Paths, read for each connection. */
+  /** The paths of the PEM files, which are reread for each connection. */
   readonly files: Readonly<TlsTexts>;
-  /** `--tls allow`: a node that answers without TLS is called again in plain text. */
+  /** True if a connection falls back to plaintext when the other node does not support TLS (`--tls allow`). */
   readonly allowsPlain: boolean;
 }
 
 /** Opens channels to other processes. */
 export interface Transport {
-  /** Resolves with an open channel; rejects with the system's error or KV_TLS. `handlerOf` is called once, before any data. */
+  /**
+   * Connects to `address` and resolves with the open channel. Rejects with the system's error or with KV_TLS.
+   * `handlerOf` is called once, before any data arrives.
+   */
   connect(
     address: Address,
     handlerOf: (channel: Channel) => ChannelHandler,
@@ -106,89 +124,97 @@ export interface Transport {
 export interface Address {
   readonly host: string;
   readonly port: number;
-  /** The name that was looked up to find `host`: a certificate may name either. */
+  /** The DNS name that resolved to `host`. The peer's certificate may match either one. */
   readonly foundAs?: string;
-  /** If set, the connection is upgraded to a WebSocket for this URL. The TLS settings decide on TLS, whatever its scheme. */
+  /**
+   * If set, the connection is upgraded to a WebSocket for this URL. The TLS settings, not the URL's scheme, determine
+   * whether TLS is used.
+   */
   readonly webSocketUrl?: string;
 }
 
-/** What names lead to now. Both reject with an Error whose message says why. */
+/** Performs DNS lookups. Both methods reject with an Error whose message describes the failure. */
 export interface LookUps {
-  /** The addresses of a host, without ports. */
+  /** Resolves a host name to its IP addresses. */
   hosts(name: string): Promise<readonly string[]>;
-  /** Where the SRV records of a name lead. */
+  /** Returns the hosts and ports in the SRV records of a name. */
   services(name: string): Promise<readonly Address[]>;
 }
 
-/** Datagrams to everybody in a group of this network, and back to one. */
+/** UDP multicast on the local network, which nodes use to discover each other. */
 export interface Multicast {
   /**
-   * Joins the group. `heard` gets what is sent to it or to this node, and where that came from. Rejects with an Error whose
-   * message says why.
+   * Joins a multicast group. `heard` is called with each datagram sent to the group or to this node, and with the
+   * sender's address. Rejects with an Error whose message describes the failure.
    */
   open(group: Address, heard: (datagram: Uint8Array, from: Address) => void): Promise<MulticastGroup>;
 }
 
 export interface MulticastGroup {
-  /** To all in the group, one hop far. Rejects when it could leave nowhere. */
+  /** Sends a datagram to the group with a TTL of one hop. Rejects if it could not be sent on any network interface. */
   ask(datagram: Uint8Array): Promise<void>;
-  /** To one, who has asked. What cannot leave is lost. */
+  /** Sends a unicast reply to one address. Send errors are ignored. */
   answer(datagram: Uint8Array, to: Address): void;
   close(): void;
 }
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'fatal';
 
-/** Structured log: an event name in the field's words and its fields. */
+/** A structured logger. Each record has a level, an event name and named fields. */
 export interface Log {
   write(level: LogLevel, event: string, fields: Readonly<Record<string, unknown>>): void;
 }
 
-/** Keyed hashing for the login (HMAC-SHA256). */
+/** The cryptographic primitives for authentication. `hmac` computes HMAC-SHA256. */
 export interface Crypto {
   hmac(secret: Uint8Array, parts: readonly Uint8Array[]): Uint8Array;
-  /** Stretches a password to 32 bytes, off this thread. The cost is part of the protocol: N = 32,768, r = 8, p = 1. */
+  /**
+   * Derives a 32-byte key from a password without blocking the event loop. The cost parameters are part of the
+   * protocol: N = 32,768, r = 8, p = 1.
+   */
   scrypt(password: Uint8Array, salt: Uint8Array): Promise<Uint8Array>;
-  /** Compares in constant time. */
+  /** Compares two byte arrays in constant time. */
   equal(a: Uint8Array, b: Uint8Array): boolean;
 }
 
-/** One step of a change to a directory. */
+/** One file operation in a call of `Disk.write`. */
 export type DiskStep =
-  /** The file is there as a whole or not at all; one of that name is replaced. */
+  /** Atomically creates the file or replaces an existing one. */
   | { readonly kind: 'create'; readonly name: string; readonly bytes: Uint8Array }
   | { readonly kind: 'append'; readonly name: string; readonly bytes: Uint8Array }
-  /** Keeps the first `length` bytes. */
+  /** Truncates the file to `length` bytes. */
   | { readonly kind: 'cut'; readonly name: string; readonly length: number }
   | { readonly kind: 'remove'; readonly name: string };
 
-/** A directory of small files, held by this process alone. */
+/** A directory of small files that this process uses exclusively, such as a node's state directory. */
 export interface Disk {
-  /** For messages. */
+  /** The directory's path, for error messages. */
   readonly path: string;
-  /** The files were recently copied or restored, so they may be older than what the node last wrote. */
+  /** True if the files were recently copied or restored, so they may be older than what the node last wrote. */
   readonly wasCopied?: boolean;
   list(): readonly string[];
-  /** Null: there is no such file. */
+  /** Returns the contents of a file, or null if it does not exist. */
   read(name: string): Uint8Array | null;
   /**
-   * What was read of these files outlives a power cut from now on. A process that was killed may have left what stands in
-   * the memory of the system alone: nobody may be answered for it before.
-   * @throws KeyvalError KV_STATE
+   * Flushes the given files to disk (fsync). A killed process may have left data only in the page cache, so a node must
+   * sync the files it recovers before it sends replies that depend on them.
+   * @throws KeyvalError KV_STATE if a file cannot be synced.
    */
   sync(names: readonly string[]): void;
   /**
-   * Takes the steps in order, each durable before the next begins; one call at a time. `done(null)`: all of them will
-   * outlive a power cut. `done(error)`: some may, the last of those in part.
+   * Performs the steps in order and makes each durable before starting the next. Only one call may be in progress at a
+   * time. After `done(null)`, all steps survive a power failure. After `done(error)`, some steps may have been
+   * performed, the last of them only partially.
    */
   write(steps: readonly DiskStep[], done: (error: Error | null) => void): void;
 }
 
-/** The end of this program. */
+/** Notifies listeners when the process exits. */
 export interface ProgramEnd {
   /**
-   * `ends` is called once when it ends by itself; with `bySignal` also before a signal ends it that it does not handle. There is
-   * time for nothing but what `ends` does at once. Call what this gives to hear no more.
+   * Registers `ends` to be called once when the process exits. If `bySignal` is true, it is also called before an
+   * otherwise unhandled signal terminates the process. Only the synchronous part of `ends` runs. Returns a function
+   * that removes the listener.
    */
   listen(ends: () => void, bySignal: boolean): () => void;
 }

@@ -1,7 +1,7 @@
 /**
- * The one function that makes text safe for a terminal. It escapes control characters (C0, DEL and C1), line and paragraph
- * separators, direction marks and lone surrogates. Without that, a key or a name could add lines to a table, send commands to
- * the terminal, or reverse the text that follows it.
+ * Makes untrusted text safe to print to a terminal. It escapes control characters (C0, DEL and C1), line and paragraph
+ * separators, direction marks and lone surrogates. Otherwise a key or a name could add lines to a table, send commands
+ * to the terminal, or reverse the text that follows it.
  */
 
 /**

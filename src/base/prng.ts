@@ -1,7 +1,7 @@
 /**
- * Random numbers decided by a seed: sfc32 (Chris Doty-Humphrey, PractRand), 128 bits of state of which 32 are a
- * counter, so every period is at least 2³². It is fast in JavaScript, since it needs no multiplication. Not secret: who
- * sees the output can tell what follows.
+ * A seeded pseudorandom number generator: sfc32 (Chris Doty-Humphrey, PractRand). Its 128-bit state includes a 32-bit
+ * counter, so the period is at least 2³². It is fast in JavaScript because it needs no multiplication. It is not
+ * cryptographically secure.
  */
 
 import { assert } from './assert.ts';
@@ -10,22 +10,22 @@ import { absorb, absorbText, finish } from './mix.ts';
 const TWO_POW_32 = 2 ** 32;
 const TWO_POW_53 = 2 ** 53;
 
-/** Draws discarded at the start, until every bit of the seed has reached every word. */
+/** The number of initial outputs that are discarded, so that every seed bit affects the entire state. */
 const WARM_UP_ROUNDS = 15;
 
-/** Seeds of the two hash lanes of `fork`: the golden ratio and π, as anything else would do. */
+/** The seeds of the two hashes in `fork`. They are arbitrary constants, taken from the golden ratio and π. */
 const FORK_LANE_HIGH = 0x9e3779b9;
 const FORK_LANE_LOW = 0x243f6a88;
 
 export class Prng {
-  /** What the stream was started with: print it to replay. */
+  /** The initial seed, which reproduces the same sequence. */
   readonly seed: number;
   #a: number;
   #b: number;
   #c: number;
   #counter: number;
 
-  /** @param seed a whole number from 0 to 2⁵³ − 1 */
+  /** @param seed An integer from 0 to 2⁵³ − 1. */
   constructor(seed: number) {
     assert(Number.isSafeInteger(seed) && seed >= 0, 'the seed must be a whole number from 0 to 2^53 - 1');
     this.seed = seed;
@@ -36,7 +36,7 @@ export class Prng {
     for (let round = 0; round < WARM_UP_ROUNDS; round++) this.u32();
   }
 
-  /** A whole number from 0 to 2³² − 1. */
+  /** Returns a random integer from 0 to 2³² − 1. */
   u32(): number {
     const sum = (this.#a + this.#b + this.#counter) | 0;
     this.#counter = (this.#counter + 1) | 0;
@@ -46,17 +46,17 @@ export class Prng {
     return sum >>> 0;
   }
 
-  /** A whole number from 0 to `n − 1`, each as likely as the others; `n` from 1 to 2³². */
+  /** Returns a uniformly distributed integer from 0 to `n − 1`. `n` must be from 1 to 2³². */
   below(n: number): number {
     assert(Number.isInteger(n) && n >= 1 && n <= TWO_POW_32, 'below: n must be from 1 to 2^32');
-    // The values left over when 2³² is not a multiple of n would favour small results: draw again.
+    // Use rejection sampling, because a plain modulo would favour small results when n does not divide 2³².
     const evenly = TWO_POW_32 - (TWO_POW_32 % n);
     let drawn = this.u32();
     while (drawn >= evenly) drawn = this.u32();
     return drawn % n;
   }
 
-  /** From 0 up to, not including, 1; all 53 bits are random. */
+  /** Returns a random number in [0, 1) with 53 random bits. */
   float(): number {
     const high = this.u32() >>> 5;
     const low = this.u32() >>> 6;
@@ -64,8 +64,8 @@ export class Prng {
   }
 
   /**
-   * A stream of its own for each name. It depends on the seed and the name only, not on what was drawn so far: a
-   * subsystem that draws more does not change the luck of the others.
+   * Returns an independent generator derived only from this generator's seed and `name`. If each subsystem uses its own
+   * fork, drawing more numbers in one subsystem does not change the numbers of the others.
    */
   fork(name: string): Prng {
     const high = this.#forkLane(FORK_LANE_HIGH, name) >>> 11;

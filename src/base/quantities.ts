@@ -1,14 +1,14 @@
-/** Times and sizes as people write them. */
+/** Parses durations and sizes with unit suffixes, as used in command-line options. */
 
 const UNIT_MS: Readonly<Record<string, number>> = { '': 1, ms: 1, s: 1000, m: 60_000, h: 3_600_000 };
 const UNIT_BYTES: Readonly<Record<string, number>> = { '': 1, K: 2 ** 10, M: 2 ** 20, G: 2 ** 30 };
 
-/** Milliseconds in `250`, `250ms`, `1.5s`, `10m`, `1h`; null when it is none of these. */
+/** Parses a duration such as `250`, `250ms`, `1.5s`, `10m` or `1h` into milliseconds. Returns null if it is invalid. */
 export function durationMsOf(text: string): number | null {
   return quantity(text, /^(\d+(?:\.\d+)?)(|ms|s|m|h)$/, UNIT_MS);
 }
 
-/** Bytes in `1048576`, `1024K`, `1M`, `1.5G`; null when it is none of these. */
+/** Parses a size such as `1048576`, `1024K`, `1M` or `1.5G` into bytes. Returns null if it is invalid. */
 export function bytesOf(text: string): number | null {
   return quantity(text.toUpperCase(), /^(\d+(?:\.\d+)?)(|K|M|G)$/, UNIT_BYTES);
 }

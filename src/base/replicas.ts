@@ -1,2 +1,2 @@
-/** Copies of a key that can be asked for. */
+/** The maximum number of replicas per partition that can be configured. */
 export const REPLICAS_MAX = 7;

@@ -1,4 +1,4 @@
-/** A revision names an entry of a partition's log, and the state after it. */
+/** A revision identifies an entry in a partition's log, and the partition's state after that entry. */
 export interface Revision {
   readonly epoch: number;
   readonly operation: number;
@@ -6,7 +6,10 @@ export interface Revision {
 
 export const NO_REVISION: Revision = { epoch: 0, operation: 0 };
 
-/** Below 0: `one` is older. */
+/**
+ * Compares two revisions. Returns a negative number if `one` is older, 0 if they are equal, and a positive number
+ * otherwise.
+ */
 export function compareRevisions(one: Revision, other: Revision): number {
   return one.epoch - other.epoch || one.operation - other.operation;
 }

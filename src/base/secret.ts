@@ -1,17 +1,21 @@
 /**
- * One secret, whichever editor has written its file and however a program has read it. A caller proves the secret exactly as
- * it was given; the node that checks the proof takes every usual spelling of its own.
+ * Handles the ways in which editors and shells alter a secret file, such as adding a byte order mark or a line ending.
+ * A client authenticates with the secret exactly as it was given, and the node accepts all common encodings of its own
+ * secret. This module also removes credentials from URLs in messages.
  */
 
 const UTF8_MARK = [0xef, 0xbb, 0xbf] as const;
 const UTF16_MARK = [0xff, 0xfe] as const;
-/** What becomes of the latter where a program reads UTF-16 as UTF-8: twice U+FFFD. */
+/** The bytes that a UTF-16 byte order mark becomes when it is misread as UTF-8: two U+FFFD characters. */
 const MISREAD_MARK = [0xef, 0xbf, 0xbd, 0xef, 0xbf, 0xbd] as const;
 const LINE_FEED = 0x0a;
 const CARRIAGE_RETURN = 0x0d;
 const LINE_ENDS = [[], [LINE_FEED], [CARRIAGE_RETURN, LINE_FEED]] as const;
 
-/** Without what editors and shells add: a byte order mark, the end of the line, UTF-16 (`>` in PowerShell). */
+/**
+ * Normalizes a secret: removes a byte order mark and trailing line endings, and converts UTF-16 (as written by `>` in
+ * PowerShell) to UTF-8.
+ */
 export function bareSecret(given: Uint8Array): Uint8Array {
   let bytes = [...given];
   if (startsWith(bytes, UTF16_MARK)) bytes = [...new TextEncoder().encode(new TextDecoder('utf-16le').decode(given))];
@@ -25,10 +29,13 @@ function startsWith(bytes: readonly number[], mark: readonly number[]): boolean 
   return mark.every((byte, at) => bytes[at] === byte);
 }
 
-/** As it was given first: the others are made only where that does not fit. */
+/**
+ * Yields the encodings of a secret that a node accepts. The given bytes come first, so that the other variants are
+ * computed only if those do not match.
+ */
 export function* secretSpellings(given: Uint8Array): Generator<Uint8Array> {
   yield given;
-  // As the file has it, whatever that is: options are read without the end of the last line.
+  // The option parser strips the file's final line ending, so also try the secret with it restored.
   yield Uint8Array.from([...given, LINE_FEED]);
   yield Uint8Array.from([...given, CARRIAGE_RETURN, LINE_FEED]);
   const secret = bareSecret(given);
@@ -37,7 +44,7 @@ export function* secretSpellings(given: Uint8Array): Generator<Uint8Array> {
     yield line;
     yield Uint8Array.from([...UTF8_MARK, ...line]);
     const text = new TextDecoder().decode(line);
-    // What has lost characters on the way would be easier to guess than the secret.
+    // Skip a lossy conversion, because the result would be easier to guess than the secret.
     if (text.includes('\ufffd')) continue;
     const utf16 = text.split('').flatMap((unit) => [unit.charCodeAt(0) & 0xff, unit.charCodeAt(0) >> 8]);
     yield Uint8Array.from([...UTF16_MARK, ...utf16]);
@@ -45,10 +52,13 @@ export function* secretSpellings(given: Uint8Array): Generator<Uint8Array> {
   }
 }
 
-/** A text for a message: without the secret of a URL in it. The user of a database is none. */
+/**
+ * Removes the credentials from a URL or endpoint so that it can appear in a message. A PostgreSQL user name is
+ * retained.
+ */
 export function withoutSecret(text: string): string {
   return text
-    .replace(/^[\w.%@-]*(?<!^sqlite):(?!\/\/).*@/s, '') // an endpoint needs no scheme
+    .replace(/^[\w.%@-]*(?<!^sqlite):(?!\/\/).*@/s, '') // Credentials in an endpoint that has no scheme.
     .replaceAll(/(?<=[?&])(?:ssl)?password=[^&]*&|[?&](?:ssl)?password=[^&]*$/gi, '')
     .replace(/(?<=postgres(?:ql)?):\/\/([\w.%-]+)(?::.*)?@|:\/\/.*@/s, (_, user) => (user ? `://${user}@` : '://'));
 }

@@ -4,7 +4,7 @@
  */
 export type Steps<T> = Generator<void, T, void>;
 
-/** Runs all steps synchronously and returns the result. Throws what the computation throws. */
+/** Runs all steps synchronously and returns the result. Exceptions from the computation propagate to the caller. */
 export function finish<T>(steps: Steps<T>): T {
   for (;;) {
     const step = steps.next();

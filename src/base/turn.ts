@@ -1,28 +1,31 @@
 /**
- * One event-loop turn. An object that has something to send marks itself; at the end of the turn everything marked is flushed,
- * so that all frames of the turn leave in one write per socket. Hooks run first and may mark more (the batch of log
- * entries for a backup is closed by one).
+ * Batches output per event-loop turn. An object with data to send registers itself with `mark` and is flushed at the
+ * end of the turn, so all frames of one turn are sent with one write per socket. Hooks run before the flush and may
+ * mark more objects, for example by closing a batch of log entries for a backup.
  *
- * A turn with little in it ends `soon`, so that a lone request is not kept waiting. A busy one lingers: it lets the
- * system hand over what has arrived meanwhile, a few times at most, before it ends. Under load that makes fewer and
- * larger writes.
+ * A turn with little work is flushed right after the current event, so that a single request is not delayed. A busy
+ * turn lingers: it postpones the flush a limited number of times, so that requests that arrived in the meantime join
+ * the batch. Under load, this produces fewer and larger writes.
  */
 export interface Flushable {
   flush(): void;
 }
 
-/** A flush may cause work that marks again (pipes in memory do); a chain longer than this is a bug. */
+/**
+ * The maximum number of flush rounds per turn. A flush can mark more objects, as in-memory pipes do, but a longer chain
+ * indicates a bug.
+ */
 const ROUNDS_MAX = 10_000;
 
-/** After so many turns that ended soon, one waits for the system's events. */
+/** After this many consecutive immediate flushes, the next flush waits for pending I/O events. */
 const SOON_IN_A_ROW_MAX = 64;
 
 export interface TurnOptions {
-  /** Runs its argument when the present event has been handled, before the next one; default: as `schedule`. */
+  /** Schedules a callback to run after the current event and before the next I/O event. Defaults to `schedule`. */
   readonly soon?: (run: () => void) => void;
-  /** From this much work on a turn is busy; default: never. */
+  /** The amount of `work` at which a turn counts as busy and postpones its flush. By default no turn is busy. */
   readonly busyAt?: number;
-  /** How often a busy turn lingers; default 1. */
+  /** The maximum number of times that a busy turn postpones its flush. Defaults to 1. */
   readonly lingers?: number;
 }
 
@@ -39,10 +42,10 @@ export class Turn {
   #lingersLeft = 0;
   #held = false;
   #soonInARow = 0;
-  /** Frames begun and entries appended in this turn; the writer counts it. */
+  /** The number of frames and log entries written in this turn. The code that writes them increments it. */
   work = 0;
 
-  /** `schedule` runs its argument when everything that is ready now has been handled. */
+  /** @param schedule Runs a callback after all ready I/O events have been handled, like `setImmediate`. */
   constructor(schedule: (run: () => void) => void, options: TurnOptions = {}) {
     this.#schedule = schedule;
     this.#soon = options.soon ?? schedule;
@@ -51,7 +54,10 @@ export class Turn {
     this.#run = (): void => this.#due();
   }
 
-  /** Promises that wake each other without an event in between must not keep the loop from its events. */
+  /**
+   * Schedules the flush. It periodically waits for I/O, so that an endless chain of promises cannot starve the event
+   * loop.
+   */
   #begin(): void {
     this.#lingersLeft = this.#lingers;
     this.#soonInARow += 1;
@@ -68,7 +74,7 @@ export class Turn {
     this.#schedule(this.#run);
   }
 
-  /** This turn lingers once, however little is in it: others that are ready now are likely to add to its batch. */
+  /** Postpones this turn's flush once even if it has little work, because more output is likely to join the batch. */
   hold(): void {
     this.#held = true;
   }
@@ -83,14 +89,17 @@ export class Turn {
     if (at >= 0) this.#hooks.splice(at, 1);
   }
 
-  /** Makes sure that this turn has an end. */
+  /** Schedules the end-of-turn hooks and flush, unless they are already scheduled. */
   wake(): void {
     if (this.#scheduled) return;
     this.#scheduled = true;
     this.#begin();
   }
 
-  /** `flushable.flush()` will be called at the end of this turn. The caller marks at most once per flush. */
+  /**
+   * Schedules `flushable.flush()` for the end of this turn. The caller must not mark it again before it has been
+   * flushed.
+   */
   mark(flushable: Flushable): void {
     this.#marked.push(flushable);
     this.wake();

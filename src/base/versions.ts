@@ -1,16 +1,28 @@
-/** Protocol versions by what came with them (docs/reference/formats.md). What a published version writes and computes never changes (H18). */
+/**
+ * The protocol version that introduced each feature (docs/reference/formats.md). The formats and computations of a
+ * released version never change (H18).
+ */
 
-/** The cluster map has a cluster version and settings that an operator changes; each partition has its own `min`. */
+/**
+ * Adds the cluster version and operator-changeable settings to the cluster map, and a minimum in-sync set size per
+ * partition.
+ */
 export const SETTINGS_VERSION = 2;
-/** Times to live are set without the value, and by increments. */
+/** Adds setting a key's TTL without writing its value, and setting a TTL with an increment. */
 export const EXPIRE_VERSION = 2;
-/** The commander places partitions and replaces absent members; operators remove members; nodes bootstrap by `--expect`. */
+/**
+ * Adds partition placement and replacement of failed nodes by the commander, removal of members by operators, and
+ * bootstrapping with `--expect`.
+ */
 export const HEALING_VERSION = 3;
-/** The cluster map names a durable store, and partitions are loaded from it. */
+/** Adds the durable store, which is configured in the cluster map and from which partitions are loaded. */
 export const STORE_VERSION = 4;
-/** Primaries lend copies of popular keys. */
+/** Adds leased copies of hot keys, which primaries hand out for caching. */
 export const COPIES_VERSION = 4;
-/** Nodes gossip, and answer VINE. */
+/** Adds the gossip protocol between nodes and the VINE request. */
 export const GOSSIP_VERSION = 4;
-/** The cluster keeps its guarantees across restarts: restored disks, orderly stops, downtime and nodes without a store. */
+/**
+ * Adds the handling of restored disks, orderly shutdowns, downtime and nodes without a durable store, so that the
+ * cluster's guarantees hold across restarts.
+ */
 export const RECOVERY_VERSION = 5;

@@ -1,13 +1,13 @@
 /**
- * Whether a secret is easily guessed. It is never sent, but who has recorded one login can try guesses against it on a
- * machine of its own, billions in a second: what is short falls at once, and so do words and patterns.
+ * Detects secrets that are easy to guess. The secret is never transmitted, but an attacker who has recorded one login
+ * can test billions of guesses per second offline, which quickly finds short secrets, words and patterns.
  */
 import { bareSecret } from './secret.ts';
 
 const LENGTH_MIN = 16;
-/** Different pairs of neighbouring characters: there are few where few characters are used, or the same again and again. */
+/** The minimum number of distinct pairs of adjacent characters. Repetitive secrets and small alphabets have few. */
 const PAIRS_MIN = 8;
-/** What everybody tries first: it counts for nothing, nor do steps as in `abc`, `321` and `aaa`. */
+/** Common passwords, which do not count towards a secret's strength. Neither do runs such as `abc`, `321` and `aaa`. */
 const TRIED_FIRST = /change.?me|default|example|keyval|letmein|password|qwertyuiop|asdfghjkl|zxcvbnm|secret/;
 
 export const WEAK_SECRET =
