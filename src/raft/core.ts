@@ -14,7 +14,6 @@ import {
   type Message,
   NOBODY,
   type NodeId,
-  type ReadState,
   type Snapshot,
 } from './messages.ts';
 import { RaftLog } from './raft-log.ts';
@@ -72,7 +71,6 @@ export class Core {
   isSnapshotInstalled = false;
   outbox: Message[] = [];
   droppedMessages = 0;
-  reads: ReadState[] = [];
 
   constructor(
     id: NodeId,

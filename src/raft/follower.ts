@@ -11,7 +11,6 @@ import {
   type InstallSnapshot,
   type Message,
   NOBODY,
-  type ReadReply,
   type TimeOutNow,
 } from './messages.ts';
 
@@ -43,8 +42,6 @@ export class Follower implements Role {
         return this.#onSnapshot(message);
       case 'time-out-now':
         return this.#onTimeOutNow(message);
-      case 'read-reply':
-        return this.#onReadReply(message);
       default:
         return; // Ignore late replies to requests that this node sent in a previous role.
     }
@@ -109,10 +106,6 @@ export class Follower implements Role {
   #onTimeOutNow({ from }: TimeOutNow): void {
     const core = this.#core;
     if (from === core.leader && core.mayCampaign) core.turnInto.campaign(true);
-  }
-
-  #onReadReply({ id, index }: ReadReply): void {
-    if (this.#core.reads.length < this.#core.settings.readsMax) this.#core.reads.push({ id, index });
   }
 
   woke(): void {}

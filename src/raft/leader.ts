@@ -7,20 +7,11 @@
 import { assert } from '../base/assert.ts';
 import { type Change, changed, encodeConfiguration } from './configuration.ts';
 import type { Core, Role } from './core.ts';
-import {
-  type AppendReply,
-  EntryKind,
-  type HeartbeatReply,
-  type Message,
-  NOBODY,
-  type NodeId,
-  type ReadRequest,
-} from './messages.ts';
+import { type AppendReply, EntryKind, type HeartbeatReply, type Message, NOBODY, type NodeId } from './messages.ts';
 import { Progress } from './progress.ts';
 import type { ProposeRefusal, TransferRefusal } from './proposals.ts';
 import { reachedByMajority } from './quorum.ts';
 import { bytesOf } from './raft-log.ts';
-import { ReadIndex, type WaitingRead } from './read-index.ts';
 import { replicate, sendNext } from './replication.ts';
 import { snapshotRetryMs } from './settings.ts';
 import { Transfer } from './transfer.ts';
@@ -30,7 +21,6 @@ export class Leader implements Role {
   readonly #core: Core;
   /** The replication progress of every other member. */
   readonly #progress = new Map<NodeId, Progress>();
-  readonly #reads: ReadIndex;
   #transfer: Transfer | null = null;
   #uncommittedBytes = 0;
   #round = 0;
@@ -43,7 +33,6 @@ export class Leader implements Role {
 
   constructor(core: Core) {
     this.#core = core;
-    this.#reads = new ReadIndex(core.settings.readsMax);
     this.#heartbeatDueMs = core.nowMs;
     for (let index = core.log.committed + 1; index <= core.log.lastIndex; index += 1) this.#count(index);
   }
@@ -71,6 +60,13 @@ export class Leader implements Role {
 
   get #isConfirmed(): boolean {
     return this.#confirmedRound() >= this.#actsFromRound;
+  }
+
+  #confirmedRound(): number {
+    const { id, configurations } = this.#core;
+    return reachedByMajority(configurations.newest.voters, (voter) =>
+      voter === id ? this.#round : (this.#progress.get(voter)?.round ?? 0),
+    );
   }
 
   get #isTermCommitted(): boolean {
@@ -152,8 +148,6 @@ export class Leader implements Role {
         return this.#onAppendReply(message);
       case 'heartbeat-reply':
         return this.#onHeartbeatReply(message);
-      case 'read-request':
-        return this.#onReadRequest(message);
       case 'append':
       case 'heartbeat':
       case 'snapshot':
@@ -188,7 +182,6 @@ export class Leader implements Role {
     const progress = this.#heard(from);
     if (progress === null) return;
     progress.answeredRound(round);
-    this.#answerReads();
     const isLost = this.#core.nowMs - progress.snapshotSentMs >= snapshotRetryMs(this.#core.settings);
     if (progress.state === 'snapshot' && isLost) progress.probeFrom(progress.match + 1);
     // The follower is behind, so an append may have been lost. Another append, even an empty one, detects the gap.
@@ -229,32 +222,6 @@ export class Leader implements Role {
 
   advanced(): void {
     this.#commit();
-  }
-
-  // ── reads ──
-
-  /** False: too many wait already. */
-  read(read: WaitingRead): boolean {
-    return this.#reads.add(read);
-  }
-
-  #onReadRequest({ from, id }: ReadRequest): void {
-    this.#reads.add({ id, from });
-  }
-
-  #answerReads(): void {
-    this.#reads.confirmed(this.#confirmedRound(), ({ id, from }, index) => {
-      const core = this.#core;
-      if (from === core.id) core.reads.push({ id, index });
-      else core.send({ type: 'read-reply', from: core.id, to: from, term: core.term, id, index });
-    });
-  }
-
-  #confirmedRound(): number {
-    const { id, configurations } = this.#core;
-    return reachedByMajority(configurations.newest.voters, (voter) =>
-      voter === id ? this.#round : (this.#progress.get(voter)?.round ?? 0),
-    );
   }
 
   // ── transfer ──
@@ -317,19 +284,10 @@ export class Leader implements Role {
   }
 
   flush(): void {
-    if (this.#reads.wantsRound && this.#isTermCommitted) {
-      this.#heartbeat();
-      this.#reads.begin(this.#round, this.#core.log.committed);
-      this.#answerReads(); // at once where this is the only voter
-    }
     for (const progress of this.#progress.values()) replicate(this.#core, progress);
   }
 
   left(): void {
-    const { id, reads } = this.#core;
     this.#core.knowLeader(NOBODY);
-    this.#reads.abandon((read) => {
-      if (read.from === id) reads.push({ id: read.id, index: null });
-    });
   }
 }

@@ -128,11 +128,13 @@ export interface TimeOutNow extends Between {
   readonly type: 'time-out-now';
 }
 
+/** Reserved for ReadIndex reads (Raft thesis 6.4). No node sends this message; a receiver uses only its term. */
 export interface ReadRequest extends Between {
   readonly type: 'read-request';
   readonly id: number;
 }
 
+/** The reserved reply to a `ReadRequest`. No node sends this message; a receiver uses only its term. */
 export interface ReadReply extends Between {
   readonly type: 'read-reply';
   readonly id: number;
@@ -152,12 +154,6 @@ export type Message =
   | ReadRequest
   | ReadReply;
 
-/** A read that may be answered as soon as `index` is applied; null: leadership was lost, ask again. */
-export interface ReadState {
-  readonly id: number;
-  readonly index: number | null;
-}
-
 /**
  * A batch of work that Raft passes to its caller. The caller must, in this order: persist `hardState`, `snapshot` and
  * `entries` atomically, send `messages`, load `snapshot` if `isInstalled` is set, apply `committed`, and call
@@ -172,7 +168,6 @@ export interface Ready {
   readonly entries: readonly Entry[];
   readonly messages: readonly Message[];
   readonly committed: readonly Entry[];
-  readonly reads: readonly ReadState[];
 }
 
 /** The persisted Raft state from which a node starts. */

@@ -25,8 +25,6 @@ export type ProposeRefusal =
 
 export type TransferRefusal = 'not-leader' | 'not-a-voter' | 'transferring';
 
-export type ReadRefusal = 'no-leader' | 'full';
-
 /**
  * The log position of an accepted proposal. The proposal is committed if the entry applied at `index` has this `term`,
  * and was lost if that entry has another term.

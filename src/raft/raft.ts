@@ -29,7 +29,7 @@ import {
   type NodeId,
   type Ready,
 } from './messages.ts';
-import type { Proposed, ProposeRefusal, ReadRefusal, TransferRefusal } from './proposals.ts';
+import type { Proposed, ProposeRefusal, TransferRefusal } from './proposals.ts';
 import { checkSettings, defaultRaftSettings, type RaftSettings } from './settings.ts';
 import { answerVote, isIgnored } from './voting.ts';
 
@@ -139,19 +139,6 @@ export class Raft {
     return { accepted: { index: this.#core.log.lastIndex, term: this.#core.term } };
   }
 
-  /**
-   * Asks from which index on a read is linearizable; `Ready.reads` brings the answer under `id`, unless it is lost on its
-   * way to the leader or back: ask again after a time.
-   */
-  readIndex(id: number, nowMs: number): ReadRefusal | null {
-    this.#observe(nowMs);
-    const core = this.#core;
-    if (this.#role instanceof Leader) return this.#role.read({ id, from: core.id }) ? null : 'full';
-    if (core.leader === NOBODY) return 'no-leader';
-    core.send({ type: 'read-request', from: core.id, to: core.leader, term: core.term, id });
-    return null;
-  }
-
   transfer(target: NodeId, nowMs: number): TransferRefusal | null {
     this.#observe(nowMs);
     return this.#role instanceof Leader ? this.#role.transfer(target) : 'not-leader';
@@ -234,7 +221,7 @@ export class Raft {
     const snapshot = core.isSnapshotNew ? core.snapshot : null;
     const isWritten = isChanged || entries.length > 0 || snapshot !== null;
     const committed = log.toApply(core.settings.applyBytesMax);
-    const isNothing = core.outbox.length === 0 && committed.length === 0 && core.reads.length === 0;
+    const isNothing = core.outbox.length === 0 && committed.length === 0;
     if (!isWritten && isNothing) return null;
     this.#out = {
       hardState: isWritten ? hardState : null,
@@ -243,13 +230,11 @@ export class Raft {
       entries,
       messages: core.outbox,
       committed,
-      reads: core.reads,
     };
     this.#saved = hardState;
     core.isSnapshotNew = false;
     core.isSnapshotInstalled = false;
     core.outbox = [];
-    core.reads = [];
     return this.#out;
   }
 

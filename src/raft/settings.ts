@@ -34,8 +34,6 @@ export interface RaftSettings {
   readonly compactBytes: number;
   /** The maximum total size of the committed entries in one `Ready` batch. A single entry may exceed it. */
   readonly applyBytesMax: number;
-  /** Reads that wait for their round; further ones are refused. */
-  readonly readsMax: number;
   /**
    * The maximum number of outgoing messages queued while a disk write is pending. Further messages are dropped, which
    * Raft tolerates like packet loss.
@@ -62,7 +60,6 @@ export const defaultRaftSettings: RaftSettings = {
   compactEntries: 4096,
   compactBytes: 4 * MIB,
   applyBytesMax: MIB,
-  readsMax: 10_000,
   outboxMax: 4096,
 };
 

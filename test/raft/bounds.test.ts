@@ -66,15 +66,6 @@ test('what is uncommitted is bounded, and so is one proposal and the whole log',
   t.is(node.propose('x'.repeat(100)), '8/1');
 });
 
-test('reads that wait are bounded', (t) => {
-  const node = new Single({ settings: { readsMax: 2 } });
-  node.elect();
-  t.deepEqual(
-    [1, 2, 3].map((id) => node.raft.readIndex(id, node.nowMs)),
-    [null, null, 'full'],
-  );
-});
-
 test('messages that wait for the disk are bounded', (t) => {
   const node = new Single({ term: 1, settings: { outboxMax: 5 } });
   for (let round = 0; round < 20; round += 1) node.raft.step(heartbeat(2, 1, 0, round), 0);
@@ -137,7 +128,6 @@ test('silence counts from the last heartbeat heard, whatever else happened since
   const node = new Single({ term: 1 });
   node.step(heartbeat(2, 1));
   node.wait(400);
-  node.raft.readIndex(1, node.nowMs);
   node.step({ ...between(3, 1), type: 'pre-vote', lastIndex: 0, lastTerm: 0 });
   t.is(node.raft.nextTimerMs, 500);
   t.is(node.status.leaderHeardMs, 0);

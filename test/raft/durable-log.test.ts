@@ -25,7 +25,7 @@ function ready(
   snapshot: Snapshot | null = null,
   isInstalled = false,
 ): Ready {
-  return { hardState, entries, snapshot, isInstalled, messages: [], committed: [], reads: [] };
+  return { hardState, entries, snapshot, isInstalled, messages: [], committed: [] };
 }
 
 function write(log: DurableLog, ...readies: readonly Ready[]): Error | null {

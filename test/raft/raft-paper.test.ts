@@ -512,69 +512,14 @@ test('thesis 6.2: a leader that hears no majority for an election time-out steps
   t.is(node.status.term, 1);
 });
 
-test('thesis 6.4: a read is answered at the commit index of its arrival, after a round sent since', (t) => {
+test('the reserved ReadIndex messages get no reply, but their term is adopted', (t) => {
   const node = new Single();
   node.elect();
   node.acknowledge(2);
-  node.step({ ...between(2, 1), type: 'heartbeat-reply', round: 1 });
-  t.is(node.raft.readIndex(7, node.nowMs), null);
-  const [asked] = node.turn();
-  t.is(show(asked as never), '1→2 heartbeat term 1 commit 1 round 2');
-  node.step({ ...between(2, 1), type: 'heartbeat-reply', round: 1 }); // sent before the read
-  t.deepEqual(
-    node.readies.flatMap(({ reads }) => reads),
-    [],
-  );
-  node.propose('later');
-  node.step({ ...between(3, 1), type: 'heartbeat-reply', round: 2 });
-  t.deepEqual(
-    node.readies.flatMap(({ reads }) => reads),
-    [{ id: 7, index: 1 }],
-  );
-});
-
-test('thesis 6.4: before the first entry of the term is committed, reads wait', (t) => {
-  const node = new Single({ terms: [1] });
-  node.elect();
-  t.is(node.raft.readIndex(7, node.nowMs), null);
-  node.turn();
-  node.step({ ...between(2, 2), type: 'heartbeat-reply', round: 1 });
-  t.deepEqual(
-    node.readies.flatMap(({ reads }) => reads),
-    [],
-  );
-  node.acknowledge(2);
-  node.step({ ...between(2, 2), type: 'heartbeat-reply', round: 2 });
-  t.deepEqual(
-    node.readies.flatMap(({ reads }) => reads),
-    [{ id: 7, index: 2 }],
-  );
-});
-
-test('thesis 6.4: reads that wait are given back when leadership is lost', (t) => {
-  const node = new Single();
-  node.elect();
-  node.acknowledge(2);
-  t.is(node.raft.readIndex(7, node.nowMs), null);
-  node.turn();
-  node.step(heartbeat(2, 5));
-  t.deepEqual(
-    node.readies.flatMap(({ reads }) => reads),
-    [{ id: 7, index: null }],
-  );
-});
-
-test('thesis 6.4: a follower asks the leader, and says so when it knows none', (t) => {
-  const node = new Single({ term: 1 });
-  t.is(node.raft.readIndex(7, 0), 'no-leader');
-  node.step(heartbeat(2, 1));
-  t.is(node.raft.readIndex(7, 0), null);
-  t.deepEqual(node.turn().map(show), ['1→2 read-request term 1 read 7']);
-  node.step({ ...between(2, 1), type: 'read-reply', id: 7, index: 12 });
-  t.deepEqual(
-    node.readies.flatMap(({ reads }) => reads),
-    [{ id: 7, index: 12 }],
-  );
+  t.deepEqual(node.step({ ...between(2, 1), type: 'read-request', id: 7 }), []);
+  t.is(node.status.role, 'leader');
+  t.deepEqual(node.step({ ...between(2, 5), type: 'read-reply', id: 7, index: 12 }), []);
+  t.like(node.status, { role: 'follower', term: 5 });
 });
 
 test('thesis 9.6: a pre-candidate enters no term and is granted none of another', (t) => {

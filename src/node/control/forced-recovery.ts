@@ -132,5 +132,5 @@ export function recoveredState(
  * Wraps the recovered state like a snapshot from a leader, so that the storage replaces the old log in one atomic step.
  */
 export function readyOf({ hardState, snapshot }: DurableState): Ready {
-  return { hardState, snapshot, isInstalled: true, entries: [], messages: [], committed: [], reads: [] };
+  return { hardState, snapshot, isInstalled: true, entries: [], messages: [], committed: [] };
 }

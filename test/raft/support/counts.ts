@@ -14,7 +14,6 @@ export const narrowSettings: RaftSettings = {
   compactEntries: 40,
   compactBytes: 10_000,
   applyBytesMax: 500,
-  readsMax: 8,
 };
 
 export interface Counts {
@@ -25,8 +24,6 @@ export interface Counts {
   terms: number;
   proposals: number;
   committed: number;
-  reads: number;
-  readsAnswered: number;
   crashes: number;
   torn: number;
   pauses: number;
@@ -46,8 +43,6 @@ export const zero: Counts = {
   terms: 0,
   proposals: 0,
   committed: 0,
-  reads: 0,
-  readsAnswered: 0,
   crashes: 0,
   torn: 0,
   pauses: 0,

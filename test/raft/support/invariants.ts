@@ -1,6 +1,6 @@
 /**
  * What must always hold (figure 3 of the paper): election safety, leader append-only, log matching, leader completeness,
- * state machine safety; and that reads never see the past, that no queue passes its bound. Checked with every `Ready`.
+ * state machine safety; and that no queue passes its bound. Checked with every `Ready`.
  */
 import { crc32 } from '../../../src/base/crc32.ts';
 import { type DurableState, type Entry, NOBODY, type NodeId, type Ready } from '../../../src/raft/messages.ts';
@@ -109,11 +109,6 @@ export class Invariants {
     this.#pending.delete(member.id);
     insist(!isShorter, 'durable log', () => `node ${member.id} ended at ${before?.last}, now at ${mirror.last}`);
     this.#mirrors.set(member.id, mirror);
-  }
-
-  /** A read that began when `since` was the highest commit index known. */
-  read(id: NodeId, index: number, since: number): void {
-    insist(index >= since, 'reads see the present', () => `node ${id} read at ${index}, committed was ${since}`);
   }
 
   #checkVote(id: NodeId, { term, vote }: Vote): void {

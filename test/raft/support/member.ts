@@ -1,4 +1,4 @@
-/** One node of a group as a driver runs it: persists, sends, applies, answers reads; over a simulated disk. */
+/** One node of a group as a driver runs it: persists, sends, applies; over a simulated disk. */
 import type { Prng } from '../../../src/base/prng.ts';
 import { DurableLog } from '../../../src/raft/durable-log.ts';
 import type { Dice } from '../../../src/raft/election.ts';

@@ -5,7 +5,7 @@
  *     nodes 1 2 3 [learners 4] [spare 5]   who founds the group; spare nodes run and know of nobody
  *     wait MS                 lets time pass
  *     until leader            lets time pass until some node may act as leader
- *     propose N TEXT          at node N; `read N ID`, `change N KIND ID`, `transfer N TARGET`, `compact N`, `seniority N ID…`
+ *     propose N TEXT          at node N; `change N KIND ID`, `transfer N TARGET`, `compact N`, `seniority N ID…`
  *     hold N / let N          messages to N wait / arrive
  *     cut A B / heal          no messages between A and B / between anybody
  *     pause N / wake N        the process sleeps, wakes up
@@ -62,8 +62,6 @@ class Stage {
         const kind = rest[1] as 'remove';
         return this.#say(this.#at(id).raft.proposeChange({ kind, id: Number(rest[2]) }, this.#nowMs));
       }
-      case 'read':
-        return this.#write(`  ${this.#at(id).raft.readIndex(Number(rest[1]), this.#nowMs) ?? 'asked'}`);
       case 'transfer':
         return this.#write(`  ${this.#at(id).raft.transfer(Number(rest[1]), this.#nowMs) ?? 'begun'}`);
       case 'compact':
@@ -149,12 +147,9 @@ class Stage {
     if (last > 0 || hardState.term > 0) this.#write(`  ${id} starts in term ${hardState.term} with entries to ${last}`);
   }
 
-  #advanced({ id }: Member, { committed, reads, snapshot, isInstalled }: Ready): void {
+  #advanced({ id }: Member, { committed, snapshot, isInstalled }: Ready): void {
     if (snapshot !== null) this.#write(`  ${id} ${isInstalled ? 'loads' : 'takes'} a snapshot up to ${snapshot.index}`);
     if (committed.length > 0) this.#write(`  ${id} applies ${committed.map(entryText).join(', ')}`);
-    for (const { id: read, index } of reads) {
-      this.#write(`  ${id} may answer read ${read} ${index === null ? 'never: it lost its place' : `at ${index}`}`);
-    }
   }
 
   /** Does all that is ready and delivers all that is sent, until nothing is left. */

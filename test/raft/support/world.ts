@@ -12,11 +12,6 @@ import { type Counts, narrowSettings, zero } from './counts.ts';
 import { Invariants, Violation } from './invariants.ts';
 import { Member } from './member.ts';
 
-interface OpenRead {
-  readonly id: NodeId;
-  readonly since: number;
-}
-
 const LATE_MAX_MS = 4000;
 const STEPS_MAX = 400_000;
 
@@ -37,10 +32,8 @@ export class World {
   readonly #timerDue = new Map<NodeId, number>();
   /** The last term in which a member was seen to lead. */
   readonly #lastLed = new Map<NodeId, number>();
-  readonly #reads = new Map<number, OpenRead>();
   readonly #founders: readonly NodeId[];
   #nextEvent = 0;
-  #nextRead = 1;
   #nextMember: NodeId;
   #isHealed = false;
   /** Swarm: each seed has its own mixture. */
@@ -196,7 +189,7 @@ export class World {
     this.#deliver(message);
   }
 
-  /** Who hands over does not know when it has ceased to lead: it hears only what is under way already, and is asked to read. */
+  /** Who hands over does not know when it has ceased to lead: it hears only what is under way already. */
   #deafen(id: NodeId): void {
     const member = this.members.get(id);
     if (member === undefined || this.#isHealed || this.#faults.below(2) === 0) return;
@@ -205,7 +198,6 @@ export class World {
     this.#after(600, () => {
       for (const link of links) this.#cut.delete(link);
     });
-    for (let left = 6; left > 0; left -= 1) this.#after(this.#faults.below(500), () => this.#read(member));
   }
 
   #deliver(message: Message): void {
@@ -224,14 +216,6 @@ export class World {
 
   #advanced(member: Member, ready: Ready): void {
     this.#invariants.advanced(member, ready);
-    for (const { id, index } of ready.reads) {
-      const read = this.#reads.get(id);
-      if (read === undefined) continue;
-      this.#reads.delete(id);
-      if (index === null) continue;
-      this.counts.readsAnswered += 1;
-      this.#invariants.read(member.id, index, read.since);
-    }
   }
 
   // ── what happens ──
@@ -263,8 +247,7 @@ export class World {
     else if (choice < 9) this.#cutSomewhere();
     else if (choice < 14) this.#cut.clear();
     else if (choice < 14 + this.#transferPercent) this.#transfer(member);
-    else if (choice < 55) this.#read(member);
-    else for (let left = this.#faults.below(4); left >= 0; left -= 1) this.#propose();
+    else if (choice >= 55) for (let left = this.#faults.below(4); left >= 0; left -= 1) this.#propose();
   }
 
   #crash(member: Member): void {
@@ -372,16 +355,6 @@ export class World {
       if (leader.raft.transfer(target.id, this.nowMs) === null) this.counts.transfers += 1;
       this.#turn(leader);
     }
-  }
-
-  #read(member: Member): void {
-    if (!member.isUp || this.#isPaused(member)) return;
-    const id = this.#nextRead;
-    this.#nextRead += 1;
-    if (member.raft.readIndex(id, this.nowMs) !== null) return;
-    this.counts.reads += 1;
-    this.#reads.set(id, { id: member.id, since: this.#invariants.highestCommit });
-    this.#turn(member);
   }
 
   // ── the end ──

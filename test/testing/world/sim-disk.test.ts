@@ -211,7 +211,6 @@ const nothing: Omit<Ready, 'hardState'> = {
   isInstalled: false,
   messages: [],
   committed: [],
-  reads: [],
 };
 
 /** What a node might write one after the other: entries, votes, entries replaced, a snapshot, more entries. */
