@@ -17,10 +17,14 @@ import { type RawValues, usage } from './shared/values.ts';
 
 const NAME = 'keyval';
 
-const EPILOGUE = `Exit codes: 0 ok, 1 error, 2 usage, 3 not found, 4 conflict, 5 no quorum, 6 lock busy or lost, 70 a bug.
-A failure is one line on standard error: keyval: KV_CODE: message.
-Environment: ${[...variablesOf(clientOptionTable), CLIENT_FILE_VARIABLE].join(', ')}; options come before it, a file behind it.
-Keys live in memory: stopping all nodes loses them. keyval-node starts a node.`;
+const EPILOGUE = `Run keyval COMMAND --help for a command's options and examples.
+Use keyval-node to start a node. Nodes hold keys in memory, and persist them if started with --store.
+
+Exit codes: 0 ok, 1 error, 2 usage, 3 not found, 4 conflict, 5 no quorum, 6 lock busy or lost, 70 a bug.
+Errors are printed to standard error as one line: keyval: KV_CODE: message.
+
+Command-line options override environment variables, which override the configuration file.
+Environment: ${[...variablesOf(clientOptionTable), CLIENT_FILE_VARIABLE].join(', ')}.`;
 
 /**
  * Runs one `keyval` command line and returns the exit code.
@@ -97,7 +101,7 @@ async function parse(
 function unknownCommand(name: string): KeyvalError {
   const near = commandMeant(name);
   return usage(
-    `unknown command '${withoutSecret(name)}'; ${near === null ? `there are ${commandNames.join(', ')}` : `did you mean ${near}?`}`,
+    `unknown command '${withoutSecret(name)}'; ${near === null ? `expected one of ${commandNames.join(', ')}` : `did you mean ${near}?`}`,
   );
 }
 
@@ -109,7 +113,10 @@ function parserOf(
   const parser = commandLine(NAME, maskNegativeNumbers(args))
     .usage(`Usage: ${NAME} COMMAND [options]\n\n${table(commands.map((one) => [`  ${synopsis(one)}`, one.summary]))}`)
     .options(sharedOptions)
-    .demandCommand(args.includes('--print-config') ? 0 : 1, `name a command: ${commandNames.join(', ')}`)
+    .demandCommand(
+      args.includes('--print-config') ? 0 : 1,
+      `missing command; expected one of ${commandNames.join(', ')}`,
+    )
     .epilogue(EPILOGUE);
   for (const command of commands) {
     parser.command(

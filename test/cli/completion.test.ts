@@ -150,8 +150,8 @@ test('zsh: what means something to _arguments is escaped', (t) => {
 
 test('a shell that it does not know', async (t) => {
   for (const [shell, message] of [
-    ['bsh', "SHELL is bash, zsh, fish, not 'bsh'; did you mean bash?"],
-    ['powershell', "SHELL is bash, zsh, fish, not 'powershell'"],
+    ['bsh', "SHELL must be one of bash, zsh, fish, got 'bsh'; did you mean bash?"],
+    ['powershell', "SHELL must be one of bash, zsh, fish, got 'powershell'"],
   ] as const)
     await t.throwsAsync(program(['completion', shell]), { instanceOf: KeyvalError, code: 'KV_USAGE', message });
 });

@@ -24,7 +24,7 @@ test.serial('--check-config: one line and 0, or every mistake on a line of its o
   t.deepEqual(right, {
     code: 0,
     signal: null,
-    stdout: `the configuration is in order: cluster blue, one node, this one listens on 127.0.0.1:0, the secret of ${good.replace('node.json', 'secret')}\n`,
+    stdout: `the configuration is valid: cluster blue, one node, this node listens on 127.0.0.1:0, secret from ${good.replace('node.json', 'secret')}\n`,
     stderr: '',
   });
   t.deepEqual([wrong.code, wrong.stdout], [2, '']);
@@ -34,9 +34,9 @@ test.serial('--check-config: one line and 0, or every mistake on a line of its o
       .split('\n')
       .map((line) => line.replaceAll(bad, 'FILE').replaceAll(dirname(bad), 'FOLDER').slice(0, 60)),
     [
-      'keyval-node: KV_USAGE: --port is a whole number from 0 to 65535, not',
-      'keyval-node: KV_USAGE: KEYVAL_REPLICAS is a whole number from 1 to 7',
-      'keyval-node: KV_USAGE: FILE:1:12: cluster is 1 to 64 letters, digits',
+      'keyval-node: KV_USAGE: --port must be an integer from 0 to 65535, got',
+      'keyval-node: KV_USAGE: KEYVAL_REPLICAS must be an integer from 1 to 7',
+      'keyval-node: KV_USAGE: FILE:1:12: cluster must be 1 to 64 letters, digits',
       'keyval-node: KV_USAGE: FILE: secret-file: FOLDER/secret does not exist',
     ].map((line) => line.slice(0, 60)),
   );
@@ -64,7 +64,7 @@ test('a node that is told several wrong things names one, and how to see the oth
   await t.throwsAsync(nodeCommandLine(['--config', config], {}), {
     instanceOf: KeyvalError,
     code: 'KV_USAGE',
-    message: /^\S+:1:9: port is .* \(and 2 more mistakes; --check-config lists all\)$/,
+    message: /^\S+:1:9: port must be .* \(and 2 more errors; --check-config lists them all\)$/,
   });
 });
 
@@ -146,8 +146,8 @@ test('keyval: its own variable for the file, and every mistake in one line', asy
   const wrong = configFile(t, { endpoint: 'a', timeout: 0, output: 'xml' });
   const message = [
     `${wrong}:1:13: unknown member "endpoint"; did you mean "endpoints"?`,
-    `${wrong}:1:27: timeout is a time in milliseconds (or 1.5s, 10m, 1h), 1 or more, not 0`,
-    `${wrong}:1:38: output is table, json, ndjson, not "xml"`,
+    `${wrong}:1:27: timeout must be a duration of at least 1 ms (such as 250ms, 1.5s, 10m or 1h), got 0`,
+    `${wrong}:1:38: output must be one of table, json, ndjson, got "xml"`,
   ].join('; ');
   await t.throwsAsync(clientConfiguration({ _: [] }, { KEYVAL_CLIENT_CONFIG: wrong }), {
     instanceOf: KeyvalError,

@@ -30,17 +30,17 @@ test.serial('--version is the bare version, --help has examples', async (t) => {
   for (const option of ['cluster', 'secret-file', 'insecure', 'log-level'])
     t.true(help.stdout.includes(`--${option} `), option);
   t.regex(help.stdout, /keyval-node --peers 10\.0\.0\.1,10\.0\.0\.2,10\.0\.0\.3/);
-  t.regex(help.stdout, /Keys live in memory: stopping all nodes loses them\./);
+  t.regex(help.stdout, /Keys are held in memory\. Without --store, stopping all nodes loses them\./);
 });
 
 const mistakes: readonly (readonly [readonly string[], RegExp])[] = [
   [['--repliacs', '3'], /^unknown option --repliacs; did you mean --replicas\?$/],
   [
     ['--peers', '127.0.0.1,127.0.0.300'],
-    /^--peers: '127\.0\.0\.300' is no address; write host, host:port or \[v6\]:port$/,
+    /^--peers: '127\.0\.0\.300' is not a valid address; expected host, host:port or \[v6\]:port$/,
   ],
-  [['--peers', '127.0.0.1,'], /^--peers: '' is no address/],
-  [['--peers', '127.0.0.1:70000'], /^--peers: '127\.0\.0\.1:70000' is no address/],
+  [['--peers', '127.0.0.1,'], /^--peers: '' is not a valid address/],
+  [['--peers', '127.0.0.1:70000'], /^--peers: '127\.0\.0\.1:70000' is not a valid address/],
   [
     ['--peers', '198.51.100.1,198.51.100.2'],
     /^none of --peers 198\.51\.100\.1:6234,198\.51\.100\.2:6234 is an address of this machine; .*--listen/,
@@ -53,15 +53,15 @@ const mistakes: readonly (readonly [readonly string[], RegExp])[] = [
   [['--peers', '127.0.0.1,127.0.0.2', '--listen', '127.0.0.3'], /^--listen 127\.0\.0\.3:6234 is not among --peers/],
   [['--listen', '198.51.100.1'], /beyond this machine, needs --secret-file .* or --insecure/],
   [['--listen', '198.51.100.1', '--insecure'], /^198\.51\.100\.1:6234 is not an address of this machine/],
-  [['--port', 'x'], /^--port is a whole number from 0 to 65535, not 'x'$/],
-  [['--port', '70000'], /^--port is a whole number from 0 to 65535, not 70000$/],
-  [['--replicas', '0'], /^--replicas is a whole number from 1/],
-  [['--partitions', '100'], /^--partitions is a power of two/],
-  [['--max-memory', '1X'], /^--max-memory is a number of bytes \(or 512K, 64M, 1\.5G\), not '1X'$/],
-  [['--max-memory', '1M'], /^--max-memory is 0 for no limit, or at least 16M, not 1048576$/],
-  [['--max-connections', '0'], /^--max-connections is a whole number from 1/],
-  [['--cluster', 'a b'], /^--cluster is 1 to 64 letters/],
-  [['--log-level', 'loud'], /^--log-level is silent, fatal, error, warn, info, debug, not 'loud'$/],
+  [['--port', 'x'], /^--port must be an integer from 0 to 65535, got 'x'$/],
+  [['--port', '70000'], /^--port must be an integer from 0 to 65535, got 70000$/],
+  [['--replicas', '0'], /^--replicas must be an integer from 1/],
+  [['--partitions', '100'], /^--partitions must be a power of two/],
+  [['--max-memory', '1X'], /^--max-memory must be a size in bytes \(such as 512K, 64M or 1\.5G\), got '1X'$/],
+  [['--max-memory', '1M'], /^--max-memory must be at least 16M, or 0 for no limit, got 1048576$/],
+  [['--max-connections', '0'], /^--max-connections must be an integer from 1/],
+  [['--cluster', 'a b'], /^--cluster must be 1 to 64 letters/],
+  [['--log-level', 'loud'], /^--log-level must be one of silent, fatal, error, warn, info, debug, got 'loud'$/],
   [['--secret-file', '/does/not/exist'], /^--secret-file: \/does\/not\/exist does not exist/],
   [['--peers'], /^--peers needs a value$/],
   [['127.0.0.1'], /^unexpected argument '127\.0\.0\.1'; see keyval-node --help$/],

@@ -36,7 +36,7 @@ test.serial('--help lists commands, exit codes, the environment; of a command, i
     /Exit codes: 0 ok, 1 error, 2 usage, 3 not found, 4 conflict, 5 no quorum, 6 lock busy or lost, 70 a bug\./,
   );
   t.regex(all.stdout, /KEYVAL_ENDPOINTS, KEYVAL_CLUSTER, KEYVAL_SECRET_FILE/);
-  t.regex(all.stdout, /Keys live in memory: stopping all nodes loses them\./);
+  t.regex(all.stdout, /Nodes hold keys in memory, and persist them if started with --store\./);
   t.regex(put.stdout, /^Usage: keyval put \[options\] KEY VALUE\n/);
   t.regex(put.stdout, /--if-absent/);
   t.regex(put.stdout, /keyval put greeting hello/);
@@ -74,24 +74,30 @@ needs('linux', 'script').serial('on a terminal put says that it is done, and tab
 const names = commandNames.join(', ');
 
 const mistakes: readonly (readonly [readonly string[], string])[] = [
-  [[], `name a command: ${names}; see keyval --help`],
+  [[], `missing command; expected one of ${names}; see keyval --help`],
   [['gut', 'k'], "unknown command 'gut'; did you mean get?"],
-  [['fetch', 'k'], `unknown command 'fetch'; there are ${names}`],
+  [['fetch', 'k'], `unknown command 'fetch'; expected one of ${names}`],
   [['set', 'k', 'v'], "unknown command 'set'; did you mean put?"],
   [['LS'], "unknown command 'LS'; did you mean scan --keys-only?"],
   [['help', 'rm'], "unknown command 'rm'; did you mean del?"],
   [['get', 'k', '--timeuot', '5'], 'unknown option --timeuot; did you mean --timeout?'],
   [['--endpoint=x', 'get', 'k'], 'unknown option --endpoint; did you mean --endpoints?'],
   [['get', 'k', '--ttl', '5'], 'unknown option --ttl'],
-  [['put', 'k', '-x'], 'unknown option -x; options are written --name, and behind -- everything is taken as it is'],
-  [['put', 'k'], 'VALUE missing; write: keyval put KEY VALUE'],
-  [['cas', 'k'], 'REVISION and VALUE missing; write: keyval cas KEY REVISION VALUE'],
-  [['digest', 'k', 'l'], "unexpected argument 'l'; write: keyval digest KEY"],
+  [
+    ['put', 'k', '-x'],
+    'unknown option -x; options have the form --name; put -- before an argument that starts with a dash',
+  ],
+  [['put', 'k'], 'missing VALUE; usage: keyval put KEY VALUE'],
+  [['cas', 'k'], 'missing REVISION and VALUE; usage: keyval cas KEY REVISION VALUE'],
+  [['digest', 'k', 'l'], "unexpected argument 'l'; usage: keyval digest KEY"],
   [['get', 'k', '--timeout'], '--timeout needs a value'],
-  [['get', 'k', '--timeout', '0'], "--timeout is a time in milliseconds (or 1.5s, 10m, 1h), 1 or more, not '0'"],
-  [['get', 'k', '--output', 'xml'], "--output is table, json, ndjson, not 'xml'"],
-  [['get', 'k', '--raw', '--output', 'json'], '--raw prints bytes: it does not go with --output'],
-  [['put', 'k', 'v', '--if-absent', '--if-revision', '1'], '--if-absent and --if-revision contradict each other'],
+  [
+    ['get', 'k', '--timeout', '0'],
+    "--timeout must be a duration of at least 1 ms (such as 250ms, 1.5s, 10m or 1h), got '0'",
+  ],
+  [['get', 'k', '--output', 'xml'], "--output must be one of table, json, ndjson, got 'xml'"],
+  [['get', 'k', '--raw', '--output', 'json'], '--raw cannot be combined with --output json or ndjson'],
+  [['put', 'k', 'v', '--if-absent', '--if-revision', '1'], '--if-absent cannot be combined with --if-revision'],
   [['get', 'k', '--endpoints', '127.0.0.256'], "'127.0.0.256' is no endpoint; write host, host:port or [v6]:port"],
 ];
 for (const [args, message] of mistakes) {

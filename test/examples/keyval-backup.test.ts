@@ -25,6 +25,6 @@ test('the commands of the nightly service make a backup, check it and delete old
     cwd,
     env,
   });
-  t.regex(stdout, /is sound: 0 keys of 4 partitions, from cluster [0-9a-f]+ at /);
+  t.regex(stdout, /is valid: 0 keys in 4 partitions, from cluster [0-9a-f]+ at /);
   t.regex(readdirSync(cwd).sort().join(' '), /^keyval-\d{8}T\d{6}Z\.kvb keyval-recent\.kvb$/);
 });

@@ -31,7 +31,7 @@ test('a wrong option ends with 2 and says which', async (t) => {
   const { code, stdout, stderr } = await start(['--threads', '0']).end;
   t.is(code, 2);
   t.is(stdout, '');
-  t.regex(stderr, /^loadgen: KV_USAGE: --threads is a whole number from 1 to 64, not '0'\n$/);
+  t.regex(stderr, /^loadgen: KV_USAGE: --threads must be an integer from 1 to 64, got '0'\n$/);
 });
 
 test('no node: KV_UNREACHABLE with the address, and 1', async (t) => {

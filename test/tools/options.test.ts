@@ -48,13 +48,13 @@ test('what is given is read', async (t) => {
 });
 
 for (const [line, message] of [
-  ['--up-to 0', /^--up-to is a whole number from 1 to 99, not '0'$/],
+  ['--up-to 0', /^--up-to must be an integer from 1 to 99, got '0'$/],
   ['--up-to', /^--up-to needs a value$/],
   ['--share 0', /^--share is a number above 0 to 1, not '0'$/],
   ['--zipf -1', /^--zipf is a number from 0 to 10, not '-1'$/],
-  ['--form xml', /^--form is md, json, not 'xml'$/],
+  ['--form xml', /^--form must be one of md, json, got 'xml'$/],
   ['--only odd,old', /^--only: there is no 'old'; there are odd, even, prime$/],
-  ['--sizes 1,x', /^--sizes is a whole number from 1 to 1000, not 'x'$/],
+  ['--sizes 1,x', /^--sizes must be an integer from 1 to 1000, got 'x'$/],
   ['--upto 3', /^unknown option --upto; did you mean --up-to\?$/],
   ['7', /^unexpected argument '7'; see npm run sums -- --help$/],
 ] as const) {

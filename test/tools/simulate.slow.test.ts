@@ -36,5 +36,5 @@ test('a replay tells the trace and the hash', async (t) => {
 test('a wrong option is told', async (t) => {
   const { code, errors } = await simulate('--seeds', '0');
   t.is(code, 2);
-  t.regex(errors, /simulate: KV_USAGE: --seeds is a whole number, 1 or more, not '0'/);
+  t.regex(errors, /simulate: KV_USAGE: --seeds must be an integer of at least 1, got '0'/);
 });

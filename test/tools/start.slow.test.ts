@@ -136,5 +136,5 @@ needs('pgrep').serial('kill -9 of the launcher leaves no node behind', async (t)
 test.serial('a wrong option is named', async (t) => {
   const run = npmStart(t, ['--nodes', 'many']);
   t.is(await run.exit, 2);
-  t.regex(run.output, /--nodes is a whole number from 1 to 16, not 'many'/);
+  t.regex(run.output, /--nodes must be an integer from 1 to 16, got 'many'/);
 });

@@ -43,7 +43,7 @@ export async function handOver(admin: ClusterAdmin, { what, to }: Transfer, wait
   const late = new Set(await lateOnes(admin, begun, waitMs));
   const ended = begun.map((one): Outcome => {
     const isLate = late.has(one);
-    return { ...one, moved: !isLate, reason: isLate ? 'not done in time' : null };
+    return { ...one, moved: !isLate, reason: isLate ? 'the transfer did not finish in time' : null };
   });
   return [...ended, ...refused].sort((one, other) => one.partition - other.partition);
 }
@@ -91,7 +91,7 @@ async function lateOnes(
 }
 
 export function handOversText(outcomes: readonly Outcome[]): string {
-  if (outcomes.length === 0) return 'nothing to move: the node is primary of no partition';
+  if (outcomes.length === 0) return 'nothing to move: the node is not the primary of any partition';
   const moved = outcomes.filter((one) => one.moved);
   const rest = outcomes.filter((one) => !one.moved).map(({ partition, reason }) => `partition ${partition}: ${reason}`);
   const [first] = moved;

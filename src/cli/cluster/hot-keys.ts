@@ -19,7 +19,7 @@ export function hotRows({ nodes }: ClusterStatus): HotRow[] {
 }
 
 export function hotText(rows: readonly HotRow[]): string {
-  if (rows.length === 0) return 'No key is popular: none was read more than --hot-reads times in the last second.';
+  if (rows.length === 0) return 'No hot keys: no key was read more than --hot-reads times in the last second.';
   const cells = rows.map(({ key, node, role, readsPerSecond, nodes, clients }) => [
     shortened(key),
     node,

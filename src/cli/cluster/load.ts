@@ -8,14 +8,14 @@ export const loadAction: Action = {
   name: 'load',
   synopsis: 'load [--accept-loss]',
   summary:
-    'load the partitions that have no primary from the store, without waiting for replace-after; --accept-loss: also where the best copy is old, damaged or missing',
+    'load the partitions that have no primary from the durable store, without waiting for replace-after. With --accept-loss, load them even if the best stored copy is outdated, damaged or missing',
   options: ['accept-loss'],
   takesOperand: false,
   async run({ client, values, format }) {
     const admin = client.admin();
     const partitions = (await admin.partitions()).filter(({ primary }) => primary === null).length;
     await admin.loadFromStore({ acceptsLoss: values.flag('accept-loss') });
-    const asked = `asked to load ${counted(partitions, 'partition')}; keyval status says what is still waited for`;
+    const asked = `requested loading of ${counted(partitions, 'partition')}; run keyval status to follow the progress`;
     await printResult(
       format,
       { partitions },

@@ -9,7 +9,7 @@ import { orDash } from './text.ts';
 export const membersAction: Action = {
   name: 'members',
   synopsis: 'members',
-  summary: 'every member with its place, zone, health and partitions; the longest-lived first',
+  summary: 'list the members with their slot, zone, health and partition counts, oldest first',
   options: [],
   takesOperand: false,
   async run({ client, format }) {

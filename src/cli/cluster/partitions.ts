@@ -10,7 +10,7 @@ import { momentText, orDash } from './text.ts';
 export const partitionsAction: Action = {
   name: 'partitions',
   synopsis: 'partitions [--of ADDRESS] [--lost]',
-  summary: 'every partition with its primary, its in-sync members and those that are to keep it',
+  summary: 'list the partitions with their primary, in-sync replicas and target replicas',
   options: ['of', 'lost'],
   takesOperand: false,
   async run({ client, values, format }) {
@@ -30,7 +30,7 @@ const HEADINGS = ['PARTITION', 'STATE', 'EPOCH', 'VERSION', 'PRIMARY', 'IN SYNC'
 const YIELDING = ['ELIGIBLE', 'TARGET', 'VERSION', 'EPOCH'];
 
 export function partitionsText(partitions: readonly PartitionFacts[]): string {
-  if (partitions.length === 0) return 'no partition is like that';
+  if (partitions.length === 0) return 'no partitions match';
   return [fittedTable([HEADINGS, ...partitions.map(rowOf)], YIELDING), lostText(partitions)]
     .filter((text) => text !== '')
     .join('\n\n');
@@ -47,7 +47,7 @@ function lostText(partitions: readonly PartitionFacts[]): string {
       lost === null
         ? []
         : [
-            `partition ${partition}: every copy is gone since ${momentText(lost.sinceMs)}; it was kept by ${lost.keepers.join(', ')}`,
+            `partition ${partition}: all replicas were lost at ${momentText(lost.sinceMs)}; it was hosted on ${lost.keepers.join(', ')}`,
           ],
     )
     .join('\n');

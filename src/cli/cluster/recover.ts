@@ -15,7 +15,7 @@ export const recoverAction: Action = {
   formerName: 'reform',
   synopsis: 'recover [ADDRESS] [--yes]',
   summary:
-    'when the majority of the voters is gone for good: make one node, by default the one whose log is longest, the only voter; without --yes only says what that means',
+    'make one node the only Raft voter after a majority of the voters is permanently lost. The default is the node with the most recent Raft log. Without --yes, only show what would happen',
   options: ['yes'],
   takesOperand: true,
   async run({ client, values, format, operand }) {
@@ -23,8 +23,8 @@ export const recoverAction: Action = {
     const chosen = operand === '' ? longestLog(await admin.views()) : toMemberAddress(operand);
     const isTrial = !values.flag('yes');
     const { steps, obstacle, isBegun } = await admin.recover(chosen, isTrial);
-    const trial = `Nothing was done. ${obstacle === null ? 'To do it, add --yes.' : `It cannot be done now: ${obstacle}.`}`;
-    const end = isBegun ? `${chosen} recovers the cluster now.` : trial;
+    const trial = `Nothing was changed. ${obstacle === null ? 'To proceed, add --yes.' : `Recovery is not possible now: ${obstacle}.`}`;
+    const end = isBegun ? `${chosen} is now recovering the cluster.` : trial;
     await printReport(format, { node: chosen, steps, obstacle, isBegun }, [...steps, '', end].join('\n'));
     return ExitCode.ok;
   },
@@ -40,8 +40,7 @@ export function longestLog(views: readonly ClusterView[]): string {
     'answer' in view && view.answer.cluster !== null && view.answer.node.directory !== '' ? [view.answer.node] : [],
   );
   const [first, ...rest] = keepers;
-  if (first === undefined)
-    throw usage('no node that answers keeps the state of a cluster; there is nothing to recover');
+  if (first === undefined) throw usage('no reachable node has cluster state on disk, so there is nothing to recover');
   return rest.reduce((best, one) => (isLonger(one, best) ? one : best), first).address;
 }
 

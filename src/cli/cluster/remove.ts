@@ -19,13 +19,13 @@ export const removeAction: Action = {
   name: 'remove',
   synopsis: 'remove ADDRESS [--lost [--yes]] [--keep]',
   summary:
-    'copy what a node keeps to others, then take it off the cluster; waits for that, as long as --timeout; --lost: the node is down for good and goes at once, refused where it alone holds something, unless --yes gives that up; --keep: it is to stay after all',
+    "copy a node's replicas to other nodes, then remove the node from the cluster. Waits until that is done or --timeout expires. --lost removes a permanently failed node immediately, and also needs --yes if the node holds the only copy of some data. --keep cancels a removal",
   options: ['lost', 'keep', 'yes'],
   takesOperand: true,
   check(values, operand) {
-    if (operand === '') throw usage('name the node; write: keyval cluster remove ADDRESS');
-    if (values.flag('yes') && !values.flag('lost')) throw usage('--yes goes with --lost');
-    if (values.flag('lost') && values.flag('keep')) throw usage('--lost or --keep, not both');
+    if (operand === '') throw usage('missing ADDRESS; usage: keyval cluster remove ADDRESS');
+    if (values.flag('yes') && !values.flag('lost')) throw usage('--yes requires --lost');
+    if (values.flag('lost') && values.flag('keep')) throw usage('--lost cannot be combined with --keep');
   },
   run: (context) => remove(context, removalOf(context.values)),
 };
@@ -33,12 +33,12 @@ export const removeAction: Action = {
 export const replaceAction: Action = {
   name: 'replace',
   synopsis: 'replace OLD NEW',
-  summary: 'the same, and the member at NEW takes over what the one at OLD keeps',
+  summary: 'move the replicas of the member at OLD to the member at NEW, then remove OLD from the cluster',
   options: [],
   takesOperand: true,
   takesSecond: true,
   check(_, operand, second) {
-    if (operand === '' || second === '') throw usage('name both nodes; write: keyval cluster replace OLD NEW');
+    if (operand === '' || second === '') throw usage('missing OLD or NEW; usage: keyval cluster replace OLD NEW');
   },
   run: (context) => remove(context, { to: toMemberAddress(context.second ?? '') }),
 };
@@ -52,11 +52,11 @@ async function remove({ client, values, format, operand }: ActionContext, option
   const admin = client.admin();
   const address = toMemberAddress(operand);
   await admin.removeMember(address, options);
-  if (options.stays) return await end(true, `${address} stays`, 0);
+  if (options.stays) return await end(true, `${address} stays in the cluster`, 0);
   const left = await leaving(admin, address, values.durationMs('timeout') ?? Number.POSITIVE_INFINITY);
-  if (left === 0) return await end(true, `${address} is removed; it can be stopped`, 0);
-  const rest = `${counted(left, 'partition')} ${left === 1 ? 'has' : 'have'} still to be copied`;
-  return await end(false, `${address} is being removed, also without this command: ${rest}`, left);
+  if (left === 0) return await end(true, `${address} was removed and can be stopped`, 0);
+  const rest = `${counted(left, 'partition')} still ${left === 1 ? 'has' : 'have'} to be copied`;
+  return await end(false, `${address} is being removed in the background: ${rest}`, left);
 
   async function end(isDone: boolean, text: string, partitions: number): Promise<number> {
     await printResult(format, { node: address, isDone, partitions }, text);

@@ -23,5 +23,5 @@ export function countPartitions(found: ClusterStatus): { total: number; serving:
 
 /** Returns why a node rejects some writes, or null if it accepts all. */
 export function obstacleText({ endpoint, obstacle }: UpNode): string | null {
-  return obstacle === null ? null : `${endpoint} does not take all writes: ${obstacle}`;
+  return obstacle === null ? null : `${endpoint} rejects some writes: ${obstacle}`;
 }

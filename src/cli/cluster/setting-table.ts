@@ -35,14 +35,14 @@ function oneOf<T extends string>(
  * Returns the `origin` function for a setting that is derived from the number of members unless an operator has set it.
  */
 function askedOrNot(name: string): ClusterSetting['origin'] {
-  return ({ asked = [] }) => (asked.includes(name) ? 'asked for' : 'as the number of members has it');
+  return ({ asked = [] }) => (asked.includes(name) ? 'set explicitly' : 'derived from the number of members');
 }
 
 export const clusterSettings: readonly ClusterSetting[] = [
   {
     name: 'min',
-    rule: 'a number from 1, or auto',
-    summary: 'the least copies that must hold a write',
+    rule: 'a positive integer or auto',
+    summary: 'the minimum number of in-sync replicas that must hold a write',
     change: (value) => {
       if (value === 'auto') return { min: value };
       return /^[1-9]\d{0,2}$/.test(value) ? { min: Number(value) } : null;
@@ -53,35 +53,36 @@ export const clusterSettings: readonly ClusterSetting[] = [
   {
     name: 'on-loss',
     rule: 'stop, empty, load or auto',
-    summary: 'what becomes of partitions whose every copy is gone',
+    summary: 'what to do when a partition loses all replicas',
     change: oneOf(['stop', 'empty', 'load', 'auto'], (onLoss) => ({ onLoss })),
     shown: ({ onLoss }) => onLoss,
-    origin: (settings) => (settings.onLoss === 'load' ? 'there is a store' : askedOrNot('on-loss')(settings)),
+    origin: (settings) => (settings.onLoss === 'load' ? 'a store is configured' : askedOrNot('on-loss')(settings)),
   },
   {
     name: 'replace-after',
-    rule: 'a time from 1s, or auto',
-    summary: 'how long a node may be away before others take over what it kept',
+    rule: 'a duration of at least 1s, or auto',
+    summary: 'how long a node may be down before its replicas are rebuilt on other nodes',
     change: (value) => {
       if (value === 'auto') return { replaceAfterMs: value };
       const replaceAfterMs = durationMsOf(value);
       return replaceAfterMs !== null && replaceAfterMs >= MS_PER_SECOND ? { replaceAfterMs } : null;
     },
     shown: ({ replaceAfterMs }) => (replaceAfterMs === undefined ? '-' : `${replaceAfterMs / MS_PER_SECOND}s`),
-    origin: ({ asked = [] }) => (asked.includes('replace-after') ? 'asked for' : 'the usual time'),
+    origin: ({ asked = [] }) => (asked.includes('replace-after') ? 'set explicitly' : 'default'),
   },
   {
     name: 'primaries',
     rule: 'together or spread',
-    summary: 'one primary for all that the same nodes keep, which takes half of the messages, or as many for each node',
+    summary:
+      'whether partitions on the same nodes share one primary, which halves the number of messages, or primaries are spread evenly',
     change: oneOf(['together', 'spread'], (primaries) => ({ primaries })),
     shown: ({ primaries = 'spread' }) => primaries,
     origin: () => '',
   },
   {
     name: 'replicas',
-    rule: 'a number from 1',
-    summary: 'the copies of each key',
+    rule: 'a positive integer',
+    summary: 'the number of copies of each key',
     change: (value) => (/^[1-9]\d{0,2}$/.test(value) ? { replicas: Number(value) } : null),
     shown: ({ replicas }) => `${replicas}`,
     origin: () => '',
@@ -105,9 +106,9 @@ export function changeIn(operand: string): SettingsChange {
   const setting = clusterSettings.find((one) => one.name === name);
   if (setting === undefined) {
     const known = clusterSettings.map((one) => `${one.name} (${one.rule})`).join(', ');
-    throw usage(`'${operand}' changes no setting; write NAME=VALUE: ${known}`);
+    throw usage(`invalid setting '${operand}'; expected NAME=VALUE with one of these names: ${known}`);
   }
   const change = setting.change(value);
-  if (change === null) throw usage(`${name} is ${setting.rule}, not '${value}'`);
+  if (change === null) throw usage(`${name} must be ${setting.rule}, got '${value}'`);
   return change;
 }

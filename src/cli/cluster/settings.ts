@@ -8,12 +8,12 @@ import type { Action } from './action.ts';
 import { changeIn, clusterSettings } from './setting-table.ts';
 import { bestView } from './status.ts';
 
-const summaries = clusterSettings.map(({ name, rule, summary }) => `${name} (${rule}), ${summary}`).join('; ');
+const summaries = clusterSettings.map(({ name, rule, summary }) => `  ${name} (${rule}): ${summary}`).join('.\n\n');
 
 export const settingsAction: Action = {
   name: 'settings',
   synopsis: 'settings [NAME=VALUE]',
-  summary: `what the cluster has agreed on, or a change of it: ${summaries}; auto: as the number of members has it`,
+  summary: `show the cluster-wide settings, or change one. The value auto restores the default, which may depend on the number of members. The settings are:\n\n${summaries}`,
   options: [],
   takesOperand: true,
   check(_, operand) {
@@ -32,20 +32,22 @@ export const settingsAction: Action = {
     async function summary(): Promise<ClusterSummary> {
       const cluster = bestView(await admin.views())?.cluster ?? null;
       if (cluster === null)
-        throw usage('no cluster has been founded yet: keyval cluster status says what it waits for');
+        throw usage(
+          'the cluster has not been bootstrapped yet; run keyval cluster status to see what it is waiting for',
+        );
       return cluster;
     }
   },
 };
 
 export function settingsText({ settings, partitions, clusterVersion = 1 }: ClusterSummary): string {
-  const fixed = 'since the bootstrap';
+  const fixed = 'fixed at bootstrap';
   return table([
     ['SETTING', 'VALUE', ''],
     ...clusterSettings.map(({ name, shown, origin }) => [name, shown(settings), origin(settings)]),
     ['partitions', `${partitions.total}`, fixed],
     ['max-lease', `${settings.maxLeaseMs / 1000}s`, fixed],
-    ['protocol', `${clusterVersion}`, 'every member speaks it'],
+    ['protocol', `${clusterVersion}`, 'supported by every member'],
   ]);
 }
 
@@ -54,13 +56,11 @@ export function warningText(before: ClusterSummary, after: ClusterSummary): stri
   const lines: string[] = [];
   const { min } = after.settings;
   if (min < before.settings.min) {
-    const lost = min === 1 ? 'one node is lost' : `${min} nodes are lost at once`;
-    lines.push(
-      `min is lower than before (${before.settings.min}): a write that was answered can be gone when ${lost}.`,
-    );
+    const lost = min === 1 ? 'one node fails' : `${min} nodes fail at the same time`;
+    lines.push(`min is lower than before (${before.settings.min}): an acknowledged write can be lost if ${lost}.`);
   }
   if (after.settings.onLoss === 'empty' && before.settings.onLoss !== 'empty') {
-    lines.push('Partitions whose every copy is gone begin anew and empty from now on, without asking anybody.');
+    lines.push('From now on, a partition that loses all replicas restarts empty without waiting for an operator.');
   }
   return lines.join('\n');
 }

@@ -17,7 +17,7 @@ export const statusAction: Action = {
   name: 'status',
   synopsis: 'status',
   summary:
-    'who commands, how many members and partitions are well, how many nodes can be lost; exit code 5 when not all partitions take writes',
+    'show the commander (Raft leader), the health of members and partitions, and how many node failures the cluster tolerates. The exit code is 5 if some partitions do not accept writes',
   options: [],
   takesOperand: false,
   async run({ client, format }) {
@@ -60,11 +60,11 @@ function takesWrites({ partitions }: ClusterSummary): boolean {
   return partitions.belowMin + partitions.withoutPrimary + partitions.lost === 0;
 }
 
-export const NO_COMMANDER = 'no commander: a majority of the voters is not there';
+export const NO_COMMANDER = 'no commander: a majority of the voters is unreachable';
 
 /** Describes how many node failures the cluster tolerates while staying available, and how many without losing data. */
 export function canLoseText({ canLose, goesOnWithout }: Pick<ClusterSummary, 'canLose' | 'goesOnWithout'>): string {
-  return `can lose ${counted(goesOnWithout, 'node')} and go on, ${canLose} without losing a key`;
+  return `can lose ${counted(goesOnWithout, 'node')} and stay available, ${canLose} without losing a key`;
 }
 
 /**
@@ -95,7 +95,7 @@ export function statusText(views: readonly ClusterView[], found: ClusterStatus |
  * than the cluster map suggests, and null otherwise.
  */
 function headline(best: StatusAnswer | null, serving: number | null): string {
-  if (best === null) return 'no node answers';
+  if (best === null) return 'no node replies';
   const { node, cluster } = best;
   if (cluster === null)
     return `no cluster yet: ${node.address} is ${node.state}${node.waitsFor === '' ? '' : `, waits for ${node.waitsFor}`}`;
@@ -106,25 +106,27 @@ function headline(best: StatusAnswer | null, serving: number | null): string {
     [members.witnesses, members.witnesses === 1 ? 'witness' : 'witnesses'],
   ]);
   const amiss = nonZero([
-    [partitions.incomplete, 'short of copies'],
+    [partitions.incomplete, 'under-replicated'],
     [partitions.belowMin, 'below min'],
     [partitions.withoutPrimary, 'without primary'],
     [partitions.lost, 'lost'],
   ]);
   const healthy =
-    serving === null ? `${partitions.ok} ok` : `${serving} take writes; ${partitions.ok} fully replicated`;
+    serving === null ? `${partitions.ok} ok` : `${serving} accept writes; ${partitions.ok} fully replicated`;
   const lines = [
-    `cluster ${cluster.name} (${cluster.id}), founded ${momentText(cluster.foundedAtMs)}, cluster map version ${cluster.bookVersion}`,
+    `cluster ${cluster.name} (${cluster.id}), created ${momentText(cluster.foundedAtMs)}, cluster map version ${cluster.bookVersion}`,
     node.commander === '' ? LEADERLESS : `commander ${node.commander}`,
     `voters ${voters.join(', ')}`,
     `${counted(members.total, 'member')}: ${members.up} up${others === '' ? '' : `, ${others}`}`,
     `${counted(partitions.total, 'partition')}: ${healthy}${amiss === '' ? '' : `, ${amiss}`} (${settings.replicas} copies, min ${settings.min})`,
   ];
-  if (partitions.copying) lines.push(`${counted(partitions.copying, 'copy', 'copies')} being made`);
+  if (partitions.copying) lines.push(`${counted(partitions.copying, 'copy', 'copies')} in progress`);
   if (settings.ttlDowntime === 'pause') lines.push('TTLs are paused while the cluster is down (ttl-downtime=pause)');
   if (node.commander !== '') lines.push(canLoseText(cluster));
   for (const zone of cluster.criticalZones ?? [])
-    lines.push(`zone ${zone} must not be lost: the other voters are no majority; a witness in a third zone mends that`);
+    lines.push(
+      `zone ${zone} is a single point of failure: the voters outside it are not a majority; add a witness in a third zone`,
+    );
   return lines.join('\n');
 }
 
@@ -144,22 +146,22 @@ function upgradeText(views: readonly ClusterView[]): string {
   const older = nodes.filter(({ protocolVersion = 1 }) => protocolVersion < newest).map(({ address }) => address);
   const whom =
     older.length === 0
-      ? 'every member has been heard'
+      ? 'every member has reported its version'
       : `${older.join(', ')} ${older.length === 1 ? 'is' : 'are'} upgraded`;
-  const text = `an upgrade is under way: the cluster speaks protocol version ${clusterVersion} until ${whom}, then ${newest}`;
+  const text = `an upgrade is in progress: the cluster uses protocol version ${clusterVersion} until ${whom}, then ${newest}`;
   if (!cluster?.members.down) return text;
   const end =
     cluster.partitions.withoutPrimary > 0
       ? 'as long as it holds the last copy of a partition'
-      : 'as long as replace-after, then left out';
-  return `${text}\na member that is down is waited for ${end}`;
+      : 'until replace-after has passed';
+  return `${text}\nthe upgrade waits for a member that is down ${end}`;
 }
 
 /**
  * The warning for a cluster without a commander (Raft leader). Only a commander updates the cluster map, so nodes that
  * failed since then are still shown as up.
  */
-const LEADERLESS = `${NO_COMMANDER}. Start them again; if they are lost for good: keyval cluster recover\nas it was when there was one:`;
+const LEADERLESS = `${NO_COMMANDER}. Restart them, or run keyval cluster recover if they are permanently lost\nlast known state:`;
 
 const HEADINGS = ['NODE', 'STATE', 'RAFT', 'TERM', 'LOG', 'MAP', 'COMMANDER', 'DIRECTORY'];
 /** The columns to drop, in this order, if the terminal is too narrow. */
@@ -183,7 +185,7 @@ function rowOf(view: ClusterView): string[] {
 function problemsText(views: readonly ClusterView[]): string {
   return views
     .flatMap((view) => {
-      if ('error' in view) return [`${view.endpoint} does not answer: ${view.error.code}: ${view.error.message}`];
+      if ('error' in view) return [`${view.endpoint} does not reply: ${view.error.code}: ${view.error.message}`];
       const { waitsFor, state } = view.answer.node;
       return waitsFor === '' ? [] : [`${view.endpoint} is ${state}: it waits for ${waitsFor}`];
     })

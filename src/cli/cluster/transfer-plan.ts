@@ -37,8 +37,7 @@ export function planTransfers(
     const takers = inSync.filter((address) => address !== from && load.has(address) && (to ?? address) === address);
     const taker = takers.reduce<string | null>((best, one) => lighter(load, best, one), null);
     if (taker === null) {
-      const reason =
-        to === undefined ? 'nobody else who is up holds all of it' : `${to} is not up, or does not hold all of it`;
+      const reason = to === undefined ? 'no other in-sync replica is up' : `${to} is down or is not an in-sync replica`;
       stuck.push({ partition, reason });
       continue;
     }
@@ -51,7 +50,7 @@ export function planTransfers(
 function checkMember(members: readonly MemberFacts[], address: string): void {
   if (members.some((one) => one.address === address)) return;
   const known = members.map((one) => one.address).join(', ');
-  throw usage(`${address} is not a member of the cluster; there are ${known}`);
+  throw usage(`${address} is not a member of the cluster; the members are ${known}`);
 }
 
 function lighter(load: ReadonlyMap<string, number>, best: string | null, one: string): string {

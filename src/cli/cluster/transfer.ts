@@ -13,7 +13,7 @@ export const transferAction: Action = {
   name: 'transfer',
   synopsis: 'transfer PARTITION|--all-from ADDRESS [--to ADDRESS]',
   summary:
-    'make another node primary: of one partition, or of all that a node has; exit code 5 when some could not be moved',
+    'move the primary of one partition, or all primaries of a node, to another node. The exit code is 5 if some could not be moved',
   options: ['all-from', 'to'],
   takesOperand: true,
   check(values, operand) {
@@ -33,8 +33,8 @@ function transferOf(values: Values, operand: string): Transfer {
   if (operand === '' && allFrom !== undefined) return { what: { allFrom }, to };
   if (operand === '' || allFrom !== undefined) {
     const line = 'keyval cluster transfer PARTITION [--to ADDRESS]';
-    throw usage(`name a partition, or a node with --all-from ADDRESS; write: ${line}`);
+    throw usage(`pass either PARTITION or --all-from ADDRESS; usage: ${line}`);
   }
   if (/^\d{1,5}$/.test(operand)) return { what: { partition: Number(operand) }, to };
-  throw usage(`PARTITION is a number, as \`keyval cluster partitions\` shows them, not '${operand}'`);
+  throw usage(`PARTITION must be a partition number from \`keyval cluster partitions\`, got '${operand}'`);
 }

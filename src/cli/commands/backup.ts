@@ -22,21 +22,26 @@ const PAGE_TIMEOUT_MS = 30_000;
 export const backup: Command = {
   name: 'backup',
   operands: ['FILE'],
-  summary: 'save all keys in a file with checksums, while writes go on',
-  details: `Each partition is saved as one committed state, with times to live; locks are not. FILE appears only when it is whole and
-synced, readable by its owner alone; - is standard output. keyval restore reads it. With --store no node has to run.`,
+  summary: 'save all keys to a checksummed file without blocking writes',
+  details: `Each partition is saved as a consistent snapshot, including TTLs. Locks are not saved. FILE is created only once
+the backup is complete and synced to disk, and only its owner can read it. Pass - to write to standard output.
+
+Use keyval restore to load the backup. With --store, the cluster does not need to be running.`,
   options: {
-    prefix: valued('only keys that begin with this'),
-    force: flag('replace FILE, once the new one is whole'),
-    rate: valued('at most so many keys a second'),
-    'retry-for': valued('how long to try again when a node does not answer', '1m'),
-    store: valued('read this store instead of a cluster: sqlite:PATH or postgres://…'),
-    'skip-damaged': flag('with --store: leave out damaged partitions'),
+    prefix: valued('include only keys that start with this prefix'),
+    force: flag('overwrite an existing FILE once the new file is complete'),
+    rate: valued('maximum number of keys per second'),
+    'retry-for': valued('how long to retry when a node does not reply', '1m'),
+    store: valued('read from this durable store instead of a running cluster: sqlite:PATH or postgres://…'),
+    'skip-damaged': flag('skip damaged partitions (requires --store)'),
   },
   examples: [
-    ['keyval backup monday.kvb', 'everything, to a file'],
-    ['set -o pipefail; keyval backup --prefix user: - | gzip > users.kvb.gz', 'some keys, compressed'],
-    ['keyval backup --store sqlite:keys.db keys.kvb', 'what a store holds'],
+    ['keyval backup monday.kvb', 'back up all keys'],
+    [
+      'set -o pipefail; keyval backup --prefix user: - | gzip > users.kvb.gz',
+      'save the keys with one prefix, compressed',
+    ],
+    ['keyval backup --store sqlite:keys.db keys.kvb', 'back up a durable store without a running cluster'],
   ],
   run: ({ operands: [path = ''], values }) => run(path, values),
 };
@@ -58,26 +63,26 @@ async function run(path: string, values: Values): Promise<number> {
     },
   );
   if (!isWhole) {
-    note('interrupted: no backup was made');
+    note('interrupted; no backup was created');
     return interruption.exitCode ?? ExitCode.error;
   }
   await output.complete();
   progress[Symbol.dispose]();
   const { rows: keys, done: partitions, total: partitionsTotal } = figures;
   const seconds = progress.elapsedMs / 1000;
-  const text = `backed up ${countText(keys)} keys of ${partitions} partitions in ${seconds.toFixed(1)} s`;
+  const text = `backed up ${countText(keys)} keys from ${partitions} partitions in ${seconds.toFixed(1)} s`;
   if (path === '-') progress.note(text);
   else await unlessReaderGone(printResult(format, { file: path, keys, partitions, partitionsTotal, seconds }, text));
   return ExitCode.ok;
 }
 
 function mustFitTogether(path: string, url: string | undefined, values: Values): void {
-  if (path === '') throw usage('FILE is empty; name a file, or - for standard output');
+  if (path === '') throw usage('FILE must not be empty; pass a file name, or - for standard output');
   if (path === '-' && process.stdout.isTTY)
-    throw usage('a backup is binary, and standard output is a terminal; name a file');
+    throw usage('cannot write a binary backup to a terminal; pass a file name or redirect standard output');
   if (url === undefined && values.flag('skip-damaged')) throw usage('--skip-damaged needs --store');
   if (url !== undefined && (values.isGiven('rate') || values.isGiven('retry-for'))) {
-    throw usage('--rate and --retry-for are for a cluster; leave them out with --store');
+    throw usage('--rate and --retry-for cannot be combined with --store');
   }
 }
 

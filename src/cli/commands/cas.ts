@@ -14,16 +14,16 @@ import { revisionOf } from '../shared/values.ts';
 export const cas: Command = {
   name: 'cas',
   operands: ['KEY', 'REVISION', 'VALUE'],
-  summary: 'store a value only if the key has REVISION (0: is absent)',
-  details: `${valueDetails} Prints the new revision. Refused: exit code 4; the message, and --output json, tell the key's revision.`,
+  summary: 'store a value only if the key is at REVISION (compare-and-swap)',
+  details: `${valueDetails} REVISION 0 means that the key must not exist. Prints the new revision. If the revision does not match, the exit code is 4, and the error message and --output json report the current revision.`,
   options: {
     ...keyOptions,
-    ttl: valued('time to live in milliseconds, or 90s, 10m, 1h', 'until deleted'),
+    ttl: valued('time to live: milliseconds, or 90s, 10m, 1h', 'no expiry'),
     ...fenceOptions,
   },
   examples: [
     ['keyval cas counter 0 1', 'create a key that must not exist'],
-    ['keyval cas counter 7710466821836505091 2', 'change it if nobody else has'],
+    ['keyval cas counter 7710466821836505091 2', 'update a key only if it has not changed since it was read'],
   ],
   async run({ operands: [operand = '', revisionText = '', text = ''], values }) {
     const format = formatOf(values);
@@ -42,7 +42,7 @@ export const cas: Command = {
 };
 
 function refused(operand: string, expected: bigint, { revision }: SwapResult): KeyvalError {
-  const found = revision === 0n ? 'is absent' : `has revision ${revision}`;
-  const wanted = expected === 0n ? 'it should be absent' : `it should have ${expected}`;
-  return new KeyvalError('KV_CONFLICT', `the key ${quoted(operand)} ${found}, ${wanted}`, { revision });
+  const found = revision === 0n ? 'does not exist' : `has revision ${revision}`;
+  const wanted = expected === 0n ? 'expected it not to exist' : `expected revision ${expected}`;
+  return new KeyvalError('KV_CONFLICT', `the key ${quoted(operand)} ${found}; ${wanted}`, { revision });
 }

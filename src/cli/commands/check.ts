@@ -10,14 +10,15 @@ import { table } from '../shared/table.ts';
 export const check: Command = {
   name: 'check',
   operands: [],
-  summary: 'compare the replicas of every partition',
-  details: `Each partition is compared at one committed operation while writes go on: a digest of all keys, values, revisions and times to
-live. Exit code 0 when all are the same, 1 when some differ, 5 when some could not be compared. A node that is down does not
-count once other nodes have replaced all its replicas.`,
+  summary: 'verify that the replicas of every partition are identical',
+  details: `Compares a digest of all keys, values, revisions and TTLs across the replicas of each partition, at the same
+committed operation. Writes are not blocked. A node that is down is ignored once other nodes have replaced all its replicas.
+
+The exit code is 0 if all replicas match, 1 if some differ, and 5 if some could not be compared.`,
   options: {},
   examples: [
-    ['keyval check', 'what differs, or that nothing does'],
-    ['keyval check --output json', 'every partition with the digests of its replicas'],
+    ['keyval check', 'list the partitions whose replicas differ'],
+    ['keyval check --output json', 'print the digest of every replica'],
   ],
   async run({ values }) {
     const format = formatOf(values);
@@ -47,7 +48,7 @@ export function checkText(checks: readonly PartitionCheck[]): string {
   const keys = same.reduce((sum, { replicas }) => sum + (replicas[0]?.keys ?? 0), 0);
   const differ = checks.filter(({ verdict }) => verdict === 'differs');
   const unknown = checks.filter(({ verdict }) => verdict === 'unknown');
-  const headline = `${checks.length} partitions: ${same.length} the same on ${replicaText(same)} with ${keys} keys, ${count(checks, 'differs')} differ, ${count(checks, 'unknown')} could not be compared`;
+  const headline = `${checks.length} partitions: ${same.length} identical on ${replicaText(same)} with ${keys} keys, ${count(checks, 'differs')} differ, ${count(checks, 'unknown')} could not be compared`;
   const tables: string[] = [];
   if (differ.length > 0) tables.push(table([HEADINGS, ...differ.flatMap(rowsOf)]));
   if (unknown.length > 0) tables.push(table([REASON_HEADINGS, ...reasonRowsOf(unknown)]));
@@ -85,7 +86,7 @@ function reasonRowsOf(checks: readonly PartitionCheck[]): string[][] {
   const groups = new Map<string, { readonly text: string; readonly example: number; count: number }>();
   for (const { partition, replicas, reason } of checks) {
     const clauses = (reason ?? '').replaceAll(`partition ${partition}: `, '').replaceAll(DOUBLED, '').split('; ');
-    if (replicas.length > 1) clauses.push(`the other ${replicas.length} are the same`);
+    if (replicas.length > 1) clauses.push(`the other ${replicas.length} replicas are identical`);
     const key = [...clauses].sort().join(); // Each primary lists its backups in a different order.
     const group = groups.get(key);
     if (group === undefined) groups.set(key, { text: clauses.join('; '), example: partition, count: 1 });

@@ -30,13 +30,13 @@ export const actions: readonly Action[] = [
 const names: readonly string[] = actions.map(({ name }) => name);
 
 const options: OptionTable = {
-  of: valued('partitions: only those that the node at this address keeps'),
-  'all-from': valued('transfer: all partitions that the node at this address is primary of'),
-  to: valued('transfer: the node that takes over; default: one that holds everything'),
-  lost: flag('partitions: only those whose every copy is gone; remove: the node is down for good'),
-  keep: flag('remove: it is to stay after all'),
-  'accept-loss': flag('load: give up what the best copy lacks'),
-  yes: flag('recover, remove --lost: do it, whatever that means'),
+  of: valued('(partitions) list only the partitions hosted by the node at this address'),
+  'all-from': valued('(transfer) move all primaries off the node at this address'),
+  to: valued('(transfer) address of the new primary; by default an in-sync replica is chosen'),
+  lost: flag('(partitions) list only partitions that lost all replicas; (remove) the node is permanently down'),
+  keep: flag('(remove) cancel a removal that is in progress'),
+  'accept-loss': flag('(load) accept the loss of writes that the best stored copy lacks'),
+  yes: flag('(recover, remove --lost) confirm the operation, even if it loses data'),
 };
 
 export const cluster: Command = {
@@ -44,16 +44,16 @@ export const cluster: Command = {
   operands: ['ACTION', 'OPERAND', 'OTHER'],
   optionalOperands: 3,
   choices: { ACTION: names },
-  summary: `the cluster itself: ${names.join(', ')}`,
+  summary: 'inspect and administer members, partitions and settings',
   details: actions.map(({ synopsis, summary }) => `cluster ${synopsis}: ${summary}.`).join('\n\n'),
   options,
   examples: [
-    ['keyval cluster', 'is all well, and how many nodes can be lost?'],
-    ['keyval cluster partitions --lost', 'what waits for an operator'],
-    ['keyval cluster transfer --all-from 10.0.0.1:6234', 'before work on that machine'],
-    ['keyval cluster settings min=2', 'every write on two nodes at least'],
-    ['keyval cluster replace 10.0.0.3:6234 10.0.0.9:6234', 'another machine in place of that one'],
-    ['keyval cluster members --output json', 'for programs'],
+    ['keyval cluster', 'show the health of the cluster and how many node failures it tolerates'],
+    ['keyval cluster partitions --lost', 'list the partitions that lost all replicas'],
+    ['keyval cluster transfer --all-from 10.0.0.1:6234', 'move all primaries off a node before maintenance'],
+    ['keyval cluster settings min=2', 'require at least two replicas for every write'],
+    ['keyval cluster replace 10.0.0.3:6234 10.0.0.9:6234', 'move the data of 10.0.0.3 to 10.0.0.9 and remove 10.0.0.3'],
+    ['keyval cluster members --output json', 'list the members as JSON'],
   ],
   async run({ operands: [name = statusAction.name, operand = '', second = ''], values }) {
     const action = chosenAction({ name: 'cluster', actions, options }, name, operand, values, second);

@@ -26,13 +26,13 @@ export function completion(commands: () => Promise<readonly Command[]>): Command
     name: 'completion',
     operands: ['SHELL'],
     choices: { SHELL: shells },
-    summary: `print a script with which a shell completes command lines: ${shells.join(', ')}`,
-    details: 'The script serves keyval and keyval-node. Print it again after an upgrade.',
+    summary: `print a shell completion script: ${shells.join(', ')}`,
+    details: 'The script completes both keyval and keyval-node. Regenerate it after an upgrade.',
     options: {},
     examples: [
-      ['source <(keyval completion bash)', 'in ~/.bashrc'],
-      ['source <(keyval completion zsh)', 'in ~/.zshrc, behind compinit'],
-      ['keyval completion fish > ~/.config/fish/completions/keyval.fish', 'once'],
+      ['source <(keyval completion bash)', 'add this line to ~/.bashrc'],
+      ['source <(keyval completion zsh)', 'add this line to ~/.zshrc, after compinit'],
+      ['keyval completion fish > ~/.config/fish/completions/keyval.fish', 'run this once'],
     ],
     async run({ operands: [shell = ''] }) {
       await print(scriptFor(shell, await commands()));
@@ -50,7 +50,7 @@ export function scriptFor(shell: string, commands: readonly Command[]): string {
   if (script === undefined) {
     const near = nearest(shell, shells);
     throw usage(
-      `SHELL is ${shells.join(', ')}, not '${shell}'${near === null || shell === '' ? '' : `; did you mean ${near}?`}`,
+      `SHELL must be one of ${shells.join(', ')}, got '${shell}'${near === null || shell === '' ? '' : `; did you mean ${near}?`}`,
     );
   }
   return script([

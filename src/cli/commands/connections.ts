@@ -13,13 +13,13 @@ const YIELDING = ['MEMORY', 'UNSENT', 'FROM', 'BYTES IN', 'FRAMES IN'];
 export const connections: Command = {
   name: 'connections',
   operands: [],
-  summary: 'show who is connected to each node and the memory each connection holds',
+  summary: 'list the connections of each node and their memory use',
   details:
-    'Of each node the 100 connections that hold most memory, largest first. UNSENT: replies that the other side has not taken yet. READ: "paused" while it is not read, because its replies pile up or it waits for its turn.',
+    'Lists up to 100 connections per node, those that use the most memory first. UNSENT is the size of the replies that the peer has not read yet. READ is "paused" while the node is not reading from the connection, because replies are backing up or because other connections are served first.',
   options: {},
   examples: [
-    ['keyval connections', 'a table for people'],
-    ['keyval connections --output ndjson', 'one line a connection'],
+    ['keyval connections', 'list the connections as a table'],
+    ['keyval connections --output ndjson', 'print one JSON object per connection'],
   ],
   async run({ values }) {
     const format = formatOf(values);

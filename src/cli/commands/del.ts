@@ -20,24 +20,24 @@ export const del: Command = {
   takesMore: true,
   summary: 'delete one or more keys',
   details:
-    'Each key is deleted separately, not atomically. With --print, only one of several concurrent callers receives the value. The exit code is 3 if a key was absent (the others are still deleted), 4 if --if-revision does not match, and 6 if the fence does not hold.',
+    'Each key is deleted separately, not atomically. With --print, only one of several concurrent callers receives the value. The exit code is 3 if a key did not exist (the others are still deleted), 4 if --if-revision does not match, and 6 if the --fence token is no longer valid.',
   options: {
     ...keyOptions,
-    print: flag('print the value that it had'),
-    'if-revision': valued('only when the key has this revision'),
+    print: flag('print the deleted value'),
+    'if-revision': valued('delete only if the key has this revision'),
     ...fenceOptions,
   },
   examples: [
     ['keyval del greeting', 'delete a key'],
     ['keyval del seat-1 seat-2 seat-3', 'delete several keys'],
-    ['keyval del code --print', 'a code that counts once'],
+    ['keyval del code --print', 'read and delete a one-time code atomically'],
   ],
   async run({ operands, values }) {
     const format = formatOf(values);
     const isSingle = operands.length === 1;
     const ifRevision = values.revision('if-revision');
     const prints = values.flag('print');
-    if (ifRevision !== undefined && prints) throw usage('--print does not go with --if-revision');
+    if (ifRevision !== undefined && prints) throw usage('--print cannot be combined with --if-revision');
     if (ifRevision !== undefined && !isSingle)
       throw usage('--if-revision applies to one key; delete the keys one by one');
     const targets = [...new Set(operands)].map((operand): Target => {
@@ -58,7 +58,7 @@ export const del: Command = {
     if (results.length > (isSingle ? absent.length : 0)) await print(outputOf(results, { format, prints, isSingle }));
     throwIfAnyFailed(settled);
     if (absent.length === 0) return ExitCode.ok;
-    throw new KeyvalError('KV_NOT_FOUND', `there is no key ${absent.map(({ operand }) => quoted(operand)).join(', ')}`);
+    throw new KeyvalError('KV_NOT_FOUND', `key not found: ${absent.map(({ operand }) => quoted(operand)).join(', ')}`);
   },
 };
 

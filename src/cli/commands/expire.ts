@@ -15,25 +15,30 @@ const NEVER = 'never';
 export const expire: Command = {
   name: 'expire',
   operands: ['KEY', 'TTL'],
-  summary: 'give a key another time to live',
+  summary: 'set or remove the time to live (TTL) of a key',
   details:
-    'TTL is in milliseconds, or 90s, 10m, 1h; never: it stays until it is deleted. The value and its revision stay. Absent: exit code 3. A condition that does not hold: exit code 4, a fence: 6.',
-  options: { ...keyOptions, 'if-revision': valued('only when the key has this revision'), ...fenceOptions },
+    'TTL is a number of milliseconds, a duration such as 90s, 10m or 1h, or "never" to remove the expiry. The value and its revision do not change. The exit code is 3 if the key does not exist, 4 if --if-revision does not match, and 6 if the --fence token is no longer valid.',
+  options: {
+    ...keyOptions,
+    'if-revision': valued('change the TTL only if the key has this revision'),
+    ...fenceOptions,
+  },
   examples: [
-    ['keyval expire seat-7 10m', 'ten minutes from now on'],
-    ['keyval expire seat-7 never', 'until it is deleted'],
+    ['keyval expire seat-7 10m', 'expire the key in ten minutes'],
+    ['keyval expire seat-7 never', 'remove the expiry'],
   ],
   async run({ operands: [operand = '', span = ''], values }) {
     const format = formatOf(values);
     const key = keyOf(operand, values);
     const ttlMs = span === NEVER ? Number.POSITIVE_INFINITY : (durationMsOf(span) ?? 0);
-    if (ttlMs === 0) throw usage(`TTL is a time in milliseconds (or 90s, 10m, 1h) above 0, or never, not '${span}'`);
+    if (ttlMs === 0)
+      throw usage(`TTL must be a positive duration (such as 250ms, 90s, 10m or 1h) or never, got '${span}'`);
     const ifRevision = values.revision('if-revision');
     const options = { ...(ifRevision === undefined ? {} : { ifRevision }), ...fenceOf(key, values) };
     const isThere = await withClient(values, (client) => client.expire(key, ttlMs, options));
-    if (!isThere) throw new KeyvalError('KV_NOT_FOUND', `there is no key ${quoted(operand)}`);
+    if (!isThere) throw new KeyvalError('KV_NOT_FOUND', `key not found: ${quoted(operand)}`);
     const document = { ...keyField(key), ttlMs: span === NEVER ? null : ttlMs };
-    await printResult(format, document, span === NEVER ? 'stays until it is deleted' : `expires in ${span}`);
+    await printResult(format, document, span === NEVER ? 'never expires' : `expires in ${span}`);
     return ExitCode.ok;
   },
 };

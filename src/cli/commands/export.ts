@@ -19,33 +19,38 @@ import { usage, type Values } from '../shared/values.ts';
 const PAGE_TIMEOUT_MS = 30_000;
 
 const CONSEQUENCE =
-  'while keys were being exported: what is written would mix two lives of the cluster; begin anew, to a file with --force';
+  'while keys were being exported, so the output would mix data from before and after the restart; start the export again, with --force if it goes to a file';
 
 export const exportCommand: Command = {
   name: 'export',
   operands: ['FILE'],
   optionalOperands: 1,
-  summary: 'write all keys and values to a file or standard output, as NDJSON',
-  details: `A line a key: {"key":"seat-1","value":"ada","ttlMs":60000}; bytes that are no text stand in base64 as key64, value64. Each
-partition is exported as one committed state while writes go on. What goes to a FILE stands in FILE.partial until it is whole
-and can be interrupted: FILE.progress tells how far it came, and --resume goes on there. When nodes are restarted meanwhile,
-which empties them, it ends with KV_RESTARTED. Exit code 0 only when everything was written.`,
+  summary: 'write all keys and values as NDJSON',
+  details: `Writes one line per key to FILE or standard output: {"key":"seat-1","value":"ada","ttlMs":60000}. Binary keys and
+values are base64-encoded in key64 and value64. Each partition is exported as a consistent snapshot without blocking writes.
+
+Output goes to FILE.partial until it is complete. FILE.progress records how far an interrupted export got, and --resume
+continues from there. If so many nodes restart during the export that keys may be lost, it fails with KV_RESTARTED. The
+exit code is 0 only if every key was written.`,
   options: {
-    prefix: valued('only keys that begin with this'),
-    rate: valued('at most so many rows a second'),
-    resume: flag('go on with an export that was interrupted'),
-    force: flag('replace FILE, once the new one is whole'),
-    'retry-for': valued('how long to try again when a node does not answer', '1m'),
+    prefix: valued('include only keys that start with this prefix'),
+    rate: valued('maximum number of rows per second'),
+    resume: flag('continue an interrupted export'),
+    force: flag('overwrite an existing FILE once the new file is complete'),
+    'retry-for': valued('how long to retry when a node does not reply', '1m'),
   },
   examples: [
-    ['keyval export backup.ndjson', 'everything, to a file'],
-    ['keyval export --resume backup.ndjson', 'go on with what was interrupted'],
-    ['set -o pipefail; keyval export --prefix user: | gzip > users.ndjson.gz', 'some keys, compressed'],
+    ['keyval export backup.ndjson', 'export all keys to a file'],
+    ['keyval export --resume backup.ndjson', 'continue an interrupted export'],
+    [
+      'set -o pipefail; keyval export --prefix user: | gzip > users.ndjson.gz',
+      'save the keys with one prefix, compressed',
+    ],
   ],
   async run({ operands: [path], values }) {
     const file = path === undefined || path === '-' ? null : path;
     if (file === null && (values.flag('resume') || values.flag('force'))) {
-      throw usage('--resume and --force need a FILE; standard output cannot be gone on with');
+      throw usage('--resume and --force need a FILE; they do not work with standard output');
     }
     return withClient(values, (client) => run(client, file, values));
   },
@@ -80,7 +85,7 @@ async function run(client: BytesClient, file: string | null, values: Values): Pr
   } catch (error) {
     lost = error instanceof KeyvalError && error.code === 'KV_RESTARTED';
     if (!(error instanceof ReaderGone)) throw error;
-    note(`the reader of standard output has gone: ${figures.done} of ${figures.total} partitions were written`);
+    note(`standard output was closed; ${figures.done} of ${figures.total} partitions were written`);
   } finally {
     progress[Symbol.dispose]();
     await target.close(whole);
@@ -92,7 +97,7 @@ async function run(client: BytesClient, file: string | null, values: Values): Pr
 }
 
 function goOnText(file: string, { done, total }: Figures): string {
-  return `${done} of ${total} partitions are in ${partialOf(file)}, ${noteOf(file)} tells; go on with: keyval export --resume ${file}`;
+  return `${done} of ${total} partitions are in ${partialOf(file)} (progress saved in ${noteOf(file)}); continue with: keyval export --resume ${file}`;
 }
 
 async function tell(
@@ -103,7 +108,7 @@ async function tell(
   progress: Progress,
 ): Promise<void> {
   const { elapsedMs } = progress;
-  const text = `exported ${summaryText(rows - rowsBefore, elapsedMs)} of ${total} partitions`;
+  const text = `exported ${summaryText(rows - rowsBefore, elapsedMs)} from ${total} partitions`;
   if (file === null) return progress.note(text);
   const document = { file, rows, partitions: total, seconds: elapsedMs / 1000 };
   await printResult(format, document, rowsBefore === 0 ? text : `${text}, ${rows} in ${file}`);

@@ -18,27 +18,31 @@ export const get: Command = {
   name: 'get',
   operands: ['KEY'],
   takesMore: true,
-  summary: 'print the value of a key, or of several',
+  summary: 'print the values of one or more keys',
   details:
-    'Prints the bytes of each value and a line end, in the order of the keys. On a terminal, control characters are escaped unless you pass --raw. --output json adds revision and time to live. Some key is absent: exit code 3, after the values of the others.',
+    'Prints each value followed by a newline, in the order of the keys. On a terminal, control characters are escaped unless you pass --raw. --output json adds the revision and the TTL. If a key does not exist, the other values are still printed and the exit code is 3.',
   options: {
     ...keyOptions,
-    raw: flag('print the bytes of the value and nothing else, no line end'),
+    raw: flag('print the exact bytes of the value, without a trailing newline'),
     reads: valued(
-      'how fresh it must be: strict, lease, cached (as old as --hot-copy at most), or stale, which any replica answers [default: as the nodes were told]',
+      'read consistency: strict, lease, cached (no older than the --hot-copy of the nodes) or stale (from any replica)',
+      'the --reads setting of the nodes',
     ),
   },
   examples: [
     ['keyval get greeting', 'print a value'],
-    ['keyval get seat-1 seat-2 seat-3 --output ndjson', 'one document a line'],
-    ['keyval get picture --raw > picture.png', 'bytes as they were stored'],
-    ['keyval get greeting --output json', 'value, revision, time to live'],
-    ['keyval get greeting --reads stale --output json', 'even without its primary, and how old it may be'],
+    ['keyval get seat-1 seat-2 seat-3 --output ndjson', 'print one JSON object per key'],
+    ['keyval get picture --raw > picture.png', 'save a binary value to a file'],
+    ['keyval get greeting --output json', 'print the value with its revision and TTL'],
+    [
+      'keyval get greeting --reads stale --output json',
+      'read even if the primary is down, and show how stale the value may be',
+    ],
   ],
   async run({ operands, values }) {
     const raw = values.flag('raw');
     const format = raw && !values.isGiven('output') ? 'table' : formatOf(values);
-    if (raw && format !== 'table') throw usage('--raw prints bytes: it does not go with --output');
+    if (raw && format !== 'table') throw usage('--raw cannot be combined with --output json or ndjson');
     const keys = operands.map((operand) => keyOf(operand, values));
     const reads = values.oneOf('reads', READ_MODES);
     const options = reads === undefined ? {} : { reads };
@@ -56,7 +60,7 @@ export const get: Command = {
         )}\n`,
       );
     else await print(found.map((one) => `${documentText(format, documentOf(one, reads))}\n`).join(''));
-    if (absent.length > 0) throw new KeyvalError('KV_NOT_FOUND', `there is no key ${absent.join(', ')}`);
+    if (absent.length > 0) throw new KeyvalError('KV_NOT_FOUND', `key not found: ${absent.join(', ')}`);
     return ExitCode.ok;
   },
 };

@@ -30,11 +30,11 @@ const CONCURRENCY_MAX = 32;
 const DEFAULT_ERRORS_MAX = 100;
 
 const CONSEQUENCE =
-  'while rows were being stored: what was stored before may be gone; import the file again from the start';
+  'while rows were being stored, so rows that were already imported may be lost; import the file again from the start';
 
 const CUT_SHORT = {
   code: 'KV_BAD_REQUEST',
-  message: 'the array has no closing ]: the file is cut short, and what stood behind is not there',
+  message: 'the array has no closing ]; the file is truncated and its remaining rows are missing',
 } as const;
 
 /**
@@ -48,32 +48,41 @@ const FOREIGN_MEMBER_HINT =
 export const importCommand: Command = {
   name: 'import',
   operands: ['FILE'],
-  summary: 'store keys from NDJSON, CSV, .env, Consul or etcd; FILE - is standard input',
-  details: `The format is detected, and --format overrides it. Existing keys are overwritten.
+  summary: 'load keys from NDJSON, CSV, .env, Consul or etcd files',
+  details: `Pass - as FILE to read standard input. The format is detected automatically unless you pass --format. Existing keys are overwritten.
+
 
 The format ndjson has one key per line, {"key":"seat-1","value":"ada","ttlMs":60000}, or a JSON array of such rows; key64 and value64 hold base64. An invalid line is reported on standard error, and the other lines are stored. If a key appears twice, either line may win; with --concurrency 1 the last one does.
 
+
 The other formats are listing (keyval scan --output json or ndjson, and GET /kv/?values), consul (consul kv export), etcd (etcdctl get -w json), csv and tsv (the columns key and value, and optionally ttlMs), and env (NAME=VALUE lines).
 
-Every format except ndjson is limited to ${CONVERTED_BYTES_MAX / 1024 / 1024} MiB and validated first: if it is malformed or ambiguous, nothing is stored. Standard error lists what was left out.
+Every format except ndjson is limited to ${CONVERTED_BYTES_MAX / 1024 / 1024} MiB and validated first: if it is malformed or ambiguous, nothing is stored. Standard error lists any input that was skipped.
+
 
 FILE.import-progress records how far an interrupted import got, and --resume continues from there. If so many nodes restart that rows may be lost, the import ends with KV_RESTARTED. The exit code is 0 only if every row is stored.`,
   options: {
     ...inputOptionTable,
-    rate: valued('at most so many rows a second'),
-    concurrency: valued('chunks under way at a time; 1 keeps the order of lines', `${DEFAULT_CONCURRENCY}`),
-    'max-errors': valued('wrong lines before it gives up', `${DEFAULT_ERRORS_MAX}`),
-    'retry-for': valued('how long to try again what a node cannot take', '1m'),
-    resume: flag('go on with an import that was interrupted'),
-    'dry-run': flag('only check the lines'),
+    rate: valued('maximum number of rows per second'),
+    concurrency: valued(
+      'number of chunks to write concurrently; 1 preserves the order of the lines',
+      `${DEFAULT_CONCURRENCY}`,
+    ),
+    'max-errors': valued('number of invalid lines to tolerate before aborting', `${DEFAULT_ERRORS_MAX}`),
+    'retry-for': valued('how long to retry writes that fail temporarily', '1m'),
+    resume: flag('continue an interrupted import'),
+    'dry-run': flag('validate the input without storing anything'),
   },
   examples: [
-    ['keyval import backup.ndjson', 'everything in the file'],
-    ['keyval import --resume backup.ndjson', 'go on with what was interrupted'],
-    ['set -o pipefail; gunzip -c users.ndjson.gz | keyval import --rate 20000 -', 'from a pipe, gently'],
-    ['set -o pipefail; consul kv export | keyval import -', 'copy the keys of Consul'],
-    ['keyval import --key-column sku --value-column price prices.csv', 'two columns of a spreadsheet'],
-    ['keyval import --dry-run backup.ndjson', 'what is wrong with it'],
+    ['keyval import backup.ndjson', 'import all keys in a file'],
+    ['keyval import --resume backup.ndjson', 'continue an interrupted import'],
+    [
+      'set -o pipefail; gunzip -c users.ndjson.gz | keyval import --rate 20000 -',
+      'import from a pipe at a limited rate',
+    ],
+    ['set -o pipefail; consul kv export | keyval import -', 'copy all keys from Consul'],
+    ['keyval import --key-column sku --value-column price prices.csv', 'import two columns of a CSV file'],
+    ['keyval import --dry-run backup.ndjson', 'list the invalid lines of a file'],
   ],
   run: ({ operands: [path = ''], values }) => run(path, values),
 };
@@ -81,12 +90,12 @@ FILE.import-progress records how far an interrupted import got, and --resume con
 async function run(path: string, values: Values): Promise<number> {
   const stream = path === '-';
   const facts = stream ? null : await fileFacts(path);
-  if (!stream && facts === null) throw usage(`${path} is not there`);
+  if (!stream && facts === null) throw usage(`${path} does not exist`);
   const file = facts?.regular === true ? facts : null;
-  if (values.flag('resume') && file === null) throw usage(`--resume needs a file; ${path} cannot be gone on with`);
+  if (values.flag('resume') && file === null) throw usage(`--resume needs a regular file, got ${path}`);
   const dryRun = values.flag('dry-run');
   const trouble = (message: string): void =>
-    progress.note(`keyval: ${message}; the import goes on, but --resume will not know how far it came`);
+    progress.note(`keyval: ${message}; the import continues, but its progress is not saved for --resume`);
   const notes = file === null || dryRun ? null : await ImportNotes.open(path, file, values.flag('resume'), trouble);
   const before = notes?.note ?? { offset: 0, lines: 0, rows: 0, failed: 0 };
   const inputOptions = readInputOptions(values);
@@ -171,7 +180,7 @@ class LineErrors {
       this.#progress.note(`keyval: ${FOREIGN_MEMBER_HINT}`);
     }
     if (this.#reported <= this.#max) return true;
-    this.#progress.note(`keyval: more than ${this.#max} wrong lines: given up; --max-errors allows more`);
+    this.#progress.note(`keyval: aborted after more than ${this.#max} invalid lines; raise --max-errors to allow more`);
     return false;
   };
 }
@@ -180,7 +189,7 @@ function goOnText(path: string, { note: { lines, conversion } }: ImportNotes, va
   const given = Object.keys(inputOptionTable).filter((name) => values.isGiven(name));
   const repeat = given.length === 0 ? '' : `, with the same --${given.join(', --')}`;
   const done = `${countText(lines)} ${conversion === undefined ? 'lines' : 'rows'}`;
-  return `keyval: ${done} of ${path} are done, ${importNoteOf(path)} tells; go on with: keyval import --resume ${path}${repeat}`;
+  return `keyval: ${done} of ${path} are done (progress saved in ${importNoteOf(path)}); continue with: keyval import --resume ${path}${repeat}`;
 }
 
 async function printSummary(

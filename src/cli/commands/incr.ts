@@ -12,22 +12,22 @@ export const incr: Command = {
   name: 'incr',
   operands: ['KEY', 'AMOUNT'],
   optionalOperands: 1,
-  summary: 'add to a 64-bit integer; print the sum',
+  summary: 'add to a 64-bit integer and print the result',
   details:
-    'AMOUNT is the same as --by. An absent key counts as 0. A value that is no integer: exit code 4; a fence that does not hold: 6.',
+    'AMOUNT is the same as --by. A key that does not exist counts as 0. The exit code is 4 if the value is not an integer, and 6 if the --fence token is no longer valid.',
   options: {
     ...keyOptions,
-    by: valued('what to add; may be negative', '1'),
+    by: valued('amount to add; may be negative', '1'),
     ttl: valued(
-      'time to live of a key that this makes, in milliseconds, or 90s, 10m, 1h; one that is there keeps its own',
-      'until deleted',
+      'time to live if the key is created: milliseconds, or 90s, 10m, 1h; an existing key keeps its TTL',
+      'no expiry',
     ),
     ...fenceOptions,
   },
   examples: [
-    ['keyval incr visits', 'count one'],
-    ['keyval incr stock -3', 'take three away'],
-    ['keyval incr calls:anna --ttl 1m', 'how many calls within a minute of the first'],
+    ['keyval incr visits', 'add 1'],
+    ['keyval incr stock -3', 'subtract 3'],
+    ['keyval incr calls:anna --ttl 1m', 'count calls in a one-minute window that starts with the first call'],
   ],
   async run({ operands: [operand = '', amount], values }) {
     const format = formatOf(values);
@@ -43,7 +43,7 @@ export const incr: Command = {
 
 function amountOf(operand: string | undefined, values: Values): bigint {
   if (operand === undefined) return values.integer('by') ?? 1n;
-  if (values.isGiven('by')) throw usage('give either AMOUNT or --by, not both');
+  if (values.isGiven('by')) throw usage('pass either AMOUNT or --by, not both');
   if (!/^[+-]?\d+$/.test(operand)) throw usage(`AMOUNT must be an integer, got ${quoted(operand)}`);
   return BigInt(operand);
 }

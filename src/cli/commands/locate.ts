@@ -12,7 +12,7 @@ export const locate: Command = {
   operands: ['KEY'],
   summary: 'show the partition, primary and replicas of a key',
   details:
-    'The key does not have to exist. The replicas are the nodes that hold every committed write, including the primary. The exit code is 5 if the partition has no primary, or if the result may be out of date because there is no commander.',
+    'The key does not have to exist. The replicas are the nodes that hold every committed write, including the primary. The exit code is 5 if the partition has no primary, or if the result may be out of date because the cluster has no commander (Raft leader).',
   options: keyOptions,
   examples: [
     ['keyval locate greeting', 'show which nodes store a key'],

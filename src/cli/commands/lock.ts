@@ -28,50 +28,50 @@ export const lock: Command = {
   summary: 'run a command while holding a lock',
   details: [
     'The command receives the fencing token in KEYVAL_FENCE, and KEY as it was given in KEYVAL_LOCK_KEY. The job is the command and every process that it starts.',
-    `${andMore(FORWARDED)} are passed on to the whole job. After a signal the lock is held until every process of the job has exited; --kill-after limits that time. While keyval waits for the lock, each of these signals except SIGWINCH ends the wait. If the command exits normally and there was no signal, the lock is released and background processes are left running.`,
-    'If the lock is lost, the whole job is ended within a second: first with SIGTERM, then with SIGKILL. If keyval itself is killed, a guard process starts and does the same. keyval cannot end the job while keyval is stopped with SIGSTOP, and it cannot signal processes of another user, so the job may then overlap with the next holder. To be safe in those cases, pass KEYVAL_FENCE with every write (keyval put --fence).',
-    'As with flock(1), the command keeps the controlling terminal and the inherited file descriptors. Unlike flock(1), it does not inherit ignored signals or the soft limit on open files, because Node.js resets both at startup. keyval usually recognizes nohup and keeps SIGHUP ignored; to be certain, write: keyval lock KEY -- nohup COMMAND. Without /bin/sh nohup is not passed on, the job outlives a killed keyval, and a command that a real-time signal kills is reported as exit code 0. On Windows only the command itself is ended.',
-    "Exit code: the command's own; 128 + n if signal n killed it; 127 if it was not found; 126 if it is not executable; --conflict-exit-code when others held the lock for the whole --wait, or it was lost; 1, 2, 5 for other failures of keyval (no node is reachable, invalid options, too few replicas).",
+    `${andMore(FORWARDED)} are forwarded to the whole job. After a signal the lock is held until every process of the job has exited; --kill-after limits that time. While keyval waits for the lock, each of these signals except SIGWINCH ends the wait. If the command exits normally and there was no signal, the lock is released and background processes are left running.`,
+    'If the lock is lost, the whole job is terminated within a second: first with SIGTERM, then with SIGKILL. If keyval itself is killed, a guard process starts and does the same. keyval cannot end the job while keyval is stopped with SIGSTOP, and it cannot signal processes of another user, so the job may then overlap with the next holder. To be safe in those cases, pass KEYVAL_FENCE with every write (keyval put --fence).',
+    'As with flock(1), the command keeps the controlling terminal and the inherited file descriptors. Unlike flock(1), it does not inherit ignored signals or the soft limit on open files, because Node.js resets both at startup. keyval usually recognizes nohup and keeps SIGHUP ignored; to be certain, write: keyval lock KEY -- nohup COMMAND. On a system without /bin/sh, nohup is not inherited, the job outlives a killed keyval, and a command that a real-time signal kills is reported as exit code 0. On Windows only the command itself is terminated.',
+    "The exit code is the command's own, or 128 + n if signal n killed it. It is 127 if the command was not found and 126 if it is not executable. It is --conflict-exit-code if the lock was not acquired within --wait or was lost. Other failures exit with 1 (no node is reachable), 2 (invalid options) or 5 (too few replicas).",
   ].join('\n\n'),
   options: {
     ...keyOptions,
     wait: valued(
-      'longest wait for the lock while others hold it: milliseconds, or 10s, 5m; 0: try once. What connecting takes, and the failover of a node, is bounded by --timeout and counts extra',
-      'as long as it takes',
+      'maximum time to wait for the lock: milliseconds, or 10s, 5m; 0 tries once. Time spent connecting or waiting for a failover is limited separately by --timeout',
+      'no limit',
     ),
-    lease: valued(
-      'time until the cluster frees the lock of a holder that is gone: milliseconds, or 100ms to 60s',
-      '10s',
-    ),
+    lease: valued('time after which the cluster releases the lock if its holder stops responding: 100ms to 60s', '10s'),
     mode: valued(`the lock mode: ${MODE_NAMES.join(', ')}`, 'exclusive', MODE_NAMES),
     label: valued(
-      `shown by \`keyval locks\`: what the lock is for, up to ${LABEL_BYTES_MAX} bytes`,
+      `description of the lock that \`keyval locks\` shows, up to ${LABEL_BYTES_MAX} bytes`,
       'the name of the command',
     ),
     'at-least': valued(
       'minimum time to hold the lock, even if the command exits earlier, so that a short job which cron starts on several hosts runs only once',
       '0',
     ),
-    delay: valued('time for which the lock stays locked when its holder is lost: milliseconds, or up to 1h', '0'),
+    delay: valued(
+      'extra time for which the lock stays unavailable after its holder is lost (lock-delay): up to 1h',
+      '0',
+    ),
     'kill-after': valued(
       'time that the job gets to exit after SIGINT, SIGTERM, SIGHUP or SIGQUIT before it is killed with SIGKILL: milliseconds, or 10s, 5m',
       'no limit',
     ),
-    'conflict-exit-code': valued('exit code when others hold the lock, or it is lost', `${ExitCode.lock}`),
+    'conflict-exit-code': valued('exit code if the lock is busy or is lost', `${ExitCode.lock}`),
   },
   examples: [
-    ['keyval lock nightly -- ./backup.sh', 'one at a time, on all machines'],
-    ['keyval lock nightly --wait 0 -- ./backup.sh', 'not at all if another one runs'],
-    ['keyval lock nightly --wait 0 --at-least 30s -- ./report.sh', 'from cron on several hosts: runs on one of them'],
-    ['keyval lock report --mode read -- ./report.sh', 'several at a time, while nobody writes'],
+    ['keyval lock nightly -- ./backup.sh', 'run only one backup at a time across all machines'],
+    ['keyval lock nightly --wait 0 -- ./backup.sh', 'skip the backup if another one is running'],
+    ['keyval lock nightly --wait 0 --at-least 30s -- ./report.sh', 'run a cron job on only one of several hosts'],
+    ['keyval lock report --mode read -- ./report.sh', 'share the lock with other readers, but not with writers'],
     [
       `keyval lock job -- sh -c 'keyval put job done --fence "$KEYVAL_FENCE"'`,
-      'a write that fails if the lock is lost',
+      'make a write fail if the lock has been lost',
     ],
   ],
   async run(invocation) {
     const conflictExitCode = invocation.values.whole('conflict-exit-code', 0, EXIT_CODE_MAX) ?? ExitCode.lock;
-    if (!invocation.command[0]) throw usage('no command: what to run is missing; write: keyval lock KEY -- COMMAND…');
+    if (!invocation.command[0]) throw usage('missing COMMAND; usage: keyval lock KEY -- COMMAND…');
     const signals = catchSignals();
     try {
       return signals.exitWith(await holdAndRun(invocation, signals));
@@ -165,7 +165,7 @@ function labelIn(values: Values): string | undefined {
   const label = values.text('label');
   const bytes = Buffer.byteLength(label ?? '');
   if (bytes <= LABEL_BYTES_MAX) return label;
-  throw usage(`--label is a text of at most ${LABEL_BYTES_MAX} bytes, not of ${bytes}`);
+  throw usage(`--label must be at most ${LABEL_BYTES_MAX} bytes long, got ${bytes}`);
 }
 
 /**

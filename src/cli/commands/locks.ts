@@ -20,11 +20,11 @@ const names: readonly string[] = actions.map(({ name }) => name);
 
 const options: OptionTable = {
   ...keyOptions,
-  prefix: valued('ls: only keys that begin with this'),
-  limit: valued('ls: at most this many, 1 to 1000', '100'),
-  token: valued('break: only what is held under this fencing token'),
-  yes: flag('break: do it'),
-  dot: flag('graph: for Graphviz'),
+  prefix: valued('(ls) list only keys that start with this prefix'),
+  limit: valued('(ls) maximum number of locks to list: 1 to 1000', '100'),
+  token: valued('(break) release only the grant with this fencing token'),
+  yes: flag('(break) confirm the operation'),
+  dot: flag('(graph) print the graph in the Graphviz DOT format'),
 };
 
 export const locks: Command = {
@@ -32,18 +32,18 @@ export const locks: Command = {
   operands: ['ACTION', 'KEY'],
   optionalOperands: 2,
   choices: { ACTION: names },
-  summary: `locks that are held: ${names.join(', ')}`,
+  summary: `inspect or break locks: ${names.join(', ')}`,
   details: [
     ...actions.map(({ synopsis, summary }) => `locks ${synopsis}: ${summary}.`),
-    'Tables shorten long keys and write bytes that are no text as \\x1b. With --output json or ndjson keys are whole (of more than 1024 bytes the first ones), those that are no text or hold control characters in keyBase64: hand it on with --base64-key.',
+    'Tables truncate long keys and escape non-printable bytes, for example as \\x1b. With --output json or ndjson, keys are printed up to their first 1024 bytes. Keys that are binary or contain control characters appear in keyBase64, which you can pass back with --base64-key.',
   ].join('\n\n'),
   options,
   examples: [
-    ['keyval locks', 'who holds what, since when, and how many wait'],
-    ['keyval locks show nightly', 'everything of one lock'],
-    ['keyval locks why nightly', 'how it was lost last'],
-    ['keyval locks break nightly --yes', 'take it away from a holder that hangs'],
-    ['keyval locks graph --dot | dot -Tsvg > waits.svg', 'who waits for whom, as a picture'],
+    ['keyval locks', 'list the held locks with their holders and the number of waiters'],
+    ['keyval locks show nightly', 'show the holders and waiters of one lock'],
+    ['keyval locks why nightly', 'show how previous holders lost the lock'],
+    ['keyval locks break nightly --yes', 'forcibly release a lock whose holder hangs'],
+    ['keyval locks graph --dot | dot -Tsvg > waits.svg', 'draw the wait-for graph'],
   ],
   async run({ operands: [name = lsAction.name, found], values }) {
     const operand = found ?? '';
@@ -59,6 +59,6 @@ export const locks: Command = {
  * @throws KeyvalError KV_USAGE or KV_BAD_KEY if the key is missing or invalid.
  */
 function needKey({ name }: Action, operand: string | undefined, values: Values): void {
-  if (operand === undefined) throw usage(`KEY missing; write: keyval locks ${name} KEY`);
+  if (operand === undefined) throw usage(`missing KEY; usage: keyval locks ${name} KEY`);
   keyOf(operand, values);
 }

@@ -21,10 +21,11 @@ interface Pong {
 export const ping: Command = {
   name: 'ping',
   operands: [],
-  summary: 'measure a round trip to every node and show the commander that it names',
-  details: 'Exit code 0 when all nodes answer, otherwise 1.',
+  summary: 'measure the round-trip time to every node',
+  details:
+    'Also shows which node each one considers the commander (Raft leader). The exit code is 0 if all nodes reply, and 1 otherwise.',
   options: {},
-  examples: [['keyval ping', 'milliseconds to each node']],
+  examples: [['keyval ping', 'check that every node is reachable']],
   async run({ values }) {
     const format = formatOf(values);
     const pongs = await withClient(values, pingAll);

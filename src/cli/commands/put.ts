@@ -13,24 +13,24 @@ import { usage, type Values } from '../shared/values.ts';
 export const put: Command = {
   name: 'put',
   operands: ['KEY', 'VALUE'],
-  summary: 'store a value; print its revision',
-  details: `${valueDetails} A condition that does not hold: exit code 4, a fence: 6.`,
+  summary: 'store a value and print its revision',
+  details: `${valueDetails} The exit code is 4 if --if-absent or --if-revision is not satisfied, and 6 if the --fence token is no longer valid.`,
   options: {
     ...keyOptions,
-    ttl: valued('time to live in milliseconds, or 90s, 10m, 1h', 'until deleted'),
-    'if-absent': flag('only when the key is absent'),
-    'if-revision': valued('only when the key has this revision; 0: is absent'),
+    ttl: valued('time to live: milliseconds, or 90s, 10m, 1h', 'no expiry'),
+    'if-absent': flag('write only if the key does not exist'),
+    'if-revision': valued('write only if the key has this revision; 0 means that it must not exist'),
     ...fenceOptions,
   },
   examples: [
     ['keyval put greeting hello', 'store text'],
     ['keyval put picture - < picture.png', 'store the bytes of a file'],
-    ['keyval put seat-7 anna --if-absent --ttl 10m', 'take a seat for ten minutes'],
+    ['keyval put seat-7 anna --if-absent --ttl 10m', 'reserve a seat for ten minutes if it is free'],
     ['keyval put balance -5', 'store a negative number'],
     ['keyval put flags -- --verbose', 'store any other value that starts with a dash'],
     [
       'keyval put {job}.at 17 --fence "$KEYVAL_FENCE" --lock-key {job}',
-      'under keyval lock {job}: only while it is held',
+      'inside keyval lock {job}, write only while that lock is still held',
     ],
   ],
   async run({ operands: [operand = '', text = ''], values }) {
@@ -53,7 +53,7 @@ function conditionsOf(values: Values): PutOptions {
   const ttlMs = values.durationMs('ttl');
   const ifRevision = values.revision('if-revision');
   const ifAbsent = values.flag('if-absent');
-  if (ifAbsent && ifRevision !== undefined) throw usage('--if-absent and --if-revision contradict each other');
+  if (ifAbsent && ifRevision !== undefined) throw usage('--if-absent cannot be combined with --if-revision');
   return {
     ...(ttlMs === undefined ? {} : { ttlMs }),
     ...(ifRevision === undefined ? {} : { ifRevision }),

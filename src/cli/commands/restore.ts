@@ -23,25 +23,26 @@ const WRITE_TIMEOUT_MS = 30_000;
 export const restore: Command = {
   name: 'restore',
   operands: ['FILE'],
-  summary: 'write the keys of a backup that the cluster does not have',
-  details: `FILE is checked to its end before anything is written; - is standard input, which is checked as it comes. No key is
-overwritten, so a restore can be interrupted and run again. Keys that are there with another value are named, and the exit code is
-4 then. The time since the backup counts against TTLs: keys that have expired are counted and left out. The cluster may have any
-number of partitions.`,
+  summary: 'restore keys from a backup without overwriting existing keys',
+  details: `The entire FILE is verified before anything is written. Pass - to read standard input, which is verified as it is
+read. The cluster may have a different number of partitions than the one that was backed up.
+
+Existing keys are never overwritten, so you can interrupt a restore and run it again. Keys that exist with a different
+value are reported, and the exit code is then 4. The time since the backup counts against TTLs, and expired keys are skipped.`,
   options: {
-    under: valued('put this prefix before every key'),
-    prefix: valued('only keys of FILE that begin with this'),
-    'dry-run': flag('only check FILE and say what it holds; needs no cluster'),
+    under: valued('prepend this prefix to every restored key'),
+    prefix: valued('restore only keys that start with this prefix'),
+    'dry-run': flag('verify FILE and summarize its contents, without connecting to a cluster'),
     'accept-lower-revisions': flag("continue if the cluster's revisions cannot be raised above the backup's"),
     'keep-expired': flag('restore every key with the TTL that it had in the backup, even if it has expired since'),
-    rate: valued('at most so many keys a second'),
-    'retry-for': valued('how long to try again what a node cannot take', '1m'),
+    rate: valued('maximum number of keys per second'),
+    'retry-for': valued('how long to retry writes that fail temporarily', '1m'),
   },
   examples: [
-    ['keyval restore monday.kvb', 'into an empty cluster'],
-    ['keyval restore --under monday/ monday.kvb', 'beside the present keys'],
-    ['keyval restore --dry-run monday.kvb', 'whether the file is sound'],
-    ['set -o pipefail; gunzip -c users.kvb.gz | keyval restore -', 'from a pipe'],
+    ['keyval restore monday.kvb', 'restore all keys'],
+    ['keyval restore --under monday/ monday.kvb', 'restore under a prefix, alongside the current keys'],
+    ['keyval restore --dry-run monday.kvb', 'verify a backup file'],
+    ['set -o pipefail; gunzip -c users.kvb.gz | keyval restore -', 'restore from a pipe'],
   ],
   async run({ operands: [path = ''], values }) {
     const format = formatOf(values);
@@ -78,8 +79,8 @@ async function check(job: RestoreJob): Promise<Result> {
   if (clockProblem !== null) note(clockProblem);
   const { cluster, prefix, begunMs, version } = contents.head;
   const begun = new Date(begunMs).toISOString();
-  const held = `${countText(keys)} keys${prefix === '' ? '' : ` with prefix ${quoted(prefix)}`} of ${partitions} partitions`;
-  const text = `${job.source.name} is sound: ${held}, from cluster ${cluster} at ${begun}${expired === 0 ? '' : `; ${countText(expired)} of them expired since`}`;
+  const held = `${countText(keys)} keys${prefix === '' ? '' : ` with prefix ${quoted(prefix)}`} in ${partitions} partitions`;
+  const text = `${job.source.name} is valid: ${held}, from cluster ${cluster} at ${begun}${expired === 0 ? '' : `; ${countText(expired)} of them expired since`}`;
   return { contents, document: { cluster, begun, version, prefix, keys, expired }, text, exitCode: ExitCode.ok };
 }
 
@@ -100,11 +101,11 @@ async function write(job: RestoreJob, values: Values): Promise<Result> {
   const skipped = contents.keys - restored - same - different - expired;
   const seconds = progress.elapsedMs / 1000;
   const parts = [`restored ${countText(restored)} keys in ${seconds.toFixed(1)} s`];
-  if (same > 0) parts.push(`${countText(same)} there already`);
-  if (different > 0) parts.push(`${countText(different)} there with another value`);
-  if (expired > 0) parts.push(`${countText(expired)} expired and left out (--keep-expired restores them)`);
+  if (same > 0) parts.push(`${countText(same)} already present`);
+  if (different > 0) parts.push(`${countText(different)} present with a different value`);
+  if (expired > 0) parts.push(`${countText(expired)} expired and skipped (--keep-expired restores them)`);
   if (keptExpired > 0) parts.push(`${countText(keptExpired)} had expired and were kept`);
-  if (skipped > 0) parts.push(`${countText(skipped)} left out by --prefix`);
+  if (skipped > 0) parts.push(`${countText(skipped)} excluded by --prefix`);
   const exitCode = different === 0 ? ExitCode.ok : ExitCode.conflict;
   const document = { restored, same, different, expired, keptExpired, skipped, seconds };
   return { contents, document, text: parts.join(', '), exitCode };

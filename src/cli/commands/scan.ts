@@ -18,18 +18,18 @@ const CHUNK_LENGTH = 64 * 1024;
 export const scan: Command = {
   name: 'scan',
   operands: [],
-  summary: 'list keys and values, in no order',
+  summary: 'list keys and values in no particular order',
   details:
-    'A line is KEY, a tab, VALUE; with --keys-only KEY alone. Line ends, tabs and bytes that are no text are written as \\n, \\t, \\x1b, a backslash as \\\\.',
+    'Prints one line per key, with a tab between the key and the value. Newlines, tabs and non-printable bytes are escaped as \\n, \\t and \\x1b, and a backslash as \\\\.',
   options: {
-    prefix: valued('only keys that begin with this'),
-    'keys-only': flag('without values'),
-    limit: valued('at most this many'),
+    prefix: valued('include only keys that start with this prefix'),
+    'keys-only': flag('print only the keys'),
+    limit: valued('maximum number of keys to list'),
   },
   examples: [
-    ['keyval scan --prefix seat-', 'keys that begin alike, with their values'],
+    ['keyval scan --prefix seat-', 'list the keys with a prefix and their values'],
     ['keyval scan --keys-only | wc -l', 'count keys'],
-    ['keyval scan --output ndjson', 'one JSON document a line'],
+    ['keyval scan --output ndjson', 'print one JSON object per key'],
   ],
   async run({ values }) {
     const format = formatOf(values);

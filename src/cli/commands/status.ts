@@ -13,7 +13,7 @@ import { withClient } from '../shared/connection.ts';
 import { type Document, formatOf, printResults } from '../shared/output.ts';
 import { bytesText, fittedTable, spanText } from '../shared/table.ts';
 
-const VOLATILE = 'Keys live in memory: stopping all nodes loses them.';
+const VOLATILE = 'No durable store is configured (--store), so stopping all nodes loses the keys.';
 /**
  * Nodes with a protocol version below RECOVERY_VERSION do not send snapshots while their memory use is above this
  * fraction of `--max-memory`.
@@ -23,14 +23,14 @@ const OLDER_RELEASE_COPIES_SHARE = 0.9;
 export const status: Command = {
   name: 'status',
   operands: [],
-  summary: 'show every node: state, keys, locks, sessions, memory, partitions',
+  summary: 'show the state, keys, locks and memory use of every node',
   details:
-    'Exit code 0 when every partition takes writes, otherwise 5. KEYS counts all keys that a node holds, including those that it holds as a backup. AS PRIMARY, locks and sessions count only the partitions of which it is the primary.',
-  options: { hot: flag('show the popular keys instead: their reads a second, and who holds copies') },
+    'The exit code is 0 if every partition accepts writes, and 5 otherwise. KEYS counts all keys that a node holds, including those that it holds as a backup. AS PRIMARY, locks and sessions count only the partitions of which it is the primary.',
+  options: { hot: flag('show the hot keys instead, with their read rates and where they are cached') },
   examples: [
-    ['keyval status', 'a table for people'],
-    ['keyval status --output json', 'everything the nodes tell'],
-    ['keyval status --hot', 'the keys that are read most'],
+    ['keyval status', 'show one row per node'],
+    ['keyval status --output json', 'print everything that the nodes report'],
+    ['keyval status --hot', 'show the most frequently read keys'],
   ],
   async run({ values }) {
     const format = formatOf(values);
@@ -73,7 +73,7 @@ export function statusText(found: ClusterStatus, best: StatusAnswer | null = nul
   const { total, serving } = countPartitions(found);
   const up = upNodes(found).length;
   const count = `${found.nodes.length} ${found.nodes.length === 1 ? 'node' : 'nodes'}`;
-  const first = `cluster ${found.cluster}: ${count}, ${up} up; ${serving} of ${total} partitions take writes`;
+  const first = `cluster ${found.cluster}: ${count}, ${up} up; ${serving} of ${total} partitions accept writes`;
   const headline = `${first}${standingText(best)}`;
   const problems = found.nodes.map(problemOf).filter((line) => line !== null);
   const workers = upNodes(found).map(workersOf);
@@ -150,7 +150,9 @@ function memoryWarningsOf({ endpoint, memory, protocol }: UpNode): string[] {
   if (state === 'high') lines.push(`${uses}; writes are rejected at the limit`);
   if (state === 'full') lines.push(`${uses} and is full; delete keys or raise the limit`);
   if (protocol < RECOVERY_VERSION && share > OLDER_RELEASE_COPIES_SHARE)
-    lines.push(`${uses}; its release cannot fill a restarted node above 90 %, so delete keys before a rolling upgrade`);
+    lines.push(
+      `${uses}; above 90 % its version cannot copy data to a restarted node, so delete keys before a rolling upgrade`,
+    );
   if (partitionsWithoutMemory > 0)
     lines.push(`${endpoint} has no memory for ${partitionsWithoutMemory} of its partitions`);
   if (rejectedRequests > 0)
@@ -163,12 +165,12 @@ function memoryWarningsOf({ endpoint, memory, protocol }: UpNode): string[] {
  * timed.
  */
 function workersOf({ endpoint, workers }: UpNode): string {
-  if (workers === undefined) return `${endpoint}: of an older version, which has no worker threads`;
+  if (workers === undefined) return `${endpoint}: runs an older version without worker threads`;
   const { threads, threadsMax, tasks, failed, refused, inline, queued, queueMs, runMs } = workers;
   if (threadsMax === 0) return `${endpoint}: no worker threads; ${inline} bulk tasks on the main thread`;
-  const troubles = [failed > 0 ? `, ${failed} failed` : '', refused > 0 ? `, ${refused} refused` : ''].join('');
+  const troubles = [failed > 0 ? `, ${failed} failed` : '', refused > 0 ? `, ${refused} rejected` : ''].join('');
   if (tasks === 0 && troubles === '') {
-    return `${endpoint}: worker threads at rest, at most ${threadsMax}; ${inline} bulk tasks on the main thread`;
+    return `${endpoint}: worker threads idle, at most ${threadsMax}; ${inline} bulk tasks on the main thread`;
   }
   const counts = `${threads} of ${threadsMax} worker threads up; ${tasks} tasks${troubles}, ${inline} on the main thread`;
   if (tasks === 0) return `${endpoint}: ${counts}`;
@@ -190,7 +192,7 @@ function storeOf({ endpoint, store }: UpNode): string[] {
     mode === 'off' ? ', not in use' : `, ${mode}, lag ${lagMs} ms`,
     backupLagMs > 0 ? ` (${backupLagMs} ms as a backup)` : '',
     loading > 0 ? `; ${loading} partitions to load` : '',
-    refusedRows > 0 ? `; rows refused: ${refusedRows} (${refusedKeys.join(', ')})` : '',
+    refusedRows > 0 ? `; rows rejected: ${refusedRows} (${refusedKeys.join(', ')})` : '',
     failure === null ? '' : `; ${failure}`,
   ];
   return [parts.join('')];

@@ -28,29 +28,29 @@ export const tls: Command = {
   name: 'tls',
   operands: ['ACTION', 'FOLDER'],
   choices: { ACTION: actions },
-  summary: `make certificates for TLS: ${actions.join(', ')}`,
-  details: `tls init FOLDER: a new authority (ca.pem, ca.key), and certificates signed by it.
+  summary: `create TLS certificates: ${actions.join(', ')}`,
+  details: `tls init FOLDER: create a certificate authority (ca.pem, ca.key) and issue certificates signed by it.
 
-tls issue FOLDER: more certificates from that authority; those of the same names are renewed.
+tls issue FOLDER: issue more certificates from that authority. Existing certificates with the same names are renewed.
 
-Copy ca.pem to every node and client. Keep ca.key off the nodes.`,
+Copy ca.pem to every node and client. Do not copy ca.key to the nodes.`,
   options: {
-    nodes: valued('a certificate for each of these hosts, as in --peers, with commas'),
-    also: valued("further hosts in each node's certificate: a load balancer, the name of --join dns:"),
-    clients: valued('a client certificate for each of these users, with commas'),
-    days: valued('how long the certificates are valid', `${DAYS}`),
+    nodes: valued('comma-separated hosts to issue node certificates for, as in --peers'),
+    also: valued('extra host names for every node certificate, such as a load balancer or the NAME in --join dns:NAME'),
+    clients: valued('comma-separated users to issue client certificates for'),
+    days: valued('validity period of the certificates in days', `${DAYS}`),
   },
   examples: [
-    ['keyval tls init certs --nodes 10.0.0.1,10.0.0.2,10.0.0.3', 'for a cluster of three'],
-    ['keyval tls issue certs --nodes 10.0.0.4 --clients alice', 'one more node, and a user'],
+    ['keyval tls init certs --nodes 10.0.0.1,10.0.0.2,10.0.0.3', 'create a CA and certificates for three nodes'],
+    ['keyval tls issue certs --nodes 10.0.0.4 --clients alice', 'issue certificates for another node and a user'],
   ],
   async run({ operands: [action = '', folder = ''], values }) {
-    if (!actions.includes(action)) throw usage(`unknown action '${action}'; there are ${actions.join(', ')}`);
+    if (!actions.includes(action)) throw usage(`unknown action '${action}'; expected one of ${actions.join(', ')}`);
     const format = formatOf(values);
     const [nodes, also, clients] = [hostsOf(values, 'nodes'), hostsOf(values, 'also'), clientsOf(values)];
     const days = values.whole('days', 1, AUTHORITY_DAYS) ?? DAYS;
     if (nodes.length + clients.length === 0)
-      throw usage('say whom certificates are for: --nodes HOSTS, --clients USERS');
+      throw usage('no certificates requested; pass --nodes HOSTS, --clients USERS or both');
     const authority = action === 'init' ? CertificateAuthority.create(folder) : CertificateAuthority.open(folder);
     const lines = [
       { for: 'authority', cert: authority.cert, key: authority.key },
@@ -70,14 +70,14 @@ function issueNode(authority: CertificateAuthority, host: string, also: readonly
   const now = authority.hostsOf(host);
   const dropped = before.filter((name) => !now.includes(name));
   if (dropped.length > 0)
-    note(`${issued.cert} is no longer for ${dropped.join(',')}; to keep that, issue it again with --also`);
+    note(`${issued.cert} no longer covers ${dropped.join(',')}; to include these hosts, issue it again with --also`);
   return issued;
 }
 
 function warnOfExpiry({ expiry }: CertificateAuthority, days: number): void {
   if (expiry === undefined || expiry.getTime() >= Date.now() + days * DAY_MS) return;
   note(
-    `the authority is valid until ${expiry.toISOString().slice(0, 10)}, and its certificates no longer; keyval tls init makes a new one`,
+    `the certificate authority expires on ${expiry.toISOString().slice(0, 10)}, and its certificates stop working then; create a new one with keyval tls init`,
   );
 }
 
@@ -87,7 +87,7 @@ function hostsOf(values: Values, option: string): string[] {
     const wildcard = /^\*\.[^:]+$/.test(text) ? '*.' : '';
     const address = parseAddress(text.slice(wildcard.length));
     if (address === null)
-      throw usage(`--${option}: '${text}' is no host; write a name, *.example.com or an IP address`);
+      throw usage(`--${option}: '${text}' is not a valid host; expected a host name, *.example.com or an IP address`);
     if (wildcard !== '' && (!WILDCARD_DOMAIN.test(address.host) || /^[\d.]+$/.test(address.host))) {
       throw usage(
         `--${option}: no TLS client matches '${text}'; a wildcard needs a domain of two or more labels (letters, digits and hyphens), such as *.keyval.default.svc`,
@@ -102,5 +102,5 @@ function clientsOf(values: Values): string[] {
   const names = values.list('clients') ?? [];
   const wrong = names.find((name) => !CLIENT_FORM.test(name));
   if (wrong === undefined) return [...new Set(names)];
-  throw usage(`--clients: a name is 1 to 64 letters, digits, dots, dashes, underscores or @, not '${wrong}'`);
+  throw usage(`--clients: a name must be 1 to 64 letters, digits, dots, dashes, underscores or @, got '${wrong}'`);
 }

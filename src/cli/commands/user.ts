@@ -14,12 +14,12 @@ import { actions } from '../user/actions.ts';
 const names: readonly string[] = actions.map(({ name }) => name);
 
 const options: OptionTable = {
-  users: valued('the users file', 'KEYVAL_USERS', 'files'),
-  read: valued("add: prefixes of the keys that it may read, with commas; '*' for all"),
-  write: valued('add: of the keys that it may write'),
-  lock: valued('add: of the keys that it may lock'),
-  admin: valued("add: of the locks that it may break; '*' also changes the cluster"),
-  certificate: valued('add: it logs in by client certificates of this name'),
+  users: valued('path of the users file', 'KEYVAL_USERS', 'files'),
+  read: valued("(add) comma-separated prefixes of the keys that the user may read; '*' for all keys"),
+  write: valued('(add) prefixes of the keys that the user may write'),
+  lock: valued('(add) prefixes of the keys that the user may lock'),
+  admin: valued("(add) prefixes of the locks that the user may break; '*' also allows cluster administration"),
+  certificate: valued('(add) let the user log in with a client certificate that has this common name'),
 };
 
 export const user: Command = {
@@ -30,24 +30,24 @@ export const user: Command = {
   // likely a password.
   takesMore: true,
   choices: { ACTION: names },
-  summary: `edit a file of users and their rights: ${names.join(', ')}`,
+  summary: `manage users and their permissions: ${names.join(', ')}`,
   details: [
     ...actions.map(({ synopsis, summary }) => `user ${synopsis}: ${summary}.`),
-    'The password is asked for at a terminal, or read from standard input or --password-file. Nodes read the file again by themselves; copy it to each of them.',
+    'The password is prompted for on a terminal, or read from standard input or --password-file. This command edits a local file, so copy it to every node afterwards. Nodes reload the file automatically.',
   ].join('\n\n'),
   options,
   examples: [
-    ['keyval user add shop --users users.json --read shop/', 'a user that reads the keys below shop/'],
-    ['keyval user ls --users users.json', 'who may do what'],
+    ['keyval user add shop --users users.json --read shop/', 'add a user who may read the keys that start with shop/'],
+    ['keyval user ls --users users.json', 'list the users and their permissions'],
   ],
   async run({ operands: [word = 'ls', name = '', ...more], values }) {
     const action = chosenAction({ name: 'user', actions, options }, word, name, values);
-    if (more.length > 0) throw usage('unexpected argument behind NAME; a password comes on standard input');
+    if (more.length > 0) throw usage('unexpected argument after NAME; pass the password on standard input');
     if (action.takesOperand && !USER_NAME_FORM.test(name)) {
-      throw usage(`NAME is ${USER_NAME_RULE}; write: keyval user ${action.synopsis}`);
+      throw usage(`NAME must be ${USER_NAME_RULE}; usage: keyval user ${action.synopsis}`);
     }
     const path = values.text('users') ?? process.env.KEYVAL_USERS;
-    if (!path) throw usage('--users missing; name the file that the nodes are given');
+    if (!path) throw usage('missing --users; pass the path of the users file that the nodes read');
     await action.run({ file: { option: '--users', path }, name, values, format: formatOf(values) });
     return ExitCode.ok;
   },

@@ -9,7 +9,7 @@ export function zshScript(programs: readonly CompletedProgram[]): string {
   const names = programs.map(({ name }) => name);
   return [
     `#compdef ${names.join(' ')}`,
-    '# Completion for zsh; in ~/.zshrc, behind compinit:  source <(keyval completion zsh)',
+    '# Completion for zsh; in ~/.zshrc, after compinit:  source <(keyval completion zsh)',
     ...programs.map(programScript),
     `_keyval() {
   case $service in

@@ -51,14 +51,14 @@ const plain = {
 } as const;
 
 export function text(rule: string, form: RegExp): Kind {
-  const message = ` is ${rule}, not %`;
+  const message = ` must be ${rule}, got %`;
   const schema = v.pipe(v.string(message), v.regex(form, message));
   return { ...plain, rule, schema, jsonSchema: { type: 'string', pattern: form.source } };
 }
 
 /** The path of a file. */
 export function path(): Kind {
-  const message = ' is the path of a file, not %';
+  const message = ' must be a file path, got %';
   const schema = v.pipe(v.string(message), v.minLength(1, message));
   const jsonSchema = { type: 'string', minLength: 1 };
   return { ...plain, isPath: true, completes: 'files', rule: '', schema, jsonSchema };
@@ -66,7 +66,7 @@ export function path(): Kind {
 
 /** The path of a directory, or a word that means none. */
 export function directory(noPath: string): Kind {
-  const message = ` is the path of a directory, or ${noPath}, not %`;
+  const message = ` must be a directory path or ${noPath}, got %`;
   const schema = v.pipe(v.string(message), v.minLength(1, message));
   const jsonSchema = { type: 'string', minLength: 1 };
   return { ...plain, isPath: true, noPath, completes: 'files', rule: `a path, or ${noPath}`, schema, jsonSchema };
@@ -92,7 +92,7 @@ export function storeUrl(): Kind {
 }
 
 const ADDRESS_RULE = 'host, host:port or [v6]:port';
-const addressSchema = addressesOf(': % is no address; write host, host:port or [v6]:port');
+const addressSchema = addressesOf(': % is not a valid address; expected host, host:port or [v6]:port');
 
 function addressesOf(message: string): v.GenericSchema<unknown, string> {
   return v.pipe(
@@ -110,7 +110,7 @@ export function address(): Kind {
 
 /** A list, or text with commas. */
 export function addresses(): Kind {
-  return listOf(`${ADDRESS_RULE}, with commas`, addressSchema);
+  return listOf(`comma-separated ${ADDRESS_RULE}`, addressSchema);
 }
 
 /** The same of all that leads to nodes. */
@@ -120,12 +120,12 @@ export function joinSources(): Kind {
     v.string(message),
     v.check((found) => parseJoinSource(found) !== null, message),
   );
-  return listOf(`${JOIN_RULE}, with commas`, entry);
+  return listOf(`comma-separated ${JOIN_RULE}`, entry);
 }
 
 /** The same of texts that somebody else judges. */
 export function list(rule: string): Kind {
-  const message = ' has an entry that is no text, or empty: %';
+  const message = ' must contain only non-empty strings, got %';
   return listOf(rule, v.pipe(v.string(message), v.minLength(1, message)));
 }
 
@@ -134,7 +134,11 @@ function listOf(rule: string, entry: v.GenericSchema<unknown, string>): Kind {
     ...plain,
     isList: true,
     rule,
-    schema: v.pipe(v.unknown(), v.transform(entriesOf), v.array(entry, ' is a list, or text with commas, not %')),
+    schema: v.pipe(
+      v.unknown(),
+      v.transform(entriesOf),
+      v.array(entry, ' must be an array or a comma-separated string, got %'),
+    ),
     jsonSchema: { type: ['array', 'string'], items: { type: 'string', minLength: 1 }, minLength: 1 },
   };
 }
@@ -145,7 +149,7 @@ function entriesOf(found: unknown): unknown {
 
 export function whole(least: number, most: number): Kind {
   const rule = `${least} to ${most}`;
-  return number(`whole number from ${rule}`, rule, (found) => found >= least && found <= most, {
+  return number(`an integer from ${rule}`, rule, (found) => found >= least && found <= most, {
     type: 'integer',
     minimum: least,
     maximum: most,
@@ -155,11 +159,11 @@ export function whole(least: number, most: number): Kind {
 export function powerOfTwo(most: number): Kind {
   const powers = Array.from({ length: Math.log2(most) + 1 }, (_, power) => 2 ** power);
   const rule = `power of two from 1 to ${most}`;
-  return number(rule, rule, (found) => powers.includes(found), { enum: powers });
+  return number(`a ${rule}`, rule, (found) => powers.includes(found), { enum: powers });
 }
 
 function number(words: string, rule: string, allows: (found: number) => boolean, jsonSchema: JsonSchema): Kind {
-  const message = ` is a ${words}, not %`;
+  const message = ` must be ${words}, got %`;
   return {
     ...plain,
     rule,
@@ -175,7 +179,7 @@ function number(words: string, rule: string, allows: (found: number) => boolean,
 /** Bytes: a number, or text with a unit. */
 export function size(): Kind {
   return quantity({
-    words: 'number of bytes (or 512K, 64M, 1.5G)',
+    words: 'a size in bytes (such as 512K, 64M or 1.5G)',
     rule: 'bytes, or 512K, 64M, 1.5G',
     read: bytesOf,
     least: 0,
@@ -186,7 +190,7 @@ export function size(): Kind {
 /** Milliseconds: a number, or text with a unit. */
 export function time(least: number): Kind {
   return quantity({
-    words: `time in milliseconds (or 1.5s, 10m, 1h), ${least} or more`,
+    words: `a duration of at least ${least} ms (such as 250ms, 1.5s, 10m or 1h)`,
     rule: 'milliseconds, or 1.5s, 10m, 1h',
     read: durationMsOf,
     least,
@@ -204,7 +208,7 @@ interface Quantity {
 }
 
 function quantity({ words, rule, read, least, units }: Quantity): Kind {
-  const message = ` is a ${words}, not %`;
+  const message = ` must be ${words}, got %`;
   const amount = (found: unknown): number => {
     const count = typeof found === 'string' ? read(found) : found;
     return Number.isSafeInteger(count) && (count as number) >= least ? (count as number) : Number.NaN;
@@ -232,7 +236,7 @@ export function choice(choices: readonly string[]): Kind {
     ...plain,
     completes: choices,
     rule,
-    schema: v.picklist(choices, ` is ${rule}, not %`),
+    schema: v.picklist(choices, ` must be one of ${rule}, got %`),
     jsonSchema: { enum: choices },
   };
 }
@@ -244,7 +248,7 @@ export function onOff(): Kind {
     isFlag: true,
     rule: 'true or false',
     ofText: (found) => ({ 1: true, true: true, 0: false, false: false })[found] ?? found,
-    schema: v.boolean(' is true or false, not %'),
+    schema: v.boolean(' must be true or false, got %'),
     jsonSchema: { type: 'boolean' },
   };
 }

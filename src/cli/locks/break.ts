@@ -9,14 +9,13 @@ import { usage, type Values } from '../shared/values.ts';
 import { holdersText } from './show.ts';
 import { holderName, lockDocument, lossDocument, lossText } from './text.ts';
 
-const WARNING =
-  'The holder is told, and may go on working until it has heard of it: only its writes with a fence are refused at once.';
+const WARNING = 'The holder may keep working until it is notified. Only its fenced writes are rejected immediately.';
 
 export const breakAction: Action = {
   name: 'break',
   synopsis: 'break KEY [--token TOKEN] [--yes]',
   summary:
-    'take the lock away from its holders, or from the one with that token; without --yes only says from whom; exit code 3 when nobody holds it, 6 when nobody does under that token',
+    'forcibly release a lock from all its holders, or only from the holder with TOKEN. Without --yes, only show who would lose it. The exit code is 3 if the lock is not held, and 6 if it is not held with that token',
   options: ['token', 'yes', 'base64-key'],
   takesOperand: true,
   check(values) {
@@ -34,7 +33,7 @@ export const breakAction: Action = {
     }
     const lock = await lockNow(client, key, operand);
     const meant = token === undefined ? lock : onlyUnder(lock, token);
-    const trial = `${holdersText(meant)}\n\n${WARNING}\nNothing was done. To take the lock away, add --yes.`;
+    const trial = `${holdersText(meant)}\n\n${WARNING}\nNothing was changed. To break the lock, add --yes.`;
     await printReport(format, { ...keyField(key), lock: lockDocument(meant), broken: null }, trial);
     return ExitCode.ok;
   },
@@ -44,13 +43,13 @@ type Client = Parameters<Action['run']>[0]['client'];
 
 async function lockNow(client: Client, key: Parameters<typeof keyField>[0], operand: string): Promise<LockInfo> {
   const { lock } = await client.admin().lock(key);
-  if (lock === null) throw new KeyvalError('KV_NOT_FOUND', `nobody holds the lock of ${quoted(operand)}`);
+  if (lock === null) throw new KeyvalError('KV_NOT_FOUND', `the lock on ${quoted(operand)} is not held`);
   return lock;
 }
 
 function onlyUnder(lock: LockInfo, token: bigint): LockInfo {
   const holders = lock.holders.filter((holder) => holder.token === token);
-  if (holders.length === 0) throw new KeyvalError('KV_NOT_HELD', `nobody holds the lock under token ${token}`);
+  if (holders.length === 0) throw new KeyvalError('KV_NOT_HELD', `the lock is not held with token ${token}`);
   return { ...lock, holders, holderCount: holders.length };
 }
 
@@ -58,7 +57,7 @@ function tokenOf(values: Values): bigint | undefined {
   const text = values.text('token');
   if (text === undefined) return undefined;
   if (/^\d{1,20}$/.test(text)) return BigInt(text);
-  throw usage(`--token is a fencing token, digits as \`keyval locks ls\` prints them, not '${text}'`);
+  throw usage(`--token must be a fencing token as printed by \`keyval locks ls\`, got '${text}'`);
 }
 
 function brokenDocument({ key, broken, lock }: BrokenLock, nowMs: number): Document {
@@ -72,13 +71,13 @@ function brokenDocument({ key, broken, lock }: BrokenLock, nowMs: number): Docum
 export function brokenText({ broken, lock }: BrokenLock, operand: string, nowMs: number): string {
   const what =
     broken.length === 0
-      ? [`${quoted(operand)} was let go of before it could be taken away`]
+      ? [`${quoted(operand)} was released before it could be broken`]
       : [...broken.map((loss) => lossText(loss, nowMs)), WARNING];
   return [...what, nextText(lock)].join('\n');
 }
 
 function nextText(lock: LockInfo | null): string {
-  if (lock === null) return 'Nobody holds it now.';
+  if (lock === null) return 'The lock is now free.';
   const { holders, holderCount } = lock;
   const names = holders.map((holder) => `${holderName(holder)} (${holder.mode}, token ${holder.token})`);
   const more = holderCount - holders.length;

@@ -18,12 +18,12 @@ export const graphAction: Action = {
   name: 'graph',
   synopsis: 'graph [--dot]',
   summary:
-    'who waits for whom, with cycles marked; --dot prints it for Graphviz; exit code 1 if the graph is incomplete or a node does not reply',
+    'show the wait-for graph and mark its cycles (possible deadlocks). The exit code is 1 if the graph is incomplete or a node does not reply',
   options: ['dot'],
   takesOperand: false,
   check(values) {
     if (values.flag('dot') && values.isGiven('output') && formatOf(values) !== 'table')
-      throw usage('--dot is for Graphviz: it does not go with --output');
+      throw usage('--dot cannot be combined with --output json or ndjson');
   },
   async run({ client, values, format }) {
     const startMs = systemClock.monotonicMs();
@@ -88,7 +88,7 @@ const YIELDING = ['CYCLE', 'HELD', 'WANTED'];
 
 export function graphText(graph: WaitGraph, isComplete = true): string {
   if (graph.waits.length === 0)
-    return isComplete ? 'nobody waits for a lock' : 'no waits were found, but the graph is incomplete';
+    return isComplete ? 'no client is waiting for a lock' : 'no waits were found, but the graph is incomplete';
   const rows = graph.waits.map((wait) => {
     const { from, to, key, wanted, held, waitedMs } = wait;
     const cycle = cycleOf(graph, wait);
@@ -98,7 +98,7 @@ export function graphText(graph: WaitGraph, isComplete = true): string {
       ownerText(to),
       shortened(key),
       wanted,
-      held ?? '(ahead in line)',
+      held ?? '(ahead in queue)',
       timeText(waitedMs),
       mark,
     ];
@@ -116,7 +116,7 @@ function cycleText(cycle: readonly Wait[], graph: WaitGraph): string {
   const steps = cycle.map(({ from, key }) => `${ownerText(from)} → ${shortened(key)}`);
   const last = ownerText((cycle[0] as Wait).from);
   const doubt = doubtOf(cycle, graph);
-  return `${[...steps, last].join(' → ')}${doubt === null ? '' : ` (perhaps: ${doubt})`}`;
+  return `${[...steps, last].join(' → ')}${doubt === null ? '' : ` (unconfirmed: ${doubt})`}`;
 }
 
 /** Formats the wait-for graph in the Graphviz DOT language (https://graphviz.org/doc/info/lang.html). */

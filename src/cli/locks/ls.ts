@@ -21,7 +21,7 @@ export const lsAction: Action = {
   name: 'ls',
   synopsis: 'ls [--prefix P] [--limit N]',
   summary:
-    'the locks that are held, those that most wait for first, then those held longest; exit code 1 when some nodes or partitions do not answer',
+    'list the held locks, sorted by number of waiters and then by time held. The exit code is 1 if some nodes or partitions do not reply',
   options: ['prefix', 'limit'],
   takesOperand: false,
   check(values) {

@@ -25,7 +25,7 @@ export const showAction: Action = {
   name: 'show',
   synopsis: 'show KEY',
   summary:
-    'everything of one lock: who holds it, who waits in which order, how it was lost; exit code 3 when nobody holds it',
+    'show the holders of a lock, its queue of waiters, and how previous holders lost it. The exit code is 3 if the lock is not held',
   options: ['base64-key'],
   takesOperand: true,
   async run({ client, values, format, operand }) {
@@ -39,7 +39,7 @@ export const showAction: Action = {
 export const whyAction: Action = {
   name: 'why',
   synopsis: 'why KEY',
-  summary: 'why the lock was lost last, and by whom, newest first; exit code 3 when nothing is known',
+  summary: 'show which holders recently lost the lock and why, newest first. The exit code is 3 if no loss is recorded',
   options: ['base64-key'],
   takesOperand: true,
   async run({ client, values, format, operand }) {
@@ -66,7 +66,7 @@ function stateDocument({ key, partition, lock, losses, lossesKnownMs }: LockStat
 export function showText(state: LockState, nowMs: number): string {
   const { lock } = state;
   const head = `lock ${keyText(nameOf(state))}, partition ${state.partition}`;
-  const paragraphs = lock === null ? [`${head}: nobody holds it`] : [head, holdersText(lock), waitersText(lock)];
+  const paragraphs = lock === null ? [`${head}: not held`] : [head, holdersText(lock), waitersText(lock)];
   const losses = state.losses.length === 0 ? '' : `LOST BEFORE\n${whyText(state, nowMs)}`;
   return [...paragraphs, losses].filter((paragraph) => paragraph !== '').join('\n\n');
 }
@@ -120,11 +120,11 @@ function holderRow(holder: LockHolder): string[] {
 const WAITER_HEADINGS = ['', 'WAITS', 'MODE', 'FOR', 'HOLDS TOKEN', 'FLOW', 'FROM', 'SESSION', 'LABEL'];
 
 function waitersText({ waiters, waiterCount }: LockInfo): string {
-  if (waiterCount === 0) return 'nobody waits';
+  if (waiterCount === 0) return 'no waiters';
   const more = waiterCount - waiters.length;
   return [
     fittedTable([WAITER_HEADINGS, ...waiters.map(waiterRow)], YIELDING),
-    ...(more > 0 ? [`and ${more} more: ${waiterCount} in all`] : []),
+    ...(more > 0 ? [`and ${more} more (${waiterCount} in total)`] : []),
   ].join('\n');
 }
 
@@ -143,7 +143,7 @@ function waiterRow({ name, mode, waitedMs, holds, flow, from, session, label }: 
 }
 
 export function whyText(state: LockState, nowMs: number): string {
-  const known = `every loss in partition ${state.partition} is known for the last ${timeText(state.lossesKnownMs)}`;
-  if (state.losses.length === 0) return `nothing is known of a loss of ${keyText(nameOf(state))}; ${known}`;
+  const known = `the loss history of partition ${state.partition} covers the last ${timeText(state.lossesKnownMs)}`;
+  if (state.losses.length === 0) return `no loss is recorded for ${keyText(nameOf(state))}; ${known}`;
   return [...state.losses.map((loss) => lossText(loss, nowMs)), `(${known})`].join('\n');
 }

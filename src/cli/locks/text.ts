@@ -86,7 +86,7 @@ export function lossText(loss: PastLoss, nowMs: number): string {
   const { lostMs, name, mode, token, label, heldMs } = loss;
   const what = `${mode}, token ${token}${label === '' ? '' : `, ${shownText(label)}`}, held ${timeText(heldMs)}`;
   const who =
-    loss.cause === 'delay-ended' ? `nobody held it any more (${what})` : `${shownText(name)} lost it (${what})`;
+    loss.cause === 'delay-ended' ? `the holder was already lost (${what})` : `${shownText(name)} lost it (${what})`;
   return `${timeText(lostMs)} ago, ${momentOf(loss, nowMs)}: ${who}: ${reasonOf(loss)}`;
 }
 
@@ -94,11 +94,11 @@ function reasonOf({ cause, by, delayMs }: PastLoss): string {
   const whose = by === '' ? 'an operator' : shownText(by);
   switch (cause) {
     case 'expired':
-      return `its session was not heard of for a lease${delayMs > 0 ? `; the key stayed locked for ${timeText(delayMs)}` : ''}`;
+      return `its session lease expired${delayMs > 0 ? `; the key stayed locked for ${timeText(delayMs)}` : ''}`;
     case 'closed':
       return 'its session was closed while it held the lock';
     case 'given-back':
-      return 'the lease had run out at the client before a renewal was acknowledged, and it gave the lock back';
+      return 'the lease expired on the client before a renewal was acknowledged, so the client released the lock';
     case 'broken':
       return `broken by ${whose}`;
     case 'delay-ended':
@@ -116,13 +116,13 @@ export function missingLines({ silentPartitions, errors }: LockList): string[] {
   if (silentPartitions === 0 && errors.length === 0) return [];
   const verdict =
     silentPartitions === 0
-      ? 'the list is complete all the same: every partition has answered'
-      : `the list is not complete: ${counted(silentPartitions, 'partition')} had no primary that answers`;
+      ? 'the list is still complete, because every partition replied'
+      : `the list is incomplete: ${counted(silentPartitions, 'partition')} had no reachable primary`;
   return [...errorLines({ errors }), verdict];
 }
 
 export function errorLines({ errors }: Pick<LockList, 'errors'>): string[] {
-  return errors.map(({ endpoint, error }) => `${endpoint} does not answer: ${error.code}: ${error.message}`);
+  return errors.map(({ endpoint, error }) => `${endpoint} does not reply: ${error.code}: ${error.message}`);
 }
 
 export function missingDocument({ silentPartitions, truncated, matching, errors }: LockList): Document {

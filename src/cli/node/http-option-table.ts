@@ -8,17 +8,17 @@ export const httpOptionTable: readonly NodeOption[] = [
     name: 'http-hosts',
     field: 'httpHosts',
     environment: 'KEYVAL_HTTP_HOSTS',
-    kind: list('host names, with commas'),
+    kind: list('comma-separated host names'),
     standard: null,
-    describe: 'further names under which plain HTTP is answered',
+    describe: 'additional names to accept in the Host header of plain HTTP requests',
   },
   {
     name: 'http-origins',
     field: 'httpOrigins',
     environment: 'KEYVAL_HTTP_ORIGINS',
-    kind: list('like https://app.example.com, with commas'),
+    kind: list('comma-separated, such as https://app.example.com'),
     standard: null,
-    describe: 'origins whose pages may use HTTP from a browser',
+    describe: 'origins whose web pages may access the node from a browser',
   },
   {
     name: 'http-prefix-delete',
@@ -26,6 +26,7 @@ export const httpOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_HTTP_PREFIX_DELETE',
     kind: choice(prefixDeleteModes),
     standard: 'path',
-    describe: 'whether a trailing slash deletes a prefix, or only ?all and ?prefix=',
+    describe:
+      'whether an HTTP DELETE with a trailing slash deletes a prefix (path) or also needs ?all or ?prefix= (explicit)',
   },
 ];

@@ -13,16 +13,25 @@ import { type RawValues, usage, Values } from '../shared/values.ts';
 import { type NodeConfiguration, nodeConfiguration } from './node-configuration.ts';
 import { NODE_FILE_VARIABLE, NODE_PROGRAM, nodeCommandOptions, nodeOptionTable } from './node-option-table.ts';
 
-const EPILOGUE = `Options come before the environment, the environment before the file.
+const EPILOGUE = `Command-line options override environment variables, which override the configuration file.
 Environment: ${[...variablesOf(nodeOptionTable), NODE_FILE_VARIABLE].join(', ')}.
-The log goes to standard output, one JSON object a line. GET /livez and /readyz on the port tell how the node is.
-SIGTERM and SIGINT hand over what the node is primary of, finish what is in flight and stop it; a second signal
-ends it at once.
-Exit codes: 0 stopped, 1 error (the address is in use, the state directory is damaged, writes did not reach the
-store), 2 usage (the directory is held by another process, or cannot be written), 70 uncaught error, 128 + n ended
-at once by signal n.
-Keys live in memory: stopping all nodes loses them. With --store they come back; a stop may take 30 s more.
-Writes that do not reach the store in that time go to a rescue file, which the next start applies.`;
+
+Keys are held in memory. Without --store, stopping all nodes loses them. With --store, they are reloaded at
+the next start. A shutdown then waits up to 30 s for pending writes to reach the store, and saves any that
+remain in a rescue file, which the next start applies.
+
+The node logs to standard output, one JSON object per line. GET /livez and GET /readyz on the node's port
+are its liveness and readiness checks.
+
+On SIGTERM or SIGINT, the node transfers its primaries to other nodes, finishes the requests in flight and
+exits. A second signal ends it immediately.
+
+Exit codes:
+  0        clean shutdown
+  1        error: the address is in use, the state directory is damaged, or writes did not reach the store
+  2        invalid configuration, or the state directory is locked by another process or is not writable
+  70       uncaught error
+  128 + n  ended immediately by signal n`;
 
 /**
  * Returns the options with which to start the node. If the command line requests something else, such as `--help` or
@@ -49,11 +58,14 @@ export async function nodeCommandLine(
 }
 
 const EXAMPLES: readonly (readonly [line: string, what: string])[] = [
-  [NODE_PROGRAM, `a cluster of one on 127.0.0.1:${DEFAULT_PORT}`],
-  [`${NODE_PROGRAM} --peers 10.0.0.1,10.0.0.2,10.0.0.3 --secret-file secret`, 'the same line on three machines'],
-  [`${NODE_PROGRAM} --peers 127.0.0.1,127.0.0.2 --listen 127.0.0.2`, 'one of two nodes on one machine'],
-  [`${NODE_PROGRAM} --port 7000 --data none`, 'for a test: nothing is written'],
-  [`${NODE_PROGRAM} --config /etc/keyval/node.json --check-config`, 'is the file in order?'],
+  [NODE_PROGRAM, `start a single-node cluster on 127.0.0.1:${DEFAULT_PORT}`],
+  [
+    `${NODE_PROGRAM} --peers 10.0.0.1,10.0.0.2,10.0.0.3 --secret-file secret`,
+    'start a three-node cluster by running this command on each machine',
+  ],
+  [`${NODE_PROGRAM} --peers 127.0.0.1,127.0.0.2 --listen 127.0.0.2`, 'start one of two nodes on the same machine'],
+  [`${NODE_PROGRAM} --port 7000 --data none`, 'start a node for tests that writes nothing to disk'],
+  [`${NODE_PROGRAM} --config /etc/keyval/node.json --check-config`, 'validate a configuration file'],
 ];
 
 async function parse(args: readonly string[]): Promise<RawValues> {
@@ -83,12 +95,12 @@ function jsonText(document: unknown): string {
  */
 function checked({ problems, warnings, summary }: NodeConfiguration): Promise<number> {
   for (const warning of warnings) printErrorLine(`${NODE_PROGRAM}: warning: ${warning}`);
-  if (problems.length === 0) return printed(`the configuration is in order: ${summary}\n`);
+  if (problems.length === 0) return printed(`the configuration is valid: ${summary}\n`);
   for (const problem of problems) reportFailure(NODE_PROGRAM, usage(problem));
   return Promise.resolve(ExitCode.usage);
 }
 
 function withCount([first = '', ...more]: readonly string[]): string {
   if (more.length === 0) return first;
-  return `${first} (and ${more.length} more ${more.length === 1 ? 'mistake' : 'mistakes'}; --check-config lists all)`;
+  return `${first} (and ${more.length} more ${more.length === 1 ? 'error' : 'errors'}; --check-config lists them all)`;
 }

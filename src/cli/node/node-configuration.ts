@@ -128,7 +128,7 @@ function tooLittleMemory(found: FoundByName): readonly string[] {
   const one = found.get('max-memory');
   const bytes = one?.value;
   if (one === undefined || typeof bytes !== 'number' || bytes === 0 || bytes >= MEMORY_BYTES_MIN) return [];
-  return [`${placeText(one)} is 0 for no limit, or at least 16M, not ${bytes}`];
+  return [`${placeText(one)} must be at least 16M, or 0 for no limit, got ${bytes}`];
 }
 
 interface Whole {
@@ -206,10 +206,10 @@ function withDerived(
 function summaryOf({ settings, listen, store }: CheckedNodeOptions, found: FoundByName): string {
   const { cluster, members, secret } = settings;
   const named = members.length === 1 ? 'one node' : `${members.length} nodes`;
-  const count = members.length === 0 ? 'nodes that --join finds' : named;
-  const guarded = secret === null ? 'no secret' : `the secret of ${found.get('secret-file')?.value}`;
+  const count = members.length === 0 ? 'nodes discovered through --join' : named;
+  const guarded = secret === null ? 'no secret' : `secret from ${found.get('secret-file')?.value}`;
   const stored = store === null ? '' : `, store ${storeName(store.place)} (${settings.storeMode})`;
-  return `cluster ${cluster}, ${count}, this one listens on ${formatAddress(listen)}, ${guarded}${stored}`;
+  return `cluster ${cluster}, ${count}, this node listens on ${formatAddress(listen)}, ${guarded}${stored}`;
 }
 
 function messageOf(error: unknown): string {

@@ -77,8 +77,8 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_PEERS',
     kind: addresses(),
     standard: [],
-    standardText: 'a cluster of one',
-    describe: 'all nodes of the cluster, this one included',
+    standardText: 'a single-node cluster',
+    describe: 'addresses of all nodes in the cluster, including this one',
   },
   {
     name: 'join',
@@ -86,8 +86,8 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_JOIN',
     kind: joinSources(),
     standard: [],
-    standardText: 'it looks nowhere',
-    describe: 'where to look for a cluster to join, and for members that are missing',
+    standardText: 'no discovery',
+    describe: 'where to discover a cluster to join and to find missing members',
   },
   {
     name: 'expect',
@@ -95,8 +95,9 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_EXPECT',
     kind: whole(EXPECT_MIN, MEMBERS_MAX),
     standard: null,
-    standardText: 'a cluster is joined, none founded',
-    describe: 'so many nodes that find each other by join, and no cluster, found one',
+    standardText: 'only join an existing cluster',
+    describe:
+      'bootstrap a cluster once this many nodes have discovered each other through --join and found no existing cluster',
   },
   {
     name: 'dns-servers',
@@ -104,8 +105,8 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_DNS_SERVERS',
     kind: addresses(),
     standard: [],
-    standardText: "the system's",
-    describe: 'name servers that know the names of join, by their IP addresses',
+    standardText: 'the system resolver',
+    describe: 'IP addresses of the DNS servers that resolve the names in --join',
   },
   {
     name: 'listen',
@@ -113,8 +114,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_LISTEN',
     kind: address(),
     standard: null,
-    standardText:
-      "the only one of the peers that is this machine's; with join alone the machine's address; else 127.0.0.1",
+    standardText: "this machine's entry in --peers; with only --join, the machine's address; otherwise 127.0.0.1",
     describe: 'address to listen on',
   },
   {
@@ -123,8 +123,8 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_ADVERTISE',
     kind: address(),
     standard: null,
-    standardText: 'as listen',
-    describe: 'address by which the other nodes know this one',
+    standardText: 'same as --listen',
+    describe: 'address that other nodes use to reach this node',
   },
   {
     name: 'port',
@@ -132,7 +132,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_PORT_NUMBER',
     kind: whole(0, PORT_MAX),
     standard: DEFAULT_PORT,
-    describe: 'port of all addresses that name none',
+    describe: 'default port for addresses that do not specify one',
   },
   {
     name: 'replicas',
@@ -140,7 +140,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_REPLICAS',
     kind: whole(1, REPLICAS_MAX),
     standard: DEFAULT_REPLICAS,
-    describe: 'copies of each key, at most one per node',
+    describe: 'number of copies of each key, at most one per node',
   },
   {
     name: 'min',
@@ -148,8 +148,8 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_MIN',
     kind: whole(1, REPLICAS_MAX),
     standard: null,
-    standardText: '2 from three nodes with keys on, else 1',
-    describe: 'least copies that must hold a write',
+    standardText: '2 with three or more data nodes, otherwise 1',
+    describe: 'minimum number of in-sync replicas that must hold a write',
   },
   {
     name: 'partitions',
@@ -158,7 +158,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     kind: powerOfTwo(SLOTS),
     standard: null,
     standardText: '32 with up to four peers, 64 with up to eight, and so on',
-    describe: 'parts that the keys are divided into, fixed for the life of the cluster',
+    describe: 'number of partitions (shards), which cannot be changed after the cluster is created',
   },
   {
     name: 'data',
@@ -166,8 +166,8 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_DATA',
     kind: directory(NO_DATA),
     standard: null,
-    standardText: './keyval-data/HOST-PORT; with port 0 none',
-    describe: 'where the node keeps its identity and its votes; the keys live in memory',
+    standardText: './keyval-data/HOST-PORT, or none with --port 0',
+    describe: "state directory for the node's identity and Raft state; keys are persisted only with --store",
   },
   {
     name: 'store',
@@ -175,7 +175,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_STORE',
     kind: storeUrl(),
     standard: null,
-    describe: 'where keys are stored so that they outlive all nodes',
+    describe: 'durable store that preserves the keys when all nodes stop',
   },
   {
     name: 'store-mode',
@@ -184,7 +184,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     kind: choice(storeModes),
     standard: null,
     standardText: 'behind',
-    describe: 'whether a write is stored after its answer, or before it',
+    describe: 'whether a write reaches the store after it is acknowledged (behind) or before (through)',
   },
   {
     name: 'store-adopt',
@@ -192,7 +192,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_STORE_ADOPT',
     kind: text(CLUSTER_ID_RULE, CLUSTER_ID_FORM),
     standard: null,
-    describe: 'take over the store, and the keys, of a cluster that is gone for good',
+    describe: 'take over the store and the keys of a cluster that no longer exists',
   },
   {
     name: 'new',
@@ -200,8 +200,8 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_NEW',
     kind: onOff(),
     standard: null,
-    standardText: 'off; on for a node that is alone and keeps nothing',
-    describe: 'there was no such cluster before: found it, and grant locks, at once',
+    standardText: 'off; on for a single node without a state directory',
+    describe: 'declare that this cluster has never run before, so that it bootstraps and grants locks without waiting',
   },
   {
     name: 'on-loss',
@@ -209,8 +209,9 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_ON_LOSS',
     kind: choice(lossPolicies),
     standard: null,
-    standardText: 'load with a store; else stop, in a cluster of one empty',
-    describe: 'when every copy of a key is gone, wait for an operator, begin anew and empty, or load from the store',
+    standardText: 'load with --store; otherwise stop, or empty for a single node',
+    describe:
+      'what to do when a partition loses all replicas (wait for an operator, restart it empty, or load it from the store)',
   },
   {
     name: 'replace-after',
@@ -219,7 +220,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     kind: time(1),
     standard: null,
     standardText: '1m',
-    describe: 'how long a node may be away before others take over what it kept, from 1s',
+    describe: 'how long a node may be down before its replicas are rebuilt on other nodes, at least 1s',
   },
   {
     name: 'reads',
@@ -227,7 +228,8 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_READS',
     kind: choice(readModes),
     standard: 'lease',
-    describe: 'how reads are confirmed that do not say it: by a round to the others, or by a lease',
+    describe:
+      'default read mode, in which the primary confirms each read with its backups (strict) or relies on its lease (lease)',
   },
   {
     name: 'zone',
@@ -235,7 +237,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_ZONE',
     kind: text(ZONE_RULE, ZONE_FORM),
     standard: null,
-    describe: 'place of the node, so that copies of a key lie in different ones',
+    describe: 'availability zone of this node, used to spread the replicas of a key across zones',
   },
   {
     name: 'witness',
@@ -243,7 +245,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_WITNESS',
     kind: onOff(),
     standard: false,
-    describe: 'vote only, keep no keys',
+    describe: 'run as a witness, which votes in elections but stores no keys',
   },
   {
     name: 'max-lease',
@@ -252,7 +254,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     kind: time(1),
     standard: DEFAULT_MAX_LEASE_MS,
     standardText: '60s',
-    describe: 'longest lease of a lock, 1s to 60s',
+    describe: 'longest lock lease that a client may request, 1s to 60s',
   },
   {
     name: 'deadlock-period',
@@ -261,7 +263,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     kind: time(0),
     standard: DEFAULT_DEADLOCK_PERIOD_MS,
     standardText: '1s',
-    describe: 'how often deadlocks are looked for, 0 for never',
+    describe: 'interval between deadlock checks, or 0 to disable them',
   },
   {
     name: 'deadlock-after',
@@ -270,7 +272,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     kind: time(0),
     standard: DEFAULT_DEADLOCK_AFTER_MS,
     standardText: '500ms',
-    describe: 'how long a wait for a lock must have lasted to be part of a deadlock',
+    describe: 'how long a lock request must have waited before deadlock detection considers it',
   },
   {
     name: 'hot-reads',
@@ -278,7 +280,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_HOT_READS',
     kind: whole(0, HOT_READS_MAX),
     standard: usualHotSettings.hotReads,
-    describe: 'reads a second above which a key is popular, 0 for never',
+    describe: 'reads per second above which a key is hot and is cached on other nodes, or 0 to disable',
   },
   {
     name: 'hot-copy',
@@ -287,7 +289,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     kind: time(0),
     standard: usualHotSettings.hotCopyMs,
     standardText: '1s',
-    describe: 'how old a cached read may be, 50ms to 60s, 0 for no copies',
+    describe: 'maximum age of a cached copy of a hot key, 50ms to 60s, or 0 to disable caching',
   },
   {
     name: 'max-memory',
@@ -295,8 +297,8 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_MAX_MEMORY',
     kind: size(),
     standard: null,
-    standardText: "half of the machine's, or of the container's",
-    describe: 'memory for keys and all around them, 0 for no limit',
+    standardText: "half of the machine's or container's memory",
+    describe: 'memory limit for keys, values and their overhead, or 0 for no limit',
   },
   {
     name: 'max-connections',
@@ -304,7 +306,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_MAX_CONNECTIONS',
     kind: whole(1, CONNECTIONS_MAX),
     standard: DEFAULT_CONNECTIONS_MAX,
-    describe: 'clients at a time; each may have two connections',
+    describe: 'maximum number of clients, each of which may open two connections',
   },
   {
     name: 'worker-threads',
@@ -312,8 +314,8 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_WORKER_THREADS',
     kind: whole(0, WORKER_THREADS_MAX),
     standard: null,
-    standardText: 'none with one or two processors, else one less than there are, at most 4',
-    describe: 'threads for imports, exports and digests, 0 for none',
+    standardText: '0 with one or two CPUs, otherwise the CPU count minus 1, at most 4',
+    describe: 'number of worker threads for imports, exports and digests',
   },
   {
     name: 'cluster',
@@ -331,7 +333,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_GOSSIP',
     kind: choice(gossipModes),
     standard: 'on',
-    describe: 'gossip for kv.vine, by UDP and TCP or by TCP alone',
+    describe: 'gossip transport for kv.vine, either UDP and TCP (on) or TCP only (tcp)',
   },
   {
     name: 'secret-file',
@@ -365,7 +367,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_INSECURE',
     kind: onOff(),
     standard: false,
-    describe: 'listen beyond this machine without a secret',
+    describe: 'allow listening on a non-loopback address without a secret',
   },
   {
     name: 'log-level',
@@ -373,7 +375,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     environment: 'KEYVAL_LOG_LEVEL',
     kind: choice(logLevels),
     standard: 'info',
-    describe: 'the least that is logged',
+    describe: 'minimum severity to log',
   },
 ];
 
@@ -382,8 +384,8 @@ export const nodeOptionTable: readonly NodeOption[] = [
  */
 export const nodeCommandOptions: OptionTable = {
   ...yargsOptions(nodeOptionTable),
-  config: valued('file with options: a JSON object with their names as members', undefined, 'files'),
-  'print-config': flag('print the configuration and where each value came from; start nothing'),
-  'check-config': flag('check the configuration and list all mistakes; start nothing'),
-  'config-schema': flag('print the JSON Schema of the file; start nothing'),
+  config: valued('JSON configuration file, keyed by option name', undefined, 'files'),
+  'print-config': flag('print the effective configuration with the source of each value, then exit'),
+  'check-config': flag('validate the configuration and list all errors, then exit'),
+  'config-schema': flag('print the JSON Schema of the configuration file, then exit'),
 };

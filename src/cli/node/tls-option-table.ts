@@ -14,7 +14,7 @@ export const tlsOptionTable: readonly (ConfigOption & { field: keyof NodeTlsOpti
     environment: 'KEYVAL_TLS_CERT',
     kind: path(),
     standard: null,
-    describe: "PEM file with this node's certificate; turns TLS on",
+    describe: "PEM file with this node's certificate; enables TLS",
   },
   {
     name: 'tls-key',
@@ -22,7 +22,7 @@ export const tlsOptionTable: readonly (ConfigOption & { field: keyof NodeTlsOpti
     environment: 'KEYVAL_TLS_KEY',
     kind: path(),
     standard: null,
-    describe: 'PEM file with the private key of that certificate',
+    describe: 'PEM file with the private key for --tls-cert',
   },
   {
     name: 'tls-ca',
@@ -30,8 +30,8 @@ export const tlsOptionTable: readonly (ConfigOption & { field: keyof NodeTlsOpti
     environment: 'KEYVAL_TLS_CA',
     kind: path(),
     standard: null,
-    standardText: 'the public ones for nodes, none for clients',
-    describe: 'PEM file with the authorities that sign nodes and clients',
+    standardText: 'the public CAs for nodes, none for clients',
+    describe: 'PEM file with the CA certificates for verifying nodes and clients',
   },
   {
     name: 'tls',
@@ -39,8 +39,8 @@ export const tlsOptionTable: readonly (ConfigOption & { field: keyof NodeTlsOpti
     environment: 'KEYVAL_TLS',
     kind: choice(tlsModes),
     standard: null,
-    standardText: 'require, with a certificate',
-    describe: 'whether clients and other nodes must speak TLS',
+    standardText: 'require if --tls-cert is set',
+    describe: 'whether clients and other nodes must use TLS',
   },
 ];
 

@@ -11,7 +11,7 @@ export const usersOption: NodeOption = {
   environment: 'KEYVAL_USERS',
   kind: path(),
   standard: null,
-  describe: 'file with users and their rights, read again when it changes; needs a secret',
+  describe: 'file with users and their permissions, reloaded when it changes; requires a secret',
 };
 
 export function usersProblems(file: string | undefined): readonly string[] {

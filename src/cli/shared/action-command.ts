@@ -29,9 +29,9 @@ export function chosenAction<A extends ActionWords>(
 ): A {
   const action = actionOf(command, name);
   if (operand !== '' && !action.takesOperand)
-    throw usage(`unexpected argument '${operand}'; write: keyval ${command.name} ${action.synopsis}`);
+    throw usage(`unexpected argument '${operand}'; usage: keyval ${command.name} ${action.synopsis}`);
   if (second !== '' && !action.takesSecond)
-    throw usage(`unexpected argument '${second}'; write: keyval ${command.name} ${action.synopsis}`);
+    throw usage(`unexpected argument '${second}'; usage: keyval ${command.name} ${action.synopsis}`);
   checkOptions(command, action, values);
   action.check?.(values, operand, second);
   return action;
@@ -42,7 +42,9 @@ function actionOf<A extends ActionWords>({ actions }: ActionCommand<A>, name: st
   if (action !== undefined) return action;
   const names = actions.map((one) => one.name);
   const near = nearest(name, names);
-  throw usage(`unknown action '${name}'; ${near === null ? `there are ${names.join(', ')}` : `did you mean ${near}?`}`);
+  throw usage(
+    `unknown action '${name}'; ${near === null ? `expected one of ${names.join(', ')}` : `did you mean ${near}?`}`,
+  );
 }
 
 /**
@@ -52,5 +54,5 @@ function checkOptions({ name, actions, options }: ActionCommand, action: ActionW
   const foreign = Object.keys(options).find((option) => values.isGiven(option) && !action.options.includes(option));
   if (foreign === undefined) return;
   const owner = actions.find((one) => one.options.includes(foreign));
-  throw usage(`--${foreign} belongs to ${name} ${owner?.name}, not to ${name} ${action.name}`);
+  throw usage(`--${foreign} applies to ${name} ${owner?.name}, not to ${name} ${action.name}`);
 }

@@ -11,8 +11,8 @@ import { type RawValues, usage, Values } from './values.ts';
 
 export const sharedOptions: OptionTable = {
   ...yargsOptions(clientOptionTable),
-  config: valued('file with these options: a JSON object with their names as members', undefined, 'files'),
-  'print-config': flag('print these options and where each came from; do nothing else'),
+  config: valued('JSON configuration file for the shared options, keyed by option name', undefined, 'files'),
+  'print-config': flag('print the shared options with the source of each value, then exit'),
 };
 
 export interface ClientConfiguration {

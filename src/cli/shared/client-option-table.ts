@@ -19,9 +19,9 @@ export const clientOptionTable: readonly ConfigOption[] = [
   {
     name: 'endpoints',
     environment: 'KEYVAL_ENDPOINTS',
-    kind: list('host, host:port, [v6]:port or ws[s]://host/path, with commas'),
+    kind: list('comma-separated host, host:port, [v6]:port or ws[s]://host/path'),
     standard: [DEFAULT_ENDPOINT],
-    describe: 'nodes to ask',
+    describe: 'nodes to connect to',
   },
   {
     name: 'cluster',
@@ -35,7 +35,7 @@ export const clientOptionTable: readonly ConfigOption[] = [
     environment: 'KEYVAL_SECRET_FILE',
     kind: path(),
     standard: null,
-    describe: 'file with the secret of the cluster',
+    describe: 'file that contains the cluster secret',
   },
   {
     name: 'direct-routing',
@@ -43,7 +43,7 @@ export const clientOptionTable: readonly ConfigOption[] = [
     kind: choice(['on', 'off']),
     standard: null,
     standardText: 'on',
-    describe: 'off: dial only --endpoints, and let those nodes relay to the others',
+    describe: 'connect directly to every node; if off, the nodes in --endpoints relay all requests',
   },
   ...clientTlsOptions,
   ...userOptions,
@@ -51,8 +51,8 @@ export const clientOptionTable: readonly ConfigOption[] = [
     name: 'timeout',
     kind: time(1),
     standard: null,
-    standardText: '2000 and 5000',
-    describe: 'time for the connection and for each request',
+    standardText: '2s to connect, 5s per request',
+    describe: 'timeout for connecting and for each request',
   },
-  { name: 'output', kind: choice(formats), standard: 'table', describe: 'form of what is printed' },
+  { name: 'output', kind: choice(formats), standard: 'table', describe: 'output format' },
 ];

@@ -15,10 +15,10 @@ export const clientTlsOptions: readonly ConfigOption[] = [
   file(
     'tls-ca',
     'KEYVAL_TLS_CA',
-    'PEM file with the authorities that sign the nodes; turns TLS on, as keyvals:// does',
+    'PEM file with the CA certificates for verifying nodes; enables TLS, as keyvals:// does',
   ),
   file('tls-cert', 'KEYVAL_TLS_CLIENT_CERT', 'PEM file with a client certificate'),
-  file('tls-key', 'KEYVAL_TLS_CLIENT_KEY', 'PEM file with its private key'),
+  file('tls-key', 'KEYVAL_TLS_CLIENT_KEY', 'PEM file with the private key of the client certificate'),
 ];
 
 export function tlsOptionOf(values: Values): Pick<ConnectOptions, 'tls'> {

@@ -91,7 +91,8 @@ export function explainMistake(
 
 function unknownOptionText(name: string, args: readonly string[], options: readonly string[]): string {
   const isLong = args.some((arg) => arg === `--${name}` || arg.startsWith(`--${name}=`));
-  if (!isLong) return `unknown option -${name}; options are written --name, and behind -- everything is taken as it is`;
+  if (!isLong)
+    return `unknown option -${name}; options have the form --name; put -- before an argument that starts with a dash`;
   if (formats.some((format) => format === name)) return `unknown option --${name}; did you mean --output ${name}?`;
   const near = nearest(name, options);
   return `unknown option --${name}${near === null ? '' : `; did you mean --${near}?`}`;

@@ -62,10 +62,10 @@ export function invocationOf(
 ): Invocation {
   const operands = command.takesCommand ? found : [...found, ...(rest ?? [])];
   const missing = command.operands.slice(operands.length, requiredOperands(command));
-  if (missing.length > 0) throw usage(`${missing.join(' and ')} missing; write: keyval ${synopsis(command)}`);
+  if (missing.length > 0) throw usage(`missing ${missing.join(' and ')}; usage: keyval ${synopsis(command)}`);
   const surplus = operands[command.operands.length];
   if (surplus !== undefined && !command.takesMore)
-    throw usage(`unexpected argument '${withoutSecret(surplus)}'; write: keyval ${synopsis(command)}`);
+    throw usage(`unexpected argument '${withoutSecret(surplus)}'; usage: keyval ${synopsis(command)}`);
   const invocation = { operands, command: command.takesCommand ? (rest ?? []) : [], values };
   checkEncoding(command, invocation);
   return invocation;

@@ -10,8 +10,10 @@ import { literalKey } from './key.ts';
 import { usage, type Values } from './values.ts';
 
 export const fenceOptions: OptionTable = {
-  fence: valued('only while the lock is held under this token, which keyval lock passes on in KEYVAL_FENCE'),
-  'lock-key': valued('with --fence: the key of that lock', 'KEY'),
+  fence: valued(
+    'write only while the lock is held with this fencing token, which keyval lock provides in KEYVAL_FENCE',
+  ),
+  'lock-key': valued('key of the lock that --fence refers to', 'KEY'),
 };
 
 /**
@@ -21,7 +23,7 @@ export const fenceOptions: OptionTable = {
 export function fenceOf(key: Key, values: Values): { readonly fence?: Fence } {
   const token = tokenOf(values.text('fence'));
   const lockKey = values.text('lock-key');
-  if (token === undefined && lockKey !== undefined) throw usage('--lock-key says whose token --fence is: give both');
+  if (token === undefined && lockKey !== undefined) throw usage('--lock-key requires --fence');
   return token === undefined ? {} : { fence: { key: lockKey === undefined ? key : literalKey(lockKey), token } };
 }
 

@@ -6,7 +6,7 @@ import { bytesField, type Document } from './output.ts';
 import { encodeLosslessly } from './raw-bytes.ts';
 import { usage, type Values } from './values.ts';
 
-export const keyOptions: OptionTable = { 'base64-key': flag('KEY is base64, as scan prints keys that are no text') };
+export const keyOptions: OptionTable = { 'base64-key': flag('decode KEY from base64, for binary keys') };
 
 /**
  * Converts the KEY operand to a key, decoding it if `--base64-key` is set.
@@ -17,7 +17,7 @@ export function keyOf(operand: string, values: Values): Key {
   if (!values.flag('base64-key')) return literalKey(operand);
   const bytes = Buffer.from(operand, 'base64');
   if (bytes.toString('base64').replace(/=+$/, '') === operand.replace(/=+$/, '')) return new Uint8Array(bytes);
-  throw usage(`KEY is not base64: '${operand}'`);
+  throw usage(`KEY is not valid base64: '${operand}'`);
 }
 
 /**

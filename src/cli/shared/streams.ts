@@ -65,7 +65,7 @@ export function printRaw(data: string | Uint8Array): Promise<void> {
 
 function unwritable(error: NodeJS.ErrnoException): Error {
   if (error.code === 'EPIPE' || error.code === 'ERR_STREAM_DESTROYED') return new ReaderGone();
-  return new KeyvalError('KV_CLOSED', `standard output cannot be written: ${error.message}`, { cause: error });
+  return new KeyvalError('KV_CLOSED', `cannot write to standard output: ${error.message}`, { cause: error });
 }
 
 /**
@@ -90,7 +90,8 @@ export async function readInput(bytesMax: number): Promise<Uint8Array> {
   for await (const chunk of process.stdin) {
     chunks.push(chunk as Buffer);
     length += (chunk as Buffer).length;
-    if (length > bytesMax) throw new KeyvalError('KV_TOO_LARGE', `standard input has more than ${bytesMax} bytes`);
+    if (length > bytesMax)
+      throw new KeyvalError('KV_TOO_LARGE', `standard input exceeds the limit of ${bytesMax} bytes`);
   }
   return Buffer.concat(chunks);
 }

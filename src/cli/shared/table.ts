@@ -36,7 +36,7 @@ export function fittedTable(
     text = table(kept);
     gone.push(heading);
   }
-  return gone.length === 0 ? text : `${text}\n(too narrow for ${gone.join(', ')}: \`--output json\` has all)`;
+  return gone.length === 0 ? text : `${text}\n(terminal too narrow for ${gone.join(', ')}; see \`--output json\`)`;
 }
 
 function widthOf(text: string): number {

@@ -27,7 +27,7 @@ export const userOptions: readonly ConfigOption[] = [
     environment: 'KEYVAL_PASSWORD_FILE',
     kind: path(),
     standard: null,
-    describe: `file with the password of the user; without it ${PASSWORD_VARIABLE} is the password`,
+    describe: `file that contains the user's password; overrides ${PASSWORD_VARIABLE}`,
   },
 ];
 
@@ -54,6 +54,6 @@ export async function readPasswordFile(file: string): Promise<string> {
  */
 export function passwordIn(bytes: Uint8Array): string {
   const password = new TextDecoder().decode(bareSecret(bytes));
-  if (/[\ufffd\n]/.test(password)) throw usage('a password is one line of text in UTF-8');
+  if (/[\ufffd\n]/.test(password)) throw usage('the password must be a single line of UTF-8 text');
   return password;
 }

@@ -4,7 +4,7 @@ import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { encodeLosslessly } from './raw-bytes.ts';
 import { readInput } from './streams.ts';
 
-export const valueDetails = 'VALUE is stored byte for byte; - reads it from standard input.';
+export const valueDetails = 'VALUE is stored byte for byte. Pass - to read it from standard input.';
 
 /**
  * Returns the exact bytes of the operand, or of standard input if the operand is `-`.

@@ -52,7 +52,7 @@ export class Values {
     const text = this.text(name);
     if (text === undefined) return undefined;
     const choice = choices.find((one) => one === text);
-    if (choice === undefined) throw usage(`--${name} is ${choices.join(', ')}, not '${text}'`);
+    if (choice === undefined) throw usage(`--${name} must be one of ${choices.join(', ')}, got '${text}'`);
     return choice;
   }
 
@@ -62,8 +62,8 @@ export class Values {
     if (text === undefined) return undefined;
     const number = /^\d+$/.test(text) ? Number(text) : Number.NaN;
     if (number >= least && number <= most) return number;
-    const range = most === Number.MAX_SAFE_INTEGER ? `, ${least} or more` : ` from ${least} to ${most}`;
-    throw usage(`--${name} is a whole number${range}, not '${text}'`);
+    const range = most === Number.MAX_SAFE_INTEGER ? ` of at least ${least}` : ` from ${least} to ${most}`;
+    throw usage(`--${name} must be an integer${range}, got '${text}'`);
   }
 
   /** Parses an option as a bigint with an optional sign. */
@@ -71,7 +71,7 @@ export class Values {
     const text = this.text(name);
     if (text === undefined) return undefined;
     if (/^[+-]?\d+$/.test(text)) return BigInt(text.replace('+', ''));
-    throw usage(`--${name} is a whole number, not '${text}'`);
+    throw usage(`--${name} must be an integer, got '${text}'`);
   }
 
   /** Parses an option as a key revision in decimal digits. */
@@ -89,8 +89,8 @@ export class Values {
     if (text === undefined) return undefined;
     const found = durationMsOf(text);
     if (found !== null && found >= least && found <= most) return found;
-    const range = most === Number.MAX_SAFE_INTEGER ? `${least} or more` : `${least} to ${most}`;
-    throw usage(`--${name} is a time in milliseconds (or 1.5s, 10m, 1h), ${range}, not '${text}'`);
+    const range = most === Number.MAX_SAFE_INTEGER ? `of at least ${least} ms` : `from ${least} to ${most} ms`;
+    throw usage(`--${name} must be a duration ${range} (such as 250ms, 1.5s, 10m or 1h), got '${text}'`);
   }
 
   /** Parses a size such as `1048576`, `1024K` or `1.5G` and returns bytes. The suffixes are powers of 1024. */
@@ -99,7 +99,7 @@ export class Values {
     if (text === undefined) return undefined;
     const found = bytesOf(text);
     if (found !== null) return found;
-    throw usage(`--${name} is a number of bytes (or 512K, 64M, 1.5G), not '${text}'`);
+    throw usage(`--${name} must be a size in bytes (such as 512K, 64M or 1.5G), got '${text}'`);
   }
 
   #last(name: string): unknown {
@@ -112,7 +112,7 @@ export class Values {
 export function revisionOf(what: string, text: string): bigint {
   if (/^\d{1,20}$/.test(text)) return BigInt(text);
   throw usage(
-    `${what} is a revision, digits as \`get --output json\` prints them, or 0 for an absent key, not '${text}'`,
+    `${what} must be a revision as printed by \`get --output json\`, or 0 for a key that does not exist, got '${text}'`,
   );
 }
 

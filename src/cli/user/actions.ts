@@ -26,7 +26,7 @@ export interface UserAction extends ActionWords {
 const add: UserAction = {
   name: 'add',
   synopsis: 'add NAME',
-  summary: 'a new user with a password, or with --certificate, and the rights that are named',
+  summary: 'add a user with the given permissions, who logs in with a password or with --certificate',
   options: ['users', 'certificate', ...RIGHTS],
   takesOperand: true,
   async run(job) {
@@ -40,17 +40,17 @@ const add: UserAction = {
     };
     await change(job, 'added', (users) => {
       if (!users.some((user) => user.name === name)) return [...users, { name, ...login, ...grants }];
-      const text = `${file.path} has the user '${name}' already; edit its rights there, or use keyval user passwd`;
+      const text = `${file.path} already contains the user '${name}'; edit the permissions in the file, or use keyval user passwd`;
       throw new KeyvalError('KV_CONFLICT', text);
     });
-    if (Object.keys(grants).length === 0) note(`user '${name}' has no rights; grant them in ${file.path}`);
+    if (Object.keys(grants).length === 0) note(`user '${name}' has no permissions; grant them in ${file.path}`);
   },
 };
 
 const passwd: UserAction = {
   name: 'passwd',
   synopsis: 'passwd NAME',
-  summary: "another password; the user's connections are closed",
+  summary: "change a user's password, which closes the user's connections",
   options: ['users'],
   takesOperand: true,
   async run(job) {
@@ -66,7 +66,7 @@ const passwd: UserAction = {
 const rm: UserAction = {
   name: 'rm',
   synopsis: 'rm NAME',
-  summary: 'remove a user; its connections are closed',
+  summary: "remove a user, which closes the user's connections",
   options: ['users'],
   takesOperand: true,
   run: (job) => change(job, 'removed', (users) => users.toSpliced(indexIn(users, job), 1)),
@@ -75,7 +75,7 @@ const rm: UserAction = {
 const ls: UserAction = {
   name: 'ls',
   synopsis: 'ls',
-  summary: 'check the file, and list users and rights',
+  summary: 'validate the file and list the users with their permissions',
   options: ['users'],
   takesOperand: false,
   run({ file, format }) {
@@ -101,7 +101,7 @@ function rowOf(user: UserEntry): string[] {
 function grantsOf(values: Values): Grants {
   const granted = RIGHTS.filter((right) => values.isGiven(right)).map((right) => {
     const prefixes = values.list(right) ?? [];
-    if (prefixes.includes('')) throw usage(`--${right} has an empty prefix; for all keys write --${right} '*'`);
+    if (prefixes.includes('')) throw usage(`--${right} has an empty prefix; for all keys, use --${right} '*'`);
     return [right, prefixes.map((prefix) => prefix.replace(/\*$/, ''))];
   });
   return Object.fromEntries(granted);
@@ -125,7 +125,7 @@ async function change(
   await editFile(file, (before) => {
     const { seed = randomUUID(), users }: UsersDocument = before ? parseUsers(before, file.path) : { users: [] };
     const after = fileText({ seed, users: edit(users) }, file);
-    parseUsers(after, `${file.path} as it would be`);
+    parseUsers(after, `${file.path} after this change`);
     return after;
   });
   await printResult(format, { user: name, done }, `user '${name}' ${done}`);

@@ -14,7 +14,7 @@ import { usage, type Values } from '../shared/values.ts';
  */
 export async function newPasswordHash(values: Values): Promise<string> {
   const password = await newPassword(values);
-  if (password === '') throw usage('the password is empty; give it on standard input or with --password-file');
+  if (password === '') throw usage('the password is empty; pass it on standard input or with --password-file');
   const salt = new Uint8Array(SALT_BYTES);
   systemRandom.fill(salt);
   return formatHash(await hashPassword(systemCrypto, mustBePassword(password), salt));
@@ -35,11 +35,11 @@ async function typedTwice(): Promise<string> {
     process.stderr.write(prompt);
     const { done, value } = await lines.next();
     process.stderr.write('\n');
-    if (done) throw usage('no password was typed; nothing is changed');
+    if (done) throw usage('no password was entered; nothing was changed');
     return value;
   };
   const password = await ask('Password: ');
-  if (password !== (await ask('Again: '))) throw usage('the two passwords differ; nothing is changed');
+  if (password !== (await ask('Again: '))) throw usage('the passwords do not match; nothing was changed');
   if (password.includes('\ufffd')) throw usage('the password is not valid UTF-8; set the terminal to UTF-8');
   return password;
 }

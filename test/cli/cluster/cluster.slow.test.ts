@@ -59,7 +59,7 @@ test.serial('as processes: status, what is amiss with it, and a transfer', async
   t.deepEqual([transfer.code, transfer.stderr], [5, '']);
   t.deepEqual(transfer.stdout.trimEnd().split('\n'), [
     `moved 6 partitions: 4 to ${second}, 2 to ${third}`,
-    'partition 5: nobody else who is up holds all of it',
+    'partition 5: no other in-sync replica is up',
     'partition 6: partition 6 cannot be handed over now: another is under way',
   ]);
 });
@@ -72,7 +72,7 @@ test('status without a commander says what to do, and promises nothing', async (
     'answer' in view ? { ...view, answer: { ...view.answer, node: { ...view.answer.node, commander: '' } } } : view,
   );
   const text = statusText(leaderless);
-  t.regex(text, /\nno commander: .*keyval cluster recover\nas it was when there was one:\nvoters /);
+  t.regex(text, /\nno commander: .*keyval cluster recover if they are permanently lost\nlast known state:\nvoters /);
   t.notRegex(text, /can lose/);
 });
 
@@ -82,12 +82,12 @@ test('status of a cluster that is well: one page', async (t) => {
   const admin = await adminOf(t, addresses);
   const [headline, rows, rest] = statusText(await admin.views()).split('\n\n');
   t.deepEqual(headline?.split('\n'), [
-    'cluster keyval (c1u573r), founded 2023-11-14T22:13:20Z, cluster map version 1',
+    'cluster keyval (c1u573r), created 2023-11-14T22:13:20Z, cluster map version 1',
     'commander 127.0.0.1:21901',
     `voters ${addresses.join(', ')}`,
     '3 members: 3 up',
     '4 partitions: 4 ok (3 copies, min 2)',
-    'can lose 1 node and go on, 2 without losing a key',
+    'can lose 1 node and stay available, 2 without losing a key',
   ]);
   const lines = (rows ?? '').split('\n');
   t.regex(lines[0] ?? '', /^NODE +STATE +RAFT +TERM +LOG +MAP +COMMANDER +DIRECTORY$/);
@@ -109,9 +109,9 @@ test('status: what is amiss is counted and named; the node that knows of a comma
   const text = statusText(await (await adminOf(t, addresses.slice(0, 2), 3000)).views());
   t.regex(text, /\ncommander 127\.0\.0\.1:21902\n/);
   t.regex(text, /\n3 members: 2 up, 1 down\n/);
-  t.regex(text, /\n4 partitions: 2 ok, 1 short of copies, 1 without primary \(3 copies, min 2\)\n/);
+  t.regex(text, /\n4 partitions: 2 ok, 1 under-replicated, 1 without primary \(3 copies, min 2\)\n/);
   t.regex(text, /\n127\.0\.0\.3:21902 +silent +- /);
-  t.regex(text, /\n127\.0\.0\.3:21902 does not answer: KV_\w+: /);
+  t.regex(text, /\n127\.0\.0\.3:21902 does not reply: KV_\w+: /);
   t.regex(text, /\n127\.0\.0\.1:21902 is member: it waits for its copies\n/);
 });
 
@@ -142,8 +142,8 @@ test('members and partitions are tables', async (t) => {
   const gone = partitionsText(await admin.partitions({ lost: true }));
   t.regex(rowsOf(gone).join(), /^3 +lost +\d+ +\d+ +- +- +- +127\S+ 127\S+$/);
   const keepers = '127.0.0.2:21904, 127.0.0.3:21904';
-  t.true(gone.endsWith(`\npartition 3: every copy is gone since 2023-11-14T22:13:21Z; it was kept by ${keepers}`));
-  t.is(partitionsText(await admin.partitions({ of: addresses[2] })), 'no partition is like that');
+  t.true(gone.endsWith(`\npartition 3: all replicas were lost at 2023-11-14T22:13:21Z; it was hosted on ${keepers}`));
+  t.is(partitionsText(await admin.partitions({ of: addresses[2] })), 'no partitions match');
   await t.throwsAsync(admin.partitions({ of: '127.0.0.9:1' }), {
     code: 'KV_USAGE',
     message: `127.0.0.9:1 is not a member of the cluster; there are ${addresses.join(', ')}`,
@@ -172,14 +172,16 @@ test('a transfer that is not over in time is said so; one that cannot begin is a
   const all = await nodes(t, addresses, clusterMap);
   const admin = await adminOf(t, addresses);
   const outcomes = await handOver(admin, { what: { partition: 0 }, to: undefined }, 1);
-  t.deepEqual(outcomes, [{ partition: 0, from: first, to: second, moved: false, reason: 'not done in time' }]);
-  t.is(handOversText(outcomes), 'moved 0 partitions\npartition 0: not done in time');
+  t.deepEqual(outcomes, [
+    { partition: 0, from: first, to: second, moved: false, reason: 'the transfer did not finish in time' },
+  ]);
+  t.is(handOversText(outcomes), 'moved 0 partitions\npartition 0: the transfer did not finish in time');
   for (const node of all) node.handOver = (): string => 'it is leaving';
   await t.throwsAsync(handOver(admin, { what: { partition: 0 }, to: second }, 1), {
     code: 'KV_NO_QUORUM',
     message: 'partition 0 cannot be handed over now: it is leaving',
   });
-  t.is(handOversText([]), 'nothing to move: the node is primary of no partition');
+  t.is(handOversText([]), 'nothing to move: the node is not the primary of any partition');
 });
 
 test('forced recovery: the node with the longest log, on trial first', async (t) => {
@@ -227,7 +229,7 @@ test('forced recovery: the node with the longest log, on trial first', async (t)
     message: 'the cluster cannot be recovered by force: not this one',
   });
   await t.throwsAsync(admin.recover('127.0.0.9:1', true), { message: '127.0.0.9:1 is not a node of the cluster' });
-  t.throws(() => longestLog([]), { message: /^no node that answers keeps the state of a cluster/ });
+  t.throws(() => longestLog([]), { message: /^no reachable node has cluster state on disk/ });
 });
 
 test('settings: shown, changed in whatever case they are typed, and what a lower min takes away is said', async (t) => {
@@ -237,7 +239,7 @@ test('settings: shown, changed in whatever case they are typed, and what a lower
   const admin = await adminOf(t, addresses.slice(0, 1));
   const summary = async (): Promise<ClusterSummary> => bestView(await admin.views())?.cluster as ClusterSummary;
   const before = await summary();
-  t.regex(settingsText(before), /min +2 +as the number of members has it\non-loss +stop +asked for/);
+  t.regex(settingsText(before), /min +2 +derived from the number of members\non-loss +stop +set explicitly/);
   await admin.changeSettings(changeIn('MIN = 1'));
   const after = await summary();
   t.like(after.settings, { min: 1, asked: ['min', 'on-loss'] });
@@ -248,7 +250,10 @@ test('settings: shown, changed in whatever case they are typed, and what a lower
   await admin.changeSettings(changeIn('ttl-downtime=pause'));
   t.is((await summary()).settings.ttlDowntime, 'pause');
   t.regex(statusText(await admin.views()), /TTLs are paused while the cluster is down/);
-  t.regex(warningText(before, after), /^min is lower than before \(2\): a write .* gone when one node is lost\.$/);
+  t.regex(
+    warningText(before, after),
+    /^min is lower than before \(2\): an acknowledged write .* lost if one node fails\.$/,
+  );
   t.is(warningText(after, before), '');
   await t.throwsAsync(admin.changeSettings({ min: 4 }), {
     code: 'KV_USAGE',
@@ -264,7 +269,7 @@ test('status during an upgrade: who is older', async (t) => {
   const admin = await adminOf(t, addresses);
   t.regex(
     statusText(await admin.views()),
-    new RegExp(`speaks protocol version 1 until 127.0.0.2:21916 is upgraded, then ${PROTOCOL_VERSION}`),
+    new RegExp(`uses protocol version 1 until 127.0.0.2:21916 is upgraded, then ${PROTOCOL_VERSION}`),
   );
   await t.throwsAsync(admin.changeSettings({ min: 1 }), { code: 'KV_VERSION' });
 });
@@ -273,31 +278,31 @@ const mistakes: readonly (readonly [readonly string[], string])[] = [
   [['statsu'], "unknown action 'statsu'; did you mean status?"],
   [
     ['burn'],
-    "unknown action 'burn'; there are status, members, partitions, transfer, settings, remove, replace, load, recover",
+    "unknown action 'burn'; expected one of status, members, partitions, transfer, settings, remove, replace, load, recover",
   ],
-  [['status', 'x'], "unexpected argument 'x'; write: keyval cluster status"],
-  [['members', '--lost'], '--lost belongs to cluster partitions, not to cluster members'],
-  [['partitions', '--to', 'a'], '--to belongs to cluster transfer, not to cluster partitions'],
-  [['transfer', '--yes', '1'], '--yes belongs to cluster remove, not to cluster transfer'],
+  [['status', 'x'], "unexpected argument 'x'; usage: keyval cluster status"],
+  [['members', '--lost'], '--lost applies to cluster partitions, not to cluster members'],
+  [['partitions', '--to', 'a'], '--to applies to cluster transfer, not to cluster partitions'],
+  [['transfer', '--yes', '1'], '--yes applies to cluster remove, not to cluster transfer'],
   [
     ['transfer'],
-    'name a partition, or a node with --all-from ADDRESS; write: keyval cluster transfer PARTITION [--to ADDRESS]',
+    'pass either PARTITION or --all-from ADDRESS; usage: keyval cluster transfer PARTITION [--to ADDRESS]',
   ],
   [
     ['settings', 'max=2'],
-    "'max=2' changes no setting; write NAME=VALUE: min (a number from 1, or auto), on-loss (stop, empty, load or auto), replace-after (a time from 1s, or auto), primaries (together or spread), replicas (a number from 1), ttl-downtime (count or pause)",
+    "invalid setting 'max=2'; expected NAME=VALUE with one of these names: min (a positive integer or auto), on-loss (stop, empty, load or auto), replace-after (a duration of at least 1s, or auto), primaries (together or spread), replicas (a positive integer), ttl-downtime (count or pause)",
   ],
-  [['settings', 'primaries=alone'], "primaries is together or spread, not 'alone'"],
-  [['remove'], 'name the node; write: keyval cluster remove ADDRESS'],
-  [['remove', 'a:1', '--yes'], '--yes goes with --lost'],
+  [['settings', 'primaries=alone'], "primaries must be together or spread, got 'alone'"],
+  [['remove'], 'missing ADDRESS; usage: keyval cluster remove ADDRESS'],
+  [['remove', 'a:1', '--yes'], '--yes requires --lost'],
   [
     ['remove', 'a:1', 'b:1'],
-    "unexpected argument 'b:1'; write: keyval cluster remove ADDRESS [--lost [--yes]] [--keep]",
+    "unexpected argument 'b:1'; usage: keyval cluster remove ADDRESS [--lost [--yes]] [--keep]",
   ],
-  [['replace', 'a:1'], 'name both nodes; write: keyval cluster replace OLD NEW'],
-  [['settings', 'replace-after=1'], "replace-after is a time from 1s, or auto, not '1'"],
-  [['settings', 'min=none'], "min is a number from 1, or auto, not 'none'"],
-  [['transfer', 'one'], "PARTITION is a number, as `keyval cluster partitions` shows them, not 'one'"],
+  [['replace', 'a:1'], 'missing OLD or NEW; usage: keyval cluster replace OLD NEW'],
+  [['settings', 'replace-after=1'], "replace-after must be a duration of at least 1s, or auto, got '1'"],
+  [['settings', 'min=none'], "min must be a positive integer or auto, got 'none'"],
+  [['transfer', 'one'], "PARTITION must be a partition number from `keyval cluster partitions`, got 'one'"],
 ];
 for (const [args, message] of mistakes) {
   test(`a mistake asks no node: cluster ${args.join(' ')}`, async (t) => {
@@ -320,8 +325,8 @@ test.serial('keyval status: the commander, and how many nodes can be lost', asyn
   node.facts = facts;
   const { stdout } = await keyval(t, address, ['status']);
   t.deepEqual(stdout.split('\n').slice(0, 2), [
-    'cluster keyval: 1 node, 1 up; 4 of 4 partitions take writes',
-    `commander ${address}; can lose 0 nodes and go on, 0 without losing a key`,
+    'cluster keyval: 1 node, 1 up; 4 of 4 partitions accept writes',
+    `commander ${address}; can lose 0 nodes and stay available, 0 without losing a key`,
   ]);
   node.isOld = true;
   const old = await keyval(t, address, ['status', '--output', 'json']);
@@ -337,10 +342,10 @@ test('remove and replace: the cluster takes note, the command waits until the no
   t.is(begun.code, 5);
   t.regex(
     begun.stdout,
-    /^127\.0\.0\.2:21951 is being removed, also without this command: \d+ partitions have still to be copied\n$/,
+    /^127\.0\.0\.2:21951 is being removed in the background: \d+ partitions still have to be copied\n$/,
   );
   t.is(node.clusterMap?.members[1]?.drainTo, NO_MEMBER);
-  t.is((await keyval(t, first, ['cluster', 'remove', second, '--keep'])).stdout, `${second} stays\n`);
+  t.is((await keyval(t, first, ['cluster', 'remove', second, '--keep'])).stdout, `${second} stays in the cluster\n`);
   t.is(node.clusterMap?.members[1]?.drainTo, null);
   await keyval(t, first, ['cluster', 'replace', third, fourth, '--timeout', '300ms']);
   t.is(node.clusterMap?.members[2]?.drainTo, 3);
@@ -366,6 +371,6 @@ test('a member can be named without the default port and in any letter case', as
   const replace = await cluster('replace', '127.77.0.3', 'LocalHost:21958', '--timeout', '300ms');
   t.regex(replace.stdout, /^127\.77\.0\.3:6234 is being removed/);
   t.is(node.clusterMap?.members[2]?.drainTo, 3);
-  t.is((await cluster('remove', '127.77.0.3', '--keep')).stdout, '127.77.0.3:6234 stays\n');
+  t.is((await cluster('remove', '127.77.0.3', '--keep')).stdout, '127.77.0.3:6234 stays in the cluster\n');
   t.is(node.clusterMap?.members[2]?.drainTo, null);
 });

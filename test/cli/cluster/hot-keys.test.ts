@@ -7,7 +7,7 @@ test('status --hot shows a key that is lent, and get --reads cached its age', as
   const node = await readyNode(t, { hotCopyMs: 60_000 });
   const run = async (...args: string[]): Promise<string> =>
     (await keyval(t, node.address, [...args, '--timeout', '30s'])).stdout;
-  t.regex(await run('status', '--hot'), /^No key is popular/);
+  t.regex(await run('status', '--hot'), /^No hot keys/);
   await using client = await node.client({ nearCache: true, timeoutMs: 30_000 });
   await client.put('banner', 'open');
   while (node.status().hot === undefined) await client.get('banner').then(() => sleep(20));

@@ -36,8 +36,8 @@ test('whoever is down, leaving or not in sync takes nothing; what nobody can tak
   const { moves, stuck } = planTransfers(members, partitions, 'a');
   t.deepEqual(moves, [{ partition: 1, to: 'c' }]);
   t.deepEqual(stuck, [
-    { partition: 0, reason: 'nobody else who is up holds all of it' },
-    { partition: 3, reason: 'nobody else who is up holds all of it' },
+    { partition: 0, reason: 'no other in-sync replica is up' },
+    { partition: 3, reason: 'no other in-sync replica is up' },
   ]);
 });
 
@@ -46,13 +46,17 @@ test('with a node named, only there', (t) => {
   const partitions = [partition(0, 'a', ['a', 'b', 'c']), partition(1, 'a', ['a', 'b'])];
   const { moves, stuck } = planTransfers(members, partitions, 'a', 'c');
   t.deepEqual(moves, [{ partition: 0, to: 'c' }]);
-  t.deepEqual(stuck, [{ partition: 1, reason: 'c is not up, or does not hold all of it' }]);
+  t.deepEqual(stuck, [{ partition: 1, reason: 'c is down or is not an in-sync replica' }]);
 });
 
 test('addresses that are no members, and a move to where it is, are mistakes', (t) => {
   const members = [member('a', 1), member('b', 0)];
-  t.throws(() => planTransfers(members, [], 'x'), { message: 'x is not a member of the cluster; there are a, b' });
-  t.throws(() => planTransfers(members, [], 'a', 'y'), { message: 'y is not a member of the cluster; there are a, b' });
+  t.throws(() => planTransfers(members, [], 'x'), {
+    message: 'x is not a member of the cluster; the members are a, b',
+  });
+  t.throws(() => planTransfers(members, [], 'a', 'y'), {
+    message: 'y is not a member of the cluster; the members are a, b',
+  });
   t.throws(() => planTransfers(members, [], 'a', 'a'), { message: '--to is the same node as --all-from' });
 });
 

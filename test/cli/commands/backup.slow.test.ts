@@ -58,7 +58,7 @@ test.serial('all kinds of keys come back, in another number of partitions, and a
   t.is(entry?.value.length, 0);
   t.is(Math.ceil((entry?.ttlMs ?? 0) / 3_600_000), 1);
   await source.delete('key-7');
-  t.regex((await keyval(t, from.address, ['restore', file])).stdout, /^restored 1 keys in .*, 1,001 there already\n/);
+  t.regex((await keyval(t, from.address, ['restore', file])).stdout, /^restored 1 keys in .*, 1,001 already present\n/);
 });
 
 test.serial('a prefix goes to standard output; a reader that goes is a failure', async (t) => {
@@ -93,7 +93,7 @@ test.serial('S26: interrupted, or with the cluster emptied halfway, it leaves th
   const interrupted = await stoppedBackup(t, node.address, folder);
   interrupted.child.kill('SIGTERM');
   interrupted.child.kill('SIGCONT');
-  t.like(await interrupted.ended, { code: 143, stderr: 'keyval: interrupted: no backup was made\n' });
+  t.like(await interrupted.ended, { code: 143, stderr: 'keyval: interrupted; no backup was created\n' });
   const emptied = await stoppedBackup(t, node.address, folder);
   await node.close();
   await nodeFor(t, { port: PORT });

@@ -28,7 +28,7 @@ function run(t: ExecutionContext, args: readonly string[]): Promise<Ended> {
 test.serial('replicas that are the same', async (t) => {
   const { code, stdout, stderr } = await run(t, ['check']);
   t.is(stderr, '');
-  t.is(stdout, '8 partitions: 8 the same on 3 replicas with 100 keys, 0 differ, 0 could not be compared\n');
+  t.is(stdout, '8 partitions: 8 identical on 3 replicas with 100 keys, 0 differ, 0 could not be compared\n');
   t.is(code, 0);
   const document = JSON.parse((await run(t, ['check', '--output', 'json'])).stdout);
   t.like(document, { same: 8, differ: 0, unknown: 0 });
@@ -65,7 +65,7 @@ test.serial('a replica that differs is found', async (t) => {
   const { code, stdout } = await run(t, ['check']);
   t.is(applied, 3);
   t.is(code, 1);
-  t.regex(stdout, /^8 partitions: 7 the same on 3 replicas with \d+ keys, 1 differ, 0 could not be compared\n/);
+  t.regex(stdout, /^8 partitions: 7 identical on 3 replicas with \d+ keys, 1 differ, 0 could not be compared\n/);
   t.is(stdout.split('\n').filter((line) => /^\d+ +differs +127\.0\.0\.\d:26860/.test(line)).length, 3);
 });
 
@@ -73,7 +73,10 @@ test.serial('a node that is down leaves partitions that cannot be compared', asy
   await (cluster.nodes[2] as RunningNode).close();
   const { code, stdout } = await run(t, ['check']);
   t.true(code === 1 || code === 5, 'the one that differs is found or not: it may be that node that has it wrong');
-  t.regex(stdout, /^8 partitions: 0 the same on their replicas with 0 keys, [01] differ, [78] could not be compared\n/);
+  t.regex(
+    stdout,
+    /^8 partitions: 0 identical on their replicas with 0 keys, [01] differ, [78] could not be compared\n/,
+  );
   t.regex(stdout, /^[78] partitions +\d +127\.0\.0\.3:26860: KV_/m);
 });
 

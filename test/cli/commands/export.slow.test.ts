@@ -59,7 +59,7 @@ test.serial('a reader that goes leaves an export that is not complete', async (t
   gone.child.stdout?.destroy();
   const { code, stderr } = await gone.ended;
   t.is(code, 1);
-  t.regex(stderr, /^keyval: the reader of standard output has gone: \d+ of 16 partitions were written\n$/);
+  t.regex(stderr, /^keyval: standard output was closed; \d+ of 16 partitions were written\n$/);
 });
 
 test.serial('a prefix, and a file that is there already', async (t) => {
@@ -96,7 +96,7 @@ test.serial('Ctrl-C says how to go on', async (t) => {
   first.child.kill('SIGINT');
   const { code, stderr } = await first.ended;
   t.is(code, 130);
-  t.regex(stderr, /^keyval: \d+ of 16 partitions are in .* go on with: keyval export --resume .*\n$/);
+  t.regex(stderr, /^keyval: \d+ of 16 partitions are in .* continue with: keyval export --resume .*\n$/);
   const { partitions, bytes } = JSON.parse(readFileSync(`${file}.progress`, 'utf8'));
   t.true(partitions >= 2);
   t.is(readFileSync(`${file}.partial`).length, bytes);

@@ -80,7 +80,7 @@ test.serial('too many wrong lines end it; --dry-run stores nothing', async (t) =
   const stopped = await run(t, ['--max-errors', '150', '-'], { input });
   t.is(stopped.code, 1);
   t.is(stopped.stderr.split('\n').filter((line) => line.startsWith('line ')).length, 151);
-  t.regex(stopped.stderr, /more than 150 wrong lines: given up/);
+  t.regex(stopped.stderr, /aborted after more than 150 invalid lines/);
   const all = await run(t, ['--max-errors', '500', '-'], { input });
   t.regex(all.stdout, /^imported 10 rows .* 500 failed\n$/);
   t.is(new Set(all.stderr.split('\n')).size, 501);
@@ -177,7 +177,7 @@ test.serial('Ctrl-C keeps the progress and says how to go on', async (t) => {
   first.child.kill('SIGINT');
   const { code, stdout, stderr } = await first.ended;
   t.is(code, 130);
-  t.regex(stderr, /^keyval: [\d,]+ lines of .* are done, .* go on with: keyval import --resume .*rows\.ndjson\n$/);
+  t.regex(stderr, /^keyval: [\d,]+ lines of .* are done .* continue with: keyval import --resume .*rows\.ndjson\n$/);
   t.regex(stdout, /0 failed, not complete\n$/);
 });
 
@@ -194,7 +194,7 @@ test.serial('given up for wrong lines, it goes on behind the last one told, and 
   writeFileSync(file, lines.join('\n'));
   const first = await run(t, ['--max-errors', '2', file]);
   t.is(first.code, 1);
-  t.regex(first.stderr, /\nkeyval: 21 lines of .* are done, .* go on with: keyval import --resume /);
+  t.regex(first.stderr, /\nkeyval: 21 lines of .* are done .* continue with: keyval import --resume /);
   t.regex(first.stdout, / 3 failed, not complete\n$/);
   const note = JSON.parse(readFileSync(`${file}.import-progress`, 'utf8')) as WholeNote;
   t.like(note, { offset: lines.slice(0, 21).join('\n').length + 1, lines: 21, rows: 18, failed: 3 });
@@ -222,11 +222,14 @@ test.serial('a note that cannot be written is told before anything is stored, an
   writeFileSync(file, rows('unnoted', 10));
   mkdirSync(`${file}.import-progress`); // in the way, also of a user who may write everywhere
   const { code, stdout, stderr } = await run(t, [file]);
-  t.regex(stderr, /^keyval: cannot write: .*import-progress.*; the import goes on, but --resume will not know .*\n$/);
+  t.regex(
+    stderr,
+    /^keyval: cannot write: .*import-progress.*; the import continues, but its progress is not saved .*\n$/,
+  );
   t.regex(stdout, /^imported 10 rows in .* 0 failed\n$/);
   t.is(code, 0);
 });
 
 test.serial('what cannot be read is a usage error', async (t) => {
-  t.regex((await run(t, ['--resume', '-'])).stderr, /^keyval: KV_USAGE: --resume needs a file/);
+  t.regex((await run(t, ['--resume', '-'])).stderr, /^keyval: KV_USAGE: --resume needs a regular file/);
 });

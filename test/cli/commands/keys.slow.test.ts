@@ -66,7 +66,7 @@ test.serial('get --reads says how fresh the value must be; a stale one comes wit
   t.false('staleMs' in leased);
   t.deepEqual(
     await run(t, ['get', 'fresh', '--reads', 'fresh']),
-    failure(2, "KV_USAGE: --reads is strict, lease, cached, stale, not 'fresh'"),
+    failure(2, "KV_USAGE: --reads must be one of strict, lease, cached, stale, got 'fresh'"),
   );
 });
 
@@ -88,10 +88,7 @@ test.serial('L9: writes under a fence: 6 when the lock is not held under that to
     (await run(t, ['put', 'elsewhere', '1', ...held])).stderr,
     /^keyval: KV_FENCE_PARTITION: .*'\{job\}elsewhere'/,
   );
-  t.deepEqual(
-    await run(t, ['put', 'k', '1', '--lock-key', 'l']),
-    failure(2, 'KV_USAGE: --lock-key says whose token --fence is: give both'),
-  );
+  t.deepEqual(await run(t, ['put', 'k', '1', '--lock-key', 'l']), failure(2, 'KV_USAGE: --lock-key requires --fence'));
   t.regex((await run(t, ['put', 'k', '1', '--fence', 'old'])).stderr, /KV_USAGE: --fence/);
 });
 
@@ -119,16 +116,16 @@ test.serial('a key that is no text is given in base64', async (t) => {
   const key = new Uint8Array([0xff, 1]);
   await client.put(key, Buffer.from('found'));
   t.deepEqual(await run(t, ['get', '/wE=', '--base64-key']), ok('found\n'));
-  t.deepEqual(await run(t, ['get', '/w', '--base64-key']), failure(3, "KV_NOT_FOUND: there is no key '/w'"));
+  t.deepEqual(await run(t, ['get', '/w', '--base64-key']), failure(3, "KV_NOT_FOUND: key not found: '/w'"));
   t.deepEqual(
     await run(t, ['get', 'no base64', '--base64-key']),
-    failure(2, "KV_USAGE: KEY is not base64: 'no base64'"),
+    failure(2, "KV_USAGE: KEY is not valid base64: 'no base64'"),
   );
 });
 
 test.serial('absent: 3', async (t) => {
-  t.deepEqual(await run(t, ['get', 'nothing']), failure(3, "KV_NOT_FOUND: there is no key 'nothing'"));
-  t.deepEqual(await run(t, ['del', 'nothing']), failure(3, "KV_NOT_FOUND: there is no key 'nothing'"));
+  t.deepEqual(await run(t, ['get', 'nothing']), failure(3, "KV_NOT_FOUND: key not found: 'nothing'"));
+  t.deepEqual(await run(t, ['del', 'nothing']), failure(3, "KV_NOT_FOUND: key not found: 'nothing'"));
 });
 
 test.serial('get of several keys prints all that are there, in their order; 3 when some are not', async (t) => {
@@ -140,7 +137,7 @@ test.serial('get of several keys prints all that are there, in their order; 3 wh
     lines.map((line) => JSON.parse(line).value),
     ['one', 'three'],
   );
-  t.deepEqual([some.code, some.stderr], [3, "keyval: KV_NOT_FOUND: there is no key 'm2', 'm4'\n"]);
+  t.deepEqual([some.code, some.stderr], [3, "keyval: KV_NOT_FOUND: key not found: 'm2', 'm4'\n"]);
   const whole = await run(t, ['get', 'm3', 'm2', '--output', 'json']);
   t.like(JSON.parse(whole.stdout), [{ key: 'm3', value: 'three' }]);
   t.is((await run(t, ['get'])).code, 2);
@@ -149,7 +146,7 @@ test.serial('get of several keys prints all that are there, in their order; 3 wh
 test.serial('del --print: the value that a key had', async (t) => {
   await client.put('code', Buffer.from('1234'));
   t.deepEqual(await run(t, ['del', 'code', '--print']), ok('1234\n'));
-  t.deepEqual(await run(t, ['del', 'code', '--print']), failure(3, "KV_NOT_FOUND: there is no key 'code'"));
+  t.deepEqual(await run(t, ['del', 'code', '--print']), failure(3, "KV_NOT_FOUND: key not found: 'code'"));
   await client.put('code', Buffer.from('1'));
   const document = '{"key":"code","deleted":true,"value":"1"}\n';
   t.deepEqual(await run(t, ['del', 'code', '--print', '--output', 'ndjson']), ok(document));
@@ -167,7 +164,7 @@ test.serial('expire gives a key another time to live', async (t) => {
   );
   t.is((await client.getEntry('live'))?.ttlMs, null);
   t.is((await run(t, ['expire', 'live', '1s', '--if-revision', '1'])).code, 4);
-  t.deepEqual(await run(t, ['expire', 'nothing', '1s']), failure(3, "KV_NOT_FOUND: there is no key 'nothing'"));
+  t.deepEqual(await run(t, ['expire', 'nothing', '1s']), failure(3, "KV_NOT_FOUND: key not found: 'nothing'"));
   for (const ttl of ['0', 'soon', '-1']) t.is((await run(t, ['expire', 'live', '--', ttl])).code, 2, ttl);
 });
 
@@ -199,7 +196,7 @@ test.serial('cas: 0 is absent; a refusal tells the revision', async (t) => {
   const created = await run(t, ['cas', 'counter', '0', '1']);
   const revision = await revisionOf('counter');
   t.deepEqual(created, ok(`${revision}\n`));
-  const refusal = `KV_CONFLICT: the key 'counter' has revision ${revision}, it should be absent`;
+  const refusal = `KV_CONFLICT: the key 'counter' has revision ${revision}; expected it not to exist`;
   t.deepEqual(await run(t, ['cas', 'counter', '0', '2']), failure(4, refusal));
   const document = `{"key":"counter","ok":false,"revision":"${revision}"}\n`;
   t.deepEqual(await run(t, ['cas', 'counter', '0', '2', '--output', 'ndjson']), failure(4, refusal, document));
@@ -235,7 +232,7 @@ test.serial('a value too large: 2, without reading to its end', async (t) => {
   const input = Buffer.alloc(64 * 1024 * 1024 + 1);
   t.deepEqual(
     await run(t, ['put', 'large', '-'], { input }),
-    failure(2, 'KV_TOO_LARGE: standard input has more than 67108864 bytes'),
+    failure(2, 'KV_TOO_LARGE: standard input exceeds the limit of 67108864 bytes'),
   );
 });
 
@@ -256,7 +253,7 @@ test.serial('del deletes several keys and reports the absent ones', async (t) =>
   t.like(await run(t, ['del', 'd1', 'd2', 'd1']), { code: 0, stdout: 'deleted 2 keys\n', stderr: '' });
   await fill();
   const some = await run(t, ['del', 'd0', 'd1', '--output', 'json']);
-  t.like(some, { code: 3, stderr: "keyval: KV_NOT_FOUND: there is no key 'd0'\n" });
+  t.like(some, { code: 3, stderr: "keyval: KV_NOT_FOUND: key not found: 'd0'\n" });
   t.deepEqual(JSON.parse(some.stdout), [
     { key: 'd0', deleted: false },
     { key: 'd1', deleted: true },

@@ -105,8 +105,8 @@ test.serial('nothing to run, a bad option: 2', async (t) => {
     t.is(code, 2);
     t.regex(stderr, /^keyval: KV_USAGE: .*\n$/);
   }
-  t.regex((await run(t, ['k', '--', ''])).stderr, /KV_USAGE: no command: what to run is missing; write: /);
-  t.regex((await run(t, ['k', 'true'])).stderr, /unexpected argument 'true'; write: keyval lock KEY -- COMMAND…/);
+  t.regex((await run(t, ['k', '--', ''])).stderr, /KV_USAGE: missing COMMAND; usage: /);
+  t.regex((await run(t, ['k', 'true'])).stderr, /unexpected argument 'true'; usage: keyval lock KEY -- COMMAND…/);
 });
 
 test.serial('busy: 6, or --conflict-exit-code; the command does not run', async (t) => {
@@ -155,10 +155,10 @@ test.serial(
     t.regex(said, /cannot end the job while keyval is stopped .* overlap with the next holder.* KEYVAL_FENCE/);
     t.regex(
       said,
-      /--conflict-exit-code when others held the lock for the whole --wait, or it was lost; 1, 2, 5 for other/,
+      /--conflict-exit-code if the lock was not acquired within --wait or was lost\. Other failures exit with 1 .*, 2 .* or 5/,
     );
-    t.regex(said, /--wait longest wait for the lock while others hold it: .* is bounded by --timeout/);
-    t.regex(said, /--lease .*: milliseconds, or 100ms to 60s .*--delay .*: milliseconds, or up to 1h/);
+    t.regex(said, /--wait maximum time to wait for the lock: .* is limited separately by --timeout/);
+    t.regex(said, /--lease .*: 100ms to 60s .*--delay .*: up to 1h/);
   },
 );
 
@@ -226,7 +226,7 @@ test.serial('--help says which signals are passed on', async (t) => {
   const { code, stdout } = await keyval(t, node.address, ['lock', '--help']);
   t.is(code, 0);
   const said = stdout.replaceAll(/\s+/g, ' ');
-  t.true(said.includes('SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2 and SIGWINCH are passed on'), said);
+  t.true(said.includes('SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2 and SIGWINCH are forwarded'), said);
 });
 
 test.serial(

@@ -79,24 +79,24 @@ test.serial('nobody holds it, nothing is known: 3', async (t) => {
     locks(t, 'break', 'nobody', '--yes'),
   ]);
   t.deepEqual([shown.code, why.code, broken.code], [3, 3, 3]);
-  t.regex(shown.stdout, /^lock nobody, partition \d+: nobody holds it\n$/);
-  t.regex(why.stdout, /^nothing is known of a loss of nobody; every loss in partition \d+ is known for the last /);
+  t.regex(shown.stdout, /^lock nobody, partition \d+: not held\n$/);
+  t.regex(why.stdout, /^no loss is recorded for nobody; the loss history of partition \d+ covers the last /);
   t.is(broken.stderr, "keyval: KV_NOT_FOUND: nobody holds the lock of 'nobody'\n");
 });
 
 test.serial('mistyped: 2', async (t) => {
   const cases: readonly [readonly string[], RegExp][] = [
     [['sho', 'k'], /unknown action 'sho'; did you mean show\?/],
-    [['show'], /KEY missing; write: keyval locks show KEY/],
+    [['show'], /missing KEY; usage: keyval locks show KEY/],
     [['show', ''], /KV_BAD_KEY: the key is empty; a key has 1 to 65,535 bytes/],
     [['break', '', '--yes'], /KV_BAD_KEY: the key is empty; a key has 1 to 65,535 bytes/],
     [['ls', '--json'], /unknown option --json; did you mean --output json\?/],
-    [['graph', '--dot', '--output', 'json'], /KV_USAGE: --dot is for Graphviz: it does not go with --output/],
-    [['ls', 'k'], /unexpected argument 'k'; write: keyval locks ls \[--prefix P\] \[--limit N\]/],
-    [['ls', '--yes'], /--yes belongs to locks break, not to locks ls/],
-    [['ls', '--limit', '0'], /--limit is a whole number from 1 to 1000, not '0'/],
-    [['break', 'k', '--token', 'x'], /--token is a fencing token/],
-    [['why', '--base64-key', '!'], /KEY is not base64/],
+    [['graph', '--dot', '--output', 'json'], /KV_USAGE: --dot cannot be combined with --output/],
+    [['ls', 'k'], /unexpected argument 'k'; usage: keyval locks ls \[--prefix P\] \[--limit N\]/],
+    [['ls', '--yes'], /--yes applies to locks break, not to locks ls/],
+    [['ls', '--limit', '0'], /--limit must be an integer from 1 to 1000, got '0'/],
+    [['break', 'k', '--token', 'x'], /--token must be a fencing token/],
+    [['why', '--base64-key', '!'], /KEY is not valid base64/],
   ];
   const ended = await Promise.all(cases.map(([args]) => locks(t, ...args)));
   for (const [at, { code, stderr }] of ended.entries()) {
@@ -113,7 +113,7 @@ test.serial(
     await untilWaiting('hung');
     const trial = await locks(t, 'break', 'hung');
     t.is(trial.code, 0);
-    t.regex(trial.stdout, /Nothing was done\. To take the lock away, add --yes\.\n$/);
+    t.regex(trial.stdout, /Nothing was changed\. To break the lock, add --yes\.\n$/);
     t.is((await client.admin().lock('hung')).lock?.waiterCount, 1);
     const wrong = await locks(t, 'break', 'hung', '--token', '7', '--yes');
     t.deepEqual([wrong.code, wrong.stderr], [6, 'keyval: KV_NOT_HELD: nobody holds the lock under token 7\n']);
@@ -201,15 +201,15 @@ test.serial('graph: a circle, as text, as a document and for Graphviz', async (t
 test.serial(
   'a bad mode, label, lease or delay of keyval lock: 2, and the option as it was typed with its limits',
   async (t) => {
-    const time = 'is a time in milliseconds (or 1.5s, 10m, 1h),';
+    const time = 'ms (such as 250ms, 1.5s, 10m or 1h),';
     const cases: readonly (readonly [option: string, value: string, message: string])[] = [
-      ['--mode', 'shared', '--mode is exclusive, '],
-      ['--label', 'x'.repeat(300), '--label is a text of at most 255 bytes, not of 300\n'],
-      ['--lease', '99', `--lease ${time} 100 to 60000, not '99'\n`],
-      ['--lease', '0', `--lease ${time} 100 to 60000, not '0'\n`],
-      ['--lease', '61s', `--lease ${time} 100 to 60000, not '61s'\n`],
-      ['--delay', '3600001', `--delay ${time} 0 to 3600000, not '3600001'\n`],
-      ['--delay', '2h', `--delay ${time} 0 to 3600000, not '2h'\n`],
+      ['--mode', 'shared', '--mode must be one of exclusive, '],
+      ['--label', 'x'.repeat(300), '--label must be at most 255 bytes long, got 300\n'],
+      ['--lease', '99', `--lease must be a duration from 100 to 60000 ${time} got '99'\n`],
+      ['--lease', '0', `--lease must be a duration from 100 to 60000 ${time} got '0'\n`],
+      ['--lease', '61s', `--lease must be a duration from 100 to 60000 ${time} got '61s'\n`],
+      ['--delay', '3600001', `--delay must be a duration from 0 to 3600000 ${time} got '3600001'\n`],
+      ['--delay', '2h', `--delay must be a duration from 0 to 3600000 ${time} got '2h'\n`],
     ];
     for (const [option, value, message] of cases) {
       const { code, stderr } = await keyval(t, node.address, ['lock', 'k', option, value, '--', 'true']);

@@ -112,7 +112,7 @@ test.serial('S26: a clock that is behind the backup is rejected, and one that is
   t.deepEqual(await hoursLeft('clock/'), [null, null, null]);
 
   const { stdout, stderr } = await restore(t, agedBackup(365 * 24 * HOUR_MS), '--under', 'clock/');
-  t.regex(stdout, /2 expired and left out \(--keep-expired restores them\)/);
+  t.regex(stdout, /2 expired and skipped \(--keep-expired restores them\)/);
   t.regex(stderr, /If the clock is wrong, correct it and restore again/);
   t.is((await restore(t, input, '--under', 'clock/', '--keep-expired')).code, 0);
   t.deepEqual(await hoursLeft('clock/'), [0, 1, 10]);

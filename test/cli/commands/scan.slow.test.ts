@@ -56,7 +56,7 @@ test.serial('--limit ends early, over pages too', async (t) => {
   t.is(JSON.parse((await run(t, ['--limit', '1', '--output', 'json'])).stdout).length, 1);
   t.regex(
     (await run(t, ['--limit', '0'])).stderr,
-    /^keyval: KV_USAGE: --limit is a whole number, 1 or more, not '0'\n$/,
+    /^keyval: KV_USAGE: --limit must be an integer of at least 1, got '0'\n$/,
   );
 });
 

@@ -12,7 +12,7 @@ test('all is well: 0', async (t) => {
   const { code, stdout, stderr } = await keyval(t, node.address, ['status']);
   t.is(stderr, '');
   t.is(code, 0);
-  t.regex(stdout, /^cluster keyval: 1 node, 1 up; 32 of 32 partitions take writes\n/);
+  t.regex(stdout, /^cluster keyval: 1 node, 1 up; 32 of 32 partitions accept writes\n/);
   t.regex(
     stdout,
     /NODE +STATE +KEYS +AS PRIMARY +LOCKS +WAITERS +SESSIONS +CLIENTS +CONNECTIONS +MEMORY +PARTITIONS +BACKUP OF +UPTIME +VERSION\n/,
@@ -23,7 +23,7 @@ test('all is well: 0', async (t) => {
       `\n${node.address} +up +0 +0 +0 +0 +0 +1 +1 +[\\d.]+ KiB of 100\\.0 MiB +32 of 32 serving +0 +\\w+ +[\\d.]+\n`,
     ),
   );
-  t.regex(stdout, /\nKeys live in memory: stopping all nodes loses them\.\n$/);
+  t.regex(stdout, /\nNo durable store is configured \(--store\), so stopping all nodes loses the keys\.\n$/);
 });
 
 test.serial('a full node is named with its rejections, and the exit code is 5', async (t) => {
@@ -35,13 +35,13 @@ test.serial('a full node is named with its rejections, and the exit code is 5', 
   await t.throwsAsync(fill, { code: 'KV_OUT_OF_MEMORY' });
   const { code, stdout } = await keyval(t, node.address, ['status']);
   t.is(code, 5);
-  t.regex(stdout, /0 of 1 partitions take writes/);
+  t.regex(stdout, /0 of 1 partitions accept writes/);
   t.regex(stdout, /uses \d+ % of --max-memory and is full/);
   t.regex(stdout, /requests rejected for lack of memory since its start: 1\n/);
   const cluster = await keyval(t, node.address, ['cluster']);
   t.is(cluster.code, 5);
-  t.regex(cluster.stdout, /\n1 partition: 0 take writes; 1 fully replicated /);
-  t.regex(cluster.stdout, /does not take all writes: partition 0: this node has reached --max-memory/);
+  t.regex(cluster.stdout, /\n1 partition: 0 accept writes; 1 fully replicated /);
+  t.regex(cluster.stdout, /rejects some writes: partition 0: this node has reached --max-memory/);
 });
 
 test('what the worker threads have done: a line a node', async (t) => {
@@ -84,10 +84,10 @@ test('a node is missing: it is shown with its error, and what it keeps from work
   ]);
   t.is(table.code, 5);
   t.is(table.stderr, '');
-  t.regex(table.stdout, /^cluster keyval: 2 nodes, 1 up; 0 of 16 partitions take writes\n/);
+  t.regex(table.stdout, /^cluster keyval: 2 nodes, 1 up; 0 of 16 partitions accept writes\n/);
   t.regex(table.stdout, /\n127\.0\.0\.2:21300 +down +-/);
   t.regex(table.stdout, /\n127\.0\.0\.2:21300 is down: KV_\w+: /);
-  t.regex(table.stdout, /\n127\.0\.0\.1:21300 does not take all writes: waits for 127\.0\.0\.2:21300 of --peers/);
+  t.regex(table.stdout, /\n127\.0\.0\.1:21300 rejects some writes: waits for 127\.0\.0\.2:21300 of --peers/);
   t.is(json.code, 5);
   const { nodes } = JSON.parse(json.stdout);
   t.is(nodes.find(({ endpoint }: { endpoint: string }) => endpoint === missing).state, 'down');

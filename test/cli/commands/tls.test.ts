@@ -49,7 +49,7 @@ test('a renewal keeps the permissions of the key, and tells of dropped hosts and
   await make('init', '--also', 'lb,10.0.0.9');
   chmodSync(key, 0o640);
   const { stderr } = await make('issue', '--days', '3650');
-  t.regex(stderr, /no longer for lb,10\.0\.0\.9;.*\n.*the authority is valid until \d{4}-/);
+  t.regex(stderr, /no longer covers lb,10\.0\.0\.9;.*\n.*the certificate authority expires on \d{4}-/);
   t.is(statSync(key).mode & 0o777, 0o640);
   t.like(await make('issue'), { code: 0, stderr: '' });
 });
@@ -59,11 +59,11 @@ test('mistakes are named, and leave no file', async (t) => {
   const mistakes = [
     ['make', { nodes: 'a' }, /unknown action/],
     ['init', {}, /--nodes HOSTS/],
-    ['init', { nodes: 'a\nb=c' }, /is no host/],
+    ['init', { nodes: 'a\nb=c' }, /is not a valid host/],
     ['init', { nodes: '*.keyval' }, /^--nodes: no TLS client matches '\*\.keyval'/],
     ['init', { nodes: 'a', also: '*.10.0.0.1' }, /^--also: no TLS client matches/],
     ['init', { nodes: '*.my_app.test' }, /no TLS client matches/],
-    ['init', { clients: '../a' }, /--clients: a name is/],
+    ['init', { clients: '../a' }, /--clients: a name must be/],
     ['init', { nodes: 'a', days: '0' }, /--days/],
     ['issue', { nodes: 'a' }, /ca\.pem does not exist/],
   ] as const;

@@ -21,7 +21,7 @@ test.serial('add, passwd, rm and ls make a file that a node lets its users in by
   symlinkSync(users, `${users}.link`);
   t.is((await user('passwd anna', 'swordfish\r\n', `${users}.link`)).code, 0);
   t.is(statSync(users).mode & 0o777, 0o640);
-  t.regex((await user('add bert --certificate b')).stderr, /has no rights/);
+  t.regex((await user('add bert --certificate b')).stderr, /has no permissions/);
   t.is((await user('rm bert')).code, 0);
   t.regex((await user('ls')).stdout, /^NAME.*\nanna +password +"" +"a\/" "b\/" "c\/" +- +-\n$/);
 
@@ -46,7 +46,7 @@ test.serial('a mistake changes nothing, and shows no password', async (t) => {
     t.notRegex(stderr, /swordfish/);
   };
   await refused('add anna --certificate a', /KV_CONFLICT/);
-  await refused('add bert swordfish', /comes on standard input/);
+  await refused('add bert swordfish', /pass the password on standard input/);
   await refused('add bert', /the password is empty/);
   await refused('add bert --read a/,', /an empty prefix/);
   await refused('rm bert', /KV_NOT_FOUND/);

@@ -17,7 +17,7 @@ const FORMS = [
 /** On a crowded machine a partition may be without a primary for a moment: then the list is not complete, and is had again. */
 async function listed(t: ExecutionContext, addresses: readonly string[], form: readonly string[]): Promise<Ended> {
   const ended = await keyval(t, addresses.join(','), ['locks', ...form]);
-  return ended.stderr.includes('had no primary') ? listed(t, addresses, form) : ended;
+  return ended.stderr.includes('had no reachable primary') ? listed(t, addresses, form) : ended;
 }
 
 test('one of three nodes is down: exit code 1, the reason on standard error, and whether locks are missing', async (t) => {
@@ -30,13 +30,13 @@ test('one of three nodes is down: exit code 1, the reason on standard error, and
   await cluster.nodes[2]?.close();
   while ((await client.admin().locks()).silentPartitions > 0);
   const said = new RegExp(
-    `^keyval: ${down} does not answer: KV_\\w+: .*\\nkeyval: the list is complete all the same: every partition has answered\\n$`,
+    `^keyval: ${down} does not reply: KV_\\w+: .*\\nkeyval: the list is still complete, because every partition replied\\n$`,
   );
   for (const form of FORMS) {
     const { code, stdout, stderr } = await listed(t, cluster.addresses, form);
     t.is(code, 1, form.join(' '));
     t.regex(stderr, said, form.join(' '));
-    t.notRegex(stdout.replace(/"errors": \[.*?\]/s, ''), /does not answer|complete/, form.join(' '));
+    t.notRegex(stdout.replace(/"errors": \[.*?\]/s, ''), /does not reply|complete/, form.join(' '));
     if (form[0] === 'ls') t.regex(stdout, /kept/);
   }
 
@@ -45,5 +45,5 @@ test('one of three nodes is down: exit code 1, the reason on standard error, and
   while ((await last.admin().locks()).silentPartitions === 0);
   const { code, stderr } = await keyval(t, cluster.addresses.join(','), ['locks', 'ls', '--output', 'ndjson']);
   t.is(code, 1);
-  t.regex(stderr, /\nkeyval: the list is not complete: \d partitions? had no primary that answers\n$/);
+  t.regex(stderr, /\nkeyval: the list is incomplete: \d partitions? had no reachable primary\n$/);
 });

@@ -91,12 +91,12 @@ test('ls: what is not shown, and why', (t) => {
   };
   t.deepEqual(cutLines(partly), ['1 of 30 locks; --limit shows more']);
   t.deepEqual(missingLines(partly), [
-    'a:1 does not answer: KV_UNREACHABLE: gone',
-    'the list is not complete: 2 partitions had no primary that answers',
+    'a:1 does not reply: KV_UNREACHABLE: gone',
+    'the list is incomplete: 2 partitions had no reachable primary',
   ]);
   t.is(
     missingLines({ ...partly, silentPartitions: 0 })[1],
-    'the list is complete all the same: every partition has answered',
+    'the list is still complete, because every partition replied',
   );
 });
 
@@ -133,37 +133,40 @@ test('show: holders, waiters in order, losses', (t) => {
   t.regex(text, /host:12 +exclusive +77 +1m 5s +10s +7s +5s +3 +10\.0\.0\.7:5555 +(ab){16} +backup/);
   t.regex(text, /\n1\. +host:13 +protected-read +350ms +- +- +- +(cd){16} +-\n/);
   t.regex(text, /\nLOST BEFORE\n2m 5s ago, 2030-01-02T03:02:00Z: host:14 lost it/);
-  t.is(showText({ ...state, lock: null, losses: [] }, NOW), 'lock job, partition 4: nobody holds it');
-  t.regex(showText({ ...state, lock: { ...lock, waiterCount: 10_000 } }, NOW), /\nand 9999 more: 10000 in all/);
+  t.is(showText({ ...state, lock: null, losses: [] }, NOW), 'lock job, partition 4: not held');
+  t.regex(showText({ ...state, lock: { ...lock, waiterCount: 10_000 } }, NOW), /\nand 9999 more \(10000 in total\)/);
 });
 
 test('why: a sentence for each cause', (t) => {
   const of = (rest: Partial<PastLoss>): string => lossText({ ...loss, ...rest }, NOW).replace(/^.*?Z: /, '');
   const who = 'host:14 lost it (exclusive, token 76, backup, held 4s)';
-  t.is(of({}), `${who}: its session was not heard of for a lease`);
-  t.is(of({ delayMs: 5000 }), `${who}: its session was not heard of for a lease; the key stayed locked for 5s`);
+  t.is(of({}), `${who}: its session lease expired`);
+  t.is(of({ delayMs: 5000 }), `${who}: its session lease expired; the key stayed locked for 5s`);
   t.is(of({ cause: 'closed' }), `${who}: its session was closed while it held the lock`);
-  t.regex(of({ cause: 'given-back' }), /the lease had run out at the client/);
+  t.regex(of({ cause: 'given-back' }), /the lease expired on the client/);
   t.is(of({ cause: 'broken', by: 'ops:1' }), `${who}: broken by ops:1`);
   t.is(of({ cause: 'broken' }), `${who}: broken by an operator`);
-  t.regex(of({ cause: 'delay-ended', by: 'ops:1' }), /^nobody held it any more .*: the lock-delay was ended by ops:1$/);
+  t.regex(
+    of({ cause: 'delay-ended', by: 'ops:1' }),
+    /^the holder was already lost .*: the lock-delay was ended by ops:1$/,
+  );
   t.is(of({ cause: 'something new' as PastLoss['cause'] }), `${who}: something new`);
 });
 
 test('why: nothing is known, and since when', (t) => {
   const text = whyText({ ...state, losses: [] }, NOW);
-  t.is(text, 'nothing is known of a loss of job; every loss in partition 4 is known for the last 1h 0m');
+  t.is(text, 'no loss is recorded for job; the loss history of partition 4 covers the last 1h 0m');
 });
 
 test('break: what was done, and who has it now', (t) => {
   const broken = { ...loss, cause: 'broken' as const, by: 'ops:1', lostMs: 0 };
   const [first, warning, next] = brokenText({ key: 'job', broken: [broken], lock }, 'job', NOW).split('\n');
   t.regex(first ?? '', /host:14 lost it .*: broken by ops:1$/);
-  t.regex(warning ?? '', /may go on working/);
+  t.regex(warning ?? '', /may keep working/);
   t.is(next, 'Held now by host:12 (exclusive, token 77).');
   t.is(
     brokenText({ key: 'job', broken: [], lock: null }, 'job', NOW),
-    "'job' was let go of before it could be taken away\nNobody holds it now.",
+    "'job' was released before it could be broken\nThe lock is now free.",
   );
 });
 

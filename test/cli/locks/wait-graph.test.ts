@@ -53,7 +53,7 @@ test('who waits, waits for those whose mode does not go with it, and for who sta
     'c k a protected-read',
     'd k c ahead',
   ]);
-  t.is(graphText(waitGraph([])), 'nobody waits for a lock');
+  t.is(graphText(waitGraph([])), 'no client is waiting for a lock');
 });
 
 test('a conversion waits for the other holders, not for itself', (t) => {
@@ -83,7 +83,7 @@ test('a circle over two locks is found; who only waits for it is not part of it'
   const text = graphText(graph);
   t.regex(text, /^WHO +WAITS FOR +LOCK +WANTED +HELD +SINCE +CYCLE\n/);
   t.regex(text, /\nb flow 1 +a flow 1 +x +exclusive +exclusive +2s +1\n/);
-  t.regex(text, /\nc flow 1 +b flow 1 +x +exclusive +\(ahead in line\) +2s +-\n/);
+  t.regex(text, /\nc flow 1 +b flow 1 +x +exclusive +\(ahead in queue\) +2s +-\n/);
   t.regex(text, /\n\ncycle 1: b flow 1 → x → a flow 1 → y → b flow 1$/);
 });
 
@@ -108,7 +108,7 @@ test('without flows a circle is one perhaps', (t) => {
   const graph = waitGraph([lock('x', [holds(e)], [waits(f)]), lock('y', [holds(f)], [waits(e)])]);
   t.is(graph.cycles.length, 1);
   t.regex(doubtOf(graph.cycles[0] as never, graph) ?? '', /outside flows/);
-  t.regex(graphText(graph), /cycle 1: f → x → e → y → f \(perhaps: /);
+  t.regex(graphText(graph), /cycle 1: f → x → e → y → f \(unconfirmed: /);
 });
 
 test('a lock-delay holds nobody responsible', (t) => {
@@ -170,7 +170,7 @@ test('a cycle of flows is preferred to one through a session without flows', (t)
 
 test('a cycle with a grant that is younger than the read is not certain', (t) => {
   const graph = waitGraph([lock('k', [holds(a as Who)], [waits(a as Who)])], 50);
-  t.regex(graphText(graph), /cycle 1: .* \(perhaps: these locks changed recently/);
+  t.regex(graphText(graph), /cycle 1: .* \(unconfirmed: these locks changed recently/);
 });
 
 test('a lock that was read only in part is reported in every form', (t) => {

@@ -286,23 +286,26 @@ async function problemsOf(t: ExecutionContext, content: unknown): Promise<string
 }
 
 const mistakes: readonly (readonly [unknown, string])[] = [
-  [{ peers: 5 }, 'FILE:1:10: peers is a list, or text with commas, not 5'],
-  [{ peers: ['a', '1.2.3'] }, 'FILE:1:15: peers[1]: "1.2.3" is no address; write host, host:port or [v6]:port'],
-  [{ peers: 'a,1.2.3' }, 'FILE:1:10: peers[1]: "1.2.3" is no address; write host, host:port or [v6]:port'],
-  [{ peers: [null] }, 'FILE:1:11: peers[0]: null is no address; write host, host:port or [v6]:port'],
-  [{ listen: 6234 }, 'FILE:1:11: listen: 6234 is no address; write host, host:port or [v6]:port'],
-  [{ port: '6234' }, 'FILE:1:9: port is a whole number from 0 to 65535, not "6234"'],
-  [{ port: 65_536 }, 'FILE:1:9: port is a whole number from 0 to 65535, not 65536'],
-  [{ replicas: 2.5 }, 'FILE:1:13: replicas is a whole number from 1 to 7, not 2.5'],
-  [{ replicas: null }, 'FILE:1:13: replicas is a whole number from 1 to 7, not null'],
-  [{ partitions: 100 }, 'FILE:1:15: partitions is a power of two from 1 to 16384, not 100'],
-  [{ 'max-memory': '4X' }, 'FILE:1:15: max-memory is a number of bytes (or 512K, 64M, 1.5G), not "4X"'],
-  [{ 'max-memory': '1M' }, 'FILE: max-memory is 0 for no limit, or at least 16M, not 1048576'],
-  [{ 'max-memory': -1 }, 'FILE:1:15: max-memory is a number of bytes (or 512K, 64M, 1.5G), not -1'],
-  [{ cluster: 'a b' }, 'FILE:1:12: cluster is 1 to 64 letters, digits, dots, dashes or underscores, not "a b"'],
-  [{ insecure: 'yes' }, 'FILE:1:13: insecure is true or false, not "yes"'],
-  [{ 'log-level': 'loud' }, 'FILE:1:14: log-level is silent, fatal, error, warn, info, debug, not "loud"'],
-  [{ 'secret-file': '' }, 'FILE:1:16: secret-file is the path of a file, not ""'],
+  [{ peers: 5 }, 'FILE:1:10: peers must be an array or a comma-separated string, got 5'],
+  [
+    { peers: ['a', '1.2.3'] },
+    'FILE:1:15: peers[1]: "1.2.3" is not a valid address; expected host, host:port or [v6]:port',
+  ],
+  [{ peers: 'a,1.2.3' }, 'FILE:1:10: peers[1]: "1.2.3" is not a valid address; expected host, host:port or [v6]:port'],
+  [{ peers: [null] }, 'FILE:1:11: peers[0]: null is not a valid address; expected host, host:port or [v6]:port'],
+  [{ listen: 6234 }, 'FILE:1:11: listen: 6234 is not a valid address; expected host, host:port or [v6]:port'],
+  [{ port: '6234' }, 'FILE:1:9: port must be an integer from 0 to 65535, got "6234"'],
+  [{ port: 65_536 }, 'FILE:1:9: port must be an integer from 0 to 65535, got 65536'],
+  [{ replicas: 2.5 }, 'FILE:1:13: replicas must be an integer from 1 to 7, got 2.5'],
+  [{ replicas: null }, 'FILE:1:13: replicas must be an integer from 1 to 7, got null'],
+  [{ partitions: 100 }, 'FILE:1:15: partitions must be a power of two from 1 to 16384, got 100'],
+  [{ 'max-memory': '4X' }, 'FILE:1:15: max-memory must be a size in bytes (such as 512K, 64M or 1.5G), got "4X"'],
+  [{ 'max-memory': '1M' }, 'FILE: max-memory must be at least 16M, or 0 for no limit, got 1048576'],
+  [{ 'max-memory': -1 }, 'FILE:1:15: max-memory must be a size in bytes (such as 512K, 64M or 1.5G), got -1'],
+  [{ cluster: 'a b' }, 'FILE:1:12: cluster must be 1 to 64 letters, digits, dots, dashes or underscores, got "a b"'],
+  [{ insecure: 'yes' }, 'FILE:1:13: insecure must be true or false, got "yes"'],
+  [{ 'log-level': 'loud' }, 'FILE:1:14: log-level must be one of silent, fatal, error, warn, info, debug, got "loud"'],
+  [{ 'secret-file': '' }, 'FILE:1:16: secret-file must be a file path, got ""'],
   [{ repliacs: 3 }, 'FILE:1:13: unknown member "repliacs"; did you mean "replicas"?'],
   [{ maxMemory: 3 }, 'FILE:1:14: unknown member "maxMemory"; did you mean "max-memory"?'],
   [{ log_level: 'info' }, 'FILE:1:14: unknown member "log_level"; did you mean "log-level"?'],
@@ -345,10 +348,10 @@ test('mistakes in variables name the variable and what it takes', async (t) => {
     { KEYVAL_PORT_NUMBER: 'tcp://1', KEYVAL_INSECURE: 'maybe', KEYVAL_PEERS: 'a,', KEYVAL_LOG_LEVEL: 'loud' },
   );
   t.deepEqual(problems, [
-    "KEYVAL_PEERS: '' is no address; write host, host:port or [v6]:port",
-    "KEYVAL_PORT_NUMBER is a whole number from 0 to 65535, not 'tcp://1'",
-    "KEYVAL_INSECURE is true or false, not 'maybe'",
-    "KEYVAL_LOG_LEVEL is silent, fatal, error, warn, info, debug, not 'loud'",
+    "KEYVAL_PEERS: '' is not a valid address; expected host, host:port or [v6]:port",
+    "KEYVAL_PORT_NUMBER must be an integer from 0 to 65535, got 'tcp://1'",
+    "KEYVAL_INSECURE must be true or false, got 'maybe'",
+    "KEYVAL_LOG_LEVEL must be one of silent, fatal, error, warn, info, debug, got 'loud'",
   ]);
 });
 
@@ -363,7 +366,7 @@ test('every mistake of every source is found, in the order of the sources and of
 
 test('a mistake counts also where another source comes first', async (t) => {
   const { problems } = await configured({ port: '1' }, { KEYVAL_PORT_NUMBER: 'x' });
-  t.deepEqual(problems, ["KEYVAL_PORT_NUMBER is a whole number from 0 to 65535, not 'x'"]);
+  t.deepEqual(problems, ["KEYVAL_PORT_NUMBER must be an integer from 0 to 65535, got 'x'"]);
 });
 
 test('a mistake about the peers does not hide a missing secret', async (t) => {
@@ -383,5 +386,5 @@ test('--check-config finds an address that is not of this machine', async (t) =>
 test('the summary of a node that looks for others names no number', async (t) => {
   const { summary, problems } = await configured({ join: 'dns:kv', listen: '127.0.0.1' });
   t.deepEqual(problems, []);
-  t.is(summary, 'cluster keyval, nodes that --join finds, this one listens on 127.0.0.1:6234, no secret');
+  t.is(summary, 'cluster keyval, nodes discovered through --join, this node listens on 127.0.0.1:6234, no secret');
 });

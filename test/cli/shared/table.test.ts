@@ -22,11 +22,11 @@ test('on a narrow terminal columns go, one after the other, and are named', (t) 
   t.is(fittedTable(rows, ['KEYS', 'AGE'], 32), table(rows), 'it fits');
   t.is(
     fittedTable(rows, ['KEYS', 'AGE'], 31),
-    'NODE            AGE  STATE\n127.0.0.1:6234  14s  up\n(too narrow for KEYS: `--output json` has all)',
+    'NODE            AGE  STATE\n127.0.0.1:6234  14s  up\n(terminal too narrow for KEYS; see `--output json`)',
   );
   t.regex(
     fittedTable(rows, ['KEYS', 'AGE'], 5),
-    /^NODE {12}STATE\n127\.0\.0\.1:6234 {2}up\n\(too narrow for KEYS, AGE:/,
+    /^NODE {12}STATE\n127\.0\.0\.1:6234 {2}up\n\(terminal too narrow for KEYS, AGE;/,
   );
 });
 

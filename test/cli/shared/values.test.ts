@@ -69,8 +69,8 @@ const refused: readonly (readonly [keyof typeof readers, string])[] = [
 for (const [reader, text] of refused) {
   test(`${reader} refuses '${text}'`, (t) => {
     const error = t.throws(() => readers[reader](text), { instanceOf: KeyvalError, code: 'KV_USAGE' });
-    t.true(error.message.startsWith('--x is'), error.message);
-    t.true(error.message.endsWith(`not '${text}'`), error.message);
+    t.true(error.message.startsWith('--x must be'), error.message);
+    t.true(error.message.endsWith(`got '${text}'`), error.message);
   });
 }
 
@@ -90,5 +90,5 @@ test('given twice: the last one counts, lists are joined', (t) => {
 
 test('an operand that should be a revision is named', (t) => {
   t.is(revisionOf('REVISION', '0'), 0n);
-  t.throws(() => revisionOf('REVISION', 'x'), { code: 'KV_USAGE', message: /^REVISION is a revision/ });
+  t.throws(() => revisionOf('REVISION', 'x'), { code: 'KV_USAGE', message: /^REVISION must be a revision/ });
 });
