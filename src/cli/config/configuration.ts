@@ -1,6 +1,7 @@
 /**
- * The effective configuration: for each option what the command line says, else the environment, else the file, else the
- * default. All of them are checked, also where another comes first, and every mistake is found, not only the first.
+ * Computes the effective configuration. Each option comes from the first of these sources that sets it: the command
+ * line, the environment, the configuration file, the default. Every source is validated even if another one overrides
+ * it, and all errors are collected.
  */
 
 import * as v from 'valibot';
@@ -27,20 +28,23 @@ export interface Found {
 
 export interface Configuration {
   readonly found: ReadonlyMap<string, Found>;
-  /** Each names where it is, what is wrong and what is allowed. */
+  /** The validation errors. Each states where the value was set, what is wrong with it and what is allowed. */
   readonly problems: readonly string[];
 }
 
 export interface Sources {
   readonly options: readonly ConfigOption[];
-  /** The command line. */
+  /** The parsed command line. */
   readonly raw: RawValues;
   readonly environment: Readonly<Record<string, string | undefined>>;
-  /** The variable that names the file, where --config does not. */
+  /** The environment variable with the path of the configuration file. `--config` overrides it. */
   readonly fileVariable: string;
 }
 
-/** @throws KeyvalError KV_USAGE if the value of an option is not valid UTF-8 */
+/**
+ * Reads all sources and returns the value and origin of every option, together with any validation errors.
+ * @throws KeyvalError KV_USAGE if the value of an option is not valid UTF-8.
+ */
 export async function configurationOf(sources: Sources): Promise<Configuration> {
   const { options, raw, environment } = sources;
   requireUtf8Options(raw);
@@ -85,7 +89,10 @@ async function fileOf({
   return { path, ...(await readConfigFile(path, what, options)) };
 }
 
-/** What one of the sources says that consist of text: of each option the value that its schema makes of it. */
+/**
+ * Parses and validates the options of one text-based source (the command line or the environment). Returns the valid
+ * values by option name, and appends errors to `problems`.
+ */
 function layer(
   options: readonly ConfigOption[],
   textOf: (option: ConfigOption) => string | boolean | undefined,
@@ -105,7 +112,10 @@ function layer(
   return settings;
 }
 
-/** As the command line has it: the last one counts, several lists are one. */
+/**
+ * Returns the raw command-line value of an option, or undefined if it was not passed. If the option is repeated, the
+ * last value wins, except that lists are concatenated.
+ */
 function written({ name, kind }: ConfigOption, raw: RawValues): string | boolean | undefined {
   const values = new Values(raw);
   if (!values.isGiven(name)) return undefined;
@@ -113,20 +123,26 @@ function written({ name, kind }: ConfigOption, raw: RawValues): string | boolean
   return kind.isList ? values.list(name)?.join(',') : values.text(name);
 }
 
-/** Where a value came from, in a few words. */
+/** Describes where an option's value came from, such as `flag --port` or `environment KEYVAL_PEERS`. */
 export function sourceText({ option, source }: Found): string {
   if (source.from === 'flag') return `flag --${option.name}`;
   if (source.from === 'environment') return `environment ${source.variable}`;
   return source.from === 'file' ? `file ${source.path}` : 'default';
 }
 
-/** As it is written where it was found, for the start of a sentence about it. */
+/**
+ * Returns the option's name as the user wrote it (a flag, a variable, or a file path and option name), for the start of
+ * an error message.
+ */
 export function placeText({ option, source }: Found): string {
   if (source.from === 'environment') return source.variable;
   return source.from === 'file' ? `${source.path}: ${option.name}` : `--${option.name}`;
 }
 
-/** A document that is a configuration file again, with a note of where each value came from. */
+/**
+ * Formats the output of `--print-config`. The result is itself a valid configuration file, whose `$from` field records
+ * the source of each value. Passwords in store URLs are redacted.
+ */
 export function printedConfiguration(found: Iterable<Found>): string {
   const all = [...found];
   const values = Object.fromEntries(all.map(({ option, value }) => [option.name, value]));

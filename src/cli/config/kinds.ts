@@ -1,6 +1,7 @@
 /**
- * The kinds of values that options have. Each says how to read one from text (command line, environment), what is
- * allowed (a valibot schema, which the text goes through as well), the same as JSON Schema, and in words.
+ * The value types of configuration options, such as durations, sizes and addresses. Each type defines how to parse a
+ * value from the command line or the environment, a valibot schema that validates it, the equivalent JSON Schema, and a
+ * description for the help text.
  */
 import { resolve } from 'node:path';
 import * as v from 'valibot';
@@ -17,26 +18,35 @@ export type JsonSchema = Readonly<Record<string, unknown>>;
 
 export interface Kind {
   readonly isFlag: boolean;
-  /** Of several on a command line all count, not the last. */
+  /** True if repeating the option on the command line concatenates the values. Otherwise the last value wins. */
   readonly isList: boolean;
-  /** A path is relative to where it was written. */
+  /**
+   * True if the value is a path. A relative path is resolved against the directory of the configuration file, or
+   * against the working directory.
+   */
   readonly isPath: boolean;
-  /** A word in place of a path. */
+  /** A keyword such as `none` that is accepted instead of a path and is not resolved. */
   readonly noPath?: string;
-  /** For a value of which only a part is a path: makes that absolute. */
+  /** Resolves a path that is embedded in a larger value, such as `sqlite:PATH`, against `folder`. */
   readonly place?: (value: string, folder: string) => string;
-  /** What a shell offers as its value. */
+  /** The suggestions for the value in shell completion. */
   readonly completes: Completes;
-  /** What is allowed, in a few words; empty where the option's own line says it. */
+  /** A short description of the allowed values for the help text. Empty if the option's description is sufficient. */
   readonly rule: string;
-  /** What a file would hold instead of this text. Whether that is allowed is for the schema to say. */
+  /**
+   * Converts text from the command line or the environment to the JSON value that a configuration file would contain.
+   * `schema` validates the result.
+   */
   ofText(text: string): unknown;
-  /** Its messages go behind the name of the option; % stands for what was found. */
+  /**
+   * Validates and converts a value. Its error messages are appended to the option name, and `%` in them is replaced by
+   * the invalid value.
+   */
   readonly schema: v.GenericSchema<unknown, Setting>;
   readonly jsonSchema: JsonSchema;
 }
 
-/** A path becomes absolute; `folder` is where it was written. */
+/** Resolves any relative path in an option's value against `folder`. Other values are returned unchanged. */
 export function placed({ isPath, noPath, place }: Kind, value: Setting, folder = '.'): Setting {
   if (place !== undefined) return place(value as string, folder);
   return isPath && value !== noPath ? resolve(folder, value as string) : value;
@@ -56,7 +66,7 @@ export function text(rule: string, form: RegExp): Kind {
   return { ...plain, rule, schema, jsonSchema: { type: 'string', pattern: form.source } };
 }
 
-/** The path of a file. */
+/** Returns the option type for a file path. */
 export function path(): Kind {
   const message = ' must be a file path, got %';
   const schema = v.pipe(v.string(message), v.minLength(1, message));
@@ -64,7 +74,7 @@ export function path(): Kind {
   return { ...plain, isPath: true, completes: 'files', rule: '', schema, jsonSchema };
 }
 
-/** The path of a directory, or a word that means none. */
+/** Returns the option type for a directory path. The keyword `noPath` is accepted to mean no directory. */
 export function directory(noPath: string): Kind {
   const message = ` must be a directory path or ${noPath}, got %`;
   const schema = v.pipe(v.string(message), v.minLength(1, message));
@@ -72,7 +82,10 @@ export function directory(noPath: string): Kind {
   return { ...plain, isPath: true, noPath, completes: 'files', rule: `a path, or ${noPath}`, schema, jsonSchema };
 }
 
-/** Its message does not repeat what was found, which may hold a password. */
+/**
+ * Returns the option type for the URL of a durable store. Its error message omits the invalid value, which may contain
+ * a password.
+ */
 export function storeUrl(): Kind {
   const schema = v.pipe(
     v.string(STORE_MISTAKE),
@@ -101,19 +114,24 @@ function addressesOf(message: string): v.GenericSchema<unknown, string> {
   );
 }
 
-/** More than this the JSON Schema does not say about addresses: their form is for the program to check. */
+/**
+ * The JSON Schema requires only a non-empty string. The address syntax is validated when the configuration is loaded.
+ */
 const addressJsonSchema: JsonSchema = { type: 'string', minLength: 1 };
 
 export function address(): Kind {
   return { ...plain, rule: ADDRESS_RULE, schema: addressSchema, jsonSchema: addressJsonSchema };
 }
 
-/** A list, or text with commas. */
+/** Returns the option type for a list of addresses, written as an array or a comma-separated string. */
 export function addresses(): Kind {
   return listOf(`comma-separated ${ADDRESS_RULE}`, addressSchema);
 }
 
-/** The same of all that leads to nodes. */
+/**
+ * Returns the option type for `--join`: a list of addresses, DNS names and multicast groups through which a node
+ * discovers other nodes.
+ */
 export function joinSources(): Kind {
   const message = `: % is not ${JOIN_RULE}`;
   const entry = v.pipe(
@@ -123,7 +141,9 @@ export function joinSources(): Kind {
   return listOf(`comma-separated ${JOIN_RULE}`, entry);
 }
 
-/** The same of texts that somebody else judges. */
+/**
+ * Returns the option type for a list of non-empty strings. The code that uses the option validates the entries further.
+ */
 export function list(rule: string): Kind {
   const message = ' must contain only non-empty strings, got %';
   return listOf(rule, v.pipe(v.string(message), v.minLength(1, message)));
@@ -176,7 +196,7 @@ function number(words: string, rule: string, allows: (found: number) => boolean,
   };
 }
 
-/** Bytes: a number, or text with a unit. */
+/** Returns the option type for a size, written as a number of bytes or as a string with a unit, such as `64M`. */
 export function size(): Kind {
   return quantity({
     words: 'a size in bytes (such as 512K, 64M or 1.5G)',
@@ -187,7 +207,10 @@ export function size(): Kind {
   });
 }
 
-/** Milliseconds: a number, or text with a unit. */
+/**
+ * Returns the option type for a duration, written as a number of milliseconds or as a string with a unit, such as
+ * `1.5s`.
+ */
 export function time(least: number): Kind {
   return quantity({
     words: `a duration of at least ${least} ms (such as 250ms, 1.5s, 10m or 1h)`,
@@ -203,7 +226,7 @@ interface Quantity {
   readonly rule: string;
   readonly read: (text: string) => number | null;
   readonly least: number;
-  /** The form of the units. */
+  /** A regular expression for the unit suffix, used in the JSON Schema. */
   readonly units: string;
 }
 
@@ -241,7 +264,7 @@ export function choice(choices: readonly string[]): Kind {
   };
 }
 
-/** On or off; in the environment 1 or true, 0 or false. */
+/** Returns the option type for a boolean flag. In environment variables it accepts `1`, `true`, `0` and `false`. */
 export function onOff(): Kind {
   return {
     ...plain,

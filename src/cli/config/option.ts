@@ -1,34 +1,34 @@
 /**
- * What an option of the configuration is. Command line, environment, file, their checks, help, completion and the
- * manual's table all derive from one table of these.
+ * Defines a configuration option. Command-line flags, environment variables, the configuration file schema, the help
+ * text, shell completion and the table in the manual are all derived from a list of these definitions.
  */
 import { flag, type OptionTable, valued } from '../shared/command-line.ts';
 import type { Kind, Setting } from './kinds.ts';
 
 export interface ConfigOption {
-  /** In kebab-case: `--name` on the command line, `"name"` in the file. */
+  /** The option's name in kebab-case. It is `--name` on the command line and `"name"` in the configuration file. */
   readonly name: string;
   readonly kind: Kind;
-  /** One line. */
+  /** A one-line description for the help text and the manual. */
   readonly describe: string;
-  /** What it is when nobody says; null: none. */
+  /** The default value, or null if there is no fixed default. */
   readonly standard: Setting | null;
-  /** The same in words, where the value alone does not say it. */
+  /** A description of the default for the help text, if the value alone does not explain it. */
   readonly standardText?: string;
   /**
-   * The variable that gives it. None may be one that Kubernetes sets for a service of some name: nothing that ends in
-   * `_PORT` or `_SERVICE_HOST`, for example.
+   * The environment variable that sets the option. It must not collide with the variables that Kubernetes injects for a
+   * service, so it must not end in `_PORT` or `_SERVICE_HOST`, for example.
    */
   readonly environment?: string;
 }
 
-/** Its default as the help and the manual show it; empty when there is none. */
+/** Returns the option's default as shown in the help text and the manual, or an empty string if there is none. */
 export function standardText({ standard, standardText: words }: ConfigOption): string {
   if (words !== undefined) return words;
   return standard === null || standard === false ? '' : String(standard);
 }
 
-/** As yargs takes them. */
+/** Converts configuration options to yargs option definitions. */
 export function yargsOptions(options: readonly ConfigOption[]): OptionTable {
   return Object.fromEntries(options.map((option) => [option.name, yargsOption(option)]));
 }
@@ -44,12 +44,12 @@ export function variablesOf(options: readonly ConfigOption[]): string[] {
   return options.flatMap(({ environment }) => environment ?? []);
 }
 
-/** What it is, and what is allowed. */
+/** Returns the option's description followed by its allowed values. */
 function described({ describe, kind }: ConfigOption): string {
   return kind.rule === '' || kind.isFlag ? describe : `${describe}: ${kind.rule}`;
 }
 
-/** Its row in the table of docs/reference/configuration.md. */
+/** Returns the option's row for the Markdown table in docs/reference/configuration.md. */
 export function manualRow(option: ConfigOption): string {
   const variable = option.environment === undefined ? '' : `\`${option.environment}\``;
   const standard = standardText(option);

@@ -1,14 +1,20 @@
-/** What a configuration file may hold, from the table of options: as a valibot schema and as JSON Schema. */
+/** Derives the schema of a configuration file from an option table, both as a valibot schema and as JSON Schema. */
 import * as v from 'valibot';
 import type { JsonSchema, Setting } from './kinds.ts';
 import type { ConfigOption } from './option.ts';
 
-/** Members that are no options: for editors, and what --print-config says about where each value came from. */
+/**
+ * The fields that a configuration file may contain besides options: `$schema` for editors, and `$from`, in which
+ * `--print-config` records the source of each value.
+ */
 export const NOTES: readonly string[] = ['$schema', '$from'];
 
 export type FileSchema = v.GenericSchema<unknown, Readonly<Record<string, Setting | null | undefined>>>;
 
-/** Of the members that it knows; which others stand there is for `unknownMembers` to say. */
+/**
+ * Returns the valibot schema for a configuration file. It validates only known options; `unknownMembers` finds the
+ * other fields.
+ */
 export function fileSchema(options: readonly ConfigOption[]): FileSchema {
   const members = options.map(({ name, kind, standard }) => {
     const schema = standard === null ? v.nullable(kind.schema) : kind.schema;
@@ -22,7 +28,7 @@ export function unknownMembers(document: object, options: readonly ConfigOption[
   return Object.keys(document).filter((name) => !known.has(name));
 }
 
-/** For editors, and for tools that check files elsewhere. */
+/** Returns the JSON Schema of the configuration file, for editors and external validation tools. */
 export function jsonSchemaOf(program: string, options: readonly ConfigOption[]): JsonSchema {
   const members = options.map((option) => [option.name, memberSchema(option)] as const);
   return {

@@ -1,14 +1,14 @@
-/** A value in a sentence about a mistake: as it was written, and not too long. No secret. */
+/** Formats an invalid configuration value for an error message. Long values are truncated and secrets are redacted. */
 import { withoutSecret } from '../../base/secret.ts';
 
 const LENGTH_MAX = 100;
 
-/** As a file has it. */
+/** Formats a value from a configuration file as JSON. */
 export function shownJson(value: unknown): string {
   return shortened(JSON.stringify(value) ?? String(value));
 }
 
-/** As a command line or a variable has it. */
+/** Formats a value from the command line or an environment variable, with strings in single quotes. */
 export function shownText(value: unknown): string {
   return typeof value === 'string' ? `'${shortened(value)}'` : shownJson(value);
 }
