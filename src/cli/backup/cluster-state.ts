@@ -32,7 +32,8 @@ async function newestState(admin: ClusterAdmin): Promise<ClusterState> {
       'answer' in view && view.answer.cluster !== null ? { ...view.answer.cluster, endpoint: view.endpoint } : [],
     )
     .sort((one, other) => other.bookVersion - one.bookVersion);
-  if (newest === undefined) throw new KeyvalError('KV_NO_QUORUM', 'no member answers; keyval cluster says why');
+  if (newest === undefined)
+    throw new KeyvalError('KV_NO_QUORUM', 'no cluster member responded; run keyval cluster to see why');
   const node = admin.at(newest.endpoint);
   return {
     id: newest.id,
@@ -60,7 +61,7 @@ export async function mustHaveLasted(
   for (const { partition, inSync, eligible } of before.partitions) {
     const holders = [...new Set([...inSync, ...eligible])];
     if (holders.length === 0 || holders.some((address) => lasted.has(address))) continue;
-    const text = `every node that held partition ${partition} (${holders.join(', ')}) was restarted or removed meanwhile`;
+    const text = `every node that held partition ${partition} (${holders.join(', ')}) was restarted or removed during the operation`;
     throw new KeyvalError('KV_RESTARTED', `${text}: ${consequence}`);
   }
 }

@@ -24,7 +24,7 @@ export async function backUpCluster(job: BackupJob & Omit<ExportJob, 'target'>):
   const cluster = await clusterStateOf(client, limits);
   const writer = await beginBackup(job, cluster.id, client.partitions);
   if (!(await new ExportRun({ ...job, target: new BackupTarget(writer, output) }).run())) return false;
-  await mustHaveLasted(client, limits, cluster, 'the backup might lack keys and is given up; run it again');
+  await mustHaveLasted(client, limits, cluster, 'the backup was aborted because keys might be missing; run it again');
   writer.finish();
   return true;
 }
@@ -48,7 +48,10 @@ export class BackupTarget implements PageTarget {
     }
     const { rows, errors } = parseRows(text);
     if (errors[0] !== undefined) {
-      throw new KeyvalError('KV_INTERNAL', `partition ${partition}: its node sent a wrong row: ${errors[0].message}`);
+      throw new KeyvalError(
+        'KV_INTERNAL',
+        `partition ${partition}: the node sent an invalid row: ${errors[0].message}`,
+      );
     }
     for (const row = new RowReader(rows); row.next(); ) {
       const key = rows.subarray(row.keyStart, row.keyEnd);

@@ -40,7 +40,7 @@ export async function backUpStore(store: ReadableStore, job: StoreJob): Promise<
     if (copy !== null) await writeCopy(writer, copy, job);
   }
   if (figures.done === 0)
-    throw new KeyvalError('KV_STORE', 'the store holds no sound partition: there is nothing to back up');
+    throw new KeyvalError('KV_STORE', 'the store contains no intact partition, so there is nothing to back up');
   if (figures.done < store.partitions) {
     note(
       `the store holds only ${figures.done} of ${store.partitions} partitions; back up the stores of the other nodes, too`,
@@ -64,13 +64,13 @@ async function readCopy(store: ReadableStore, partition: number, job: StoreJob):
   if (damage === null) return mark === null ? null : { partition, mark, pages };
   const text = `partition ${partition} of the store is damaged: ${damage}`;
   if (!job.skipsDamaged) throw new KeyvalError('KV_STORE', `${text}; --skip-damaged backs up the other partitions`);
-  job.note(`${text}; it is left out`);
+  job.note(`${text}; skipping it`);
   return null;
 }
 
 async function writeCopy(writer: BackupWriter, { partition, mark, pages }: SoundCopy, job: StoreJob): Promise<void> {
   const prefix = new TextEncoder().encode(job.prefix);
-  if (mark.refused > 0) job.note(`partition ${partition} lacks ${mark.refused} keys that the store had refused`);
+  if (mark.refused > 0) job.note(`partition ${partition} is missing ${mark.refused} keys that the store rejected`);
   writer.partition(partition, mark, mark.unixMs);
   for (const page of pages) {
     job.figures.rows += writeRows(writer, page, prefix, mark.logMs);

@@ -64,7 +64,7 @@ export class StreamOutput implements BackupOutput {
       for (const block of this.#blocks.splice(0)) await this.#write(block);
     } catch (error) {
       if (!(error instanceof ReaderGone)) throw error;
-      throw new KeyvalError('KV_CLOSED', 'the reader of standard output has gone: the backup is not complete');
+      throw new KeyvalError('KV_CLOSED', 'standard output was closed by its reader, so the backup is incomplete');
     }
   }
 
@@ -136,6 +136,6 @@ export class FileOutput implements BackupOutput {
 
 async function mustBeFree(path: string, force: boolean): Promise<void> {
   const facts = await fileFacts(path);
-  if (facts?.regular === false) throw usage(`${path} is no ordinary file; name a file, or - for standard output`);
-  if (facts !== null && !force) throw usage(`${path} is there already; --force replaces it`);
+  if (facts?.regular === false) throw usage(`${path} is not a regular file; specify a file, or - for standard output`);
+  if (facts !== null && !force) throw usage(`${path} already exists; use --force to replace it`);
 }

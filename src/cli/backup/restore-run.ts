@@ -32,11 +32,11 @@ export interface BackupSource {
 export async function sourceAt(path: string): Promise<BackupSource> {
   if (path === '-') {
     const name = 'standard input';
-    if (process.stdin.isTTY) throw usage(`${name} is a terminal; name a file, or pipe a backup in`);
+    if (process.stdin.isTTY) throw usage(`${name} is a terminal; specify a file, or pipe in a backup`);
     return { name, size: null, read: (visitor) => readBackup(name, process.stdin, visitor) };
   }
   const facts = await fileFacts(path);
-  if (facts === null) throw usage(`${path} is not there`);
+  if (facts === null) throw usage(`${path} does not exist`);
   const size = facts.regular ? facts.size : null;
   return { name: path, size, read: (visitor) => readBackup(path, readPieces(path, 0), visitor) };
 }
@@ -125,7 +125,7 @@ function rejectWrongClock(problem: string | null): void {
 
 function halfway(error: unknown, restored: number): unknown {
   if (!(error instanceof KeyvalError) || restored === 0) return error;
-  const text = `${error.message} (${countText(restored)} keys were restored before and stay; another restore adds the rest)`;
+  const text = `${error.message} (${countText(restored)} keys were already restored and remain; run the restore again to add the rest)`;
   return new KeyvalError(error.code, text, { cause: error });
 }
 

@@ -100,7 +100,9 @@ export class Restorer {
     this.counts[outcome] += 1;
     if (outcome !== 'different') return;
     const { note } = this.#options;
-    if (this.counts.different <= NAMED_MAX) note(`key ${quoted(oneLine(key))} has another value, which stays`);
-    else if (this.counts.different === NAMED_MAX + 1) note('further keys with other values are only counted');
+    if (this.counts.different <= NAMED_MAX)
+      note(`key ${quoted(oneLine(key))} already exists with a different value and was not overwritten`);
+    else if (this.counts.different === NAMED_MAX + 1)
+      note('further keys with different values are counted but not listed');
   }
 }

@@ -28,5 +28,5 @@ export function lowerRevisionsOf(
   );
   const behind = receivers.find(({ epoch }) => epoch < least);
   if (behind === undefined) return null;
-  return `partition ${behind.partition} is in epoch ${behind.epoch}, the backup in ${saved.epoch}`;
+  return `partition ${behind.partition} is in epoch ${behind.epoch}, but the backup has epoch ${saved.epoch}`;
 }

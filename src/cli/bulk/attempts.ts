@@ -68,7 +68,9 @@ export class Attempts {
     if (tellsOfRestart(why)) throw new KeyvalError('KV_RESTARTED', why.message);
     if (this.#patience.over) {
       const unsure =
-        why.code === 'KV_AMBIGUOUS' ? '; they may be stored or not, and storing them again does no harm' : '';
+        why.code === 'KV_AMBIGUOUS'
+          ? '; the rows may or may not have been stored, and it is safe to store them again'
+          : '';
       const gaveUp = `gave up after ${this.#options.retryForMs / 1000} s without progress (--retry-for)`;
       throw new KeyvalError(why.code, `${lines}: ${why.message}; ${gaveUp}${unsure}`);
     }

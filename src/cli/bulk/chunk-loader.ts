@@ -92,7 +92,7 @@ export class ChunkLoader {
     const text = Buffer.concat(portion.map((line) => line.text));
     const { rows, failed, failures } = await this.#loadText(attempts, numbersOf(portion), text);
     if (failures.length < failed)
-      throw new KeyvalError('KV_INTERNAL', `a node told ${failures.length} of ${failed} failures`);
+      throw new KeyvalError('KV_INTERNAL', `a node reported only ${failures.length} of ${failed} failures`);
     if (rows > 0) attempts.renew();
     return failures;
   }

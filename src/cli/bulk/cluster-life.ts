@@ -119,7 +119,7 @@ export class ClusterLife {
       const isSafe = new Set([...this.#restarted, ...silent]).size < this.#copiesMin;
       if (this.restarted || isSafe || forMs === null || signal.aborted) return;
       if (patience.over) {
-        const text = `${silent.join(', ')} does not answer any more: whether it lost what was stored is not known until it is back`;
+        const text = `${silent.join(', ')} stopped responding, so it is unknown whether the stored rows were lost; check again after recovery`;
         throw new KeyvalError('KV_UNREACHABLE', text);
       }
       await pause(patience.nextDelayMs(), signal);
@@ -159,7 +159,7 @@ function obstacleOf({ nodes }: ClusterStatus): string | null {
  */
 export function checkSameLife(before: Life, now: Life, consequence: string): void {
   if (before.cluster !== now.cluster) {
-    throw usage(`it was begun with the cluster '${before.cluster}', not '${now.cluster}'; ${consequence}`);
+    throw usage(`the interrupted run used the cluster '${before.cluster}', not '${now.cluster}'; ${consequence}`);
   }
   const nodes = Object.entries(before.nodes);
   const restarted = nodes.flatMap(([node, life]) =>
@@ -167,11 +167,11 @@ export function checkSameLife(before: Life, now: Life, consequence: string): voi
   );
   if (restarted.length > 0) {
     throw usage(
-      `${restarted.join(', ')} ${restarted.length === 1 ? 'was' : 'were'} restarted since it was begun; ${consequence}`,
+      `${restarted.join(', ')} ${restarted.length === 1 ? 'was' : 'were'} restarted since the interrupted run started; ${consequence}`,
     );
   }
   if (!nodes.some(([node]) => now.nodes[node] !== undefined)) {
-    throw usage(`it was begun with other nodes: ${nodes.map(([node]) => node).join(', ')}; ${consequence}`);
+    throw usage(`the interrupted run used other nodes: ${nodes.map(([node]) => node).join(', ')}; ${consequence}`);
   }
 }
 

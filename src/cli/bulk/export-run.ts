@@ -86,7 +86,7 @@ export class ExportRun {
         if (patience.over) throw error;
         if (!(await target.takeBack())) throw cutOff(partition, error);
         figures.rows = rowsBefore;
-        note(`partition ${partition}: ${error.code}: ${error.message}; it is exported again`);
+        note(`partition ${partition}: ${error.code}: ${error.message}; exporting it again`);
         await pause(patience.nextDelayMs(), interruption.signal);
       }
     }
@@ -125,7 +125,7 @@ export class ExportRun {
 
 /** Returns the error for a partition whose partial output cannot be rolled back, because it went to a pipe. */
 function cutOff(partition: number, error: KeyvalError): KeyvalError {
-  const text = `partition ${partition}: ${error.message}; what was written ends within this partition`;
+  const text = `partition ${partition}: ${error.message}; the output is incomplete and ends within this partition`;
   return new KeyvalError(error.code, text, { cause: error });
 }
 

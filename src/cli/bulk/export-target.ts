@@ -95,14 +95,13 @@ export class FileTarget implements ExportTarget {
    */
   static async open(path: string, fresh: ExportNote, { resume }: { resume: boolean }): Promise<FileTarget> {
     const facts = await fileFacts(path);
-    if (facts?.regular === false)
-      throw usage(`${path} is no ordinary file; leave FILE out to write to standard output`);
+    if (facts?.regular === false) throw usage(`${path} is not a regular file; omit FILE to write to standard output`);
     const text = await readNote(noteOf(path));
     if (resume) return FileTarget.#goOn(path, fresh, facts !== null, text);
     if (!fresh.force && text !== null) {
-      throw usage(`an export to ${path} was interrupted; --resume goes on with what it has, --force begins anew`);
+      throw usage(`an export to ${path} was interrupted; use --resume to continue it, or --force to start over`);
     }
-    if (!fresh.force && facts !== null) throw usage(`${path} is there already; --force writes over it`);
+    if (!fresh.force && facts !== null) throw usage(`${path} already exists; use --force to overwrite it`);
     const target = new FileTarget(path, await GrowingFile.open(partialOf(path), 0), fresh);
     try {
       await target.#write();
@@ -118,18 +117,18 @@ export class FileTarget implements ExportTarget {
 
   static async #goOn(path: string, fresh: ExportNote, isThere: boolean, text: string | null): Promise<FileTarget> {
     if (text === null) {
-      throw usage(`${noteOf(path)} is not there: no export to ${path} was interrupted; leave out --resume`);
+      throw usage(`${noteOf(path)} does not exist, so there is no export to ${path} to resume; omit --resume`);
     }
     const note = parseNote(text, noteOf(path));
-    const anew = 'leave out --resume and begin anew with --force';
+    const anew = 'omit --resume and use --force to start over';
     if (isThere && !note.force && !fresh.force)
-      throw usage(`${path} is there already; --resume --force writes over it`);
+      throw usage(`${path} already exists; use --resume --force to overwrite it`);
     if (note.partitionsTotal !== fresh.partitionsTotal || note.prefix !== fresh.prefix) {
       throw usage(
-        `${path} was begun with --prefix '${note.prefix}' and ${note.partitionsTotal} partitions, not '${fresh.prefix}' and ${fresh.partitionsTotal}; ${anew}`,
+        `the export to ${path} was started with --prefix '${note.prefix}' and ${note.partitionsTotal} partitions, not '${fresh.prefix}' and ${fresh.partitionsTotal}; ${anew}`,
       );
     }
-    checkSameLife(note.life, fresh.life, `${path} would mix what differs; ${anew}`);
+    checkSameLife(note.life, fresh.life, `${path} would contain inconsistent data; ${anew}`);
     const size = (await fileFacts(partialOf(path)))?.size ?? 0;
     if (size < note.bytes) {
       throw usage(`${partialOf(path)} has ${size} bytes, fewer than the ${note.bytes} that were written; ${anew}`);
@@ -176,5 +175,5 @@ function parseNote(text: string, path: string): ExportNote {
   } catch {
     // Invalid JSON is reported by the error below.
   }
-  throw usage(`${path} is no note of an export; leave out --resume and begin anew with --force`);
+  throw usage(`${path} is not a valid export progress file; omit --resume and use --force to start over`);
 }

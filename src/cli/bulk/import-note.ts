@@ -60,10 +60,11 @@ export class ImportNotes {
     const fresh: ImportNote = { size, mtimeMs, offset: 0, lines: 0, rows: 0, failed: 0, life: null };
     if (!resume) return new ImportNotes(path, fresh, false, trouble);
     const text = await readNote(importNoteOf(path));
-    if (text === null) throw usage(`${importNoteOf(path)} is not there: nothing was interrupted; leave out --resume`);
+    if (text === null)
+      throw usage(`${importNoteOf(path)} does not exist, so there is no import to resume; omit --resume`);
     const note = parseNote(text, importNoteOf(path));
     if (note.size !== size || note.mtimeMs !== mtimeMs) {
-      throw usage(`${path} has changed since it was interrupted; import it from the start, without --resume`);
+      throw usage(`${path} has changed since the import was interrupted; import it from the start, without --resume`);
     }
     return new ImportNotes(path, note, true, trouble);
   }
@@ -90,7 +91,7 @@ export class ImportNotes {
       checkSameLife(
         life,
         cluster.life,
-        'the rows done before are gone; import the file from the start, without --resume',
+        'the rows imported earlier may be lost; import the file from the start, without --resume',
       );
       cluster.adopt(life);
     }
@@ -152,5 +153,5 @@ function parseNote(text: string, path: string): ImportNote {
   } catch {
     // Invalid JSON is reported by the error below.
   }
-  throw usage(`${path} is no note of an import; import the file from the start, without --resume`);
+  throw usage(`${path} is not a valid import progress file; import the file from the start, without --resume`);
 }

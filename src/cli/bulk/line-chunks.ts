@@ -63,7 +63,7 @@ class Cutter {
     if (this.#partsBytes <= EXPORT_TEXT_BYTES_MAX) return;
     throw new KeyvalError(
       'KV_TOO_LARGE',
-      `line ${this.#line} has more than ${EXPORT_TEXT_BYTES_MAX} bytes: it is no row`,
+      `line ${this.#line} has more than ${EXPORT_TEXT_BYTES_MAX} bytes, which is too long for a row`,
     );
   }
 

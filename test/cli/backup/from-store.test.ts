@@ -61,5 +61,5 @@ test('S26: a damaged or empty store gives no backup', async (t) => {
 test('S26: sound copies are taken as of their marks, and what is missing is told', async (t) => {
   const notes: string[] = [];
   t.deepEqual(await backUp(store, true, notes), [saved(0, [row('a:lasting', 'v'), row('a:living', 'v', 500)])]);
-  t.regex(notes.join('\n'), /^partition 1 .* left out\nthe store holds only 1 of 4 partitions/);
+  t.regex(notes.join('\n'), /^partition 1 .* skipping it\nthe store holds only 1 of 4 partitions/);
 });

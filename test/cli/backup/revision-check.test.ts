@@ -10,8 +10,8 @@ function check(id: string, epochs: number[]): string | null {
 
 test('S26: only the cluster of the backup may still be in its epoch', (t) => {
   t.is(check('own', [1, 5]), null);
-  t.is(check('own', [9, 4]), 'partition 1 is in epoch 4, the backup in 5');
-  t.is(check('other', [9, 5]), 'partition 1 is in epoch 5, the backup in 5');
+  t.is(check('own', [9, 4]), 'partition 1 is in epoch 4, but the backup has epoch 5');
+  t.is(check('other', [9, 5]), 'partition 1 is in epoch 5, but the backup has epoch 5');
 });
 
 test('S26: every partition that gets keys counts, and no other', (t) => {

@@ -89,7 +89,7 @@ test('a node that is away at the end: nobody can say, unless it does not matter'
   t.true(await life.during(done, new Interruption(), WHY, null));
   await t.throwsAsync(life.during(done, new Interruption(), WHY, 0), {
     code: 'KV_UNREACHABLE',
-    message: /^b:1 does not/,
+    message: /^b:1 stopped responding/,
   });
   const failed = async (): Promise<boolean> => Promise.reject(new KeyvalError('KV_NO_QUORUM', 'its own failure'));
   await t.throwsAsync(life.during(failed, new Interruption(), WHY, 0), { code: 'KV_NO_QUORUM' });

@@ -39,17 +39,17 @@ test('an export goes on behind the partitions that are whole, and removes its no
 test('an export refuses what it would destroy', async (t) => {
   const file = join(folderFor(t), 'all.ndjson');
   writeFileSync(file, 'precious\n');
-  await t.throwsAsync(FileTarget.open(file, fresh, anew), { code: 'KV_USAGE', message: /--force writes over it/ });
-  await t.throwsAsync(FileTarget.open(file, fresh, resume), { message: /no export to .* was interrupted/ });
-  await t.throwsAsync(FileTarget.open('/dev/null', fresh, anew), { message: /no ordinary file/ });
+  await t.throwsAsync(FileTarget.open(file, fresh, anew), { code: 'KV_USAGE', message: /use --force to overwrite it/ });
+  await t.throwsAsync(FileTarget.open(file, fresh, resume), { message: /no export to .* to resume/ });
+  await t.throwsAsync(FileTarget.open('/dev/null', fresh, anew), { message: /not a regular file/ });
   const target = await FileTarget.open(file, forced, anew);
   await target.append(Buffer.from('one\n'));
   await target.partitionDone(1);
   await target.close(false);
   t.is(readFileSync(file, 'utf8'), 'precious\n');
-  await t.throwsAsync(FileTarget.open(file, fresh, anew), { message: /--resume goes on with what it has/ });
+  await t.throwsAsync(FileTarget.open(file, fresh, anew), { message: /use --resume to continue it/ });
   await t.throwsAsync(FileTarget.open(file, { ...fresh, prefix: '' }, resume), {
-    message: /begun with --prefix 'user:'/,
+    message: /started with --prefix 'user:'/,
   });
   const again = await FileTarget.open(file, fresh, resume);
   t.is(readFileSync(file, 'utf8'), 'precious\n');
@@ -65,19 +65,22 @@ test('an export goes on only with what it has written', async (t) => {
   await target.partitionDone(1);
   await target.close(false);
   writeFileSync(file, 'precious\n');
-  await t.throwsAsync(FileTarget.open(file, fresh, resume), { message: /is there already; --resume --force/ });
+  await t.throwsAsync(FileTarget.open(file, fresh, resume), { message: /already exists; use --resume --force/ });
   rmSync(file);
   writeFileSync(`${file}.partial`, '');
   await t.throwsAsync(FileTarget.open(file, fresh, resume), { message: /fewer than the 4 that were written/ });
   writeFileSync(`${file}.progress`, '{"partitions":-1}');
-  await t.throwsAsync(FileTarget.open(file, fresh, resume), { message: /no note of an export/ });
+  await t.throwsAsync(FileTarget.open(file, fresh, resume), { message: /not a valid export progress file/ });
 });
 
 const otherLives: readonly (readonly [Life, RegExp])[] = [
-  [{ ...life, cluster: 'test' }, /begun with the cluster 'keyval', not 'test'/],
-  [{ ...life, nodes: { ...life.nodes, '127.0.0.2:1': 'b2' } }, /127\.0\.0\.2:1 was restarted since it was begun/],
+  [{ ...life, cluster: 'test' }, /interrupted run used the cluster 'keyval', not 'test'/],
+  [
+    { ...life, nodes: { ...life.nodes, '127.0.0.2:1': 'b2' } },
+    /127\.0\.0\.2:1 was restarted since the interrupted run started/,
+  ],
   [{ ...life, nodes: { '127.0.0.1:1': 'a2', '127.0.0.2:1': 'b2' } }, /1:1, 127\.0\.0\.2:1 were restarted since/],
-  [{ ...life, nodes: { '10.0.0.1:1': 'a1' } }, /begun with other nodes/],
+  [{ ...life, nodes: { '10.0.0.1:1': 'a1' } }, /interrupted run used other nodes/],
 ];
 
 test('nothing is gone on with in another life of the cluster, or in another cluster', async (t) => {
@@ -95,7 +98,10 @@ test('nothing is gone on with in another life of the cluster, or in another clus
   for (const [now, message] of otherLives) {
     await t.throwsAsync(FileTarget.open(file, { ...forced, life: now }, resume), { code: 'KV_USAGE', message });
     const error = t.throws(() => resumed.begin(clusterOf(now)), { code: 'KV_USAGE', message });
-    t.regex(error?.message ?? '', /the rows done before are gone; import the file from the start, without --resume/);
+    t.regex(
+      error?.message ?? '',
+      /the rows imported earlier may be lost; import the file from the start, without --resume/,
+    );
   }
   t.deepEqual(adopted, []);
   // A node that cannot be reached now is looked at when it comes.
@@ -109,7 +115,7 @@ test('an import goes on only with the same file', async (t) => {
   const facts = (await fileFacts(file)) as FileFacts;
   await t.throwsAsync(ImportNotes.open(file, facts, true, quiet), {
     code: 'KV_USAGE',
-    message: /nothing was interrupted/,
+    message: /no import to resume/,
   });
   const notes = await ImportNotes.open(file, facts, false, quiet);
   notes.begin({ life } as ClusterLife);

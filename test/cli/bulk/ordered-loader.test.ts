@@ -75,6 +75,6 @@ test('wrong lines are told in order; what is wrong with the cluster ends it', as
   await t.throwsAsync(away.loader(1).load(chunkOf([row('a', '1')])), {
     code: 'KV_AMBIGUOUS',
     message:
-      /^line 11: refused 1; gave up after [\d.]+ s without progress \(--retry-for\); they may be stored or not, and storing them again does no harm/,
+      /^line 11: refused 1; gave up after [\d.]+ s without progress \(--retry-for\); the rows may or may not have been stored, and it is safe to store them again/,
   });
 });
