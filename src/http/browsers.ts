@@ -30,14 +30,16 @@ export class Browsers {
     const { host, origin } = headers;
     // TLS connections need no host check, because the browser has verified the name against the node's certificate.
     if (host !== undefined && !connection.facts.isTls && !this.#isOwn(host))
-      throw forbidden(`this node does not answer to the host ${nameOf(host)}; add the name to --http-hosts`);
+      throw forbidden(`the host ${nameOf(host)} is not allowed on this node; add the name to --http-hosts`);
     if (origin === undefined) {
       const site = headers['sec-fetch-site'];
       if (site !== 'cross-site' && site !== 'same-site') return;
-      throw forbidden('other sites may not link to this node, or embed its answers');
+      throw forbidden(
+        'cross-site requests without an Origin header, such as links and embedded content, are not allowed',
+      );
     }
     if (!this.#origins.includes(origin))
-      throw forbidden(`pages of ${nameOf(origin)} may not use this node; add the origin to --http-origins`);
+      throw forbidden(`requests from the origin ${nameOf(origin)} are not allowed; add the origin to --http-origins`);
     answerHeaders.push('Access-Control-Allow-Origin', origin, 'Access-Control-Expose-Headers', EXPOSED);
   }
 

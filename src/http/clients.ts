@@ -83,7 +83,10 @@ export class Clients {
    */
   async walkingLocally<T>(walk: () => Promise<T>): Promise<T> {
     if (this.#walks >= WALKS_MAX)
-      throw new KeyvalError('KV_OVERLOADED', `${WALKS_MAX} prefixes are being listed or deleted here; try again`);
+      throw new KeyvalError(
+        'KV_OVERLOADED',
+        `this node is already running ${WALKS_MAX} prefix listings or deletions; try again`,
+      );
     this.#walks += 1;
     try {
       return await walk();
@@ -100,7 +103,7 @@ export class Clients {
     const { connectionsFit = Number.POSITIVE_INFINITY } = this.#context.settings;
     const isCrowded = this.#streams >= Math.min(STREAMS_MAX, connectionsFit / 8);
     if (isCrowded || this.#announcedBytes + uploadBytes > ANNOUNCED_BYTES_MAX)
-      throw new KeyvalError('KV_OVERLOADED', 'too many large values are under way at this node; try again');
+      throw new KeyvalError('KV_OVERLOADED', 'too many large values are in flight on this node; try again');
     const client = this.#make(null);
     client.dispatcher.dialsAll = false;
     this.#streams += 1;
@@ -141,7 +144,10 @@ export class Clients {
   async routed({ dispatcher, timeoutMs }: Client<Buffer>): Promise<Dispatcher> {
     for (let ms = 1; dispatcher.router.partitions !== this.#context.partitionCount; ms *= 2) {
       if (ms > timeoutMs / 2)
-        throw dispatcher.links[0]?.lastError ?? new KeyvalError('KV_UNREACHABLE', 'this node does not serve yet');
+        throw (
+          dispatcher.links[0]?.lastError ??
+          new KeyvalError('KV_UNREACHABLE', 'this node is not ready to serve requests yet')
+        );
       await this.#context.pause(ms);
     }
     return dispatcher;
@@ -149,9 +155,9 @@ export class Clients {
 
   #make(owner: Uint8Array | null): Client<Buffer> {
     const { settings, clusterMap } = this.#context;
-    if (this.#isClosed) throw new KeyvalError('KV_STOPPING', 'the node is stopping; ask another one');
+    if (this.#isClosed) throw new KeyvalError('KV_STOPPING', 'the node is stopping; send the request to another node');
     if (clusterMap === null)
-      throw new KeyvalError('KV_NO_QUORUM', 'this node belongs to no cluster yet; `keyval status` says why');
+      throw new KeyvalError('KV_NO_QUORUM', 'this node has not joined a cluster yet; `keyval status` shows why');
     const name = `${settings.address} (HTTP)`;
     const client = this.#openClient({ codec, name, renewal: 'main' }, owner);
     this.#open.add(client);

@@ -86,7 +86,7 @@ function read<T>({ clients, node, query }: Call, key: Uint8Array, fill: (operati
     if (query.flag('local')) {
       operation.flags = ReadsFlag.stale;
       operation.link = dispatcher.links.find(({ endpoint }) => endpoint === node.context.settings.address) ?? null;
-      if (operation.link === null) throw new KeyvalError('KV_MOVED', 'this node is no member of the cluster');
+      if (operation.link === null) throw new KeyvalError('KV_MOVED', 'this node is not a member of the cluster');
     }
     fill(operation);
     dispatcher.submit(operation);

@@ -19,11 +19,12 @@ import { hostOf, parseTarget, type RequestTarget } from './request-target.ts';
 import { type Methods, routeOf, routes } from './routes.ts';
 
 const NO_QUERY = new Parameters('', []);
-const PATHS_TEXT = 'there are /kv/KEY, /kv/PREFIX/, /lock/KEY, /vine/KEY, /metrics, /openapi.json, /livez and /readyz';
+const PATHS_TEXT =
+  'unknown path; the valid paths are /kv/KEY, /kv/PREFIX/, /lock/KEY, /vine/KEY, /metrics, /openapi.json, /livez and /readyz';
 const HINTS: Readonly<Record<string, string>> = {
-  '/kv': '; GET /kv/ lists the keys, and /kv?key=KEY names one',
-  '/kv/': '; a value goes to /kv/KEY, a form to /kv',
-  '/vine/': '; name one key, as in /vine/KEY',
+  '/kv': '; use GET /kv/ to list keys, or /kv?key=KEY for a single key',
+  '/kv/': '; send a value to /kv/KEY, or a form to /kv',
+  '/vine/': '; specify a key, as in /vine/KEY',
 };
 
 export class Gateway {
@@ -53,12 +54,12 @@ export class Gateway {
     try {
       if (path === '/livez' || path === '/readyz') return answerProbe(exchange, path, this.#node);
       if (connection.facts.isPlainRefused)
-        throw new KeyvalError('KV_FORBIDDEN', 'this node takes only TLS (--tls require); use https://');
+        throw new KeyvalError('KV_FORBIDDEN', 'this node accepts only TLS connections (--tls require); use https://');
       headers.host = hostOf(exchange, target);
       this.#browsers.check(exchange);
       if (method === 'OPTIONS' && headers.origin !== undefined) return answerPreflight(exchange);
       caller = this.#logins.known(exchange) ?? (await this.#logins.logIn(exchange));
-      if (url.includes('#')) throw usage('a # in a key is written %23');
+      if (url.includes('#')) throw usage('the URL must not contain #; encode it as %23');
       const working = this.#route(exchange, caller, target);
       if (working !== undefined) await working;
     } catch (error) {
@@ -77,7 +78,8 @@ export class Gateway {
 
   #route(exchange: HttpExchange, caller: User, { path, search }: RequestTarget): Promise<void> | void {
     const [methods, encoded, selector] = routeOf(path, search);
-    if (methods === undefined && routes.has(`${path}?key`)) throw usage(`name a key: ${path}/KEY or ${path}?key=KEY`);
+    if (methods === undefined && routes.has(`${path}?key`))
+      throw usage(`the key is missing; use ${path}/KEY or ${path}?key=KEY`);
     if (methods === undefined) throw new KeyvalError('KV_NOT_FOUND', PATHS_TEXT);
     const route = methods[exchange.method === 'HEAD' ? 'GET' : exchange.method];
     if (route === undefined) return refuseMethod(exchange, methods, path);
@@ -100,7 +102,10 @@ export class Gateway {
 
   #unexpected(error: unknown): KeyvalError {
     this.#node.context.log.write('error', 'HTTP request failed', { stack: `${(error as Error).stack}` });
-    return new KeyvalError('KV_INTERNAL', "a bug in keyval; please report it with the line in the node's log");
+    return new KeyvalError(
+      'KV_INTERNAL',
+      "internal error; this is a bug in keyval, please report it with the error from the node's log",
+    );
   }
 
   /** Closes the internal clients. Locks that were acquired over HTTP are not released. */
@@ -122,5 +127,5 @@ function refuseMethod(exchange: HttpExchange, methods: Methods, path: string): v
   const allowed = Object.keys(methods).join(', ').replace('GET', 'GET, HEAD');
   const hint = HINTS[path] ?? (path.endsWith('/') ? '; for a key that ends in a slash, use the parameter key' : '');
   exchange.answerHeaders.push('Allow', allowed);
-  answerError(exchange, usage(`this path takes ${allowed}, not ${exchange.method}${hint}`), 405);
+  answerError(exchange, usage(`this path supports ${allowed}, not ${exchange.method}${hint}`), 405);
 }

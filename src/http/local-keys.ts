@@ -41,7 +41,10 @@ async function walk(call: Call, kept: PartitionReplica, found: KeySink): Promise
     }
     await yieldTurn(call);
     if (call.node.dataPlane.staleReads.readable(kept.id)?.state.keys !== keys)
-      throw new KeyvalError('KV_MOVED', `the copy of partition ${kept.id} was replaced while it was listed; ask again`);
+      throw new KeyvalError(
+        'KV_MOVED',
+        `the local replica of partition ${kept.id} was replaced during the listing; try again`,
+      );
   }
 }
 
@@ -55,7 +58,7 @@ async function settled({ node }: Call, { gate, id }: PartitionReplica): Promise<
   const position = gate.notes.lastChange;
   for (let ms = 0; gate.settled < position; ms += SETTLE_LOOK_MS) {
     if (gate.stall !== null || ms >= SETTLE_MS_MAX)
-      throw new KeyvalError('KV_NO_QUORUM', gate.stall ?? `partition ${id} waits for the store`);
+      throw new KeyvalError('KV_NO_QUORUM', gate.stall ?? `partition ${id} is waiting for the durable store`);
     await node.context.pause(SETTLE_LOOK_MS);
   }
 }

@@ -37,7 +37,9 @@ export async function takeLock(call: Call): Promise<void> {
   // Read the body, which must be empty. An unread body would prevent the node from noticing a disconnect, and a `lease`
   // sent as a form field would be silently ignored.
   await call.exchange.body(0).catch((error: KeyvalError) => {
-    throw error.code === 'KV_TOO_LARGE' ? usage('a lock takes no body; wait and lease stand in the URL') : error;
+    throw error.code === 'KV_TOO_LARGE'
+      ? usage('a lock request must not have a body; pass wait and lease in the query string')
+      : error;
   });
   for (;;) {
     try {
@@ -94,14 +96,16 @@ async function whileHeld(call: Call, action: 'renew' | 'release'): Promise<Buffe
   const text = exchange.header('lock-session') ?? query.text('session') ?? '';
   const session = Buffer.from(text, 'hex');
   if (session.length !== BYTES || text.length !== 2 * BYTES)
-    throw usage('send the session that came with the lock, as the header Lock-Session or as ?session=');
+    throw usage(
+      'the session is missing or invalid; send the one returned with the lock in the Lock-Session header or as ?session=',
+    );
   const id = idOf(call, session);
   const grant: DetachedGrant = {
     attachment: session.readBigUInt64BE(ATTACHMENT),
     token: session.readBigUInt64BE(TOKEN),
   };
   if (await clients.locking(0, (dispatcher) => new DetachedLock(dispatcher, id, key)[action](grant))) return session;
-  const why = 'its lease ran out, it was released or broken, or the session is that of another user or key';
+  const why = 'the lease expired, the lock was released or broken, or the session belongs to another user or key';
   throw new KeyvalError('KV_NOT_HELD', `this session does not hold the lock on ${nameOf(key)}: ${why}`);
 }
 

@@ -47,7 +47,9 @@ export class Logins {
     if (facts.tlsFault) throw unauthorized(facts.tlsFault);
     if (this.#access.isOpen) {
       if (isLoopback(remoteHost)) return SUPERUSER;
-      throw unauthorized('HTTP from another machine needs a login; start the node with --users or --secret-file');
+      throw unauthorized(
+        'HTTP requests from other machines require authentication; start the node with --users or --secret-file',
+      );
     }
     return this.#access.authenticate(credentialsOf(header, facts.certificateName), remoteAddress);
   }
@@ -56,7 +58,10 @@ export class Logins {
 function credentialsOf(header: string | undefined, certificateName: string | null): Credentials {
   if (header === undefined && certificateName !== null) return { certificateName };
   const [, scheme, given] = /^(basic|bearer) +(.+)$/i.exec(header ?? '') ?? [];
-  if (given === undefined) throw unauthorized('log in with Authorization: Basic or Bearer, as curl -u NAME does');
+  if (given === undefined)
+    throw unauthorized(
+      'authentication is required; send an Authorization header (Basic or Bearer), for example with curl -u NAME',
+    );
   const text = Buffer.from(given, scheme?.toLowerCase() === 'basic' ? 'base64' : 'latin1').toString();
   const colon = text.indexOf(':');
   const password = text.slice(colon + 1);

@@ -22,41 +22,56 @@ const base64 = { type: 'string', contentEncoding: 'base64' };
 const valueType = { enum: ['string', 'json', 'bytes'] };
 
 const parameters: Fields = {
-  key: { schema: text, description: 'Any bytes, percent-encoded.' },
-  prefix: { schema: text, description: 'The start of the keys. In a path, it includes the slash that follows.' },
-  local: { schema: flag, description: "From this node's own copies only, which may be old." },
+  key: { schema: text, description: 'The key: any bytes, percent-encoded.' },
+  prefix: { schema: text, description: 'The key prefix. In a path, it includes the trailing slash.' },
+  local: { schema: flag, description: "Reads only from this node's replicas, which may be stale." },
   ttlMs: { schema: { ...count, minimum: 1 }, description: 'Time to live in milliseconds.' },
-  strict: { schema: flag, description: '404 where there was nothing to delete.' },
+  strict: { schema: flag, description: 'Responds with 404 if there was nothing to delete.' },
   all: {
     schema: flag,
     description:
       'Confirms the deletion of every key, or of a prefix in the path on a node with --http-prefix-delete explicit.',
   },
   overwrite: { schema: flag, description: 'Replaces the value if the key exists.' },
-  limit: { schema: { ...count, minimum: 1, maximum: LIMIT_MAX, default: USUAL_LIMIT }, description: 'Keys at most.' },
-  after: { schema: text, description: 'Only keys behind this one.' },
+  limit: {
+    schema: { ...count, minimum: 1, maximum: LIMIT_MAX, default: USUAL_LIMIT },
+    description: 'The maximum number of keys to return.',
+  },
+  after: { schema: text, description: 'Lists only keys that sort after this key.' },
   afterHash: { schema: text, description: 'Identifies a long key that the Link header has shortened in after.' },
-  values: { schema: flag, description: 'Objects with values instead of names.' },
-  wait: { schema: text, description: 'How long to wait in line: milliseconds, or like 30s; default 0, at most 1h.' },
+  values: { schema: flag, description: 'Returns objects with keys and values instead of only the keys.' },
+  wait: {
+    schema: text,
+    description: 'How long to wait for the lock, in milliseconds or as a duration such as 30s; default 0, at most 1h.',
+  },
   lease: { schema: text, description: 'How long the lock lasts without renewal, 100ms to 60s; default 10s.' },
-  session: { schema: text, description: 'In place of the header Lock-Session.' },
-  'Lock-Session': { schema: text, description: 'The session that came with the lock.' },
+  session: { schema: text, description: 'An alternative to the Lock-Session header.' },
+  'Lock-Session': { schema: text, description: 'The session returned when the lock was acquired.' },
   'X-TTL': { schema: { type: 'number', exclusiveMinimum: 0 }, description: 'Time to live in seconds.' },
-  'If-Match': { schema: text, description: 'Only if the key has this ETag; *: only if it exists.' },
-  'If-None-Match': { schema: text, description: '*: only if the key is absent. A read also takes ETags.' },
-  'Fencing-Token': { schema: digits, description: 'Only while the lock is held under this token.' },
-  'Fencing-Key': { schema: text, description: 'The key of that lock, percent-encoded; default: the key written.' },
+  'If-Match': { schema: text, description: 'Requires the key to have this ETag or, with *, to exist.' },
+  'If-None-Match': {
+    schema: text,
+    description: 'With *, requires that the key does not exist. Reads also accept ETags.',
+  },
+  'Fencing-Token': { schema: digits, description: 'Performs the write only while the lock is held with this token.' },
+  'Fencing-Key': {
+    schema: text,
+    description: 'The key of the lock that Fencing-Token refers to, percent-encoded; default: the key being written.',
+  },
 };
 
 const headers: Fields = {
   ETag: { schema: text, description: 'The revision of the key, in quotes.' },
-  'X-TTL': { schema: count, description: 'Seconds that the key has left, rounded up.' },
-  'X-Age-Ms': { schema: text, description: 'With local: how old the copy is at most, or "unknown".' },
+  'X-TTL': { schema: count, description: 'The remaining time to live in seconds, rounded up.' },
+  'X-Age-Ms': {
+    schema: text,
+    description: 'For local reads, the maximum staleness of the replica in milliseconds, or "unknown".',
+  },
   'X-Value-Type': { schema: valueType, description: 'The type with which JavaScript callers receive the value.' },
-  Link: { schema: text, description: 'The next page, where there is one.' },
+  Link: { schema: text, description: 'The URL of the next page, if there is one.' },
   Allow: { schema: text, description: 'With 405: the methods that the target supports.' },
-  Location: { schema: text, description: 'The key that was created, unless its URL is longer than 8,000 characters.' },
-  'Retry-After': { schema: count, description: 'Seconds until another try is worth it.' },
+  Location: { schema: text, description: 'The URL of the created key, unless it is longer than 8,000 characters.' },
+  'Retry-After': { schema: count, description: 'The number of seconds to wait before retrying.' },
 };
 
 const headersOf: Readonly<Record<string, readonly string[]>> = {
@@ -95,19 +110,19 @@ const schemas = {
 };
 
 const meanings: Readonly<Record<string, string>> = {
-  200: 'Done.',
+  200: 'The request succeeded.',
   201: 'Created.',
-  304: 'The key has the ETag that was named.',
-  400: 'The request has a mistake.',
-  401: 'The login is missing or wrong.',
+  304: 'The key still has the ETag given in If-None-Match.',
+  400: 'The request is invalid.',
+  401: 'The credentials are missing or invalid.',
   403: 'The user, host or origin is not allowed.',
-  404: 'There is no such key.',
+  404: 'The key does not exist.',
   405: 'The method needs another parameter: key or prefix.',
   409: 'The key exists, or the lock is busy or not held.',
-  412: 'A condition or a fence does not hold.',
+  412: 'A precondition failed, or the fencing token is no longer valid.',
   413: 'The body is too large.',
-  429: 'Too much at once; certainly not done.',
-  503: 'Not served at present; certainly not done.',
+  429: 'The node is overloaded. The request had no effect.',
+  503: 'The service is currently unavailable. The request had no effect.',
   504: 'The request may or may not have taken effect.',
 };
 
@@ -125,8 +140,8 @@ export function openApi(routes: ReadonlyMap<string, Readonly<Record<string, Desc
     security: [{ basic: [] }, { bearer: [] }, { certificate: [] }],
     paths: {
       ...Object.fromEntries([...variants].map(([path, entries]) => [path, pathItemOf(path, entries)])),
-      '/livez': probe('Whether the process replies and the node has not failed'),
-      '/readyz': probe('Whether the node serves'),
+      '/livez': probe('Check that the process responds and the node has not failed'),
+      '/readyz': probe('Check that the node is ready to serve requests'),
     },
     components: {
       schemas,

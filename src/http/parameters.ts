@@ -15,7 +15,7 @@ const BAD_ESCAPE = /%(?![0-9a-f]{2})/i;
 export function percentDecoded(text: string): Buffer {
   const bytes = Buffer.from(text, 'latin1');
   if (!text.includes('%')) return bytes;
-  if (BAD_ESCAPE.test(text)) throw usage('a % is followed by two hexadecimal digits; write the sign itself as %25');
+  if (BAD_ESCAPE.test(text)) throw usage('% must be followed by two hexadecimal digits; encode a literal % as %25');
   let length = 0;
   for (let at = 0; at < bytes.length; length += 1) {
     const isEscape = bytes[at] === PERCENT;
@@ -45,7 +45,7 @@ export class Parameters {
     for (const [pair] of text.matchAll(/[^&]+/g)) {
       const [name = ''] = pair.split('=', 1);
       if (!known.includes(name))
-        throw usage(`there is no parameter ${nameOf(name)}; this request takes ${known.join(', ') || 'none'}`);
+        throw usage(`unknown parameter ${nameOf(name)}; this request accepts ${known.join(', ') || 'none'}`);
       if (this.#values.has(name)) throw usage(`the parameter ${name} is given twice`);
       this.#values.set(name, percentDecoded(pair.slice(name.length + 1).replaceAll('+', ' ')));
     }
@@ -63,14 +63,14 @@ export class Parameters {
     const text = this.text(name);
     if (text === undefined || text === 'false' || text === '0') return false;
     if (text === '' || text === 'true' || text === '1') return true;
-    throw usage(`${name} stands alone, or is true or false, not ${nameOf(text)}`);
+    throw usage(`${name} must be true, false or have no value, got ${nameOf(text)}`);
   }
 
   whole(name: string, most: number): number | undefined {
     const text = this.text(name);
     if (text === undefined) return undefined;
     if (/^[1-9]\d*$/.test(text) && Number(text) <= most) return Number(text);
-    throw usage(`${name} is a whole number from 1 to ${most}, not ${nameOf(text) || 'empty'}`);
+    throw usage(`${name} must be an integer from 1 to ${most}, got ${nameOf(text) || 'an empty value'}`);
   }
 
   durationMs(name: string, least: number, most: number): number | undefined {
@@ -78,6 +78,8 @@ export class Parameters {
     if (text === undefined) return undefined;
     const ms = durationMsOf(text);
     if (ms !== null && ms >= least && ms <= most) return ms;
-    throw usage(`${name} is ${least} to ${most} milliseconds, or a time like 30s, not ${nameOf(text) || 'empty'}`);
+    throw usage(
+      `${name} must be ${least} to ${most} milliseconds, as a number or a duration such as 30s, got ${nameOf(text) || 'an empty value'}`,
+    );
   }
 }

@@ -94,13 +94,14 @@ export function field(name: string, bytes: Buffer): object {
 export async function deletePrefix(call: Call): Promise<void> {
   const { exchange, query, key, clients } = call;
   const isStrict = query.flag('strict');
-  if (!query.flag('all') && key.length === 0) throw usage('this would delete every key; add ?all if that is meant');
+  if (!query.flag('all') && key.length === 0) throw usage('this would delete every key; add ?all to confirm');
   if (call.settings.prefixDelete === 'explicit' && !query.flag('all') && query.bytes('prefix') === undefined)
     throw usage(
       'this node runs with --http-prefix-delete explicit; use /kv?prefix=PREFIX to delete a prefix, or /kv?key=KEY for one key',
     );
   const condition = CONDITIONS.find((name) => exchange.header(name) !== undefined);
-  if (condition !== undefined) throw usage(`${condition} guards one key, not a prefix; delete the keys one by one`);
+  if (condition !== undefined)
+    throw usage(`the ${condition} header applies to a single key, not a prefix; delete the keys one by one`);
   const deleted = await clients.walking(() => deleteAll(call));
   if (isStrict && deleted === 0) notFound(call, 'no key has this prefix');
   else answerJson(exchange, 200, { deleted });
@@ -124,7 +125,7 @@ async function deleteAll(call: Call): Promise<number> {
     return deleted;
   } catch (cause) {
     if (deleted === 0) throw cause;
-    const text = `${deleted} keys were deleted, others may be left; ask again: ${(cause as Error).message}`;
+    const text = `${deleted} keys were deleted, but others may remain; repeat the request: ${(cause as Error).message}`;
     throw new KeyvalError('KV_AMBIGUOUS', text, { cause });
   }
 }

@@ -15,7 +15,7 @@ export function answerProbe(exchange: HttpExchange, path: '/livez' | '/readyz', 
   exchange.connection.isLast = true;
   if (exchange.method !== 'GET' && exchange.method !== 'HEAD') {
     exchange.answerHeaders.push('Allow', 'GET, HEAD');
-    return answerJson(exchange, 405, { error: 'only GET and HEAD' });
+    return answerJson(exchange, 405, { error: 'only GET and HEAD are allowed' });
   }
   const hasFailed = node.controlStatus().state === 'failed';
   const reasons = hasFailed ? [FAILED] : path === '/livez' ? [] : obstaclesOf(node);
@@ -30,5 +30,5 @@ export function answerProbe(exchange: HttpExchange, path: '/livez' | '/readyz', 
 function obstaclesOf(node: Node): readonly string[] {
   const { stopping, access } = node.context;
   const reasons = stopping ? ['the node is stopping'] : node.obstacles().slice(0, REASONS_MAX);
-  return access.isOpen || reasons.length === 0 ? reasons : ['not ready; `keyval status` says why'];
+  return access.isOpen || reasons.length === 0 ? reasons : ['not ready; `keyval status` shows why'];
 }

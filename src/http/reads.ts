@@ -27,7 +27,10 @@ async function getLocal(call: Call): Promise<void> {
   const { staleReads } = node.dataPlane;
   const partition = partitionOf(node, key);
   if (staleReads.readable(partition) === null)
-    return notFound(call, `this node keeps no copy of the partition of ${nameOf(key)}; ask without ?local`);
+    return notFound(
+      call,
+      `this node has no replica of the partition that contains ${nameOf(key)}; retry without ?local`,
+    );
   await clients.routed(clients.keys);
   tellAge(call, staleReads.ageMs(partition));
   return ask(call);

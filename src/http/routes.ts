@@ -64,14 +64,14 @@ const key: Methods = {
 
 const prefix: Methods = {
   GET: {
-    summary: 'List keys in the order of their bytes',
+    summary: 'List keys in byte order',
     right: 'read',
     serve: listPrefix,
     query: ['limit', 'after', 'afterHash', 'values', 'local'],
     answers: { 200: 'Listing' },
   },
   DELETE: {
-    summary: 'Delete keys, one by one',
+    summary: 'Delete all keys with a prefix, not atomically',
     right: 'write',
     serve: deletePrefix,
     query: ['all', 'strict'],
@@ -87,7 +87,7 @@ const held = { right: null, query: ['session'], headers: ['Lock-Session'] } as c
 
 const lock: Methods = {
   POST: {
-    summary: 'Take a lock',
+    summary: 'Acquire a lock',
     right: 'lock',
     serve: takeLock,
     query: ['wait', 'lease'],
@@ -169,7 +169,7 @@ export const routes: ReadonlyMap<string, Methods> = new Map(
     '/vine?prefix': selectedBy('prefix', vinePrefix),
     '/metrics': { GET: { summary: 'Metrics for Prometheus', right: null, serve: metrics, answers: { 200: 'text' } } },
     '/openapi.json': {
-      GET: { summary: 'This description', right: null, serve: describe, answers: { 200: 'Description' } },
+      GET: { summary: 'This OpenAPI document', right: null, serve: describe, answers: { 200: 'Description' } },
     },
   }),
 );

@@ -25,7 +25,7 @@ export class WebSocketGate {
   rejectionOf(connection: HttpConnection, headers: Headers): KeyvalError | null {
     try {
       if (connection.facts.isPlainRefused)
-        throw new KeyvalError('KV_TLS', 'this node takes TLS only (--tls require); connect with wss://');
+        throw new KeyvalError('KV_TLS', 'this node accepts only TLS connections (--tls require); connect with wss://');
       // Version 8 of the WebSocket protocol has another name for the header.
       const origin = headers.origin ?? (headers['sec-websocket-origin'] as string | undefined);
       this.#browsers.check({ headers: { ...headers, origin }, connection, answerHeaders: [] });

@@ -77,7 +77,7 @@ export async function postForm(call: Call): Promise<void> {
 async function create(call: Call, key: Buffer, putIfAbsent: (options: SwapOptions) => Promise<bigint>): Promise<void> {
   const { exchange, caller } = call;
   mustHave(caller, 'write', key);
-  if (conditionOf(call)) throw usage('POST creates a key, so If-Match cannot hold; use PUT');
+  if (conditionOf(call)) throw usage('POST only creates new keys, so it does not support If-Match; use PUT');
   try {
     const revision = await putIfAbsent({ ...ttlOf(call), ...fenceOf(call, key) });
     const location = locationOf(key);
@@ -88,7 +88,9 @@ async function create(call: Call, key: Buffer, putIfAbsent: (options: SwapOption
     if (code !== 'KV_CONFLICT' || !revision) throw error;
     answerError(
       exchange,
-      new KeyvalError(code, `the key ${nameOf(key)} exists; PUT or POST /kv?overwrite replaces it`, { revision }),
+      new KeyvalError(code, `the key ${nameOf(key)} already exists; use PUT or POST /kv?overwrite to replace it`, {
+        revision,
+      }),
       409,
     );
   }
@@ -125,16 +127,18 @@ export function bodyOf(call: Call, bytesMax: number): Promise<Buffer> {
 function mustBePlain({ exchange: { headers } }: Call): void {
   const isCoded = (headers['transfer-encoding']?.toLowerCase() ?? 'chunked') !== 'chunked';
   if (isCoded || headers['content-range'] !== undefined || (headers['content-encoding'] ?? 'identity') !== 'identity')
-    throw usage('a value is stored whole and as it is sent: leave out Content-Range, and every encoding but chunked');
+    throw usage(
+      'partial and encoded bodies are not supported; omit Content-Range, Content-Encoding and any Transfer-Encoding other than chunked',
+    );
 }
 
 function ttlOf({ exchange, query }: Call): SwapOptions {
   const ttlMs = query.whole('ttlMs', TTL_MS_MAX);
   const seconds = exchange.header('x-ttl');
   if (seconds === undefined) return ttlMs === undefined ? {} : { ttlMs };
-  if (ttlMs !== undefined) throw usage('give X-TTL or ttlMs, not both');
+  if (ttlMs !== undefined) throw usage('specify X-TTL or ttlMs, not both');
   if (/^\d{1,11}(?:\.\d+)?$/.test(seconds) && Number(seconds) > 0) return { ttlMs: Number(seconds) * 1000 };
-  throw usage(`X-TTL is a number of seconds above 0, not ${nameOf(seconds) || 'empty'}`);
+  throw usage(`X-TTL must be a positive number of seconds, got ${nameOf(seconds) || 'an empty value'}`);
 }
 
 /**
@@ -160,10 +164,10 @@ function fenceOf({ exchange, caller }: Call, key: Buffer): WriteOptions {
 function conditionOf({ exchange: { headers } }: Call): Condition {
   const { 'if-match': match, 'if-none-match': noneMatch } = headers;
   if (noneMatch === '*' && match === undefined) return 0n;
-  if (noneMatch !== undefined) throw usage('a write takes If-None-Match only as *, and without If-Match');
+  if (noneMatch !== undefined) throw usage('on a write, If-None-Match must be * and cannot be combined with If-Match');
   if (match === undefined || match === '*') return match ?? null;
   const revision = revisionIn(match.replace(/^"(.*)"$/, '$1'));
-  if (revision === null) throw usage(`If-Match is * or one ETag of the key, not ${nameOf(match) || 'empty'}`);
+  if (revision === null) throw usage(`If-Match must be * or a single ETag, got ${nameOf(match) || 'an empty value'}`);
   return revision;
 }
 
@@ -186,5 +190,5 @@ async function whileThere<T>(write: (only: DeleteOptions) => Promise<T>): Promis
       ifRevision = revision;
     }
   }
-  throw new KeyvalError('KV_OVERLOADED', 'others write the key all the time; try again');
+  throw new KeyvalError('KV_OVERLOADED', 'the write kept conflicting with concurrent writes to the key; try again');
 }

@@ -44,7 +44,7 @@ test('the renewal thread speaks TLS, with the former file where that is half wri
 
 test('plain text is refused where TLS is required, in a code that the caller knows; the probes answer', async (t) => {
   const { address } = await readyNode(t, options);
-  const message = process.env.TEST_TRANSPORT === 'websocket' ? /takes TLS only.*wss:/ : /takes TLS only.*keyvals:/;
+  const message = process.env.TEST_TRANSPORT === 'websocket' ? /accepts only TLS.*wss:/ : /accepts only TLS.*keyvals:/;
   await t.throwsAsync(client(address), { code: 'KV_TLS', message });
   const old = await Wire.connect(address);
   t.is(codeIn(await old.request('HELO', 0, hello({ version: 1, owner: null }), 30_000)), 'KV_UNAUTHORIZED');
@@ -54,7 +54,7 @@ test('plain text is refused where TLS is required, in a code that the caller kno
 
 test('a client that asks for TLS never goes on without', async (t) => {
   const { address } = await readyNode(t);
-  const refusal = { code: 'KV_TLS', message: /does not speak TLS/ };
+  const refusal = { code: 'KV_TLS', message: /does not have TLS enabled/ };
   await t.throwsAsync(client(`keyval://${address},keyvals://${address}`), refusal);
   await t.throwsAsync(client(address, { caFile }), refusal);
 });
@@ -66,7 +66,7 @@ test('bad certificates of either side are refused by name', async (t) => {
   const bad = [
     [authority.client('expired', 0), /client's certificate has expired/],
     [foreign.authority.client('alice', 1), /client's certificate is not signed/],
-    [authority.node(['other'], 1), /client's certificate is for another purpose/],
+    [authority.node(['other'], 1), /client's certificate has the wrong key usage/],
   ] as const;
   await delay(1100);
   for (const [{ cert: certFile, key: keyFile }, message] of bad)
@@ -81,8 +81,8 @@ test('mistakes in the option are named, and show no key', async (t) => {
     [key, /tls is true, false or an object/],
     [null, /options are an object/],
     [{ rejectUnauthorized: false }, /unknown option 'rejectUnauthorized'/],
-    [{ ca: caFile }, /tls\.ca holds no certificate/],
-    [{ ca: '' }, /tls\.ca holds no certificate/],
+    [{ ca: caFile }, /tls\.ca contains no PEM certificate/],
+    [{ ca: '' }, /tls\.ca contains no PEM certificate/],
     [{ ca: '', caFile }, /one of the two/],
     [{ caFile: `${caFile}-not` }, /does not exist/],
     [{ key }, /needs both/],

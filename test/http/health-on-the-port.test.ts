@@ -49,7 +49,7 @@ test('where there is a secret, who does not know it learns that it is not ready,
   await startedNode(t, { peers: [listen, missing], listen, partitions: 4, secret: 'swordfish' });
   const { status, document } = await get(listen, '/readyz');
   t.is(status, 503);
-  t.deepEqual(document, { status: 'no', reasons: ['not ready; `keyval status` says why'] });
+  t.deepEqual(document, { status: 'no', reasons: ['not ready; `keyval status` shows why'] });
 });
 
 test('a cluster with a secret answers as well: probes have none', async (t) => {

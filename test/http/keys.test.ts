@@ -118,7 +118,7 @@ test('a mistake is named, and nothing is stored', async (t) => {
     for (const value of ['', '0', '9'.repeat(20)])
       t.regex((await ask('PUT /kv/wrong', 'v', { [name]: value })).json.message, new RegExp(name));
   t.is(await client.get('wrong'), null);
-  t.regex((await ask('GET /kv')).json.message, /lists the keys/);
+  t.regex((await ask('GET /kv')).json.message, /to list keys/);
   t.regex((await ask('POST /kv/')).json.message, /a form to/);
 });
 

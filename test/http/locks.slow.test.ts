@@ -122,7 +122,7 @@ test.serial('R13: every node serves every key; with ?local only its own copies, 
   for (const ask of asks) {
     const { status, headers, json } = await ask('GET /kv/k?local');
     if (status === 200) t.regex(`${headers['x-age-ms']}`, /^(\d+|unknown)$/);
-    else t.regex(json.message, /keeps no copy/);
+    else t.regex(json.message, /has no replica/);
     t.deepEqual((await ask('GET /kv/?local')).json, status === 200 ? ['k'] : []);
   }
 });

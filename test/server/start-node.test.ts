@@ -20,7 +20,7 @@ test('a node makes its directory, holds it while it runs and lets it go', async 
   const refused = await t.throwsAsync(startNode({ port: 0, data, logLevel: 'silent' }), { instanceOf: KeyvalError });
   t.like(refused, {
     code: 'KV_USAGE',
-    message: `--data: ${data} is held by this process (${process.pid}); stop it, or name another directory for this node`,
+    message: `--data: ${data} is held by this process (${process.pid}); stop it, or use another directory for this node`,
   });
   await first.close();
   await startedNode(t, { data });
@@ -43,7 +43,7 @@ test('a directory that cannot be used: the path and what to do; the address is f
   await t.throwsAsync(startNode({ listen, data: file, logLevel: 'silent' }), {
     instanceOf: KeyvalError,
     code: 'KV_STATE',
-    message: `the state directory ${file} cannot be used: there is a file of that name; name a directory with --data`,
+    message: `the state directory ${file} cannot be used: the path refers to a file; specify a directory with --data`,
   });
   await startedNode(t, { listen });
   t.pass();

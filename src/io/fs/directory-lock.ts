@@ -168,7 +168,7 @@ function heldBySomebody(path: string, text: string | null): KeyvalError {
 }
 
 function held(path: string, holder: string, cause?: HeldElsewhere): KeyvalError {
-  const text = `--data: ${path} is held by ${holder}; stop it, or name another directory for this node`;
+  const text = `--data: ${path} is held by ${holder}; stop it, or use another directory for this node`;
   return new KeyvalError('KV_USAGE', text, { cause });
 }
 

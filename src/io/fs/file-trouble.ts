@@ -3,14 +3,14 @@
 const words: Readonly<Record<string, string>> = {
   ENOENT: 'does not exist',
   EISDIR: 'is a folder, not a file',
-  ENOTDIR: 'lies below something that is not a folder',
-  EACCES: 'may not be opened by this user; check its permissions and those of the folders above',
-  EPERM: 'may not be opened by this user; check its permissions and those of the folders above',
-  EROFS: 'lies on a file system that is read-only',
-  ENOSPC: 'lies on a device that is full',
-  EDQUOT: "is beyond this user's quota",
+  ENOTDIR: 'has a parent that is not a folder',
+  EACCES: 'cannot be opened by this user; check its permissions and those of its parent folders',
+  EPERM: 'cannot be opened by this user; check its permissions and those of its parent folders',
+  EROFS: 'is on a read-only file system',
+  ENOSPC: 'is on a device that is full',
+  EDQUOT: "exceeds this user's disk quota",
   EMFILE: 'cannot be opened: this process has too many files open (ulimit -n)',
-  ELOOP: 'is a link that leads back to itself',
+  ELOOP: 'is part of a symbolic link loop',
   ENAMETOOLONG: 'has a name that is too long',
 };
 

@@ -42,12 +42,14 @@ export function takeKernelLock(file: string, probe: string): KernelLockOutcome {
     // If the private probe file fails in the same way, locking is unsupported here: the file system has no locks, or
     // the path is too long for SQLite.
     if (codeOfProbe(sqlite, probe) === code) {
-      const why = code === BUSY ? 'the file system keeps no locks' : `SQLite: ${(cause as Error).message}`;
+      const why = code === BUSY ? 'the file system does not support locks' : `SQLite: ${(cause as Error).message}`;
       return { kind: 'unsupported', why };
     }
     if (code === BUSY) return { kind: 'held' };
     accessSync(file, constants.R_OK | constants.W_OK);
-    throw new Error(`${file} cannot be locked (${(cause as Error).message}); remove it while no node runs`, { cause });
+    throw new Error(`${file} cannot be locked (${(cause as Error).message}); remove it while no node is running`, {
+      cause,
+    });
   }
 }
 

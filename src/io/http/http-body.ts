@@ -65,5 +65,5 @@ export class BodyPieces {
 }
 
 export function brokenOff(): KeyvalError {
-  return new KeyvalError('KV_ABORTED', 'the connection ended before the body did');
+  return new KeyvalError('KV_ABORTED', 'the connection closed before the body was complete');
 }

@@ -80,7 +80,9 @@ export class HttpConnection {
   }
 
   abort(): void {
-    this.#ending?.abort(this.damage ?? new KeyvalError('KV_STOPPING', 'the node is stopping; ask another one'));
+    this.#ending?.abort(
+      this.damage ?? new KeyvalError('KV_STOPPING', 'the node is stopping; send the request to another node'),
+    );
   }
 
   enter(phase: Phase): void {
@@ -101,7 +103,7 @@ export class HttpConnection {
     this.#spentMs += SWEEP_MS;
     if (this.#spentMs <= this.all.limits.phaseMs[this.phase]) return;
     if (this.phase !== 'head' && this.phase !== 'body') return void this.socket.destroy();
-    this.refuse('408 Request Timeout', 'KV_DEADLINE', `the ${this.phase} of the request came too slowly`);
+    this.refuse('408 Request Timeout', 'KV_DEADLINE', `timed out while receiving the ${this.phase} of the request`);
   }
 
   /** Sends an error response for a malformed or incomplete request, then closes the connection. */

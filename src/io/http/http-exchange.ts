@@ -68,7 +68,7 @@ export class HttpExchange {
     if (bytes <= SMALL_BYTES || bytes <= this.#reservedBytes || this.#isOver) return;
     const { all } = this.connection;
     if (all.bodyBytes + bytes - this.#reservedBytes > all.limits.bodyBytesMax)
-      throw new KeyvalError('KV_OVERLOADED', 'too many large bodies are under way at this node; try again');
+      throw new KeyvalError('KV_OVERLOADED', 'too many large bodies are in flight on this node; try again');
     all.bodyBytes += bytes - this.#reservedBytes;
     this.#reservedBytes = bytes;
   }
@@ -211,5 +211,5 @@ export class HttpExchange {
 }
 
 function tooLarge(bytesMax: number): KeyvalError {
-  return new KeyvalError('KV_TOO_LARGE', `the body of this request may have at most ${bytesMax} bytes`);
+  return new KeyvalError('KV_TOO_LARGE', `the request body exceeds the limit of ${bytesMax} bytes`);
 }

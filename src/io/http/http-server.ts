@@ -91,7 +91,7 @@ export class HttpServer {
   #unreadable({ code, message }: NodeJS.ErrnoException, socket: Socket): void {
     const connection = this.#connections.of(socket);
     if (connection === undefined || !code?.startsWith('HPE_')) return void socket.destroy();
-    const text = `this is no HTTP/1.1, or a body has another length than announced: ${message}`;
+    const text = `the request is not valid HTTP/1.1, or its body does not match Content-Length: ${message}`;
     // An earlier request is still being processed and may take effect. Do not send an error now, because the client
     // would mistake it for the response to that request.
     if (connection.phase === 'work' || connection.phase === 'answer') {
@@ -99,7 +99,7 @@ export class HttpServer {
       connection.damage = new KeyvalError('KV_BAD_REQUEST', text);
       connection.abort();
     } else if (code === 'HPE_HEADER_OVERFLOW') {
-      const limit = `the head of a request, with its key, has at most ${HEAD_BYTES_MAX} bytes`;
+      const limit = `the URL and headers of the request exceed the limit of ${HEAD_BYTES_MAX} bytes`;
       connection.refuse('431 Request Header Fields Too Large', 'KV_TOO_LARGE', limit);
     } else connection.refuse('400 Bad Request', 'KV_BAD_REQUEST', text);
   }

@@ -92,9 +92,13 @@ function explain(error: NodeJS.ErrnoException, address: Address): KeyvalError {
     );
   }
   if (error.code === 'EADDRNOTAVAIL' || error.code === 'ENOTFOUND') {
-    return new KeyvalError('KV_USAGE', `${text} is not an address of this machine; give one with --listen`, {
-      cause: error,
-    });
+    return new KeyvalError(
+      'KV_USAGE',
+      `${text} is not an address of this machine; specify a local address with --listen`,
+      {
+        cause: error,
+      },
+    );
   }
   return new KeyvalError('KV_USAGE', `cannot listen on ${text}: ${error.message}`, { cause: error });
 }

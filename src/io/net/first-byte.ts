@@ -15,8 +15,8 @@ import { chunksTo, readingFor, SocketChannel, type SocketParts } from './socket-
 const TLS_HANDSHAKE = 0x16;
 
 const TLS_ONLY =
-  'this node takes TLS only (--tls require); connect with keyvals:// and --tls-ca (the option tls), or give the calling node --tls-cert';
-const NO_TLS = 'the caller speaks TLS, and this node has no --tls-cert';
+  'this node accepts only TLS connections (--tls require); connect with keyvals:// and --tls-ca (the option tls), or start the connecting node with --tls-cert';
+const NO_TLS = 'the client started a TLS handshake, but this node has no --tls-cert';
 
 export interface HttpFacts {
   readonly isTls: boolean;

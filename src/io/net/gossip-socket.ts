@@ -85,7 +85,7 @@ export function listenError(cause: NodeJS.ErrnoException, protocol: 'UDP' | 'TCP
   if (cause.code === 'EADDRINUSE')
     return new KeyvalError(
       'KV_ADDRESS_IN_USE',
-      `${start}: the port is in use; stop what uses it or choose another port`,
+      `${start}: the port is in use; stop the process that uses it or choose another port`,
       { cause },
     );
   const isForeign = cause.code === 'EADDRNOTAVAIL' || cause.code === 'ENOTFOUND';

@@ -14,11 +14,11 @@ export const DNS_PORT = 53;
 
 const meanings: Readonly<Record<string, string>> = {
   ENOTFOUND: 'this name does not exist, or has no address',
-  ENODATA: 'this name has no such records',
-  EAI_AGAIN: 'no name server answers',
-  ETIMEOUT: 'no name server answers',
-  ECONNREFUSED: 'no name server answers',
-  ESERVFAIL: 'the name server has failed to find out',
+  ENODATA: 'this name has no records of the requested type',
+  EAI_AGAIN: 'no DNS server responded',
+  ETIMEOUT: 'no DNS server responded',
+  ECONNREFUSED: 'no DNS server responded',
+  ESERVFAIL: 'the DNS server failed to resolve the name',
 };
 
 /**

@@ -57,7 +57,7 @@ async function ownName(
   const own = names.filter((_, at) => found[at]);
   if (own.length < 2) return own[0] ?? null;
   const all = own.map(formatAddress);
-  const text = `several of --peers are this machine, ${all.join(' and ')}; say which one this node is: --advertise ${all[0]}`;
+  const text = `several entries of --peers refer to this machine (${all.join(' and ')}); specify which one is this node, for example --advertise ${all[0]}`;
   throw new KeyvalError('KV_USAGE', text);
 }
 

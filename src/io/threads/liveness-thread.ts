@@ -64,7 +64,7 @@ export class LivenessThread {
     });
     worker.unref();
     worker.on('error', (error) => this.#failed(error instanceof Error ? error.message : String(error)));
-    worker.on('exit', (code) => this.#failed(`it ended with ${code}`));
+    worker.on('exit', (code) => this.#failed(`the thread exited with code ${code}`));
     return worker;
   }
 

@@ -87,7 +87,7 @@ export class ThreadPool implements WorkerPool {
     if (this.#closed) return new KeyvalError('KV_STOPPING', 'this node is stopping');
     if (this.#queue.length < QUEUE_TASKS_MAX && this.#queuedBytes + bytes <= QUEUE_BYTES_MAX) return null;
     this.#refused += 1;
-    const text = `${this.#queue.length} tasks of ${this.#queuedBytes} bytes wait for a worker thread already`;
+    const text = `the worker queue is full (${this.#queue.length} tasks, ${this.#queuedBytes} bytes); try again`;
     return new KeyvalError('KV_OVERLOADED', text);
   }
 

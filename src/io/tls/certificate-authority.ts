@@ -44,7 +44,7 @@ export class CertificateAuthority implements Issued {
   static create(folder: string): CertificateAuthority {
     const authority = new CertificateAuthority(folder);
     const there = [authority.cert, authority.key].find((path) => existsSync(path));
-    if (there !== undefined) throw usage(`${there} exists already; keyval tls issue adds and renews certificates`);
+    if (there !== undefined) throw usage(`${there} already exists; use keyval tls issue to add or renew certificates`);
     const commonName = `keyval authority ${randomBytes(4).toString('hex')}`;
     authority.#issue('ca', { commonName, role: 'authority', hosts: [], days: AUTHORITY_DAYS });
     return authority;
@@ -53,7 +53,8 @@ export class CertificateAuthority implements Issued {
   static open(folder: string): CertificateAuthority {
     const authority = new CertificateAuthority(folder);
     const missing = [authority.cert, authority.key].find((path) => !existsSync(path));
-    if (missing !== undefined) throw usage(`${missing} does not exist; keyval tls init makes an authority`);
+    if (missing !== undefined)
+      throw usage(`${missing} does not exist; create a certificate authority with keyval tls init`);
     return authority;
   }
 

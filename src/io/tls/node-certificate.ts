@@ -105,7 +105,9 @@ export function validityTimes([cert = '', , ca]: readonly string[]): number[] {
 function ownFault({ validFromDate: from, validToDate: to, keyUsage }: X509Certificate): string | null {
   if (to.getTime() <= Date.now()) return `expired on ${to.toISOString()}; renew it`;
   if (from.getTime() > Date.now()) return `is not valid before ${from.toISOString()}; check the clock`;
-  return keyUsage?.includes(SERVER_AUTH) === false ? "is not a node's: its extendedKeyUsage lacks serverAuth" : null;
+  return keyUsage?.includes(SERVER_AUTH) === false
+    ? 'is not a server certificate: its extendedKeyUsage lacks serverAuth'
+    : null;
 }
 
 let usual: readonly X509Certificate[] | null = null;

@@ -81,7 +81,9 @@ export function handshakeError(cause: NodeJS.ErrnoException, socket: Socket): Er
   if (!code.startsWith('ERR_SSL_') && code !== 'EPROTO') return cause;
   const reason = reasonOf(cause);
   if (/wrong version number|packet length too long/.test(reason)) {
-    return new NoTlsThere('KV_TLS', 'the node does not speak TLS; start it with --tls-cert and --tls-key', { cause });
+    return new NoTlsThere('KV_TLS', 'the node does not have TLS enabled; start it with --tls-cert and --tls-key', {
+      cause,
+    });
   }
   return new KeyvalError('KV_TLS', `the TLS handshake failed: ${reason}`, { cause });
 }

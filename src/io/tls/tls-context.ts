@@ -42,11 +42,11 @@ export function checkedContext(texts: TlsTexts, names: TlsNames): SecureContext 
  */
 export function certificatesIn(text: string, name: string): [X509Certificate, ...X509Certificate[]] {
   const [first, ...more] = text.match(/-----BEGIN CERTIFICATE-----[^-]*(?:-----END CERTIFICATE-----)?/g) ?? [];
-  if (first === undefined) throw new KeyvalError('KV_USAGE', `${name} holds no certificate in PEM form`);
+  if (first === undefined) throw new KeyvalError('KV_USAGE', `${name} contains no PEM certificate`);
   try {
     return [new X509Certificate(first), ...more.map((one) => new X509Certificate(one))];
   } catch (cause) {
-    throw new KeyvalError('KV_USAGE', `${name} holds a certificate that is damaged or cut short`, { cause });
+    throw new KeyvalError('KV_USAGE', `${name} contains a corrupt or truncated certificate`, { cause });
   }
 }
 
@@ -54,7 +54,7 @@ function keyIn(key: string, name: string): KeyObject {
   try {
     return createPrivateKey({ key, passphrase: '' });
   } catch (cause) {
-    throw new KeyvalError('KV_USAGE', `${name} holds no private key in PEM form without a passphrase`, { cause });
+    throw new KeyvalError('KV_USAGE', `${name} contains no unencrypted PEM private key`, { cause });
   }
 }
 
@@ -66,7 +66,7 @@ export function nameFault(certificate: X509Certificate, host: string): string | 
   const bare = host.replace(/%.*|\.$/, ''); // Strip an IPv6 zone ID or a trailing dot.
   const match = isIP(bare) === 0 ? certificate.checkHost(bare, { subject: 'never' }) : certificate.checkIP(bare);
   if (match !== undefined) return null;
-  return `is not for ${bare}: its subjectAltName has ${certificate.subjectAltName ?? 'no host'}`;
+  return `is not valid for ${bare}: its subjectAltName has ${certificate.subjectAltName ?? 'no host'}`;
 }
 
 /**
@@ -74,10 +74,10 @@ export function nameFault(certificate: X509Certificate, host: string): string | 
  * that lists the trusted CAs.
  */
 export function certificateFault(code: string, authorities: string): string {
-  if (code === 'CERT_HAS_EXPIRED') return 'has expired, or that of its authority has; renew it';
-  if (code === 'CERT_NOT_YET_VALID') return 'is not valid yet, or that of its authority is not; check the clocks';
+  if (code === 'CERT_HAS_EXPIRED') return 'has expired, or its CA certificate has; renew it';
+  if (code === 'CERT_NOT_YET_VALID') return 'is not valid yet, or its CA certificate is not; check the clocks';
   if (code === 'INVALID_PURPOSE')
-    return 'is for another purpose: nodes need serverAuth, clients clientAuth, and their issuers CA:TRUE';
+    return 'has the wrong key usage: nodes need serverAuth, clients clientAuth, and their issuers CA:TRUE';
   if (/^UNABLE_TO_|SELF_SIGNED|SIGNATURE/.test(code))
     return `is not signed by an authority in ${authorities}, or an intermediate certificate is missing or wrong`;
   return `is not valid (${code})`;

@@ -12,7 +12,7 @@ async function troubleOf(path: string): Promise<string> {
 test('what the system says of a file is told in words', async (t) => {
   t.is(await troubleOf('/no/such'), '/no/such does not exist');
   t.is(await troubleOf('/'), '/ is a folder, not a file');
-  t.is(await troubleOf('/etc/passwd/x'), '/etc/passwd/x lies below something that is not a folder');
+  t.is(await troubleOf('/etc/passwd/x'), '/etc/passwd/x has a parent that is not a folder');
 });
 
 test('what has no words of ours keeps its own', (t) => {

@@ -115,7 +115,7 @@ test('a second process is refused, with the number of the first; one that was ki
   const { pid, kill } = await holderOf(t, path);
   t.throws(() => StateDirectory.open(path), {
     code: 'KV_USAGE',
-    message: new RegExp(`held by process ${pid}; stop it, or name another directory`),
+    message: new RegExp(`held by process ${pid}; stop it, or use another directory`),
   });
   await kill();
   const disk = StateDirectory.open(path);
@@ -259,28 +259,28 @@ test('a directory that cannot be written is told at the start', (t) => {
   writeFileSync(join(path, 'file'), '');
   t.throws(() => StateDirectory.open(join(path, 'file')), {
     code: 'KV_STATE',
-    message: /there is a file of that name/,
+    message: /the path refers to a file/,
   });
   t.throws(() => StateDirectory.open(join(path, 'file', 'deeper')), {
     code: 'KV_STATE',
-    message: /a file of that name/,
+    message: /refers to a file/,
   });
   t.throws(() => StateDirectory.open(join(path, 'x'.repeat(300))), {
     code: 'KV_STATE',
-    message: /the path is too long; name a shorter one with --data/,
+    message: /the path is too long; specify a shorter one with --data/,
   });
   symlinkSync(join(path, 'nowhere', 'deeper'), join(path, 'link'));
   t.throws(() => StateDirectory.open(join(path, 'link')), { code: 'KV_STATE', message: /cannot be used: .*--data/ });
   mkdirSync(join(path, 'other', 'lock'), { recursive: true });
   t.throws(() => StateDirectory.open(join(path, 'other')), {
     code: 'KV_STATE',
-    message: /a directory stands where a file belongs; name another directory with --data/,
+    message: /it contains a directory where a file is expected; specify another directory with --data/,
   });
   t.deepEqual(readdirSync(join(path, 'other')).sort(), ['lock', 'lock.db'], 'nothing is taken away');
   writeFileSync(join(path, 'other', 'lock.db'), 'x'.repeat(200));
   t.throws(() => StateDirectory.open(join(path, 'other')), {
     code: 'KV_STATE',
-    message: /lock\.db cannot be locked \(file is not a database\); remove it while no node runs/,
+    message: /lock\.db cannot be locked \(file is not a database\); remove it while no node is running/,
   });
   // Root may write anywhere but where the kernel refuses.
   const closed = process.getuid?.() === 0 && process.platform === 'linux' ? '/sys/keyval-data' : join(path, 'closed');

@@ -27,10 +27,14 @@ test('why there is no answer, in words', async (t) => {
   const missing = { message: 'this name does not exist, or has no address (ENOTFOUND)' };
   await t.throwsAsync(lookUps.hosts('other.test'), missing);
   await t.throwsAsync(lookUps.services('other.test'), missing);
-  await t.throwsAsync(lookUps.hosts('empty.test'), { message: 'this name has no such records (ENODATA)' });
-  await t.throwsAsync(lookUps.services('kv.test'), { message: 'this name has no such records (ENODATA)' });
+  await t.throwsAsync(lookUps.hosts('empty.test'), {
+    message: 'this name has no records of the requested type (ENODATA)',
+  });
+  await t.throwsAsync(lookUps.services('kv.test'), {
+    message: 'this name has no records of the requested type (ENODATA)',
+  });
   server.isSilent = true;
-  await t.throwsAsync(lookUps.hosts('kv.test'), { message: /^no name server answers \(\w+\)$/ });
+  await t.throwsAsync(lookUps.hosts('kv.test'), { message: /^no DNS server responded \(\w+\)$/ });
 });
 
 test('without a server of its own it asks the system, files included', async (t) => {

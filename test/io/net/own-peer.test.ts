@@ -62,7 +62,7 @@ test('several names of this machine: the option to use is named', async (t) => {
   await t.throwsAsync(withOwnPeer({ peers: ['one', 'two'] }, machine('x7f3')), {
     code: 'KV_USAGE',
     message:
-      'several of --peers are this machine, one:6234 and two:6234; say which one this node is: --advertise one:6234',
+      'several entries of --peers refer to this machine (one:6234 and two:6234); specify which one is this node, for example --advertise one:6234',
   });
 });
 

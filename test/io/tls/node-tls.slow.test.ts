@@ -135,12 +135,12 @@ test('a node does not start with files that its callers would refuse', async (t)
     [{ tlsCert: options.tlsCert }, /^--tls-cert needs --tls-key/],
     [{ ...options, tls: 'off' as never }, /^--tls is require, allow/],
     [{ ...options, tlsKey: readFileSync(options.tlsKey, 'utf8') }, /^--tls-key is the path of a file, not its text$/],
-    [{ ...options, tlsKey: options.tlsCert }, /^--tls-key .* holds no private key/],
-    [{ ...options, tlsCa: options.tlsKey }, /^--tls-ca .* holds no certificate/],
+    [{ ...options, tlsKey: options.tlsCert }, /^--tls-key .* contains no unencrypted PEM private key/],
+    [{ ...options, tlsCa: options.tlsKey }, /^--tls-ca .* contains no PEM certificate/],
     [{ ...options, tlsCa: foreign.options.tlsCa }, /is not signed by an authority in --tls-ca/],
     [filesOf(authority.node(['expired'], 0)), /^--tls-cert .* expired on 2/],
-    [filesOf(authority.node(['other'], 1)), /is not for 127\.0\.0\.1/],
-    [filesOf(authority.client('alice', 1)), /is not a node's/],
+    [filesOf(authority.node(['other'], 1)), /is not valid for 127\.0\.0\.1/],
+    [filesOf(authority.client('alice', 1)), /is not a server certificate/],
   ];
   for (const [given, message] of mistakes)
     await t.throwsAsync(startedNode(t, { ...given, peers, listen: peers[0] }), { code: 'KV_USAGE', message });

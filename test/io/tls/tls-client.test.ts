@@ -37,8 +37,8 @@ test('the certificate must name the host, or the name that led to it', async (t)
   const issued = authority.node(['localhost', 'kv.test'], 1);
   t.true(await call(issued, { host: 'localhost' }));
   t.true(await call(issued, { foundAs: 'kv.test' }));
-  await t.throwsAsync(call(issued), refusal(/is not for 127\.0\.0\.1: .*DNS:kv\.test/));
-  await t.throwsAsync(call(issued, { foundAs: 'other.test' }), refusal(/is not for/));
+  await t.throwsAsync(call(issued), refusal(/is not valid for 127\.0\.0\.1: .*DNS:kv\.test/));
+  await t.throwsAsync(call(issued, { foundAs: 'other.test' }), refusal(/is not valid for/));
 });
 
 test('an expired certificate and one of another authority are refused', async (t) => {
@@ -54,10 +54,10 @@ needs('openssl')(
   async (t) => {
     const host = 'localhost';
     const issued = authority.client(host, 1);
-    await t.throwsAsync(call(issued, { host }), refusal(/another purpose/));
+    await t.throwsAsync(call(issued, { host }), refusal(/wrong key usage/));
     const cert = join(own.folder, 'bare.pem');
     execFileSync('openssl', ['req', '-new', '-x509', '-key', issued.key, '-subj', `/CN=${host}`, '-out', cert]);
-    await t.throwsAsync(call({ ...issued, cert }, { host }, cert), refusal(/is not for localhost/));
+    await t.throwsAsync(call({ ...issued, cert }, { host }, cert), refusal(/is not valid for localhost/));
   },
 );
 

@@ -43,7 +43,10 @@ for (const [title, bytes] of [...garbage, ...tooLongBeforeLogin]) {
     t.is(codeIn(said), 'KV_BAD_FRAME');
     t.is(said.messageId, 0);
     const tooLong = /a frame of \d+ bytes was announced; 8 to 4096 are allowed before the login/;
-    t.regex(describe(said), title.includes('TLS') ? /speaks TLS, and this node has no --tls-cert/ : tooLong);
+    t.regex(
+      describe(said),
+      title.includes('TLS') ? /started a TLS handshake, but this node has no --tls-cert/ : tooLong,
+    );
     await client.closed;
   });
 }
