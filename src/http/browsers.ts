@@ -29,7 +29,7 @@ export class Browsers {
   check({ headers, connection, answerHeaders }: Pick<HttpExchange, 'headers' | 'connection' | 'answerHeaders'>): void {
     const { host, origin } = headers;
     // TLS connections need no host check, because the browser has verified the name against the node's certificate.
-    if (host !== undefined && !connection.facts.isTls && !this.#isOwn(host))
+    if (host !== undefined && !connection.facts.isTls && !this.#isAllowedHost(host))
       throw forbidden(`the host ${nameOf(host)} is not allowed on this node; add the name to --http-hosts`);
     if (origin === undefined) {
       const site = headers['sec-fetch-site'];
@@ -43,7 +43,7 @@ export class Browsers {
     answerHeaders.push('Access-Control-Allow-Origin', origin, 'Access-Control-Expose-Headers', EXPOSED);
   }
 
-  #isOwn(host: string): boolean {
+  #isAllowedHost(host: string): boolean {
     return IP_ADDRESS.test(host) || this.#hosts.has(host.replace(/\.?(?::\d+)?$/, '').toLowerCase());
   }
 }

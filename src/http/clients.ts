@@ -32,7 +32,7 @@ const codec: Codec<Buffer> = {
 export const LOCK_OWNER: Uint8Array = Buffer.alloc(OWNER_BYTES, 'HTTP');
 
 /** The maximum number of concurrent key scans (prefix listings and prefix deletions). */
-const WALKS_MAX = 32;
+const SCANS_MAX = 32;
 /** Values up to this size are buffered in memory. Larger values are streamed over a dedicated connection. */
 export const WHOLE_BYTES_MAX: number = 1024 * 1024;
 const STREAMS_MAX = 256;
@@ -40,7 +40,7 @@ const STREAMS_MAX = 256;
  * The maximum total size of concurrent streamed uploads. A primary reserves memory for the declared size of each
  * upload, so HTTP uses at most half of the primary's limit and leaves the rest for other clients.
  */
-const ANNOUNCED_BYTES_MAX: number = UPLOADED_BYTES_MAX / 2;
+const UPLOAD_BYTES_MAX: number = UPLOADED_BYTES_MAX / 2;
 
 interface LockClient {
   readonly client: Client<Buffer>;
@@ -54,9 +54,9 @@ export class Clients {
   readonly #open: Set<Client<Buffer>> = new Set();
   #keys: Client<Buffer> | null = null;
   #locks: LockClient | null = null;
-  #walks = 0;
+  #scans = 0;
   #streams = 0;
-  #announcedBytes = 0;
+  #uploadBytes = 0;
   #isClosed = false;
 
   constructor(context: NodeContext, openClient: OpenClient) {
@@ -65,7 +65,7 @@ export class Clients {
   }
 
   get keys(): Client<Buffer> {
-    this.#keys ??= this.#make(null);
+    this.#keys ??= this.#createClient(null);
     return this.#keys;
   }
 
@@ -82,16 +82,16 @@ export class Clients {
    * @throws KeyvalError KV_OVERLOADED if too many scans are running.
    */
   async walkingLocally<T>(walk: () => Promise<T>): Promise<T> {
-    if (this.#walks >= WALKS_MAX)
+    if (this.#scans >= SCANS_MAX)
       throw new KeyvalError(
         'KV_OVERLOADED',
-        `this node is already running ${WALKS_MAX} prefix listings or deletions; try again`,
+        `this node is already running ${SCANS_MAX} prefix listings or deletions; try again`,
       );
-    this.#walks += 1;
+    this.#scans += 1;
     try {
       return await walk();
     } finally {
-      this.#walks -= 1;
+      this.#scans -= 1;
     }
   }
 
@@ -101,18 +101,18 @@ export class Clients {
    */
   async streaming<T>(uploadBytes: number, work: (client: Client<Buffer>) => Promise<T>): Promise<T> {
     const { connectionsFit = Number.POSITIVE_INFINITY } = this.#context.settings;
-    const isCrowded = this.#streams >= Math.min(STREAMS_MAX, connectionsFit / 8);
-    if (isCrowded || this.#announcedBytes + uploadBytes > ANNOUNCED_BYTES_MAX)
+    const isAtLimit = this.#streams >= Math.min(STREAMS_MAX, connectionsFit / 8);
+    if (isAtLimit || this.#uploadBytes + uploadBytes > UPLOAD_BYTES_MAX)
       throw new KeyvalError('KV_OVERLOADED', 'too many large values are in flight on this node; try again');
-    const client = this.#make(null);
+    const client = this.#createClient(null);
     client.dispatcher.dialsAll = false;
     this.#streams += 1;
-    this.#announcedBytes += uploadBytes;
+    this.#uploadBytes += uploadBytes;
     try {
       return await work(client);
     } finally {
       this.#streams -= 1;
-      this.#announcedBytes -= uploadBytes;
+      this.#uploadBytes -= uploadBytes;
       void client.close().then(() => this.#open.delete(client));
     }
   }
@@ -124,7 +124,7 @@ export class Clients {
    * node still count. The client is therefore replaced when it reaches the limit, and closed after its last request.
    */
   async locking<T>(newSessions: number, work: (dispatcher: Dispatcher) => Promise<T>): Promise<T> {
-    this.#locks ??= { client: this.#make(LOCK_OWNER), sessions: 0, requests: 0 };
+    this.#locks ??= { client: this.#createClient(LOCK_OWNER), sessions: 0, requests: 0 };
     const used = this.#locks;
     used.requests += 1;
     used.sessions += newSessions;
@@ -153,7 +153,7 @@ export class Clients {
     return dispatcher;
   }
 
-  #make(owner: Uint8Array | null): Client<Buffer> {
+  #createClient(owner: Uint8Array | null): Client<Buffer> {
     const { settings, clusterMap } = this.#context;
     if (this.#isClosed) throw new KeyvalError('KV_STOPPING', 'the node is stopping; send the request to another node');
     if (clusterMap === null)

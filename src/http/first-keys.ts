@@ -12,7 +12,7 @@ export class FirstKeys {
   readonly #keys: string[] = [];
   #bytes = 0;
   /** The smallest key that did not fit on the page, or null if all keys have fit so far. */
-  #beyond: string | null = null;
+  #firstExcluded: string | null = null;
 
   constructor(limit: number, after: Buffer | undefined) {
     this.#limit = limit;
@@ -21,7 +21,7 @@ export class FirstKeys {
 
   add(bytes: Uint8Array): void {
     const key = Buffer.from(bytes).toString('latin1');
-    if (key <= this.#after || (this.#beyond !== null && key >= this.#beyond)) return;
+    if (key <= this.#after || (this.#firstExcluded !== null && key >= this.#firstExcluded)) return;
     this.#bytes += key.length;
     if (this.#keys.push(key) > 2 * this.#limit || this.#bytes > 2 * PAGE_BYTES_MAX) this.#trim();
   }
@@ -29,14 +29,17 @@ export class FirstKeys {
   #trim(): void {
     this.#keys.sort();
     while (this.#keys.length > this.#limit || this.#bytes > PAGE_BYTES_MAX) {
-      this.#beyond = this.#keys.pop() as string;
-      this.#bytes -= this.#beyond.length;
+      this.#firstExcluded = this.#keys.pop() as string;
+      this.#bytes -= this.#firstExcluded.length;
     }
   }
 
   page(): { readonly keys: Buffer[]; readonly hasMore: boolean } {
     this.#trim();
     // Remove duplicates: a key that was deleted and recreated during the scan may have been added twice.
-    return { keys: [...new Set(this.#keys)].map((key) => Buffer.from(key, 'latin1')), hasMore: this.#beyond !== null };
+    return {
+      keys: [...new Set(this.#keys)].map((key) => Buffer.from(key, 'latin1')),
+      hasMore: this.#firstExcluded !== null,
+    };
   }
 }

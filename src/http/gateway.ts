@@ -63,7 +63,7 @@ export class Gateway {
       const working = this.#route(exchange, caller, target);
       if (working !== undefined) await working;
     } catch (error) {
-      this.#fail(exchange, error instanceof KeyvalError ? error : this.#unexpected(error), caller !== null);
+      this.#fail(exchange, error instanceof KeyvalError ? error : this.#toInternalError(error), caller !== null);
     }
   }
 
@@ -82,7 +82,7 @@ export class Gateway {
       throw usage(`the key is missing; use ${path}/KEY or ${path}?key=KEY`);
     if (methods === undefined) throw new KeyvalError('KV_NOT_FOUND', PATHS_TEXT);
     const route = methods[exchange.method === 'HEAD' ? 'GET' : exchange.method];
-    if (route === undefined) return refuseMethod(exchange, methods, path);
+    if (route === undefined) return rejectMethod(exchange, methods, path);
     const query = search === '' ? NO_QUERY : new Parameters(search, route.query ?? []);
     const key = selector === undefined ? percentDecoded(encoded) : (query.bytes(selector) as Buffer);
     if (selector === 'key' && key.length === 0)
@@ -100,7 +100,7 @@ export class Gateway {
     });
   }
 
-  #unexpected(error: unknown): KeyvalError {
+  #toInternalError(error: unknown): KeyvalError {
     this.#node.context.log.write('error', 'HTTP request failed', { stack: `${(error as Error).stack}` });
     return new KeyvalError(
       'KV_INTERNAL',
@@ -123,7 +123,7 @@ function isWorthLogging({ headers, connection: { facts } }: HttpExchange, { code
   return !facts.tlsFault && (hasCredentials || code !== 'KV_UNAUTHORIZED');
 }
 
-function refuseMethod(exchange: HttpExchange, methods: Methods, path: string): void {
+function rejectMethod(exchange: HttpExchange, methods: Methods, path: string): void {
   const allowed = Object.keys(methods).join(', ').replace('GET', 'GET, HEAD');
   const hint = HINTS[path] ?? (path.endsWith('/') ? '; for a key that ends in a slash, use the parameter key' : '');
   exchange.answerHeaders.push('Allow', allowed);

@@ -9,7 +9,7 @@ import { type Call, yieldTurn } from './call.ts';
 import type { KeySink } from './paging.ts';
 
 const SLOTS_PER_TURN = 2048;
-const SETTLE_LOOK_MS = 5;
+const SETTLE_POLL_MS = 5;
 const SETTLE_MS_MAX = 5000;
 
 /**
@@ -20,30 +20,30 @@ export async function addLocalKeys(call: Call, found: KeySink): Promise<number> 
   const { context, dataPlane } = call.node;
   let ageMs = -1;
   for (let partition = 0; partition < context.partitionCount; partition += 1) {
-    const kept = dataPlane.staleReads.readable(partition);
-    if (kept === null) continue;
+    const replica = dataPlane.staleReads.readable(partition);
+    if (replica === null) continue;
     ageMs = Math.max(ageMs, dataPlane.staleReads.ageMs(partition));
-    await walk(call, kept, found);
-    await settled(call, kept);
+    await scanReplica(call, replica, found);
+    await settled(call, replica);
   }
   return ageMs < 0 ? AGE_UNKNOWN : ageMs;
 }
 
-async function walk(call: Call, kept: PartitionReplica, found: KeySink): Promise<void> {
-  const { keys } = kept.state;
+async function scanReplica(call: Call, replica: PartitionReplica, found: KeySink): Promise<void> {
+  const { keys } = replica.state;
   for (let first = 0; first < keys.capacity; first += SLOTS_PER_TURN) {
     const end = Math.min(keys.capacity, first + SLOTS_PER_TURN);
     for (let slot = keys.next(first, end); slot >= 0; slot = keys.next(slot + 1, end)) {
       if (!keys.keyStartsWith(slot, call.key, 0, call.key.length)) continue;
-      if (call.node.dataPlane.staleReads.isLoadedAndExpired(kept, slot)) continue;
+      if (call.node.dataPlane.staleReads.isLoadedAndExpired(replica, slot)) continue;
       const at = keys.keyOffset(slot);
       found.add(keys.keyChunk(slot).subarray(at, at + keys.keyLength(slot)));
     }
     await yieldTurn(call);
-    if (call.node.dataPlane.staleReads.readable(kept.id)?.state.keys !== keys)
+    if (call.node.dataPlane.staleReads.readable(replica.id)?.state.keys !== keys)
       throw new KeyvalError(
         'KV_MOVED',
-        `the local replica of partition ${kept.id} was replaced during the listing; try again`,
+        `the local replica of partition ${replica.id} was replaced during the listing; try again`,
       );
   }
 }
@@ -56,9 +56,9 @@ async function walk(call: Call, kept: PartitionReplica, found: KeySink): Promise
 async function settled({ node }: Call, { gate, id }: PartitionReplica): Promise<void> {
   if (!gate?.isUnsettled) return;
   const position = gate.notes.lastChange;
-  for (let ms = 0; gate.settled < position; ms += SETTLE_LOOK_MS) {
+  for (let ms = 0; gate.settled < position; ms += SETTLE_POLL_MS) {
     if (gate.stall !== null || ms >= SETTLE_MS_MAX)
       throw new KeyvalError('KV_NO_QUORUM', gate.stall ?? `partition ${id} is waiting for the durable store`);
-    await node.context.pause(SETTLE_LOOK_MS);
+    await node.context.pause(SETTLE_POLL_MS);
   }
 }

@@ -30,10 +30,10 @@ const TOO_EARLY_PAUSE_MS = 500;
 export async function takeLock(call: Call): Promise<void> {
   const { query, clients, node } = call;
   const { clock } = node.context.ports;
-  const beganMs = clock.monotonicMs();
+  const startedMs = clock.monotonicMs();
   const leaseMs = query.durationMs('lease', LEASE_MS_MIN, LEASE_MS_MAX) ?? clients.usualLeaseMs;
   const waitMs = query.durationMs('wait', 0, WAIT_MS_MAX) ?? 0;
-  const leftMs = (): number => Math.max(0, beganMs + waitMs - clock.monotonicMs());
+  const leftMs = (): number => Math.max(0, startedMs + waitMs - clock.monotonicMs());
   // Read the body, which must be empty. An unread body would prevent the node from noticing a disconnect, and a `lease`
   // sent as a form field would be silently ignored.
   await call.exchange.body(0).catch((error: KeyvalError) => {
@@ -43,7 +43,7 @@ export async function takeLock(call: Call): Promise<void> {
   });
   for (;;) {
     try {
-      return await attempt(call, leaseMs, leftMs(), beganMs);
+      return await tryAcquire(call, leaseMs, leftMs(), startedMs);
     } catch (error) {
       // A partition that restarted without its lock state grants no locks until the old leases have expired (R9).
       // Keep waiting as if the lock were held.
@@ -53,7 +53,7 @@ export async function takeLock(call: Call): Promise<void> {
   }
 }
 
-function attempt(call: Call, leaseMs: number, waitMs: number, beganMs: number): Promise<void> {
+function tryAcquire(call: Call, leaseMs: number, waitMs: number, startedMs: number): Promise<void> {
   const { exchange, caller, key, clients, node } = call;
   const { signal, remoteHost } = exchange.connection;
   const name = `${caller === SUPERUSER ? '' : `${caller.name}@`}${remoteHost} (HTTP)`;
@@ -73,17 +73,17 @@ function attempt(call: Call, leaseMs: number, waitMs: number, beganMs: number): 
     session.writeBigUInt64BE(grant.token, TOKEN);
     // The caller adds `waitedMs` to its send time to find the start of the lease. Its clock may be slower than the
     // node's, so reduce the value by the maximum drift.
-    const waitedMs = Math.floor((lock.renewedAtMs - beganMs) / (1 + CLOCK_DRIFT));
-    answerJson(exchange, 200, { ...described(session), waitedMs });
+    const waitedMs = Math.floor((lock.renewedAtMs - startedMs) / (1 + CLOCK_DRIFT));
+    answerJson(exchange, 200, { ...describeSession(session), waitedMs });
   });
 }
 
 export async function renewLock(call: Call): Promise<void> {
-  answerJson(call.exchange, 200, described(await whileHeld(call, 'renew')));
+  answerJson(call.exchange, 200, describeSession(await renewOrRelease(call, 'renew')));
 }
 
 export async function releaseLock(call: Call): Promise<void> {
-  await whileHeld(call, 'release');
+  await renewOrRelease(call, 'release');
   answerJson(call.exchange, 200, { released: true });
 }
 
@@ -91,7 +91,7 @@ export async function releaseLock(call: Call): Promise<void> {
  * Renews or releases the lock of the session in the request, and returns the decoded session.
  * @throws KeyvalError KV_NOT_HELD if the session does not hold the lock.
  */
-async function whileHeld(call: Call, action: 'renew' | 'release'): Promise<Buffer> {
+async function renewOrRelease(call: Call, action: 'renew' | 'release'): Promise<Buffer> {
   const { exchange, query, clients, key } = call;
   const text = exchange.header('lock-session') ?? query.text('session') ?? '';
   const session = Buffer.from(text, 'hex');
@@ -115,7 +115,7 @@ function idOf({ node, caller, key }: Call, session: Buffer): Uint8Array {
   return Buffer.concat([LOCK_OWNER, hash], SESSION_BYTES);
 }
 
-function described(session: Buffer): object {
+function describeSession(session: Buffer): object {
   const token = `${session.readBigUInt64BE(TOKEN)}`;
   return { token, session: session.toString('hex'), leaseMs: session.readUInt32BE(LEASE) };
 }

@@ -18,7 +18,7 @@ export class Logins {
    * The authenticated users of each connection, keyed by Authorization header. A Map compares hashes first, so the
    * lookup time does not leak another caller's header.
    */
-  readonly #known: WeakMap<HttpConnection, Map<string | undefined, User>> = new WeakMap();
+  readonly #cache: WeakMap<HttpConnection, Map<string | undefined, User>> = new WeakMap();
 
   constructor(access: Access) {
     this.#access = access;
@@ -26,7 +26,7 @@ export class Logins {
 
   /** Returns the cached user for the request's credentials, or null if they must be verified with `logIn`. */
   known({ connection, headers }: HttpExchange): User | null {
-    const caller = this.#known.get(connection)?.get(headers.authorization);
+    const caller = this.#cache.get(connection)?.get(headers.authorization);
     return caller?.isValid ? caller : null;
   }
 
@@ -37,9 +37,9 @@ export class Logins {
   async logIn({ connection, headers: { authorization } }: HttpExchange): Promise<User> {
     const caller = await this.#authenticate(connection, authorization);
     connection.all.admit(connection);
-    const known = this.#known.get(connection) ?? new Map();
+    const known = this.#cache.get(connection) ?? new Map();
     if (known.size >= LOGINS_MAX) known.clear();
-    this.#known.set(connection, known.set(authorization, caller));
+    this.#cache.set(connection, known.set(authorization, caller));
     return caller;
   }
 

@@ -109,7 +109,7 @@ const schemas = {
   Description: { type: 'object' },
 };
 
-const meanings: Readonly<Record<string, string>> = {
+const statusDescriptions: Readonly<Record<string, string>> = {
   200: 'The request succeeded.',
   201: 'Created.',
   304: 'The key still has the ETag given in If-None-Match.',
@@ -126,7 +126,7 @@ const meanings: Readonly<Record<string, string>> = {
   504: 'The request may or may not have taken effect.',
 };
 
-const USUAL_ERRORS = { 400: 'Error', 401: 'Error', 403: 'Error', 429: 'Error', 503: 'Error', 504: 'Error' };
+const COMMON_ERRORS = { 400: 'Error', 401: 'Error', 403: 'Error', 429: 'Error', 503: 'Error', 504: 'Error' };
 
 export function openApi(routes: ReadonlyMap<string, Readonly<Record<string, Described>>>, version: string): object {
   const probe = (summary: string): object => ({
@@ -161,7 +161,7 @@ function pathItemOf(path: string, entries: readonly Entry[]): object {
   const all = entries.flatMap(([, methods]) =>
     Object.entries({ ...methods, ...(methods.GET && { HEAD: methods.GET }) }),
   );
-  const errors = entries.length > 1 ? { ...USUAL_ERRORS, 405: 'Error' } : USUAL_ERRORS;
+  const errors = entries.length > 1 ? { ...COMMON_ERRORS, 405: 'Error' } : COMMON_ERRORS;
   const operations = [...Map.groupBy(all, ([method]) => method)].map(([method, found]) => {
     const variants = found.map(([, route]) => route);
     return [method.toLowerCase(), operationOf(variants, errors, method !== 'HEAD')];
@@ -197,7 +197,7 @@ function responsesOf(variants: readonly Described['answers'][], hasContent: bool
     const names = kinds.flatMap((kind) => headersOf[kind] ?? []);
     const named = names.map((name) => [name, { $ref: `#/components/headers/${name}` }]);
     const content = hasContent && !kinds.includes('nothing') ? Object.assign({}, ...kinds.map(contentOf)) : undefined;
-    return [status, { description: meanings[status], headers: Object.fromEntries(named), content }];
+    return [status, { description: statusDescriptions[status], headers: Object.fromEntries(named), content }];
   });
   return Object.fromEntries(responses);
 }

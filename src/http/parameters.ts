@@ -66,20 +66,20 @@ export class Parameters {
     throw usage(`${name} must be true, false or have no value, got ${nameOf(text)}`);
   }
 
-  whole(name: string, most: number): number | undefined {
+  whole(name: string, max: number): number | undefined {
     const text = this.text(name);
     if (text === undefined) return undefined;
-    if (/^[1-9]\d*$/.test(text) && Number(text) <= most) return Number(text);
-    throw usage(`${name} must be an integer from 1 to ${most}, got ${nameOf(text) || 'an empty value'}`);
+    if (/^[1-9]\d*$/.test(text) && Number(text) <= max) return Number(text);
+    throw usage(`${name} must be an integer from 1 to ${max}, got ${nameOf(text) || 'an empty value'}`);
   }
 
-  durationMs(name: string, least: number, most: number): number | undefined {
+  durationMs(name: string, min: number, max: number): number | undefined {
     const text = this.text(name);
     if (text === undefined) return undefined;
     const ms = durationMsOf(text);
-    if (ms !== null && ms >= least && ms <= most) return ms;
+    if (ms !== null && ms >= min && ms <= max) return ms;
     throw usage(
-      `${name} must be ${least} to ${most} milliseconds, as a number or a duration such as 30s, got ${nameOf(text) || 'an empty value'}`,
+      `${name} must be ${min} to ${max} milliseconds, as a number or a duration such as 30s, got ${nameOf(text) || 'an empty value'}`,
     );
   }
 }

@@ -14,7 +14,7 @@ const KEYS_PER_TURN = 256;
  * The number of concurrent value reads per listing. It is low because all HTTP callers share one connection, and a
  * primary stops reading from a connection that has 16 large replies in flight.
  */
-const READS_AT_ONCE = 4;
+const CONCURRENT_READS = 4;
 /** A page of a listing ends once its values total this many bytes. For a larger value, only the size is listed. */
 export const VALUES_BYTES_MAX: number = 1024 * 1024;
 const CONDITIONS = ['if-match', 'if-none-match', 'fencing-token', 'fencing-key'];
@@ -29,7 +29,7 @@ export function listPrefix(call: Call): Promise<void> {
       else for await (const batch of batchesOf(call)) for (const key of batch) sink.add(key);
     });
     if (isLocal) tellAge(call, ageMs);
-    const rows = withValues ? await rowsOf(call, keys) : keys.map(nameIn);
+    const rows = withValues ? await rowsOf(call, keys) : keys.map(keyToJson);
     mustHave(call.caller, 'read', call.key); // The permission may have been revoked during the scan.
     if (hasMore || rows.length < keys.length) linkNextPage(call, keys[rows.length - 1] as Buffer);
     const present = rows.filter((row) => row !== null);
@@ -56,7 +56,7 @@ async function rowsOf(call: Call, keys: readonly Buffer[]): Promise<(object | nu
   const rows: (object | null)[] = [];
   let bytes = 0;
   while (rows.length < keys.length) {
-    const next = keys.slice(rows.length, rows.length + READS_AT_ONCE);
+    const next = keys.slice(rows.length, rows.length + CONCURRENT_READS);
     for (const found of await Promise.all(next.map((one) => readUnlessLarge(call, one)))) {
       const key = keys[rows.length] as Buffer;
       if (!found?.value || found.size > VALUES_BYTES_MAX) {
@@ -76,10 +76,10 @@ async function rowsOf(call: Call, keys: readonly Buffer[]): Promise<(object | nu
 async function readUnlessLarge(call: Call, key: Buffer): Promise<Found> {
   const found = await readOutline(call, key, OmitFlag.large);
   if (found === null || found.value !== null || found.size > VALUES_BYTES_MAX) return found;
-  return readWhole(call, key, (bytes) => call.exchange.reserve(READS_AT_ONCE * bytes));
+  return readWhole(call, key, (bytes) => call.exchange.reserve(CONCURRENT_READS * bytes));
 }
 
-function nameIn(key: Buffer): string | object {
+function keyToJson(key: Buffer): string | object {
   return isUtf8(key) ? key.toString() : field('key', key);
 }
 

@@ -18,7 +18,7 @@ export function answerProbe(exchange: HttpExchange, path: '/livez' | '/readyz', 
     return answerJson(exchange, 405, { error: 'only GET and HEAD are allowed' });
   }
   const hasFailed = node.controlStatus().state === 'failed';
-  const reasons = hasFailed ? [FAILED] : path === '/livez' ? [] : obstaclesOf(node);
+  const reasons = hasFailed ? [FAILED] : path === '/livez' ? [] : notReadyReasons(node);
   if (reasons.length === 0) answerJson(exchange, 200, { status: 'ok' });
   else answerJson(exchange, 503, { status: 'no', reasons });
 }
@@ -27,7 +27,7 @@ export function answerProbe(exchange: HttpExchange, path: '/livez' | '/readyz', 
  * Returns the reasons why the node is not ready, or an empty array if it is ready. The reasons contain addresses, so a
  * node that requires authentication returns only a generic text.
  */
-function obstaclesOf(node: Node): readonly string[] {
+function notReadyReasons(node: Node): readonly string[] {
   const { stopping, access } = node.context;
   const reasons = stopping ? ['the node is stopping'] : node.obstacles().slice(0, REASONS_MAX);
   return access.isOpen || reasons.length === 0 ? reasons : ['not ready; `keyval status` shows why'];

@@ -19,7 +19,7 @@ type SendLarge = (call: Call, outline: Outline<Buffer>) => Promise<void>;
 export function getKey(call: Call): Promise<void> | void {
   if (call.query.flag('local')) return getLocal(call);
   const found = readAtOnce(call.node, call.key);
-  return found === undefined ? ask(call) : answer(call, found);
+  return found === undefined ? readAndRespond(call) : answer(call, found);
 }
 
 async function getLocal(call: Call): Promise<void> {
@@ -33,10 +33,10 @@ async function getLocal(call: Call): Promise<void> {
     );
   await clients.routed(clients.keys);
   tellAge(call, staleReads.ageMs(partition));
-  return ask(call);
+  return readAndRespond(call);
 }
 
-async function ask(call: Call): Promise<void> {
+async function readAndRespond(call: Call): Promise<void> {
   const omit = call.exchange.method === 'HEAD' ? OmitFlag.any : OmitFlag.large;
   return answer(call, await readOutline(call, call.key, omit));
 }
@@ -49,12 +49,12 @@ function answer(call: Call, found: Found, sendLarge: SendLarge = sendStored): Pr
   if (match !== undefined && !matchesStrongly(match, revision))
     throw new KeyvalError('KV_CONFLICT', `the key ${nameOf(key)} has revision ${revision}`, { revision });
   if (noneMatch !== undefined && matchesWeakly(noneMatch, revision)) {
-    tellRevision(call, found);
+    setRevisionHeaders(call, found);
     exchange.answerHeaders.push('Cache-Control', 'no-store');
     return exchange.answer(304, null);
   }
   if (value === null && exchange.method !== 'HEAD') return sendLarge(call, found);
-  describe(call, found);
+  setValueHeaders(call, found);
   if (value === null) exchange.answerHeaders.push('Content-Length', `${size}`);
   exchange.answer(200, value);
 }
@@ -63,7 +63,7 @@ function sendStored(call: Call, outline: Outline<Buffer>): Promise<void> {
   const { exchange, node, key } = call;
   const value = storedValue(node, key, outline.revision);
   if (value === null) return fetchLarge(call, outline.size);
-  describe(call, outline);
+  setValueHeaders(call, outline);
   const isStored = (): boolean => storedValue(node, key, outline.revision) === value;
   const sending = stream(call, value.length, () => value);
   return node.connections.lentValues.lend(
@@ -86,7 +86,7 @@ async function fetchLarge(call: Call, size: number): Promise<void> {
       if (endpoint === node.context.settings.address) exchange.reserve(bytes);
     });
     return answer(call, await read.outline, (_, outline) => {
-      describe(call, outline);
+      setValueHeaders(call, outline);
       return stream(call, outline.size, () => read.next());
     });
   });
@@ -99,12 +99,12 @@ function stream({ exchange, caller, key }: Call, length: number, next: NextPart)
   return exchange.stream(200, length, next, () => caller.may('read', key));
 }
 
-function describe(call: Call, outline: Outline<Buffer>): void {
-  tellRevision(call, outline);
+function setValueHeaders(call: Call, outline: Outline<Buffer>): void {
+  setRevisionHeaders(call, outline);
   tellType(call.exchange, 'application/octet-stream');
 }
 
-function tellRevision({ exchange }: Call, { revision, ttlMs }: Outline<Buffer>): void {
+function setRevisionHeaders({ exchange }: Call, { revision, ttlMs }: Outline<Buffer>): void {
   exchange.answerHeaders.push('ETag', `"${revision}"`);
   if (ttlMs !== null) exchange.answerHeaders.push('X-TTL', `${Math.ceil(ttlMs / 1000)}`);
 }

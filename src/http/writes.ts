@@ -28,7 +28,7 @@ type Condition = bigint | '*' | null;
 
 export async function putKey(call: Call): Promise<void> {
   const options = { ...ttlOf(call), ...fenceOf(call, call.key) };
-  stored(call, 200, await putBody(call, conditionOf(call), options));
+  respondStored(call, 200, await putBody(call, conditionOf(call), options));
 }
 
 export function postKey(call: Call): Promise<void> {
@@ -42,21 +42,23 @@ export function postKey(call: Call): Promise<void> {
 async function putBody(call: Call, condition: Condition, options: SwapOptions): Promise<bigint> {
   const length = Number(call.exchange.header('content-length'));
   if (length > WHOLE_BYTES_MAX && length <= VALUE_BYTES_MAX && condition !== '*')
-    return under(condition, (only) => streamBody(call, length, { ...options, ...only }));
+    return withCondition(condition, (precondition) => streamBody(call, length, { ...options, ...precondition }));
   const value = await bodyOf(call, VALUE_BYTES_MAX);
   mustHave(call.caller, 'write', call.key); // The permission may have been revoked while the body arrived.
-  return under(condition, (only) => call.clients.keys.put(call.key, value, { ...options, ...only }));
+  return withCondition(condition, (precondition) =>
+    call.clients.keys.put(call.key, value, { ...options, ...precondition }),
+  );
 }
 
 async function streamBody(call: Call, length: number, options: StreamedOptions): Promise<bigint> {
-  mustBePlain(call);
+  rejectEncodedBody(call);
   const body = call.exchange.pieces(length);
   // Wait for the first chunk, so that a caller cannot reserve memory just by sending a Content-Length.
   const ahead = [await body.next()];
   const next = async (): Promise<Uint8Array> => {
-    const piece = ahead.pop() ?? (await body.next());
+    const chunk = ahead.pop() ?? (await body.next());
     mustHave(call.caller, 'write', call.key);
-    return piece;
+    return chunk;
   };
   return call.clients.streaming(length, ({ dispatcher, timeoutMs }) =>
     putStreamed(dispatcher, call.key, { length, next }, options, timeoutMs),
@@ -71,7 +73,13 @@ export async function postForm(call: Call): Promise<void> {
     return create(call, key, (options) => clients.keys.put(key, value, { ...options, ifAbsent: true }));
   mustHave(call.caller, 'write', key);
   const options = { ...ttlOf(call), ...fenceOf(call, key) };
-  stored(call, 200, await under(conditionOf(call), (only) => clients.keys.put(key, value, { ...options, ...only })));
+  respondStored(
+    call,
+    200,
+    await withCondition(conditionOf(call), (precondition) =>
+      clients.keys.put(key, value, { ...options, ...precondition }),
+    ),
+  );
 }
 
 async function create(call: Call, key: Buffer, putIfAbsent: (options: SwapOptions) => Promise<bigint>): Promise<void> {
@@ -82,7 +90,7 @@ async function create(call: Call, key: Buffer, putIfAbsent: (options: SwapOption
     const revision = await putIfAbsent({ ...ttlOf(call), ...fenceOf(call, key) });
     const location = locationOf(key);
     if (location.length <= LOCATION_LENGTH_MAX) exchange.answerHeaders.push('Location', location);
-    stored(call, 201, revision);
+    respondStored(call, 201, revision);
   } catch (error) {
     const { code, revision } = error as KeyvalError;
     if (code !== 'KV_CONFLICT' || !revision) throw error;
@@ -109,22 +117,24 @@ function locationOf(key: Buffer): string {
 export async function deleteKey(call: Call): Promise<void> {
   const isStrict = call.query.flag('strict');
   const fence = fenceOf(call, call.key);
-  const wasThere = await under(conditionOf(call), (only) => call.clients.keys.delete(call.key, { ...fence, ...only }));
-  if (isStrict && !wasThere) notFound(call);
-  else answerJson(call.exchange, 200, { deleted: Number(wasThere) });
+  const existed = await withCondition(conditionOf(call), (precondition) =>
+    call.clients.keys.delete(call.key, { ...fence, ...precondition }),
+  );
+  if (isStrict && !existed) notFound(call);
+  else answerJson(call.exchange, 200, { deleted: Number(existed) });
 }
 
-function stored({ exchange }: Call, status: number, revision: bigint): void {
+function respondStored({ exchange }: Call, status: number, revision: bigint): void {
   exchange.answerHeaders.push('ETag', `"${revision}"`);
   answerJson(exchange, status, { revision: `${revision}` });
 }
 
 export function bodyOf(call: Call, bytesMax: number): Promise<Buffer> {
-  mustBePlain(call);
+  rejectEncodedBody(call);
   return call.exchange.body(bytesMax);
 }
 
-function mustBePlain({ exchange: { headers } }: Call): void {
+function rejectEncodedBody({ exchange: { headers } }: Call): void {
   const isCoded = (headers['transfer-encoding']?.toLowerCase() ?? 'chunked') !== 'chunked';
   if (isCoded || headers['content-range'] !== undefined || (headers['content-encoding'] ?? 'identity') !== 'identity')
     throw usage(
@@ -171,15 +181,15 @@ function conditionOf({ exchange: { headers } }: Call): Condition {
   return revision;
 }
 
-function under<T>(condition: Condition, write: (only: DeleteOptions) => Promise<T>): Promise<T> {
-  return condition === '*' ? whileThere(write) : write(condition === null ? {} : { ifRevision: condition });
+function withCondition<T>(condition: Condition, write: (precondition: DeleteOptions) => Promise<T>): Promise<T> {
+  return condition === '*' ? writeIfExists(write) : write(condition === null ? {} : { ifRevision: condition });
 }
 
 /**
  * Implements `If-Match: *`: performs the write only if the key exists. Each conflict reports the key's current
  * revision, and the write is retried with that revision.
  */
-async function whileThere<T>(write: (only: DeleteOptions) => Promise<T>): Promise<T> {
+async function writeIfExists<T>(write: (precondition: DeleteOptions) => Promise<T>): Promise<T> {
   let ifRevision = FIRST_GUESS;
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt += 1) {
     try {

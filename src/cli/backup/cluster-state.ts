@@ -18,10 +18,10 @@ export interface ClusterState {
 }
 
 /** The maximum timeout for querying a node's view of the cluster, so that a hung node does not block the command. */
-const LOOK_MS = 5000;
+const QUERY_MS = 5000;
 
 export function clusterStateOf(client: BytesClient, options: LoaderOptions): Promise<ClusterState> {
-  const attempts = new Attempts({ ...options, timeoutMs: Math.min(options.timeoutMs, LOOK_MS) });
+  const attempts = new Attempts({ ...options, timeoutMs: Math.min(options.timeoutMs, QUERY_MS) });
   return attempts.run('reading the cluster map', ({ timeoutMs }) => newestState(client.admin({ timeoutMs })));
 }
 
@@ -55,12 +55,12 @@ export async function mustHaveLasted(
 ): Promise<void> {
   const { members } = await clusterStateOf(client, options);
   const now = new Set(members.map(({ incarnation }) => incarnation));
-  const lasted = new Set(
+  const survivors = new Set(
     before.members.filter(({ incarnation }) => now.has(incarnation)).map(({ address }) => address),
   );
   for (const { partition, inSync, eligible } of before.partitions) {
     const holders = [...new Set([...inSync, ...eligible])];
-    if (holders.length === 0 || holders.some((address) => lasted.has(address))) continue;
+    if (holders.length === 0 || holders.some((address) => survivors.has(address))) continue;
     const text = `every node that held partition ${partition} (${holders.join(', ')}) was restarted or removed during the operation`;
     throw new KeyvalError('KV_RESTARTED', `${text}: ${consequence}`);
   }

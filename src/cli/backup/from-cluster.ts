@@ -33,7 +33,7 @@ export class BackupTarget implements PageTarget {
   readonly before: PageTarget['before'] = { partitions: 0, rows: 0 };
   readonly #writer: BackupWriter;
   readonly #output: BackupOutput;
-  #isBegun = false;
+  #isPartitionStarted = false;
 
   constructor(writer: BackupWriter, output: BackupOutput) {
     this.#writer = writer;
@@ -41,10 +41,10 @@ export class BackupTarget implements PageTarget {
   }
 
   append(text: Uint8Array, { partition, revision }: Pick<ExportedPage, 'partition' | 'revision'>): Promise<void> {
-    if (!this.#isBegun) {
+    if (!this.#isPartitionStarted) {
       const state = { epoch: Number(revision >> 32n), operation: Number(revision & 0xffff_ffffn) };
       this.#writer.partition(partition, state, systemClock.unixMs());
-      this.#isBegun = true;
+      this.#isPartitionStarted = true;
     }
     const { rows, errors } = parseRows(text);
     if (errors[0] !== undefined) {
@@ -61,13 +61,13 @@ export class BackupTarget implements PageTarget {
   }
 
   takeBack(): Promise<boolean> {
-    this.#isBegun = false;
+    this.#isPartitionStarted = false;
     this.#writer.dropPartition();
     return this.#output.takeBack();
   }
 
   partitionDone(): Promise<void> {
-    this.#isBegun = false;
+    this.#isPartitionStarted = false;
     this.#writer.endPartition();
     return this.#output.keep();
   }

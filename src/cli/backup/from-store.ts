@@ -20,7 +20,7 @@ interface StoreJob extends BackupJob {
   readonly skipsDamaged: boolean;
 }
 
-interface SoundCopy {
+interface IntactCopy {
   readonly partition: number;
   readonly mark: Mark;
   readonly pages: readonly Uint8Array[];
@@ -53,7 +53,7 @@ export async function backUpStore(store: ReadableStore, job: StoreJob): Promise<
 /**
  * Reads one partition from the durable store. Returns null if it is absent, or is damaged and `--skip-damaged` is set.
  */
-async function readCopy(store: ReadableStore, partition: number, job: StoreJob): Promise<SoundCopy | null> {
+async function readCopy(store: ReadableStore, partition: number, job: StoreJob): Promise<IntactCopy | null> {
   const pages: Uint8Array[] = [];
   const { mark, damage } = await store
     .read(partition, (page) => void pages.push(page))
@@ -68,7 +68,7 @@ async function readCopy(store: ReadableStore, partition: number, job: StoreJob):
   return null;
 }
 
-async function writeCopy(writer: BackupWriter, { partition, mark, pages }: SoundCopy, job: StoreJob): Promise<void> {
+async function writeCopy(writer: BackupWriter, { partition, mark, pages }: IntactCopy, job: StoreJob): Promise<void> {
   const prefix = new TextEncoder().encode(job.prefix);
   if (mark.refused > 0) job.note(`partition ${partition} is missing ${mark.refused} keys that the store rejected`);
   writer.partition(partition, mark, mark.unixMs);

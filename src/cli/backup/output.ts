@@ -79,7 +79,7 @@ export class FileOutput implements BackupOutput {
   readonly #file: GrowingFile;
   readonly #force: boolean;
   #blocks: Uint8Array[] = [];
-  #keptBytes = 0;
+  #committedBytes = 0;
 
   private constructor(path: string, partial: string, file: GrowingFile, force: boolean) {
     this.#path = path;
@@ -94,7 +94,7 @@ export class FileOutput implements BackupOutput {
    * @throws KeyvalError KV_USAGE if the path exists without `force` or cannot be written.
    */
   static async open(named: string, force: boolean): Promise<FileOutput> {
-    await mustBeFree(named, force);
+    await checkOverwrite(named, force);
     const path = await followLink(named);
     // The random suffix keeps concurrent backups to the same path from sharing a temporary file.
     const partial = `${path}.${randomBytes(4).toString('hex')}.partial`;
@@ -111,19 +111,19 @@ export class FileOutput implements BackupOutput {
 
   async keep(): Promise<void> {
     await this.drain();
-    this.#keptBytes = this.#file.length;
+    this.#committedBytes = this.#file.length;
   }
 
   async takeBack(): Promise<boolean> {
     this.#blocks = [];
-    await this.#file.cutBack(this.#keptBytes);
+    await this.#file.cutBack(this.#committedBytes);
     return true;
   }
 
   async complete(): Promise<void> {
     await this.drain();
     await this.#file.sync();
-    await mustBeFree(this.#path, this.#force);
+    await checkOverwrite(this.#path, this.#force);
     await replaceFile(this.#partial, this.#path);
     await syncFolderOf(this.#path);
   }
@@ -134,7 +134,7 @@ export class FileOutput implements BackupOutput {
   }
 }
 
-async function mustBeFree(path: string, force: boolean): Promise<void> {
+async function checkOverwrite(path: string, force: boolean): Promise<void> {
   const facts = await fileFacts(path);
   if (facts?.regular === false) throw usage(`${path} is not a regular file; specify a file, or - for standard output`);
   if (facts !== null && !force) throw usage(`${path} already exists; use --force to replace it`);

@@ -113,7 +113,7 @@ export async function restoreBackup(
     // A partition without keys may have issued fencing tokens too.
     await guard.ensure();
   } catch (error) {
-    throw halfway(error, restorer.counts.restored);
+    throw withRestoredCount(error, restorer.counts.restored);
   }
   await mustHaveLasted(client, limits, cluster, 'restored keys may be gone; run the restore again');
   return contents;
@@ -123,7 +123,7 @@ function rejectWrongClock(problem: string | null): void {
   if (problem !== null) throw usage(problem);
 }
 
-function halfway(error: unknown, restored: number): unknown {
+function withRestoredCount(error: unknown, restored: number): unknown {
   if (!(error instanceof KeyvalError) || restored === 0) return error;
   const text = `${error.message} (${countText(restored)} keys were already restored and remain; run the restore again to add the rest)`;
   return new KeyvalError(error.code, text, { cause: error });

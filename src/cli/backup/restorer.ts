@@ -74,15 +74,15 @@ export class Restorer {
     if (ttlMs === null) return 'expired';
     const options = ttlMs === 0 ? { timeoutMs } : { timeoutMs, ttlMs };
     // For a large value, check first whether the key exists, to avoid a wasted upload.
-    for (let looksFirst = value.length > INLINE_VALUE_BYTES_MAX; ; looksFirst = true) {
-      const existing = looksFirst ? await this.#compare(row, timeoutMs) : null;
+    for (let comparesFirst = value.length > INLINE_VALUE_BYTES_MAX; ; comparesFirst = true) {
+      const existing = comparesFirst ? await this.#compare(row, timeoutMs) : null;
       if (existing !== null) return existing;
       try {
         if ((await this.#client.cas(key, 0n, value, options)).ok) break;
       } catch (error) {
         // A full node rejects the write before it evaluates the condition, but a key that exists needs no memory.
         const isFull = error instanceof KeyvalError && error.code === 'KV_OUT_OF_MEMORY';
-        if (!isFull || looksFirst) throw error;
+        if (!isFull || comparesFirst) throw error;
       }
     }
     if (remainingMs === null) this.keptExpired += 1;

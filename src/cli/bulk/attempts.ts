@@ -14,28 +14,28 @@ export interface LoaderOptions {
   readonly signal: AbortSignal;
 }
 
-interface Why {
+interface RetryCause {
   readonly code: Code;
   readonly message: string;
 }
 
 export class Attempts {
   readonly #options: LoaderOptions;
-  readonly #patience: Patience;
+  readonly #budget: Patience;
 
   constructor(options: LoaderOptions) {
     this.#options = options;
-    this.#patience = new Patience(options.retryForMs, () => systemClock.monotonicMs());
+    this.#budget = new Patience(options.retryForMs, () => systemClock.monotonicMs());
   }
 
   /** True if no progress has been made for longer than `--retry-for`, so no further attempt should be made. */
   get over(): boolean {
-    return this.#patience.over;
+    return this.#budget.over;
   }
 
   /** Records progress, which restarts the retry period and the backoff. */
   renew(): void {
-    this.#patience.renew();
+    this.#budget.renew();
   }
 
   /**
@@ -51,7 +51,7 @@ export class Attempts {
     for (;;) {
       this.#checkSignal();
       try {
-        return await attempt({ timeoutMs: this.#patience.requestMs(timeoutMs), signal });
+        return await attempt({ timeoutMs: this.#budget.requestMs(timeoutMs), signal });
       } catch (error) {
         this.#checkSignal();
         if (!(error instanceof KeyvalError) || !mayPass(error.code)) throw error;
@@ -64,9 +64,9 @@ export class Attempts {
    * Sleeps for the backoff delay before the next attempt. `why` is the error of the previous attempt.
    * @throws KeyvalError if the retry period has ended, the error reports a restart, or the signal is aborted.
    */
-  async wait(lines: string, why: Why): Promise<void> {
+  async wait(lines: string, why: RetryCause): Promise<void> {
     if (tellsOfRestart(why)) throw new KeyvalError('KV_RESTARTED', why.message);
-    if (this.#patience.over) {
+    if (this.#budget.over) {
       const unsure =
         why.code === 'KV_AMBIGUOUS'
           ? '; the rows may or may not have been stored, and it is safe to store them again'
@@ -74,7 +74,7 @@ export class Attempts {
       const gaveUp = `gave up after ${this.#options.retryForMs / 1000} s without progress (--retry-for)`;
       throw new KeyvalError(why.code, `${lines}: ${why.message}; ${gaveUp}${unsure}`);
     }
-    await pause(this.#patience.nextDelayMs(), this.#options.signal);
+    await pause(this.#budget.nextDelayMs(), this.#options.signal);
     this.#checkSignal();
   }
 

@@ -52,13 +52,13 @@ export class ChunkLoader {
     const restarted = first.failures.find(tellsOfRestart);
     if (restarted !== undefined) await attempts.wait(textOf(chunk), restarted);
     const known = allFailures(chunk, first);
-    const wrong = known.filter(({ code }) => !mayPass(code));
-    if (wrong.length < first.failed) {
+    const rejected = known.filter(({ code }) => !mayPass(code));
+    if (rejected.length < first.failed) {
       const why = reasonOf(first.failures);
-      pushAll(wrong, await this.#again(attempts, linesAgain(chunk, first, known), why));
+      pushAll(rejected, await this.#retryLines(attempts, linesToRetry(chunk, first, known), why));
     }
-    wrong.sort((a, b) => a.line - b.line);
-    return { rows: first.rows + first.failed - wrong.length, failures: wrong };
+    rejected.sort((a, b) => a.line - b.line);
+    return { rows: first.rows + first.failed - rejected.length, failures: rejected };
   }
 
   /**
@@ -66,8 +66,8 @@ export class ChunkLoader {
    * batches small enough for the node to list every failure. Later rounds therefore resend only failed lines, and every
    * stored row counts as progress.
    */
-  async #again(attempts: Attempts, lines: readonly Line[], why: LoadFailure | undefined): Promise<LoadFailure[]> {
-    const wrong: LoadFailure[] = [];
+  async #retryLines(attempts: Attempts, lines: readonly Line[], why: LoadFailure | undefined): Promise<LoadFailure[]> {
+    const rejected: LoadFailure[] = [];
     let left = lines;
     for (let failure = why; left.length > 0; ) {
       if (failure !== undefined) await attempts.wait(numbersOf(left), failure);
@@ -78,14 +78,14 @@ export class ChunkLoader {
         for (const found of failures) {
           const line = portion[found.line - 1] as Line;
           if (mayPass(found.code)) failed.push(line);
-          else wrong.push({ ...found, line: line.number });
+          else rejected.push({ ...found, line: line.number });
         }
         failure = reasonOf(failures) ?? failure;
         if (failed.length > 0 && failure !== undefined && attempts.over) await attempts.wait(numbersOf(left), failure);
       }
       left = failed;
     }
-    return wrong;
+    return rejected;
   }
 
   async #loadPortion(attempts: Attempts, portion: readonly Line[]): Promise<readonly LoadFailure[]> {
@@ -125,8 +125,8 @@ function numbersOf(lines: readonly Line[]): string {
 
 /** Picks the transient failure to report as the reason for a retry, preferring any error over a plain timeout. */
 function reasonOf(failures: readonly LoadFailure[]): LoadFailure | undefined {
-  const passing = failures.filter(({ code }) => mayPass(code));
-  return passing.find(({ code }) => code !== 'KV_DEADLINE') ?? passing[0];
+  const transient = failures.filter(({ code }) => mayPass(code));
+  return transient.find(({ code }) => code !== 'KV_DEADLINE') ?? transient[0];
 }
 
 /**
@@ -142,11 +142,11 @@ function allFailures({ text, firstLine }: LineChunk, { failed, failures }: LoadR
  * Returns the lines to retry: those that failed with a transient error or, if the node truncated its failure list, all
  * lines that are not known to be invalid.
  */
-function linesAgain(chunk: LineChunk, { failed, failures }: LoadResult, known: readonly LoadFailure[]): Line[] {
+function linesToRetry(chunk: LineChunk, { failed, failures }: LoadResult, known: readonly LoadFailure[]): Line[] {
   const named = new Set(known.map(({ line }) => line));
-  const lasting = new Set(known.filter(({ code }) => !mayPass(code)).map(({ line }) => line));
+  const permanent = new Set(known.filter(({ code }) => !mayPass(code)).map(({ line }) => line));
   const allKnown = failed === failures.length;
-  return linesOf(chunk).filter(({ number }) => (!allKnown || named.has(number)) && !lasting.has(number));
+  return linesOf(chunk).filter(({ number }) => (!allKnown || named.has(number)) && !permanent.has(number));
 }
 
 function linesOf({ text, firstLine, lines }: LineChunk): Line[] {

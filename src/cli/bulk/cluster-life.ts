@@ -23,7 +23,7 @@ export interface Life {
 }
 
 /** The timeout of the status queries and pings at the start and end of the command. */
-const LOOK_MS = 2000;
+const PROBE_MS = 2000;
 
 type LifeClient = Pick<BytesClient, 'admin' | 'incarnations' | 'status' | 'ping' | 'on' | 'off'>;
 
@@ -47,11 +47,11 @@ export class ClusterLife {
 
   /** Records the current incarnations of all reachable nodes. */
   static async of(client: LifeClient, timeoutMs: number): Promise<ClusterLife> {
-    const options = { timeoutMs: Math.min(timeoutMs, LOOK_MS) };
+    const options = { timeoutMs: Math.min(timeoutMs, PROBE_MS) };
     const [status, views] = await Promise.all([client.status(options), client.admin(options).views()]);
     const minimums = views.flatMap((view) => ('answer' in view ? (view.answer.cluster?.settings.min ?? []) : []));
     const copiesMin = minimums.length === 0 ? 1 : smallestOf(minimums);
-    return new ClusterLife(client, status.cluster, obstacleOf(status), copiesMin);
+    return new ClusterLife(client, status.cluster, findRestartMessage(status), copiesMin);
   }
 
   get life(): Life {
@@ -84,25 +84,25 @@ export class ClusterLife {
     consequence: string,
     confirmForMs: number | null,
   ): Promise<boolean> {
-    const look = (): void => {
-      this.#look();
+    const onStatus = (): void => {
+      this.#checkIncarnations();
       if (this.restarted) interruption.stop();
     };
-    this.#client.on('status', look);
+    this.#client.on('status', onStatus);
     try {
-      look();
-      const whole = await work();
-      if (whole) await this.#confirm(confirmForMs, interruption.signal);
-      if (!this.restarted) return whole;
+      onStatus();
+      const isComplete = await work();
+      if (isComplete) await this.#confirm(confirmForMs, interruption.signal);
+      if (!this.restarted) return isComplete;
     } catch (error) {
       if (!this.restarted) throw error;
     } finally {
-      this.#client.off('status', look);
+      this.#client.off('status', onStatus);
     }
     throw await this.#restartedError(consequence);
   }
 
-  #look(): void {
+  #checkIncarnations(): void {
     for (const [node, incarnation] of this.#client.incarnations) {
       const known = this.#known.get(node);
       if (known === undefined) this.#known.set(node, incarnation);
@@ -112,24 +112,24 @@ export class ClusterLife {
 
   /** Pings all known nodes until enough of them reply with an unchanged incarnation to rule out data loss. */
   async #confirm(forMs: number | null, signal: AbortSignal): Promise<void> {
-    const patience = new Patience(forMs ?? 0, () => systemClock.monotonicMs());
+    const budget = new Patience(forMs ?? 0, () => systemClock.monotonicMs());
     for (;;) {
-      const silent = await this.#silent();
-      this.#look();
-      const isSafe = new Set([...this.#restarted, ...silent]).size < this.#copiesMin;
+      const unreachable = await this.#unreachableNodes();
+      this.#checkIncarnations();
+      const isSafe = new Set([...this.#restarted, ...unreachable]).size < this.#copiesMin;
       if (this.restarted || isSafe || forMs === null || signal.aborted) return;
-      if (patience.over) {
-        const text = `${silent.join(', ')} stopped responding, so it is unknown whether the stored rows were lost; check again after recovery`;
+      if (budget.over) {
+        const text = `${unreachable.join(', ')} stopped responding, so it is unknown whether the stored rows were lost; check again after recovery`;
         throw new KeyvalError('KV_UNREACHABLE', text);
       }
-      await pause(patience.nextDelayMs(), signal);
+      await pause(budget.nextDelayMs(), signal);
     }
   }
 
-  async #silent(): Promise<string[]> {
+  async #unreachableNodes(): Promise<string[]> {
     const asked = [...this.#known.keys()].map(async (node) => {
       try {
-        await this.#client.ping(node, { timeoutMs: LOOK_MS });
+        await this.#client.ping(node, { timeoutMs: PROBE_MS });
         return [];
       } catch {
         return [node];
@@ -140,13 +140,13 @@ export class ClusterLife {
 
   async #restartedError(consequence: string): Promise<KeyvalError> {
     const nodes = [...this.#restarted];
-    const obstacle = obstacleOf(await this.#client.status({ timeoutMs: LOOK_MS }));
+    const obstacle = findRestartMessage(await this.#client.status({ timeoutMs: PROBE_MS }));
     const text = `${nodes.join(', ')} ${nodes.length === 1 ? 'was' : 'were'} restarted ${consequence}`;
     return new KeyvalError('KV_RESTARTED', obstacle === null ? text : `${text} (${obstacle})`);
   }
 }
 
-function obstacleOf({ nodes }: ClusterStatus): string | null {
+function findRestartMessage({ nodes }: ClusterStatus): string | null {
   for (const node of nodes) {
     if (node.state === 'up' && node.obstacle?.includes('KV_RESTARTED')) return `${node.endpoint}: ${node.obstacle}`;
   }

@@ -33,17 +33,17 @@ export interface ExportJob {
 }
 
 /** The number of upcoming partitions whose first page is prefetched. */
-const AHEAD = 3;
+const PREFETCH_PARTITIONS = 3;
 
 type Pages = AsyncIterator<ExportedPage>;
-interface Begun {
+interface StartedExport {
   readonly pages: Pages;
   readonly first: Promise<IteratorResult<ExportedPage>>;
 }
 
 export class ExportRun {
   readonly #job: ExportJob;
-  readonly #begun: Map<number, Begun> = new Map();
+  readonly #started: Map<number, StartedExport> = new Map();
 
   constructor(job: ExportJob) {
     this.#job = job;
@@ -61,42 +61,42 @@ export class ExportRun {
     try {
       for (; figures.done < client.partitions; figures.done += 1) {
         if (interruption.signal.aborted) return false;
-        await target.partitionDone(await this.#partition(figures.done));
+        await target.partitionDone(await this.#exportPartition(figures.done));
       }
       return true;
     } catch (error) {
       if (interruption.signal.aborted) return false;
       throw withExitCode(error);
     } finally {
-      for (const { pages } of this.#begun.values()) await pages.return?.().catch(() => undefined);
+      for (const { pages } of this.#started.values()) await pages.return?.().catch(() => undefined);
     }
   }
 
   /** Exports one partition, with retries, and returns its number of rows. */
-  async #partition(partition: number): Promise<number> {
+  async #exportPartition(partition: number): Promise<number> {
     const { figures, target, note, interruption, retryForMs, timeoutMs } = this.#job;
-    const patience = new Patience(retryForMs, () => systemClock.monotonicMs());
+    const budget = new Patience(retryForMs, () => systemClock.monotonicMs());
     const rowsBefore = figures.rows;
     for (;;) {
       try {
-        await this.#pages(partition, patience.requestMs(timeoutMs));
+        await this.#writePages(partition, budget.requestMs(timeoutMs));
         return figures.rows - rowsBefore;
       } catch (error) {
-        if (!(error instanceof KeyvalError) || !mayBeginAgain(error) || interruption.signal.aborted) throw error;
-        if (patience.over) throw error;
-        if (!(await target.takeBack())) throw cutOff(partition, error);
+        if (!(error instanceof KeyvalError) || !canRestart(error) || interruption.signal.aborted) throw error;
+        if (budget.over) throw error;
+        if (!(await target.takeBack())) throw truncatedOutputError(partition, error);
         figures.rows = rowsBefore;
         note(`partition ${partition}: ${error.code}: ${error.message}; exporting it again`);
-        await pause(patience.nextDelayMs(), interruption.signal);
+        await pause(budget.nextDelayMs(), interruption.signal);
       }
     }
   }
 
-  async #pages(partition: number, timeoutMs: number): Promise<void> {
+  async #writePages(partition: number, timeoutMs: number): Promise<void> {
     const { figures, target, pace, interruption } = this.#job;
-    this.#beginAhead(partition, timeoutMs);
-    const { pages, first } = this.#begun.get(partition) as Begun;
-    this.#begun.delete(partition);
+    this.#prefetch(partition, timeoutMs);
+    const { pages, first } = this.#started.get(partition) as StartedExport;
+    this.#started.delete(partition);
     try {
       for (let page = await first; page.done !== true; page = await pages.next()) {
         await pace.take(page.value.rows, interruption.signal);
@@ -109,22 +109,22 @@ export class ExportRun {
     }
   }
 
-  #beginAhead(partition: number, timeoutMs: number): void {
+  #prefetch(partition: number, timeoutMs: number): void {
     const { client, pace, prefix } = this.#job;
-    const ahead = pace.limited ? 0 : AHEAD;
+    const ahead = pace.limited ? 0 : PREFETCH_PARTITIONS;
     for (let next = partition; next <= partition + ahead && next < client.partitions; next += 1) {
-      if (this.#begun.has(next)) continue;
+      if (this.#started.has(next)) continue;
       const pageRows = pace.limited ? { pageRows: pace.portion } : {};
       const pages = client.exportPartition(next, { prefix, timeoutMs, ...pageRows })[Symbol.asyncIterator]();
       const first = pages.next();
       first.catch(() => undefined); // A failure is handled later, when this partition's first page is awaited.
-      this.#begun.set(next, { pages, first });
+      this.#started.set(next, { pages, first });
     }
   }
 }
 
 /** Returns the error for a partition whose partial output cannot be rolled back, because it went to a pipe. */
-function cutOff(partition: number, error: KeyvalError): KeyvalError {
+function truncatedOutputError(partition: number, error: KeyvalError): KeyvalError {
   const text = `partition ${partition}: ${error.message}; the output is incomplete and ends within this partition`;
   return new KeyvalError(error.code, text, { cause: error });
 }
@@ -138,6 +138,6 @@ function withExitCode(error: unknown): unknown {
 /**
  * Returns true if the partition can be exported again: the error is transient, or the node dropped the export's state.
  */
-function mayBeginAgain(error: KeyvalError): boolean {
+function canRestart(error: KeyvalError): boolean {
   return mayPass(error.code) || error.code === 'KV_NOT_FOUND';
 }

@@ -42,7 +42,7 @@ export interface ExportTarget {
   /** Marks the current partition as complete. */
   partitionDone(rows: number): Promise<void>;
   /** Closes the output. If the export is incomplete, the partial file and the progress file are kept for `--resume`. */
-  close(whole: boolean): Promise<void>;
+  close(isComplete: boolean): Promise<void>;
 }
 
 export const partialOf = (path: string): string => `${path}.partial`;
@@ -50,7 +50,7 @@ export const noteOf = (path: string): string => `${path}.progress`;
 
 export class OutputTarget implements ExportTarget {
   readonly before: ExportNote;
-  #torn = false;
+  #hasPartialOutput = false;
 
   constructor(fresh: ExportNote) {
     this.before = fresh;
@@ -58,16 +58,16 @@ export class OutputTarget implements ExportTarget {
 
   async append(text: Uint8Array): Promise<void> {
     if (text.length === 0) return;
-    this.#torn = true;
+    this.#hasPartialOutput = true;
     await print(text);
   }
 
   takeBack(): Promise<boolean> {
-    return Promise.resolve(!this.#torn);
+    return Promise.resolve(!this.#hasPartialOutput);
   }
 
   partitionDone(): Promise<void> {
-    this.#torn = false;
+    this.#hasPartialOutput = false;
     return Promise.resolve();
   }
 
@@ -97,7 +97,7 @@ export class FileTarget implements ExportTarget {
     const facts = await fileFacts(path);
     if (facts?.regular === false) throw usage(`${path} is not a regular file; omit FILE to write to standard output`);
     const text = await readNote(noteOf(path));
-    if (resume) return FileTarget.#goOn(path, fresh, facts !== null, text);
+    if (resume) return FileTarget.#resume(path, fresh, facts !== null, text);
     if (!fresh.force && text !== null) {
       throw usage(`an export to ${path} was interrupted; use --resume to continue it, or --force to start over`);
     }
@@ -115,23 +115,23 @@ export class FileTarget implements ExportTarget {
     return target;
   }
 
-  static async #goOn(path: string, fresh: ExportNote, isThere: boolean, text: string | null): Promise<FileTarget> {
+  static async #resume(path: string, fresh: ExportNote, exists: boolean, text: string | null): Promise<FileTarget> {
     if (text === null) {
       throw usage(`${noteOf(path)} does not exist, so there is no export to ${path} to resume; omit --resume`);
     }
-    const note = parseNote(text, noteOf(path));
-    const anew = 'omit --resume and use --force to start over';
-    if (isThere && !note.force && !fresh.force)
+    const note = parseProgress(text, noteOf(path));
+    const startOver = 'omit --resume and use --force to start over';
+    if (exists && !note.force && !fresh.force)
       throw usage(`${path} already exists; use --resume --force to overwrite it`);
     if (note.partitionsTotal !== fresh.partitionsTotal || note.prefix !== fresh.prefix) {
       throw usage(
-        `the export to ${path} was started with --prefix '${note.prefix}' and ${note.partitionsTotal} partitions, not '${fresh.prefix}' and ${fresh.partitionsTotal}; ${anew}`,
+        `the export to ${path} was started with --prefix '${note.prefix}' and ${note.partitionsTotal} partitions, not '${fresh.prefix}' and ${fresh.partitionsTotal}; ${startOver}`,
       );
     }
-    checkSameLife(note.life, fresh.life, `${path} would contain inconsistent data; ${anew}`);
+    checkSameLife(note.life, fresh.life, `${path} would contain inconsistent data; ${startOver}`);
     const size = (await fileFacts(partialOf(path)))?.size ?? 0;
     if (size < note.bytes) {
-      throw usage(`${partialOf(path)} has ${size} bytes, fewer than the ${note.bytes} that were written; ${anew}`);
+      throw usage(`${partialOf(path)} has ${size} bytes, fewer than the ${note.bytes} that were written; ${startOver}`);
     }
     return new FileTarget(path, await GrowingFile.open(partialOf(path), note.bytes), note);
   }
@@ -155,17 +155,17 @@ export class FileTarget implements ExportTarget {
     return writeNote(noteOf(this.#path), `${JSON.stringify(this.#note)}\n`);
   }
 
-  async close(whole: boolean): Promise<void> {
-    if (!whole) await this.takeBack();
+  async close(isComplete: boolean): Promise<void> {
+    if (!isComplete) await this.takeBack();
     await this.#file.sync();
     await this.#file.close();
-    if (!whole) return;
+    if (!isComplete) return;
     await replaceFile(partialOf(this.#path), this.#path);
     await removeNote(noteOf(this.#path));
   }
 }
 
-function parseNote(text: string, path: string): ExportNote {
+function parseProgress(text: string, path: string): ExportNote {
   try {
     const note = JSON.parse(text) as ExportNote;
     const numbers = [note.partitions, note.partitionsTotal, note.rows, note.bytes];

@@ -36,14 +36,14 @@ export class ImportNotes {
   #note: ImportNote;
   #writtenAtMs = Number.NEGATIVE_INFINITY;
   #last: Promise<void> = Promise.resolve();
-  #isThere: boolean;
-  #trouble: ((message: string) => void) | null;
+  #exists: boolean;
+  #onWriteError: ((message: string) => void) | null;
 
-  private constructor(path: string, note: ImportNote, resume: boolean, trouble: (message: string) => void) {
+  private constructor(path: string, note: ImportNote, resume: boolean, onWriteError: (message: string) => void) {
     this.#path = path;
     this.#note = note;
-    this.#isThere = resume;
-    this.#trouble = trouble;
+    this.#exists = resume;
+    this.#onWriteError = onWriteError;
   }
 
   /**
@@ -55,18 +55,18 @@ export class ImportNotes {
     path: string,
     { size, mtimeMs }: FileFacts,
     resume: boolean,
-    trouble: (message: string) => void,
+    onWriteError: (message: string) => void,
   ): Promise<ImportNotes> {
     const fresh: ImportNote = { size, mtimeMs, offset: 0, lines: 0, rows: 0, failed: 0, life: null };
-    if (!resume) return new ImportNotes(path, fresh, false, trouble);
+    if (!resume) return new ImportNotes(path, fresh, false, onWriteError);
     const text = await readNote(importNoteOf(path));
     if (text === null)
       throw usage(`${importNoteOf(path)} does not exist, so there is no import to resume; omit --resume`);
-    const note = parseNote(text, importNoteOf(path));
+    const note = parseProgress(text, importNoteOf(path));
     if (note.size !== size || note.mtimeMs !== mtimeMs) {
       throw usage(`${path} has changed since the import was interrupted; import it from the start, without --resume`);
     }
-    return new ImportNotes(path, note, true, trouble);
+    return new ImportNotes(path, note, true, onWriteError);
   }
 
   /**
@@ -74,7 +74,7 @@ export class ImportNotes {
    * @throws KeyvalError KV_USAGE if the interrupted import read the file differently
    */
   setConversion(digest: string | null): void {
-    if (this.#isThere && digest !== (this.#note.conversion ?? null)) {
+    if (this.#exists && digest !== (this.#note.conversion ?? null)) {
       throw usage(`the interrupted import read ${this.#path} differently; repeat its options, or leave out --resume`);
     }
     if (digest !== null) this.#note = { ...this.#note, conversion: digest };
@@ -103,7 +103,7 @@ export class ImportNotes {
 
   /** True if a progress file exists, so that the import can be resumed. */
   get isThere(): boolean {
-    return this.#isThere;
+    return this.#exists;
   }
 
   /** Records further progress. The file is written at most every 200 ms, so this usually resolves immediately. */
@@ -129,20 +129,20 @@ export class ImportNotes {
   async #write(): Promise<void> {
     try {
       await writeNote(importNoteOf(this.#path), `${JSON.stringify(this.#note)}\n`);
-      this.#isThere = true;
+      this.#exists = true;
     } catch (error) {
-      this.#trouble?.(error instanceof Error ? error.message : String(error));
-      this.#trouble = null;
+      this.#onWriteError?.(error instanceof Error ? error.message : String(error));
+      this.#onWriteError = null;
     }
   }
 
   async remove(): Promise<void> {
     await this.#last;
-    if (this.#isThere) await removeNote(importNoteOf(this.#path));
+    if (this.#exists) await removeNote(importNoteOf(this.#path));
   }
 }
 
-function parseNote(text: string, path: string): ImportNote {
+function parseProgress(text: string, path: string): ImportNote {
   try {
     const note = JSON.parse(text) as ImportNote;
     const numbers = [note.size, note.mtimeMs, note.offset, note.lines, note.rows, note.failed];

@@ -25,11 +25,11 @@ export interface ImportJob {
 }
 
 /** The maximum number of chunks (about 64 MiB) that are started while an earlier chunk is still incomplete. */
-const UNSETTLED_MAX = 256;
+const PENDING_MAX = 256;
 const NEWLINE = 0x0a;
 const SPACE = 0x20;
 
-interface UnderWay {
+interface PendingChunk {
   readonly chunk: LineChunk;
   outcome: ChunkOutcome | null;
 }
@@ -37,7 +37,7 @@ interface UnderWay {
 export class ImportRun {
   readonly #job: ImportJob;
   /** The chunks that have been started but not yet recorded as progress, in file order. */
-  readonly #underWay: UnderWay[] = [];
+  readonly #pending: PendingChunk[] = [];
   readonly #loads: Set<Promise<void>> = new Set();
   #failure: unknown = null;
   #givenUp = false;
@@ -56,10 +56,10 @@ export class ImportRun {
     try {
       for await (const chunk of chunks) {
         await pace.take(chunk.lines, signal);
-        const isFull = (): boolean => this.#loads.size >= concurrency || this.#underWay.length >= UNSETTLED_MAX;
+        const isFull = (): boolean => this.#loads.size >= concurrency || this.#pending.length >= PENDING_MAX;
         while (isFull() && !signal.aborted) await Promise.race(this.#loads);
         if (signal.aborted) break;
-        this.#begin(chunk);
+        this.#startLoad(chunk);
       }
     } catch (error) {
       // After an abort, a read error only means that the input was closed.
@@ -71,14 +71,14 @@ export class ImportRun {
     return !signal.aborted;
   }
 
-  #begin(chunk: LineChunk): void {
-    const entry: UnderWay = { chunk, outcome: null };
-    this.#underWay.push(entry);
+  #startLoad(chunk: LineChunk): void {
+    const entry: PendingChunk = { chunk, outcome: null };
+    this.#pending.push(entry);
     const load = this.#load(entry).finally(() => this.#loads.delete(load));
     this.#loads.add(load);
   }
 
-  async #load(entry: UnderWay): Promise<void> {
+  async #load(entry: PendingChunk): Promise<void> {
     const { load, figures, interruption } = this.#job;
     try {
       const outcome = await load(entry.chunk);
@@ -96,21 +96,21 @@ export class ImportRun {
   /** Reports failures and records progress for all completed chunks that precede the first incomplete chunk. */
   async #advance(): Promise<void> {
     const { notes, interruption } = this.#job;
-    for (let first = this.#underWay[0]; first !== undefined; first = this.#underWay[0]) {
+    for (let first = this.#pending[0]; first !== undefined; first = this.#pending[0]) {
       const { chunk, outcome } = first;
       if (outcome === null || this.#givenUp) return;
-      this.#underWay.shift();
-      const last = this.#tell(outcome.failures);
+      this.#pending.shift();
+      const last = this.#reportFailures(outcome.failures);
       if (last === null) await notes?.advance(chunk.end, chunk.lines, outcome.rows, outcome.failures.length);
       else {
         interruption.stop();
-        await notes?.advance(...upTo(chunk, outcome.failures, last));
+        await notes?.advance(...progressUpTo(chunk, outcome.failures, last));
       }
     }
   }
 
   /** Reports the failures in order. Returns the failure that reached the error limit, or null if none did. */
-  #tell(failures: readonly LoadFailure[]): LoadFailure | null {
+  #reportFailures(failures: readonly LoadFailure[]): LoadFailure | null {
     for (const failure of failures) {
       if (this.#job.tell(failure)) continue;
       this.#givenUp = true;
@@ -124,7 +124,7 @@ export class ImportRun {
  * Returns the progress made in a chunk up to and including the line of the failure `last`: the offset after that line
  * and the numbers of lines, stored rows and failures.
  */
-function upTo(
+function progressUpTo(
   { text, firstLine, end }: LineChunk,
   failures: readonly LoadFailure[],
   last: LoadFailure,

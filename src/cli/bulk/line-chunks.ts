@@ -35,12 +35,12 @@ const NEWLINE = 0x0a;
  * @throws KeyvalError KV_TOO_LARGE if a line is longer than the largest possible row.
  */
 export async function* lineChunks(pieces: AsyncIterable<Uint8Array>, limits: ChunkLimits): AsyncGenerator<LineChunk> {
-  const cutter = new Cutter(limits);
+  const cutter = new LineSplitter(limits);
   for await (const piece of pieces) yield* cutter.take(piece);
   yield* cutter.rest();
 }
 
-class Cutter {
+class LineSplitter {
   readonly #linesMax: number;
   #end: number;
   #line: number;

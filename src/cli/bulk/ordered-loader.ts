@@ -17,15 +17,15 @@ import type { LineChunk } from './line-chunks.ts';
 /** The maximum number of concurrent writes, which are all for different keys. */
 const ROWS_MAX = 128;
 /** The error codes that reject only the current line. Other permanent errors stop the import. */
-const OF_THE_LINE: readonly Code[] = ['KV_BAD_KEY', 'KV_TOO_LARGE', 'KV_BAD_REQUEST', 'KV_USAGE'];
+const LINE_ERROR_CODES: readonly Code[] = ['KV_BAD_KEY', 'KV_TOO_LARGE', 'KV_BAD_REQUEST', 'KV_USAGE'];
 
-type Putting = Pick<BytesClient, 'put'>;
+type PutClient = Pick<BytesClient, 'put'>;
 
 export class OrderedLoader {
-  readonly #client: Putting;
+  readonly #client: PutClient;
   readonly #options: LoaderOptions;
 
-  constructor(client: Putting, options: LoaderOptions) {
+  constructor(client: PutClient, options: LoaderOptions) {
     this.#client = client;
     this.#options = options;
   }
@@ -40,16 +40,16 @@ export class OrderedLoader {
 }
 
 class OrderedChunk {
-  readonly #client: Putting;
+  readonly #client: PutClient;
   readonly #attempts: Attempts;
   /** The writes in flight, indexed by their key decoded as latin1. */
-  readonly #underWay: Map<string, Promise<void>> = new Map();
-  readonly #wrong: LoadFailure[] = [];
+  readonly #inFlight: Map<string, Promise<void>> = new Map();
+  readonly #rejected: LoadFailure[] = [];
   #stored = 0;
   #error: unknown = null;
-  #ended: () => void = () => undefined;
+  #onSlotFree: () => void = () => undefined;
 
-  constructor(client: Putting, attempts: Attempts) {
+  constructor(client: PutClient, attempts: Attempts) {
     this.#client = client;
     this.#attempts = attempts;
   }
@@ -60,18 +60,18 @@ class OrderedChunk {
     while (this.#error === null && row.next()) {
       const key = row.bytes.slice(row.keyStart, row.keyEnd);
       const name = Buffer.from(key).toString('latin1');
-      await this.#underWay.get(name);
-      if (this.#underWay.size >= ROWS_MAX) await this.#anyEnd();
-      if (this.#error === null) this.#underWay.set(name, this.#put(name, key, row));
+      await this.#inFlight.get(name);
+      if (this.#inFlight.size >= ROWS_MAX) await this.#waitForSlot();
+      if (this.#error === null) this.#inFlight.set(name, this.#put(name, key, row));
     }
-    await Promise.all(this.#underWay.values());
+    await Promise.all(this.#inFlight.values());
     if (this.#error !== null) throw this.#error;
-    return { rows: this.#stored, failures: [...errors, ...this.#wrong].sort((a, b) => a.line - b.line) };
+    return { rows: this.#stored, failures: [...errors, ...this.#rejected].sort((a, b) => a.line - b.line) };
   }
 
-  #anyEnd(): Promise<void> {
+  #waitForSlot(): Promise<void> {
     return new Promise((resolve) => {
-      this.#ended = resolve;
+      this.#onSlotFree = resolve;
     });
   }
 
@@ -83,11 +83,11 @@ class OrderedChunk {
       this.#stored += 1;
       this.#attempts.renew();
     } catch (error) {
-      if (error instanceof KeyvalError && OF_THE_LINE.includes(error.code)) {
-        this.#wrong.push({ line, code: error.code, message: error.message });
+      if (error instanceof KeyvalError && LINE_ERROR_CODES.includes(error.code)) {
+        this.#rejected.push({ line, code: error.code, message: error.message });
       } else this.#error ??= error;
     }
-    this.#underWay.delete(name);
-    this.#ended();
+    this.#inFlight.delete(name);
+    this.#onSlotFree();
   }
 }

@@ -71,20 +71,20 @@ export class RowLines {
   #take(piece: Uint8Array): Uint8Array {
     if (this.#layout !== null) return this.#layout.take(this.#decoded(piece));
     this.#head = this.#head.length === 0 ? piece : Buffer.concat([this.#head, piece]);
-    return this.#begin(this.#head.length >= HEAD_BYTES_MAX);
+    return this.#detectLayout(this.#head.length >= HEAD_BYTES_MAX);
   }
 
   /**
    * Detects the encoding and layout and converts the buffered bytes. Returns an empty array if more input is needed,
    * unless `isFinal` is true.
    */
-  #begin(isAll: boolean): Uint8Array {
+  #detectLayout(isFinal: boolean): Uint8Array {
     const head = this.#head;
     const encoding = encodingOfJson(head);
     const start = new TextDecoder(encoding).decode(head.subarray(0, HEAD_BYTES_MAX), { stream: true });
     const rowsAt = start.search(/["{}[\]]/);
     const rows = rowsAt < 0 ? '' : start.slice(rowsAt);
-    if (!isAll && (head.length < 2 || /^(\{\s*)?$/.test(rows))) return NOTHING;
+    if (!isFinal && (head.length < 2 || /^(\{\s*)?$/.test(rows))) return NOTHING;
     const above = start.slice(0, Math.max(0, rowsAt));
     const isApart = above.trim() === '' || /[\r\n]/.test(above.slice(above.trimEnd().length));
     if (encoding !== 'utf-8') this.#decoder = new TextDecoder(encoding);
@@ -108,7 +108,7 @@ export class RowLines {
   }
 
   #end(): Uint8Array {
-    const last = this.#layout === null ? this.#begin(true) : NOTHING;
+    const last = this.#layout === null ? this.#detectLayout(true) : NOTHING;
     const layout = this.#layout as Layout | null;
     const rest = this.#decoder === null ? NOTHING : Buffer.from(this.#decoder.decode());
     return Buffer.concat([last, layout?.take(rest) ?? NOTHING, layout?.end() ?? NOTHING]);
@@ -120,13 +120,13 @@ class Lines implements Layout {
   /**
    * True if the last chunk ended with a carriage return, which is held back until the next byte shows if it is CRLF.
    */
-  #isHeld = false;
+  #hasPendingCr = false;
 
   take(piece: Uint8Array): Uint8Array {
     if (piece.length === 0) return piece;
-    let text = this.#isHeld ? Buffer.concat([Uint8Array.of(CARRIAGE_RETURN), piece]) : piece;
-    this.#isHeld = text.at(-1) === CARRIAGE_RETURN;
-    if (this.#isHeld) text = text.subarray(0, -1);
+    let text = this.#hasPendingCr ? Buffer.concat([Uint8Array.of(CARRIAGE_RETURN), piece]) : piece;
+    this.#hasPendingCr = text.at(-1) === CARRIAGE_RETURN;
+    if (this.#hasPendingCr) text = text.subarray(0, -1);
     let isOwn = false;
     for (let at = text.indexOf(CARRIAGE_RETURN); at >= 0; at = text.indexOf(CARRIAGE_RETURN, at + 1)) {
       if (text[at + 1] === LINE_FEED) continue;
@@ -138,7 +138,7 @@ class Lines implements Layout {
   }
 
   end(): Uint8Array {
-    return this.#isHeld ? Uint8Array.of(LINE_FEED) : NOTHING;
+    return this.#hasPendingCr ? Uint8Array.of(LINE_FEED) : NOTHING;
   }
 }
 
@@ -147,10 +147,10 @@ class Documents implements Layout {
   /** The nesting depth at which rows start: 1 inside an array, otherwise 0. */
   readonly #rowDepth: number;
   #depth = 0;
-  #isInText = false;
+  #isInString = false;
   #isEscaped = false;
   /** True after the end of a row, until the next line break. */
-  #isBehindRow = false;
+  #isAfterRow = false;
   #isOver = false;
 
   constructor(isArray: boolean) {
@@ -166,7 +166,7 @@ class Documents implements Layout {
     const text = Uint8Array.from(piece);
     for (let at = 0; at < text.length && !this.#isOver; at += 1) {
       const byte = text[at] as number;
-      text[at] = this.#isInText ? this.#inText(byte) : this.#between(byte);
+      text[at] = this.#isInString ? this.#inString(byte) : this.#outsideString(byte);
     }
     return text;
   }
@@ -175,17 +175,17 @@ class Documents implements Layout {
     return NOTHING;
   }
 
-  #inText(byte: number): number {
+  #inString(byte: number): number {
     if (this.#isEscaped) this.#isEscaped = false;
     else if (byte === BACKSLASH) this.#isEscaped = true;
-    else if (byte === QUOTE) this.#isInText = false;
+    else if (byte === QUOTE) this.#isInString = false;
     return byte === LINE_FEED ? CARRIAGE_RETURN : byte; // Still invalid JSON, but the row stays on one line.
   }
 
-  #between(byte: number): number {
+  #outsideString(byte: number): number {
     switch (byte) {
       case QUOTE:
-        this.#isInText = true;
+        this.#isInString = true;
         return byte;
       case OPEN_ARRAY:
       case OPEN_OBJECT:
@@ -206,15 +206,15 @@ class Documents implements Layout {
 
   #closed(byte: number): number {
     this.#depth -= 1;
-    this.#isBehindRow = this.#depth === 0;
+    this.#isAfterRow = this.#depth === 0;
     if (this.#depth > 0 || this.#rowDepth === 0) return byte;
     this.#isOver = true;
     return LINE_FEED;
   }
 
   #lineEnd(): number {
-    if (this.#rowDepth === 1 || !this.#isBehindRow) return SPACE;
-    this.#isBehindRow = false;
+    if (this.#rowDepth === 1 || !this.#isAfterRow) return SPACE;
+    this.#isAfterRow = false;
     return LINE_FEED;
   }
 }

@@ -34,12 +34,12 @@ const KILL_PENDING = 1 << 8;
  * How long to wait for a holder that is exiting. A killed process frees its memory before it releases its file locks,
  * which takes about half a second per gigabyte.
  */
-const ENDING_MS = 3000;
+const EXITING_WAIT_MS = 3000;
 /**
  * How long to wait for a holder that appears to be alive or cannot be inspected (it may be in another container). A
  * process that was just killed can look alive for a moment.
  */
-const UNSEEN_MS = 500;
+const UNKNOWN_WAIT_MS = 500;
 
 /** The `cause` of the error thrown when another process holds the directory lock. */
 export class HeldElsewhere extends Error {
@@ -78,17 +78,17 @@ export class DirectoryLock {
     const directory = realpathSync(path);
     if (heldHere.has(directory)) throw heldByThisProcess(path);
     attempts += 1;
-    const mine = join(directory, `${LOCK_FILE}-${process.pid}-${attempts}`);
+    const ownFile = join(directory, `${LOCK_FILE}-${process.pid}-${attempts}`);
     let kernelLock: DatabaseSync | null = null;
     try {
       // Write a file first, so that an unwritable directory fails with a clear operating system error.
-      writeFileSync(mine, '', { mode: 0o600 });
-      const outcome = takeKernelLock(join(directory, KERNEL_LOCK_FILE), `${mine}.db`);
-      if (outcome.kind === 'held') throw heldBySomebody(path, holderIn(join(directory, LOCK_FILE)));
+      writeFileSync(ownFile, '', { mode: 0o600 });
+      const outcome = takeKernelLock(join(directory, KERNEL_LOCK_FILE), `${ownFile}.db`);
+      if (outcome.kind === 'held') throw heldByOtherProcess(path, holderIn(join(directory, LOCK_FILE)));
       if (outcome.kind === 'taken') kernelLock = outcome.lock;
       const text = ownText(kernelLock !== null);
-      writeFileSync(mine, text);
-      takeFile({ path, mine, lock: join(directory, LOCK_FILE), isAlone: kernelLock !== null });
+      writeFileSync(ownFile, text);
+      takeFile({ path, ownFile, lock: join(directory, LOCK_FILE), hasKernelLock: kernelLock !== null });
       const lock = new DirectoryLock(directory, text, kernelLock, outcome.kind === 'taken' ? '' : outcome.why);
       heldHere.set(directory, lock);
       return lock;
@@ -96,7 +96,7 @@ export class DirectoryLock {
       kernelLock?.close();
       throw cause;
     } finally {
-      rmSync(mine, { force: true });
+      rmSync(ownFile, { force: true });
     }
   }
 
@@ -111,42 +111,43 @@ export class DirectoryLock {
 }
 
 function ownText(isLocked: boolean): string {
-  return `${process.pid} ${beginOf(process.pid) ?? ''}${isLocked ? ` ${hostname() || '?'}` : ''}\n`;
+  return `${process.pid} ${startTimeOf(process.pid) ?? ''}${isLocked ? ` ${hostname() || '?'}` : ''}\n`;
 }
 
-interface Taking {
+interface LockAttempt {
   readonly path: string;
-  readonly mine: string;
+  readonly ownFile: string;
   readonly lock: string;
   /** True if this process holds the kernel lock. */
-  readonly isAlone: boolean;
+  readonly hasKernelLock: boolean;
 }
 
-function takeFile({ path, mine, lock, isAlone }: Taking): void {
-  if (tryLink(mine, lock)) return;
+function takeFile({ path, ownFile, lock, hasKernelLock }: LockAttempt): void {
+  if (tryLink(ownFile, lock)) return;
   const text = holderIn(lock);
   if (text !== null) {
     const [, , host = ''] = fieldsOf(text);
-    if (!isAlone || host === '') refuseIfAlive(path, text);
+    if (!hasKernelLock || host === '') rejectIfAlive(path, text);
     // The holder is dead, but several processes may be racing to take over. Move the lock file away atomically, and put
     // it back if it is no longer the stale file that was checked.
-    const dead = `${mine}-dead`;
+    const dead = `${ownFile}-dead`;
     tryRename(lock, dead);
     const moved = textOf(dead);
     if (moved !== null && moved !== text) tryLink(dead, lock);
     rmSync(dead, { force: true });
   }
-  if (tryLink(mine, lock)) return;
-  throw heldBySomebody(path, holderIn(lock));
+  if (tryLink(ownFile, lock)) return;
+  throw heldByOtherProcess(path, holderIn(lock));
 }
 
-function refuseIfAlive(path: string, text: string): void {
-  const [pid, begin] = fieldsOf(text);
+function rejectIfAlive(path: string, text: string): void {
+  const [pid, recordedStart] = fieldsOf(text);
   const number = Number(pid);
   if (!Number.isSafeInteger(number) || number <= 0 || number === process.pid || !isAlive(number)) return;
-  const begun = beginOf(number);
-  const isAnother = begin !== undefined && begin !== '' && begun !== null && begun !== begin;
-  if (!isAnother) throw heldBySomebody(path, text);
+  const actualStart = startTimeOf(number);
+  const isPidReused =
+    recordedStart !== undefined && recordedStart !== '' && actualStart !== null && actualStart !== recordedStart;
+  if (!isPidReused) throw heldByOtherProcess(path, text);
 }
 
 function fieldsOf(text: string): string[] {
@@ -157,13 +158,13 @@ function heldByThisProcess(path: string): KeyvalError {
   return held(path, `this process (${process.pid})`);
 }
 
-function heldBySomebody(path: string, text: string | null): KeyvalError {
+function heldByOtherProcess(path: string, text: string | null): KeyvalError {
   if (text === ownText(true)) return heldByThisProcess(path); // The holder is another thread.
   const [pid = '', , host = ''] = fieldsOf(text ?? '');
-  if (!/^\d+$/.test(pid)) return held(path, 'another process', new HeldElsewhere(UNSEEN_MS));
+  if (!/^\d+$/.test(pid)) return held(path, 'another process', new HeldElsewhere(UNKNOWN_WAIT_MS));
   const isHere = host === '' || (host === hostname() && Number(pid) !== process.pid);
   const where = host === hostname() ? 'another container' : host;
-  const patienceMs = isHere && !isRunning(Number(pid)) ? ENDING_MS : UNSEEN_MS;
+  const patienceMs = isHere && !isRunning(Number(pid)) ? EXITING_WAIT_MS : UNKNOWN_WAIT_MS;
   return held(path, `process ${pid}${isHere ? '' : ` of ${where}`}`, new HeldElsewhere(patienceMs));
 }
 
@@ -178,7 +179,7 @@ function isAlive(pid: number): boolean {
   } catch (cause) {
     if ((cause as NodeJS.ErrnoException).code === 'ESRCH') return false;
   }
-  return beginOf(pid) !== 'dead';
+  return startTimeOf(pid) !== 'dead';
 }
 
 /** Returns true if the process exists and is neither exiting nor has a pending SIGKILL. */
@@ -190,7 +191,7 @@ function isRunning(pid: number): boolean {
 }
 
 /** Returns the start time of a process in clock ticks since boot, 'dead' for a zombie, or null if it is unknown. */
-function beginOf(pid: number): string | null {
+function startTimeOf(pid: number): string | null {
   const stat = textOf(`/proc/${pid}/stat`);
   if (stat === null) return null;
   // The command name in parentheses may contain any character. After it, the state is field 1 and the start time field

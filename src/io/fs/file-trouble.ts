@@ -1,6 +1,6 @@
 /** Translates file system error codes into readable explanations for error messages. */
 
-const words: Readonly<Record<string, string>> = {
+const errorTexts: Readonly<Record<string, string>> = {
   ENOENT: 'does not exist',
   EISDIR: 'is a folder, not a file',
   ENOTDIR: 'has a parent that is not a folder',
@@ -17,7 +17,7 @@ const words: Readonly<Record<string, string>> = {
 /** Describes a file system error as a clause that starts with `path`, such as "PATH does not exist". */
 export function fileTrouble(path: string, cause: unknown): string {
   const code = (cause as NodeJS.ErrnoException | null)?.code;
-  const known = code === undefined ? undefined : words[code];
+  const known = code === undefined ? undefined : errorTexts[code];
   if (known !== undefined) return `${path} ${known}`;
   return `${path}: ${cause instanceof Error ? cause.message : String(cause)}`;
 }

@@ -18,7 +18,7 @@ const CONFIG_BYTES_MAX = 65_536;
  * @throws KeyvalError KV_USAGE if the file is unreadable, empty or larger than 4096 bytes.
  */
 export async function readSecretFile(path: string, what = '--secret-file'): Promise<Uint8Array> {
-  const bytes = await smallFile(path, SECRET_BYTES_MAX, what);
+  const bytes = await readSmallFile(path, SECRET_BYTES_MAX, what);
   const secret = withoutLineEnd(bytes);
   if (secret.length === 0) throw unusable(what, `${path} is empty`);
   return secret;
@@ -30,7 +30,7 @@ export async function readSecretFile(path: string, what = '--secret-file'): Prom
  * @throws KeyvalError KV_USAGE if the file is unreadable, larger than 64 KiB, or neither UTF-8 nor UTF-16.
  */
 export async function readConfigText(path: string, what: string): Promise<string> {
-  const bytes = await smallFile(path, CONFIG_BYTES_MAX, what);
+  const bytes = await readSmallFile(path, CONFIG_BYTES_MAX, what);
   try {
     const text = new TextDecoder(encodingOfJson(bytes), { fatal: true }).decode(bytes);
     return text.replace(/\r\n?/g, '\n');
@@ -40,7 +40,7 @@ export async function readConfigText(path: string, what: string): Promise<string
 }
 
 /** Reads an entire file. Throws KV_USAGE if it is unreadable or larger than `bytesMax`. */
-async function smallFile(path: string, bytesMax: number, what: string): Promise<Uint8Array> {
+async function readSmallFile(path: string, bytesMax: number, what: string): Promise<Uint8Array> {
   const chunks: Buffer[] = [];
   try {
     for await (const chunk of createReadStream(path, { end: bytesMax })) chunks.push(chunk as Buffer);

@@ -36,7 +36,7 @@ export function takeKernelLock(file: string, probe: string): KernelLockOutcome {
   if (sqlite === undefined)
     return { kind: 'unsupported', why: 'this Node.js was built or started without node:sqlite' };
   try {
-    return { kind: 'taken', lock: locked(sqlite, file) };
+    return { kind: 'taken', lock: openAndLock(sqlite, file) };
   } catch (cause) {
     const code = codeOf(cause);
     // If the private probe file fails in the same way, locking is unsupported here: the file system has no locks, or
@@ -53,7 +53,7 @@ export function takeKernelLock(file: string, probe: string): KernelLockOutcome {
   }
 }
 
-function locked({ DatabaseSync }: Sqlite, file: string): DatabaseSync {
+function openAndLock({ DatabaseSync }: Sqlite, file: string): DatabaseSync {
   const database = new DatabaseSync(file);
   try {
     // Keep the journal in memory, so that SQLite creates no second file.
@@ -77,7 +77,7 @@ function restrict(file: string): void {
 
 function codeOfProbe(sqlite: Sqlite, probe: string): number {
   try {
-    locked(sqlite, probe).close();
+    openAndLock(sqlite, probe).close();
     return 0;
   } catch (cause) {
     return codeOf(cause);

@@ -130,14 +130,14 @@ export class StateDirectory implements Disk {
       this.#appending = { name, handle: await open(join(this.path, name), 'a', PRIVATE_FILE) };
     }
     const { handle } = this.#appending as { handle: FileHandle };
-    await writeWhole(handle, bytes);
+    await writeAll(handle, bytes);
     await handle.datasync();
   }
 
   async #change(step: Exclude<DiskStep, { kind: 'append' }>): Promise<void> {
     const path = join(this.path, step.name);
     if (this.#appending?.name === step.name) await this.#closeAppending();
-    if (step.kind === 'cut') return cut(path, step.length);
+    if (step.kind === 'cut') return truncateAndSync(path, step.length);
     if (step.kind === 'create') await create(path, step.bytes);
     else await rm(path, { force: true });
     await syncDirectory(this.path);
@@ -174,7 +174,7 @@ async function create(path: string, bytes: Uint8Array): Promise<void> {
   const part = `${path}.part`;
   const handle = await open(part, 'w', PRIVATE_FILE);
   try {
-    await writeWhole(handle, bytes);
+    await writeAll(handle, bytes);
     await handle.sync();
   } finally {
     await handle.close();
@@ -182,7 +182,7 @@ async function create(path: string, bytes: Uint8Array): Promise<void> {
   await rename(part, path);
 }
 
-async function cut(path: string, length: number): Promise<void> {
+async function truncateAndSync(path: string, length: number): Promise<void> {
   await truncate(path, length);
   const handle = await open(path, 'r+');
   try {
@@ -192,7 +192,7 @@ async function cut(path: string, length: number): Promise<void> {
   }
 }
 
-async function writeWhole(handle: FileHandle, bytes: Uint8Array): Promise<void> {
+async function writeAll(handle: FileHandle, bytes: Uint8Array): Promise<void> {
   for (let at = 0; at < bytes.length; ) at += (await handle.write(bytes, at, bytes.length - at)).bytesWritten;
 }
 

@@ -8,7 +8,7 @@ import { KeyvalError } from '../../errors.ts';
 import { fileTrouble } from './file-trouble.ts';
 import { encodingOfJson } from './text-encoding.ts';
 
-const LOOK_MS = 1000;
+const POLL_MS = 1000;
 /** The maximum size of a watched file. A larger file is almost certainly the wrong file. */
 export const FILE_BYTES_MAX: number = 4 * 1024 * 1024;
 
@@ -55,7 +55,7 @@ export class WatchedFiles<T> {
   current: T;
   readonly #watch: Watch<T>;
   #texts: readonly string[];
-  #refusal: string | null = null;
+  #lastErrorMessage: string | null = null;
   #rejection: Rejection | null = null;
   /** The poll timer, or null after `close`. */
   #timer: NodeJS.Timeout | null;
@@ -69,7 +69,7 @@ export class WatchedFiles<T> {
     this.#texts = watch.firstTexts ?? watch.files.map(readNamedFile);
     this.current = watch.parse(this.#texts);
     const again = (): unknown => this.#timer?.refresh();
-    this.#timer = setTimeout(() => void this.look().then(again), watch.everyMs ?? LOOK_MS).unref();
+    this.#timer = setTimeout(() => void this.look().then(again), watch.everyMs ?? POLL_MS).unref();
   }
 
   /** Polls the files once and reloads them if they have changed. */
@@ -77,21 +77,21 @@ export class WatchedFiles<T> {
     try {
       const texts: string[] = [];
       for (const file of this.#watch.files) texts.push(await readAgain(file));
-      if (this.#timer !== null) await this.#take(texts);
+      if (this.#timer !== null) await this.#reload(texts);
     } catch (error) {
       const { message } = error as Error;
-      if (this.#timer !== null && message !== this.#refusal) this.#watch.refused(message);
-      this.#refusal = message;
+      if (this.#timer !== null && message !== this.#lastErrorMessage) this.#watch.refused(message);
+      this.#lastErrorMessage = message;
     }
   }
 
-  async #take(texts: readonly string[]): Promise<void> {
-    if (this.#refusal === null && areEqual(texts, this.#texts)) return;
+  async #reload(texts: readonly string[]): Promise<void> {
+    if (this.#lastErrorMessage === null && areEqual(texts, this.#texts)) return;
     const value = await this.#parse(texts);
     if (this.#timer === null) return;
     this.current = value;
     this.#texts = texts;
-    this.#refusal = null;
+    this.#lastErrorMessage = null;
     await this.#watch.changed(value);
   }
 
@@ -134,7 +134,7 @@ function stillApplies(rejection: Rejection, texts: readonly string[], nowMs: num
  */
 export function readNamedFile(file: NamedFile): string {
   try {
-    mustBeSmall(statSync(file.path));
+    checkSmallRegularFile(statSync(file.path));
     return textOf(readFileSync(file.path));
   } catch (cause) {
     throw unreadable(file, cause);
@@ -143,7 +143,7 @@ export function readNamedFile(file: NamedFile): string {
 
 async function readAgain(file: NamedFile): Promise<string> {
   try {
-    mustBeSmall(await stat(file.path));
+    checkSmallRegularFile(await stat(file.path));
     return textOf(await readFile(file.path));
   } catch (cause) {
     throw unreadable(file, cause);
@@ -156,7 +156,7 @@ function textOf(bytes: Uint8Array): string {
 }
 
 /** Throws unless the file is small and regular. Pipes are rejected because a second read would block forever. */
-function mustBeSmall(stats: Stats): void {
+function checkSmallRegularFile(stats: Stats): void {
   if (!stats.isFile()) throw new Error('it is not a regular file');
   if (stats.size > FILE_BYTES_MAX) throw new Error(`it has more than ${FILE_BYTES_MAX} bytes`);
 }

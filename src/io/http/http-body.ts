@@ -10,7 +10,7 @@ import type { HttpConnection } from './http-connections.ts';
 export class BodyPieces {
   readonly #connection: HttpConnection;
   readonly #request: IncomingMessage;
-  readonly #piece: Uint8Array = new Uint8Array(FRAGMENT_BYTES);
+  readonly #chunk: Uint8Array = new Uint8Array(FRAGMENT_BYTES);
   /** Received bytes that have not been copied into a chunk yet. */
   #rest: Buffer = Buffer.alloc(0);
   #leftBytes: number;
@@ -35,22 +35,22 @@ export class BodyPieces {
    * @throws KeyvalError KV_ABORTED if the connection closes first.
    */
   async next(): Promise<Uint8Array> {
-    const piece = this.#piece.subarray(0, this.#leftBytes);
+    const piece = this.#chunk.subarray(0, this.#leftBytes);
     for (let filled = 0; filled < piece.length; ) {
-      while (this.#rest.length === 0) await this.#more();
+      while (this.#rest.length === 0) await this.#waitForData();
       const copied = this.#rest.copy(piece, filled);
       this.#rest = this.#rest.subarray(copied);
       filled += copied;
     }
     this.#leftBytes -= piece.length;
     if (this.#leftBytes > 0) return piece;
-    while (!this.#request.readableEnded) await this.#more();
+    while (!this.#request.readableEnded) await this.#waitForData();
     if (this.#connection.phase !== 'body') throw brokenOff();
     this.#connection.enter('work');
     return piece;
   }
 
-  #more(): Promise<void> {
+  #waitForData(): Promise<void> {
     if (this.#request.destroyed || this.#connection.phase !== 'body') throw brokenOff();
     this.#request.resume();
     return new Promise((resolve) => {

@@ -34,7 +34,7 @@ const BYTES_PER_MS = 16;
  * MiB per socket and accepts more only after about a third has been sent. Until then, a client that reads at the
  * minimum rate looks stalled.
  */
-const SAVED_PAUSES_MAX = 4;
+const CREDIT_TIMEOUTS_MAX = 4;
 /**
  * The interval between timeout checks. Elapsed time is counted in checks, not read from a clock, so that a stall of the
  * node itself does not time out its clients.
@@ -55,7 +55,7 @@ export class HttpConnection {
   damage: KeyvalError | null = null;
   #spentMs = 0;
   #bytesRead = 0;
-  #ending: AbortController | null = null;
+  #abortController: AbortController | null = null;
 
   constructor(all: HttpConnections, socket: Socket, facts: HttpFacts) {
     this.all = all;
@@ -74,13 +74,13 @@ export class HttpConnection {
 
   /** A signal that is aborted when the client disconnects or sends invalid HTTP, or when the node stops. */
   get signal(): AbortSignal {
-    this.#ending ??= new AbortController();
+    this.#abortController ??= new AbortController();
     if (this.isOver || this.damage !== null || this.all.isClosing) this.abort();
-    return this.#ending.signal;
+    return this.#abortController.signal;
   }
 
   abort(): void {
-    this.#ending?.abort(
+    this.#abortController?.abort(
       this.damage ?? new KeyvalError('KV_STOPPING', 'the node is stopping; send the request to another node'),
     );
   }
@@ -94,8 +94,8 @@ export class HttpConnection {
 
   moved(bytes: number): void {
     if (this.phase === 'closing') return;
-    const savedMsMax = this.phase === 'answer' ? SAVED_PAUSES_MAX * this.all.limits.phaseMs.answer : 0;
-    this.#spentMs = Math.max(-savedMsMax, this.#spentMs - bytes / BYTES_PER_MS);
+    const creditMsMax = this.phase === 'answer' ? CREDIT_TIMEOUTS_MAX * this.all.limits.phaseMs.answer : 0;
+    this.#spentMs = Math.max(-creditMsMax, this.#spentMs - bytes / BYTES_PER_MS);
   }
 
   sweep(): void {
@@ -132,8 +132,8 @@ export class HttpConnections {
   isClosing = false;
   readonly #bySocket: Map<Socket, HttpConnection> = new Map();
   /** The unauthenticated connections, oldest first. The set of authenticated connections below has the same order. */
-  readonly #strangers: Set<HttpConnection> = new Set();
-  readonly #admitted: Set<HttpConnection> = new Set();
+  readonly #unauthenticated: Set<HttpConnection> = new Set();
+  readonly #authenticated: Set<HttpConnection> = new Set();
   #timer: NodeJS.Timeout | undefined;
 
   constructor(limits: HttpLimits) {
@@ -156,10 +156,10 @@ export class HttpConnections {
     const connection = new HttpConnection(this, socket, facts);
     if (this.#bySocket.size === 0) this.#timer = setInterval(() => this.#sweep(), SWEEP_MS).unref();
     this.#bySocket.set(socket, connection);
-    this.#strangers.add(connection);
+    this.#unauthenticated.add(connection);
     socket.once('close', () => this.#drop(connection));
-    const [oldest] = this.#strangers;
-    if (oldest !== undefined && this.#strangers.size > this.limits.strangersMax) this.#drop(oldest);
+    const [oldest] = this.#unauthenticated;
+    if (oldest !== undefined && this.#unauthenticated.size > this.limits.strangersMax) this.#drop(oldest);
     return connection;
   }
 
@@ -168,8 +168,8 @@ export class HttpConnections {
    * @throws KeyvalError KV_OVERLOADED if the limit is reached and no connection is idle.
    */
   admit(connection: HttpConnection): void {
-    if (!this.#strangers.has(connection)) return;
-    const { size } = this.#admitted;
+    if (!this.#unauthenticated.has(connection)) return;
+    const { size } = this.#authenticated;
     if (size >= this.limits.keptAliveMax) connection.isLast = true;
     if (size >= this.limits.connectionsMax) {
       const idle = this.#oldestIdle();
@@ -177,20 +177,20 @@ export class HttpConnections {
         throw new KeyvalError('KV_OVERLOADED', `all ${size} HTTP connections of this node are busy; try again`);
       this.#drop(idle);
     }
-    this.#strangers.delete(connection);
-    this.#admitted.add(connection);
+    this.#unauthenticated.delete(connection);
+    this.#authenticated.add(connection);
   }
 
   #oldestIdle(): HttpConnection | null {
-    for (const connection of this.#admitted) if (connection.requests === 0) return connection;
+    for (const connection of this.#authenticated) if (connection.requests === 0) return connection;
     return null;
   }
 
   /** Stops tracking a connection without closing its socket, for example after a WebSocket upgrade. */
   release(connection: HttpConnection): void {
     this.#bySocket.delete(connection.socket);
-    this.#strangers.delete(connection);
-    this.#admitted.delete(connection);
+    this.#unauthenticated.delete(connection);
+    this.#authenticated.delete(connection);
     if (this.#bySocket.size === 0) clearInterval(this.#timer);
   }
 

@@ -28,8 +28,8 @@ export class HttpExchange {
   readonly #response: ServerResponse;
   #reservedBytes = 0;
   /** True once the exchange can no longer reserve memory, because a later reservation would never be released. */
-  #isOver = false;
-  #pieces: BodyPieces | null = null;
+  #isFinished = false;
+  #bodyReader: BodyPieces | null = null;
 
   constructor(connection: HttpConnection, request: IncomingMessage, response: ServerResponse) {
     this.connection = connection;
@@ -65,7 +65,7 @@ export class HttpExchange {
    * @throws KeyvalError KV_OVERLOADED if the budget is exhausted.
    */
   reserve(bytes: number): void {
-    if (bytes <= SMALL_BYTES || bytes <= this.#reservedBytes || this.#isOver) return;
+    if (bytes <= SMALL_BYTES || bytes <= this.#reservedBytes || this.#isFinished) return;
     const { all } = this.connection;
     if (all.bodyBytes + bytes - this.#reservedBytes > all.limits.bodyBytesMax)
       throw new KeyvalError('KV_OVERLOADED', 'too many large bodies are in flight on this node; try again');
@@ -84,14 +84,14 @@ export class HttpExchange {
     const announced = Number(this.headers['content-length'] ?? bytesMax);
     return new Promise((resolve, reject) => {
       if (announced > bytesMax) throw tooLarge(bytesMax);
-      this.#beginBody();
+      this.#startBody();
       let body: Buffer = Buffer.alloc(0);
       let length = 0;
       const take = (chunk: Buffer): void => {
         try {
           const needed = length + chunk.length;
           if (needed > bytesMax) throw tooLarge(bytesMax);
-          if (needed > body.length) body = this.#grown(body, Math.min(announced, 4 * needed));
+          if (needed > body.length) body = this.#grow(body, Math.min(announced, 4 * needed));
           length += chunk.copy(body, length);
           connection.moved(chunk.length);
         } catch (error) {
@@ -115,19 +115,19 @@ export class HttpExchange {
    * @throws KeyvalError KV_ABORTED if the connection has closed.
    */
   pieces(length: number): BodyPieces {
-    this.#beginBody();
-    this.#pieces = new BodyPieces(this.connection, this.#request, length);
-    return this.#pieces;
+    this.#startBody();
+    this.#bodyReader = new BodyPieces(this.connection, this.#request, length);
+    return this.#bodyReader;
   }
 
-  #beginBody(): void {
+  #startBody(): void {
     if (this.connection.damage !== null) throw this.connection.damage;
     if (this.#request.destroyed) throw brokenOff();
     if (this.headers.expect !== undefined && this.#request.httpVersionMinor === 1) this.#response.writeContinue();
     this.connection.enter('body');
   }
 
-  #grown(body: Buffer, bytes: number): Buffer {
+  #grow(body: Buffer, bytes: number): Buffer {
     this.reserve(bytes);
     const grown = Buffer.allocUnsafe(bytes);
     body.copy(grown);
@@ -151,13 +151,13 @@ export class HttpExchange {
    * throws or `mayContinue` returns false, the connection is closed, so the client sees a truncated body. Resolves when
    * the body's buffers are no longer needed.
    */
-  async stream(status: number, length: number, next: NextPart, mayGoOn?: () => boolean): Promise<void> {
+  async stream(status: number, length: number, next: NextPart, mayContinue?: () => boolean): Promise<void> {
     if (!this.#writeHead(status, length)) return;
     try {
       for (let left = this.method === 'HEAD' ? 0 : length; left > 0; ) {
         const part = await next();
         for (let at = 0; at < part.length; at += SMALL_BYTES) {
-          if (mayGoOn?.() === false) throw brokenOff();
+          if (mayContinue?.() === false) throw brokenOff();
           await this.#write(part.subarray(at, at + SMALL_BYTES));
         }
         left -= part.length;
@@ -172,16 +172,16 @@ export class HttpExchange {
   #writeHead(status: number, length: number | undefined): boolean {
     const { connection, answerHeaders } = this;
     const response = this.#response;
-    this.#pieces?.discard();
+    this.#bodyReader?.discard();
     if (connection.isOver) {
-      this.#giveBack();
+      this.#releaseMemory();
       return false;
     }
     if (!this.#request.complete && this.#hasBody) connection.isLast = true;
     if (length !== undefined) answerHeaders.push('Content-Length', `${length}`);
     if (connection.isLast) answerHeaders.push('Connection', 'close');
-    if (this.#reservedBytes > 0 || (length ?? 0) > SMALL_BYTES) response.once('close', () => this.#giveBack());
-    else this.#isOver = true;
+    if (this.#reservedBytes > 0 || (length ?? 0) > SMALL_BYTES) response.once('close', () => this.#releaseMemory());
+    else this.#isFinished = true;
     connection.enter('answer');
     response.writeHead(status, answerHeaders);
     return true;
@@ -203,8 +203,8 @@ export class HttpExchange {
     });
   }
 
-  #giveBack(): void {
-    this.#isOver = true;
+  #releaseMemory(): void {
+    this.#isFinished = true;
     this.connection.all.bodyBytes -= this.#reservedBytes;
     this.#reservedBytes = 0;
   }

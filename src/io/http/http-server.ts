@@ -13,7 +13,7 @@ import { HttpExchange } from './http-exchange.ts';
 
 const HEAD_BYTES_MAX: number = 16 * 1024;
 const PIPELINED_MAX = 64;
-const CLOSE_LOOK_MS = 5;
+const CLOSE_POLL_MS = 5;
 
 export class HttpServer {
   readonly #connections: HttpConnections;
@@ -44,7 +44,7 @@ export class HttpServer {
   #create(): Server {
     // A static import of node:http would also load its WebSocket client, which slows down every node startup.
     const { createServer, IncomingMessage } = process.getBuiltinModule('node:http');
-    const request = this.#request.bind(this);
+    const request = this.#onRequest.bind(this);
     return createServer(
       {
         IncomingMessage: upgradingOnlyToWebSocket(IncomingMessage),
@@ -58,16 +58,16 @@ export class HttpServer {
       .on('checkContinue', request)
       .on('checkExpectation', request)
       .on('upgrade', (upgrade, _, head) => this.#onUpgrade(upgrade, head))
-      .on('clientError', (error, socket) => this.#unreadable(error, socket as Socket));
+      .on('clientError', (error, socket) => this.#onClientError(error, socket as Socket));
   }
 
-  #request(request: IncomingMessage, response: ServerResponse): void {
+  #onRequest(request: IncomingMessage, response: ServerResponse): void {
     const connection = this.#connections.of(request.socket);
     if (connection === undefined) return;
     connection.requests += 1;
     if (connection.requests > PIPELINED_MAX) return void connection.socket.destroy();
-    if (response.socket !== null) this.#begin(connection, request, response);
-    else response.once('socket', () => setImmediate(() => this.#begin(connection, request, response)));
+    if (response.socket !== null) this.#startExchange(connection, request, response);
+    else response.once('socket', () => setImmediate(() => this.#startExchange(connection, request, response)));
   }
 
   #onUpgrade(request: IncomingMessage, head: Buffer): void {
@@ -77,7 +77,7 @@ export class HttpServer {
     this.#upgrades.upgrade(connection, request, head);
   }
 
-  #begin(connection: HttpConnection, request: IncomingMessage, response: ServerResponse): void {
+  #startExchange(connection: HttpConnection, request: IncomingMessage, response: ServerResponse): void {
     if (connection.isOver) return;
     connection.enter('work');
     response.on('finish', () => {
@@ -88,7 +88,7 @@ export class HttpServer {
     this.#serve(new HttpExchange(connection, request, response));
   }
 
-  #unreadable({ code, message }: NodeJS.ErrnoException, socket: Socket): void {
+  #onClientError({ code, message }: NodeJS.ErrnoException, socket: Socket): void {
     const connection = this.#connections.of(socket);
     if (connection === undefined || !code?.startsWith('HPE_')) return void socket.destroy();
     const text = `the request is not valid HTTP/1.1, or its body does not match Content-Length: ${message}`;
@@ -113,7 +113,7 @@ export class HttpServer {
       connection.abort();
     }
     const isBusy = (): boolean => [...connections].some(({ requests, isOver }) => requests > 0 && !isOver);
-    for (let ms = 0; ms < graceMs && isBusy(); ms += CLOSE_LOOK_MS) await delay(CLOSE_LOOK_MS);
+    for (let ms = 0; ms < graceMs && isBusy(); ms += CLOSE_POLL_MS) await delay(CLOSE_POLL_MS);
     for (const { socket } of connections) socket.destroy();
   }
 }

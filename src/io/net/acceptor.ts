@@ -47,10 +47,10 @@ export function listen(
       sortAccepted(socket, { accept, onHttp, onGossip, tls }),
     );
     // Keep this listener after startup: a failed accept also emits 'error', which must not crash the process.
-    server.on('error', (error: NodeJS.ErrnoException) => reject(explain(error, address)));
+    server.on('error', (error: NodeJS.ErrnoException) => reject(toListenError(error, address)));
     if (crowd !== null && Number.isFinite(crowd.connectionsMax)) bound(server, crowd);
     server.listen({ host: address.host, port: address.port, backlog: BACKLOG }, () =>
-      resolve(running(server, address)),
+      resolve(toAcceptor(server, address)),
     );
   });
 }
@@ -74,13 +74,13 @@ export function isOwnAddress(host: string): Promise<boolean> {
   });
 }
 
-function running(server: Server, asked: Address): Acceptor {
+function toAcceptor(server: Server, requested: Address): Acceptor {
   const bound = server.address();
-  const port = typeof bound === 'object' && bound !== null ? bound.port : asked.port;
-  return { address: { host: asked.host, port }, close: () => void server.close() };
+  const port = typeof bound === 'object' && bound !== null ? bound.port : requested.port;
+  return { address: { host: requested.host, port }, close: () => void server.close() };
 }
 
-function explain(error: NodeJS.ErrnoException, address: Address): KeyvalError {
+function toListenError(error: NodeJS.ErrnoException, address: Address): KeyvalError {
   const text = formatAddress(address);
   if (error.code === 'EADDRINUSE') {
     return new KeyvalError(

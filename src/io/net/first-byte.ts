@@ -47,23 +47,23 @@ export interface Protocols {
 }
 
 export function sortAccepted(socket: Socket, protocols: Protocols): void {
-  sortNext(socket, new SocketChannel(socket, protocols.accept), protocols);
+  dispatchOnFirstByte(socket, new SocketChannel(socket, protocols.accept), protocols);
 }
 
-function sortNext(socket: Socket, channel: SocketChannel, protocols: Protocols): void {
+function dispatchOnFirstByte(socket: Socket, channel: SocketChannel, protocols: Protocols): void {
   socket.once('data', (first: Buffer) => {
     // Ignore the data if the node has already closed the connection for being idle.
-    if (!socket.writableEnded) sort(first, socket, channel, protocols);
+    if (!socket.writableEnded) dispatch(first, socket, channel, protocols);
   });
 }
 
-function sort(first: Buffer, socket: Socket, channel: SocketChannel, protocols: Protocols): void {
+function dispatch(first: Buffer, socket: Socket, channel: SocketChannel, protocols: Protocols): void {
   const { onHttp, onGossip, tls } = protocols;
   const { isTls, certificateName, tlsFault } = channel;
-  const beginsTls = !isTls && first[0] === TLS_HANDSHAKE;
+  const startsTls = !isTls && first[0] === TLS_HANDSHAKE;
   const isPlainRefused = !isTls && tls?.isRequired === true;
-  if (beginsTls && tls !== null) {
-    tls.secure(unread(socket, first), channel, (secured) => sortNext(secured, channel, protocols));
+  if (startsTls && tls !== null) {
+    tls.secure(unread(socket, first), channel, (secured) => dispatchOnFirstByte(secured, channel, protocols));
   } else if (onHttp !== null && isLetter(first[0] as number)) {
     channel.release();
     onHttp(unread(socket, first), { isTls, certificateName, isPlainRefused, ...(tlsFault && { tlsFault }) });
@@ -71,7 +71,7 @@ function sort(first: Buffer, socket: Socket, channel: SocketChannel, protocols: 
     channel.tlsFault = isPlainRefused ? TLS_ONLY : tlsFault;
     toGossip(first, socket, channel, channel.tlsFault === null ? onGossip(channel) : null);
   } else {
-    if (beginsTls) channel.tlsFault = NO_TLS;
+    if (startsTls) channel.tlsFault = NO_TLS;
     if (isPlainRefused) channel.tlsFault = TLS_ONLY;
     readFrames(socket, channel);
     chunksTo(channel.handler)(first);

@@ -28,12 +28,12 @@ export interface GossipSocket {
  * @throws KeyvalError KV_ADDRESS_IN_USE if the port is taken, or KV_USAGE if the address cannot be used.
  */
 export async function openGossipSocket(
-  asked: Address,
+  requested: Address,
   received: (datagram: Uint8Array, from: string) => void,
   isShared = false,
 ): Promise<GossipSocket> {
-  const socket = await bind(asked, isShared).catch((error) => {
-    throw listenError(error, 'UDP', asked);
+  const socket = await bind(requested, isShared).catch((error) => {
+    throw listenError(error, 'UDP', requested);
   });
   socket.on('error', ignoreLoss);
   socket.on('message', (bytes, { address, port }) => {

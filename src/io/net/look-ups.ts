@@ -12,7 +12,7 @@ const TIMEOUT_MS = 1000;
 const TRIES = 2;
 export const DNS_PORT = 53;
 
-const meanings: Readonly<Record<string, string>> = {
+const errorTexts: Readonly<Record<string, string>> = {
   ENOTFOUND: 'this name does not exist, or has no address',
   ENODATA: 'this name has no records of the requested type',
   EAI_AGAIN: 'no DNS server responded',
@@ -31,9 +31,12 @@ export function lookUpsOf(servers: readonly string[]): LookUps & { cancel(): voi
     resolver.setServers(servers.map((server) => formatAddress(parseAddress(server, DNS_PORT) as Address)));
   return {
     cancel: () => resolver.cancel(),
-    hosts: (name) => told(servers.length > 0 ? resolved(resolver, name) : lookedUp(name)),
+    hosts: (name) => withReadableError(servers.length > 0 ? resolveWithDns(resolver, name) : lookUpWithSystem(name)),
     services: async (name) => {
-      const targets = (await told(resolver.resolveSrv(name))).map(({ name: host, port }) => ({ host, port }));
+      const targets = (await withReadableError(resolver.resolveSrv(name))).map(({ name: host, port }) => ({
+        host,
+        port,
+      }));
       if (servers.length === 0) return targets;
       return (await Promise.all(targets.map((target) => resolveTarget(resolver, target)))).flat();
     },
@@ -46,17 +49,17 @@ export function lookUpsOf(servers: readonly string[]): LookUps & { cancel(): voi
  * system's resolver is tried when connecting.
  */
 async function resolveTarget(resolver: dns.Resolver, target: Address): Promise<readonly Address[]> {
-  const hosts = await resolved(resolver, target.host).catch(() => []);
+  const hosts = await resolveWithDns(resolver, target.host).catch(() => []);
   return hosts.length === 0 ? [target] : hosts.map((host) => ({ host, port: target.port, foundAs: target.host }));
 }
 
-async function lookedUp(name: string): Promise<readonly string[]> {
+async function lookUpWithSystem(name: string): Promise<readonly string[]> {
   const found: readonly LookupAddress[] = await dns.lookup(name, { all: true });
   return found.map(({ address }) => address);
 }
 
 /** Returns the IPv4 and IPv6 addresses of a name. An error for one family is ignored if the other has addresses. */
-async function resolved(resolver: dns.Resolver, name: string): Promise<readonly string[]> {
+async function resolveWithDns(resolver: dns.Resolver, name: string): Promise<readonly string[]> {
   const both = await Promise.allSettled([resolver.resolve4(name), resolver.resolve6(name)]);
   const found = both.flatMap((one) => (one.status === 'fulfilled' ? one.value : []));
   const failure = both.find((one) => one.status === 'rejected');
@@ -65,11 +68,11 @@ async function resolved(resolver: dns.Resolver, name: string): Promise<readonly 
 }
 
 /** Awaits a DNS lookup and replaces a known error code with a readable message. */
-async function told<T>(answer: Promise<T>): Promise<T> {
+async function withReadableError<T>(answer: Promise<T>): Promise<T> {
   try {
     return await answer;
   } catch (cause) {
     const { code = '', message } = cause as NodeJS.ErrnoException;
-    throw new Error(meanings[code] === undefined ? message : `${meanings[code]} (${code})`, { cause });
+    throw new Error(errorTexts[code] === undefined ? message : `${errorTexts[code]} (${code})`, { cause });
   }
 }

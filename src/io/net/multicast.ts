@@ -7,14 +7,14 @@ import { createSocket, type Socket } from 'node:dgram';
 import { networkInterfaces } from 'node:os';
 import type { Address, Multicast, MulticastGroup } from '../../base/ports.ts';
 
-type Heard = (datagram: Uint8Array, from: Address) => void;
+type OnDatagram = (datagram: Uint8Array, from: Address) => void;
 
 /**
  * Creates the multicast transport for a node that listens on `host`. If `host` is a specific IPv4 address, only that
  * interface is used.
  */
 export function multicastOf(host: string): Multicast {
-  return { open: (group, heard) => Group.open(group, interfacesFor(host), heard) };
+  return { open: (group, onDatagram) => Group.open(group, interfacesFor(host), onDatagram) };
 }
 
 function interfacesFor(host: string): readonly string[] {
@@ -38,24 +38,24 @@ function joinGroup(socket: Socket, group: string, interfaceAddress: string): voi
 class Group implements MulticastGroup {
   readonly #group: Address;
   readonly #sockets: Socket[] = [];
-  #askers: readonly Socket[] = [];
-  #answerer: Socket | null = null;
+  #querySockets: readonly Socket[] = [];
+  #replySocket: Socket | null = null;
 
   private constructor(group: Address) {
     this.#group = group;
   }
 
-  static async open(address: Address, interfaces: readonly string[], heard: Heard): Promise<Group> {
+  static async open(address: Address, interfaces: readonly string[], onDatagram: OnDatagram): Promise<Group> {
     if (interfaces.length === 0) throw new Error('this machine has no IPv4 address for multicast');
     const group = new Group(address);
     try {
       // Other nodes on this machine share the group's port. Windows cannot bind to a multicast address.
       const host = process.platform === 'win32' ? '0.0.0.0' : address.host;
-      const ears = await group.#bound({ host, port: address.port }, heard);
-      for (const one of interfaces) joinGroup(ears, address.host, one);
-      group.#askers = await Promise.all(interfaces.map((one) => group.#asker(one, heard)));
-      group.#answerer = await group.#bound({ host: '0.0.0.0', port: 0 }, () => undefined);
-      group.#answerer.setTTL(1);
+      const receiver = await group.#bind({ host, port: address.port }, onDatagram);
+      for (const one of interfaces) joinGroup(receiver, address.host, one);
+      group.#querySockets = await Promise.all(interfaces.map((one) => group.#openQuerySocket(one, onDatagram)));
+      group.#replySocket = await group.#bind({ host: '0.0.0.0', port: 0 }, () => undefined);
+      group.#replySocket.setTTL(1);
       return group;
     } catch (error) {
       group.close();
@@ -63,18 +63,18 @@ class Group implements MulticastGroup {
     }
   }
 
-  async #asker(host: string, heard: Heard): Promise<Socket> {
-    const socket = await this.#bound({ host, port: 0 }, heard);
+  async #openQuerySocket(host: string, onDatagram: OnDatagram): Promise<Socket> {
+    const socket = await this.#bind({ host, port: 0 }, onDatagram);
     socket.setMulticastInterface(host);
     socket.setMulticastTTL(1);
     return socket;
   }
 
-  #bound({ host, port }: Address, heard: Heard): Promise<Socket> {
+  #bind({ host, port }: Address, onDatagram: OnDatagram): Promise<Socket> {
     const socket = createSocket({ type: 'udp4', reuseAddr: port !== 0 });
     this.#sockets.push(socket);
     socket.unref();
-    socket.on('message', (bytes, from) => heard(new Uint8Array(bytes), { host: from.address, port: from.port }));
+    socket.on('message', (bytes, from) => onDatagram(new Uint8Array(bytes), { host: from.address, port: from.port }));
     return new Promise((resolve, reject) => {
       socket.once('error', reject);
       socket.bind({ address: host, port }, () => {
@@ -87,7 +87,7 @@ class Group implements MulticastGroup {
 
   async ask(datagram: Uint8Array): Promise<void> {
     const { host, port } = this.#group;
-    const sent = this.#askers.map(
+    const sent = this.#querySockets.map(
       (socket) =>
         new Promise<void>((resolve, reject) => {
           socket.send(datagram, port, host, (error) => (error === null ? resolve() : reject(error)));
@@ -99,12 +99,12 @@ class Group implements MulticastGroup {
   }
 
   answer(datagram: Uint8Array, { host, port }: Address): void {
-    this.#answerer?.send(datagram, port, host, () => undefined);
+    this.#replySocket?.send(datagram, port, host, () => undefined);
   }
 
   close(): void {
     for (const socket of this.#sockets.splice(0)) socket.close();
-    this.#askers = [];
-    this.#answerer = null;
+    this.#querySockets = [];
+    this.#replySocket = null;
   }
 }

@@ -9,7 +9,7 @@ import { formatAddress, isLoopback, isWildcard, parseAddress } from '../../base/
 import type { Address } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 
-interface Places {
+interface AddressOptions {
   readonly peers?: readonly string[];
   readonly listen?: string;
   readonly advertise?: string;
@@ -29,14 +29,14 @@ export interface Machine {
  * Otherwise returns them unchanged.
  * @throws KeyvalError KV_USAGE if several names refer to this machine.
  */
-export async function withOwnPeer<T extends Places>(options: T, machine: Machine = thisMachine()): Promise<T> {
+export async function withOwnPeer<T extends AddressOptions>(options: T, machine: Machine = thisMachine()): Promise<T> {
   const { peers, advertise, port } = options;
   if (advertise !== undefined || !Array.isArray(peers)) return options;
   const members = peers.map((peer) => addressOf(peer, port));
   const listen = options.listen === undefined ? null : addressOf(options.listen, port);
-  const isSaid = ({ host }: Address): boolean =>
+  const matchesByAddress = ({ host }: Address): boolean =>
     listen === null ? isLoopback(host) || machine.addresses.includes(host) : host === listen.host;
-  if (members.some((member) => member === null || isSaid(member))) return options;
+  if (members.some((member) => member === null || matchesByAddress(member))) return options;
   const names = (members as Address[]).filter(({ host }) => !isIp(host));
   const own = await ownName(names, listen === null || isWildcard(listen.host) ? null : listen.host, machine);
   if (own === null) return options;
@@ -49,8 +49,8 @@ async function ownName(
   listenHost: string | null,
   machine: Machine,
 ): Promise<Address | null> {
-  const called = names.filter(({ host }) => isCalled(host.toLowerCase(), machine.name.toLowerCase()));
-  if (called.length === 1 && listenHost === null) return called[0] as Address;
+  const matching = names.filter(({ host }) => isSameHost(host.toLowerCase(), machine.name.toLowerCase()));
+  if (matching.length === 1 && listenHost === null) return matching[0] as Address;
   const isHere = (address: string): boolean =>
     listenHost === null ? isLoopback(address) || machine.addresses.includes(address) : address === listenHost;
   const found = await Promise.all(names.map(async ({ host }) => (await machine.addressesOf(host)).some(isHere)));
@@ -62,7 +62,7 @@ async function ownName(
 }
 
 /** Returns true if two host names are equal or one is a short form of the other, such as `db1` and `db1.example`. */
-function isCalled(host: string, name: string): boolean {
+function isSameHost(host: string, name: string): boolean {
   return host === name || host.startsWith(`${name}.`) || name.startsWith(`${host}.`);
 }
 
@@ -89,10 +89,10 @@ function isIpv6(host: string): boolean {
 }
 
 function thisMachine(): Machine {
-  const cards = Object.values(networkInterfaces()).flatMap((entries) => entries ?? []);
+  const interfaces = Object.values(networkInterfaces()).flatMap((entries) => entries ?? []);
   return {
     name: hostname(),
-    addresses: cards.map(({ address }) => address),
+    addresses: interfaces.map(({ address }) => address),
     addressesOf: async (host) => {
       const found = await lookup(host, { all: true }).catch(() => []);
       return found.map(({ address }) => address);

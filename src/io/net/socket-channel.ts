@@ -66,9 +66,9 @@ export class SocketChannel implements Channel {
 
   /** Replaces the channel's handler. The previous handler is notified that the channel has ended. */
   handOver(next: ChannelHandler): void {
-    const former = this.handler;
+    const previous = this.handler;
     this.handler = next;
-    former.ended(null);
+    previous.ended(null);
   }
 
   /**
@@ -82,7 +82,7 @@ export class SocketChannel implements Channel {
   #listenTo(socket: Socket): void {
     paceResets(socket);
     socket.on('end', () => {
-      if (this.#owns(socket)) paceHangUp(() => this.#finished(socket));
+      if (this.#owns(socket)) paceHangUp(() => this.#onPeerEnd(socket));
     });
     socket.on('error', (error) => {
       this.failure = error;
@@ -93,7 +93,7 @@ export class SocketChannel implements Channel {
     });
   }
 
-  #finished(socket: Socket): void {
+  #onPeerEnd(socket: Socket): void {
     if (!this.#owns(socket)) return;
     if (this.handler.finished === undefined) this.end();
     else this.handler.finished();
@@ -113,7 +113,7 @@ export class SocketChannel implements Channel {
     if (bytes.length >= LARGE_WRITE_BYTES) this.#countBurst(bytes.length);
     // Node.js writes synchronously if it can, so `writableLength` excludes what the kernel accepted. With TLS, the
     // bytes are counted until the end of the event-loop turn.
-    if (this.#takesMore) return true;
+    if (this.#canWriteMore) return true;
     this.#waiting = true;
     return false;
   }
@@ -123,7 +123,7 @@ export class SocketChannel implements Channel {
     this.#socket.write(bytes, this.onWritten);
   }
 
-  get #takesMore(): boolean {
+  get #canWriteMore(): boolean {
     return this.#socket.writableLength === 0 && this.#burstBytes < BURST_BYTES_MAX;
   }
 
@@ -138,7 +138,7 @@ export class SocketChannel implements Channel {
   }
 
   #afterWrite(): void {
-    if (!this.#waiting || !this.#takesMore || this.#socket.destroyed) return;
+    if (!this.#waiting || !this.#canWriteMore || this.#socket.destroyed) return;
     this.#waiting = false;
     this.handler.drained();
   }
@@ -160,12 +160,12 @@ export class SocketChannel implements Channel {
     if (this.#isReleased) return;
     const socket = this.#socket;
     // If data is unsent, reset the connection. After a normal close, the kernel would retain that data for minutes.
-    if (socket.writableLength > 0) (this.isTls ? cloggedBelow(socket) : socket)?.resetAndDestroy();
+    if (socket.writableLength > 0) (this.isTls ? backloggedTcpSocket(socket) : socket)?.resetAndDestroy();
     socket.destroy();
   }
 }
 
-function cloggedBelow(secured: Socket): Socket | null {
+function backloggedTcpSocket(secured: Socket): Socket | null {
   const below = (secured as SocketParts)._parent ?? null;
   return ((below as SocketParts | null)?._handle?.writeQueueSize ?? 0) > 0 ? below : null;
 }

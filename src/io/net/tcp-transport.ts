@@ -9,7 +9,7 @@ import { upgradeToWebSocket } from './web-socket/client.ts';
 /** Matches any address in 127.0.0.0/8. Several nodes on one machine can each use their own loopback address. */
 const LOOPBACK = /^127(?:\.\d{1,3}){3}$/;
 
-interface Call {
+interface DialOptions {
   readonly address: Address;
   readonly handlerOf: (channel: Channel) => ChannelHandler;
   readonly timeoutMs: number;
@@ -21,12 +21,12 @@ interface Call {
  * Creates the transport for a node that listens on `host`. Connections between loopback addresses use `host` as their
  * source address; otherwise the operating system chooses. `defaultTls` applies when `connect` gets no TLS settings.
  */
-export function tcpTransportOf(host: string | null, usualTls: TlsSettings | null = null): Transport {
+export function tcpTransportOf(host: string | null, defaultTls: TlsSettings | null = null): Transport {
   return {
     connect: (address, handlerOf, timeoutMs, tls) => {
       const isLocal = host !== null && LOOPBACK.test(host) && LOOPBACK.test(address.host);
       const from = isLocal ? { localAddress: host } : {};
-      return open({ address, handlerOf, timeoutMs, keepsProcess: true, ...from }, tls ?? usualTls);
+      return open({ address, handlerOf, timeoutMs, keepsProcess: true, ...from }, tls ?? defaultTls);
     },
   };
 }
@@ -41,7 +41,7 @@ export const tcpTransport: Transport = {
  * Opens a connection. Falls back to plaintext only if the settings allow it and the peer replied with something other
  * than TLS, never after an invalid certificate, a reset or a timeout.
  */
-function open(call: Call, tls: TlsSettings | null): Promise<Channel> {
+function open(call: DialOptions, tls: TlsSettings | null): Promise<Channel> {
   if (tls?.allowsPlain !== true) return dial(call, tls);
   return dial(call, tls).catch((error) => {
     if (error instanceof NoTlsThere) return dial(call, null);
@@ -50,7 +50,7 @@ function open(call: Call, tls: TlsSettings | null): Promise<Channel> {
 }
 
 function dial(
-  { address, handlerOf, timeoutMs, keepsProcess, ...from }: Call,
+  { address, handlerOf, timeoutMs, keepsProcess, ...from }: DialOptions,
   tls: TlsSettings | null,
 ): Promise<Channel> {
   return new Promise((resolve, reject) => {

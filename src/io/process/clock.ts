@@ -40,7 +40,7 @@ function longTimer(afterMs: number, run: () => void): TimerHandle {
     cancel: () => clearTimeout(timer),
     keepProcess: (keep) => {
       keepsProcess = keep;
-      refer(timer, keep);
+      setRef(timer, keep);
     },
   };
 
@@ -48,11 +48,11 @@ function longTimer(afterMs: number, run: () => void): TimerHandle {
     const leftMs = endsMs - performance.now();
     if (leftMs <= 0) return run();
     timer = setTimeout(again, Math.min(leftMs, TIMER_MS_MAX));
-    refer(timer, keepsProcess);
+    setRef(timer, keepsProcess);
   }
 }
 
-function refer(timer: NodeJS.Timeout, keep: boolean): void {
+function setRef(timer: NodeJS.Timeout, keep: boolean): void {
   if (keep) timer.ref();
   else timer.unref();
 }
@@ -61,7 +61,7 @@ export const systemTimers: Timers = {
   after(afterMs: number, run: () => void): TimerHandle {
     if (afterMs > TIMER_MS_MAX) return longTimer(afterMs, run);
     const timer = setTimeout(run, Math.max(0, afterMs));
-    return { cancel: () => clearTimeout(timer), keepProcess: (keep) => refer(timer, keep) };
+    return { cancel: () => clearTimeout(timer), keepProcess: (keep) => setRef(timer, keep) };
   },
   // Runs after the current callback returns, before any timer or I/O callback.
   soon(run: () => void): void {

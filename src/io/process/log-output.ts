@@ -7,8 +7,8 @@ import { constants, fstatSync, openSync } from 'node:fs';
 import { type DestinationStream, pino } from 'pino';
 
 const STANDARD_OUTPUT = 1;
-const KEPT_BYTES_MAX: number = 1024 * 1024;
-const AGAIN_MS = 100;
+const BUFFER_BYTES_MAX: number = 1024 * 1024;
+const RETRY_MS = 100;
 /** At exit, the number of 100 ms retries that give a slow reader time to receive the buffered lines. */
 const LAST_TRIES = 10;
 
@@ -16,7 +16,7 @@ const LAST_TRIES = 10;
 export type TellDropped = (lines: number, since: Date) => void;
 
 /** Opens the log destination. Create only one per process, so that partly written lines are never interleaved. */
-export function openLogOutput(tellDropped: TellDropped): DestinationStream {
+export function openLogOutput(onDropped: TellDropped): DestinationStream {
   let dropped = 0;
   let since = new Date();
   let timer: NodeJS.Timeout | null = null;
@@ -24,25 +24,25 @@ export function openLogOutput(tellDropped: TellDropped): DestinationStream {
   const output = pino.destination({
     dest: descriptor(),
     sync: true,
-    maxLength: KEPT_BYTES_MAX,
+    maxLength: BUFFER_BYTES_MAX,
     retryEAGAIN: () => {
       tries -= 1;
       return tries >= 0;
     },
   });
-  const again = (): void => {
+  const retry = (): void => {
     timer = null;
     output.write(''); // This flushes the buffer. A failure sets the timer again.
     if (timer !== null || dropped === 0) return;
     const lines = dropped;
     dropped = 0;
-    tellDropped(lines, since);
+    onDropped(lines, since);
   };
   // Remove pino's error listener, which throws, and stops logging after EPIPE although a named pipe may get a new
   // reader.
   output.removeAllListeners('error');
   output.on('error', () => {
-    timer ??= setTimeout(again, AGAIN_MS).unref();
+    timer ??= setTimeout(retry, RETRY_MS).unref();
   });
   output.on('drop', () => {
     if (dropped === 0) since = new Date();
@@ -50,7 +50,7 @@ export function openLogOutput(tellDropped: TellDropped): DestinationStream {
   });
   process.once('exit', () => {
     tries = LAST_TRIES;
-    if (timer !== null) again();
+    if (timer !== null) retry();
   });
   return output;
 }

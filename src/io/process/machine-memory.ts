@@ -7,7 +7,7 @@ import { totalmem } from 'node:os';
 import { join } from 'node:path';
 
 /** The memory that a node needs in addition to what `--max-memory` counts: code, threads and a nearly empty V8 heap. */
-const BESIDES_BYTES: number = 256 * 1024 * 1024;
+const OVERHEAD_BYTES: number = 256 * 1024 * 1024;
 const LIMIT_BYTES_MIN: number = 16 * 1024 * 1024;
 
 /** The mount points and memory limit file names of one cgroup version. */
@@ -29,7 +29,7 @@ const legacy: Hierarchy = { mounts: ['sys/fs/cgroup/memory'], limits: ['memory.l
  */
 export function usualMemoryLimit(machineBytes: number, nodes = 1): number {
   const share = machineBytes / nodes;
-  return Math.floor(Math.max(LIMIT_BYTES_MIN, Math.min(share / 2, share - BESIDES_BYTES)));
+  return Math.floor(Math.max(LIMIT_BYTES_MIN, Math.min(share / 2, share - OVERHEAD_BYTES)));
 }
 
 /** Returns the memory available to this process in bytes. `root` is the directory that contains `proc` and `sys`. */

@@ -11,7 +11,7 @@ import { basename } from 'node:path';
  * The polling interval. It is short because the ports of `npm start` should be free within two seconds of npm exiting,
  * and the nodes need half of that to shut down.
  */
-const LOOK_MS = 250;
+const POLL_MS = 250;
 
 /** Matches the command line of npm or npx. npm changes its process title to the command that it runs. */
 const NPM = /^npm( |$)|\/np[mx](-cli\.js)?( |$)/;
@@ -61,18 +61,18 @@ function isRunBy(script: string): boolean {
 export function watchParents(parents: readonly number[], ended: () => void): () => void {
   const [nearest, ...others] = parents;
   if (nearest === undefined) return () => undefined;
-  const look = (): void => {
+  const poll = (): void => {
     // When the direct parent exits, this process is reparented and `ppid` changes.
-    if (process.ppid === nearest && others.every(isThere)) return;
+    if (process.ppid === nearest && others.every(isAlive)) return;
     clearInterval(timer);
     ended();
   };
-  const timer = setInterval(look, LOOK_MS).unref();
-  look();
+  const timer = setInterval(poll, POLL_MS).unref();
+  poll();
   return () => clearInterval(timer);
 }
 
-function isThere(pid: number): boolean {
+function isAlive(pid: number): boolean {
   try {
     process.kill(pid, 0);
     return true;
@@ -81,13 +81,13 @@ function isThere(pid: number): boolean {
   }
 }
 
-interface ProcessFacts {
+interface ProcessSummary {
   readonly parent: number;
   readonly command: string;
 }
 
 /** Returns the parent and command line of a process, or null if it has exited or cannot be inspected. */
-function processAt(pid: number): ProcessFacts | null {
+function processAt(pid: number): ProcessSummary | null {
   try {
     return process.platform === 'linux' ? fromProc(pid) : fromPs(pid);
   } catch {
@@ -95,14 +95,14 @@ function processAt(pid: number): ProcessFacts | null {
   }
 }
 
-function fromProc(pid: number): ProcessFacts {
+function fromProc(pid: number): ProcessSummary {
   const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
   // The command name in parentheses may contain any character. The state and the parent ID follow it.
   const [, parent] = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
   return { parent: Number(parent), command: readFileSync(`/proc/${pid}/cmdline`, 'utf8').replaceAll('\0', ' ') };
 }
 
-function fromPs(pid: number): ProcessFacts {
+function fromPs(pid: number): ProcessSummary {
   const text = execFileSync('ps', ['-o', 'ppid=,command=', '-p', `${pid}`], { encoding: 'utf8' }).trim();
   const [parent = ''] = text.split(' ');
   return { parent: Number(parent), command: text.slice(parent.length).trim() };

@@ -2,8 +2,8 @@
 import { readdirSync, readFileSync } from 'node:fs';
 
 /** The descriptors reserved for files and threads: this many, or a quarter of the limit if that is less. */
-const KEPT_FREE_MAX = 64;
-const KEPT_FREE_PART = 4;
+const RESERVED_MAX = 64;
+const RESERVED_DIVISOR = 4;
 
 export interface OpenFiles {
   /** The file descriptor limit, or Infinity if there is none or it is unknown. */
@@ -19,8 +19,8 @@ export function openFiles(): OpenFiles {
   try {
     const [, text] = /^Max open files +(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8')) ?? [];
     const filesMax = Number(text ?? Infinity);
-    const keptFree = Math.min(KEPT_FREE_MAX, Math.floor(filesMax / KEPT_FREE_PART));
-    return { filesMax, connectionsMax: Math.max(1, filesMax - readdirSync('/proc/self/fd').length - keptFree) };
+    const reserved = Math.min(RESERVED_MAX, Math.floor(filesMax / RESERVED_DIVISOR));
+    return { filesMax, connectionsMax: Math.max(1, filesMax - readdirSync('/proc/self/fd').length - reserved) };
   } catch {
     return { filesMax: Infinity, connectionsMax: Infinity };
   }

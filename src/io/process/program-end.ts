@@ -15,30 +15,30 @@ const SIGNALS: readonly NodeJS.Signals[] = ['SIGTERM', 'SIGINT', 'SIGHUP'];
 const FIRST_PID = 1;
 
 const listeners: Set<() => void> = new Set();
-const toldOfSignals: Set<() => void> = new Set();
+const signalListeners: Set<() => void> = new Set();
 
 export const programEnd: ProgramEnd = {
   listen(ends, bySignal) {
-    if (listeners.size === 0) process.on('exit', tellAll);
+    if (listeners.size === 0) process.on('exit', onExit);
     listeners.add(ends);
     if (bySignal && process.pid !== FIRST_PID) {
-      if (toldOfSignals.size === 0) for (const signal of SIGNALS) listenTo(signal);
-      toldOfSignals.add(ends);
+      if (signalListeners.size === 0) for (const signal of SIGNALS) listenTo(signal);
+      signalListeners.add(ends);
     }
     return () => {
-      if (listeners.delete(ends) && listeners.size === 0) process.off('exit', tellAll);
-      if (toldOfSignals.delete(ends) && toldOfSignals.size === 0)
-        for (const signal of SIGNALS) process.off(signal, signalled);
+      if (listeners.delete(ends) && listeners.size === 0) process.off('exit', onExit);
+      if (signalListeners.delete(ends) && signalListeners.size === 0)
+        for (const signal of SIGNALS) process.off(signal, onSignal);
     };
   },
 };
 
-function tellAll(): void {
-  tell(listeners);
+function onExit(): void {
+  notify(listeners);
 }
 
 /** Runs the exit callbacks. Errors are ignored so that they cannot change how the process exits. */
-function tell(all: ReadonlySet<() => void>): void {
+function notify(all: ReadonlySet<() => void>): void {
   for (const ends of all) {
     try {
       ends();
@@ -50,18 +50,18 @@ function tell(all: ReadonlySet<() => void>): void {
 
 /** Installs the signal listener ahead of all existing listeners. */
 function listenTo(signal: NodeJS.Signals): void {
-  process.prependListener(signal, signalled);
+  process.prependListener(signal, onSignal);
 }
 
-function signalled(signal: NodeJS.Signals): void {
-  process.off(signal, signalled);
+function onSignal(signal: NodeJS.Signals): void {
+  process.off(signal, onSignal);
   if (process.listenerCount(signal) === 0) {
-    tell(toldOfSignals);
+    notify(signalListeners);
     process.kill(process.pid, signal);
     return;
   }
   // The application's own listeners run next and decide whether to exit. Reinstall this listener afterwards.
   process.nextTick(() => {
-    if (toldOfSignals.size > 0 && !process.listeners(signal).includes(signalled)) listenTo(signal);
+    if (signalListeners.size > 0 && !process.listeners(signal).includes(onSignal)) listenTo(signal);
   });
 }

@@ -57,7 +57,7 @@ export class LivenessLink {
 
   async #dial(address: Address): Promise<void> {
     try {
-      const opened = (channel: Channel): ChannelHandler => this.#opened(channel);
+      const opened = (channel: Channel): ChannelHandler => this.#onOpen(channel);
       await this.#host.transport.connect(address, opened, CONNECT_TIMEOUT_MS);
     } catch {
       // The next periodic check retries the connection.
@@ -66,7 +66,7 @@ export class LivenessLink {
     }
   }
 
-  #opened(channel: Channel): ChannelHandler {
+  #onOpen(channel: Channel): ChannelHandler {
     const { turn, secret } = this.#host;
     const caller = new Caller(this.#hello, secret, systemCrypto, systemRandom, this.#name);
     const login = new Login(channel, new WriterQueue(channel, turn), caller, () => {
@@ -94,7 +94,7 @@ class Login implements ChannelHandler {
   readonly #caller: Caller;
   readonly #onEnd: () => void;
   readonly #decoder: FrameDecoder = new FrameDecoder(FRAME_LENGTH_MAX);
-  #isWelcome = false;
+  #isLoggedIn = false;
 
   constructor(channel: Channel, queue: WriterQueue, caller: Caller, onEnd: () => void) {
     this.#channel = channel;
@@ -107,15 +107,15 @@ class Login implements ChannelHandler {
   received(chunk: Uint8Array): void {
     this.#decoder.push(chunk);
     for (let status = this.#decoder.next(); status !== DecodeStatus.needMore; status = this.#decoder.next()) {
-      if (status === DecodeStatus.badLength || !this.#isSound()) return this.#channel.destroy();
+      if (status === DecodeStatus.badLength || !this.#processLoginFrame()) return this.#channel.destroy();
     }
   }
 
   /** Processes the current frame as a login step. Returns false if the login fails or has already completed. */
-  #isSound(): boolean {
-    if (this.#isWelcome) return false;
+  #processLoginFrame(): boolean {
+    if (this.#isLoggedIn) return false;
     try {
-      this.#isWelcome = this.#caller.received(this.#decoder, this.#queue.frames) !== null;
+      this.#isLoggedIn = this.#caller.received(this.#decoder, this.#queue.frames) !== null;
       return true;
     } catch (error) {
       if (error instanceof KeyvalError) return false;
@@ -124,11 +124,11 @@ class Login implements ChannelHandler {
   }
 
   check(ageMs: number): void {
-    if (!this.#isWelcome && ageMs > LOGIN_TIMEOUT_MS) this.#channel.destroy();
+    if (!this.#isLoggedIn && ageMs > LOGIN_TIMEOUT_MS) this.#channel.destroy();
   }
 
   tell(stall: Stall): void {
-    if (this.#isWelcome && this.#queue.queuedBytes < UNSENT_BYTES_MAX) writeStall(this.#queue.frames, stall);
+    if (this.#isLoggedIn && this.#queue.queuedBytes < UNSENT_BYTES_MAX) writeStall(this.#queue.frames, stall);
   }
 
   drained(): void {

@@ -28,7 +28,7 @@ export class LivenessThread {
   readonly #options: LivenessOptions;
   readonly #rounds: Int32Array<SharedArrayBuffer> = new Int32Array(new SharedArrayBuffer(4));
   #worker: Worker | null = null;
-  #isOver = false;
+  #isStopped = false;
   #closing: Promise<void> | null = null;
 
   constructor(options: LivenessOptions) {
@@ -40,7 +40,7 @@ export class LivenessThread {
   }
 
   peers(addresses: readonly string[], hello: HelloFields): void {
-    if (this.#isOver || (this.#worker === null && addresses.length === 0)) return;
+    if (this.#isStopped || (this.#worker === null && addresses.length === 0)) return;
     this.#worker ??= this.#start();
     const peers: LivenessPeers = { addresses, hello };
     this.#worker.postMessage(peers);
@@ -63,14 +63,14 @@ export class LivenessThread {
       resourceLimits: { maxOldGenerationSizeMb: HEAP_MEBIBYTES_MAX },
     });
     worker.unref();
-    worker.on('error', (error) => this.#failed(error instanceof Error ? error.message : String(error)));
-    worker.on('exit', (code) => this.#failed(`the thread exited with code ${code}`));
+    worker.on('error', (error) => this.#onFailure(error instanceof Error ? error.message : String(error)));
+    worker.on('exit', (code) => this.#onFailure(`the thread exited with code ${code}`));
     return worker;
   }
 
-  #failed(message: string): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
+  #onFailure(message: string): void {
+    if (this.#isStopped) return;
+    this.#isStopped = true;
     this.#options.onFailure(message);
   }
 
@@ -81,7 +81,7 @@ export class LivenessThread {
   }
 
   async #close(): Promise<void> {
-    this.#isOver = true;
+    this.#isStopped = true;
     await this.#worker?.terminate();
   }
 }

@@ -18,28 +18,28 @@ const OWN_PAUSE_MS: number = 3 * LOOK_MS;
 
 export class LivenessWatch {
   #rounds: number;
-  #movedMs: number;
-  #lookedMs: number;
+  #progressMs: number;
+  #checkedMs: number;
   #sentMs: number = Number.NEGATIVE_INFINITY;
 
   constructor(nowMs: number, rounds: number) {
     this.#rounds = rounds;
-    this.#movedMs = nowMs;
-    this.#lookedMs = nowMs;
+    this.#progressMs = nowMs;
+    this.#checkedMs = nowMs;
   }
 
   /**
    * Checks the main thread's counter. Returns the stall duration in milliseconds if a report is due now, otherwise 0.
    */
   look(nowMs: number, rounds: number): number {
-    const hasPaused = nowMs - this.#lookedMs > OWN_PAUSE_MS;
-    this.#lookedMs = nowMs;
+    const hasPaused = nowMs - this.#checkedMs > OWN_PAUSE_MS;
+    this.#checkedMs = nowMs;
     if (rounds !== this.#rounds) {
       this.#rounds = rounds;
-      this.#movedMs = nowMs;
+      this.#progressMs = nowMs;
       return 0;
     }
-    const stalledMs = nowMs - this.#movedMs;
+    const stalledMs = nowMs - this.#progressMs;
     // After the whole process resumes from a pause, threads wake in any order, so wait one more check before reporting.
     if (hasPaused || stalledMs <= STALLED_AFTER_MS || nowMs - this.#sentMs < TELL_MS - LOOK_MS / 2) return 0;
     this.#sentMs = nowMs;

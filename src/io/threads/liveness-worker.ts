@@ -38,7 +38,7 @@ const linkHost: LivenessLinkHost = {
 const links = new Map<string, LivenessLink>();
 let self: HelloFields | null = null;
 
-function keepTo({ addresses, hello }: LivenessPeers): void {
+function updatePeers({ addresses, hello }: LivenessPeers): void {
   self = hello;
   for (const [address, link] of links) {
     if (addresses.includes(address)) continue;
@@ -52,7 +52,7 @@ function keepTo({ addresses, hello }: LivenessPeers): void {
   }
 }
 
-function look(watch: LivenessWatch): void {
+function checkMainThread(watch: LivenessWatch): void {
   const nowMs = performance.now();
   const stalledMs = watch.look(nowMs, Atomics.load(rounds, 0));
   for (const link of links.values()) link.keep(nowMs);
@@ -63,5 +63,5 @@ function look(watch: LivenessWatch): void {
 }
 
 const watch = new LivenessWatch(performance.now(), Atomics.load(rounds, 0));
-parentPort?.on('message', keepTo);
-setInterval(look, LOOK_MS, watch);
+parentPort?.on('message', updatePeers);
+setInterval(checkMainThread, LOOK_MS, watch);

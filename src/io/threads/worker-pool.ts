@@ -74,7 +74,7 @@ export class ThreadPool implements WorkerPool {
         this.countInline();
         return resolve(runTask(kind, input));
       }
-      const refusal = this.#refusal(input.length);
+      const refusal = this.#rejectionFor(input.length);
       if (refusal !== null) return reject(refusal);
       const settle = resolve as (output: TaskOutputs[TaskKind]) => void;
       this.#queue.push({ job: { kind, input }, askedAtMs: performance.now(), resolve: settle, reject });
@@ -83,7 +83,7 @@ export class ThreadPool implements WorkerPool {
     });
   }
 
-  #refusal(bytes: number): KeyvalError | null {
+  #rejectionFor(bytes: number): KeyvalError | null {
     if (this.#closed) return new KeyvalError('KV_STOPPING', 'this node is stopping');
     if (this.#queue.length < QUEUE_TASKS_MAX && this.#queuedBytes + bytes <= QUEUE_BYTES_MAX) return null;
     this.#refused += 1;
@@ -96,11 +96,11 @@ export class ThreadPool implements WorkerPool {
       const task = this.#queue.shift() as Task;
       this.#queuedBytes -= task.job.input.length;
       this.#running += 1;
-      void this.#hand(task);
+      void this.#execute(task);
     }
   }
 
-  async #hand(task: Task): Promise<void> {
+  async #execute(task: Task): Promise<void> {
     try {
       this.#threads ??= this.#start();
       const threads = await this.#threads;
@@ -138,13 +138,13 @@ export class ThreadPool implements WorkerPool {
       resourceLimits: { maxOldGenerationSizeMb: HEAP_MEBIBYTES_MAX },
     });
     // This fires if a thread dies without a task, such as during startup. Pending tasks would otherwise wait forever.
-    threads.on('error', (error: Error) => this.#broken(threads, error));
+    threads.on('error', (error: Error) => this.#onPoolError(threads, error));
     this.#started = threads;
     return threads;
   }
 
   /** Destroys the pool after a thread error, which fails its running tasks. The next task creates a new pool. */
-  #broken(threads: Piscina, error: Error): void {
+  #onPoolError(threads: Piscina, error: Error): void {
     this.#options.onFailure(error.message);
     if (this.#started !== threads) return;
     this.#started = null;

@@ -23,7 +23,7 @@ export interface NodeCertificate {
   readonly texts: TlsTexts;
   readonly certificate: X509Certificate;
   /** The reason why another node would reject the certificate, or null if it would be accepted. */
-  readonly doubt: string | null;
+  readonly rejectionReason: string | null;
   /** The result of each check; null means that it passed. */
   readonly faults: Readonly<Record<Check, string | null>>;
 }
@@ -42,7 +42,7 @@ export function namedFilesOf({ cert, key, ca }: NodeTlsFiles): NamedFile[] {
   return all.flatMap(([option, path]) => (path === undefined ? [] : { option, path }));
 }
 
-function isAlone({ members, joins = [] }: Place): boolean {
+function hasNoPeers({ members, joins = [] }: Place): boolean {
   return members.length <= 1 && joins.length === 0;
 }
 
@@ -70,9 +70,9 @@ export async function nodeCertificate(
     trust: named(trust),
     chain: named(trust && (await verifyChain(texts, `${chain.at(-1)}`, 'the same file'))),
   };
-  const doubt = faults.name ?? faults.trust;
-  if (doubt !== null && !isAlone(place)) throw new KeyvalError('KV_USAGE', doubt);
-  return { texts, certificate, doubt, faults };
+  const rejectionReason = faults.name ?? faults.trust;
+  if (rejectionReason !== null && !hasNoPeers(place)) throw new KeyvalError('KV_USAGE', rejectionReason);
+  return { texts, certificate, rejectionReason, faults };
 }
 
 /**
@@ -92,7 +92,7 @@ export function checkRenewal(current: NodeCertificate, next: NodeCertificate): v
  */
 export function validityTimes([cert = '', , ca]: readonly string[]): number[] {
   try {
-    const authorities = ca === undefined ? usualAuthorities() : certificatesIn(ca, '--tls-ca');
+    const authorities = ca === undefined ? defaultAuthorities() : certificatesIn(ca, '--tls-ca');
     const all = [...certificatesIn(cert, '--tls-cert'), ...authorities];
     return all.flatMap(({ validFromDate, validToDate }) => [validFromDate.getTime(), validToDate.getTime()]);
   } catch (error) {
@@ -110,9 +110,9 @@ function ownFault({ validFromDate: from, validToDate: to, keyUsage }: X509Certif
     : null;
 }
 
-let usual: readonly X509Certificate[] | null = null;
+let cachedAuthorities: readonly X509Certificate[] | null = null;
 
-function usualAuthorities(): readonly X509Certificate[] {
-  usual ??= getCACertificates().map((text) => new X509Certificate(text));
-  return usual;
+function defaultAuthorities(): readonly X509Certificate[] {
+  cachedAuthorities ??= getCACertificates().map((text) => new X509Certificate(text));
+  return cachedAuthorities;
 }

@@ -16,9 +16,9 @@ import {
 } from './node-certificate.ts';
 import { TlsServer } from './tls-server.ts';
 
-const EXPIRY_LOOK_MS = 3_600_000;
+const EXPIRY_CHECK_MS = 3_600_000;
 /** The fraction of a certificate's lifetime that remains when the node starts to warn about its expiry. */
-const LAST_PART = 0.05;
+const EXPIRY_WARNING_FRACTION = 0.05;
 /** The maximum number of peers remembered in order to log the warning about an unencrypted link only once. */
 const PLAIN_NODES_MAX = 1000;
 
@@ -29,7 +29,7 @@ export class NodeTls {
   readonly #watched: WatchedFiles<NodeCertificate>;
   readonly #timer: NodeJS.Timeout;
   readonly #plainNodes: Set<string> = new Set();
-  #calling: TlsSettings;
+  #outgoingSettings: TlsSettings;
 
   /**
    * Reads and validates the TLS files, and starts watching them for changes.
@@ -56,14 +56,14 @@ export class NodeTls {
       retryTimes: (texts) => validityTimes(texts).flatMap((ms) => [ms, ms + 1000]),
       changed: ({ texts }) => {
         this.server.use(texts);
-        this.#calling = { ...this.settings(), files: {} };
+        this.#outgoingSettings = { ...this.settings(), files: {} };
         this.logCertificate();
       },
       refused: (message) => log.write('error', 'TLS files refused: the former ones stay in force', { message }),
     });
     this.server = new TlsServer(this.#watched.current.texts, files.isRequired);
-    this.#calling = { ...this.settings(), files: {} };
-    this.#timer = setInterval(() => this.#logExpiry(), EXPIRY_LOOK_MS).unref();
+    this.#outgoingSettings = { ...this.settings(), files: {} };
+    this.#timer = setInterval(() => this.#logExpiry(), EXPIRY_CHECK_MS).unref();
   }
 
   /** The expiry of the current certificate, as Unix time in milliseconds. */
@@ -73,7 +73,7 @@ export class NodeTls {
 
   /** True if the node's own certificate would pass verification when the node connects to its own address. */
   get trustsItself(): boolean {
-    return this.#watched.current.doubt === null;
+    return this.#watched.current.rejectionReason === null;
   }
 
   /**
@@ -90,7 +90,7 @@ export class NodeTls {
     const tcp = tcpTransportOf(host);
     return {
       connect: async (address, handlerOf, timeoutMs) => {
-        const channel = await tcp.connect(address, handlerOf, timeoutMs, this.#calling);
+        const channel = await tcp.connect(address, handlerOf, timeoutMs, this.#outgoingSettings);
         if (channel.isTls) this.#plainNodes.delete(formatAddress(address));
         else this.#logPlain(formatAddress(address));
         return channel;
@@ -106,11 +106,12 @@ export class NodeTls {
   }
 
   logCertificate(): void {
-    const { certificate, doubt } = this.#watched.current;
+    const { certificate, rejectionReason } = this.#watched.current;
     const { subjectAltName: hosts, serialNumber: serial, validToDate: expires } = certificate;
     const tls = this.#files.isRequired ? 'require' : 'allow';
     this.#log.write('info', 'TLS certificate in force', { tls, hosts, serial, expires });
-    if (doubt !== null) this.#log.write('warn', 'callers may refuse the TLS certificate', { message: doubt });
+    if (rejectionReason !== null)
+      this.#log.write('warn', 'callers may refuse the TLS certificate', { message: rejectionReason });
     this.#logExpiry();
   }
 
@@ -119,7 +120,7 @@ export class NodeTls {
     const leftMs = this.expiresAtMs - Date.now();
     const fields = { file: this.#files.cert, expires };
     if (leftMs <= 0) this.#log.write('error', 'TLS certificate has expired: new connections fail', fields);
-    else if (leftMs < LAST_PART * (this.expiresAtMs - validFromDate.getTime()))
+    else if (leftMs < EXPIRY_WARNING_FRACTION * (this.expiresAtMs - validFromDate.getTime()))
       this.#log.write('warn', 'TLS certificate expires soon', fields);
   }
 

@@ -18,7 +18,7 @@ const contexts: WeakMap<TlsSettings, SecureContext> = new WeakMap();
 /** The error for a peer that replied to the TLS handshake with something other than TLS. */
 export class NoTlsThere extends KeyvalError {}
 
-class WrongName extends Error {}
+class HostMismatchError extends Error {}
 
 /**
  * Reads the TLS files named in `settings` and returns a secure context. `settings.texts` is updated only if the files
@@ -66,7 +66,7 @@ export function connectTls(options: TcpNetConnectOpts & Address, settings: TlsSe
     checkServerIdentity: (_, { raw }) => {
       const certificate = new X509Certificate(raw);
       const fault = nameFault(certificate, host) && nameFault(certificate, foundAs);
-      return fault === null ? undefined : new WrongName(fault);
+      return fault === null ? undefined : new HostMismatchError(fault);
     },
   });
 }
@@ -75,7 +75,8 @@ export function connectTls(options: TcpNetConnectOpts & Address, settings: TlsSe
 export function handshakeError(cause: NodeJS.ErrnoException, socket: Socket): Error {
   const { code = '' } = cause;
   if ((socket as TLSSocket).authorizationError) {
-    const fault = cause instanceof WrongName ? cause.message : certificateFault(code, '--tls-ca (the option tls)');
+    const fault =
+      cause instanceof HostMismatchError ? cause.message : certificateFault(code, '--tls-ca (the option tls)');
     return new KeyvalError('KV_TLS', `the node's certificate ${fault}`, { cause });
   }
   if (!code.startsWith('ERR_SSL_') && code !== 'EPROTO') return cause;

@@ -27,7 +27,7 @@ export class TlsServer {
    * host does not delay the others.
    */
   readonly #waiting: Map<string | undefined, Set<Socket>> = new Map();
-  readonly #underWay: Set<Socket> = new Set();
+  readonly #inProgress: Set<Socket> = new Set();
   #isScheduled = false;
 
   constructor(texts: TlsTexts, isRequired: boolean) {
@@ -40,7 +40,7 @@ export class TlsServer {
       rejectUnauthorized: false,
     });
     trustIntermediates(this.#server, texts);
-    this.#server.on('secureConnection', (secured) => this.#secured(secured));
+    this.#server.on('secureConnection', (secured) => this.#onSecured(secured));
     this.#server.on('tlsClientError', (error, secured) => {
       const channel = this.#handshakeOf(secured)?.channel;
       if (channel !== undefined) channel.tlsFault = `the TLS handshake failed: ${reasonOf(error)}`;
@@ -63,39 +63,39 @@ export class TlsServer {
     channel.tlsFault = 'the TLS handshake was not finished';
     socket.allowHalfOpen = false;
     this.#handshakes.set(socket, { channel, done });
-    const line = this.#waiting.get(socket.remoteAddress) ?? new Set();
-    line.add(socket.once('close', () => line.delete(socket)));
-    this.#waiting.set(socket.remoteAddress, line);
+    const queue = this.#waiting.get(socket.remoteAddress) ?? new Set();
+    queue.add(socket.once('close', () => queue.delete(socket)));
+    this.#waiting.set(socket.remoteAddress, queue);
     this.#schedule();
   }
 
   #schedule(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    setImmediate(() => this.#beginNext());
+    setImmediate(() => this.#startNext());
   }
 
   /**
    * Starts the next queued handshake. Only one starts per event-loop turn, because each computes a signature and a
    * burst of them would delay requests and heartbeats.
    */
-  #beginNext(): void {
+  #startNext(): void {
     this.#isScheduled = false;
     const [first] = this.#waiting;
     if (first === undefined) return;
-    const [host, line] = first;
-    const [socket] = line;
+    const [host, queue] = first;
+    const [socket] = queue;
     this.#waiting.delete(host);
-    if (socket !== undefined) line.delete(socket);
-    if (line.size > 0) this.#waiting.set(host, line);
-    if (socket?.destroyed === false) this.#begin(socket);
+    if (socket !== undefined) queue.delete(socket);
+    if (queue.size > 0) this.#waiting.set(host, queue);
+    if (socket?.destroyed === false) this.#start(socket);
     this.#schedule();
   }
 
-  #begin(socket: Socket): void {
-    this.#underWay.add(socket.once('close', () => this.#underWay.delete(socket)));
-    const [oldest] = this.#underWay;
-    if (this.#underWay.size > UNDER_WAY_MAX) oldest?.destroy();
+  #start(socket: Socket): void {
+    this.#inProgress.add(socket.once('close', () => this.#inProgress.delete(socket)));
+    const [oldest] = this.#inProgress;
+    if (this.#inProgress.size > UNDER_WAY_MAX) oldest?.destroy();
     this.#server.emit('connection', socket);
   }
 
@@ -103,11 +103,11 @@ export class TlsServer {
     return this.#handshakes.get((secured as SocketParts)._parent as Socket);
   }
 
-  #secured(secured: TLSSocket): void {
+  #onSecured(secured: TLSSocket): void {
     const handshake = this.#handshakeOf(secured);
     if (handshake === undefined) return void secured.destroy();
     const { channel, done } = handshake;
-    this.#underWay.delete((secured as SocketParts)._parent as Socket);
+    this.#inProgress.delete((secured as SocketParts)._parent as Socket);
     secured.allowHalfOpen = true;
     secured.disableRenegotiation();
     channel.isInHandshake = false;
