@@ -49,7 +49,7 @@ test.serial('all kinds of keys come back, in another number of partitions, and a
   const file = join(folderFor(t), 'all.kvb');
   t.regex((await keyval(t, from.address, ['backup', file])).stdout, /^backed up 1,002 keys of 4 partitions/);
   t.is(statSync(file).mode & 0o777, 0o600);
-  t.regex((await keyval(t, from.address, ['backup', file])).stderr, /KV_USAGE: .* there already; --force/);
+  t.regex((await keyval(t, from.address, ['backup', file])).stderr, /KV_USAGE: .* already exists; use --force/);
   // Both clusters may have been founded in the same second.
   t.like(await keyval(t, to.address, ['restore', '--accept-lower-revisions', file]), { code: 0, stderr: '' });
   t.deepEqual(await target.getMany(keys), await source.getMany(keys));

@@ -68,7 +68,7 @@ test.serial('a prefix, and a file that is there already', async (t) => {
   t.is(sortedLines(readFileSync(file, 'utf8')).length, 108);
   const refused = await run(t, [file]);
   t.is(refused.code, 2);
-  t.regex(refused.stderr, /is there already; --force writes over it/);
+  t.regex(refused.stderr, /already exists; use --force to overwrite it/);
 });
 
 test.serial('killed in the middle, it goes on behind what is whole', async (t) => {

@@ -34,7 +34,10 @@ test.serial('S26: only absent keys are written, and those that differ are named'
   const { code, stdout, stderr } = await restore(t, fileOf([saved(0, rows)]), '--prefix', 'a:', '--output', 'json');
   t.is(code, 4);
   t.like(JSON.parse(stdout), { restored: 1, same: 1, different: 1, skipped: 1 });
-  t.regex(stderr, /^keyval: key 'a:changed\\n' has another value, which stays\n.* only 1 of the 4 partitions/);
+  t.regex(
+    stderr,
+    /^keyval: key 'a:changed\\n' already exists with a different value and was not overwritten\n.* only 1 of the 4 partitions/,
+  );
   t.deepEqual(await client.getMany(['a:changed\n', 'a:absent', 'b']), ['new', 'old', null]);
   t.like(await client.getEntry('a:same'), { revision });
 });
@@ -45,7 +48,7 @@ test.serial('S26: nothing of a cut file is written; of a pipe what came before',
   t.is(await client.get('cut'), null);
   const { code, stderr } = await keyval(t, node.address, ['restore', '-'], { input });
   t.is(code, 1);
-  t.regex(stderr, /KV_STORE: standard input is cut off .*1 keys were restored before/);
+  t.regex(stderr, /KV_STORE: standard input is cut off .*1 keys were already restored/);
   t.is(await client.get('cut'), 'v');
 });
 
