@@ -56,7 +56,7 @@ withOpenssl('every link of the chain is verified', async (t) => {
   const good = issue('issuing', root, CA);
   const [leaf] = under(good);
   const last = issue('last', root, `${CA},pathlen:0`);
-  t.is((await check([leaf, good], root)).doubt, null);
+  t.is((await check([leaf, good], root)).rejectionReason, null);
   const broken: readonly (readonly [[Pair, ...Pair[]], RegExp])[] = [
     [[leaf], /intermediate certificate is missing or wrong/],
     [[leaf, issue('issuing', root, CA)], /intermediate certificate is missing or wrong/],
@@ -72,7 +72,7 @@ withOpenssl('a single node that does not know its authority still rejects a rene
   const root = issue('root', null, CA);
   const [first, second] = [issue('first', root, CA), issue('second', root, CA)];
   const current = await check([issue('node', first, HOST), first], null, ALONE);
-  t.regex(`${current.doubt}`, /is not signed by an authority in --tls-ca/);
+  t.regex(`${current.rejectionReason}`, /is not signed by an authority in --tls-ca/);
   const leaf = issue('node', second, HOST);
   const [mixed, renewed] = [await check([leaf, first], null, ALONE), await check([leaf, second], null, ALONE)];
   t.throws(() => checkRenewal(current, mixed), { code: 'KV_USAGE', message: /intermediate certificate/ });
