@@ -31,7 +31,7 @@ test('a node that serves lives and is ready', async (t) => {
   t.deepEqual(await get(address, '/readyz'), { status: 200, document: { status: 'ok' } });
   t.is((await get(address, '/')).status, 404);
   const posted = await fetch(`http://${address}/livez?verbose`, { method: 'POST' });
-  t.deepEqual([posted.status, await posted.json()], [405, { error: 'only GET and HEAD' }]);
+  t.deepEqual([posted.status, await posted.json()], [405, { error: 'only GET and HEAD are allowed' }]);
 });
 
 test('one that waits for its peers lives and is not ready', async (t) => {
