@@ -11,21 +11,24 @@ import { ENTRY_HEAD_BYTES, ReplicationLog } from '../../src/replication/replicat
 import * as bodies from '../helpers/bodies.ts';
 
 test('the kinds of entries have their numbers for ever', (t) => {
-  t.deepEqual(Object.entries(EntryKind), [
-    ['commitOnly', 0],
-    ['barrier', 1],
-    ['put', 2],
-    ['remove', 3],
-    ['increment', 4],
-    ['expireKey', 5],
-    ['attach', 6],
-    ['detach', 7],
-    ['acquire', 8],
-    ['release', 9],
-    ['cancel', 10],
-    ['endDelay', 11],
-    ['timeToLive', 12],
-  ]);
+  t.deepEqual(
+    Object.entries({ ...EntryKind, ...WriteKind }).sort(([, one], [, other]) => one - other),
+    [
+      ['commitOnly', 0],
+      ['barrier', 1],
+      ['put', 2],
+      ['remove', 3],
+      ['increment', 4],
+      ['expireKey', 5],
+      ['attach', 6],
+      ['detach', 7],
+      ['acquire', 8],
+      ['release', 9],
+      ['cancel', 10],
+      ['endDelay', 11],
+      ['timeToLive', 12],
+    ],
+  );
 });
 
 test('an entry of a request is the request, but for the time left', (t) => {
