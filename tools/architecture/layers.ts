@@ -63,6 +63,7 @@ export const layers: readonly Layer[] = [
     builtins: 'pure',
     packages: false,
   },
+  { files: 'json/', may: ['json/', 'base/'], builtins: 'none', packages: true },
   { files: 'gossip/core/', may: ['gossip/core/', 'base/', 'errors.ts'], builtins: 'none', packages: false },
   { files: 'vine.ts', may: ['gossip/vine/', 'errors.ts'], builtins: 'none', packages: false },
   {
@@ -94,7 +95,7 @@ export const layers: readonly Layer[] = [
   },
   {
     files: 'node/',
-    may: ['node/', ...coreFolders, 'base/', 'bulk/', 'durable/', 'protocol/', 'errors.ts'],
+    may: ['node/', ...coreFolders, 'base/', 'bulk/', 'durable/', 'json/', 'protocol/', 'errors.ts'],
     builtins: 'pure',
     packages: true,
   },
@@ -299,6 +300,7 @@ export const layers: readonly Layer[] = [
     files: 'cli/',
     may: [
       'cli/',
+      'json/',
       'server/gossip-options.ts',
       'server/tls-options.ts',
       'index.ts',

@@ -17,6 +17,7 @@ export function embedFiles(root: string, dist: string): void {
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { readonly version?: string };
   rewrite(dist, 'version', () => ({ version }));
   embedWs(join(dist, 'io/net/web-socket/embedded-ws.js'));
+  embedJsonc(join(dist, 'json/jsonc.js'));
   rewrite(dist, 'client/renewal/program', () => ({ program: programOf(join(dist, 'client/renewal/worker.js')) }));
 }
 
@@ -42,6 +43,14 @@ function embedWs(file: string): void {
   const code = bundle(entry, { format: 'cjs', external: ['bufferutil', 'utf-8-validate'] });
   const body = `/*! ws\n${licence}*/\nconst module = {};\n${code}return module.exports;`;
   writeFileSync(file, `export function evaluateEmbeddedWs(require) {\n${body}\n}\n`);
+}
+
+/** Inlines the ES module build of jsonc-parser, with its licence. */
+function embedJsonc(file: string): void {
+  if (!existsSync(file)) return;
+  const licence = readFileSync(require.resolve('jsonc-parser/LICENSE.md'), 'utf8');
+  const code = bundle(file, { format: 'esm', mainFields: ['module'] });
+  writeFileSync(file, `/*! jsonc-parser\n${licence}*/\n${code}`);
 }
 
 function bundle(entry: string, options: Readonly<Record<string, unknown>>): string {

@@ -4,10 +4,10 @@
  */
 import { dirname } from 'node:path';
 import * as v from 'valibot';
-import { JsonDocument, JsonMistake, type JsonPath, type Place } from '../../base/json-text.ts';
 import { nearest } from '../../base/nearest.ts';
 import { KeyvalError } from '../../errors.ts';
 import { readConfigText } from '../../io/fs/files.ts';
+import { JsonDocument, type JsonPath, JsonSyntaxError, type TextPosition } from '../../json/json-text.ts';
 import { placed, type Setting } from './kinds.ts';
 import type { ConfigOption } from './option.ts';
 import { fileSchema, unknownMembers } from './schema.ts';
@@ -38,15 +38,15 @@ export function checkConfigText(text: string, path: string, options: readonly Co
   try {
     return checkDocument(new JsonDocument(text), path, options);
   } catch (error) {
-    if (!(error instanceof JsonMistake)) throw error;
-    return { settings: new Map(), problems: [`${at(path, error.place)}: ${error.message}`] };
+    if (!(error instanceof JsonSyntaxError)) throw error;
+    return { settings: new Map(), problems: [`${at(path, error.position)}: ${error.message}`] };
   }
 }
 
 function checkDocument(document: JsonDocument, path: string, options: readonly ConfigOption[]): FileSettings {
   const { value } = document;
   if (typeof value !== 'object' || value === null || Array.isArray(value)) {
-    const where = at(path, document.placeOf([]));
+    const where = at(path, document.positionOf([]));
     return {
       settings: new Map(),
       problems: [`${where}: a configuration is an object, {"option": value, …}, not ${shownJson(value)}`],
@@ -61,13 +61,13 @@ function checkDocument(document: JsonDocument, path: string, options: readonly C
   return {
     settings: settingsOf(output as Record<string, Setting | null | undefined>, wrong, path, options),
     problems: problems
-      .map(({ path: member, text }) => ({ place: document.placeOf(member), text }))
+      .map(({ path: member, text }) => ({ place: document.positionOf(member), text }))
       .sort((a, b) => a.place.line - b.place.line || a.place.column - b.place.column)
       .map(({ place, text }) => `${at(path, place)}: ${text}`),
   };
 }
 
-function at(path: string, { line, column }: Place): string {
+function at(path: string, { line, column }: TextPosition): string {
   return `${path}:${line}:${column}`;
 }
 

@@ -3,9 +3,9 @@
  * that somebody has written there.
  */
 import * as v from 'valibot';
-import { JsonMistake, type JsonPath, locateInJson, type Place, readJson } from '../../base/json-text.ts';
 import { finish, StepCounter, type Steps } from '../../base/steps.ts';
 import { KeyvalError } from '../../errors.ts';
+import { type JsonPath, JsonSyntaxError, locateInJson, readJson, type TextPosition } from '../../json/json-text.ts';
 import { USER_NAME_FORM, USER_NAME_RULE } from '../../protocol/password-proofs.ts';
 import { HASH_FORM } from './hash-text.ts';
 import { type Grants, RIGHTS } from './permissions.ts';
@@ -75,9 +75,8 @@ function* jsonOf(source: string, path: string): Steps<unknown> {
   try {
     return yield* readJson(source);
   } catch (error) {
-    if (!(error instanceof JsonMistake)) throw error;
-    const what = error.message.replace(/(?<=, not )[\w$]+$|^[\w$]+(?= behind)/, 'a word without quotes');
-    throw mistake(path, error.place, what);
+    if (!(error instanceof JsonSyntaxError)) throw error;
+    throw mistake(path, error.position, error.message);
   }
 }
 
@@ -126,6 +125,6 @@ function* findConflict({ seed, users }: UsersDocument): Steps<Problem | null> {
   return lacksSeed ? { at: [], what: SEED_RULE } : null;
 }
 
-function mistake(path: string, { line, column }: Place, what: string): KeyvalError {
+function mistake(path: string, { line, column }: TextPosition, what: string): KeyvalError {
   return new KeyvalError('KV_USAGE', `--users: ${path}:${line}:${column}: ${what}`);
 }

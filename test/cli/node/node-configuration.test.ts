@@ -311,7 +311,7 @@ const mistakes: readonly (readonly [unknown, string])[] = [
   [{ log_level: 'info' }, 'FILE:1:14: unknown member "log_level"; did you mean "log-level"?'],
   [[], 'FILE:1:1: a configuration is an object, {"option": value, …}, not []'],
   ['"x"', 'FILE:1:1: a configuration is an object, {"option": value, …}, not "x"'],
-  ['{\n  "port": 1,\n}', 'FILE:3:1: a comma with nothing between it and the }'],
+  ['{\n  "port": 1,\n}', 'FILE:3:1: JSON does not allow a trailing comma'],
   [Uint8Array.of(0x7b, 0xff), '--config: FILE is not UTF-8'],
   [' '.repeat(65_537), '--config: FILE has more than 65536 bytes'],
   [{ 'secret-file': 'no' }, 'FILE: secret-file: /no does not exist'],

@@ -7,11 +7,11 @@ import { HASH, usersText } from '../../helpers/users.ts';
 for (const [users, expected] of [
   ['{"name":"a","password":"swordfish"}', /:2:24: a user is an object with/],
   ['{"name":"a","passwordHash":"swordfish"}', /:2:28: "passwordHash" is a hash/],
-  ['{"name":"a","passwordHash":swordfish}', /not a word without quotes/],
+  ['{"name":"a","passwordHash":swordfish}', /unexpected text; strings .* need double quotes/],
   ['{"name":"a:swordfish"}', /"name" is 1 to 64/],
   ['{"name":"a","read":"app/"}', /a right is a list/],
   ['{"name":"a","read":["caf\ufffd"]}', /save the file as UTF-8/],
-  ['{"name":"a","read":[],"read":[""]}', /a second time/],
+  ['{"name":"a","read":[],"read":[""]}', /duplicate property "read"/],
   ['{"name":"a"},{"name":"a"}', /the same "name"/],
   ['{"name":"a","certificate":"c"},{"name":"b","certificate":"c"}', /the same "certificate"/],
   [`{"name":"a","passwordHash":"${HASH}"}`, /has a "seed"/],

@@ -1,15 +1,15 @@
 /** JSON with places: the same documents as JSON.parse, and every mistake at its line and column. */
 import test from 'ava';
 import fc from 'fast-check';
-import { JsonDocument, JsonMistake } from '../../src/base/json-text.ts';
+import { JsonDocument, JsonSyntaxError } from '../../src/json/json-text.ts';
 
 function mistake(text: string): string {
   try {
     new JsonDocument(text);
     return 'none';
   } catch (error) {
-    if (!(error instanceof JsonMistake)) throw error;
-    return `${error.place.line}:${error.place.column}: ${error.message}`;
+    if (!(error instanceof JsonSyntaxError)) throw error;
+    return `${error.position.line}:${error.position.column}: ${error.message}`;
   }
 }
 
@@ -37,7 +37,8 @@ test('damaged documents are refused where JSON.parse refuses them', (t) => {
         accepted = false;
       }
       const said = mistake(text);
-      if (said.includes('a second time')) return;
+      if (said.includes('duplicate property')) return;
+      t.notRegex(said, /invalid JSON/);
       t.is(said === 'none', accepted, `${JSON.stringify(text)}: ${said}`);
     }),
     { numRuns: 2000 },
@@ -45,23 +46,24 @@ test('damaged documents are refused where JSON.parse refuses them', (t) => {
 });
 
 const cases: readonly (readonly [string, string])[] = [
-  ['', '1:1: a value should stand here, not the end of the file'],
-  ['{"a": 1,\n  "b" 2}', '2:7: a : should stand behind the name of a member, not 2'],
-  ['{"a": 1\n  "b": 2}', '2:3: a , or } should stand here, not "'],
-  ['{"a": 1,\n}', '2:1: a comma with nothing between it and the }'],
-  ['{"a": [1, ]}', '1:11: a comma with nothing between it and the ]'],
-  ['{a: 1}', '1:2: the name of a member in double quotes should stand here, not a'],
-  ["{'a': 1}", "1:2: the name of a member in double quotes should stand here, not '; texts stand in double quotes"],
-  ['{"a": yes}', '1:7: a value should stand here, not yes'],
-  ['{"a": 1 // one\n}', '1:9: a , or } should stand here, not /; JSON has no comments'],
-  ['{"a": "b\n"}', '1:7: a text without its closing "'],
-  ['{"a": "\\x"}', '1:8: JSON does not know this escape'],
-  ['{"a": "\t"}', '1:8: a text cannot hold the character U+0009 as it is'],
-  ['{"a": 1, "a": 2}', '1:10: the member "a" stands here a second time'],
-  ['{"a": 1} {', '1:10: { behind the end of the document'],
-  ['{"a": 01}', '1:8: a , or } should stand here, not 1'],
-  ['{"a": [1', '1:9: a , or ] should stand here, not the end of the file'],
-  ['['.repeat(1000), '1:66: nested more than 64 deep'],
+  ['', '1:1: expected a value'],
+  ['{"a": 1,\n  "b" 2}', '2:7: expected a colon after the property name'],
+  ['{"a": 1\n  "b": 2}', '2:3: expected a comma'],
+  ['{"a": 1,\n}', '2:1: JSON does not allow a trailing comma'],
+  ['{"a": [1, ]}', '1:11: JSON does not allow a trailing comma'],
+  ['{a: 1}', '1:2: unexpected text; strings and property names need double quotes'],
+  ["{'a': 1}", '1:2: unexpected text; strings and property names need double quotes'],
+  ['{"a": yes}', '1:7: unexpected text; strings and property names need double quotes'],
+  ['{"a": 1 // one\n}', '1:9: JSON does not allow comments'],
+  ['{"a": "b\n"}', '1:7: the string has no closing quote'],
+  ['{"a": "\\x"}', '1:7: the string has an invalid escape sequence'],
+  ['{"a": "\t"}', '1:7: the string contains a control character; write it as an escape sequence'],
+  ['{"a": 1, "a": 2}', '1:10: duplicate property "a"'],
+  ['{"a": 1} {', '1:10: unexpected text after the end of the document'],
+  ['{"a": 01}', '1:8: expected a comma'],
+  ['{"a": [1', '1:9: expected a closing ]'],
+  ['[}'.repeat(100_000), '1:2: expected a value'],
+  ['['.repeat(1000), '1:66: nested more than 64 levels deep'],
 ];
 for (const [text, expected] of cases) {
   test(`${JSON.stringify(text.slice(0, 30))}: ${expected}`, (t) => {
@@ -71,7 +73,7 @@ for (const [text, expected] of cases) {
 
 test('where each part stands', (t) => {
   const document = new JsonDocument('\n{"a": 1,\n  "b": [true, {"c": "x"}]}');
-  const places = ([[], ['a'], ['b'], ['b', 1], ['b', 1, 'c']] as const).map((path) => document.placeOf(path));
+  const places = ([[], ['a'], ['b'], ['b', 1], ['b', 1, 'c']] as const).map((path) => document.positionOf(path));
   t.deepEqual(
     places.map(({ line, column }) => [line, column]),
     [
@@ -82,7 +84,7 @@ test('where each part stands', (t) => {
       [3, 21],
     ],
   );
-  t.deepEqual(document.placeOf(['b', 9, 'c']), { line: 3, column: 8 }, 'of what is not there: the nearest that is');
+  t.deepEqual(document.positionOf(['b', 9, 'c']), { line: 3, column: 8 }, 'of what is not there: the nearest that is');
 });
 
 test('a member named __proto__ is one like any other', (t) => {
