@@ -7,9 +7,8 @@ import { firstConnection } from '../client/first-connection.ts';
 import type { ConnectOptions } from '../client/input/options.ts';
 import { KeyvalError } from '../errors.ts';
 import { usualSettings } from '../node/settings.ts';
-import { isDynamic } from './cluster/dynamic.ts';
 import { FaultRunner } from './cluster/fault-runner.ts';
-import { type Fault, type FaultKind, planFaults, triedKinds } from './cluster/faults.ts';
+import { type Fault, type FaultKind, faultKinds, planFaults } from './cluster/faults.ts';
 import { SimCluster } from './cluster/sim-cluster.ts';
 import { type ClusterSettings, clusterSettings } from './cluster/swarm.ts';
 import { Observer } from './observers/observer.ts';
@@ -180,7 +179,7 @@ function settingsOf(options: SimulateOptions, world: World): ClusterSettings {
 }
 
 function faultsOf(options: SimulateOptions, { nodes, replicas }: ClusterSettings, world: World): readonly Fault[] {
-  const asked = options.faults ?? triedKinds.filter((kind) => !ASKED_FOR.has(kind));
+  const asked = options.faults ?? faultKinds.filter((kind) => !ASKED_FOR.has(kind));
   const [first] = asked;
   if (typeof first === 'object') return asked as readonly Fault[];
   const seconds = options.seconds ?? SECONDS;
@@ -190,7 +189,6 @@ function faultsOf(options: SimulateOptions, { nodes, replicas }: ClusterSettings
     fromMs: 0,
     untilMs: seconds * 1000,
     crashable: Math.min(replicas, nodes) - 1,
-    dynamic: isDynamic,
     kinds: asked as readonly FaultKind[],
     least: asked.length === 0 ? 0 : 5,
     most: asked.length === 0 ? 0 : Math.max(6, Math.round(seconds / 2)),

@@ -36,8 +36,6 @@ export class FaultRunner {
   readonly #counters: Counters;
   /** What has begun and not ended yet. */
   readonly #undo: Set<() => void> = new Set();
-  /** A node has crashed: what it was part of takes no writes until all have been restarted. */
-  crashed = false;
   /** Null outside combined runs, where these faults do nothing. */
   combined: Readonly<Record<CombinedFaultKind, FaultAction>> | null = null;
   #over = false;
@@ -167,7 +165,6 @@ export class FaultRunner {
   #crash({ target, amount }: Fault): (() => void) | null {
     const seat = this.#seat(target);
     if (seat.incarnation === null) return null;
-    this.crashed = true;
     this.#cluster.crashNode(seat, amount === 1);
     return () => {
       if (seat.incarnation === null) this.#cluster.startNode(seat);
@@ -179,7 +176,6 @@ export class FaultRunner {
     const seat = this.#seat(target);
     const { incarnation } = seat;
     if (incarnation?.process.state !== 'running') return null;
-    this.crashed = true;
     this.#cluster.stopNode(seat);
     return () => {
       if (seat.incarnation === incarnation) this.#cluster.crashNode(seat, false);
@@ -190,7 +186,6 @@ export class FaultRunner {
   #killAll({ amount }: Fault): (() => void) | null {
     const { seats, world } = this.#cluster;
     if (seats.every(({ incarnation }) => incarnation === null)) return null;
-    this.crashed = true;
     for (const seat of seats) this.#cluster.crashNode(seat, amount === 1);
     this.#counters.count('fullRestarts');
     this.#events.allKilled();

@@ -3,7 +3,6 @@
  * (shrink.ts). Each names its targets by number; one that finds its target in no state for it does nothing.
  */
 import type { Prng } from '../../base/prng.ts';
-import { isDynamic } from './dynamic.ts';
 import { chance, pick, spread } from './swarm.ts';
 
 /** What every cluster goes through. */
@@ -61,11 +60,8 @@ export function isOrdinary(kind: FaultKind): kind is OrdinaryFaultKind {
 
 export const faultKinds: readonly FaultKind[] = [...plainKinds, ...dynamicKinds];
 
-/** Those that every seed chooses from. */
-export const triedKinds: readonly FaultKind[] = isDynamic ? faultKinds : plainKinds;
-
 /** Each must come up in a long campaign. */
-export const countedKinds: readonly FaultKind[] = [...triedKinds, ...storeFaultKinds, ...combinedFaultKinds];
+export const countedKinds: readonly FaultKind[] = [...faultKinds, ...storeFaultKinds, ...combinedFaultKinds];
 
 export interface Fault {
   readonly kind: FaultKind;
@@ -100,8 +96,6 @@ export interface FaultPlan {
   readonly crashable: number;
   /** The first of them; default: chance. */
   readonly firstToCrash?: number;
-  /** There are state directories and a cluster map: kinds that need them may be chosen. */
-  readonly dynamic: boolean;
   /** Kinds that there may be; swarm leaves out some of them. */
   readonly kinds: readonly FaultKind[];
   /** Faults at least and at most. */
@@ -200,7 +194,6 @@ export function planFaults(random: Prng, plan: FaultPlan): Fault[] {
 }
 
 function isPossible(kind: FaultKind, plan: FaultPlan): boolean {
-  if (!plan.dynamic && (dynamicKinds as readonly FaultKind[]).includes(kind)) return false;
   if (BY_NEXT_CRASH.has(kind)) return forgetful(plan) > 0;
   return kind !== 'crashNode' || plan.crashable > 0;
 }

@@ -23,7 +23,6 @@ import { SimNetwork } from '../world/sim-network.ts';
 import { SimProcess } from '../world/sim-process.ts';
 import { simCrypto } from '../world/sim-random.ts';
 import type { World } from '../world/world.ts';
-import { isDynamic } from './dynamic.ts';
 import { type NodeIncarnation, startIncarnation } from './sim-node.ts';
 import { SimOperator } from './sim-operator.ts';
 import type { ClusterSettings } from './swarm.ts';
@@ -221,8 +220,7 @@ export class SimCluster {
     seat.incarnations += 1;
     this.network.machineUp(seat.host);
     const process = this.#process(`${seat.host}.${seat.incarnations}`, seat.host, seat.machine);
-    const clusterMap = isDynamic ? this.settings.clusterMap : usualSettings;
-    const { isUpgraded, isCareful, comparedKeysMax } = this.settings;
+    const { clusterMap, isUpgraded, isCareful, comparedKeysMax } = this.settings;
     const { store, isWitness } = seat;
     const isFounder = this.#founders.includes(seat.address);
     const isNamed = isFounder && expect === 0;
@@ -256,7 +254,7 @@ export class SimCluster {
       this.#events.nodeError(seat, event, fields);
     world.trace.line(process.name, 'starts');
     const hosts = (): string[] => this.seats.map(({ host }) => host);
-    const disk = isDynamic ? seat.disk.attach(process) : null;
+    const disk = seat.disk.attach(process);
     try {
       seat.incarnation = startIncarnation({ world, network, process, settings, disk, store, busyTurn, hosts, onError });
     } catch (error) {

@@ -43,7 +43,7 @@ export interface ClusterSettings {
   readonly comparedRowMs?: number;
   /** Absent: as usual. */
   readonly hot?: HotOptions | undefined;
-  /** What concerns the cluster map; it counts where there is one (dynamic.ts). */
+  /** The settings that the nodes bootstrap the cluster map with. */
   readonly clusterMap: Pick<
     NodeSettings,
     'own' | 'minInSync' | 'reads' | 'onLoss' | 'isNew' | 'maxLeaseMs' | 'deadlockPeriodMs' | 'deadlockAfterMs'

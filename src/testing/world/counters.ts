@@ -1,11 +1,10 @@
 /** What happened in a run, counted: a kind of thing that never happens was not tried. */
-import { isDynamic } from '../cluster/dynamic.ts';
 import { countedKinds, type FaultKind } from '../cluster/faults.ts';
 
 export type Outcome = 'ok' | 'fail' | 'unknown';
 
 /** Things that the observer and the workload count, each with what it is called in the table. */
-export const happenings = {
+const happenings = {
   deduplicated: 'retries answered from a record or joined',
   retried: 'requests that came to a primary twice',
   keyExpiries: 'keys expired',
@@ -39,10 +38,6 @@ export const happenings = {
   timedOutConnections: 'connections given up',
   nodeStarts: 'nodes started',
   fullRestarts: 'restarts of all nodes',
-} as const;
-
-/** What happens only where there are state directories and a cluster map. */
-export const dynamicHappenings = {
   elections: 'commanders elected',
   failovers: 'primaries that followed on a dead one',
   handOvers: 'primaries handed over on purpose',
@@ -93,12 +88,10 @@ export const dynamicHappenings = {
   expiredOverLoads: 'keys that had to be expired after a load',
 } as const;
 
-export type Happening = keyof typeof happenings | keyof typeof dynamicHappenings;
-
-const everything: Readonly<Record<Happening, string>> = { ...happenings, ...dynamicHappenings };
+export type Happening = keyof typeof happenings;
 
 /** Those that must happen in a long campaign, each with its text. */
-export const expectedHappenings: Readonly<Partial<Record<Happening, string>>> = isDynamic ? everything : happenings;
+export const expectedHappenings: Readonly<Partial<Record<Happening, string>>> = happenings;
 
 export interface CountersData {
   readonly operations: Iterable<[string, Record<Outcome, number>]>;
@@ -118,7 +111,7 @@ export class Counters {
     number
   >;
   readonly happened: Record<Happening, number> = Object.fromEntries(
-    Object.keys(everything).map((name) => [name, 0]),
+    Object.keys(happenings).map((name) => [name, 0]),
   ) as Record<Happening, number>;
   /** By error code, how many operations ended with it. */
   readonly errors: Map<string, number> = new Map();
@@ -174,7 +167,7 @@ export class Counters {
     }
     for (const [code, times] of other.errors) this.errors.set(code, (this.errors.get(code) ?? 0) + times);
     for (const kind of countedKinds) this.faults[kind] += other.faults[kind];
-    for (const name of Object.keys(everything) as Happening[]) this.happened[name] += other.happened[name];
+    for (const name of Object.keys(happenings) as Happening[]) this.happened[name] += other.happened[name];
     this.runs += other.runs;
     this.events += other.events;
     this.virtualMs += other.virtualMs;
@@ -185,6 +178,6 @@ export class Counters {
     const faults = countedKinds.filter((kind) => this.faults[kind] === 0).map((kind) => `fault ${kind}`);
     const things = (Object.keys(expectedHappenings) as Happening[]).filter((name) => this.happened[name] === 0);
     const unknown = [...this.operations.values()].some((row) => row.unknown > 0) ? [] : ['unknown outcomes'];
-    return [...faults, ...things.map((name) => everything[name]), ...unknown];
+    return [...faults, ...things.map((name) => happenings[name]), ...unknown];
   }
 }

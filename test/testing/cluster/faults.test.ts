@@ -16,7 +16,6 @@ const PLAN: FaultPlan = {
   fromMs: 2000,
   untilMs: 60_000,
   crashable: 3,
-  dynamic: true,
   kinds: faultKinds,
   least: 5,
   most: 30,
@@ -26,21 +25,11 @@ function planned(plan: FaultPlan): Fault[] {
   return Array.from({ length: 200 }, (_, seed) => planFaults(new Prng(seed), plan)).flat();
 }
 
-const needDisks: readonly FaultKind[] = ['stopNode', 'killAll', 'wipeDisk', 'damageDisk', 'slowDisk', 'fullDisk'];
-
 test('every kind comes up, within its time, and can be told', (t) => {
   const faults = planned(PLAN);
   t.deepEqual([...new Set(faults.map(({ kind }) => kind))].sort(), [...faultKinds].sort());
   t.true(faults.every(({ atMs }) => atMs >= PLAN.fromMs && atMs <= PLAN.untilMs));
   t.true(faults.every((fault) => /^\d+\.\d{3} s: \S/.test(faultText(fault, PLAN.nodes))));
-});
-
-test('what needs state directories and a cluster map is left out where there are none', (t) => {
-  const kinds = new Set(planned({ ...PLAN, dynamic: false }).map(({ kind }) => kind));
-  t.deepEqual(
-    needDisks.filter((kind) => kinds.has(kind)),
-    [],
-  );
 });
 
 test('only a minority may lose its disk in one run, and it crashes for that', (t) => {

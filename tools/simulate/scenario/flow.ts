@@ -7,7 +7,6 @@ import type { Lock } from '../../../src/client/locks/lock.ts';
 import type { LockGroup } from '../../../src/client/locks/lock-group.ts';
 import type { BatchOperation } from '../../../src/client/requests/batch.ts';
 import { KeyvalError } from '../../../src/errors.ts';
-import { isDynamic } from '../../../src/testing/cluster/dynamic.ts';
 import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
 import { type Action, chance, chooseAction, pick } from '../../../src/testing/cluster/swarm.ts';
 import { DeadlockActions } from './deadlock-actions.ts';
@@ -123,7 +122,6 @@ export class Flow {
 
   /** As the nodes were told, mostly. */
   #readMode(): ReadMode | undefined {
-    if (!isDynamic) return undefined;
     const luck = this.#random.float();
     return luck < STRICT_READS ? 'strict' : luck < STRICT_READS + STALE_READS ? 'stale' : undefined;
   }

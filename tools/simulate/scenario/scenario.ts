@@ -10,16 +10,15 @@ import type { StoreChoice } from '../../../src/cluster/map-store.ts';
 import { removalText } from '../../../src/node/control/removal-notices.ts';
 import { judgeHistory } from '../../../src/testing/checkers/index.ts';
 import { formatVerdict } from '../../../src/testing/checkers/report.ts';
-import { isDynamic } from '../../../src/testing/cluster/dynamic.ts';
 import { FaultRunner } from '../../../src/testing/cluster/fault-runner.ts';
 import {
   BY_NEXT_CRASH,
   type Fault,
   type FaultKind,
   type FaultPlan,
+  faultKinds,
   planFaults,
   storeFaultKinds,
-  triedKinds,
 } from '../../../src/testing/cluster/faults.ts';
 import { type Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import {
@@ -114,8 +113,6 @@ const HISTORIES_MAX = 3;
 const CALM_MS = 2000;
 /** The last request under way ends after this. */
 const LAST_ANSWERS_MS = 40_000;
-/** Nodes that were all stopped are started again after this. */
-const STOPPED_MS = 3000;
 /** What is not swept away until then goes with the next stage. */
 const SWEEP_MS = 30_000;
 /** Load after everything has healed. */
@@ -166,7 +163,7 @@ class Scenario {
     const chosen = { ...this.#settings(options.nodes), hot: this.#loadSettings.hot, ...balancing };
     const store = this.#storeChoice(options);
     const settings = store === null ? chosen : withStore(chosen, store);
-    const kinds = options.kinds ?? this.#drill?.kinds ?? triedKinds;
+    const kinds = options.kinds ?? this.#drill?.kinds ?? faultKinds;
     const { faults, untilMs } =
       this.#ingredients === null
         ? { faults: this.#plan(settings, kinds, options.load === 'locks'), untilMs: this.#seconds * 1000 }
@@ -224,11 +221,7 @@ class Scenario {
     else this.#world.fail('partition lost', `partition ${partition} is lost, though a replica of it was to survive`);
   }
 
-  #plan(
-    { nodes, replicas, store, isCareful }: ClusterSettings,
-    kinds: readonly FaultKind[],
-    isOfLocks: boolean,
-  ): Fault[] {
+  #plan({ nodes, store, isCareful }: ClusterSettings, kinds: readonly FaultKind[], isOfLocks: boolean): Fault[] {
     const endMs = this.#seconds * 1000;
     const firstToCrash = this.#world.random('who may crash').below(nodes);
     const faults: Fault[] = [];
@@ -241,9 +234,8 @@ class Scenario {
         fromMs: beginMs + Math.min(CALM_MS, (untilMs - beginMs) / 2),
         untilMs,
         // What nobody holds any more begins anew (R9), and the workload forgets it.
-        crashable: isDynamic ? nodes : Math.min(replicas, nodes) - 1,
+        crashable: nodes,
         firstToCrash,
-        dynamic: isDynamic,
         // While an operator removes a member, one lost disk may be half of the votes.
         kinds: store && isCareful ? kinds.filter((kind) => !BY_NEXT_CRASH.has(kind)) : kinds,
         least: 5,
@@ -334,23 +326,8 @@ class Scenario {
   async #heal(): Promise<void> {
     this.#runner.end();
     await this.#combined?.finishFaults();
-    if (this.#runner.crashed && !isDynamic) await this.#startOver();
     await this.#progress.mustServe();
     this.#observer.deadlocks.healed();
-  }
-
-  /** A crash: nobody can serve what it was part of any more, until all nodes are stopped and started. */
-  async #startOver(): Promise<void> {
-    await this.#settle();
-    this.#judge();
-    this.#runner.crashed = false;
-    for (const seat of this.#cluster.seats) this.#cluster.crashNode(seat, false);
-    await this.#world.run(STOPPED_MS);
-    this.#counters.count('fullRestarts');
-    this.#load.forget('all');
-    this.#cluster.startAll();
-    await this.#world.run(1000);
-    this.#load.start();
   }
 
   /** Runs of many stages keep nothing of former ones: neither here nor in the cluster. */
