@@ -22,6 +22,7 @@ const BUILD: Stage = ['Build', 'tools/build.ts'];
 
 const FAST_STAGES: readonly Stage[] = [
   ['Format and lint (biome)', 'node_modules/@biomejs/biome/bin/biome', 'check', '--error-on-warnings'],
+  ['Unused code (knip)', 'node_modules/knip/bin/knip.js', '--config', '.knip.ts', '--no-progress'],
   ['Types (tsc)', 'node_modules/typescript/bin/tsc', '-p', 'tsconfig.json'],
   BUILD,
   ['Tests (ava)', ...AVA, 'test/**/*.test.ts', `!${SLOW_FILES}`],

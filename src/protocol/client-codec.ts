@@ -167,7 +167,6 @@ export const FAIL_TEXT = 2;
  */
 export const SCANNED_PARTITION = 0;
 export const SCANNED_EPOCH = 2;
-export const SCANNED_OPERATION = 6;
 export const SCANNED_CURSOR = 10;
 export const SCANNED_COUNT = 14;
 export const SCANNED_ENTRIES = 18;

@@ -26,7 +26,6 @@ export const ExportFlag = {
  */
 export const EXPORTED_FLAGS = 0;
 export const EXPORTED_EPOCH = 1;
-export const EXPORTED_OPERATION = 5;
 export const EXPORTED_PARTITION = 9;
 export const EXPORTED_SNAPSHOT = 11;
 export const EXPORTED_LENGTH = 15;
@@ -57,7 +56,6 @@ export const HashKind = {
  */
 export const HASHED_STATE = 0;
 export const HASHED_EPOCH = 1;
-export const HASHED_OPERATION = 5;
 export const HASHED_COUNT = 9;
 export const HASHED_DIGEST = 15;
 export const HashedState = {

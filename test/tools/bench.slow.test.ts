@@ -91,3 +91,11 @@ test('queue-bench: reports a ratio for each operation', async (t) => {
   );
   t.regex(stdout, /enqueue.*cancel.*time out.*hand over.*end sessions[a-z ]+(?:[ |]+[\d.,]+){3}/s);
 });
+
+test('`bench` runs the suite that is named, and lists the suites for an unknown name', async (t) => {
+  t.regex((await tool('bench/run.ts', 'fairness --help')).stdout, /--loops/);
+  t.regex((await tool('bench/run.ts', '--help')).stdout, /--against.*\n {2}fairness +\w/s);
+  const error = await t.throwsAsync(tool('bench/run.ts', 'toString'));
+  t.like(error, { code: 2 });
+  t.regex(error.message, /unknown suite 'toString'.*\n {2}cluster /s);
+});

@@ -8,12 +8,9 @@ import { linesOfFile } from './history/history-file.ts';
 import { readHistory } from './history/history-reader.ts';
 import { type JudgeOptions, judge, type Verdict } from './judge.ts';
 
-export type { Finding } from './finding.ts';
-export type { Level, Operation, OperationKind, Outcome, Value } from './history/operation.ts';
-export type { Family, JudgeOptions, Verdict, Violation } from './judge.ts';
+export type { Operation, Value } from './history/operation.ts';
+export type { JudgeOptions, Verdict, Violation } from './judge.ts';
 export { formatVerdict } from './report.ts';
-export { type Rule, rules } from './rules.ts';
-export type { Counts, Summary } from './summary.ts';
 
 /**
  * Judges one history.

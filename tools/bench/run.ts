@@ -1,0 +1,33 @@
+/** `npm run bench -- [SUITE] [OPTIONS]`: runs one of the benchmark suites, by default `cluster`. */
+
+const SUITES: Readonly<Record<string, readonly [program: string, about: string]>> = {
+  cluster: ['./bench.ts', 'throughput and latency of three nodes, optionally compared with Redis'],
+  micro: ['./micro/micro.ts', 'the hot paths in isolation, and memory per key'],
+  http: ['./http.ts', "requests over HTTP, compared with Node's bare server"],
+  hot: ['./hot.ts', 'reads of one hot key, with and without copies'],
+  size: ['./size.ts', 'idle cost and recovery in clusters of several sizes'],
+  bulk: ['./bulk-bench/bulk-bench.ts', 'small requests during an import'],
+  healing: ['./healing-bench/healing-bench.ts', 're-replication when members join, leave or fail'],
+  fairness: ['./fairness.ts', 'how evenly one lock is granted to many clients'],
+  queue: ['./wait-queues.ts', 'the CPU time of long lock queues'],
+  deadlock: ['./deadlocks.ts', 'deadlock detection with many waiters'],
+  relay: ['./relay.ts', 'throughput behind a TCP load balancer'],
+  growth: ['./growth/growth.ts', 'how costs grow with ten times the input'],
+  crossover: ['./crossover/crossover.ts', 'the input size from which a worker thread pays off'],
+  'native-free': ['../../native-free-bench/native-free-bench.ts', 'the effect of native add-ons'],
+};
+
+const list = Object.entries(SUITES)
+  .map(([name, [, about]]) => `  ${name.padEnd(12)} ${about}\n`)
+  .join('');
+const first = process.argv[2] ?? '-';
+const name = first.startsWith('-') ? 'cluster' : (process.argv.splice(2, 1)[0] as string);
+const suite = Object.hasOwn(SUITES, name) ? SUITES[name] : undefined;
+
+if (suite === undefined) {
+  process.stderr.write(`bench: KV_USAGE: unknown suite '${name}'; choose one of these:\n${list}`);
+  process.exitCode = 2;
+} else {
+  await import(suite[0]);
+  if (first === '--help') process.stdout.write(`\nSuites (npm run bench -- SUITE [OPTIONS]):\n${list}`);
+}
