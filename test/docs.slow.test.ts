@@ -119,7 +119,7 @@ test('every rule that the code cites is in docs/design', (t) => {
     ...below('tools/mutants', '.txt'),
     ...below('test', '.test.ts'),
     'src/ARCHITECTURE.md',
-  ].flatMap((path) => readFileSync(join(root, path), 'utf8').match(/\b[RLHPV][1-9]\d?\b/g) ?? []);
+  ].flatMap((path) => readFileSync(join(root, path), 'utf8').match(/\b[RLHPSV][1-9]\d?\b/g) ?? []);
   const defined = below('docs/design', '.md')
     .map((page) => pages.get(page))
     .join('');

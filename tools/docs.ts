@@ -4,7 +4,8 @@ import { fileURLToPath } from 'node:url';
 
 // typedoc needs the compiler's JavaScript API, which TypeScript 7 no longer has.
 registerHooks({
-  resolve: (specifier, context, next) => next(specifier === 'typescript' ? '@typescript/typescript6' : specifier, context),
+  resolve: (specifier, context, next) =>
+    next(specifier === 'typescript' ? '@typescript/typescript6' : specifier, context),
 });
 const { Application } = await import('typedoc');
 

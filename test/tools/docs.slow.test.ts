@@ -13,6 +13,7 @@ test('the API reference has every entry point, with examples and errors, and typ
   t.notRegex(stdout + stderr, /warning/);
   const pageOf = (name: string): string =>
     readFileSync(globSync(join(folder, '*', `*.${name}.html`))[0] ?? `no page for ${name}`, 'utf8');
-  for (const name of ['connect', 'Client', 'Lock', 'startNode', 'Vine', 'simulate']) t.regex(pageOf(name), /Example/, name);
+  for (const name of ['connect', 'Client', 'Lock', 'startNode', 'Vine', 'simulate'])
+    t.regex(pageOf(name), /Example/, name);
   t.regex(pageOf('Client'), /Throws.*KV_LOCK_BUSY/s);
 });

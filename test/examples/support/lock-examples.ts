@@ -40,6 +40,7 @@ export const LEADER: LockExample = {
 export const LOCK_EXAMPLES: readonly LockExample[] = [
   { page: 'README.md', marker: 'lock nightly', locks: ['nightly'], writes: 0, result: {} },
   { page: 'README.md', marker: '{invoices}', locks: ['{invoices}'], writes: 1, result: { '{invoices}.total': /^12$/ } },
+  { page: 'docs/guide/tutorial.md', marker: "'counter'", locks: ['counter'], writes: 1, result: { counter: /^1$/ } },
   {
     page: 'docs/reference/cli.md',
     marker: 'put nightly done',

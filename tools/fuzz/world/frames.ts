@@ -1,6 +1,5 @@
 /** Frames written and read by the plainest code there is: the fuzzer's own idea of the wire. */
 
-
 export function bytes(...parts: readonly (number | string | Uint8Array)[]): Uint8Array {
   return new Uint8Array(
     Buffer.concat(
