@@ -9,7 +9,7 @@ import { LineCounter } from './text.ts';
 const ASSIGNMENT = /(?:export[ \t]+)?([\p{L}\p{N}_][\p{L}\p{N}_./:-]{0,65534})[ \t]*=/uy;
 const NOT_SPACE = /\S/g;
 const SUBSTITUTION = /\$[{(A-Za-z_]/;
-/** A semicolon or a second assignment, either of which ends the value in a shell. */
+/** Matches a semicolon or a second assignment, either of which would end an unquoted value in a shell. */
 const SHELL_SEPARATOR = /;|[ \t][A-Za-z_]\w*=/;
 const WINDOWS_PATH = /^[A-Za-z]:\\/;
 const ESCAPES: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', '\\': '\\', '"': '"', $: '$' };

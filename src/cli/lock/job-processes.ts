@@ -25,7 +25,7 @@ const GRACE_MS = 500;
 const GIVE_UP_MS = 3000;
 const POLL_MS = 10;
 
-/** Identifies a job. It must be JSON-serializable, because the guard passes it to another process. */
+/** Identifies the processes started by `keyval lock`. It is passed to the cleanup process (end-job.ts) as JSON. */
 export interface JobIdentity {
   readonly id: string;
   /** The process that keyval started. Absent until it runs. */

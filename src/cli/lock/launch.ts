@@ -62,7 +62,7 @@ export function launch(command: readonly string[], variables: NodeJS.ProcessEnv,
   const code = commandErrorCode(file);
   if (code !== null) throw cannotRun(file, { code });
   const run = `${restoreEnvironment(env, file)} exec "$@"`;
-  // The supervisor's own standard error is discarded, because a shell prints "Terminated" when its child is killed.
+  // Discard the wrapper shell's own standard error, because a shell prints "Terminated" when its child is killed.
   const script =
     spareFd === undefined
       ? `${traps()}; (${run}); exit`

@@ -159,7 +159,7 @@ function heldByThisProcess(path: string): KeyvalError {
 }
 
 function heldByOtherProcess(path: string, text: string | null): KeyvalError {
-  if (text === ownText(true)) return heldByThisProcess(path); // The holder is another thread.
+  if (text === ownText(true)) return heldByThisProcess(path); // Another thread of this process holds the lock.
   const [pid = '', , host = ''] = fieldsOf(text ?? '');
   if (!/^\d+$/.test(pid)) return held(path, 'another process', new HeldElsewhere(UNKNOWN_WAIT_MS));
   const isHere = host === '' || (host === hostname() && Number(pid) !== process.pid);

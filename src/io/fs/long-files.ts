@@ -47,7 +47,7 @@ export async function fileFacts(path: string): Promise<FileFacts | null> {
 export async function followLink(path: string): Promise<string> {
   const found = await lstat(path).catch(() => null);
   if (!found?.isSymbolicLink()) return path;
-  // `stat` applies the system's restrictions on following the links of other users, and `realpath` does not.
+  // Call `stat` first: unlike `realpath`, it enforces the kernel's restrictions on following other users' symlinks.
   const target = await fileFacts(path);
   try {
     if (target !== null) return target.regular ? await realpath(path) : path;

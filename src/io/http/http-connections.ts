@@ -5,8 +5,9 @@ import { type Code, KeyvalError } from '../../errors.ts';
 import type { HttpFacts } from '../net/acceptor.ts';
 
 export interface HttpLimits {
-  /** The maximum number of authenticated connections. The next field limits those that have not authenticated yet. */
+  /** The maximum number of authenticated connections. */
   readonly connectionsMax: number;
+  /** The maximum number of connections that have not authenticated yet. */
   readonly strangersMax: number;
   /** Above this number of authenticated connections, a new connection is closed after its first response. */
   readonly keptAliveMax: number;

@@ -70,7 +70,8 @@ function dial(
     );
     if (!keepsProcess) {
       timer.keepProcess?.(false);
-      socket.unref().once('connect', () => socket.unref()); // Each address that is tried gets a new handle.
+      // Unref the socket again once it connects, because Node.js creates a new handle for each address that it tries.
+      socket.unref().once('connect', () => socket.unref());
     }
     socket.on('error', (error) => {
       timer.cancel();
