@@ -87,7 +87,7 @@ export class Arena {
    * Allocates a block of at least `bytes` bytes (0 to BLOCK_BYTES_MAX) and returns its ref. The block is not zeroed.
    */
   allocate(bytes: number): number {
-    assert(bytes >= 0 && bytes <= BLOCK_BYTES_MAX, 'a block has 0 to BLOCK_BYTES_MAX bytes');
+    assert(bytes >= 0 && bytes <= BLOCK_BYTES_MAX, 'block size must be from 0 to BLOCK_BYTES_MAX bytes');
     const sizeClass = classOf(bytes);
     let number = this.#open[sizeClass] as number;
     if (number === NONE) number = this.#openChunk(sizeClass);
@@ -101,7 +101,7 @@ export class Arena {
 
   /** Frees a block. Its contents may be overwritten immediately. */
   free(ref: number): void {
-    assert(this.#isInUse(ref), 'only a block in use can be freed');
+    assert(this.#isInUse(ref), 'cannot free a block that is not allocated');
     const number = ref >>> UNIT_BITS;
     const sizeClass = this.#sizeClass[number] as number;
     this.#putUnit(number, ref & UNIT_MASK);
@@ -198,7 +198,7 @@ export class Arena {
 
   #appendChunk(chunk: Uint8Array): number {
     const number = this.#chunks.length;
-    assert(number < CHUNKS_MAX, 'the arena is full: 32 GiB');
+    assert(number < CHUNKS_MAX, 'the memory arena has reached its limit of 32 GiB');
     if (number === this.#next.length) this.#growColumns();
     this.#chunks.push(chunk);
     return number;

@@ -27,7 +27,7 @@ export class Bag<T extends Placed> {
 
   /** Adds an item, which must not be in any bag. */
   add(item: T): void {
-    assert(item.place < 0, 'bag: an object is in one bag at a time');
+    assert(item.place < 0, 'an object can only be in one bag at a time');
     item.place = this.#size;
     this.#items[this.#size] = item;
     this.#size += 1;

@@ -29,8 +29,8 @@ export class BinaryHeap {
    * @param id A non-negative 32-bit integer.
    */
   push(deadline: number, id: number): void {
-    assert(!Number.isNaN(deadline), 'a deadline must be a number');
-    assert((id | 0) === id && id >= 0, 'an id must be from 0 to 2^31 - 1');
+    assert(!Number.isNaN(deadline), 'deadline must not be NaN');
+    assert((id | 0) === id && id >= 0, 'id must be an integer from 0 to 2^31 - 1');
     if (this.#size === this.#ids.length) this.#grow();
     this.#place(this.#emptyPlaceAbove(this.#size++, deadline, id), deadline, id);
   }

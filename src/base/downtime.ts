@@ -33,12 +33,12 @@ export function isPlausibleDowntime(writtenUnixMs: number, nowUnixMs: number): b
  */
 export function describeWrongClock(address: string, writtenUnixMs: number, nowUnixMs: number): string {
   const when = `${spanText(Math.abs(nowUnixMs - writtenUnixMs))} ${nowUnixMs < writtenUnixMs ? 'in the future' : 'ago'}`;
-  const problem = `the stored copy has keys with a TTL, and by the clock of ${address} it was written ${when}`;
+  const problem = `the data in the durable store has keys with a TTL, and according to the clock of ${address} it was written ${when}`;
   const override =
     nowUnixMs < writtenUnixMs
-      ? 'If the clock is right, run keyval cluster load to resume the TTLs where they stopped'
-      : 'If the clock is right, run keyval cluster load to let the keys expire, or keyval cluster settings ttl-downtime=pause to keep them';
-  return `${problem}. Correct the clock, and the load continues. ${override}`;
+      ? 'If the clock is correct, run keyval cluster load to resume the TTLs where they stopped'
+      : 'If the clock is correct, run keyval cluster load to let the keys expire, or keyval cluster settings ttl-downtime=pause to keep them';
+  return `${problem}. Correct the clock and loading will continue. ${override}`;
 }
 
 function spanText(ms: number): string {

@@ -38,8 +38,8 @@ export class Backoff {
 
   constructor(options: BackoffOptions) {
     const { baseMs, capMs } = options;
-    assert(Number.isInteger(baseMs) && baseMs >= 1, 'baseMs must be a whole number of at least 1');
-    assert(Number.isInteger(capMs) && capMs >= baseMs, 'capMs must be a whole number of at least baseMs');
+    assert(Number.isInteger(baseMs) && baseMs >= 1, 'baseMs must be an integer of at least 1');
+    assert(Number.isInteger(capMs) && capMs >= baseMs, 'capMs must be an integer of at least baseMs');
     this.#options = options;
     this.#previousMs = baseMs;
   }

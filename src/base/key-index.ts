@@ -98,9 +98,9 @@ export class KeyIndex {
    */
   insert(key: Uint8Array, start: number, end: number, payloadBytes: number): number {
     const length = end - start;
-    assert(length >= 1 && length <= KEY_BYTES_MAX, 'a key has 1 to 65,535 bytes');
+    assert(length >= 1 && length <= KEY_BYTES_MAX, 'key length must be from 1 to 65,535 bytes');
     const hash = keyedHash(key, start, end, this.#hashKey);
-    assert(this.#findHashed(key, start, end, hash) === NONE, 'the key is there already');
+    assert(this.#findHashed(key, start, end, hash) === NONE, 'cannot insert a key that already exists');
     if ((this.#size + 1) * 4 > (this.#mask + 1) * 3) this.#growBuckets();
     const slot = this.#takeSlot();
     this.#placeBlock(slot, length, payloadBytes);
@@ -114,7 +114,7 @@ export class KeyIndex {
   /** Resizes a key's payload without preserving its contents. The block may move, but the slot stays the same. */
   resizePayload(slot: number, payloadBytes: number): void {
     const old = this.#ref(slot);
-    assert(old >= 0, 'only a slot in use has a payload');
+    assert(old >= 0, 'cannot resize the payload of a free slot');
     const length = this.keyLength(slot);
     if (blockBytes(blockLength(length, payloadBytes)) === this.#arena.capacity(old)) return;
     const bucket = this.#bucketOf(slot);
@@ -128,7 +128,7 @@ export class KeyIndex {
   /** Removes the existing key in `slot`. The slot may later be reused for another key. */
   remove(slot: number): void {
     const ref = this.#ref(slot);
-    assert(ref >= 0, 'only a slot in use can be removed');
+    assert(ref >= 0, 'cannot remove a free slot');
     this.#emptyBucket(this.#bucketOf(slot));
     if (this.keyLength(slot) > INLINE_KEY_BYTES_MAX) this.#dropLongKey(slot);
     this.#freeBlock(ref);
@@ -240,7 +240,7 @@ export class KeyIndex {
     const key = this.keyOffset(slot);
     let bucket = keyedHash(this.keyChunk(slot), key, key + this.keyLength(slot), this.#hashKey) & this.#mask;
     while (this.#buckets[BUCKET * bucket] !== slot + 1) {
-      assert(this.#buckets[BUCKET * bucket] !== 0, 'every key has its bucket');
+      assert(this.#buckets[BUCKET * bucket] !== 0, 'key is missing from the hash table');
       bucket = (bucket + 1) & this.#mask;
     }
     return bucket;

@@ -59,20 +59,20 @@ export class OptionTable<T extends object> {
       if (value === undefined) continue;
       const kind = this.#kinds.get(name);
       if (kind === undefined) return this.#unknown(name);
-      if (!kind.fits(value)) return `${this.#method}: ${name} is ${kind.words}, not ${shown(value)}`;
+      if (!kind.fits(value)) return `${this.#method}: ${name} must be ${kind.words}, got ${shown(value)}`;
     }
     // A lock or an empty array passed by mistake has no enumerable properties and would otherwise be accepted.
     return isEmpty && classOf(options) !== undefined ? this.#noOptions(options) : null;
   }
 
   #noOptions(value: unknown): string {
-    return `${this.#method}: options are an object, not ${shown(value)}`;
+    return `${this.#method}: options must be an object, got ${shown(value)}`;
   }
 
   #unknown(name: string): string {
     const names = [...this.#kinds.keys()];
     const near = nearest(name, names) ?? nearest(`${name}Ms`, names); // Users often omit the unit suffix.
-    const hint = near === null ? `it takes ${names.join(', ')}` : `did you mean ${near}?`;
+    const hint = near === null ? `valid options: ${names.join(', ')}` : `did you mean ${near}?`;
     return `${this.#method}: unknown option '${name}'; ${hint}`;
   }
 }

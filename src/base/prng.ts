@@ -27,7 +27,7 @@ export class Prng {
 
   /** @param seed An integer from 0 to 2⁵³ − 1. */
   constructor(seed: number) {
-    assert(Number.isSafeInteger(seed) && seed >= 0, 'the seed must be a whole number from 0 to 2^53 - 1');
+    assert(Number.isSafeInteger(seed) && seed >= 0, 'seed must be an integer from 0 to 2^53 - 1');
     this.seed = seed;
     this.#a = 0;
     this.#b = seed | 0;

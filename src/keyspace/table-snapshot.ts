@@ -299,7 +299,7 @@ export class TableSnapshot implements ChangeWatcher {
     }
     this.#readAt = keyEnd;
     const large = this.#large.shift();
-    assert(large !== undefined, 'a large value was set aside with its key');
+    assert(large !== undefined, 'a copied snapshot entry is missing its large value');
     this.#bytes -= large.length;
     return sink.entry(bytes, keyStart, keyEnd, large, 0, large.length, epoch, operation, deadlineMs);
   }

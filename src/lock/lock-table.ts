@@ -132,13 +132,13 @@ export class LockTable extends LockView {
     const { requests } = this;
     const slot = requests.lock(request);
     const held = requests.mode(request);
-    assert(this.conversions.pending(request) === undefined, 'lock table: one conversion at a time');
+    assert(this.conversions.pending(request) === undefined, 'the lock already has a pending conversion');
     if (isDownward(held, mode)) {
       this.#weaken(request, mode);
       this.#passOn(slot, epoch, operation, nowMs);
       return AcquireOutcome.granted;
     }
-    assert(isDownward(mode, held), 'lock table: a conversion gives up, or it adds');
+    assert(isDownward(mode, held), 'a lock conversion must be an upgrade or a downgrade');
     const conversion: Conversion = { mode, sequence, epoch: 0, operation: 0, sinceMs: nowMs };
     const isNext = held === LockMode.null ? this.isFreeFor(slot, mode) : this.#isFirst(slot, held);
     if (isNext && this.allows(slot, mode, held)) {
@@ -271,7 +271,7 @@ export class LockTable extends LockView {
    */
   endWait(request: number): void {
     if (this.conversions.pending(request) !== undefined) return this.#endConversion(request);
-    assert(this.requests.isWaiting(request), 'lock table: ending a wait that is none');
+    assert(this.requests.isWaiting(request), 'cannot cancel a lock request that is not waiting');
     this.queues.remove(this.requests.lock(request), request);
     this.#removeWait(request);
     this.requests.free(request);

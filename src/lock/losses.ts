@@ -96,7 +96,7 @@ export class Losses {
    * ones, oldest first.
    */
   restore(added: number, sinceMs: number, remembered: readonly Loss[]): void {
-    assert(remembered.length === Math.min(added, LOSSES_MAX), 'losses: as many as the ring holds are remembered');
+    assert(remembered.length === Math.min(added, LOSSES_MAX), 'snapshot has the wrong number of lost locks');
     this.added = added;
     this.sinceMs = sinceMs;
     const oldest = added - remembered.length;

@@ -84,7 +84,7 @@ export class Requests {
   }
 
   free(request: number): void {
-    assert(this.#states[request] !== State.free, 'lock requests: freed twice');
+    assert(this.#states[request] !== State.free, 'lock request was freed twice');
     this.#states[request] = State.free;
     if (this.#delays.size > 0) this.#delays.delete(request);
     if (this.#labels.size > 0) this.#labels.delete(request);
@@ -227,7 +227,7 @@ export class Requests {
    */
   restore(request: number, slot: number, { attachment, sequence, mode, flow }: RequestFacts): void {
     while (this.#end <= request) this.#grown();
-    assert(this.#states[request] === State.free, 'lock requests: a number stands for one request');
+    assert(this.#states[request] === State.free, 'snapshot has a duplicate lock request number');
     this.#states[request] = State.taken;
     this.#fill(request, attachment, sequence, mode, flow);
     this.setLock(request, slot);

@@ -108,7 +108,7 @@ export class ConfigurationHistory {
   appended(entry: Entry): void {
     if (entry.kind !== EntryKind.configuration) return;
     const configuration = decodeConfiguration(entry.data);
-    assert(configuration !== null, 'an entry of kind configuration holds no configuration');
+    assert(configuration !== null, 'malformed configuration entry in the Raft log');
     assert(entry.index > this.newestIndex, 'configurations must be appended in order');
     this.#known.push({ index: entry.index, configuration });
   }

@@ -91,7 +91,7 @@ export class Core {
     this.term = hardState.term;
     this.vote = hardState.vote;
     this.snapshot = snapshot;
-    assert(this.log.lastTerm <= this.term, 'the log has entries of a term that the hard state has not reached');
+    assert(this.log.lastTerm <= this.term, 'the last Raft log entry has a term above the current term');
   }
 
   get nowMs(): number {
@@ -123,7 +123,7 @@ export class Core {
 
   /** Sets the current term, and clears this node's vote if the term has increased. */
   enterTerm(term: number): void {
-    assert(term >= this.term, 'terms never go back');
+    assert(term >= this.term, 'Raft terms must not decrease');
     if (term > this.term) this.vote = NOBODY;
     this.term = term;
   }
@@ -134,7 +134,7 @@ export class Core {
   }
 
   send(message: Message): void {
-    assert(message.to !== this.id, 'nobody sends to itself');
+    assert(message.to !== this.id, 'a Raft node must not send a message to itself');
     if (this.outbox.length < this.settings.outboxMax) this.outbox.push(message);
     else this.droppedMessages += 1;
   }

@@ -61,7 +61,7 @@ export class DurableLog implements RaftStorage {
    * last, so a crash before that leaves a directory that does not belong to any cluster.
    */
   static found(disk: Disk, identity: Identity, snapshot: Snapshot, done: Done): void {
-    assert(identity.cluster !== '', 'a log belongs to a cluster');
+    assert(identity.cluster !== '', 'cannot create a Raft log without a cluster ID');
     const hardState = { term: snapshot.term, vote: 0, commit: snapshot.index };
     const reference = referenceOf(snapshot, 1);
     const steps: DiskStep[] = [];
@@ -87,7 +87,7 @@ export class DurableLog implements RaftStorage {
   }
 
   persist(ready: Ready, done: Done): void {
-    assert(!this.#isBusy, 'one Ready after another');
+    assert(!this.#isBusy, 'persist() was called while another write is in progress');
     if (this.#failure !== null) return done(this.#failure);
     if (ready.hardState === null) return done(null);
     this.#isBusy = true;
@@ -117,7 +117,7 @@ export class DurableLog implements RaftStorage {
     const [first] = entries;
     if (first === undefined) return 0;
     const place = first.index - this.#reference.index - 1;
-    assert(place >= 0 && place <= this.#entries.length, 'entries must follow on the durable log');
+    assert(place >= 0 && place <= this.#entries.length, 'new entries must not leave a gap in the on-disk Raft log');
     const isCut = place < this.#entries.length;
     this.#entries.length = place;
     pushAll(this.#entries, entries);

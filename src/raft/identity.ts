@@ -62,7 +62,7 @@ export function readIdentity(disk: Disk): Identity | null {
   }
   if (foreign.length > 0) throw foreignFiles(disk.path, foreign);
   if (names.some((name) => /^(?:log|snapshot)-/.test(name))) {
-    throw missing(disk.path, IDENTITY_FILE, 'there is a log, but nothing says whose it is');
+    throw missing(disk.path, IDENTITY_FILE, 'the directory has a Raft log but no identity file');
   }
   return null;
 }
@@ -70,7 +70,7 @@ export function readIdentity(disk: Disk): Identity | null {
 function decodeIdentity(path: string, bytes: Uint8Array): Identity {
   const mark = bytes.subarray(0, MARK.length);
   if (bytes.length < FORMAT_AT + 2 || mark.some((byte, at) => byte !== MARK[at])) {
-    throw damaged(path, IDENTITY_FILE, 0, 'it does not begin as this file does');
+    throw damaged(path, IDENTITY_FILE, 0, 'the file header is invalid');
   }
   const reader = new ByteReader(bytes, FORMAT_AT, bytes.length - 4);
   const format = reader.u16();
@@ -80,7 +80,7 @@ function decodeIdentity(path: string, bytes: Uint8Array): Identity {
   const node = reader.u48();
   const cluster = decoder.decode(reader.bytes(reader.u8()));
   const promise = reader.bytes(reader.u32());
-  if (!reader.isComplete) throw damaged(path, IDENTITY_FILE, 0, 'its fields do not fit its length');
+  if (!reader.isComplete) throw damaged(path, IDENTITY_FILE, 0, 'the file length does not match its contents');
   return { node, cluster, promise };
 }
 

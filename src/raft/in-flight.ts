@@ -34,7 +34,7 @@ export class InFlight {
   }
 
   add(lastIndex: number, bytes: number): void {
-    assert(this.#sent.push({ lastIndex, bytes }), 'more in flight than allowed');
+    assert(this.#sent.push({ lastIndex, bytes }), 'too many append messages in flight');
     this.#bytes += bytes;
   }
 

@@ -172,7 +172,7 @@ export class Leader implements Role {
       if (progress.rejected(index, place.index)) replicate(this.#core, progress);
       return;
     }
-    assert(index <= log.lastIndex, 'a follower acknowledged what its leader does not have');
+    assert(index <= log.lastIndex, 'a follower acknowledged an entry that the leader does not have');
     progress.accepted(index, log.baseIndex);
     this.#commit();
     this.#continueTransfer(progress);

@@ -103,7 +103,7 @@ export class RaftLog {
     if (fresh < 0) return 0;
     const first = (entries[fresh] as Entry).index;
     assert(first > this.#committed, 'a committed entry must never be replaced');
-    assert(first <= this.lastIndex + 1, 'entries must follow on the log');
+    assert(first <= this.lastIndex + 1, 'new entries must not leave a gap in the Raft log');
     if (first <= this.lastIndex) this.#cut(first);
     for (const entry of entries.slice(fresh)) this.#push(entry);
     return first;
@@ -116,7 +116,7 @@ export class RaftLog {
 
   #push(entry: Entry): void {
     assert(entry.index === this.lastIndex + 1, 'entries must be appended without a gap');
-    assert(entry.term >= this.lastTerm, 'terms never go back');
+    assert(entry.term >= this.lastTerm, 'Raft terms must not decrease');
     this.#entries.push(entry);
     this.#bytes += bytesOf(entry);
   }
@@ -160,7 +160,7 @@ export class RaftLog {
 
   commitTo(index: number): boolean {
     if (index <= this.#committed) return false;
-    assert(index <= this.lastIndex, 'what is not there cannot be committed');
+    assert(index <= this.lastIndex, 'an index beyond the end of the Raft log cannot be committed');
     this.#committed = index;
     return true;
   }
@@ -171,14 +171,17 @@ export class RaftLog {
   }
 
   appliedTo(index: number): void {
-    assert(index >= this.#applied && index <= this.#committed, 'only what is committed is applied, once');
+    assert(
+      index >= this.#applied && index <= this.#committed,
+      'applied index must not decrease or exceed the committed index',
+    );
     this.#applied = index;
   }
 
   /** Discards the entries up to and including `index`, which must already be applied and persisted. */
   compact(index: number): void {
     if (index <= this.#base.index) return;
-    assert(index <= this.#applied && index <= this.#stable, 'only what is applied and stored is dropped');
+    assert(index <= this.#applied && index <= this.#stable, 'only applied and persisted entries can be compacted');
     const term = this.termAt(index);
     for (const entry of this.#entries.splice(0, index - this.#base.index)) this.#bytes -= bytesOf(entry);
     this.#base = { index, term };
@@ -186,7 +189,7 @@ export class RaftLog {
 
   /** Discards all entries and restarts the log at the snapshot's index. */
   restore({ index, term }: Snapshot): void {
-    assert(index > this.#committed, 'a snapshot must not take back what is committed');
+    assert(index > this.#committed, 'a snapshot must be newer than the last committed entry');
     this.#base = { index, term };
     this.#entries = [];
     this.#bytes = 0;

@@ -69,7 +69,7 @@ export class Raft {
 
   constructor({ id, restored, dice, nowMs, settings = defaultRaftSettings }: RaftOptions) {
     checkSettings(settings);
-    assert(id !== NOBODY, 'a node has an id');
+    assert(id !== NOBODY, 'Raft node ID must not be 0');
     this.#core = new Core(id, settings, restored, dice, nowMs, {
       follow: (term, leader) => this.#follow(term, leader),
       preCampaign: () => this.#preCampaign(),
@@ -241,7 +241,7 @@ export class Raft {
   /** Reports that the caller has persisted, sent and applied the last `Ready` batch. */
   advance(): void {
     const ready = this.#out;
-    assert(ready !== null, 'there is nothing to advance over');
+    assert(ready !== null, 'advance() was called without an outstanding Ready');
     this.#out = null;
     const { log } = this.#core;
     const written = ready.entries.at(-1);

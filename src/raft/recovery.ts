@@ -45,15 +45,16 @@ export function recover(disk: Disk, identity: Identity): Recovered {
     .filter((name) => /^log-\d{8}$/.test(name))
     .sort()
     .at(-1);
-  if (newest === undefined) throw missing(disk.path, segmentName(1), 'the directory has an identity, but no log');
+  if (newest === undefined)
+    throw missing(disk.path, segmentName(1), 'the directory has an identity file but no Raft log');
   const segment = Number(newest.slice('log-'.length));
   const bytes = disk.read(newest) ?? new Uint8Array(0);
   const start = checkHeader(disk.path, newest, segment, bytes, identity);
   const { records, end, tail, damagedAt } = scanRecords(bytes, start);
   if (tail === 'damaged')
-    throw damaged(disk.path, newest, damagedAt, 'it is neither a whole record nor a torn last one');
+    throw damaged(disk.path, newest, damagedAt, 'the record is invalid, and an interrupted write cannot explain it');
   // A segment file is created atomically with its first record, so an empty segment is corrupt.
-  if (records.length === 0) throw damaged(disk.path, newest, start, 'its first record is not there');
+  if (records.length === 0) throw damaged(disk.path, newest, start, 'the first record is missing');
   const folded = fold(disk.path, newest, records);
   const data = readSnapshot(disk, folded.reference);
   const { reference, hardState, entries } = folded;
@@ -78,12 +79,13 @@ export function recover(disk: Disk, identity: Identity): Recovered {
 
 function checkHeader(path: string, name: string, segment: number, bytes: Uint8Array, identity: Identity): number {
   const found = decodeSegmentHeader(bytes);
-  if (found === null) throw damaged(path, name, 0, 'its header is not whole');
+  if (found === null) throw damaged(path, name, 0, 'the segment header is incomplete or corrupt');
   const { header, end } = found;
   if (header.format !== DISK_FORMAT) throw newerFormat(path, name, header.format, DISK_FORMAT);
   if (header.cluster !== identity.cluster) throw otherCluster(`${path}/${name}`, header.cluster, identity.cluster);
-  if (header.node !== identity.node) throw damaged(path, name, 0, 'it was written by another node');
-  if (header.segment !== segment) throw damaged(path, name, 0, `it is segment ${header.segment} under a wrong name`);
+  if (header.node !== identity.node) throw damaged(path, name, 0, 'the segment was written by another node');
+  if (header.segment !== segment)
+    throw damaged(path, name, 0, `expected segment ${segment}, got segment ${header.segment}`);
   return end;
 }
 
@@ -99,16 +101,18 @@ function fold(path: string, name: string, records: readonly Items[]): Folded {
   let hardState = first?.hardState ?? null;
   const reference = first?.snapshot ?? null;
   if (hardState === null || reference === null)
-    throw damaged(path, name, 0, 'it begins without term, vote and snapshot');
+    throw damaged(path, name, 0, 'the first record lacks the term, vote or snapshot');
   const entries: Entry[] = [];
   for (const [place, record] of records.entries()) {
     const isSound = takeIn(record, place === 0, reference, entries);
-    if (!isSound) throw damaged(path, name, 0, `record ${place + 1} does not follow on those before it`);
-    if (record.movedTo > 0) throw missing(path, segmentName(record.movedTo), `the log of ${name} goes on there`);
+    if (!isSound) throw damaged(path, name, 0, `record ${place + 1} is inconsistent with the preceding records`);
+    if (record.movedTo > 0)
+      throw missing(path, segmentName(record.movedTo), `${name} refers to it as the next log segment`);
     hardState = record.hardState ?? hardState;
   }
   const lastTerm = entries.at(-1)?.term ?? reference.term;
-  if (lastTerm > hardState.term) throw damaged(path, name, 0, 'it has entries of a term that was never begun');
+  if (lastTerm > hardState.term)
+    throw damaged(path, name, 0, 'the last entry has a higher term than the stored current term');
   return { hardState, reference, entries };
 }
 
@@ -130,9 +134,9 @@ function readSnapshot(disk: Disk, { file, checksum, bytes }: SnapshotReference):
   if (file === 0) return new Uint8Array(0);
   const name = snapshotName(file);
   const data = disk.read(name);
-  if (data === null) throw missing(disk.path, name, 'the log begins behind this snapshot');
+  if (data === null) throw missing(disk.path, name, 'the Raft log depends on this snapshot');
   if (data.length !== bytes)
-    throw damaged(disk.path, name, Math.min(data.length, bytes), `it should have ${bytes} bytes`);
+    throw damaged(disk.path, name, Math.min(data.length, bytes), `expected ${bytes} bytes, got ${data.length}`);
   if (crc32(data) !== checksum) throw damaged(disk.path, name, 0, 'its checksum is wrong');
   return data;
 }

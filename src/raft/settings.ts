@@ -87,9 +87,12 @@ export function snapshotRetryMs(settings: RaftSettings): number {
 
 export function checkSettings(settings: RaftSettings): void {
   const { heartbeatMs, electionMs } = settings;
-  assert(heartbeatMs > 0 && electionMs >= 3 * heartbeatMs, 'an election must take at least three heartbeats');
-  assert(settings.uncommittedBytesMax >= settings.entryBytesMax, 'one entry must fit into what may be uncommitted');
-  assert(settings.logBytesMax >= settings.uncommittedBytesMax, 'what is uncommitted must fit into the log');
-  assert(settings.logBytesMax > settings.compactBytes, 'the log must be compacted before it is full');
-  assert(settings.inFlightMessagesMax >= 1 && settings.inFlightBytesMax >= 1, 'something must be in flight');
+  assert(heartbeatMs > 0 && electionMs >= 3 * heartbeatMs, 'electionMs must be at least 3 * heartbeatMs');
+  assert(settings.uncommittedBytesMax >= settings.entryBytesMax, 'uncommittedBytesMax must be at least entryBytesMax');
+  assert(settings.logBytesMax >= settings.uncommittedBytesMax, 'logBytesMax must be at least uncommittedBytesMax');
+  assert(settings.logBytesMax > settings.compactBytes, 'logBytesMax must be greater than compactBytes');
+  assert(
+    settings.inFlightMessagesMax >= 1 && settings.inFlightBytesMax >= 1,
+    'the in-flight limits must be at least 1',
+  );
 }

@@ -10,8 +10,8 @@ const UNUSABLE: Code = 'KV_STATE';
 
 /** The recovery advice added to each error. Rejoining is safe because the other nodes still have the lost data. */
 const REPLACE =
-  'This node may have forgotten a vote or an entry it promised, so it neither votes nor leads. Take it out of the cluster, ' +
-  'move the directory away, and let it join again as a new node; or restore the directory from a copy made while it was stopped.';
+  'This node may have lost a Raft vote or an acknowledged log entry, so it must not vote or lead. Remove it from the cluster, ' +
+  'move the directory away and rejoin as a new node, or restore the directory from a copy made while the node was stopped.';
 
 /** Returns the error for a corrupt file. `offset` is the byte position of the corruption. */
 export function damaged(path: string, file: string, offset: number, why: string): KeyvalError {
@@ -25,20 +25,20 @@ export function missing(path: string, file: string, why: string): KeyvalError {
 export function newerFormat(path: string, file: string, format: number, known: number): KeyvalError {
   return new KeyvalError(
     'KV_VERSION',
-    `${path}/${file} was written in format ${format}, this version of keyval knows ${known}; start the newer version again`,
+    `${path}/${file} was written in format ${format}, but this version of keyval supports only format ${known}; run the newer version of keyval`,
   );
 }
 
 export function otherCluster(path: string, theirs: string, ours: string): KeyvalError {
   return new KeyvalError(
     'KV_WRONG_CLUSTER',
-    `${path} belongs to cluster ${theirs}, not to ${ours}; name another directory with --data, or the right cluster`,
+    `${path} belongs to cluster ${theirs}, but this node belongs to cluster ${ours}; check that --data is the correct directory`,
   );
 }
 
 export function foreignFiles(path: string, names: readonly string[]): KeyvalError {
   return new KeyvalError(
     'KV_USAGE',
-    `--data: ${path} is no state directory of keyval, it holds ${names.slice(0, 3).join(', ')}; name an empty or a new one`,
+    `--data: ${path} is not a keyval state directory, because it contains ${names.slice(0, 3).join(', ')}; specify an empty or new directory`,
   );
 }

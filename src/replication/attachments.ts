@@ -354,7 +354,7 @@ export class Attachments {
   restore(slot: number, facts: AttachmentFacts, lowestUnanswered: number): void {
     assert(
       this.findSession(facts.session, 0) === NONE && !this.isUsed(slot),
-      'attachments: a slot, and a session, once',
+      'snapshot has a duplicate attachment slot or session',
     );
     this.#put(slot, facts);
     this.outcomes.begin(slot, lowestUnanswered);
@@ -366,7 +366,7 @@ export class Attachments {
       this.#makeSlot(slot);
       this.#release(slot);
     }
-    assert(this.#slots === this.size + slots.length, 'attachments: every slot is used or free');
+    assert(this.#slots === this.size + slots.length, 'every attachment slot must be either used or free');
   }
 }
 

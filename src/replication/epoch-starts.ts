@@ -58,7 +58,10 @@ export class EpochStarts {
 
   add(epoch: number, start: number): void {
     const last = this.#starts.at(-1);
-    assert(last === undefined || (last.epoch < epoch && last.start < start), 'epochs: they follow one another');
+    assert(
+      last === undefined || (last.epoch < epoch && last.start < start),
+      'epochs and their start positions must increase',
+    );
     this.#starts.push({ epoch, start });
     this.#changed();
   }

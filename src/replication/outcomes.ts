@@ -278,7 +278,7 @@ export class Outcomes {
   #makeRoom(slot: number, sequence: number): void {
     const row = slot * COLUMNS;
     const ahead = (sequence - (this.#columns[row + LOWEST_UNANSWERED] as number)) | 0;
-    assert(ahead >= 0 && ahead < RECORDS_MAX, 'outcomes: a record lies within the window');
+    assert(ahead >= 0 && ahead < RECORDS_MAX, 'sequence number is outside the window of retained outcomes');
     if (ahead > (this.#columns[row + MASK] as number)) this.#resize(slot, placesFor(ahead + 1));
     const end = this.#columns[row + END] as number;
     if (((sequence - end) | 0) >= 0) {

@@ -35,7 +35,7 @@ export class Primary {
   /** Starts the epoch by appending its barrier entry, which records the revision of the preceding entry (R11, R15). */
   constructor(replica: Replica, epoch: number, timeMs: number, operationsMax: number = OPERATIONS_PER_EPOCH_MAX) {
     const { epoch: lastEpoch, operation: lastOperation } = replica.last;
-    assert(epoch > lastEpoch, 'primary: epochs only grow');
+    assert(epoch > lastEpoch, 'a new primary must have a higher epoch than the last log entry');
     replica.promise(epoch);
     this.replica = replica;
     this.epoch = epoch;
@@ -58,7 +58,7 @@ export class Primary {
 
   /** Starts tracking a replica whose log contents are not known yet, and returns its progress record. */
   follow(member: number): Follower {
-    assert(this.follower(member) === null, 'primary: nobody follows twice');
+    assert(this.follower(member) === null, 'the node is already a follower of this primary');
     const follower = new Follower(member);
     follower.sent = this.#unknownFrom;
     this.followers.push(follower);
@@ -96,8 +96,8 @@ export class Primary {
 
   /** Appends an entry to the log and returns its position. */
   append(kind: number, timeMs: number, source: Uint8Array, start: number, end: number): number {
-    assert(this.serving, 'R11: nothing is appended before the barrier is committed');
-    assert(!this.exhausted, 'primary: operation numbers have run out');
+    assert(this.serving, 'cannot append before the first entry of the epoch is committed (R11)');
+    assert(!this.exhausted, 'the operation numbers of this epoch are exhausted');
     return this.#append(kind, timeMs, source, start, end);
   }
 
@@ -122,7 +122,7 @@ export class Primary {
   acknowledged(follower: Follower, epoch: number, operation: number): boolean {
     if (epoch !== this.epoch || operation < 1) return false;
     const held = this.barrier + operation;
-    assert(held <= this.replica.log.next, 'primary: somebody acknowledged what was never sent');
+    assert(held <= this.replica.log.next, 'a follower acknowledged an entry that was never sent');
     follower.state = FollowerState.following;
     if (held <= follower.match) return false;
     follower.match = held;

@@ -55,13 +55,13 @@ export class Replica {
   }
 
   promise(epoch: number): void {
-    assert(epoch >= this.promised, 'R2: an epoch is never taken back');
+    assert(epoch >= this.promised, 'the epoch of a replica must not decrease (R2)');
     this.promised = epoch;
   }
 
   /** Discards the log entry at `position` and all later entries, which must be uncommitted (R15). */
   truncate(position: number): void {
-    assert(position >= this.commit, 'R15: a committed entry is never cut off');
+    assert(position >= this.commit, 'cannot truncate a committed log entry (R15)');
     this.log.truncate(position);
     this.epochs.truncate(position);
   }
@@ -76,7 +76,7 @@ export class Replica {
    * `epochs` is the epoch of the snapshot's last entry.
    */
   restart(position: number, epochs: readonly EpochStart[], timeMs: number, nowMs: number): void {
-    assert(position >= this.commit, 'R21: a snapshot never takes back what is committed');
+    assert(position >= this.commit, 'cannot load a snapshot older than the commit point (R21)');
     this.log.startAt(position);
     this.epochs.reset(epochs);
     this.commit = position;

@@ -203,7 +203,7 @@ export class ReplicationLog {
 
   /** Discards the entries before `position`. */
   dropBefore(position: number): void {
-    assert(position <= this.next, 'log: dropping beyond the end');
+    assert(position <= this.next, 'cannot discard entries beyond the end of the log');
     for (; this.first < position; this.first += 1) {
       this.#owners[this.first & this.#mask] = null;
       this.#used -= this.length(this.first);
@@ -213,7 +213,7 @@ export class ReplicationLog {
 
   /** Discards the entry at `position` and all later entries (R15). */
   truncate(position: number): void {
-    assert(position >= this.first && position <= this.next, 'log: truncating outside');
+    assert(position >= this.first && position <= this.next, 'truncation position is outside the log');
     if (position === this.next) return;
     this.#tail = this.offset(position);
     for (let at = position; at < this.next; at += 1) {

@@ -36,8 +36,8 @@ test('undefined counts as absent, whatever the name', (t) => {
 test('an unknown name is told, with the one that was meant, or all there are', (t) => {
   t.is(fault({ wiatMs: 5 }), "lock: unknown option 'wiatMs'; did you mean waitMs?");
   t.is(fault({ wait: 5 }), "lock: unknown option 'wait'; did you mean waitMs?", 'the unit was forgotten');
-  t.is(fault({ ttlMs: 5 }), "lock: unknown option 'ttlMs'; it takes waitMs, renew, label");
-  t.is(fault({ constructor: 5 }), "lock: unknown option 'constructor'; it takes waitMs, renew, label");
+  t.is(fault({ ttlMs: 5 }), "lock: unknown option 'ttlMs'; valid options: waitMs, renew, label");
+  t.is(fault({ constructor: 5 }), "lock: unknown option 'constructor'; valid options: waitMs, renew, label");
 });
 
 test('what an object inherits is looked at, too', (t) => {
@@ -46,9 +46,9 @@ test('what an object inherits is looked at, too', (t) => {
 });
 
 test('a value of another kind is told, with what it is', (t) => {
-  t.is(fault({ renew: 'no' }), "lock: renew is true or false, not 'no'");
-  t.is(fault({ waitMs: null }), 'lock: waitMs is a number, not null');
-  t.is(fault({ label: new Map() }), 'lock: label is a string, not a Map');
+  t.is(fault({ renew: 'no' }), "lock: renew must be true or false, got 'no'");
+  t.is(fault({ waitMs: null }), 'lock: waitMs must be a number, got null');
+  t.is(fault({ label: new Map() }), 'lock: label must be a string, got a Map');
 });
 
 test('what is no object of options', (t) => {
@@ -61,7 +61,7 @@ test('what is no object of options', (t) => {
     [[], 'a list'],
     [new Lock(), 'a Lock'],
   ] as const)
-    t.is(fault(given), `lock: options are an object, not ${what}`);
+    t.is(fault(given), `lock: options must be an object, got ${what}`);
 });
 
 for (const [name, kind, fitting, others] of [

@@ -250,7 +250,7 @@ test('set and put reject Redis options, name the replacement and store nothing',
     ['set', [{ ifAbsent: true }, 'ex', 10], `set: the Redis option ex ${seconds}`],
     ['put', ['EX', 10], `put: the Redis option EX ${seconds}`],
     ['set', ['NX'], 'set: the Redis option NX is not supported; pass { ifAbsent: true } as the third argument'],
-    ['set', [10], 'set: options are an object, not 10'],
+    ['set', [10], 'set: options must be an object, got 10'],
     ['set', [undefined, 10], 'set takes a key, a value and one object of options, but got more'],
     ['set', [{ ttl: 10 }], "set: unknown option 'ttl'; did you mean ttlMs?"],
   ] as const) {

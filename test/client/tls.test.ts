@@ -79,7 +79,7 @@ test('mistakes in the option are named, and show no key', async (t) => {
   const mistakes: readonly (readonly [unknown, RegExp])[] = [
     [false, /keyvals:\/\/ asks for TLS/],
     [key, /tls is true, false or an object/],
-    [null, /options are an object/],
+    [null, /options must be an object/],
     [{ rejectUnauthorized: false }, /unknown option 'rejectUnauthorized'/],
     [{ ca: caFile }, /tls\.ca contains no PEM certificate/],
     [{ ca: '' }, /tls\.ca contains no PEM certificate/],

@@ -161,7 +161,7 @@ test('a torn record that something follows is damage', (t) => {
   const bytes = disk.files.get(file) as Uint8Array;
   bytes.fill(0, 512, 1024);
   t.throws(() => open(disk), {
-    message: /is damaged at offset \d+: .*neither votes nor leads.*Take it out of the cluster/,
+    message: /is damaged at offset \d+: .*must not vote or lead.*Remove it from the cluster/,
   });
 });
 
@@ -172,9 +172,9 @@ test('missing files are noticed', (t) => {
     ready({ term: 2, vote: 3, commit: 2 }, [], { ...start, index: 2, term: 1, data: Uint8Array.of(9) }),
   );
   for (const [name, message] of [
-    ['log-00000002', /log-00000001 is missing: the directory has an identity, but no log/],
-    ['snapshot-00000002', /snapshot-00000002 is missing: the log begins behind this snapshot/],
-    ['identity', /identity is missing: there is a log, but nothing says whose it is/],
+    ['log-00000002', /log-00000001 is missing: the directory has an identity file but no Raft log/],
+    ['snapshot-00000002', /snapshot-00000002 is missing: the Raft log depends on this snapshot/],
+    ['identity', /identity is missing: the directory has a Raft log but no identity file/],
   ] as const) {
     const bytes = disk.files.get(name) as Uint8Array;
     disk.files.delete(name);
@@ -192,7 +192,7 @@ test('a segment that is missing while the former one is still there is noticed',
   disk.files.set('log-00000001', new Uint8Array([...former, ...moved]));
   t.throws(() => open(disk), {
     code: 'KV_STATE',
-    message: /log-00000002 is missing: the log of log-00000001 goes on there/,
+    message: /log-00000002 is missing: log-00000001 refers to it as the next log segment/,
   });
 });
 
@@ -200,10 +200,10 @@ test('a log without term and vote is damage', (t) => {
   const disk = founded();
   const header = encodeSegmentHeader({ format: 1, segment: 1, cluster: 'test', node: 1 });
   disk.files.set('log-00000001', header);
-  t.throws(() => open(disk), { message: /its first record is not there/ });
+  t.throws(() => open(disk), { message: /the first record is missing/ });
   const record = encodeRecord(1, { ...noItems, entries: [entry(1, 1)] });
   disk.files.set('log-00000001', new Uint8Array([...header, ...record]));
-  t.throws(() => open(disk), { message: /begins without term, vote and snapshot/ });
+  t.throws(() => open(disk), { message: /the first record lacks the term, vote or snapshot/ });
 });
 
 test('a damaged snapshot or identity is damage', (t) => {

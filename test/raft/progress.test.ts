@@ -75,7 +75,7 @@ test('in flight: bounded in number and bytes, freed in order', (t) => {
   t.deepEqual([sent.count, sent.bytes], [0, 0]);
   for (const index of [3, 4, 5]) sent.add(index, 1);
   t.true(sent.isFull);
-  t.throws(() => sent.add(6, 1), { message: /more in flight/ });
+  t.throws(() => sent.add(6, 1), { message: /too many append messages in flight/ });
   sent.clear();
   t.deepEqual([sent.count, sent.bytes], [0, 0]);
 });

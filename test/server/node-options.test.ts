@@ -268,7 +268,7 @@ test('the name of the directory is that of the address, without what file system
 
 test('what nobody knows, or is of another kind, is refused', (t) => {
   t.is(refusal({ prot: 6234 }), "KV_USAGE: startNode: unknown option 'prot'; did you mean port?");
-  t.is(refusal(null as never), 'KV_USAGE: startNode: options are an object, not null');
+  t.is(refusal(null as never), 'KV_USAGE: startNode: options must be an object, got null');
   for (const [name, value, rule] of [
     ['peers', '127.0.0.1', "a list of strings, not '127.0.0.1'"],
     ['listen', 5, 'a string, not 5'],

@@ -66,7 +66,7 @@ for (const [method, call, slip, meant] of slips) {
   test(`${method}: '${slip}' is refused, and null in place of the options`, async (t) => {
     const message = `${method}: unknown option '${slip}'; did you mean ${meant}?`;
     t.is(await refusal(() => call(kv, { [slip]: 1 })), message);
-    t.is(await refusal(() => call(kv, null as never)), `${method}: options are an object, not null`);
+    t.is(await refusal(() => call(kv, null as never)), `${method}: options must be an object, got null`);
   });
 }
 
@@ -80,7 +80,7 @@ test('connect refuses what it does not know', async (t) => {
     await refusal(() => from(node.address, { leaseMz: 5 })),
     "connect: unknown option 'leaseMz'; did you mean leaseMs?",
   );
-  t.is(await refusal(() => from(node.address, null)), 'connect: options are an object, not null');
+  t.is(await refusal(() => from(node.address, null)), 'connect: options must be an object, got null');
   t.is(await refusal(() => from(null)), 'endpoints are a string, a URL, { host, port } or a list of them, not null');
   t.is(await refusal(() => from([5])), 'endpoints are a string, a URL, { host, port } or a list of them, not 5');
 });
@@ -88,10 +88,10 @@ test('connect refuses what it does not know', async (t) => {
 test('what the options of a lock may not be', async (t) => {
   const client = kv as Untyped;
   for (const [options, fault] of [
-    [{ ttlMs: 100 }, /^lock: unknown option 'ttlMs'; it takes mode, leaseMs, renew, /],
-    [{ renew: 'no' }, /^lock: renew is true or false, not 'no'$/],
-    [{ signal: 5 }, /^lock: signal is an AbortSignal, not 5$/],
-    [{ waitMs: '5' }, /^lock: waitMs is a number, not '5'$/],
+    [{ ttlMs: 100 }, /^lock: unknown option 'ttlMs'; valid options: mode, leaseMs, renew, /],
+    [{ renew: 'no' }, /^lock: renew must be true or false, got 'no'$/],
+    [{ signal: 5 }, /^lock: signal must be an AbortSignal, got 5$/],
+    [{ waitMs: '5' }, /^lock: waitMs must be a number, got '5'$/],
   ] as const)
     t.regex(await refusal(() => client.lock('k', options)), fault);
   // @ts-expect-error it does not wait
@@ -105,16 +105,16 @@ test('a lock and a group of locks refuse what they do not know, and are held as 
   const one = lock as Untyped;
   for (const [run, fault] of [
     [() => one.release({ vlaue: '5' }), "release: unknown option 'vlaue'; did you mean value?"],
-    [() => one.release(null), 'release: options are an object, not null'],
+    [() => one.release(null), 'release: options must be an object, got null'],
     // @ts-expect-error which of them would get the value?
-    [() => group.release({ value: '5' }), "release of several locks: unknown option 'value'; it takes confirm"],
+    [() => group.release({ value: '5' }), "release of several locks: unknown option 'value'; valid options: confirm"],
     [() => one.convert('read', { wait: 5 }), "convert: unknown option 'wait'; did you mean waitMs?"],
     [() => one.get({ read: 'stale' }), "lock.get: unknown option 'read'; did you mean reads?"],
     [() => one.put('v', { ttl: 5 }), "lock.put: unknown option 'ttl'; did you mean ttlMs?"],
     [
       // @ts-expect-error the lock guards by itself
       () => lock.put('v', { fence: lock }),
-      "lock.put: unknown option 'fence'; it takes timeoutMs, signal, ifRevision, ttlMs, ifAbsent",
+      "lock.put: unknown option 'fence'; valid options: timeoutMs, signal, ifRevision, ttlMs, ifAbsent",
     ],
     [() => one.delete({ ifRevison: 5n }), "lock.delete: unknown option 'ifRevison'; did you mean ifRevision?"],
     [() => one.on('lost'), 'a listener is a function, not undefined'],
@@ -126,7 +126,7 @@ test('a lock and a group of locks refuse what they do not know, and are held as 
 
 test('a lock in place of the options guards nothing, and is refused', async (t) => {
   await using lock = await kv.lock('{place}');
-  t.is(await refusal(() => kv.put('{place}', 'v', lock as Untyped)), 'put: options are an object, not a Lock');
+  t.is(await refusal(() => kv.put('{place}', 'v', lock as Untyped)), 'put: options must be an object, got a Lock');
 });
 
 test('each part of a batch is checked', async (t) => {
@@ -146,11 +146,11 @@ test('each part of a batch is checked', async (t) => {
     results.map((result) => (result.ok ? result.value : result.error.message)),
     [
       "batch, put: unknown option 'fenc'; did you mean fence?",
-      "batch, put: unknown option 'ifRevision'; it takes put, value, ttlMs, fence",
-      "batch, delete: unknown option 'ifRevision'; it takes delete, fence",
-      "batch, incr: unknown option 'of'; it takes incr, by, ttlMs, fence",
+      "batch, put: unknown option 'ifRevision'; valid options: put, value, ttlMs, fence",
+      "batch, delete: unknown option 'ifRevision'; valid options: delete, fence",
+      "batch, incr: unknown option 'of'; valid options: incr, by, ttlMs, fence",
       "incr adds whole numbers, not 'x'",
-      "batch, get: unknown option 'reads'; it takes get",
+      "batch, get: unknown option 'reads'; valid options: get",
       'a batch has objects with get, put, delete, incr or expire, not null',
       'a batch has get, put, delete, incr and expire, not gte',
       null,
@@ -186,10 +186,10 @@ test('keys, prefixes and tokens of another type', async (t) => {
     () => admin.breakLock(5, { token: 5n }),
   ])
     t.is(await refusal(run), noKey);
-  t.is(await refusal(() => admin.locks({ prefix: 5 })), 'locks: prefix is a string or a Uint8Array, not 5');
+  t.is(await refusal(() => admin.locks({ prefix: 5 })), 'locks: prefix must be a string or a Uint8Array, got 5');
   await using _ = await kv.lock('kept');
-  t.is(await refusal(() => admin.breakLock('kept', 5n)), 'breakLock: options are an object, not 5n');
-  t.is(await refusal(() => admin.breakLock('kept', { token: '5' })), "breakLock: token is a bigint, not '5'");
+  t.is(await refusal(() => admin.breakLock('kept', 5n)), 'breakLock: options must be an object, got 5n');
+  t.is(await refusal(() => admin.breakLock('kept', { token: '5' })), "breakLock: token must be a bigint, got '5'");
   t.is(await refusal(() => client.incr('n', { fence: {} })), 'incr adds whole numbers, not an object');
 });
 

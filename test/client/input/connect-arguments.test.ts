@@ -74,6 +74,6 @@ test('an invalid target is rejected and never falls back to a default', (t) => {
   );
   t.regex(
     refusal(() => settingsOf({ host: 'a' }, 7)),
-    /options are an object, not 7$/,
+    /options must be an object, got 7$/,
   );
 });

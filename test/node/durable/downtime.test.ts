@@ -225,7 +225,7 @@ for (const [name, errorMs] of [
       const why = await restartWithWrongClock(c, errorMs);
       t.regex(
         why,
-        /by the clock of n1:7001 it was written (20075 days in the future|365 days ago)\. Correct the clock.*keyval cluster load/,
+        /according to the clock of n1:7001 it was written (20075 days in the future|365 days ago)\. Correct the clock.*keyval cluster load/,
       );
       t.true(c.obstacle.includes('Correct the clock'));
       const { epoch } = c.map.partitions[0] ?? {};

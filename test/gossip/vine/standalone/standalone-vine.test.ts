@@ -162,7 +162,7 @@ test('wrong options and calls out of order are named', async (t) => {
     [{ advertise: '0.0.0.0' }, /advertise/],
     [{ dnsServers: ['ns.test'] }, /dnsServers/],
     [{ logLevel: 'loud' }, /logLevel is/],
-    [8000, /options are an object/],
+    [8000, /options must be an object/],
   ] as const) {
     t.throws(() => Vine(options as never), { code: 'KV_USAGE', message });
   }
