@@ -205,12 +205,12 @@ export class Arena {
   }
 
   #growColumns(): void {
-    this.#sizeClass = doubled(this.#sizeClass);
-    this.#liveBlocks = doubled(this.#liveBlocks);
-    this.#firstFree = doubled(this.#firstFree);
-    this.#freshUnit = doubled(this.#freshUnit);
-    this.#previous = doubled(this.#previous);
-    this.#next = doubled(this.#next);
+    this.#sizeClass = doubleLength(this.#sizeClass);
+    this.#liveBlocks = doubleLength(this.#liveBlocks);
+    this.#firstFree = doubleLength(this.#firstFree);
+    this.#freshUnit = doubleLength(this.#freshUnit);
+    this.#previous = doubleLength(this.#previous);
+    this.#next = doubleLength(this.#next);
   }
 
   #link(number: number, sizeClass: number): void {
@@ -260,7 +260,7 @@ function flipBit(chunk: Uint8Array, unit: number): void {
   chunk[at] = (chunk[at] as number) ^ (1 << (unit & 7));
 }
 
-function doubled(column: Int32Array): Int32Array<ArrayBuffer> {
+function doubleLength(column: Int32Array): Int32Array<ArrayBuffer> {
   const grown = new Int32Array(column.length * 2);
   grown.set(column);
   return grown;

@@ -6,7 +6,7 @@
 
 import { assert } from './assert.ts';
 
-const CAPACITY_AT_FIRST = 16;
+const INITIAL_CAPACITY = 16;
 
 export class BinaryHeap {
   #deadlines: Float64Array;
@@ -14,8 +14,8 @@ export class BinaryHeap {
   #size: number;
 
   constructor() {
-    this.#deadlines = new Float64Array(CAPACITY_AT_FIRST);
-    this.#ids = new Int32Array(CAPACITY_AT_FIRST);
+    this.#deadlines = new Float64Array(INITIAL_CAPACITY);
+    this.#ids = new Int32Array(INITIAL_CAPACITY);
     this.#size = 0;
   }
 
@@ -32,7 +32,7 @@ export class BinaryHeap {
     assert(!Number.isNaN(deadline), 'deadline must not be NaN');
     assert((id | 0) === id && id >= 0, 'id must be an integer from 0 to 2^31 - 1');
     if (this.#size === this.#ids.length) this.#grow();
-    this.#place(this.#emptyPlaceAbove(this.#size++, deadline, id), deadline, id);
+    this.#set(this.#siftUp(this.#size++, deadline, id), deadline, id);
   }
 
   /** Returns the earliest deadline, or Infinity if the heap is empty. */
@@ -50,7 +50,7 @@ export class BinaryHeap {
     if (this.#size === 0) return -1;
     const id = this.#ids[0] as number;
     const last = --this.#size;
-    if (last > 0) this.#sinkFromTop(this.#deadlines[last] as number, this.#ids[last] as number);
+    if (last > 0) this.#siftDown(this.#deadlines[last] as number, this.#ids[last] as number);
     return id;
   }
 
@@ -60,7 +60,7 @@ export class BinaryHeap {
   }
 
   /** Sifts up from the empty index `at` and returns the index at which the new pair belongs. */
-  #emptyPlaceAbove(at: number, deadline: number, id: number): number {
+  #siftUp(at: number, deadline: number, id: number): number {
     let empty = at;
     while (empty > 0) {
       const parent = (empty - 1) >> 1;
@@ -72,7 +72,7 @@ export class BinaryHeap {
   }
 
   /** Inserts a pair at the vacated root and sifts it down to its correct position. */
-  #sinkFromTop(deadline: number, id: number): void {
+  #siftDown(deadline: number, id: number): void {
     let empty = 0;
     for (let child = 1; child < this.#size; child = 2 * empty + 1) {
       const earlier = this.#earlierOfSiblings(child);
@@ -80,7 +80,7 @@ export class BinaryHeap {
       this.#copy(earlier, empty);
       empty = earlier;
     }
-    this.#place(empty, deadline, id);
+    this.#set(empty, deadline, id);
   }
 
   #earlierOfSiblings(left: number): number {
@@ -95,10 +95,10 @@ export class BinaryHeap {
   }
 
   #copy(from: number, to: number): void {
-    this.#place(to, this.#deadlines[from] as number, this.#ids[from] as number);
+    this.#set(to, this.#deadlines[from] as number, this.#ids[from] as number);
   }
 
-  #place(at: number, deadline: number, id: number): void {
+  #set(at: number, deadline: number, id: number): void {
     this.#deadlines[at] = deadline;
     this.#ids[at] = id;
   }

@@ -4,7 +4,7 @@
  */
 import { readU16, readU32, readU48 } from './bytes.ts';
 
-const NOTHING: Uint8Array = new Uint8Array(0);
+const EMPTY: Uint8Array = new Uint8Array(0);
 
 export class ByteReader {
   readonly #bytes: Uint8Array;
@@ -45,7 +45,7 @@ export class ByteReader {
   }
 
   bytes(count: number): Uint8Array {
-    if (!this.#has(count)) return NOTHING;
+    if (!this.#has(count)) return EMPTY;
     const at = this.#skip(count);
     return this.#bytes.slice(at, at + count);
   }

@@ -1,10 +1,10 @@
 /** Writes big-endian fields sequentially into a growing buffer. It allocates, so it is not meant for hot paths. */
 import { copyBytes, writeU16, writeU32, writeU48 } from './bytes.ts';
 
-const BYTES_AT_FIRST = 256;
+const INITIAL_BYTES = 256;
 
 export class ByteWriter {
-  #bytes: Uint8Array = new Uint8Array(BYTES_AT_FIRST);
+  #bytes: Uint8Array = new Uint8Array(INITIAL_BYTES);
   #length = 0;
 
   get length(): number {
@@ -12,27 +12,27 @@ export class ByteWriter {
   }
 
   u8(value: number): void {
-    const at = this.#take(1);
+    const at = this.#reserve(1);
     this.#bytes[at] = value;
   }
 
   u16(value: number): void {
-    const at = this.#take(2);
+    const at = this.#reserve(2);
     writeU16(this.#bytes, at, value);
   }
 
   u32(value: number): void {
-    const at = this.#take(4);
+    const at = this.#reserve(4);
     writeU32(this.#bytes, at, value);
   }
 
   u48(value: number): void {
-    const at = this.#take(6);
+    const at = this.#reserve(6);
     writeU48(this.#bytes, at, value);
   }
 
   bytes(source: Uint8Array, start = 0, end: number = source.length): void {
-    const at = this.#take(end - start);
+    const at = this.#reserve(end - start);
     copyBytes(source, start, end, this.#bytes, at);
   }
 
@@ -46,7 +46,7 @@ export class ByteWriter {
     this.#length = 0;
   }
 
-  #take(count: number): number {
+  #reserve(count: number): number {
     const at = this.#length;
     this.#length += count;
     if (this.#length > this.#bytes.length) {

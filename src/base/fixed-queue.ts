@@ -14,7 +14,7 @@
 
 import { assert } from './assert.ts';
 
-const RING_LENGTH_AT_FIRST = 16;
+const INITIAL_RING_LENGTH = 16;
 
 export class FixedQueue<T> {
   /** The maximum number of items. */
@@ -29,8 +29,8 @@ export class FixedQueue<T> {
   constructor(capacity: number = Number.POSITIVE_INFINITY) {
     assert(capacity >= 1, 'capacity must be at least 1');
     this.capacity = capacity;
-    this.#ring = emptyRing(RING_LENGTH_AT_FIRST);
-    this.#mask = RING_LENGTH_AT_FIRST - 1;
+    this.#ring = emptyRing(INITIAL_RING_LENGTH);
+    this.#mask = INITIAL_RING_LENGTH - 1;
     this.#head = 0;
     this.#size = 0;
   }
@@ -71,8 +71,8 @@ export class FixedQueue<T> {
 
   /** Removes all items and shrinks the ring to its initial size. */
   clear(): void {
-    this.#ring = emptyRing(RING_LENGTH_AT_FIRST);
-    this.#mask = RING_LENGTH_AT_FIRST - 1;
+    this.#ring = emptyRing(INITIAL_RING_LENGTH);
+    this.#mask = INITIAL_RING_LENGTH - 1;
     this.#head = 0;
     this.#size = 0;
   }

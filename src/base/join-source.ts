@@ -20,7 +20,7 @@ export const JOIN_RULE = 'host, host:port, [v6]:port, dns:NAME, srv:NAME or mult
 const MULTICAST_GROUP = '239.255.62.34';
 const NAME_MAX = 253;
 const LABEL = '[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?';
-const NAME_FORM = new RegExp(`^${LABEL}(?:\\.${LABEL})*\\.?$`);
+const NAME_PATTERN = new RegExp(`^${LABEL}(?:\\.${LABEL})*\\.?$`);
 
 /**
  * Parses one `--join` value. Returns null if it is invalid. A missing port defaults to `port`, except that a multicast
@@ -53,5 +53,5 @@ function multicastSource(text: string): JoinSource | null {
 
 /** Returns true if `name` is a valid DNS name. A name of only digits is rejected, because it is probably a port. */
 function isName(name: string): boolean {
-  return name.length <= NAME_MAX && NAME_FORM.test(name) && !/^\d+$/.test(name);
+  return name.length <= NAME_MAX && NAME_PATTERN.test(name) && !/^\d+$/.test(name);
 }

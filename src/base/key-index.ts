@@ -32,8 +32,8 @@ const INLINE_KEY_BYTES_MAX = BLOCK_BYTES_MAX / 2;
 /** The size of the key length field at the start of each block. */
 const KEY_LENGTH_BYTES = 2;
 
-const SLOTS_AT_FIRST = 4;
-const BUCKETS_AT_FIRST = 8;
+const INITIAL_SLOTS = 4;
+const INITIAL_BUCKETS = 8;
 /** The number of integers per bucket: slot + 1, hash and block ref. */
 const BUCKET = 3;
 const NONE = -1;
@@ -55,9 +55,9 @@ export class KeyIndex {
   constructor(arena: Arena) {
     this.#arena = arena;
     this.#hashKey = arena.hashKey;
-    this.#buckets = new Int32Array(BUCKET * BUCKETS_AT_FIRST);
-    this.#mask = BUCKETS_AT_FIRST - 1;
-    this.#refs = new Int32Array(SLOTS_AT_FIRST);
+    this.#buckets = new Int32Array(BUCKET * INITIAL_BUCKETS);
+    this.#mask = INITIAL_BUCKETS - 1;
+    this.#refs = new Int32Array(INITIAL_SLOTS);
     this.#freeSlot = NONE;
     this.#slotsTouched = 0;
     this.#size = 0;
@@ -103,8 +103,8 @@ export class KeyIndex {
     assert(this.#findHashed(key, start, end, hash) === NONE, 'cannot insert a key that already exists');
     if ((this.#size + 1) * 4 > (this.#mask + 1) * 3) this.#growBuckets();
     const slot = this.#takeSlot();
-    this.#placeBlock(slot, length, payloadBytes);
-    if (length > INLINE_KEY_BYTES_MAX) this.#keepLongKey(slot, length);
+    this.#allocateBlock(slot, length, payloadBytes);
+    if (length > INLINE_KEY_BYTES_MAX) this.#allocateLongKey(slot, length);
     copyBytes(key, start, end, this.keyChunk(slot), this.keyOffset(slot));
     this.#fillBucket(slot, hash, this.#lastRef);
     this.#size++;
@@ -118,7 +118,7 @@ export class KeyIndex {
     const length = this.keyLength(slot);
     if (blockBytes(blockLength(length, payloadBytes)) === this.#arena.capacity(old)) return;
     const bucket = this.#bucketOf(slot);
-    this.#placeBlock(slot, length, payloadBytes);
+    this.#allocateBlock(slot, length, payloadBytes);
     this.#buckets[BUCKET * bucket + 2] = this.#lastRef;
     const key = this.#arena.offset(old) + KEY_LENGTH_BYTES;
     copyBytes(this.#arena.chunk(old), key, key + inlineKeyBytes(length), this.chunk(slot), this.#blockOffset(slot));
@@ -134,21 +134,21 @@ export class KeyIndex {
     this.#freeBlock(ref);
     this.#refs[slot] = NONE - 1 - this.#freeSlot;
     this.#freeSlot = slot;
-    this.#forgetLast();
+    this.#clearSlotCache();
     this.#size--;
   }
 
   /** Removes all keys, frees their blocks and shrinks the index to its initial size. */
   clear(): void {
     for (let slot = this.next(0); slot !== NONE; slot = this.next(slot + 1)) this.#freeBlock(this.#ref(slot));
-    this.#buckets = new Int32Array(BUCKET * BUCKETS_AT_FIRST);
-    this.#mask = BUCKETS_AT_FIRST - 1;
-    this.#refs = new Int32Array(SLOTS_AT_FIRST);
+    this.#buckets = new Int32Array(BUCKET * INITIAL_BUCKETS);
+    this.#mask = INITIAL_BUCKETS - 1;
+    this.#refs = new Int32Array(INITIAL_SLOTS);
     this.#freeSlot = NONE;
     this.#slotsTouched = 0;
     this.#size = 0;
     this.#blockBytes = 0;
-    this.#forgetLast();
+    this.#clearSlotCache();
     this.#longKeys.clear();
   }
 
@@ -208,7 +208,7 @@ export class KeyIndex {
     return slot === this.#lastSlot ? this.#lastRef : (this.#refs[slot] as number);
   }
 
-  #forgetLast(): void {
+  #clearSlotCache(): void {
     this.#lastSlot = NONE;
     this.#lastRef = NONE;
   }
@@ -298,7 +298,7 @@ export class KeyIndex {
   }
 
   /** Allocates a new block for the slot. The caller must free the old block, if there is one. */
-  #placeBlock(slot: number, keyLength: number, payloadBytes: number): void {
+  #allocateBlock(slot: number, keyLength: number, payloadBytes: number): void {
     const ref = this.#arena.allocate(blockLength(keyLength, payloadBytes));
     writeU16(this.#arena.chunk(ref), this.#arena.offset(ref), keyLength);
     this.#refs[slot] = ref;
@@ -312,7 +312,7 @@ export class KeyIndex {
     this.#arena.free(ref);
   }
 
-  #keepLongKey(slot: number, length: number): void {
+  #allocateLongKey(slot: number, length: number): void {
     this.#longKeys.set(slot, new Uint8Array(length));
     this.#blockBytes += length;
   }

@@ -51,25 +51,25 @@ export class OptionTable<T extends object> {
 
   /** Validates an options object. Returns an error message, or null if the options are valid. */
   fault(options: T): string | null {
-    if (typeof options !== 'object' || options === null) return this.#noOptions(options);
+    if (typeof options !== 'object' || options === null) return this.#notAnObjectMessage(options);
     let isEmpty = true;
     for (const name in options) {
       isEmpty = false;
       const value = options[name];
       if (value === undefined) continue;
       const kind = this.#kinds.get(name);
-      if (kind === undefined) return this.#unknown(name);
+      if (kind === undefined) return this.#unknownOptionMessage(name);
       if (!kind.fits(value)) return `${this.#method}: ${name} must be ${kind.words}, got ${shown(value)}`;
     }
     // A lock or an empty array passed by mistake has no enumerable properties and would otherwise be accepted.
-    return isEmpty && classOf(options) !== undefined ? this.#noOptions(options) : null;
+    return isEmpty && classOf(options) !== undefined ? this.#notAnObjectMessage(options) : null;
   }
 
-  #noOptions(value: unknown): string {
+  #notAnObjectMessage(value: unknown): string {
     return `${this.#method}: options must be an object, got ${shown(value)}`;
   }
 
-  #unknown(name: string): string {
+  #unknownOptionMessage(name: string): string {
     const names = [...this.#kinds.keys()];
     const near = nearest(name, names) ?? nearest(`${name}Ms`, names); // Users often omit the unit suffix.
     const hint = near === null ? `valid options: ${names.join(', ')}` : `did you mean ${near}?`;
@@ -85,11 +85,11 @@ function classOf(value: object): string | undefined {
 }
 
 /** The maximum number of characters of a string value that an error message quotes. */
-const SHOWN_MAX = 64;
+const QUOTED_LENGTH_MAX = 64;
 
 /** Describes a value for an error message. Strings are truncated, and credentials in URLs are removed. */
 export function shown(value: unknown): string {
-  if (typeof value === 'string') return shownText(withoutSecret(value));
+  if (typeof value === 'string') return quoteText(withoutSecret(value));
   if (typeof value === 'bigint') return `${value}n`;
   if (typeof value === 'function') return 'a function';
   if (typeof value !== 'object' || value === null) return String(value);
@@ -98,6 +98,6 @@ export function shown(value: unknown): string {
   return name === 'Array' ? 'a list' : `${/^[AEIOU]/.test(name) ? 'an' : 'a'} ${name}`;
 }
 
-function shownText(text: string): string {
-  return `'${text.length > SHOWN_MAX ? `${text.slice(0, SHOWN_MAX)}…` : text}'`;
+function quoteText(text: string): string {
+  return `'${text.length > QUOTED_LENGTH_MAX ? `${text.slice(0, QUOTED_LENGTH_MAX)}…` : text}'`;
 }

@@ -5,15 +5,15 @@ const UNIT_BYTES: Readonly<Record<string, number>> = { '': 1, K: 2 ** 10, M: 2 *
 
 /** Parses a duration such as `250`, `250ms`, `1.5s`, `10m` or `1h` into milliseconds. Returns null if it is invalid. */
 export function durationMsOf(text: string): number | null {
-  return quantity(text, /^(\d+(?:\.\d+)?)(|ms|s|m|h)$/, UNIT_MS);
+  return parseQuantity(text, /^(\d+(?:\.\d+)?)(|ms|s|m|h)$/, UNIT_MS);
 }
 
 /** Parses a size such as `1048576`, `1024K`, `1M` or `1.5G` into bytes. Returns null if it is invalid. */
 export function bytesOf(text: string): number | null {
-  return quantity(text.toUpperCase(), /^(\d+(?:\.\d+)?)(|K|M|G)$/, UNIT_BYTES);
+  return parseQuantity(text.toUpperCase(), /^(\d+(?:\.\d+)?)(|K|M|G)$/, UNIT_BYTES);
 }
 
-function quantity(text: string, form: RegExp, units: Readonly<Record<string, number>>): number | null {
+function parseQuantity(text: string, form: RegExp, units: Readonly<Record<string, number>>): number | null {
   const match = form.exec(text);
   if (match === null) return null;
   const size = Math.round(Number(match[1]) * (units[match[2] as string] as number));

@@ -4,10 +4,10 @@
  * secret. This module also removes credentials from URLs in messages.
  */
 
-const UTF8_MARK = [0xef, 0xbb, 0xbf] as const;
-const UTF16_MARK = [0xff, 0xfe] as const;
+const UTF8_BOM = [0xef, 0xbb, 0xbf] as const;
+const UTF16_BOM = [0xff, 0xfe] as const;
 /** The bytes that a UTF-16 byte order mark becomes when it is misread as UTF-8: two U+FFFD characters. */
-const MISREAD_MARK = [0xef, 0xbf, 0xbd, 0xef, 0xbf, 0xbd] as const;
+const MISREAD_BOM = [0xef, 0xbf, 0xbd, 0xef, 0xbf, 0xbd] as const;
 const LINE_FEED = 0x0a;
 const CARRIAGE_RETURN = 0x0d;
 const LINE_ENDS = [[], [LINE_FEED], [CARRIAGE_RETURN, LINE_FEED]] as const;
@@ -18,9 +18,9 @@ const LINE_ENDS = [[], [LINE_FEED], [CARRIAGE_RETURN, LINE_FEED]] as const;
  */
 export function bareSecret(given: Uint8Array): Uint8Array {
   let bytes = [...given];
-  if (startsWith(bytes, UTF16_MARK)) bytes = [...new TextEncoder().encode(new TextDecoder('utf-16le').decode(given))];
-  if (startsWith(bytes, MISREAD_MARK)) bytes = bytes.slice(MISREAD_MARK.length).filter((byte) => byte !== 0);
-  if (startsWith(bytes, UTF8_MARK)) bytes = bytes.slice(UTF8_MARK.length);
+  if (startsWith(bytes, UTF16_BOM)) bytes = [...new TextEncoder().encode(new TextDecoder('utf-16le').decode(given))];
+  if (startsWith(bytes, MISREAD_BOM)) bytes = bytes.slice(MISREAD_BOM.length).filter((byte) => byte !== 0);
+  if (startsWith(bytes, UTF8_BOM)) bytes = bytes.slice(UTF8_BOM.length);
   while (bytes.at(-1) === LINE_FEED || bytes.at(-1) === CARRIAGE_RETURN) bytes.pop();
   return Uint8Array.from(bytes);
 }
@@ -42,13 +42,13 @@ export function* secretSpellings(given: Uint8Array): Generator<Uint8Array> {
   for (const lineEnd of LINE_ENDS) {
     const line = Uint8Array.from([...secret, ...lineEnd]);
     yield line;
-    yield Uint8Array.from([...UTF8_MARK, ...line]);
+    yield Uint8Array.from([...UTF8_BOM, ...line]);
     const text = new TextDecoder().decode(line);
     // Skip a lossy conversion, because the result would be easier to guess than the secret.
     if (text.includes('\ufffd')) continue;
     const utf16 = text.split('').flatMap((unit) => [unit.charCodeAt(0) & 0xff, unit.charCodeAt(0) >> 8]);
-    yield Uint8Array.from([...UTF16_MARK, ...utf16]);
-    if (line.every((byte) => byte < 0x80)) yield Uint8Array.from([...MISREAD_MARK, ...utf16]);
+    yield Uint8Array.from([...UTF16_BOM, ...utf16]);
+    if (line.every((byte) => byte < 0x80)) yield Uint8Array.from([...MISREAD_BOM, ...utf16]);
   }
 }
 

@@ -51,14 +51,14 @@ export class Turn {
     this.#soon = options.soon ?? schedule;
     this.#busyAt = options.busyAt ?? Number.POSITIVE_INFINITY;
     this.#lingers = options.lingers ?? 1;
-    this.#run = (): void => this.#due();
+    this.#run = (): void => this.#onFlushDue();
   }
 
   /**
    * Schedules the flush. It periodically waits for I/O, so that an endless chain of promises cannot starve the event
    * loop.
    */
-  #begin(): void {
+  #scheduleFlush(): void {
     this.#lingersLeft = this.#lingers;
     this.#soonInARow += 1;
     if (this.#soonInARow < SOON_IN_A_ROW_MAX) return this.#soon(this.#run);
@@ -66,7 +66,7 @@ export class Turn {
     this.#schedule(this.#run);
   }
 
-  #due(): void {
+  #onFlushDue(): void {
     const busy = this.work >= this.#busyAt || this.#held;
     if (!busy || this.#lingersLeft === 0) return this.end();
     this.#held = false;
@@ -93,7 +93,7 @@ export class Turn {
   wake(): void {
     if (this.#scheduled) return;
     this.#scheduled = true;
-    this.#begin();
+    this.#scheduleFlush();
   }
 
   /**

@@ -8,7 +8,7 @@ const LENGTH_MIN = 16;
 /** The minimum number of distinct pairs of adjacent characters. Repetitive secrets and small alphabets have few. */
 const PAIRS_MIN = 8;
 /** Common passwords, which do not count towards a secret's strength. Neither do runs such as `abc`, `321` and `aaa`. */
-const TRIED_FIRST = /change.?me|default|example|keyval|letmein|password|qwertyuiop|asdfghjkl|zxcvbnm|secret/;
+const COMMON_PASSWORDS = /change.?me|default|example|keyval|letmein|password|qwertyuiop|asdfghjkl|zxcvbnm|secret/;
 
 export const WEAK_SECRET =
   'the secret is short or easily guessed from a recorded login; this writes a good one, for all nodes and clients: head -c 32 /dev/urandom | base64 > secret';
@@ -18,7 +18,7 @@ export function isWeakSecret(given: Uint8Array): boolean {
   if (secret.length < LENGTH_MIN) return true;
   const text = Array.from(secret, (byte) => String.fromCharCode(byte)).join('');
   const pairs = new Set<string>();
-  for (const part of text.toLowerCase().split(TRIED_FIRST)) {
+  for (const part of text.toLowerCase().split(COMMON_PASSWORDS)) {
     for (let at = 1; at < part.length; at += 1) {
       const isStep = Math.abs(part.charCodeAt(at) - part.charCodeAt(at - 1)) <= 1;
       if (!isStep) pairs.add(part.slice(at - 1, at + 1));

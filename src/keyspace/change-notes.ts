@@ -11,7 +11,7 @@ import { RemovedKeys } from './removed-keys.ts';
 export const REMOVAL_KEY = 8;
 const REMOVAL_KEY_LENGTH = 6;
 const SPARE_BYTES = 4096;
-const NOTES_AT_FIRST = 64;
+const INITIAL_CAPACITY = 64;
 
 export class ChangeNotes {
   /** The log position that is recorded for subsequent changes. */
@@ -24,7 +24,7 @@ export class ChangeNotes {
   #positions: Float64Array = new Float64Array(0);
   #count = 0;
   /** For each slot, its index in `#slots` and `#positions` plus 1, or 0 if no change is recorded for it. */
-  #places: Int32Array = new Int32Array(0);
+  #indexBySlot: Int32Array = new Int32Array(0);
   /**
    * The removal records, oldest first, in `[#removalsStart, #removalsEnd)`. Records are never overwritten, because a
    * batch for the durable store may still be reading them while new ones are appended.
@@ -54,7 +54,7 @@ export class ChangeNotes {
   }
 
   get bytes(): number {
-    const written = this.#places.byteLength + this.#slots.byteLength + this.#positions.byteLength;
+    const written = this.#indexBySlot.byteLength + this.#slots.byteLength + this.#positions.byteLength;
     return written + this.#removals.length + (this.#removedKeys?.bytes ?? 0);
   }
 
@@ -66,20 +66,20 @@ export class ChangeNotes {
   /** Records a write to the key in `slot`. `capacity` is the key table's current number of slots. */
   written(slot: number, capacity: number): void {
     this.lastChange = this.position;
-    if (slot >= this.#places.length) this.#places = filled(new Int32Array(capacity), this.#places);
-    if (this.#places[slot] === 0) {
+    if (slot >= this.#indexBySlot.length) this.#indexBySlot = copyInto(new Int32Array(capacity), this.#indexBySlot);
+    if (this.#indexBySlot[slot] === 0) {
       if (this.#count === this.#slots.length) this.#resize();
       this.#slots[this.#count] = slot;
       this.#count += 1;
-      this.#places[slot] = this.#count;
+      this.#indexBySlot[slot] = this.#count;
     }
-    this.#positions[(this.#places[slot] as number) - 1] = this.position;
+    this.#positions[(this.#indexBySlot[slot] as number) - 1] = this.position;
   }
 
   #resize(): void {
-    const length = Math.max(NOTES_AT_FIRST, this.#count * 2);
-    this.#slots = filled(new Int32Array(length), this.#slots.subarray(0, this.#count));
-    this.#positions = filled(new Float64Array(length), this.#positions.subarray(0, this.#count));
+    const length = Math.max(INITIAL_CAPACITY, this.#count * 2);
+    this.#slots = copyInto(new Int32Array(length), this.#slots.subarray(0, this.#count));
+    this.#positions = copyInto(new Float64Array(length), this.#positions.subarray(0, this.#count));
   }
 
   removed(key: Uint8Array, start: number, end: number): void {
@@ -96,15 +96,15 @@ export class ChangeNotes {
 
   #moveRemovals(spareBytes: number): void {
     const kept = this.#removals.subarray(this.#removalsStart, this.#removalsEnd);
-    this.#removals = filled(new Uint8Array(kept.length * 2 + spareBytes), kept);
+    this.#removals = copyInto(new Uint8Array(kept.length * 2 + spareBytes), kept);
     this.#removalsStart = 0;
     this.#removalsEnd = kept.length;
   }
 
   /** Returns true if the key in `slot` may have changed after log position `position`. */
   isWrittenAfter(position: number, slot: number): boolean {
-    const place = slot < this.#places.length ? (this.#places[slot] as number) : 0;
-    return position < (place === 0 ? this.#knownSince : (this.#positions[place - 1] as number));
+    const index = slot < this.#indexBySlot.length ? (this.#indexBySlot[slot] as number) : 0;
+    return position < (index === 0 ? this.#knownSince : (this.#positions[index - 1] as number));
   }
 
   /** Returns true if a key that does not exist now may have been removed after log position `position`. */
@@ -117,8 +117,8 @@ export class ChangeNotes {
   slotsAfter(position: number): Int32Array {
     const slots = new Int32Array(this.#count);
     let count = 0;
-    for (let place = 0; place < this.#count; place += 1) {
-      if ((this.#positions[place] as number) > position) slots[count++] = this.#slots[place] as number;
+    for (let index = 0; index < this.#count; index += 1) {
+      if ((this.#positions[index] as number) > position) slots[count++] = this.#slots[index] as number;
     }
     return slots.subarray(0, count).sort();
   }
@@ -146,16 +146,16 @@ export class ChangeNotes {
     this.forgetNames(since);
     const before = this.#count;
     this.#count = 0;
-    for (let place = 0; place < before; place += 1) {
-      const slot = this.#slots[place] as number;
-      const changed = this.#positions[place] as number;
-      this.#places[slot] = changed > since ? this.#count + 1 : 0;
+    for (let index = 0; index < before; index += 1) {
+      const slot = this.#slots[index] as number;
+      const changed = this.#positions[index] as number;
+      this.#indexBySlot[slot] = changed > since ? this.#count + 1 : 0;
       if (changed <= since) continue;
       this.#slots[this.#count] = slot;
       this.#positions[this.#count] = changed;
       this.#count += 1;
     }
-    if (this.#slots.length > 4 * (this.#count + NOTES_AT_FIRST)) this.#resize();
+    if (this.#slots.length > 4 * (this.#count + INITIAL_CAPACITY)) this.#resize();
   }
 
   /**
@@ -176,7 +176,7 @@ export function removalEnd(removals: Uint8Array, at: number): number {
   return at + REMOVAL_KEY + readU16(removals, at + REMOVAL_KEY_LENGTH);
 }
 
-function filled<T extends Int32Array | Float64Array | Uint8Array>(larger: T, from: T): T {
+function copyInto<T extends Int32Array | Float64Array | Uint8Array>(larger: T, from: T): T {
   larger.set(from);
   return larger;
 }

@@ -97,7 +97,7 @@ export class KeyTable {
     this.#watchers = others.length === 0 ? null : others;
   }
 
-  #tell(watchers: readonly ChangeWatcher[], slot: number): void {
+  #notifyWatchers(watchers: readonly ChangeWatcher[], slot: number): void {
     for (const watcher of watchers) watcher.beforeChange(slot);
   }
 
@@ -129,8 +129,8 @@ export class KeyTable {
       copyBytes(value, valueStart, valueEnd, copy, 0);
       return this.putLarge(key, keyStart, keyEnd, copy, epoch, operation, deadlineMs);
     }
-    const slot = this.#place(key, keyStart, keyEnd, ENTRY_HEADER_BYTES + valueLength);
-    this.#stamp(slot, epoch, operation, valueLength, deadlineMs);
+    const slot = this.#findOrInsert(key, keyStart, keyEnd, ENTRY_HEADER_BYTES + valueLength);
+    this.#writeMetadata(slot, epoch, operation, valueLength, deadlineMs);
     copyBytes(value, valueStart, valueEnd, this.#index.chunk(slot), this.#blockValueOffset(slot));
     return slot;
   }
@@ -151,8 +151,8 @@ export class KeyTable {
     if (valueFitsBlock(keyEnd - keyStart, value.length)) {
       return this.put(key, keyStart, keyEnd, value, 0, value.length, epoch, operation, deadlineMs);
     }
-    const slot = this.#place(key, keyStart, keyEnd, ENTRY_HEADER_BYTES);
-    this.#stamp(slot, epoch, operation, value.length, deadlineMs);
+    const slot = this.#findOrInsert(key, keyStart, keyEnd, ENTRY_HEADER_BYTES);
+    this.#writeMetadata(slot, epoch, operation, value.length, deadlineMs);
     this.#largeValues.set(slot, value);
     this.#largeBytes += largeValueBytes(value.length);
     return slot;
@@ -167,7 +167,7 @@ export class KeyTable {
 
   /** Removes the existing key in `slot`. The slot may later be reused for another key. */
   remove(slot: number): void {
-    if (this.#watchers !== null) this.#tell(this.#watchers, slot);
+    if (this.#watchers !== null) this.#notifyWatchers(this.#watchers, slot);
     this.#dropLargeValue(slot);
     this.#expiration.set(slot, 0, this.#index.capacity);
     this.notes?.removed(this.keyChunk(slot), this.keyOffset(slot), this.keyOffset(slot) + this.keyLength(slot));
@@ -287,16 +287,16 @@ export class KeyTable {
   /**
    * Finds or inserts the key, sizes its block for `payloadBytes` and returns its slot. Frees any previous large value.
    */
-  #place(key: Uint8Array, start: number, end: number, payloadBytes: number): number {
+  #findOrInsert(key: Uint8Array, start: number, end: number, payloadBytes: number): number {
     const slot = this.#index.find(key, start, end);
     if (slot === NONE) return this.#index.insert(key, start, end, payloadBytes);
-    if (this.#watchers !== null) this.#tell(this.#watchers, slot);
+    if (this.#watchers !== null) this.#notifyWatchers(this.#watchers, slot);
     this.#dropLargeValue(slot);
     this.#index.resizePayload(slot, payloadBytes);
     return slot;
   }
 
-  #stamp(slot: number, epoch: number, operation: number, valueLength: number, deadlineMs: number): void {
+  #writeMetadata(slot: number, epoch: number, operation: number, valueLength: number, deadlineMs: number): void {
     writeEntryHeader(this.#index.chunk(slot), this.#index.payloadOffset(slot), epoch, operation, valueLength);
     this.#expiration.set(slot, deadlineMs, this.#index.capacity);
     this.notes?.written(slot, this.#index.capacity);

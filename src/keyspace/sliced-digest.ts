@@ -15,7 +15,7 @@ export class SlicedDigest implements EntrySink {
   readonly #sum: ContentSum = new ContentSum();
   /** True while a large value is only partly hashed. */
   #unfinished = false;
-  #left = 0;
+  #budgetBytes = 0;
 
   constructor(snapshot: TableSnapshot) {
     this.snapshot = snapshot;
@@ -32,9 +32,9 @@ export class SlicedDigest implements EntrySink {
 
   /** Hashes the next part of the snapshot. Returns a `SnapshotState`, which is `open` if there is more to hash. */
   slice(): number {
-    this.#left = SLICE_BYTES;
-    while (this.#unfinished && this.#left > 0) this.#step();
-    if (this.#unfinished || this.#left <= 0) return SnapshotState.open;
+    this.#budgetBytes = SLICE_BYTES;
+    while (this.#unfinished && this.#budgetBytes > 0) this.#step();
+    if (this.#unfinished || this.#budgetBytes <= 0) return SnapshotState.open;
     const state = this.snapshot.page(this);
     return this.#unfinished ? SnapshotState.open : state;
   }
@@ -51,13 +51,13 @@ export class SlicedDigest implements EntrySink {
     deadlineMs: number,
   ): boolean {
     this.#sum.begin(key, keyStart, keyEnd, value, valueStart, valueEnd, epoch, operation, deadlineMs);
-    this.#left -= keyEnd - keyStart + Math.min(valueEnd - valueStart, SLICE_BYTES) + ENTRY_COST;
+    this.#budgetBytes -= keyEnd - keyStart + Math.min(valueEnd - valueStart, SLICE_BYTES) + ENTRY_COST;
     this.#unfinished = !this.#sum.step();
-    return !this.#unfinished && this.#left > 0;
+    return !this.#unfinished && this.#budgetBytes > 0;
   }
 
   #step(): void {
-    this.#left -= 64 * 1024;
+    this.#budgetBytes -= 64 * 1024;
     this.#unfinished = !this.#sum.step();
   }
 }

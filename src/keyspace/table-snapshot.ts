@@ -56,7 +56,7 @@ const CHUNK_BYTES = 64 * 1024;
  * The header size of a copied entry: keyLength u16 | isLarge u16 | valueLength u32 | epoch u32 | operation u32 |
  * deadline u64.
  */
-const HEAD_BYTES = 24;
+const HEADER_BYTES = 24;
 const TWO_TO_32 = 0x1_0000_0000;
 
 const NO_MARKS: Uint8Array = new Uint8Array(0);
@@ -127,7 +127,7 @@ export class TableSnapshot implements ChangeWatcher {
     if (this.state !== SnapshotState.open) return this.state;
     const cursor = this.#cursor;
     this.visits = 0;
-    if (this.#handOutAside(sink) && this.#walk(sink)) this.#end(SnapshotState.done);
+    if (this.#emitCopies(sink) && this.#walk(sink)) this.#end(SnapshotState.done);
     this.visits = this.#cursor - cursor;
     return this.state;
   }
@@ -140,13 +140,13 @@ export class TableSnapshot implements ChangeWatcher {
   // ---- callbacks from the key table
 
   beforeChange(slot: number): void {
-    if (slot < this.#cursor || !this.#isToCome(slot) || !this.#isWanted(slot)) return;
-    if (!this.#setAside(slot)) this.#end(SnapshotState.noRoom);
+    if (slot < this.#cursor || !this.#isPending(slot) || !this.#isWanted(slot)) return;
+    if (!this.#saveCopy(slot)) this.#end(SnapshotState.noRoom);
   }
 
   beforeDeadline(slot: number): void {
-    if (slot < this.#cursor || !this.#isToCome(slot) || !this.#isWanted(slot)) return;
-    if (!this.#hasMarks() || !this.#setAside(slot)) return this.#end(SnapshotState.noRoom);
+    if (slot < this.#cursor || !this.#isPending(slot) || !this.#isWanted(slot)) return;
+    if (!this.#allocateMarks() || !this.#saveCopy(slot)) return this.#end(SnapshotState.noRoom);
     this.#marks[slot >>> 3] = (this.#marks[slot >>> 3] as number) | (1 << (slot & 7));
   }
 
@@ -164,18 +164,18 @@ export class TableSnapshot implements ChangeWatcher {
   }
 
   /** Returns true if the entry in an unvisited slot belongs to the snapshot and has not been copied yet. */
-  #isToCome(slot: number): boolean {
+  #isPending(slot: number): boolean {
     const epoch = this.#table.epoch(slot);
     const isNewer = epoch === this.epoch ? this.#table.operation(slot) > this.operation : epoch > this.epoch;
     return !isNewer && ((this.#marks[slot >>> 3] ?? 0) & (1 << (slot & 7))) === 0;
   }
 
   #isWanted(slot: number): boolean {
-    return this.#only === null || this.#only[placeFrom(this.#only, slot)] === slot;
+    return this.#only === null || this.#only[lowerBound(this.#only, slot)] === slot;
   }
 
   /** Allocates the bitmap `#marks` if necessary. Returns false if there is not enough memory. */
-  #hasMarks(): boolean {
+  #allocateMarks(): boolean {
     if (this.#marks.length > 0) return true;
     const length = (this.#slotsEnd + 7) >>> 3;
     if (!this.#reserve(length)) return false;
@@ -195,24 +195,24 @@ export class TableSnapshot implements ChangeWatcher {
       const slot = table.next(this.#cursor, end);
       this.#cursor = slot < 0 ? end : slot + 1;
       if (slot < 0) break;
-      if (this.#isToCome(slot) && !this.#handOutSlot(slot, sink)) return false;
+      if (this.#isPending(slot) && !this.#emitSlot(slot, sink)) return false;
     }
     return this.#cursor >= this.#slotsEnd;
   }
 
   #walkOnly(slots: Int32Array, sink: EntrySink): boolean {
-    const from = placeFrom(slots, this.#cursor);
+    const from = lowerBound(slots, this.#cursor);
     const end = Math.min(slots.length, from + VISITS_PER_PAGE_MAX);
-    for (let place = from; place < end; place += 1) {
-      const slot = slots[place] as number;
+    for (let index = from; index < end; index += 1) {
+      const slot = slots[index] as number;
       this.#cursor = slot + 1;
       const isInUse = this.#table.next(slot, slot + 1) >= 0;
-      if (isInUse && this.#isToCome(slot) && !this.#handOutSlot(slot, sink)) return false;
+      if (isInUse && this.#isPending(slot) && !this.#emitSlot(slot, sink)) return false;
     }
     return end === slots.length;
   }
 
-  #handOutSlot(slot: number, sink: EntrySink): boolean {
+  #emitSlot(slot: number, sink: EntrySink): boolean {
     const table = this.#table;
     const key = table.keyOffset(slot);
     const value = table.valueOffset(slot);
@@ -231,12 +231,12 @@ export class TableSnapshot implements ChangeWatcher {
 
   // ---- copies of changed entries
 
-  #setAside(slot: number): boolean {
+  #saveCopy(slot: number): boolean {
     const table = this.#table;
     const keyLength = table.keyLength(slot);
     const large = table.largeValue(slot);
     const valueLength = table.valueLength(slot);
-    const chunk = this.#room(HEAD_BYTES + keyLength + (large === null ? valueLength : 0), large?.length ?? 0);
+    const chunk = this.#reserveChunk(HEADER_BYTES + keyLength + (large === null ? valueLength : 0), large?.length ?? 0);
     if (chunk === null) return false;
     const { bytes, length: at } = chunk;
     const deadlineMs = table.deadlineMs(slot);
@@ -247,8 +247,8 @@ export class TableSnapshot implements ChangeWatcher {
     writeU32(bytes, at + 12, table.operation(slot));
     writeU32(bytes, at + 16, Math.floor(deadlineMs / TWO_TO_32));
     writeU32(bytes, at + 20, deadlineMs % TWO_TO_32);
-    table.copyKey(slot, bytes, at + HEAD_BYTES);
-    chunk.length = at + HEAD_BYTES + keyLength;
+    table.copyKey(slot, bytes, at + HEADER_BYTES);
+    chunk.length = at + HEADER_BYTES + keyLength;
     if (large !== null) this.#large.push(large);
     else {
       const from = table.valueOffset(slot);
@@ -262,7 +262,7 @@ export class TableSnapshot implements ChangeWatcher {
    * Returns a chunk with `needed` free bytes, and accounts for a retained large value of `largeBytes`. Returns null if
    * there is not enough memory.
    */
-  #room(needed: number, largeBytes: number): Chunk | null {
+  #reserveChunk(needed: number, largeBytes: number): Chunk | null {
     const last = this.#chunks.at(-1);
     const fits = last !== undefined && last.length + needed <= last.bytes.length;
     const chunkBytes = fits ? 0 : Math.max(CHUNK_BYTES, needed);
@@ -275,9 +275,9 @@ export class TableSnapshot implements ChangeWatcher {
   }
 
   /** Emits the copied entries. Returns true if none remain, or false if the sink ended the page. */
-  #handOutAside(sink: EntrySink): boolean {
+  #emitCopies(sink: EntrySink): boolean {
     for (let chunk = this.#chunks[0]; chunk !== undefined; chunk = this.#chunks[0]) {
-      while (this.#readAt < chunk.length) if (!this.#handOut(chunk, sink)) return false;
+      while (this.#readAt < chunk.length) if (!this.#emitCopy(chunk, sink)) return false;
       this.#chunks.shift();
       this.#bytes -= chunk.bytes.length;
       this.#readAt = 0;
@@ -285,9 +285,9 @@ export class TableSnapshot implements ChangeWatcher {
     return true;
   }
 
-  #handOut({ bytes }: Chunk, sink: EntrySink): boolean {
+  #emitCopy({ bytes }: Chunk, sink: EntrySink): boolean {
     const at = this.#readAt;
-    const keyStart = at + HEAD_BYTES;
+    const keyStart = at + HEADER_BYTES;
     const keyEnd = keyStart + readU16(bytes, at);
     const valueLength = readU32(bytes, at + 4);
     const epoch = readU32(bytes, at + 8);
@@ -306,7 +306,7 @@ export class TableSnapshot implements ChangeWatcher {
 }
 
 /** Returns the index of the first element of the sorted array `slots` that is greater than or equal to `slot`. */
-function placeFrom(slots: Int32Array, slot: number): number {
+function lowerBound(slots: Int32Array, slot: number): number {
   let low = 0;
   for (let high = slots.length; low < high; ) {
     const middle = (low + high) >>> 1;

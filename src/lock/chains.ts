@@ -24,10 +24,10 @@ export class Chains {
   /** Appends `item` to `list`. The item must not be in any list. */
   append(list: number, item: number): void {
     if (list >= this.#firsts.length) {
-      this.#firsts = widened(this.#firsts, list);
-      this.#lasts = widened(this.#lasts, list);
+      this.#firsts = grow(this.#firsts, list);
+      this.#lasts = grow(this.#lasts, list);
     }
-    this.#makeRoomFor(item);
+    this.#ensureCapacity(item);
     const last = this.#lasts[list] as number;
     this.#before[item] = last;
     this.#after[item] = NONE;
@@ -39,7 +39,7 @@ export class Chains {
   /** Inserts `item` into `list` before the item `next`, or at the end if `next` is -1. */
   insert(list: number, item: number, next: number): void {
     if (next === NONE) return this.append(list, item);
-    this.#makeRoomFor(item);
+    this.#ensureCapacity(item);
     const before = this.#before[next] as number;
     this.#before[item] = before;
     this.#after[item] = next;
@@ -48,10 +48,10 @@ export class Chains {
     else this.#after[before] = item;
   }
 
-  #makeRoomFor(item: number): void {
+  #ensureCapacity(item: number): void {
     if (item < this.#before.length) return;
-    this.#before = widened(this.#before, item);
-    this.#after = widened(this.#after, item);
+    this.#before = grow(this.#before, item);
+    this.#after = grow(this.#after, item);
   }
 
   /** Removes `item` from `list`, which must contain it. */
@@ -67,7 +67,7 @@ export class Chains {
   }
 }
 
-function widened(old: Int32Array, index: number): Int32Array {
+function grow(old: Int32Array, index: number): Int32Array {
   let size = old.length * 2;
   while (size <= index) size *= 2;
   const larger = new Int32Array(size).fill(NONE);

@@ -16,14 +16,14 @@ export interface Conversion {
 
 export class Conversions {
   readonly #pending: Map<number, Conversion> = new Map();
-  readonly #formers: Map<number, Conversion> = new Map();
+  readonly #previousGrants: Map<number, Conversion> = new Map();
 
   pending(request: number): Conversion | undefined {
     return this.#pending.size === 0 ? undefined : this.#pending.get(request);
   }
 
   former(request: number): Conversion | undefined {
-    return this.#formers.size === 0 ? undefined : this.#formers.get(request);
+    return this.#previousGrants.size === 0 ? undefined : this.#previousGrants.get(request);
   }
 
   wait(request: number, conversion: Conversion): void {
@@ -35,10 +35,10 @@ export class Conversions {
   }
 
   remember(request: number, former: Conversion): void {
-    this.#formers.set(request, former);
+    this.#previousGrants.set(request, former);
   }
 
   forget(request: number): void {
-    if (this.#formers.size > 0) this.#formers.delete(request);
+    if (this.#previousGrants.size > 0) this.#previousGrants.delete(request);
   }
 }

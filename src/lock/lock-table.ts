@@ -134,22 +134,22 @@ export class LockTable extends LockView {
     const held = requests.mode(request);
     assert(this.conversions.pending(request) === undefined, 'the lock already has a pending conversion');
     if (isDownward(held, mode)) {
-      this.#weaken(request, mode);
-      this.#passOn(slot, epoch, operation, nowMs);
+      this.#downgrade(request, mode);
+      this.#grantToWaiters(slot, epoch, operation, nowMs);
       return AcquireOutcome.granted;
     }
     assert(isDownward(mode, held), 'a lock conversion must be an upgrade or a downgrade');
     const conversion: Conversion = { mode, sequence, epoch: 0, operation: 0, sinceMs: nowMs };
     const isNext = held === LockMode.null ? this.isFreeFor(slot, mode) : this.#isFirst(slot, held);
     if (isNext && this.allows(slot, mode, held)) {
-      this.#converted(request, conversion, epoch, operation, nowMs);
+      this.#grantConversion(request, conversion, epoch, operation, nowMs);
       return AcquireOutcome.granted;
     }
     if (!mayWait) return AcquireOutcome.busy;
-    const next = this.#nextBehind(slot, held);
-    if (this.#isHeldFrom(next, mode)) return AcquireOutcome.deadlock;
+    const next = this.#firstBlockedConversion(slot, held);
+    if (this.#hasConflictFrom(next, mode)) return AcquireOutcome.deadlock;
     this.conversions.wait(request, conversion);
-    this.#lineOf(request).insert(slot, request, next);
+    this.#waitListOf(request).insert(slot, request, next);
     this.#joinWaits(request);
     return AcquireOutcome.queued;
   }
@@ -157,13 +157,13 @@ export class LockTable extends LockView {
   /**
    * Downgrades a lock. Overwrites its saved previous grant, so that reverting an earlier upgrade later has no effect.
    */
-  #weaken(request: number, mode: number): void {
+  #downgrade(request: number, mode: number): void {
     this.#changeMode(request, mode);
-    if (this.conversions.former(request) !== undefined) this.#remember(request);
+    if (this.conversions.former(request) !== undefined) this.#savePreviousGrant(request);
   }
 
   /** Returns the list in which a conversion waits. Conversions from the null mode use the ordinary queue. */
-  #lineOf(request: number): Chains {
+  #waitListOf(request: number): Chains {
     return this.requests.mode(request) === LockMode.null ? this.queues : this.converting;
   }
 
@@ -177,7 +177,7 @@ export class LockTable extends LockView {
    * Returns the first pending conversion that a lock in mode `held` blocks, or -1 if there is none. A new conversion
    * from `held` is inserted before it.
    */
-  #nextBehind(slot: number, held: number): number {
+  #firstBlockedConversion(slot: number, held: number): number {
     if (!anyConflicts(this.wanted.ofConversions(slot), held)) return NONE;
     let other = this.converting.first(slot);
     while (other !== NONE && isCompatible(this.wantedMode(other), held)) other = this.converting.after(other);
@@ -185,7 +185,7 @@ export class LockTable extends LockView {
   }
 
   /** Returns true if `request` or a later pending conversion holds the lock in a mode that conflicts with `wanted`. */
-  #isHeldFrom(request: number, wanted: number): boolean {
+  #hasConflictFrom(request: number, wanted: number): boolean {
     let other = request;
     while (other !== NONE && isCompatible(wanted, this.requests.mode(other))) other = this.converting.after(other);
     return other !== NONE;
@@ -193,12 +193,12 @@ export class LockTable extends LockView {
 
   #changeMode(request: number, mode: number): void {
     const slot = this.requests.lock(request);
-    const present = this.requests.mode(request);
-    this.count(slot, present, -1);
+    const current = this.requests.mode(request);
+    this.count(slot, current, -1);
     this.count(slot, mode, 1);
     this.requests.setMode(request, mode);
-    if (mayWrite(present) === mayWrite(mode)) return;
-    this.holdersIn(present).remove(slot, request);
+    if (mayWrite(current) === mayWrite(mode)) return;
+    this.holdersIn(current).remove(slot, request);
     this.holdersIn(mode).append(slot, request);
   }
 
@@ -206,8 +206,14 @@ export class LockTable extends LockView {
    * Grants a conversion and saves the previous grant. The previous grant is restored if the client cancelled the
    * conversion before it learned of the grant.
    */
-  #converted(request: number, { mode, sequence }: Conversion, epoch: number, operation: number, nowMs: number): void {
-    this.#remember(request);
+  #grantConversion(
+    request: number,
+    { mode, sequence }: Conversion,
+    epoch: number,
+    operation: number,
+    nowMs: number,
+  ): void {
+    this.#savePreviousGrant(request);
     this.#changeMode(request, mode);
     this.#setSequence(request, sequence);
     this.requests.grant(request, epoch, operation, nowMs);
@@ -220,7 +226,7 @@ export class LockTable extends LockView {
     this.held.enters(attachment, request);
   }
 
-  #remember(request: number): void {
+  #savePreviousGrant(request: number): void {
     this.conversions.remember(request, this.grantOf(request));
   }
 
@@ -239,7 +245,7 @@ export class LockTable extends LockView {
     this.holdersIn(requests.mode(request)).remove(slot, request);
     this.count(slot, requests.mode(request), -1);
     this.#free(request);
-    this.#passOn(slot, epoch, operation, nowMs);
+    this.#grantToWaiters(slot, epoch, operation, nowMs);
   }
 
   #free(request: number): void {
@@ -262,7 +268,7 @@ export class LockTable extends LockView {
   cancel(request: number, epoch: number, operation: number, nowMs: number): void {
     const slot = this.requests.lock(request);
     this.endWait(request);
-    this.#passOn(slot, epoch, operation, nowMs);
+    this.#grantToWaiters(slot, epoch, operation, nowMs);
   }
 
   /**
@@ -278,7 +284,7 @@ export class LockTable extends LockView {
   }
 
   #endConversion(request: number): void {
-    this.#lineOf(request).remove(this.requests.lock(request), request);
+    this.#waitListOf(request).remove(this.requests.lock(request), request);
     this.#removeWait(request);
     this.conversions.endWait(request);
   }
@@ -291,54 +297,54 @@ export class LockTable extends LockView {
 
   /** Undoes a granted conversion that the client never learned of, restoring the previous mode and fencing token. */
   revert(request: number, epoch: number, operation: number, nowMs: number): void {
-    const former = this.conversions.former(request) as Conversion;
+    const previous = this.conversions.former(request) as Conversion;
     const { requests } = this;
     this.conversions.forget(request);
-    this.#changeMode(request, former.mode);
-    this.#setSequence(request, former.sequence);
-    requests.grant(request, former.epoch, former.operation, former.sinceMs);
-    this.#passOn(requests.lock(request), epoch, operation, nowMs);
+    this.#changeMode(request, previous.mode);
+    this.#setSequence(request, previous.sequence);
+    requests.grant(request, previous.epoch, previous.operation, previous.sinceMs);
+    this.#grantToWaiters(requests.lock(request), epoch, operation, nowMs);
   }
 
   /** Grants the lock in `slot` to the next waiters if possible. Does nothing if the lock no longer exists. */
   settle(slot: number, epoch: number, operation: number, nowMs: number): void {
     if (this.firstGranted(slot) !== NONE || this.queues.first(slot) !== NONE)
-      this.#passOn(slot, epoch, operation, nowMs);
+      this.#grantToWaiters(slot, epoch, operation, nowMs);
   }
 
-  #passOn(slot: number, epoch: number, operation: number, nowMs: number): void {
-    this.#passOnConversions(slot, epoch, operation, nowMs);
+  #grantToWaiters(slot: number, epoch: number, operation: number, nowMs: number): void {
+    this.#grantPendingConversions(slot, epoch, operation, nowMs);
     if (this.converting.first(slot) !== NONE) return;
     let request = this.queues.first(slot);
     while (request !== NONE && this.allows(slot, this.wantedMode(request), NONE)) {
       this.queues.remove(slot, request);
       this.#leaveWaits(request);
       if (this.requests.isWaiting(request)) this.#grant(request, epoch, operation, nowMs);
-      else this.#passOnConversion(request, epoch, operation, nowMs);
-      this.#tellGranted(request);
+      else this.#grantPendingConversion(request, epoch, operation, nowMs);
+      this.#recordGrant(request);
       request = this.queues.first(slot);
     }
     if (this.firstGranted(slot) === NONE) this.index.remove(slot);
   }
 
-  #passOnConversions(slot: number, epoch: number, operation: number, nowMs: number): void {
+  #grantPendingConversions(slot: number, epoch: number, operation: number, nowMs: number): void {
     let request = this.converting.first(slot);
     while (request !== NONE && this.allows(slot, this.wantedMode(request), this.requests.mode(request))) {
       this.converting.remove(slot, request);
       this.#leaveWaits(request);
-      this.#passOnConversion(request, epoch, operation, nowMs);
-      this.#tellGranted(request);
+      this.#grantPendingConversion(request, epoch, operation, nowMs);
+      this.#recordGrant(request);
       request = this.converting.first(slot);
     }
   }
 
-  #passOnConversion(request: number, epoch: number, operation: number, nowMs: number): void {
+  #grantPendingConversion(request: number, epoch: number, operation: number, nowMs: number): void {
     const conversion = this.conversions.pending(request) as Conversion;
     this.conversions.endWait(request);
-    this.#converted(request, conversion, epoch, operation, nowMs);
+    this.#grantConversion(request, conversion, epoch, operation, nowMs);
   }
 
-  #tellGranted(request: number): void {
+  #recordGrant(request: number): void {
     this.granted[this.grantedCount] = request;
     this.grantedCount += 1;
   }
@@ -365,11 +371,11 @@ export class LockTable extends LockView {
 
   restoreConversion(request: number, conversion: Conversion): void {
     this.conversions.wait(request, conversion);
-    this.#lineOf(request).append(this.requests.lock(request), request);
+    this.#waitListOf(request).append(this.requests.lock(request), request);
   }
 
-  restoreFormer(request: number, former: Conversion): void {
-    this.conversions.remember(request, former);
+  restoreFormer(request: number, previous: Conversion): void {
+    this.conversions.remember(request, previous);
   }
 
   /** Appends a granted request from a snapshot to its attachment's list of held locks. */

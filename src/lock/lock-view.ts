@@ -161,7 +161,7 @@ export class LockView {
    * Returns the maximum number of requests that must be scanned to find one of a session's requests by sequence number.
    */
   looksFor(attachment: number): number {
-    return looksIn(this.held, attachment) + looksIn(this.waits, attachment);
+    return scanCostIn(this.held, attachment) + scanCostIn(this.waits, attachment);
   }
 
   /** Returns the session's waiting request with the given sequence number, or -1 if there is none. */
@@ -197,8 +197,8 @@ export class LockView {
    * or the grant before the last upgrade.
    */
   grantFor(request: number, sequence: number): Conversion {
-    const former = this.conversions.former(request);
-    return former === undefined || this.requests.sequence(request) === sequence ? this.grantOf(request) : former;
+    const previous = this.conversions.former(request);
+    return previous === undefined || this.requests.sequence(request) === sequence ? this.grantOf(request) : previous;
   }
 
   /** Returns the current mode, sequence number, fencing token and grant time of a granted request. */
@@ -219,7 +219,7 @@ export class LockView {
    * 0 selects the exclusive holder.
    */
   holding(slot: number, attachment: number, epoch: number, operation: number, sequence: number): number {
-    if (sequence === 0) return this.#exclusive(slot, attachment, epoch, operation);
+    if (sequence === 0) return this.#findExclusiveHolder(slot, attachment, epoch, operation);
     const { requests } = this;
     let request = this.held.find(attachment, sequence);
     while (request !== NONE && (requests.lock(request) !== slot || !requests.hasToken(request, epoch, operation)))
@@ -227,7 +227,7 @@ export class LockView {
     return request;
   }
 
-  #exclusive(slot: number, attachment: number, epoch: number, operation: number): number {
+  #findExclusiveHolder(slot: number, attachment: number, epoch: number, operation: number): number {
     const { requests } = this;
     const request = this.writers.first(slot); // An exclusive holder is always the only writer.
     if (request === NONE || requests.mode(request) !== LockMode.exclusive) return NONE;
@@ -258,8 +258,8 @@ export class LockView {
     for (let request = this.writers.first(slot); request !== NONE; request = this.writers.after(request)) {
       if (requests.isAbandoned(request)) continue;
       if (requests.hasToken(request, epoch, operation)) return true;
-      const former = this.conversions.former(request);
-      if (former?.epoch === epoch && former.operation === operation && mayWrite(former.mode)) return true;
+      const previous = this.conversions.former(request);
+      if (previous?.epoch === epoch && previous.operation === operation && mayWrite(previous.mode)) return true;
     }
     return false;
   }
@@ -307,6 +307,6 @@ export class LockView {
   }
 }
 
-function looksIn(chains: SessionChains, attachment: number): number {
+function scanCostIn(chains: SessionChains, attachment: number): number {
   return chains.indexOf(attachment) === null ? chains.count(attachment) : 0;
 }

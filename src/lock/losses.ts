@@ -68,11 +68,11 @@ export class Losses {
   }
 
   add(loss: Loss): void {
-    if (this.#ring.length < LOSSES_MAX) this.#ring.push(cut(loss));
+    if (this.#ring.length < LOSSES_MAX) this.#ring.push(truncateLoss(loss));
     else {
       const at = this.added % LOSSES_MAX;
       this.sinceMs = (this.#ring[at] as Loss).atMs;
-      this.#ring[at] = cut(loss);
+      this.#ring[at] = truncateLoss(loss);
     }
     this.added += 1;
   }
@@ -86,7 +86,7 @@ export class Losses {
 
   /** Returns the retained losses of the lock on `key`, newest first. */
   of(key: Uint8Array): Loss[] {
-    return [...this.from(0)].filter((loss) => isOf(loss, key)).reverse();
+    return [...this.from(0)].filter((loss) => matchesKey(loss, key)).reverse();
   }
 
   // ---- for snapshots
@@ -104,22 +104,22 @@ export class Losses {
   }
 }
 
-function cut(loss: Loss): Loss {
+function truncateLoss(loss: Loss): Loss {
   return {
     ...loss,
     key: loss.key.slice(0, LOSS_KEY_BYTES_MAX),
-    name: cutText(loss.name),
-    label: cutText(loss.label),
-    by: cutText(loss.by),
+    name: truncateText(loss.name),
+    label: truncateText(loss.label),
+    by: truncateText(loss.by),
   };
 }
 
 /** Truncates a string and replaces a split surrogate pair, so that the result survives a UTF-8 round trip unchanged. */
-function cutText(text: string): string {
+function truncateText(text: string): string {
   return text.slice(0, LOSS_TEXT_MAX).toWellFormed();
 }
 
 /** Returns true if a loss concerns the key `wanted`. A truncated key is compared by its prefix and its full length. */
-function isOf({ key, keyLength }: Loss, wanted: Uint8Array): boolean {
+function matchesKey({ key, keyLength }: Loss, wanted: Uint8Array): boolean {
   return keyLength === wanted.length && key.every((byte, at) => byte === wanted[at]);
 }

@@ -50,7 +50,7 @@ export class Requests {
 
   /** Allocates a request to pass to `LockTable.acquire`, and returns its number. */
   take(attachment: number, sequence: number, mode: number, flow: number): number {
-    const request = this.#freed.pop() ?? this.#grown();
+    const request = this.#freed.pop() ?? this.#allocateNumber();
     this.#states[request] = State.taken;
     this.#fill(request, attachment, sequence, mode, flow);
     return request;
@@ -66,20 +66,20 @@ export class Requests {
     this.#operations[request] = 0;
   }
 
-  #grown(): number {
+  #allocateNumber(): number {
     const request = this.#end;
     this.#end += 1;
     if (request < this.#states.length) return request;
     const size = this.#states.length * 2;
-    this.#states = widened(this.#states, new Uint8Array(size));
-    this.#locks = widened(this.#locks, new Int32Array(size));
-    this.#attachments = widened(this.#attachments, new Int32Array(size));
-    this.#sequences = widened(this.#sequences, new Int32Array(size));
-    this.#modes = widened(this.#modes, new Uint8Array(size));
-    this.#flows = widened(this.#flows, new Uint32Array(size));
-    this.#epochs = widened(this.#epochs, new Uint32Array(size));
-    this.#operations = widened(this.#operations, new Int32Array(size));
-    this.#sinceMs = widened(this.#sinceMs, new Float64Array(size));
+    this.#states = copyInto(this.#states, new Uint8Array(size));
+    this.#locks = copyInto(this.#locks, new Int32Array(size));
+    this.#attachments = copyInto(this.#attachments, new Int32Array(size));
+    this.#sequences = copyInto(this.#sequences, new Int32Array(size));
+    this.#modes = copyInto(this.#modes, new Uint8Array(size));
+    this.#flows = copyInto(this.#flows, new Uint32Array(size));
+    this.#epochs = copyInto(this.#epochs, new Uint32Array(size));
+    this.#operations = copyInto(this.#operations, new Int32Array(size));
+    this.#sinceMs = copyInto(this.#sinceMs, new Float64Array(size));
     return request;
   }
 
@@ -226,7 +226,7 @@ export class Requests {
    * `abandon` to set its state.
    */
   restore(request: number, slot: number, { attachment, sequence, mode, flow }: RequestFacts): void {
-    while (this.#end <= request) this.#grown();
+    while (this.#end <= request) this.#allocateNumber();
     assert(this.#states[request] === State.free, 'snapshot has a duplicate lock request number');
     this.#states[request] = State.taken;
     this.#fill(request, attachment, sequence, mode, flow);
@@ -236,13 +236,13 @@ export class Requests {
   /** Restores the free list from a snapshot, so that all replicas assign the same numbers to new requests. */
   restoreFreed(requests: readonly number[]): void {
     for (const request of requests) {
-      while (this.#end <= request) this.#grown();
+      while (this.#end <= request) this.#allocateNumber();
       this.#freed.push(request);
     }
   }
 }
 
-function widened<T extends Int32Array | Uint32Array | Float64Array | Uint8Array>(old: T, larger: T): T {
+function copyInto<T extends Int32Array | Uint32Array | Float64Array | Uint8Array>(old: T, larger: T): T {
   larger.set(old);
   return larger;
 }

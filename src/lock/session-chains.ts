@@ -62,7 +62,7 @@ export class SessionChains {
     const first = this.#indexes.has(attachment) ? NONE : this.first(attachment);
     if (first !== NONE && this.#sequenceOf(first) === sequence) return first;
     const index = this.indexOf(attachment);
-    return index === null ? this.#from(this.first(attachment), sequence) : (index.get(sequence) ?? NONE);
+    return index === null ? this.#scanFrom(this.first(attachment), sequence) : (index.get(sequence) ?? NONE);
   }
 
   /**
@@ -70,10 +70,10 @@ export class SessionChains {
    * possible because sequence numbers wrap around at 2³².
    */
   findAfter(attachment: number, request: number, sequence: number): number {
-    return this.indexOf(attachment) === null ? this.#from(this.after(request), sequence) : NONE;
+    return this.indexOf(attachment) === null ? this.#scanFrom(this.after(request), sequence) : NONE;
   }
 
-  #from(first: number, sequence: number): number {
+  #scanFrom(first: number, sequence: number): number {
     let request = first;
     while (request !== NONE && this.#sequenceOf(request) !== sequence) request = this.after(request);
     return request;

@@ -15,7 +15,7 @@ abstract class Campaign implements Role {
   abstract readonly name: 'pre-candidate' | 'candidate';
   readonly core: Core;
   readonly #votes = new Map<NodeId, boolean>();
-  #askAgainMs = 0;
+  #retryAtMs = 0;
 
   constructor(core: Core) {
     this.core = core;
@@ -25,31 +25,31 @@ abstract class Campaign implements Role {
   begin(): void {
     this.core.clock.restart(this.core.rank);
     this.#votes.set(this.core.id, true);
-    this.#ask();
-    this.#judge();
+    this.#requestVotes();
+    this.#countVotes();
   }
 
   protected abstract request(to: NodeId): Message;
   protected abstract isAnswer(message: Message): message is VoteReply;
   protected abstract won(): void;
 
-  #ask(): void {
-    this.#askAgainMs = this.core.nowMs + this.core.settings.heartbeatMs;
+  #requestVotes(): void {
+    this.#retryAtMs = this.core.nowMs + this.core.settings.heartbeatMs;
     for (const voter of this.core.configurations.newest.voters) {
       if (!this.#votes.has(voter)) this.core.send(this.request(voter));
     }
   }
 
-  #judge(): void {
-    const standing = tally(this.core.configurations.newest.voters, this.#votes);
-    if (standing === 'won') this.won();
-    else if (standing === 'lost') this.core.turnInto.follow(this.core.term, NOBODY);
+  #countVotes(): void {
+    const result = tally(this.core.configurations.newest.voters, this.#votes);
+    if (result === 'won') this.won();
+    else if (result === 'lost') this.core.turnInto.follow(this.core.term, NOBODY);
   }
 
   step(message: Message): void {
     if (this.isAnswer(message)) {
       if (!this.#votes.has(message.from)) this.#votes.set(message.from, message.isGranted);
-      return this.#judge();
+      return this.#countVotes();
     }
     if (message.type !== 'append' && message.type !== 'heartbeat' && message.type !== 'snapshot') return;
     // Only a leader sends these messages, so another node has won the election for this term.
@@ -58,12 +58,12 @@ abstract class Campaign implements Role {
   }
 
   get dueMs(): number {
-    return Math.min(this.core.clock.dueMs, this.#askAgainMs);
+    return Math.min(this.core.clock.dueMs, this.#retryAtMs);
   }
 
   tick(): void {
     if (this.core.clock.isDue) this.core.turnInto.preCampaign();
-    else if (this.core.nowMs >= this.#askAgainMs) this.#ask();
+    else if (this.core.nowMs >= this.#retryAtMs) this.#requestVotes();
   }
 
   woke(): void {}

@@ -73,7 +73,7 @@ function readIds(reader: ByteReader): NodeId[] {
   return ids;
 }
 
-interface Known {
+interface HistoryEntry {
   readonly index: number;
   readonly configuration: Configuration;
 }
@@ -83,25 +83,25 @@ interface Known {
  * configuration is the one in effect.
  */
 export class ConfigurationHistory {
-  #known: Known[]; // Sorted by log index and never empty.
+  #history: HistoryEntry[]; // Sorted by log index and never empty.
 
   constructor(index: number, configuration: Configuration) {
-    this.#known = [{ index, configuration }];
+    this.#history = [{ index, configuration }];
   }
 
   /** The configuration in effect, which may not be committed yet. */
   get newest(): Configuration {
-    return (this.#known.at(-1) as Known).configuration;
+    return (this.#history.at(-1) as HistoryEntry).configuration;
   }
 
   get newestIndex(): number {
-    return (this.#known.at(-1) as Known).index;
+    return (this.#history.at(-1) as HistoryEntry).index;
   }
 
   /** Returns the configuration that was in effect at log index `index`. */
   at(index: number): Configuration {
-    const found = this.#known.findLast((known) => known.index <= index) ?? this.#known[0];
-    return (found as Known).configuration;
+    const found = this.#history.findLast((known) => known.index <= index) ?? this.#history[0];
+    return (found as HistoryEntry).configuration;
   }
 
   /** Records the configuration in a newly appended log entry. Ignores entries of other kinds. */
@@ -110,21 +110,21 @@ export class ConfigurationHistory {
     const configuration = decodeConfiguration(entry.data);
     assert(configuration !== null, 'malformed configuration entry in the Raft log');
     assert(entry.index > this.newestIndex, 'configurations must be appended in order');
-    this.#known.push({ index: entry.index, configuration });
+    this.#history.push({ index: entry.index, configuration });
   }
 
   /** Discards the configurations at log index `firstGone` and later, after the log was truncated there. */
   cut(firstGone: number): void {
-    this.#known = this.#known.filter((known, place) => place === 0 || known.index < firstGone);
+    this.#history = this.#history.filter((known, position) => position === 0 || known.index < firstGone);
   }
 
   /** Discards the configurations that were superseded at or before `index`, after the log was compacted. */
   compact(index: number): void {
-    const from = this.#known.findLastIndex((known) => known.index <= index);
-    if (from > 0) this.#known = this.#known.slice(from);
+    const from = this.#history.findLastIndex((known) => known.index <= index);
+    if (from > 0) this.#history = this.#history.slice(from);
   }
 
   reset(index: number, configuration: Configuration): void {
-    this.#known = [{ index, configuration }];
+    this.#history = [{ index, configuration }];
   }
 }

@@ -32,7 +32,7 @@ export class DurableLog implements RaftStorage {
   #segment: number;
   #records: number;
   #bytes: number;
-  #bytesAtFirst: number;
+  #initialBytes: number;
   #hardState: HardState;
   #reference: SnapshotReference;
   /** The entries after the snapshot. The objects are shared with the in-memory log. */
@@ -49,7 +49,7 @@ export class DurableLog implements RaftStorage {
     this.#segment = recovered.segment;
     this.#records = recovered.records;
     this.#bytes = recovered.segmentBytes;
-    this.#bytesAtFirst = recovered.segmentBytes;
+    this.#initialBytes = recovered.segmentBytes;
     this.#hardState = recovered.state.hardState;
     this.#reference = recovered.reference;
     this.#entries = [...recovered.state.entries];
@@ -106,7 +106,7 @@ export class DurableLog implements RaftStorage {
     if (snapshot !== null) return this.#nextSegment(this.#takeSnapshot(snapshot, isInstalled, entries), snapshot);
     const record = encodeRecord(this.#records + 1, { ...noItems, hardState, truncateFrom, entries });
     const isLong = this.#bytes + record.length > this.#segmentBytesMax;
-    if (isLong && this.#bytes > 2 * this.#bytesAtFirst) return this.#nextSegment(this.#reference, null);
+    if (isLong && this.#bytes > 2 * this.#initialBytes) return this.#nextSegment(this.#reference, null);
     this.#records += 1;
     this.#bytes += record.length;
     return [{ kind: 'append', name: segmentName(this.#segment), bytes: record }];
@@ -116,10 +116,10 @@ export class DurableLog implements RaftStorage {
   #takeEntries(entries: readonly Entry[]): number {
     const [first] = entries;
     if (first === undefined) return 0;
-    const place = first.index - this.#reference.index - 1;
-    assert(place >= 0 && place <= this.#entries.length, 'new entries must not leave a gap in the on-disk Raft log');
-    const isCut = place < this.#entries.length;
-    this.#entries.length = place;
+    const offset = first.index - this.#reference.index - 1;
+    assert(offset >= 0 && offset <= this.#entries.length, 'new entries must not leave a gap in the on-disk Raft log');
+    const isCut = offset < this.#entries.length;
+    this.#entries.length = offset;
     pushAll(this.#entries, entries);
     return isCut ? first.index : 0;
   }
@@ -130,22 +130,22 @@ export class DurableLog implements RaftStorage {
   }
 
   #nextSegment(reference: SnapshotReference, snapshot: Snapshot | null): DiskStep[] {
-    const former = this.#segment;
-    const formerSnapshot = this.#reference.file;
+    const previous = this.#segment;
+    const previousSnapshot = this.#reference.file;
     const steps: DiskStep[] = [];
     const isSnapshotNew = snapshot !== null && reference.file > 0;
     if (isSnapshotNew) steps.push({ kind: 'create', name: snapshotName(reference.file), bytes: snapshot.data });
-    const segment = former + 1;
+    const segment = previous + 1;
     const bytes = encodeFirst(this.#identity, segment, this.#hardState, reference, this.#entries);
     steps.push({ kind: 'create', name: segmentName(segment), bytes });
     const moved = encodeRecord(this.#records + 1, { ...noItems, movedTo: segment });
-    steps.push({ kind: 'append', name: segmentName(former), bytes: moved });
-    steps.push({ kind: 'remove', name: segmentName(former) });
-    if (snapshot !== null && formerSnapshot > 0) steps.push({ kind: 'remove', name: snapshotName(formerSnapshot) });
+    steps.push({ kind: 'append', name: segmentName(previous), bytes: moved });
+    steps.push({ kind: 'remove', name: segmentName(previous) });
+    if (snapshot !== null && previousSnapshot > 0) steps.push({ kind: 'remove', name: snapshotName(previousSnapshot) });
     this.#segment = segment;
     this.#records = 1;
     this.#bytes = bytes.length;
-    this.#bytesAtFirst = bytes.length;
+    this.#initialBytes = bytes.length;
     this.#reference = reference;
     return steps;
   }

@@ -27,8 +27,8 @@ export function seniorityRank(
 ): number {
   const listed = seniority.filter((id) => voters.includes(id));
   const ordered = [...listed, ...voters.filter((id) => !listed.includes(id))].filter((id) => id !== leader);
-  const place = ordered.indexOf(self);
-  return place < 0 ? ordered.length : place;
+  const position = ordered.indexOf(self);
+  return position < 0 ? ordered.length : position;
 }
 
 /** Returns a randomized election timeout: electionMs + seniorityMs × rank + a jitter of 0 to jitterMs. */
@@ -39,7 +39,7 @@ export function electionTimeoutMs(settings: RaftSettings, rank: number, dice: Di
 
 export class ElectionClock {
   readonly #settings: RaftSettings;
-  readonly #dice: Dice;
+  readonly #random: Dice;
   /** The current time, which never decreases. */
   nowMs: number;
   /** The time of the last message from a leader, or -Infinity if there has been none. */
@@ -49,7 +49,7 @@ export class ElectionClock {
 
   constructor(settings: RaftSettings, dice: Dice, nowMs: number) {
     this.#settings = settings;
-    this.#dice = dice;
+    this.#random = dice;
     this.nowMs = nowMs;
     this.heardMs = Number.NEGATIVE_INFINITY;
     this.#countingFromMs = nowMs;
@@ -83,7 +83,7 @@ export class ElectionClock {
 
   /** Picks a new random election timeout without changing the time at which the timer started. */
   draw(rank: number): void {
-    this.#timeoutMs = electionTimeoutMs(this.#settings, rank, this.#dice);
+    this.#timeoutMs = electionTimeoutMs(this.#settings, rank, this.#random);
   }
 
   get dueMs(): number {

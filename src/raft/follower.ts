@@ -47,7 +47,7 @@ export class Follower implements Role {
     }
   }
 
-  #heard(message: Append | Heartbeat | InstallSnapshot): void {
+  #onLeaderMessage(message: Append | Heartbeat | InstallSnapshot): void {
     const core = this.#core;
     core.clock.heard();
     if (core.leader === message.from) return;
@@ -56,7 +56,7 @@ export class Follower implements Role {
   }
 
   #onAppend(message: Append): void {
-    this.#heard(message);
+    this.#onLeaderMessage(message);
     const { previousIndex, previousTerm, entries, commit } = message;
     const { log } = this.#core;
     if (previousIndex < log.committed) return this.#accept(log.committed); // A late or duplicate append.
@@ -83,7 +83,7 @@ export class Follower implements Role {
   }
 
   #onHeartbeat(message: Heartbeat): void {
-    this.#heard(message);
+    this.#onLeaderMessage(message);
     const { commit, round } = message;
     const { id, leader, term, log } = this.#core;
     // The leader never sends a commit index beyond what this node has acknowledged. The log can only be shorter than
@@ -93,7 +93,7 @@ export class Follower implements Role {
   }
 
   #onSnapshot(message: InstallSnapshot): void {
-    this.#heard(message);
+    this.#onLeaderMessage(message);
     const { snapshot } = message;
     const { log } = this.#core;
     // If the log already contains the snapshot's last entry, the snapshot does not need to be loaded (Raft §7).

@@ -25,13 +25,13 @@ export interface Identity {
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
-const MARK: Uint8Array = encoder.encode('KVIDEN');
+const MAGIC: Uint8Array = encoder.encode('KVIDEN');
 const FORMAT_AT = 6;
 
 export function encodeIdentity({ node, cluster, promise }: Identity): Uint8Array {
   const name = encoder.encode(cluster);
   const writer = new ByteWriter();
-  writer.bytes(MARK);
+  writer.bytes(MAGIC);
   writer.u16(DISK_FORMAT);
   writer.u48(node);
   writer.u8(name.length);
@@ -53,7 +53,7 @@ export function identityStep(identity: Identity): DiskStep {
  */
 export function readIdentity(disk: Disk): Identity | null {
   const names = disk.list();
-  const foreign = names.filter((name) => !isOurs(name));
+  const foreign = names.filter((name) => !isKeyvalFile(name));
   const bytes = disk.read(IDENTITY_FILE);
   if (bytes !== null) {
     const identity = decodeIdentity(disk.path, bytes);
@@ -68,14 +68,14 @@ export function readIdentity(disk: Disk): Identity | null {
 }
 
 function decodeIdentity(path: string, bytes: Uint8Array): Identity {
-  const mark = bytes.subarray(0, MARK.length);
-  if (bytes.length < FORMAT_AT + 2 || mark.some((byte, at) => byte !== MARK[at])) {
+  const magic = bytes.subarray(0, MAGIC.length);
+  if (bytes.length < FORMAT_AT + 2 || magic.some((byte, at) => byte !== MAGIC[at])) {
     throw damaged(path, IDENTITY_FILE, 0, 'the file header is invalid');
   }
   const reader = new ByteReader(bytes, FORMAT_AT, bytes.length - 4);
   const format = reader.u16();
-  const isWhole = crc32(bytes, 0, bytes.length - 4) === new ByteReader(bytes, bytes.length - 4).u32();
-  if (!isWhole) throw damaged(path, IDENTITY_FILE, 0, 'its checksum is wrong');
+  const isIntact = crc32(bytes, 0, bytes.length - 4) === new ByteReader(bytes, bytes.length - 4).u32();
+  if (!isIntact) throw damaged(path, IDENTITY_FILE, 0, 'its checksum is wrong');
   if (format !== DISK_FORMAT) throw newerFormat(path, IDENTITY_FILE, format, DISK_FORMAT);
   const node = reader.u48();
   const cluster = decoder.decode(reader.bytes(reader.u8()));
@@ -88,6 +88,6 @@ function decodeIdentity(path: string, bytes: Uint8Array): Identity {
  * Returns true if keyval creates files with this name in a state directory. The suffix `.part` marks a file that was
  * still being written when the process exited.
  */
-function isOurs(name: string): boolean {
+function isKeyvalFile(name: string): boolean {
   return /^(?:identity|lock.*|progress|rescued-.*|(?:log|snapshot)-\d{8})(?:\.part)?$/.test(name);
 }

@@ -34,13 +34,13 @@ export class Leader implements Role {
   constructor(core: Core) {
     this.#core = core;
     this.#heartbeatDueMs = core.nowMs;
-    for (let index = core.log.committed + 1; index <= core.log.lastIndex; index += 1) this.#count(index);
+    for (let index = core.log.committed + 1; index <= core.log.lastIndex; index += 1) this.#addUncommittedBytes(index);
   }
 
   /** Starts the term by appending a no-op entry. Committing it also commits the entries of earlier terms (Raft §8). */
   begin(): void {
     this.#append(EntryKind.nothing, new Uint8Array(0));
-    this.#followConfiguration();
+    this.#syncProgressTrackers();
   }
 
   get progress(): ReadonlyMap<NodeId, Progress> {
@@ -100,7 +100,7 @@ export class Leader implements Role {
     if (next === null) return 'no-change';
     if (change.kind === 'add-voter' && !this.#hasCaughtUp(change.id)) return 'not-caught-up';
     this.#append(EntryKind.configuration, encodeConfiguration(next));
-    this.#followConfiguration();
+    this.#syncProgressTrackers();
     return null;
   }
 
@@ -115,16 +115,16 @@ export class Leader implements Role {
   #append(kind: EntryKind, data: Uint8Array): void {
     const { log, term } = this.#core;
     this.#core.append({ index: log.lastIndex + 1, term, kind, data });
-    this.#count(log.lastIndex);
+    this.#addUncommittedBytes(log.lastIndex);
   }
 
-  #count(index: number): void {
+  #addUncommittedBytes(index: number): void {
     const [entry] = this.#core.log.from(index, 0);
     if (entry !== undefined) this.#uncommittedBytes += bytesOf(entry);
   }
 
   /** Adds and removes progress trackers so that they match the newest membership configuration in the log. */
-  #followConfiguration(): void {
+  #syncProgressTrackers(): void {
     const { id, configurations, log, settings, nowMs } = this.#core;
     const { voters, learners } = configurations.newest;
     const members = [...voters, ...learners].filter((member) => member !== id);
@@ -157,7 +157,7 @@ export class Leader implements Role {
     }
   }
 
-  #heard(from: NodeId): Progress | null {
+  #recordReply(from: NodeId): Progress | null {
     const progress = this.#progress.get(from) ?? null;
     if (progress !== null) progress.heardMs = this.#core.nowMs;
     return progress;
@@ -165,11 +165,11 @@ export class Leader implements Role {
 
   #onAppendReply({ from, isRejected, index, hintIndex, hintTerm }: AppendReply): void {
     const { log } = this.#core;
-    const progress = this.#heard(from);
+    const progress = this.#recordReply(from);
     if (progress === null) return;
     if (isRejected) {
-      const place = log.lastNotAbove(hintIndex, hintTerm);
-      if (progress.rejected(index, place.index)) replicate(this.#core, progress);
+      const position = log.lastNotAbove(hintIndex, hintTerm);
+      if (progress.rejected(index, position.index)) replicate(this.#core, progress);
       return;
     }
     assert(index <= log.lastIndex, 'a follower acknowledged an entry that the leader does not have');
@@ -179,7 +179,7 @@ export class Leader implements Role {
   }
 
   #onHeartbeatReply({ from, round }: HeartbeatReply): void {
-    const progress = this.#heard(from);
+    const progress = this.#recordReply(from);
     if (progress === null) return;
     progress.answeredRound(round);
     const isLost = this.#core.nowMs - progress.snapshotSentMs >= snapshotRetryMs(this.#core.settings);
@@ -202,14 +202,14 @@ export class Leader implements Role {
     if (held <= before || log.termAt(held) !== term) return;
     for (const entry of log.from(before + 1, Number.POSITIVE_INFINITY, held)) this.#uncommittedBytes -= bytesOf(entry);
     log.commitTo(held);
-    if (!this.#core.mayCampaign) this.#leaveRemoved();
+    if (!this.#core.mayCampaign) this.#stepDownAfterRemoval();
   }
 
   /**
    * Steps down after this node's removal from the cluster has been committed (Raft thesis 4.2.2), and asks the most
    * up-to-date voter to start an election.
    */
-  #leaveRemoved(): void {
+  #stepDownAfterRemoval(): void {
     const { id, term, configurations } = this.#core;
     const voters = [...this.#progress.values()].filter(({ id }) => configurations.newest.voters.includes(id));
     const best = voters.reduce<Progress | null>((a, b) => (a === null || b.match > a.match ? b : a), null);
@@ -253,11 +253,11 @@ export class Leader implements Role {
     const { nowMs, settings, term, turnInto } = this.#core;
     if (this.#transfer?.isOver(nowMs)) this.#transfer = null;
     if (nowMs < this.#heartbeatDueMs) return;
-    if (nowMs - this.#majorityHeardMs() >= settings.electionMs) return turnInto.follow(term, NOBODY);
+    if (nowMs - this.#lastQuorumContactMs() >= settings.electionMs) return turnInto.follow(term, NOBODY);
     this.#heartbeat();
   }
 
-  #majorityHeardMs(): number {
+  #lastQuorumContactMs(): number {
     const { id, nowMs, configurations } = this.#core;
     return reachedByMajority(configurations.newest.voters, (voter) =>
       voter === id ? nowMs : (this.#progress.get(voter)?.heardMs ?? Number.NEGATIVE_INFINITY),

@@ -54,20 +54,20 @@ export interface Snapshot {
   readonly data: Uint8Array;
 }
 
-interface Between {
+interface Envelope {
   readonly from: NodeId;
   readonly to: NodeId;
   /** The sender's term. In a `pre-vote` and a granted `pre-vote-reply`, the term that the election would start. */
   readonly term: number;
 }
 
-export interface PreVoteRequest extends Between {
+export interface PreVoteRequest extends Envelope {
   readonly type: 'pre-vote';
   readonly lastIndex: number;
   readonly lastTerm: number;
 }
 
-export interface VoteRequest extends Between {
+export interface VoteRequest extends Envelope {
   readonly type: 'vote';
   readonly lastIndex: number;
   readonly lastTerm: number;
@@ -77,12 +77,12 @@ export interface VoteRequest extends Between {
   readonly isTransfer: boolean;
 }
 
-export interface VoteReply extends Between {
+export interface VoteReply extends Envelope {
   readonly type: 'pre-vote-reply' | 'vote-reply';
   readonly isGranted: boolean;
 }
 
-export interface Append extends Between {
+export interface Append extends Envelope {
   readonly type: 'append';
   readonly previousIndex: number;
   readonly previousTerm: number;
@@ -90,7 +90,7 @@ export interface Append extends Between {
   readonly commit: number;
 }
 
-export interface AppendReply extends Between {
+export interface AppendReply extends Envelope {
   readonly type: 'append-reply';
   readonly isRejected: boolean;
   /**
@@ -106,36 +106,36 @@ export interface AppendReply extends Between {
   readonly hintTerm: number;
 }
 
-export interface Heartbeat extends Between {
+export interface Heartbeat extends Envelope {
   readonly type: 'heartbeat';
   readonly commit: number;
   /** The heartbeat's sequence number. A reply confirms that the sender was still leader when it sent this round. */
   readonly round: number;
 }
 
-export interface HeartbeatReply extends Between {
+export interface HeartbeatReply extends Envelope {
   readonly type: 'heartbeat-reply';
   readonly round: number;
 }
 
-export interface InstallSnapshot extends Between {
+export interface InstallSnapshot extends Envelope {
   readonly type: 'snapshot';
   readonly snapshot: Snapshot;
 }
 
 /** Asks a follower to start an election immediately, as part of a leadership transfer (Raft thesis 3.10). */
-export interface TimeOutNow extends Between {
+export interface TimeOutNow extends Envelope {
   readonly type: 'time-out-now';
 }
 
 /** Reserved for ReadIndex reads (Raft thesis 6.4). No node sends this message; a receiver uses only its term. */
-export interface ReadRequest extends Between {
+export interface ReadRequest extends Envelope {
   readonly type: 'read-request';
   readonly id: number;
 }
 
 /** The reserved reply to a `ReadRequest`. No node sends this message; a receiver uses only its term. */
-export interface ReadReply extends Between {
+export interface ReadReply extends Envelope {
   readonly type: 'read-reply';
   readonly id: number;
   readonly index: number;

@@ -104,12 +104,12 @@ export class RaftLog {
     const first = (entries[fresh] as Entry).index;
     assert(first > this.#committed, 'a committed entry must never be replaced');
     assert(first <= this.lastIndex + 1, 'new entries must not leave a gap in the Raft log');
-    if (first <= this.lastIndex) this.#cut(first);
+    if (first <= this.lastIndex) this.#truncate(first);
     for (const entry of entries.slice(fresh)) this.#push(entry);
     return first;
   }
 
-  #cut(first: number): void {
+  #truncate(first: number): void {
     for (const entry of this.#entries.splice(first - this.#base.index - 1)) this.#bytes -= bytesOf(entry);
     this.#stable = Math.min(this.#stable, first - 1);
   }
@@ -154,8 +154,8 @@ export class RaftLog {
   }
 
   /** Marks the log as persisted up to the given position, unless that entry has been replaced in the meantime. */
-  stableTo(place: Place): void {
-    if (this.has(place) && place.index > this.#stable) this.#stable = place.index;
+  stableTo(position: Place): void {
+    if (this.has(position) && position.index > this.#stable) this.#stable = position.index;
   }
 
   commitTo(index: number): boolean {

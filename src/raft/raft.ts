@@ -65,7 +65,7 @@ export class Raft {
   #role: Role;
   /** The hard state as of the last `Ready`. */
   #saved: HardState;
-  #out: Ready | null = null;
+  #outstanding: Ready | null = null;
 
   constructor({ id, restored, dice, nowMs, settings = defaultRaftSettings }: RaftOptions) {
     checkSettings(settings);
@@ -109,8 +109,8 @@ export class Raft {
   #onLowerTerm({ type, from }: Message): void {
     if (type !== 'append' && type !== 'heartbeat' && type !== 'snapshot') return;
     const { id, term } = this.#core;
-    const nowhere = { isRejected: true, index: 0, hintIndex: 0, hintTerm: 0 };
-    this.#core.send({ type: 'append-reply', from: id, to: from, term, ...nowhere });
+    const rejection = { isRejected: true, index: 0, hintIndex: 0, hintTerm: 0 };
+    this.#core.send({ type: 'append-reply', from: id, to: from, term, ...rejection });
   }
 
   /** Updates the current time and runs any timeouts that are due. It is safe to call at any time. */
@@ -124,14 +124,14 @@ export class Raft {
   }
 
   propose(data: Uint8Array, nowMs: number): Proposed {
-    return this.#proposed(nowMs, (leader) => leader.propose(data));
+    return this.#proposeWith(nowMs, (leader) => leader.propose(data));
   }
 
   proposeChange(change: Change, nowMs: number): Proposed {
-    return this.#proposed(nowMs, (leader) => leader.proposeChange(change));
+    return this.#proposeWith(nowMs, (leader) => leader.proposeChange(change));
   }
 
-  #proposed(nowMs: number, run: (leader: Leader) => ProposeRefusal | null): Proposed {
+  #proposeWith(nowMs: number, run: (leader: Leader) => ProposeRefusal | null): Proposed {
     this.#observe(nowMs);
     if (!(this.#role instanceof Leader)) return { refused: 'not-leader' };
     const refused = run(this.#role);
@@ -212,7 +212,7 @@ export class Raft {
    * batch.
    */
   ready(): Ready | null {
-    if (this.#out !== null) return null;
+    if (this.#outstanding !== null) return null;
     this.#role.flush();
     const core = this.#core;
     const { log, hardState } = core;
@@ -221,9 +221,9 @@ export class Raft {
     const snapshot = core.isSnapshotNew ? core.snapshot : null;
     const isWritten = isChanged || entries.length > 0 || snapshot !== null;
     const committed = log.toApply(core.settings.applyBytesMax);
-    const isNothing = core.outbox.length === 0 && committed.length === 0;
-    if (!isWritten && isNothing) return null;
-    this.#out = {
+    const isIdle = core.outbox.length === 0 && committed.length === 0;
+    if (!isWritten && isIdle) return null;
+    this.#outstanding = {
       hardState: isWritten ? hardState : null,
       snapshot,
       isInstalled: core.isSnapshotInstalled,
@@ -235,14 +235,14 @@ export class Raft {
     core.isSnapshotNew = false;
     core.isSnapshotInstalled = false;
     core.outbox = [];
-    return this.#out;
+    return this.#outstanding;
   }
 
   /** Reports that the caller has persisted, sent and applied the last `Ready` batch. */
   advance(): void {
-    const ready = this.#out;
+    const ready = this.#outstanding;
     assert(ready !== null, 'advance() was called without an outstanding Ready');
-    this.#out = null;
+    this.#outstanding = null;
     const { log } = this.#core;
     const written = ready.entries.at(-1);
     if (written !== undefined) log.stableTo(written);
@@ -276,7 +276,7 @@ export class Raft {
     const core = this.#core;
     const { log, settings, configurations } = core;
     const index = log.applied;
-    if (this.#out !== null || data.length > settings.snapshotBytesMax) return false;
+    if (this.#outstanding !== null || data.length > settings.snapshotBytesMax) return false;
     if (index <= core.snapshot.index) return true;
     core.snapshot = { index, term: log.termAt(index), configuration: configurations.at(index), data };
     core.isSnapshotNew = true;

@@ -55,9 +55,9 @@ export function recover(disk: Disk, identity: Identity): Recovered {
     throw damaged(disk.path, newest, damagedAt, 'the record is invalid, and an interrupted write cannot explain it');
   // A segment file is created atomically with its first record, so an empty segment is corrupt.
   if (records.length === 0) throw damaged(disk.path, newest, start, 'the first record is missing');
-  const folded = fold(disk.path, newest, records);
-  const data = readSnapshot(disk, folded.reference);
-  const { reference, hardState, entries } = folded;
+  const replayed = replayRecords(disk.path, newest, records);
+  const data = readSnapshot(disk, replayed.reference);
+  const { reference, hardState, entries } = replayed;
   disk.sync(reference.file === 0 ? [newest] : [newest, snapshotName(reference.file)]);
   const { index, term, configuration } = reference;
   const repairs: DiskStep[] = tail === 'torn' ? [{ kind: 'cut', name: newest, length: end }] : [];
@@ -89,23 +89,24 @@ function checkHeader(path: string, name: string, segment: number, bytes: Uint8Ar
   return end;
 }
 
-interface Folded {
+interface ReplayedState {
   readonly hardState: HardState;
   readonly reference: SnapshotReference;
   readonly entries: readonly Entry[];
 }
 
 /** Replays the records of a segment in order and returns the resulting Raft state. */
-function fold(path: string, name: string, records: readonly Items[]): Folded {
+function replayRecords(path: string, name: string, records: readonly Items[]): ReplayedState {
   const [first] = records;
   let hardState = first?.hardState ?? null;
   const reference = first?.snapshot ?? null;
   if (hardState === null || reference === null)
     throw damaged(path, name, 0, 'the first record lacks the term, vote or snapshot');
   const entries: Entry[] = [];
-  for (const [place, record] of records.entries()) {
-    const isSound = takeIn(record, place === 0, reference, entries);
-    if (!isSound) throw damaged(path, name, 0, `record ${place + 1} is inconsistent with the preceding records`);
+  for (const [position, record] of records.entries()) {
+    const isConsistent = applyRecord(record, position === 0, reference, entries);
+    if (!isConsistent)
+      throw damaged(path, name, 0, `record ${position + 1} is inconsistent with the preceding records`);
     if (record.movedTo > 0)
       throw missing(path, segmentName(record.movedTo), `${name} refers to it as the next log segment`);
     hardState = record.hardState ?? hardState;
@@ -116,7 +117,7 @@ function fold(path: string, name: string, records: readonly Items[]): Folded {
   return { hardState, reference, entries };
 }
 
-function takeIn(record: Items, isFirst: boolean, reference: SnapshotReference, entries: Entry[]): boolean {
+function applyRecord(record: Items, isFirst: boolean, reference: SnapshotReference, entries: Entry[]): boolean {
   if (!isFirst && record.snapshot !== null) return false;
   const lastIndex = (): number => reference.index + entries.length;
   if (record.truncateFrom > 0) {

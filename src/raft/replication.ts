@@ -14,8 +14,8 @@ import { UNKNOWN_TERM } from './raft-log.ts';
  */
 export function replicate(core: Core, progress: Progress): void {
   const { log } = core;
-  const isTold = (): boolean => progress.commitTold >= log.committed;
-  while (!progress.isPaused && (progress.next <= log.lastIndex || !isTold() || progress.state === 'probe')) {
+  const hasCommitIndex = (): boolean => progress.commitTold >= log.committed;
+  while (!progress.isPaused && (progress.next <= log.lastIndex || !hasCommitIndex() || progress.state === 'probe')) {
     sendNext(core, progress);
   }
 }

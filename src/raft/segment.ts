@@ -24,8 +24,8 @@ export const DISK_FORMAT = 1;
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
 
-const FILE_MARK: Uint8Array = encoder.encode('KVRAFT');
-const RECORD_MARK = 0x4b565252;
+const FILE_MAGIC: Uint8Array = encoder.encode('KVRAFT');
+const RECORD_MAGIC = 0x4b565252;
 const RECORD_SEQUENCE_AT = 4;
 const RECORD_LENGTH_AT = 10;
 const RECORD_HEADER_CHECKSUM_AT = 14;
@@ -48,7 +48,7 @@ export interface SegmentHeader {
 export function encodeSegmentHeader({ format, segment, cluster, node }: SegmentHeader): Uint8Array {
   const name = encoder.encode(cluster);
   const writer = new ByteWriter();
-  writer.bytes(FILE_MARK);
+  writer.bytes(FILE_MAGIC);
   writer.u16(format);
   writer.u32(segment);
   writer.u16(1 + name.length + 6);
@@ -65,15 +65,15 @@ export function encodeSegmentHeader({ format, segment, cluster, node }: SegmentH
  */
 export function decodeSegmentHeader(bytes: Uint8Array): { header: SegmentHeader; end: number } | null {
   const reader = new ByteReader(bytes);
-  const mark = reader.bytes(FILE_MARK.length);
+  const magic = reader.bytes(FILE_MAGIC.length);
   const format = reader.u16();
   const segment = reader.u32();
   const rest = reader.u16();
   const cluster = decoder.decode(reader.bytes(reader.u8()));
   const node = reader.u48();
   const checksum = reader.u32();
-  const end = FILE_MARK.length + 8 + rest + 4;
-  if (reader.isShort || mark.some((byte, at) => byte !== FILE_MARK[at])) return null;
+  const end = FILE_MAGIC.length + 8 + rest + 4;
+  if (reader.isShort || magic.some((byte, at) => byte !== FILE_MAGIC[at])) return null;
   // A newer format may have a longer header. Skip the length check for it, so that the caller reports an unsupported
   // version instead of corruption.
   if (format === DISK_FORMAT && bytes.length - reader.left !== end) return null;
@@ -88,7 +88,7 @@ export function decodeSegmentHeader(bytes: Uint8Array): { header: SegmentHeader;
 
 export function encodeRecord(sequence: number, items: Items): Uint8Array {
   const writer = new ByteWriter();
-  writer.u32(RECORD_MARK);
+  writer.u32(RECORD_MAGIC);
   writer.u48(sequence);
   for (let field = 0; field < 3; field += 1) writer.u32(0);
   writeItems(writer, items);
@@ -114,7 +114,7 @@ export function scanRecords(bytes: Uint8Array, start: number): ScannedSegment {
   const records: Items[] = [];
   let at = start;
   while (at < bytes.length) {
-    const length = wholeRecordAt(bytes, at, records.length + 1);
+    const length = intactRecordLength(bytes, at, records.length + 1);
     const bodyAt = at + RECORD_HEADER_BYTES;
     const items = length < 0 ? null : readItems(new ByteReader(bytes, bodyAt, bodyAt + length - 1));
     if (items === null) {
@@ -128,7 +128,7 @@ export function scanRecords(bytes: Uint8Array, start: number): ScannedSegment {
 }
 
 /** Returns the body length of the record at offset `at`, or -1 if the record is incomplete or invalid. */
-function wholeRecordAt(bytes: Uint8Array, at: number, sequence: number): number {
+function intactRecordLength(bytes: Uint8Array, at: number, sequence: number): number {
   if (!isHeaderAt(bytes, at) || sequenceAt(bytes, at) !== sequence) return -1;
   const length = readU32(bytes, at + RECORD_LENGTH_AT);
   const bodyAt = at + RECORD_HEADER_BYTES;
@@ -137,7 +137,7 @@ function wholeRecordAt(bytes: Uint8Array, at: number, sequence: number): number 
 }
 
 function isHeaderAt(bytes: Uint8Array, at: number): boolean {
-  if (at + RECORD_HEADER_BYTES > bytes.length || readU32(bytes, at) !== RECORD_MARK) return false;
+  if (at + RECORD_HEADER_BYTES > bytes.length || readU32(bytes, at) !== RECORD_MAGIC) return false;
   return readU32(bytes, at + RECORD_HEADER_CHECKSUM_AT) === crc32(bytes, at, at + RECORD_HEADER_CHECKSUM_AT);
 }
 
@@ -150,16 +150,16 @@ function couldBeTorn(bytes: Uint8Array, at: number, sequence: number): boolean {
     // If a later record exists, this record had been synced and cannot have been torn by a crash.
     if (isHeaderAt(bytes, later) && sequenceAt(bytes, later) > sequence) return false;
   }
-  const isHeaderWhole = isHeaderAt(bytes, at) && sequenceAt(bytes, at) === sequence;
+  const isHeaderIntact = isHeaderAt(bytes, at) && sequenceAt(bytes, at) === sequence;
   const isShort = bytes.length < at + RECORD_HEADER_BYTES;
-  if (isHeaderWhole && at + RECORD_HEADER_BYTES + readU32(bytes, at + RECORD_LENGTH_AT) > bytes.length) return true;
+  if (isHeaderIntact && at + RECORD_HEADER_BYTES + readU32(bytes, at + RECORD_LENGTH_AT) > bytes.length) return true;
   return isShort ? isPartOfHeader(bytes, at, sequence) || hasEmptySector(bytes, at) : hasEmptySector(bytes, at);
 }
 
 /** Returns true if the bytes from offset `at` match the start of the header expected for record `sequence`. */
 function isPartOfHeader(bytes: Uint8Array, at: number, sequence: number): boolean {
   const begin = new ByteWriter();
-  begin.u32(RECORD_MARK);
+  begin.u32(RECORD_MAGIC);
   begin.u48(sequence);
   const expected = begin.finish();
   const known = Math.min(bytes.length - at, expected.length);

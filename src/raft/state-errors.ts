@@ -9,17 +9,17 @@ import { type Code, KeyvalError } from '../errors.ts';
 const UNUSABLE: Code = 'KV_STATE';
 
 /** The recovery advice added to each error. Rejoining is safe because the other nodes still have the lost data. */
-const REPLACE =
+const RECOVERY_ADVICE =
   'This node may have lost a Raft vote or an acknowledged log entry, so it must not vote or lead. Remove it from the cluster, ' +
   'move the directory away and rejoin as a new node, or restore the directory from a copy made while the node was stopped.';
 
 /** Returns the error for a corrupt file. `offset` is the byte position of the corruption. */
-export function damaged(path: string, file: string, offset: number, why: string): KeyvalError {
-  return new KeyvalError(UNUSABLE, `${path}/${file} is damaged at offset ${offset}: ${why}. ${REPLACE}`);
+export function damaged(path: string, file: string, offset: number, reason: string): KeyvalError {
+  return new KeyvalError(UNUSABLE, `${path}/${file} is damaged at offset ${offset}: ${reason}. ${RECOVERY_ADVICE}`);
 }
 
-export function missing(path: string, file: string, why: string): KeyvalError {
-  return new KeyvalError(UNUSABLE, `${path}/${file} is missing: ${why}. ${REPLACE}`);
+export function missing(path: string, file: string, reason: string): KeyvalError {
+  return new KeyvalError(UNUSABLE, `${path}/${file} is missing: ${reason}. ${RECOVERY_ADVICE}`);
 }
 
 export function newerFormat(path: string, file: string, format: number, known: number): KeyvalError {

@@ -8,26 +8,26 @@ import type { NodeId } from './messages.ts';
 
 export class Transfer {
   readonly target: NodeId;
-  readonly #giveUpMs: number;
-  #isTold = false;
+  readonly #deadlineMs: number;
+  #isTargetNotified = false;
 
-  constructor(target: NodeId, giveUpMs: number) {
+  constructor(target: NodeId, deadlineMs: number) {
     this.target = target;
-    this.#giveUpMs = giveUpMs;
+    this.#deadlineMs = deadlineMs;
   }
 
   get dueMs(): number {
-    return this.#giveUpMs;
+    return this.#deadlineMs;
   }
 
   isOver(nowMs: number): boolean {
-    return nowMs >= this.#giveUpMs;
+    return nowMs >= this.#deadlineMs;
   }
 
   /** Returns true the first time the target has the leader's entire log. The caller must then send `time-out-now`. */
   isReady(match: number, lastIndex: number): boolean {
-    if (this.#isTold || match < lastIndex) return false;
-    this.#isTold = true;
+    if (this.#isTargetNotified || match < lastIndex) return false;
+    this.#isTargetNotified = true;
     return true;
   }
 }

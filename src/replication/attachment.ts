@@ -4,7 +4,7 @@
  */
 
 /** The accessors of the table that stores the attachment's fields. */
-interface Facts {
+interface AttachmentFields {
   epoch(slot: number): number;
   operation(slot: number): number;
   session(slot: number): string;
@@ -15,34 +15,34 @@ interface Facts {
 export class Attachment {
   /** The attachment's index in its partition, a small stable integer that other tables use as a key. */
   readonly slot: number;
-  readonly #facts: Facts;
+  readonly #fields: AttachmentFields;
 
-  constructor(facts: Facts, slot: number) {
-    this.#facts = facts;
+  constructor(fields: AttachmentFields, slot: number) {
+    this.#fields = fields;
     this.slot = slot;
   }
 
   /** The epoch of the log entry that attached the session. Together with `operation` it identifies the attachment. */
   get epoch(): number {
-    return this.#facts.epoch(this.slot);
+    return this.#fields.epoch(this.slot);
   }
 
   get operation(): number {
-    return this.#facts.operation(this.slot);
+    return this.#fields.operation(this.slot);
   }
 
   /** The session ID in lower-case hex. */
   get session(): string {
-    return this.#facts.session(this.slot);
+    return this.#fields.session(this.slot);
   }
 
   /** The session's display name, which identifies the client's host and process. */
   get name(): string {
-    return this.#facts.name(this.slot);
+    return this.#fields.name(this.slot);
   }
 
   /** The longest lease that the session has requested when attaching. */
   get leaseMs(): number {
-    return this.#facts.leaseMs(this.slot);
+    return this.#fields.leaseMs(this.slot);
   }
 }

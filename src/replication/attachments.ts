@@ -48,7 +48,7 @@ const COLUMNS = 5;
 const SLOTS_MIN = 4;
 const NONE = -1;
 /** The empty hash table that all partitions without attached sessions share. */
-const NOBODY: Int32Array = new Int32Array(1).fill(NONE);
+const EMPTY_TABLE: Int32Array = new Int32Array(1).fill(NONE);
 /** Maps each byte to the character codes of its two hex digits. */
 const DIGITS: Uint16Array = Uint16Array.from({ length: 256 }, (_, byte) => {
   const digits = byte.toString(16).padStart(2, '0');
@@ -78,13 +78,13 @@ export class Attachments {
   #free: number = NONE;
   #size = 0;
   /** Caches the last result of `find`, because one write looks up the same attachment several times. */
-  #found: number = NONE;
+  #lastFoundSlot: number = NONE;
   /** Caches the last successful check of `beginsWith`, because a connection repeats the same check for each request. */
-  #owned: number = NONE;
-  #owner = '';
+  #lastPrefixSlot: number = NONE;
+  #lastPrefix = '';
   /** The hash tables by attach revision and by session ID. Each bucket holds the first slot of its chain. */
-  #byOperation: Int32Array = NOBODY;
-  #bySession: Int32Array = NOBODY;
+  #byOperation: Int32Array = EMPTY_TABLE;
+  #bySession: Int32Array = EMPTY_TABLE;
   #blockBytes = 0;
 
   constructor(arena: Arena = new Arena()) {
@@ -94,7 +94,7 @@ export class Attachments {
 
   /** The memory used, in bytes. */
   get bytes(): number {
-    const tables = this.#byOperation === NOBODY ? 0 : this.#byOperation.byteLength + this.#bySession.byteLength;
+    const tables = this.#byOperation === EMPTY_TABLE ? 0 : this.#byOperation.byteLength + this.#bySession.byteLength;
     return tables + this.#columns.byteLength + this.#blockBytes + this.outcomes.bytes + this.renewals.bytes;
   }
 
@@ -111,13 +111,13 @@ export class Attachments {
     this.#columns = new Int32Array(0);
     this.outcomes.makeSlots(0);
     this.renewals.forgetAll();
-    this.#byOperation = NOBODY;
-    this.#bySession = NOBODY;
+    this.#byOperation = EMPTY_TABLE;
+    this.#bySession = EMPTY_TABLE;
     this.#slots = 0;
     this.#free = NONE;
     this.#size = 0;
-    this.#found = NONE;
-    this.#owned = NONE;
+    this.#lastFoundSlot = NONE;
+    this.#lastPrefixSlot = NONE;
     this.#blockBytes = 0;
   }
 
@@ -133,16 +133,16 @@ export class Attachments {
 
   /** Returns the slot of the session that was attached by the log entry (epoch, operation), or -1 if there is none. */
   find(epoch: number, operation: number): number {
-    const last = this.#found;
-    if (last !== NONE && this.#isMadeBy(last, epoch, operation)) return last;
+    const last = this.#lastFoundSlot;
+    if (last !== NONE && this.#hasRevision(last, epoch, operation)) return last;
     let slot = this.#byOperation[this.#hashOf(epoch, operation)] as number;
-    while (slot !== NONE && !this.#isMadeBy(slot, epoch, operation))
+    while (slot !== NONE && !this.#hasRevision(slot, epoch, operation))
       slot = this.#columns[slot * COLUMNS + NEXT_BY_OPERATION] as number;
-    this.#found = slot;
+    this.#lastFoundSlot = slot;
     return slot;
   }
 
-  #isMadeBy(slot: number, epoch: number, operation: number): boolean {
+  #hasRevision(slot: number, epoch: number, operation: number): boolean {
     const row = slot * COLUMNS;
     return this.#columns[row + OPERATION] === operation && this.#columns[row + EPOCH] === (epoch | 0);
   }
@@ -215,15 +215,15 @@ export class Attachments {
 
   /** Returns true if the ID of the session in `slot` starts with the hex prefix `digits`. */
   beginsWith(slot: number, digits: string): boolean {
-    if (slot === this.#owned && digits === this.#owner) return true;
+    if (slot === this.#lastPrefixSlot && digits === this.#lastPrefix) return true;
     const bytes = this.#arena.chunk(this.#block(slot));
     const start = this.#arena.offset(this.#block(slot));
     for (let at = 0; at < digits.length; at += 2) {
       const pair = (digits.charCodeAt(at) << 8) | digits.charCodeAt(at + 1);
       if (pair !== DIGITS[bytes[start + (at >> 1)] as number]) return false;
     }
-    this.#owned = slot;
-    this.#owner = digits;
+    this.#lastPrefixSlot = slot;
+    this.#lastPrefix = digits;
     return true;
   }
 
@@ -244,17 +244,17 @@ export class Attachments {
   // ---- attaching and detaching
 
   /** Attaches a session that is not attached yet and returns its slot. */
-  add(facts: AttachmentFacts): number {
+  add(info: AttachmentFacts): number {
     let slot = this.#free;
     if (slot === NONE) slot = this.#slots;
     else this.#free = this.#columns[slot * COLUMNS + NEXT_BY_OPERATION] as number;
-    this.#put(slot, facts);
+    this.#put(slot, info);
     this.outcomes.begin(slot, 0);
     return slot;
   }
 
   #put(slot: number, { epoch, operation, session, leaseMs, name }: AttachmentFacts): void {
-    this.#makeSlot(slot);
+    this.#ensureSlot(slot);
     const block = this.#arena.allocate(NAME + name.length);
     const chunk = this.#arena.chunk(block);
     const at = this.#arena.offset(block);
@@ -272,7 +272,7 @@ export class Attachments {
     else this.#link(slot);
   }
 
-  #makeSlot(slot: number): void {
+  #ensureSlot(slot: number): void {
     if (slot < this.#slots) return;
     if (slot * COLUMNS >= this.#columns.length) {
       const slots = Math.max(SLOTS_MIN, slot + 1, this.#slots + (this.#slots >> 1));
@@ -315,21 +315,21 @@ export class Attachments {
     this.#arena.free(block);
     this.#columns[slot * COLUMNS + BLOCK] = NONE;
     this.#size -= 1;
-    this.#found = NONE;
-    this.#owned = NONE;
+    this.#lastFoundSlot = NONE;
+    this.#lastPrefixSlot = NONE;
     this.#release(slot);
   }
 
   #unlink(table: Int32Array, hash: number, next: number, slot: number): void {
     const columns = this.#columns;
-    const behind = columns[slot * COLUMNS + next] as number;
+    const successor = columns[slot * COLUMNS + next] as number;
     let before = table[hash] as number;
     if (before === slot) {
-      table[hash] = behind;
+      table[hash] = successor;
       return;
     }
     while (columns[before * COLUMNS + next] !== slot) before = columns[before * COLUMNS + next] as number;
-    columns[before * COLUMNS + next] = behind;
+    columns[before * COLUMNS + next] = successor;
   }
 
   #release(slot: number): void {
@@ -351,19 +351,19 @@ export class Attachments {
    * Restores an attachment from a snapshot into its original slot, which must be free and below SLOTS_MAX. The caller
    * restores the session's request outcomes afterwards.
    */
-  restore(slot: number, facts: AttachmentFacts, lowestUnanswered: number): void {
+  restore(slot: number, info: AttachmentFacts, lowestUnanswered: number): void {
     assert(
-      this.findSession(facts.session, 0) === NONE && !this.isUsed(slot),
+      this.findSession(info.session, 0) === NONE && !this.isUsed(slot),
       'snapshot has a duplicate attachment slot or session',
     );
-    this.#put(slot, facts);
+    this.#put(slot, info);
     this.outcomes.begin(slot, lowestUnanswered);
   }
 
   /** Restores the free list from a snapshot, so that all replicas assign the same slots to new sessions. */
   restoreFreeSlots(slots: readonly number[]): void {
     for (const slot of slots) {
-      this.#makeSlot(slot);
+      this.#ensureSlot(slot);
       this.#release(slot);
     }
     assert(this.#slots === this.size + slots.length, 'every attachment slot must be either used or free');

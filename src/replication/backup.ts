@@ -56,14 +56,21 @@ export class Backup {
       this.#isLacking = false;
       return AcceptStatus.held;
     }
-    return this.#acceptElse(epoch, operation, source, start, end, nowMs);
+    return this.#acceptOutOfSequence(epoch, operation, source, start, end, nowMs);
   }
 
   /**
    * Handles an entry that is not simply the next one in the current epoch: a duplicate, a gap, a conflict or the first
    * entry of a new epoch.
    */
-  #acceptElse(epoch: number, operation: number, source: Uint8Array, start: number, end: number, nowMs: number): number {
+  #acceptOutOfSequence(
+    epoch: number,
+    operation: number,
+    source: Uint8Array,
+    start: number,
+    end: number,
+    nowMs: number,
+  ): number {
     const { replica } = this;
     const { log, epochs } = replica;
     if (epochs.isForgotten(epoch) || epochs.after(epoch, operation, log.next) >= 0) return AcceptStatus.held;
@@ -78,7 +85,7 @@ export class Backup {
       return AcceptStatus.mismatch;
     }
     this.#isLacking = false;
-    if (after < log.next) this.#cut(after);
+    if (after < log.next) this.#truncate(after);
     const position = log.appendRaw(epoch, operation, source, start, end);
     if (isBarrier) epochs.add(epoch, position);
     // The entry starts an epoch or replaces truncated entries, so earlier clock readings came from another primary
@@ -87,7 +94,7 @@ export class Backup {
     return AcceptStatus.held;
   }
 
-  #cut(position: number): void {
+  #truncate(position: number): void {
     this.truncated += this.replica.log.next - position;
     this.replica.truncate(position);
   }

@@ -46,10 +46,10 @@ export class EpochStarts {
 
   reset(starts: readonly EpochStart[]): void {
     this.#starts = [...starts];
-    this.#changed();
+    this.#updateCache();
   }
 
-  #changed(): void {
+  #updateCache(): void {
     const { epoch, start } = this.#starts.at(-1) ?? NONE;
     this.#lastEpoch = epoch;
     this.#lastStart = start;
@@ -63,13 +63,13 @@ export class EpochStarts {
       'epochs and their start positions must increase',
     );
     this.#starts.push({ epoch, start });
-    this.#changed();
+    this.#updateCache();
   }
 
   /** Removes the epochs that start at or after `position`, after the log was truncated there. */
   truncate(position: number): void {
     while ((this.#starts.at(-1)?.start ?? -1) >= position) this.#starts.pop();
-    this.#changed();
+    this.#updateCache();
   }
 
   /**
@@ -79,7 +79,7 @@ export class EpochStarts {
   forgetBefore(position: number): void {
     if (position <= this.#secondStart) return;
     while (this.#starts.length > 1 && (this.#starts[1] as EpochStart).start < position) this.#starts.shift();
-    this.#changed();
+    this.#updateCache();
   }
 
   /** Returns the revision of the entry at position `next - 1`, or NO_REVISION if there is none. */

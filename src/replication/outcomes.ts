@@ -156,37 +156,37 @@ export class Outcomes {
    */
   status(slot: number, sequence: number): number {
     if (((sequence - (this.#columns[slot * COLUMNS + END] as number)) | 0) >= 0) return RecordStatus.none;
-    this.#lookAt(slot, sequence);
+    this.#seek(slot, sequence);
     return this.#bytes[this.#at] as number;
   }
 
-  #lookAt(slot: number, sequence: number): void {
+  #seek(slot: number, sequence: number): void {
     const row = slot * COLUMNS;
     const ring = this.#columns[row + RING] as number;
-    const place = (sequence & (this.#columns[row + MASK] as number)) * RECORD_BYTES;
+    const offset = (sequence & (this.#columns[row + MASK] as number)) * RECORD_BYTES;
     this.#bytes = ring === OUTSIDE ? (this.#large.get(slot) as Uint8Array) : this.#arena.chunk(ring);
-    this.#at = ring === OUTSIDE ? place : this.#arena.offset(ring) + place;
+    this.#at = ring === OUTSIDE ? offset : this.#arena.offset(ring) + offset;
   }
 
   // ---- fields of an existing record
 
   epoch(slot: number, sequence: number): number {
-    this.#lookAt(slot, sequence);
+    this.#seek(slot, sequence);
     return readU32(this.#bytes, this.#at + EPOCH);
   }
 
   operation(slot: number, sequence: number): number {
-    this.#lookAt(slot, sequence);
+    this.#seek(slot, sequence);
     return readI32(this.#bytes, this.#at + OPERATION);
   }
 
   payloadHigh(slot: number, sequence: number): number {
-    this.#lookAt(slot, sequence);
+    this.#seek(slot, sequence);
     return readI32(this.#bytes, this.#at + PAYLOAD_HIGH);
   }
 
   payloadLow(slot: number, sequence: number): number {
-    this.#lookAt(slot, sequence);
+    this.#seek(slot, sequence);
     return readI32(this.#bytes, this.#at + PAYLOAD_LOW);
   }
 
@@ -203,11 +203,11 @@ export class Outcomes {
    * existing ring or the session's free allowance.
    */
   bytesNeeded(slot: number, sequence: number, lowestUnanswered: number): number {
-    const present = this.lowestUnanswered(slot);
-    const ahead = (sequence - (isBeyondWindow(sequence, present) ? lowestUnanswered : present)) | 0;
+    const current = this.lowestUnanswered(slot);
+    const ahead = (sequence - (isBeyondWindow(sequence, current) ? lowestUnanswered : current)) | 0;
     if (ahead < RECORDS_FREE) return 0;
-    const places = (this.#columns[slot * COLUMNS + MASK] as number) + 1;
-    return ahead < places ? 0 : ringBytes(placesFor(ahead + 1)) - ringBytes(places);
+    const capacity = (this.#columns[slot * COLUMNS + MASK] as number) + 1;
+    return ahead < capacity ? 0 : ringBytes(capacityFor(ahead + 1)) - ringBytes(capacity);
   }
 
   // ---- updates
@@ -225,7 +225,7 @@ export class Outcomes {
    */
   pend(slot: number, sequence: number, position: number): void {
     if (this.#isOutside(slot, sequence)) return;
-    this.#makeRoom(slot, sequence);
+    this.#extendWindow(slot, sequence);
     this.#bytes[this.#at] = RecordStatus.pending;
     writeU32(this.#bytes, this.#at + OPERATION, position);
   }
@@ -246,7 +246,7 @@ export class Outcomes {
   ): void {
     this.advance(slot, lowestUnanswered);
     if (this.#isOutside(slot, sequence)) return;
-    this.#makeRoom(slot, sequence);
+    this.#extendWindow(slot, sequence);
     const bytes = this.#bytes;
     const at = this.#at;
     bytes[at] = status;
@@ -266,26 +266,26 @@ export class Outcomes {
     columns[row + LOWEST_UNANSWERED] = lowestUnanswered;
     const kept = ((columns[row + END] as number) - lowestUnanswered) | 0;
     if (kept < 0) columns[row + END] = lowestUnanswered;
-    const places = (columns[row + MASK] as number) + 1;
+    const capacity = (columns[row + MASK] as number) + 1;
     // Shrink at a quarter rather than at half, so that the cost of copying is amortized before the ring grows again.
-    if (places >= SHRUNK_MIN && kept * 4 <= places) this.#resize(slot, places >> 1);
+    if (capacity >= SHRUNK_MIN && kept * 4 <= capacity) this.#resize(slot, capacity >> 1);
   }
 
   /**
    * Extends the window to include `sequence`, growing the ring if necessary, and points `#bytes` and `#at` at its
    * record.
    */
-  #makeRoom(slot: number, sequence: number): void {
+  #extendWindow(slot: number, sequence: number): void {
     const row = slot * COLUMNS;
     const ahead = (sequence - (this.#columns[row + LOWEST_UNANSWERED] as number)) | 0;
     assert(ahead >= 0 && ahead < RECORDS_MAX, 'sequence number is outside the window of retained outcomes');
-    if (ahead > (this.#columns[row + MASK] as number)) this.#resize(slot, placesFor(ahead + 1));
+    if (ahead > (this.#columns[row + MASK] as number)) this.#resize(slot, capacityFor(ahead + 1));
     const end = this.#columns[row + END] as number;
     if (((sequence - end) | 0) >= 0) {
       if (sequence !== end) this.#clear(slot, end, sequence);
       this.#columns[row + END] = sequence + 1;
     }
-    this.#lookAt(slot, sequence);
+    this.#seek(slot, sequence);
   }
 
   /**
@@ -294,29 +294,29 @@ export class Outcomes {
    */
   #clear(slot: number, first: number, end: number): void {
     for (let sequence = first; sequence !== end; sequence = (sequence + 1) | 0) {
-      this.#lookAt(slot, sequence);
+      this.#seek(slot, sequence);
       this.#bytes[this.#at] = RecordStatus.none;
     }
   }
 
   /** Moves a session's records to a new ring with the given capacity. */
-  #resize(slot: number, places: number): void {
+  #resize(slot: number, capacity: number): void {
     const row = slot * COLUMNS;
-    const bytes = places * RECORD_BYTES;
+    const bytes = capacity * RECORD_BYTES;
     const ring = bytes > BLOCK_BYTES_MAX ? OUTSIDE : this.#arena.allocate(bytes);
     const larger = ring === OUTSIDE ? new Uint8Array(bytes) : this.#arena.chunk(ring);
     const start = ring === OUTSIDE ? 0 : this.#arena.offset(ring);
     const lowestUnanswered = this.lowestUnanswered(slot);
     for (let ahead = this.span(slot) - 1; ahead >= 0; ahead -= 1) {
-      this.#lookAt(slot, lowestUnanswered + ahead);
-      const to = start + ((lowestUnanswered + ahead) & (places - 1)) * RECORD_BYTES;
+      this.#seek(slot, lowestUnanswered + ahead);
+      const to = start + ((lowestUnanswered + ahead) & (capacity - 1)) * RECORD_BYTES;
       copyBytes(this.#bytes, this.#at, this.#at + RECORD_BYTES, larger, to);
     }
     this.#freeRing(slot);
     if (ring === OUTSIDE) this.#large.set(slot, larger);
-    this.#ringBytes += ringBytes(places);
+    this.#ringBytes += ringBytes(capacity);
     this.#columns[row + RING] = ring;
-    this.#columns[row + MASK] = places - 1;
+    this.#columns[row + MASK] = capacity - 1;
   }
 }
 
@@ -324,13 +324,13 @@ export class Outcomes {
  * Returns the ring capacity for the given number of records. It is a power of two, so that indexing stays correct when
  * sequence numbers wrap around at 2^32.
  */
-function placesFor(records: number): number {
-  let places = 1;
-  while (places < records) places *= 2;
-  return places;
+function capacityFor(records: number): number {
+  let capacity = 1;
+  while (capacity < records) capacity *= 2;
+  return capacity;
 }
 
-function ringBytes(places: number): number {
-  const bytes = places * RECORD_BYTES;
-  return places === 0 || bytes > BLOCK_BYTES_MAX ? bytes : blockBytes(bytes);
+function ringBytes(capacity: number): number {
+  const bytes = capacity * RECORD_BYTES;
+  return capacity === 0 || bytes > BLOCK_BYTES_MAX ? bytes : blockBytes(bytes);
 }

@@ -60,7 +60,7 @@ export class Primary {
   follow(member: number): Follower {
     assert(this.follower(member) === null, 'the node is already a follower of this primary');
     const follower = new Follower(member);
-    follower.sent = this.#unknownFrom;
+    follower.sent = this.#initialSendPosition;
     this.followers.push(follower);
     return follower;
   }
@@ -153,7 +153,7 @@ export class Primary {
    * The position from which to send to a follower whose log is unknown. Most followers have everything before the
    * barrier.
    */
-  get #unknownFrom(): number {
+  get #initialSendPosition(): number {
     const { log } = this.replica;
     return this.barrier < log.first ? log.next : this.barrier;
   }
@@ -165,14 +165,14 @@ export class Primary {
       return;
     }
     follower.state = FollowerState.unknown;
-    follower.sent = this.#unknownFrom;
+    follower.sent = this.#initialSendPosition;
   }
 
   /** Resets the progress of a follower that has lost its data, for example in a restart (R4). */
   forgot(follower: Follower): void {
     follower.match = 0;
     follower.state = FollowerState.unknown;
-    follower.sent = this.#unknownFrom;
+    follower.sent = this.#initialSendPosition;
   }
 
   /**

@@ -5,37 +5,37 @@
 const SLOTS_MIN = 4;
 
 export class Renewals {
-  #heardAtMs: Float64Array = new Float64Array(0);
+  #renewedAtMs: Float64Array = new Float64Array(0);
   #endings: Uint8Array = new Uint8Array(0);
-  #vias: Float64Array = new Float64Array(0);
+  #connectionIds: Float64Array = new Float64Array(0);
 
   get bytes(): number {
-    return this.#heardAtMs.byteLength + this.#endings.byteLength + this.#vias.byteLength;
+    return this.#renewedAtMs.byteLength + this.#endings.byteLength + this.#connectionIds.byteLength;
   }
 
   /**
    * Returns the time of a session's last renewal on the primary's session clock, or 0 if there was none in this epoch.
    */
   heardAtMs(slot: number): number {
-    return this.#heardAtMs[slot] ?? 0;
+    return this.#renewedAtMs[slot] ?? 0;
   }
 
   renew(slot: number, nowMs: number): void {
-    if (slot >= this.#heardAtMs.length) this.#grow(slot);
-    this.#heardAtMs[slot] = nowMs;
+    if (slot >= this.#renewedAtMs.length) this.#grow(slot);
+    this.#renewedAtMs[slot] = nowMs;
   }
 
   #grow(slot: number): void {
     const slots = Math.max(SLOTS_MIN, slot + 1, slot + (slot >> 1));
     const heardAtMs = new Float64Array(slots);
-    heardAtMs.set(this.#heardAtMs);
-    this.#heardAtMs = heardAtMs;
+    heardAtMs.set(this.#renewedAtMs);
+    this.#renewedAtMs = heardAtMs;
     const endings = new Uint8Array(slots);
     endings.set(this.#endings);
     this.#endings = endings;
-    const vias = new Float64Array(slots);
-    vias.set(this.#vias);
-    this.#vias = vias;
+    const connectionIds = new Float64Array(slots);
+    connectionIds.set(this.#connectionIds);
+    this.#connectionIds = connectionIds;
   }
 
   /** Returns true if the session's detach entry has been appended to the log, after which renewals are rejected. */
@@ -50,24 +50,24 @@ export class Renewals {
 
   /** Returns the ID of the connection over which the session was last renewed, or 0 if there is none yet. */
   via(slot: number): number {
-    return this.#vias[slot] ?? 0;
+    return this.#connectionIds[slot] ?? 0;
   }
 
   setVia(slot: number, via: number): void {
-    if (slot >= this.#vias.length) this.#grow(slot);
-    this.#vias[slot] = via;
+    if (slot >= this.#connectionIds.length) this.#grow(slot);
+    this.#connectionIds[slot] = via;
   }
 
   /** Resets the slot of a session that has detached. */
   forget(slot: number): void {
     if (slot >= this.#endings.length) return;
     this.#endings[slot] = 0;
-    this.#vias[slot] = 0;
+    this.#connectionIds[slot] = 0;
   }
 
   forgetAll(): void {
-    this.#heardAtMs = new Float64Array(0);
+    this.#renewedAtMs = new Float64Array(0);
     this.#endings = new Uint8Array(0);
-    this.#vias = new Float64Array(0);
+    this.#connectionIds = new Float64Array(0);
   }
 }

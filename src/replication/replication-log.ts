@@ -66,7 +66,7 @@ export class ReplicationLog {
     start: number,
     end: number,
   ): number {
-    const offset = this.#place(ENTRY_HEAD_BYTES + end - start);
+    const offset = this.#allocate(ENTRY_HEAD_BYTES + end - start);
     this.data[offset] = kind;
     writeU48(this.data, offset + 1, timeMs);
     copyBytes(source, start, end, this.data, offset + ENTRY_HEAD_BYTES);
@@ -78,7 +78,7 @@ export class ReplicationLog {
    * header.
    */
   appendRaw(epoch: number, operation: number, source: Uint8Array, start: number, end: number): number {
-    const offset = this.#place(end - start);
+    const offset = this.#allocate(end - start);
     copyBytes(source, start, end, this.data, offset);
     return this.#register(epoch, operation, offset, end - start);
   }
@@ -97,7 +97,7 @@ export class ReplicationLog {
   }
 
   /** Finds space for an entry of `length` bytes, growing the buffers if necessary, and returns its offset. */
-  #place(length: number): number {
+  #allocate(length: number): number {
     if (this.next - this.first > this.#mask) this.#growRing();
     if (this.first === this.next) this.#tail = 0;
     const head = this.first === this.next ? 0 : (this.#offsets[this.first & this.#mask] as number);
