@@ -15,7 +15,7 @@ export function outlasting(leaseMs: number): number {
   return leaseMs * (1 + CLOCK_DRIFT) + CLOCK_SLACK_MS;
 }
 
-/** Returns the longest lease that a holder may assume if the grantor waits `waitMs`. The inverse of `outlasting`. */
+/** Returns the longest lease that a holder may assume if the grantor waits `waitMs`. */
 export function outlastedBy(waitMs: number): number {
   return Math.floor((waitMs - CLOCK_SLACK_MS) / (1 + CLOCK_DRIFT));
 }

@@ -33,7 +33,7 @@ export class ChangeNotes {
   #removalsStart = 0;
   #removalsEnd = 0;
   /**
-   * The log position after which `isWrittenAfter` and `isRemovedAfter` are precise. `forgetNames` advances only
+   * The log position after which `isWrittenAfter` and `isRemovedAfter` are precise. `forgetRemovedNames` advances only
    * `since`, so this position can be lower.
    */
   #knownSince: number;

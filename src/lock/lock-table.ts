@@ -28,7 +28,7 @@ const NONE = -1;
 
 export class LockTable extends LockView {
   /**
-   * The waiting requests that were granted since the last call of `forgetNews`. `ended` lists the waits that ended
+   * The waiting requests that were granted since the last call of `clearChanges`. `ended` lists the waits that ended
    * without a grant.
    */
   readonly granted: number[] = [];

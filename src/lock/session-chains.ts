@@ -24,7 +24,7 @@ export class SessionChains {
 
   /**
    * `sequenceOf` returns a request's sequence number. The number of a listed request may change only between calls of
-   * `leaves` and `enters`.
+   * `removeFromIndex` and `addToIndex`.
    */
   constructor(sequenceOf: (request: number) => number) {
     this.#sequenceOf = sequenceOf;

@@ -59,7 +59,7 @@ export class Core {
   readonly clock: ElectionClock;
   term: number;
   vote: NodeId;
-  /** The leader of the current term, or NOBODY if it is unknown. */
+  /** The leader of the current term, or NO_NODE if it is unknown. */
   leader: NodeId = NOBODY;
   /** The most recent known leader of any term. It is excluded when the voters are ranked for the next election. */
   lastLeader: NodeId = NOBODY;
