@@ -1,5 +1,5 @@
 /**
- * Reads big-endian fields sequentially from a byte array. Reading past the end returns zeros and sets `isTruncated`, so a
+ * Reads big-endian fields sequentially from a byte array. Reading past the end yields 0 and sets `isTruncated`, so a
  * decoder needs to check only once, after the last field. Byte ranges are returned as copies.
  */
 import { readU16, readU32, readU48 } from './bytes.ts';

@@ -4,7 +4,7 @@
  * No node sees all locks at the same instant, so a cycle in one round of reports may be a false positive. A second
  * round therefore starts after the first has ended. A wait or grant that appears in both rounds existed for the entire
  * time between them: a wait's identity is never reused, two waits never swap their order, and a grant under the same
- * token can only become weaker. A cycle in the intersection of both rounds (see `intersectReports`) is thus a real deadlock.
+ * token can only become weaker. A cycle in the intersection of both rounds is thus a real deadlock.
  */
 import { isCompatible } from '../base/lock-mode.ts';
 import { OwnerFilter } from '../base/owner-filter.ts';

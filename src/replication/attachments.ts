@@ -79,7 +79,7 @@ export class Attachments {
   #size = 0;
   /** Caches the last result of `find`, because one write looks up the same attachment several times. */
   #lastFoundSlot: number = NONE;
-  /** Caches the last successful check of `hasSessionPrefix`, because a connection repeats the same check for each request. */
+  /** Caches the last successful check of `hasSessionPrefix`, because a connection repeats it for each request. */
   #lastPrefixSlot: number = NONE;
   #lastPrefix = '';
   /** The hash tables by attach revision and by session ID. Each bucket holds the first slot of its chain. */

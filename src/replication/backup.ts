@@ -119,7 +119,7 @@ export class Backup {
   }
 
   /**
-   * Returns true if appending at position `place`, as returned by `appendPositionOf`, would truncate committed entries. A
+   * Returns true if appending at `place`, the result of `appendPositionOf`, would truncate committed entries. A
    * correct primary never causes this, so the caller uses it to validate received entries before accepting them.
    */
   cutsCommitted(place: number): boolean {

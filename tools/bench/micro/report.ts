@@ -8,7 +8,7 @@ import type { MemoryFigures } from './memory/subject.ts';
 const RESIDENT_KEYS_MIN = 100_000;
 
 export const subjects: Readonly<Record<SubjectName, string>> = {
-  tables: 'the store of a node: 256 tables',
+  tables: 'the keyspace of a node: 256 tables',
   'one-table': 'the same in 1 table',
   map: 'a Map of strings to Buffers',
   node: 'keyval-node, through its client',

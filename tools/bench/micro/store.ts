@@ -6,7 +6,7 @@ import { KEY_BYTES, VALUE_BYTES } from './data.ts';
 
 export interface Store {
   readonly size: number;
-  /** Memory as this store wants its keys and values: a node has plain arrays, a Map of Buffers is asked with Buffers. */
+  /** Allocates a buffer of the type that this keyspace uses: a Uint8Array for key tables, a Buffer for a Map. */
   bytes(length: number): Uint8Array;
   put(keys: Uint8Array, keyAt: number, values: Uint8Array, valueAt: number): void;
   /** Copies the value to the start of `target`; false: no such key. */

@@ -1,4 +1,4 @@
-/** A store inside this process: the tables of a node, or a Map. */
+/** A keyspace inside this process: the tables of a node, or a Map. */
 import { performance } from 'node:perf_hooks';
 import { setImmediate as turn } from 'node:timers/promises';
 import { readU32 } from '../../../../src/base/bytes.ts';
@@ -10,9 +10,9 @@ import type { Subject, TableParts } from './subject.ts';
 /** Operations of the mix between two looks at the clock. */
 const BATCH = 1000;
 
-export function inProcess(store: Store): Subject {
-  const key = store.bytes(KEY_BYTES);
-  const value = store.bytes(VALUE_BYTES);
+export function inProcess(keyspace: Store): Subject {
+  const key = keyspace.bytes(KEY_BYTES);
+  const value = keyspace.bytes(VALUE_BYTES);
   return {
     usage: settledUsage,
     pauses: new GcWatch(),
@@ -22,7 +22,7 @@ export function inProcess(store: Store): Subject {
         writeKey(key, 0, index);
         writeValue(value, 0, index);
         const beginMs = performance.now();
-        store.put(key, 0, value, 0);
+        keyspace.put(key, 0, value, 0);
         longestPutMs = Math.max(longestPutMs, performance.now() - beginMs);
       }
       return longestPutMs;
@@ -35,15 +35,16 @@ export function inProcess(store: Store): Subject {
         for (let i = 0; i < BATCH; i += 2) {
           const index = next();
           writeKey(key, 0, index);
-          if (!store.get(key, 0, value) || readU32(value, VALUE_BYTES - 4) !== index) throw new Error('a wrong value');
-          store.put(key, 0, value, 0);
+          if (!keyspace.get(key, 0, value) || readU32(value, VALUE_BYTES - 4) !== index)
+            throw new Error('a wrong value');
+          keyspace.put(key, 0, value, 0);
         }
         operations += BATCH;
         await turn();
       } while (performance.now() < endMs);
       return operations;
     },
-    ...(store instanceof TableStore ? { parts: (keys: number) => partsOf(store, keys) } : {}),
+    ...(keyspace instanceof TableStore ? { parts: (keys: number) => partsOf(keyspace, keys) } : {}),
   };
 }
 

@@ -11,14 +11,14 @@ import { check, type HotPath } from './path.ts';
 const WINDOW = 1000;
 const WINDOWS = 64;
 
-export function storePaths(name: string, store: Store, keys: number): HotPath[] {
-  fill(store, keys);
-  const known = new Sample(store, scattered(WINDOW * WINDOWS, keys));
+export function storePaths(name: string, keyspace: Store, keys: number): HotPath[] {
+  fill(keyspace, keys);
+  const known = new Sample(keyspace, scattered(WINDOW * WINDOWS, keys));
   const strange = new Sample(
-    store,
+    keyspace,
     known.indexes.map((index) => index + keys),
   );
-  const value = store.bytes(VALUE_BYTES);
+  const value = keyspace.bytes(VALUE_BYTES);
   const path = (what: string, sample: Sample, one: (i: number) => boolean): HotPath => ({
     name: `${name}${what.replace('…', ` of ${keys.toLocaleString('en')} keys`)}`,
     operations: WINDOW,
@@ -27,34 +27,34 @@ export function storePaths(name: string, store: Store, keys: number): HotPath[] 
       let right = 0;
       for (let i = from; i < from + WINDOW; i++) if (one(i)) right++;
       check(right, WINDOW, 'right answers');
-      check(store.size, keys, 'keys stored');
+      check(keyspace.size, keys, 'keys stored');
     },
   });
   return [
     path('get…', known, (i) => {
-      return store.get(known.keys, i * KEY_BYTES, value) && readU32(value, VALUE_BYTES - 4) === known.indexes[i];
+      return keyspace.get(known.keys, i * KEY_BYTES, value) && readU32(value, VALUE_BYTES - 4) === known.indexes[i];
     }),
-    path('get…, none there', strange, (i) => !store.get(strange.keys, i * KEY_BYTES, value)),
+    path('get…, none there', strange, (i) => !keyspace.get(strange.keys, i * KEY_BYTES, value)),
     path('put…, over another value', known, (i) => {
-      store.put(known.keys, i * KEY_BYTES, known.values, i * VALUE_BYTES);
+      keyspace.put(known.keys, i * KEY_BYTES, known.values, i * VALUE_BYTES);
       return true;
     }),
     path('put of a new key, and delete…', strange, (i) => {
-      store.put(strange.keys, i * KEY_BYTES, strange.values, i * VALUE_BYTES);
-      return store.remove(strange.keys, i * KEY_BYTES);
+      keyspace.put(strange.keys, i * KEY_BYTES, strange.values, i * VALUE_BYTES);
+      return keyspace.remove(strange.keys, i * KEY_BYTES);
     }),
   ];
 }
 
-export function fill(store: Store, keys: number): void {
-  const key = store.bytes(KEY_BYTES);
-  const value = store.bytes(VALUE_BYTES);
+export function fill(keyspace: Store, keys: number): void {
+  const key = keyspace.bytes(KEY_BYTES);
+  const value = keyspace.bytes(VALUE_BYTES);
   for (let index = 0; index < keys; index++) {
     writeKey(key, 0, index);
     writeValue(value, 0, index);
-    store.put(key, 0, value, 0);
+    keyspace.put(key, 0, value, 0);
   }
-  check(store.size, keys, 'keys stored');
+  check(keyspace.size, keys, 'keys stored');
 }
 
 /** Keys and their values; each call takes the next part of them. */
@@ -64,10 +64,10 @@ class Sample {
   readonly values: Uint8Array;
   #window = 0;
 
-  constructor(store: Store, indexes: Uint32Array) {
+  constructor(keyspace: Store, indexes: Uint32Array) {
     this.indexes = indexes;
-    this.keys = store.bytes(indexes.length * KEY_BYTES);
-    this.values = store.bytes(indexes.length * VALUE_BYTES);
+    this.keys = keyspace.bytes(indexes.length * KEY_BYTES);
+    this.values = keyspace.bytes(indexes.length * VALUE_BYTES);
     indexes.forEach((index, i) => {
       writeKey(this.keys, i * KEY_BYTES, index);
       writeValue(this.values, i * VALUE_BYTES, index);
