@@ -96,8 +96,8 @@ export function adoptionDoubt(evidence: AdoptionEvidence, markUnixMs: number, is
   const behindMs = lastStoredUnixMs - markUnixMs;
   if (!lacksPartitions && behindMs <= CURRENT_WITHIN_MS) return null;
   const sign = lacksPartitions
-    ? 'other partitions have no copy here'
-    : `this copy was last written ${Math.round(behindMs / 1000)} s before others`;
+    ? 'some partitions have no copy in these files'
+    : `this copy was last written ${Math.round(behindMs / 1000)} s before the newest copy`;
   return `the adopted files do not list the previous cluster's members and ${sign}, so a newer copy may exist; ${START_ALL}, then run keyval cluster load`;
 }
 

@@ -44,9 +44,15 @@ export const FIRST_VERSION = 1;
  */
 export function bootstrapMap(bootstrap: Bootstrap): ClusterMap {
   const { isNew, members: founders } = bootstrap;
-  assert(new Set(founders.map((founder) => founder.address)).size === founders.length, 'founders differ in address');
-  assert(new Set(founders.map((founder) => founder.id)).size === founders.length, 'founders differ in id');
-  assert(founders.length < NO_MEMBER, 'founders have slots');
+  assert(
+    new Set(founders.map((founder) => founder.address)).size === founders.length,
+    'initial members must have unique addresses',
+  );
+  assert(
+    new Set(founders.map((founder) => founder.id)).size === founders.length,
+    'initial members must have unique IDs',
+  );
+  assert(founders.length < NO_MEMBER, 'too many initial members for the available slots');
   if (!founders.some((founder) => founder.role === 'data')) {
     throw new KeyvalError('KV_USAGE', 'every node of --peers is a witness; start at least one without --witness');
   }

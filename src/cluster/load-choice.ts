@@ -99,12 +99,12 @@ export function chooseLoad(question: LoadQuestion): Load | Obstacle {
   );
   if (best === undefined) {
     return {
-      why: `no member can read the store yet (${choiceText(clusterMap.store)}); keyval status says why`,
+      why: `no member can read the store yet (${choiceText(clusterMap.store)}); run keyval status for the reason`,
       needsOperator: false,
     };
   }
   if (awaited.length > 0 && waitedMs < REPORTS_MS)
-    return { why: `it waits for the copies of ${namesOf(awaited)}`, needsOperator: false };
+    return { why: `waiting for ${namesOf(awaited)} to report stored copies`, needsOperator: false };
 
   const unproven = acceptsLoss ? null : adoptionObstacle(question, best, candidates, stored, isAsked);
   if (unproven !== null) return { why: unproven, needsOperator: true };
@@ -142,13 +142,13 @@ function tooEarly(
 ): Obstacle | null {
   const policy = lossPolicyOf(clusterMap);
   if (!isAsked && (policy === 'stop' || (policy === 'empty' && !isAdopting(stored))))
-    return { why: `on-loss is ${policy}; keyval cluster load loads it`, needsOperator: true };
+    return { why: `on-loss is ${policy}; run keyval cluster load to load the partition`, needsOperator: true };
   const waitMs = entry.lost?.waitMs ?? ALL_STOPPED_MS + (isAsked ? 0 : replaceAfterOf(clusterMap));
   if (waitedMs >= waitMs) return null;
   const holders = namesOf(dataMembers(clusterMap).filter(({ slot }) => electorateOf(entry).includes(slot)));
-  const unless = entry.lost === null ? `, unless ${holders} is back before` : '';
+  const unless = entry.lost === null ? `, unless ${holders} returns first` : '';
   return {
-    why: `it is loaded from the store in ${Math.ceil((waitMs - waitedMs) / 1000)} s${unless}`,
+    why: `it will be loaded from the store in ${Math.ceil((waitMs - waitedMs) / 1000)} s${unless}`,
     needsOperator: false,
   };
 }
@@ -231,9 +231,9 @@ function doubtOf(
   const { mark } = best;
   const { floor, durable } = stored;
   if (mark === null ? all.some(({ isDamaged }) => isDamaged) : best.isDamaged) return 'every copy is damaged';
-  if (mark === null && wasStored(stored)) return 'it was stored, and no member has a copy';
+  if (mark === null && wasStored(stored)) return 'the partition was stored, but no member has a copy';
   if (mark === null) return awaited.length > 0 ? `${namesOf(awaited)} may have a copy` : null;
-  if (best.isAdopted) return isOwn(stored) ? 'the best copy is of another cluster' : null;
+  if (best.isAdopted) return isOwn(stored) ? 'the best copy was written by another cluster' : null;
   if (compareRevisions(mark, floor) < 0) return 'the best copy is older than what the cluster has stored';
   const vouches = ({ member, mark: own }: Candidate): boolean =>
     durable.includes(member.id) &&
@@ -242,14 +242,14 @@ function doubtOf(
     compareRevisions(mark, own) >= 0;
   if (durable.length === 0 || all.some(vouches)) return null;
   const names = durable.map((id) => memberOf(clusterMap, id)?.address ?? 'a removed node');
-  return `of the members that have stored every write (${names.join(', ')}) none is there with its copy`;
+  return `none of the members that stored every write (${names.join(', ')}) is available with its copy`;
 }
 
 function wayOut({ mark, member, isDamaged }: Candidate, unixMs: number): string {
-  const command = 'bring back the right store, or let keyval cluster load --accept-loss';
-  if (mark === null) return `${command} begin it empty`;
+  const command = 'restore the correct store, or run keyval cluster load --accept-loss to';
+  if (mark === null) return `${command} start the partition empty`;
   const ageSeconds = Math.max(0, Math.round((unixMs - mark.unixMs) / 1000));
-  return `${command} load ${isDamaged ? 'the sound rows of ' : ''}the copy that ${member.address} has, ${ageSeconds} s old`;
+  return `${command} load ${isDamaged ? 'the intact rows of ' : ''}the copy on ${member.address}, which is ${ageSeconds} s old`;
 }
 
 function sourceOf(

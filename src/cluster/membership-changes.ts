@@ -37,10 +37,10 @@ const GRANTS_GONE_MS = 1_000;
 export function join(draft: MapDraft, command: JoinCommand): string | null {
   const { clusterVersion } = draft.settings;
   if (command.protocolVersion < clusterVersion) {
-    return `${command.address} speaks protocol version ${command.protocolVersion}, the cluster ${clusterVersion}: upgrade that node`;
+    return `${command.address} supports protocol version ${command.protocolVersion}, but the cluster requires ${clusterVersion}; upgrade that node`;
   }
   if (draft.removed.includes(command.id))
-    return `${command.address} was removed by an operator; it joins with an empty state directory only`;
+    return `${command.address} was removed by an operator; it can rejoin only with an empty state directory`;
   const known = memberOf(draft, command.id);
   const holder = memberAt(draft, command.address);
   if (holder !== null && holder.id !== command.id) {
@@ -49,7 +49,7 @@ export function join(draft: MapDraft, command: JoinCommand): string | null {
     if (refusal !== null) return refusal;
   }
   if (known !== null && known.former === command.incarnation) {
-    return `${known.address} has joined in a later incarnation; two processes may be using copies of one state directory`;
+    return `${known.address} has already joined with a newer incarnation; two processes may be using copies of one state directory`;
   }
   const slot = known?.slot ?? freeSlot(draft);
   const others = draft.members.filter((member) => member !== null && member.slot !== slot).length;
@@ -141,8 +141,8 @@ export function changeHealth(draft: MapDraft, command: HealthCommand): string | 
 /** Returns the member that has the command's slot and incarnation, or an error message if there is none. */
 export function named(draft: MapDraft, command: Pick<LeaveCommand, 'slot' | 'incarnation'>): MapMember | string {
   const member = memberIn(draft, command.slot);
-  if (member === null) return `nobody has slot ${command.slot}`;
-  if (member.incarnation !== command.incarnation) return `${member.address} has another incarnation by now`;
+  if (member === null) return `no member has slot ${command.slot}`;
+  if (member.incarnation !== command.incarnation) return `${member.address} has restarted in the meantime`;
   return member;
 }
 
@@ -212,7 +212,7 @@ export function leave(draft: MapDraft, command: LeaveCommand): string | null {
 function removal(draft: MapDraft, member: MapMember): string | null {
   if (member.health === 'down') return null;
   const isKeeper = draft.before.partitions.some((partition) => electorateOf(partition).includes(member.slot));
-  return isKeeper ? `${member.address} still keeps partitions` : null;
+  return isKeeper ? `${member.address} still hosts partitions` : null;
 }
 
 /**

@@ -43,8 +43,8 @@ export function changePartition(clusterMap: ClusterMap, partition: MapPartition,
  * null.
  */
 function impostor(partition: MapPartition, by: number, epoch: number): string | null {
-  if (by === NO_MEMBER || by !== partition.primary) return 'only the present primary may propose this';
-  if (epoch !== partition.epoch) return `the epoch is ${partition.epoch} by now`;
+  if (by === NO_MEMBER || by !== partition.primary) return 'only the current primary may propose this';
+  if (epoch !== partition.epoch) return `stale epoch; the current epoch is ${partition.epoch}`;
   return null;
 }
 
@@ -56,8 +56,8 @@ function shrink(clusterMap: ClusterMap, partition: MapPartition, command: InSync
   const refusal = impostor(partition, command.by, command.epoch);
   if (refusal !== null) return refusal;
   const gone = command.members.map((member) => member.slot);
-  if (gone.includes(partition.primary)) return 'a primary cannot shrink itself away';
-  if (!gone.every((slot) => partition.isr.includes(slot))) return 'it names members that are not in sync';
+  if (gone.includes(partition.primary)) return 'a primary cannot remove itself from the in-sync set';
+  if (!gone.every((slot) => partition.isr.includes(slot))) return 'the command lists members that are not in sync';
   const isr = partition.isr.filter((slot) => !gone.includes(slot));
   const min = minOf(clusterMap, partition);
   if (isr.length < min) return `fewer than ${min} in-sync members would remain`;
@@ -73,7 +73,7 @@ function expand(clusterMap: ClusterMap, partition: MapPartition, command: InSync
   if (refusal !== null) return refusal;
   for (const { slot, incarnation } of command.members) {
     const member = memberIn(clusterMap, slot);
-    if (member === null) return `nobody has slot ${slot}`;
+    if (member === null) return `no member has slot ${slot}`;
     const objection = objectionTo(member, incarnation, partition);
     if (objection !== null) return `${member.address} ${objection}`;
   }
@@ -83,11 +83,11 @@ function expand(clusterMap: ClusterMap, partition: MapPartition, command: InSync
 }
 
 function objectionTo(member: MapMember, incarnation: string, partition: MapPartition): string | null {
-  if (member.incarnation !== incarnation) return 'has another incarnation by now';
+  if (member.incarnation !== incarnation) return 'has restarted in the meantime';
   if (member.health !== 'up') return `is ${member.health}`;
   if (member.role !== 'data') return 'is a witness';
   const isWanted = partition.target.includes(member.slot) || electorateOf(partition).includes(member.slot);
-  return isWanted ? null : 'is not to keep the partition';
+  return isWanted ? null : 'is not assigned to the partition';
 }
 
 /**
@@ -98,8 +98,8 @@ function objectionTo(member: MapMember, incarnation: string, partition: MapParti
 function handOver(clusterMap: ClusterMap, partition: MapPartition, command: HandOverCommand): Changed {
   const { by, to, epoch } = command;
   if (by === NO_MEMBER) {
-    if (epoch !== partition.epoch) return `the epoch is ${partition.epoch} by now`;
-    if (!electorateOf(partition).includes(to)) return 'the new primary must hold all that is committed';
+    if (epoch !== partition.epoch) return `stale epoch; the current epoch is ${partition.epoch}`;
+    if (!electorateOf(partition).includes(to)) return 'the new primary must hold all committed entries';
     if (!isUpKeeper(clusterMap, to)) return 'the new primary must be up';
     return primaryEpoch(partition, clusterMap, to, to === partition.primary ? NO_MEMBER : partition.primary);
   }
@@ -116,10 +116,11 @@ function retarget(
   partition: MapPartition,
   { target }: Pick<RetargetCommand, 'target'>,
 ): Changed {
-  if (new Set(target).size !== target.length) return 'it names a member twice';
+  if (new Set(target).size !== target.length) return 'the assignment lists a member twice';
   if (!target.every((slot) => memberIn(clusterMap, slot)?.role === 'data'))
-    return 'it names somebody who keeps no keys';
-  if (target.length < wantedMin(clusterMap)) return `a partition is kept by at least ${wantedMin(clusterMap)} members`;
+    return 'the assignment lists a slot that has no data member';
+  if (target.length < wantedMin(clusterMap))
+    return `a partition must be assigned to at least ${wantedMin(clusterMap)} members`;
   return { ...partition, target: [...target] };
 }
 
@@ -129,7 +130,8 @@ function retarget(
  */
 export function place(draft: MapDraft, { since, targets }: PlaceCommand): string | null {
   const { before } = draft;
-  if (since === 0 || since !== before.unplacedSince) return 'something else has changed that places go by';
+  if (since === 0 || since !== before.unplacedSince)
+    return 'the members or settings changed after the placement was computed';
   const wanted = new Map(targets.map((one) => [one.partition, one]));
   let isWhole = true;
   draft.changePartitions((partition, index) => {
@@ -151,9 +153,9 @@ export function place(draft: MapDraft, { since, targets }: PlaceCommand): string
 function revive(clusterMap: ClusterMap, partition: MapPartition, command: ReviveCommand): Changed {
   if (partition.lost === null) return 'the partition is not lost';
   if (clusterMap.store !== undefined && clusterMap.settings.onLoss !== 'empty')
-    return 'it is to be loaded from the store';
+    return 'the partition must be loaded from the store';
   const primary = partition.target.find((slot) => isUpKeeper(clusterMap, slot)) ?? anyKeeper(clusterMap);
-  if (primary === NO_MEMBER) return 'no member that keeps keys is up';
+  if (primary === NO_MEMBER) return 'no data member is up';
   // The cluster map may have been restored from a backup, in which case higher epochs than it records were already used
   // (L2).
   const usedEpoch = clusterMap.settings.clusterVersion < RECOVERY_VERSION ? 0 : epochAtClock(clusterMap, command.nowMs);

@@ -44,10 +44,10 @@ export function place(members: readonly string[], partitions: number, replicas: 
 }
 
 function checkArguments(sorted: readonly string[], partitions: number, replicas: number): void {
-  assert(sorted.length >= 1, 'placement needs a member');
-  assert(Number.isInteger(partitions) && partitions >= 1, 'placement needs a partition');
-  assert(Number.isInteger(replicas) && replicas >= 1, 'placement needs a replica');
-  assert(new Set(sorted).size === sorted.length, 'the ids of members must be distinct');
+  assert(sorted.length >= 1, 'placement requires at least one member');
+  assert(Number.isInteger(partitions) && partitions >= 1, 'placement requires at least one partition');
+  assert(Number.isInteger(replicas) && replicas >= 1, 'placement requires at least one replica');
+  assert(new Set(sorted).size === sorted.length, 'member IDs must be unique');
 }
 
 /** Returns, for each partition, the indexes of all members by descending score. Ties are broken by member ID. */
@@ -83,7 +83,7 @@ function chooseForOne(
     if (roomHere > left) chosen.push(member);
     else if (slack-- > 0) chosen.push(member);
   }
-  assert(chosen.length === perPartition, 'caps leave room for every replica');
+  assert(chosen.length === perPartition, 'the per-member limits must leave capacity for every replica');
   return chosen;
 }
 

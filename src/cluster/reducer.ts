@@ -41,7 +41,8 @@ export function applyCommand(before: ClusterMap, command: Command): Applied {
 
 function change(clusterMap: ClusterMap, command: Command): Applied {
   const needed = versionNeededBy(command);
-  if (needed > clusterMap.settings.clusterVersion) return { clusterMap, refused: `it needs cluster version ${needed}` };
+  if (needed > clusterMap.settings.clusterVersion)
+    return { clusterMap, refused: `the command requires cluster version ${needed}` };
   if (isStoreCommand(command)) return changeStore(clusterMap, command);
   switch (command.kind) {
     case 'join':
@@ -104,7 +105,7 @@ function applyToPartition(clusterMap: ClusterMap, command: PartitionCommand): Ap
   const partition = clusterMap.partitions[command.partition];
   if (partition === undefined) return { clusterMap, refused: `there is no partition ${command.partition}` };
   if (partition.version !== command.version)
-    return { clusterMap, refused: `the version is ${partition.version} by now` };
+    return { clusterMap, refused: `stale partition version; the current version is ${partition.version}` };
   const changed = changePartition(clusterMap, partition, command);
   const refused = typeof changed === 'string' ? changed : null;
   const next = typeof changed === 'string' ? partition : settle(changed, clusterMap);

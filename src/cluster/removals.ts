@@ -42,31 +42,32 @@ function needed(draft: MapDraft, { slot, role, address }: MapMember): string | n
   if (role !== 'data') return null;
   const staying = dataMembers(draft).filter((one) => one.slot !== slot && one.drainTo === null);
   const up = staying.filter((one) => isUpKeeper(draft, one.slot)).length;
-  if (staying.length === 0) return `${address} is the last member that keeps keys; add another node first`;
+  if (staying.length === 0) return `${address} is the last data member; add another node first`;
   const min = wantedMin(draft);
   if (up >= min) return null;
-  return `without ${address} only ${up} members that keep keys are up, and a write is held by ${min}: add a node first, or lower min`;
+  return `without ${address} only ${up} data members would be up, but a write needs ${min}; add a node first, or lower min`;
 }
 
 function unfit(draft: MapDraft, member: MapMember, to: number): string | null {
   if (to === NO_MEMBER) return null;
   const successor = memberIn(draft, to);
   if (successor === null || to === member.slot || successor.role !== 'data')
-    return 'the other is no member that keeps keys';
-  return successor.drainTo === null ? null : `${successor.address} is to leave itself`;
+    return 'the successor must be another data member';
+  return successor.drainTo === null ? null : `${successor.address} is also being removed`;
 }
 
 /** Immediately and permanently removes a member that is down. */
 export function drop(draft: MapDraft, command: DropCommand): string | null {
   const member = named(draft, command);
   if (typeof member === 'string') return member;
-  if (member.health !== 'down') return `${member.address} is ${member.health}; only a member that is down can be lost`;
+  if (member.health !== 'down')
+    return `${member.address} is ${member.health}; only a member that is down can be removed with --lost`;
   const lost = draft.before.partitions.filter((partition) => {
     const electorate = electorateOf(partition);
     return electorate.length === 1 && electorate[0] === member.slot;
   });
   if (lost.length > 0 && !command.mayLose) {
-    return `${lost.length} of ${draft.before.partitions.length} partitions are held by ${member.address} alone; bring it back, or say that they are lost`;
+    return `${lost.length} of ${draft.before.partitions.length} partitions exist only on ${member.address}; restart that node, or accept the loss of these partitions with --yes`;
   }
   takeOff(draft, member, command.nowMs, true);
   return null;

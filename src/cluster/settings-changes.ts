@@ -24,7 +24,7 @@ export function upgrade(clusterMap: ClusterMap, command: UpgradeCommand): Applie
     (member) => member !== null && (versions.get(member.incarnation) ?? 0) < clusterVersion && !isLeftOut(member),
   );
   if (older)
-    return { clusterMap, refused: `${older.address} is not known to speak protocol version ${clusterVersion}` };
+    return { clusterMap, refused: `${older.address} is not known to support protocol version ${clusterVersion}` };
   const draft = new MapDraft(clusterMap);
   const withVersion = (member: MapMember): MapMember => {
     return { ...member, protocolVersion: versions.get(member.incarnation) ?? member.protocolVersion };
@@ -62,12 +62,12 @@ export function changeSettings(
     replaceAfterMs: replaceAfterMs ?? settings.replaceAfterMs,
   };
   if (min !== null && min > next.replicas) {
-    return { clusterMap, refused: `there are ${next.replicas} copies of each key; min cannot be ${min}` };
+    return { clusterMap, refused: `min must not exceed replicas (${next.replicas}), got ${min}` };
   }
   if (next.replicas < Math.min(next.min, settings.replicas)) {
     return {
       clusterMap,
-      refused: `a write is held by ${next.min} copies (min); lower min before replicas becomes ${replicas}`,
+      refused: `replicas must be at least min (${next.min}), got ${replicas}; lower min first`,
     };
   }
   const isMoving = next.primaries !== settings.primaries || next.replicas !== settings.replicas;

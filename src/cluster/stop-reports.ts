@@ -52,7 +52,7 @@ export function checkLoad(
   const members = dataMembers(clusterMap).filter(({ health }) => health === 'up');
   const silent = members.find(({ slot }) => !stops.has(slot));
   if (silent !== undefined && waitedMs < REPORTS_MS)
-    return { why: `it waits for ${silent.address} to report its rescue files`, needsOperator: false };
+    return { why: `waiting for ${silent.address} to report its rescue files`, needsOperator: false };
 
   const reportOf = ({ slot }: Pick<MapMember, 'slot'>): StopReport | undefined => stops.get(slot)?.get(partition);
   const { mark = null, isDamaged = false, isAdopted = false } = reports.get(load.slot) ?? {};
@@ -60,7 +60,8 @@ export function checkLoad(
   const lacks = (end: LogEnd | null | undefined): boolean => Boolean(end && !contains(mark, end, isFromRescue));
   const newer = acceptsLoss ? undefined : members.find((member) => lacks(reportOf(member)?.rescued));
   const problemOf = (member: MapMember): string | null =>
-    reportOf(member)?.problem ?? (reports.get(member.slot)?.isDamaged ? 'the copy that it builds on is damaged' : null);
+    reportOf(member)?.problem ??
+    (reports.get(member.slot)?.isDamaged ? 'the stored copy that the file is based on is damaged' : null);
   if (newer !== undefined) return rescueObstacle(newer, problemOf(newer));
   if (load.source === null || isDamaged) return load;
 
@@ -87,7 +88,7 @@ function contains(mark: Reached | null, end: LogEnd, isFromRescue: boolean): boo
 function rescueObstacle({ address }: MapMember, problem: string | null): Obstacle {
   const override = 'keyval cluster load --accept-loss loads the partition without these writes';
   if (problem === null) {
-    const why = `it waits for ${address} to read its store and its rescue file, which has newer writes; ${override}`;
+    const why = `waiting for ${address} to read its store and its rescue file, which has newer writes; ${override}`;
     return { why, needsOperator: false };
   }
   const fix = 'start a node that has a usable rescue file, or restart this one with an intact copy of the file';

@@ -160,7 +160,7 @@ function useStore(clusterMap: ClusterMap, { choice, adopts, onLoss, nowMs }: Use
     return { clusterMap: { ...rest, version, store: { ...before, mode: choice.mode } }, refused: null };
   }
   if (before !== undefined && clusterMap.partitions.some(({ primary }) => primary === NO_MEMBER)) {
-    return { clusterMap, refused: 'partitions wait to be loaded from the former store' };
+    return { clusterMap, refused: 'some partitions still have to be loaded from the previous store' };
   }
   if (choice === null) return { clusterMap: { ...rest, version }, refused: null };
   // When switching stores, mark each partition as stored, so that it does not restart empty just because the new store

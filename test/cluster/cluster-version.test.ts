@@ -116,7 +116,7 @@ test('who came in meanwhile, or came again, may be older: the upgrade is refused
   for (const change of [restart(2), join(3)]) {
     const changed = after(clusterMap, { ...change, protocolVersion: 1 });
     const { refused, clusterMap: same } = applyCommand(changed, command);
-    t.regex(refused ?? '', /is not known to speak protocol version 2/);
+    t.regex(refused ?? '', /is not known to support protocol version 2/);
     t.is(same, changed);
   }
 });
@@ -124,7 +124,10 @@ test('who came in meanwhile, or came again, may be older: the upgrade is refused
 test('from then on no older node is let in, and its refusal says why', (t) => {
   const clusterMap = upgraded(formerMap(3));
   const { refused } = applyCommand(clusterMap, { ...restart(3), protocolVersion: 1 });
-  t.regex(refused ?? '', new RegExp(`speaks protocol version 1, the cluster ${PROTOCOL_VERSION}: upgrade that node`));
+  t.regex(
+    refused ?? '',
+    new RegExp(`supports protocol version 1, but the cluster requires ${PROTOCOL_VERSION}; upgrade that node`),
+  );
   t.is(memberOfSlot(after(clusterMap, restart(3)), 2).protocolVersion, PROTOCOL_VERSION);
 });
 
@@ -191,10 +194,7 @@ test('settings: an operator changes them, and what cannot be is refused', (t) =>
   t.is(lossPolicyOf(mapOf(1, { onLoss: 'auto' })), 'empty', 'alone it begins anew');
   const capped = mapOf(3, { min: 4, onLoss: 'auto' });
   t.is(after(capped, { ...change, onLoss: 'stop' }).settings.min, 4, 'what was founded so stays');
-  t.regex(
-    applyCommand(clusterMap, { ...change, min: 4 }).refused ?? '',
-    /there are 3 copies of each key; min cannot be 4/,
-  );
+  t.regex(applyCommand(clusterMap, { ...change, min: 4 }).refused ?? '', /min must not exceed replicas \(3\), got 4/);
 });
 
 test('R8: with a lower min entries commit without those that were eligible: nobody is any more', (t) => {

@@ -465,7 +465,7 @@ test('H19: a lost member holds up an upgrade for replace-after, and is not up ag
   const [, early, commands = []] = upgradesAfter(before, 0, 59_999, 1);
   t.deepEqual(early, []);
   t.deepEqual(commands.map(encodeCommand).map(decodeCommand), [...commands]);
-  t.throws(() => after(before, up(2), ...commands), { message: /is not known to speak/ });
+  t.throws(() => after(before, up(2), ...commands), { message: /is not known to support/ });
   const upgraded = after(before, ...commands);
   t.is(upgraded.settings.clusterVersion, PROTOCOL_VERSION);
   const isLetIn = (protocolVersion: number): boolean => {

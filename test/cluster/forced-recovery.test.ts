@@ -83,7 +83,7 @@ for (const seed of [1, 2]) {
     }
     await world.run(5000);
     for (const isTrial of [true, false])
-      t.regex((await asked(world, survivor, (node) => node.recover(isTrial))) ?? '', /may be serving yet/);
+      t.regex((await asked(world, survivor, (node) => node.recover(isTrial))) ?? '', /may still be serving/);
     await world.run(ALL_STOPPED_MS);
     for (const isTrial of [true, false]) t.is(await asked(world, survivor, (node) => node.recover(isTrial)), null);
     await until(world, 'it leads', () => survivor.node?.context.control.isCommander === true);

@@ -167,7 +167,9 @@ test('what has changed since the commander looked is placed again', (t) => {
   t.true((placingOf(partly)[0]?.targets.length ?? 0) <= 1, 'the rest stays where it was placed');
   t.is(placed(partly).unplacedSince, 0);
   const more = after(joined, join(5));
-  t.throws(() => after(more, command as NonNullable<typeof command>), { message: /something else has changed/ });
+  t.throws(() => after(more, command as NonNullable<typeof command>), {
+    message: /changed after the placement was computed/,
+  });
 });
 
 test('H15: however uneven zones are, copies lie in as many as there are: at the bootstrap and after each join', (t) => {
@@ -213,5 +215,5 @@ test('another number of replicas is placed; fewer than the min that was asked fo
     placed(after(founded(5), { kind: 'settings', min: null, onLoss: null, primaries: null, replicas }));
   for (const replicas of [2, 4, 7])
     t.true(targetsOf(asked(replicas)).every(({ length }) => length === Math.min(5, replicas)));
-  t.throws(() => asked(1), { message: /lower min before replicas becomes 1/ });
+  t.throws(() => asked(1), { message: /got 1; lower min first/ });
 });

@@ -123,7 +123,7 @@ test('an address belongs to one member: refused while that is up, else it is rem
 
 test('an address of a member that leaves and still keeps a partition stays its own', (t) => {
   const clusterMap = after(mapWith(3, { isr: [0] }), leaving(0));
-  t.regex(applyCommand(clusterMap, join(7, { address: addressOf(1) })).refused ?? '', /still keeps/);
+  t.regex(applyCommand(clusterMap, join(7, { address: addressOf(1) })).refused ?? '', /still hosts/);
 });
 
 test('R14: when the primary is silent, another in-sync member follows in a new epoch, and the silent one is out', (t) => {
@@ -188,7 +188,7 @@ test('silence of another incarnation counts for nothing', (t) => {
   const stale = { ...health('down', clusterMap, 0), incarnation: incarnationOf(1, 1) };
   t.deepEqual(applyCommand(clusterMap, stale), {
     clusterMap,
-    refused: `${addressOf(1)} has another incarnation by now`,
+    refused: `${addressOf(1)} has restarted in the meantime`,
   });
 });
 
@@ -205,7 +205,7 @@ test('nobody is in a slot that does not exist', (t) => {
   const clusterMap = mapOf(1);
   t.deepEqual(applyCommand(clusterMap, { ...health('down', clusterMap, 0), slot: 9 }), {
     clusterMap,
-    refused: 'nobody has slot 9',
+    refused: 'no member has slot 9',
   });
 });
 
@@ -242,7 +242,7 @@ test('who is down cannot be said to leave: it would count as alive', (t) => {
 
 test('R9: a member is removed when it keeps nothing, or is down', (t) => {
   const clusterMap = mapWith(3, {});
-  t.regex(applyCommand(clusterMap, leave('remove', clusterMap, 1)).refused ?? '', /still keeps partitions/);
+  t.regex(applyCommand(clusterMap, leave('remove', clusterMap, 1)).refused ?? '', /still hosts partitions/);
   const idle = after(clusterMap, leaving(1));
   t.is(after(idle, remove(1)).members[1], null);
   t.is(after(clusterMap, down(1), remove(1)).members[1], null);

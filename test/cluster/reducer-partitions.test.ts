@@ -46,7 +46,7 @@ test('R1: a command on an older version changes nothing', (t) => {
     const stale = { ...make(clusterMap), version: 1 } as Command;
     t.deepEqual(applyCommand(clusterMap, stale), {
       clusterMap,
-      refused: `the version is ${partitionOf(clusterMap).version} by now`,
+      refused: `stale partition version; the current version is ${partitionOf(clusterMap).version}`,
     });
   }
 });
@@ -77,15 +77,20 @@ test('R18: a primary never falls below min, nor leaves itself', (t) => {
 test('R1: only the present primary changes the in-sync set, in its own epoch', (t) => {
   const clusterMap = mapWith(3, { isr: [0, 1] });
   for (const make of [shrink(1), expand(2), handOver(1)]) {
-    refuses(t, clusterMap, { ...(make(clusterMap) as InSyncCommand), by: 1 }, /only the present primary/);
-    refuses(t, clusterMap, { ...(make(clusterMap) as InSyncCommand), epoch: FOUNDED_AT_SECONDS - 1 }, /the epoch is/);
+    refuses(t, clusterMap, { ...(make(clusterMap) as InSyncCommand), by: 1 }, /only the current primary/);
+    refuses(
+      t,
+      clusterMap,
+      { ...(make(clusterMap) as InSyncCommand), epoch: FOUNDED_AT_SECONDS - 1 },
+      /the current epoch is/,
+    );
   }
 });
 
 test('R1: where there is no primary nobody can speak as one', (t) => {
   const clusterMap = after(mapWith(3, { isr: [0] }), down(0));
   t.is(partitionOf(clusterMap).primary, NO_MEMBER);
-  refuses(t, clusterMap, { ...inSync('expand', clusterMap, [1]), by: NO_MEMBER }, /only the present primary/);
+  refuses(t, clusterMap, { ...inSync('expand', clusterMap, [1]), by: NO_MEMBER }, /only the current primary/);
 });
 
 test('R19: who has caught up is let in', (t) => {
@@ -96,16 +101,16 @@ test('R19: who has caught up is let in', (t) => {
 test('R3, R19: only in the incarnation that was measured', (t) => {
   const clusterMap = mapWith(3, { isr: [0, 1] });
   const measured = inSync('expand', clusterMap, [2]);
-  refuses(t, after(clusterMap, restart(3)), measured, /another incarnation/);
+  refuses(t, after(clusterMap, restart(3)), measured, /has restarted/);
 });
 
 test('R19: only who is up, keeps keys, and is to keep this partition', (t) => {
   refuses(t, after(mapWith(3, { isr: [0, 1] }), down(2)), expand(2), /is down/);
   refuses(t, after(mapWith(3, { isr: [0, 1] }), leaving(2)), expand(2), /is leaving/);
   refuses(t, after(mapWith(3, {}), join(4, { role: 'witness' })), expand(3), /is a witness/);
-  refuses(t, mapWith(4, { isr: [0, 1] }), expand(3), /not to keep/);
+  refuses(t, mapWith(4, { isr: [0, 1] }), expand(3), /not assigned/);
   const nobody = { ...inSync('expand', mapWith(3, {}), []), members: [{ slot: 9, incarnation: incarnationOf(9) }] };
-  refuses(t, mapWith(3, {}), nobody, /nobody has slot 9/);
+  refuses(t, mapWith(3, {}), nobody, /no member has slot 9/);
 });
 
 test('R19: who is eligible may come back though it is no target', (t) => {
@@ -149,21 +154,21 @@ test('R18: and where min remain without it, it is out', (t) => {
 });
 
 test('R18: the commander cannot choose who lacks something, or is not up', (t) => {
-  refuses(t, mapWith(3, { isr: [0, 1] }), handOver(2, NO_MEMBER), /all that is committed/);
+  refuses(t, mapWith(3, { isr: [0, 1] }), handOver(2, NO_MEMBER), /all committed entries/);
   refuses(t, after(mapWith(3, { isr: [0, 1] }), leaving(1)), handOver(1, NO_MEMBER), /be up/);
   refuses(
     t,
     mapWith(3, {}),
     (clusterMap) => ({ ...handOver(1, NO_MEMBER)(clusterMap), epoch: 1 }) as Command,
-    /the epoch is/,
+    /the current epoch is/,
   );
 });
 
 test('R20: targets are distinct members that keep keys, min at least', (t) => {
   t.deepEqual(partitionOf(after(mapWith(4, {}), retarget(3, 0))).target, [3, 0]);
   refuses(t, mapWith(4, {}), retarget(0, 0, 1), /twice/);
-  refuses(t, mapWith(4, {}), retarget(0, 9), /no keys/);
-  refuses(t, after(mapWith(3, {}), join(4, { role: 'witness' })), retarget(0, 3), /no keys/);
+  refuses(t, mapWith(4, {}), retarget(0, 9), /has no data member/);
+  refuses(t, after(mapWith(3, {}), join(4, { role: 'witness' })), retarget(0, 3), /has no data member/);
   refuses(t, mapWith(4, {}), retarget(1), /at least 2/);
 });
 
@@ -187,7 +192,7 @@ test('R9: what is not lost never begins anew, nor on nobody', (t) => {
   refuses(t, mapWith(3, {}), revive, /not lost/);
   refuses(t, after(mapWith(3, { isr: [0] }), down(0)), revive, /not lost/);
   const nobody = after(mapWith(2, { isr: [0], target: [0, 1] }), down(0), down(1), remove(0));
-  refuses(t, nobody, revive, /no member/);
+  refuses(t, nobody, revive, /no data member is up/);
 });
 
 test('partitions that a command does not name are shared', (t) => {

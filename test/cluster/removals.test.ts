@@ -123,12 +123,12 @@ test('it may stay after all', (t) => {
 });
 
 test('refused: the last one, fewer than a write needs, a successor that is none', (t) => {
-  t.regex(refusal(mapOf(1), drain(0)), /is the last member/);
+  t.regex(refusal(mapOf(1), drain(0)), /is the last data member/);
   t.regex(refusal(mapOf(2, { min: 2 }), drain(0)), /add a node first, or lower min/);
-  t.regex(refusal(after(mapOf(3, { min: 0 }), down(2)), drain(1)), /only 1 members? that keeps? keys|only 1/);
+  t.regex(refusal(after(mapOf(3, { min: 0 }), down(2)), drain(1)), /only 1 data members/);
   t.is(refusal(mapOf(3, { min: 0 }), drain(1)), '');
-  t.regex(refusal(mapOf(4), drain(1, 1)), /no member that keeps keys/);
-  t.regex(refusal(after(mapOf(5), drain(2)), drain(1, 2)), /is to leave itself/);
+  t.regex(refusal(mapOf(4), drain(1, 1)), /must be another data member/);
+  t.regex(refusal(after(mapOf(5), drain(2)), drain(1, 2)), /is also being removed/);
 });
 
 test('of two removals, each harmless alone, the second one is refused', (t) => {
@@ -138,11 +138,11 @@ test('of two removals, each harmless alone, the second one is refused', (t) => {
 });
 
 test('a lost member goes at once, unless it alone holds something', (t) => {
-  t.regex(refusal(mapOf(3), drop(2)), /is up; only a member that is down can be lost/);
+  t.regex(refusal(mapOf(3), drop(2)), /is up; only a member that is down can be removed with --lost/);
   const clusterMap = after(mapWith(3, {}), down(2), drop(2));
   t.is(clusterMap.members[2], null);
   const alone = after(mapWith(3, { isr: [2], primary: 2 }), down(2));
-  t.regex(refusal(alone, drop(2)), /^1 of 1 partitions are held by .* alone/);
+  t.regex(refusal(alone, drop(2)), /^1 of 1 partitions exist only on \S+;/);
   t.not(partitionOf(after(alone, drop(2, true))).lost, null);
 });
 
@@ -159,7 +159,7 @@ test('a member that is to leave has no part in what is placed meanwhile', (t) =>
 test('H10: where fewer members stay than there are copies, a removal ends all the same', (t) => {
   const clusterMap = placed(after(mapWith(3, {}, { min: 0 }), drain(2)));
   t.like(decided(clusterMap)[0], { kind: 'remove', slot: 2 });
-  t.regex(refusal(clusterMap, drain(1)), /a write is held by 2/);
+  t.regex(refusal(clusterMap, drain(1)), /a write needs 2/);
 });
 
 test('two replacements at once, also by one successor, go one after the other and cost no replica', (t) => {

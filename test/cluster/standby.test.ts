@@ -19,7 +19,7 @@ test('S27: a node joins as a standby member, and admitting it has the partitions
   t.deepEqual([role, joined.unplacedSince], ['standby', 0]);
   t.deepEqual(decodeMap(encodeMap(joined)), joined);
   const stale = applyCommand(joined, { kind: 'admit', slot: 3, incarnation: 'f'.repeat(16) });
-  t.regex(String(stale.refused), /another incarnation/);
+  t.regex(String(stale.refused), /has restarted/);
   const admitted = applyCommand(joined, { kind: 'admit', slot: 3, incarnation }).clusterMap;
   t.deepEqual([memberOfSlot(admitted, 3).role, admitted.unplacedSince], ['data', admitted.version]);
 });
@@ -47,6 +47,6 @@ for (const [command, json] of encodings) {
   test(`${command.kind} has a fixed encoding and requires cluster version 5`, (t) => {
     t.is(new TextDecoder().decode(encodeCommand(command)), json);
     t.deepEqual(decodeCommand(encodeCommand(command)), command);
-    t.is(applyCommand(withStore(4), command).refused, 'it needs cluster version 5');
+    t.is(applyCommand(withStore(4), command).refused, 'the command requires cluster version 5');
   });
 }

@@ -111,7 +111,7 @@ test('a directory of another cluster: two clusters never become one', async (t) 
   const directory = join(path, 'blue', 'host-1');
   await t.throwsAsync(
     startNode({ peers: blue, listen: blue[0] as string, data: directory, cluster: 'green', logLevel: 'silent' }),
-    { code: 'KV_WRONG_CLUSTER', message: /belongs to cluster 'keyval', this node was started for 'green'/ },
+    { code: 'KV_WRONG_CLUSTER', message: /belongs to cluster 'keyval', but this node was started for 'green'/ },
   );
   const [, green] = hosts(PORT + 2, 1, 2);
   await founded(t, [green as string], join(path, 'green'));
@@ -128,7 +128,7 @@ test('a bootstrap needs all who are named; who starts later with other --peers j
   const peers = hosts(PORT + 3, 1, 2);
   const one = await started(t, { peers, listen: peers[0] as string, data: join(path, 'one') });
   const waits = await told(() => [(one.status() as { obstacle: string | null }).obstacle], /--peers/);
-  t.regex(waits, /127\.0\.0\.2:\d+ of --peers: not linked, so no cluster is founded yet/);
+  t.regex(waits, /127\.0\.0\.2:\d+ to connect, because all nodes in --peers are needed to bootstrap/);
   const two = await started(t, { peers, listen: peers[1] as string, data: join(path, 'two') });
   await Promise.all([one.ready(), two.ready()]);
   await two.close();

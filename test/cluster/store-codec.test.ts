@@ -43,5 +43,5 @@ test('a log of them gives the same cluster map for ever, and that is read as it 
 
 test('a cluster with older members takes none of them', (t) => {
   const older = mapOf(3, { clusterVersion: STORE_VERSION - 1 });
-  for (const text of log) t.is(applyCommand(older, decoded(text)).refused, 'it needs cluster version 4');
+  for (const text of log) t.is(applyCommand(older, decoded(text)).refused, 'the command requires cluster version 4');
 });

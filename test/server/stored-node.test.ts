@@ -77,7 +77,10 @@ test('a file that is missing or no database is never taken for an empty store', 
   await run((kv) => kv.put('key', 'value'));
   copyFileSync(file, `${file}.good`);
   rmSync(file);
-  t.regex(await run(async (_, node) => `${node.status().obstacle}`), /it was stored, and no member has a copy/);
+  t.regex(
+    await run(async (_, node) => `${node.status().obstacle}`),
+    /the partition was stored, but no member has a copy/,
+  );
   copyFileSync(`${file}.good`, file);
   t.is(await run((kv) => kv.get('key')), 'value');
   writeFileSync(file, 'no database'.repeat(1000));

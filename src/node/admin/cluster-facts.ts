@@ -161,7 +161,7 @@ export function slotAt(clusterMap: ClusterMap, address: string): number {
   const member = memberAt(clusterMap, address);
   if (member !== null) return member.slot;
   const known = clusterMap.members.flatMap((one) => (one === null ? [] : [one.address]));
-  throw new KeyvalError('KV_USAGE', `${address} is not a member of the cluster; there are ${known.join(', ')}`);
+  throw new KeyvalError('KV_USAGE', `${address} is not a member of the cluster; the members are ${known.join(', ')}`);
 }
 
 export function partitionFacts(clusterMap: ClusterMap, partition: number): PartitionFacts {
@@ -182,7 +182,7 @@ export function partitionFacts(clusterMap: ClusterMap, partition: number): Parti
 }
 
 export function addressOf(clusterMap: ClusterMap, slot: number): string {
-  return memberIn(clusterMap, slot)?.address ?? `slot ${slot}, which nobody has`;
+  return memberIn(clusterMap, slot)?.address ?? `slot ${slot} (unused)`;
 }
 
 function membersOf(clusterMap: ClusterMap): MapMember[] {

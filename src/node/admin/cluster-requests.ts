@@ -177,7 +177,7 @@ function parsed(body: Uint8Array, bytesMax: number): Readonly<Record<string, unk
 }
 
 function malformed(): KeyvalError {
-  return new KeyvalError('KV_BAD_REQUEST', 'CLUS: the body is no request about the cluster that this version knows');
+  return new KeyvalError('KV_BAD_REQUEST', 'CLUS: malformed request, or a command that this version does not support');
 }
 
 function isIndex(value: unknown): value is number {
@@ -249,8 +249,8 @@ function status(host: ClusterHost): StatusAnswer {
 function mapOf(host: ClusterHost): ClusterMap {
   if (host.clusterMap !== null) return host.clusterMap;
   const { state, waitsFor } = host.controlStatus();
-  const why = waitsFor === '' ? '' : `: it waits for ${waitsFor}`;
-  throw new KeyvalError('KV_NO_QUORUM', `${host.address} knows of no cluster yet (${state})${why}`);
+  const why = waitsFor === '' ? '' : `: it is waiting for ${waitsFor}`;
+  throw new KeyvalError('KV_NO_QUORUM', `${host.address} has not joined a cluster yet (${state})${why}`);
 }
 
 type PartitionsRequest = Extract<ClusterRequest, { command: 'partitions' }>;
@@ -274,14 +274,14 @@ function transfer(host: ClusterHost, index: number, address: string | undefined)
   const partition = clusterMap.partitions[index];
   if (partition === undefined) {
     const last = clusterMap.partitions.length - 1;
-    throw new KeyvalError('KV_USAGE', `there is no partition ${index}; they are 0 to ${last}`);
+    throw new KeyvalError('KV_USAGE', `there is no partition ${index}; valid partitions are 0 to ${last}`);
   }
-  if (partition.primary === NO_MEMBER) throw impossible(index, 'it has no primary at present');
+  if (partition.primary === NO_MEMBER) throw impossible(index, 'it currently has no primary');
   const to = address === undefined ? successorOf(clusterMap, partition, index) : slotAt(clusterMap, address);
   const answer = { partition: index, from: addressOf(clusterMap, partition.primary), to: addressOf(clusterMap, to) };
   if (to === partition.primary)
     throw new KeyvalError('KV_USAGE', `${answer.to} is already primary of partition ${index}`);
-  if (!partition.isr.includes(to)) throw impossible(index, `${answer.to} does not hold all of it`);
+  if (!partition.isr.includes(to)) throw impossible(index, `${answer.to} is not in sync`);
   if (!isUpKeeper(clusterMap, to)) throw impossible(index, `${answer.to} is not up`);
   const obstacle = host.requestTransfer(index, to);
   if (obstacle !== null) throw impossible(index, obstacle);
@@ -295,7 +295,7 @@ function transfer(host: ClusterHost, index: number, address: string | undefined)
 function successorOf(clusterMap: ClusterMap, { primary, isr, target }: MapPartition, index: number): number {
   const preferred = [...target.filter((slot) => isr.includes(slot)), ...isr];
   const to = preferred.find((slot) => slot !== primary && isUpKeeper(clusterMap, slot));
-  if (to === undefined) throw impossible(index, 'nobody else who is up holds all of it');
+  if (to === undefined) throw impossible(index, 'no other in-sync replica is up');
   return to;
 }
 
@@ -304,10 +304,13 @@ function settings(
   { min, onLoss, primaries, replaceAfterMs, replicas, ttlDowntime }: SettingsChange,
 ): SettingsAnswer {
   if (replicas !== undefined && (replicas < 1 || replicas > REPLICAS_MAX)) {
-    throw new KeyvalError('KV_USAGE', `replicas is 1 to ${REPLICAS_MAX}, not ${replicas}`);
+    throw new KeyvalError('KV_USAGE', `replicas must be from 1 to ${REPLICAS_MAX}, got ${replicas}`);
   }
   if (typeof replaceAfterMs === 'number' && replaceAfterMs > WAIT_MS_MAX) {
-    throw new KeyvalError('KV_USAGE', `replace-after is at most ${WAIT_MS_MAX} ms (49 days), not ${replaceAfterMs} ms`);
+    throw new KeyvalError(
+      'KV_USAGE',
+      `replace-after must be at most ${WAIT_MS_MAX} ms (49 days), got ${replaceAfterMs} ms`,
+    );
   }
   if (onLoss === 'load' && mapOf(host).store === undefined) {
     throw new KeyvalError('KV_USAGE', 'on-loss=load needs a store; start every node with --store');
@@ -332,7 +335,7 @@ function agree(host: ClusterHost, command: Command | null): SettingsAnswer {
   const clusterMap = mapOf(host);
   if (command === null) return { isDone: true };
   if (clusterMap.settings.clusterVersion < versionNeededBy(command)) {
-    const text = 'a member of the cluster is older than this command; upgrade every node first (keyval cluster status)';
+    const text = `this command requires cluster version ${versionNeededBy(command)}, but the cluster is at version ${clusterMap.settings.clusterVersion}; upgrade every node first (see keyval cluster status)`;
     throw new KeyvalError('KV_VERSION', text);
   }
   const { clusterMap: after, refused } = applyCommand(clusterMap, command);
@@ -349,11 +352,14 @@ function recover(host: ClusterHost, isTrial: boolean): RecoveryAnswer {
   const clusterMap = mapOf(host);
   const { leader, directory } = host.controlStatus();
   if (leader !== '') {
-    const text = `the cluster has a commander, ${leader}: a majority of its voters is there, and nothing needs to be recovered`;
+    const text = `the cluster has a commander, ${leader}, so a majority of its voters is available and nothing needs to be recovered`;
     throw new KeyvalError('KV_USAGE', text);
   }
   if (directory === '') {
-    throw new KeyvalError('KV_USAGE', `${host.address} keeps no state (--data none); ask a node that does`);
+    throw new KeyvalError(
+      'KV_USAGE',
+      `${host.address} has no state directory (--data none); run the command on a node that has one`,
+    );
   }
   const steps = stepsOfRecovery(host.address, clusterMap, host.controlStatus());
   const obstacle = host.recover(isTrial);
@@ -365,12 +371,12 @@ function recover(host: ClusterHost, isTrial: boolean): RecoveryAnswer {
 function stepsOfRecovery(address: string, clusterMap: ClusterMap, { voters, commit }: ControlStatus): string[] {
   const others = voters.filter((voter) => voter !== address);
   return [
-    `${address} becomes the only voter of cluster ${clusterMap.settings.clusterName} (${clusterMap.settings.clusterId}), with the cluster map of version ${clusterMap.version}, log entry ${commit}.`,
-    `Whatever later changes of the cluster map were agreed without ${address} are forgotten.`,
-    `The other voters (${others.join(', ') || 'none'}) must be stopped for good before: one that goes on would be a second cluster.`,
-    'The cluster gets another id, and refuses every node and directory of the former one; clients connect anew.',
-    'Each of the others may come back once its state directory has been removed: it joins as a new, empty node.',
-    `All other members are down from then on, and no lock is granted for ${Math.round(outlasting(clusterMap.settings.maxLeaseMs) / 1000)} s: nobody knows what they had granted.`,
-    'Partitions whose every copy is gone stay lost until keyval cluster settings on-loss=empty begins them anew.',
+    `${address} becomes the only voter of cluster ${clusterMap.settings.clusterName} (${clusterMap.settings.clusterId}), with cluster map version ${clusterMap.version} at log entry ${commit}.`,
+    `Any later changes to the cluster map that were committed without ${address} are lost.`,
+    `The other voters (${others.join(', ') || 'none'}) must be stopped permanently first, or they could form a second cluster.`,
+    'The cluster gets a new ID and rejects all nodes and state directories with the old ID. Clients reconnect.',
+    'Each of the other nodes can rejoin as a new, empty node after its state directory has been removed.',
+    `All other members are marked down, and no lock is granted for ${Math.round(outlasting(clusterMap.settings.maxLeaseMs) / 1000)} s, because the locks that they granted are unknown.`,
+    'Partitions with no remaining replica stay lost until keyval cluster settings on-loss=empty restarts them without data.',
   ];
 }

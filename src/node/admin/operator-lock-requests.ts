@@ -132,7 +132,13 @@ export class OperatorLockRequests {
     if (partition.isBackedUp) throw new KeyvalError('KV_OVERLOADED', refusalText('KV_OVERLOADED'));
     const by = to.name ?? '';
     const begun = partition.locks.breaks.begin(key, tokens, by, (losses) => {
-      if (losses === null) return replyFail(to, messageId, 'KV_AMBIGUOUS', 'the primary changed meanwhile; look again');
+      if (losses === null)
+        return replyFail(
+          to,
+          messageId,
+          'KV_AMBIGUOUS',
+          'the primary changed during the request; check whether the lock is still held',
+        );
       for (const loss of losses) this.#log(partition, key, loss);
       replyDocument(to, messageId, brokenAnswer(partition, key, losses));
     });
@@ -142,14 +148,15 @@ export class OperatorLockRequests {
       .of(key)
       .filter((loss) => isForced(loss) && tokens.has(tokenText(loss.epoch, loss.operation)));
     if (before.length === 0)
-      throw new KeyvalError('KV_NOT_HELD', `nobody holds the lock under token ${[...tokens].join(' or ')}`);
+      throw new KeyvalError('KV_NOT_HELD', `the lock is not held with token ${[...tokens].join(' or ')}`);
     replyDocument(to, messageId, brokenAnswer(partition, key, before));
   }
 
   #log(partition: PartitionPrimary, key: Uint8Array, loss: Loss): void {
     const { token, name, session, by, cause } = lossFacts(loss, loss.atMs);
     const shown = keyNameOf(key.subarray(0, KEY_SHOWN_BYTES_MAX));
-    const holder = cause === 'delay-ended' ? 'nobody: it was lost before, and its lock-delay is ended' : name;
+    const holder =
+      cause === 'delay-ended' ? 'none: the lock was already lost, and its lock-delay has been ended' : name;
     this.#context.log.write('warn', 'lock broken', { ...shown, partition: partition.id, holder, session, token, by });
   }
 }

@@ -38,12 +38,12 @@ export function readiness(context: NodeContext): string[] {
   const reasons: string[] = [];
   const silentMs = Math.round(nowMs - control.commanderHeardMs);
   if (isWithoutCommander(context))
-    reasons.push(`no commander was heard for ${silentMs} ms: is a majority of the voters gone?`);
-  if (behind > 0) reasons.push(`${behind} partitions that this node is to keep are not in sync here yet`);
+    reasons.push(`no contact with a commander for ${silentMs} ms; check that a majority of the voters is running`);
+  if (behind > 0) reasons.push(`${behind} partitions assigned to this node are not in sync yet`);
   const own = clusterMap.partitions.flatMap(({ primary }, partition) => (primary === self ? [partition] : []));
   const stuck = own.find((partition) => primaries[partition]?.writable !== true);
   if (stuck !== undefined) {
-    reasons.push(primaries[stuck]?.obstacle() ?? `partition ${stuck}: its epoch here has not begun yet`);
+    reasons.push(primaries[stuck]?.obstacle() ?? `partition ${stuck}: this node has not taken over as primary yet`);
   }
   return reasons;
 }
@@ -57,5 +57,5 @@ export function partitionWithoutPrimary(clusterMap: ClusterMap | null, durabilit
 }
 
 function waiting({ waitsFor }: ControlStatus): string {
-  return waitsFor === '' ? 'the cluster has not taken this node in yet' : `waits for ${waitsFor}`;
+  return waitsFor === '' ? 'this node has not joined the cluster yet' : `waiting for ${waitsFor}`;
 }

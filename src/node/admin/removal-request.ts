@@ -24,7 +24,7 @@ export function removalIn(
     return { kind: 'drain', ...named, to: stays ? null : successor };
   }
   if (incarnation !== undefined && incarnation !== named.incarnation) {
-    throw new KeyvalError('KV_USAGE', `${address} is back; to remove it, leave out --lost`);
+    throw new KeyvalError('KV_USAGE', `${address} has restarted; to remove it, omit --lost`);
   }
   return { kind: 'drop', ...named, nowMs, mayLose };
 }

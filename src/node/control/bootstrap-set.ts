@@ -65,7 +65,9 @@ export function differingSettings({ settings }: Pick<BootstrapSet, 'settings'>, 
     ['--on-loss', settings.onLoss, own.onLoss],
   ] as const;
   const differing = options.filter(([, theirs, ours]) => theirs !== ours);
-  return differing.map(([option, theirs, ours]) => `${option} ${theirs} there, ${ours} here`).join('; ');
+  return differing
+    .map(([option, theirs, ours]) => `${option} is ${theirs} on the other node but ${ours} on this node`)
+    .join('; ');
 }
 
 /**
@@ -93,16 +95,16 @@ export function objection(set: BootstrapSet, asker: LinkedPeer, own: Own): strin
   if (!founderOf(own).mayVote) return 'it has no state directory and was not started with --new';
   const list = addressesOf(set);
   if (!isEqualList(list, identity.founders)) {
-    return `its --peers name ${identity.founders.join(',')}, those of ${asker.address} name ${list.join(',')}`;
+    return `its --peers list is ${identity.founders.join(',')}, but the list of ${asker.address} is ${list.join(',')}`;
   }
   const [first] = set.founders;
   if (first?.address !== asker.address || first.nodeId !== asker.nodeId) {
-    return `not ${asker.address}, but ${first?.address} is to ask`;
+    return `the bootstrap must be proposed by ${first?.address}, not by ${asker.address}`;
   }
   const self = set.founders.find(({ address }) => address === identity.address);
-  if (self?.nodeId !== nodeId) return 'it has become another node meanwhile';
+  if (self?.nodeId !== nodeId) return 'its node ID has changed since the proposal was made';
   const differing = differingSettings(set, identity);
-  if (differing !== '') return `started with other options: ${differing}`;
+  if (differing !== '') return `it was started with different options: ${differing}`;
   if (set.settings.isNew && !identity.isNew) return 'it was started without --new';
   return '';
 }

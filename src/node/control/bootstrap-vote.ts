@@ -82,7 +82,7 @@ export class BootstrapVote {
     const { expect } = identity;
     for (const { expected, self, settings } of others) {
       if (expected !== expect)
-        return `all to expect as many: ${self.address} was started with --expect ${expected}, this node with ${expect}`;
+        return `all nodes to use the same --expect: ${self.address} was started with --expect ${expected}, this node with ${expect}`;
       const differing = differingSettings({ settings }, identity);
       if (differing !== '') return `${self.address} to be started with the same options: ${differing}`;
     }
@@ -90,8 +90,8 @@ export class BootstrapVote {
     if (nodes < 2 * expect) return '';
     const enough = Math.floor(nodes / 2) + 1;
     return (
-      `fewer nodes, or a higher --expect: ${nodes} that expect ${expect} could found two clusters; ` +
-      `start all with --expect ${enough}, or only ${2 * expect - 1} of them until there is a cluster`
+      `fewer nodes, or a higher --expect: ${nodes} nodes with --expect ${expect} could bootstrap two separate clusters; ` +
+      `start all with --expect ${enough}, or start at most ${2 * expect - 1} of them until the cluster exists`
     );
   }
 
@@ -107,8 +107,8 @@ export class BootstrapVote {
     if (decided !== undefined) return this.#decided(decided);
     if (others.length + 1 < identity.expect) return waiting.for(this.#missingText(others));
     if (others.every(({ self }) => self.role === 'witness') && identity.role === 'witness')
-      return waiting.for('a node that is started without --witness: nobody would keep keys');
-    waiting.for('the others to agree on one cluster');
+      return waiting.for('a node that is started without --witness, because witnesses store no keys');
+    waiting.for('the other nodes to agree on one cluster');
     this.#propose(votes, others);
   }
 
@@ -117,14 +117,14 @@ export class BootstrapVote {
     this.#decidedId = set.clusterId;
     if (this.#isFounderOf(set)) return this.#found(set);
     const founders = set.founders.map(({ address }) => address).join(', ');
-    this.#host.waiting.for(`${founders} to found cluster ${set.clusterId}, as agreed`);
+    this.#host.waiting.for(`${founders} to bootstrap cluster ${set.clusterId}, as agreed`);
   }
 
   #missingText(others: readonly Told[]): string {
     const { identity, searchReport } = this.#host;
     const missing = identity.expect - others.length - 1;
     const there = others.map(({ self }) => self.address).join(', ');
-    const text = `${missing} more ${missing === 1 ? 'node' : 'nodes'} that expect ${identity.expect}`;
+    const text = `${missing} more ${missing === 1 ? 'node' : 'nodes'} with --expect ${identity.expect}`;
     const found = there === '' ? '' : `, besides ${there}`;
     return searchReport === '' ? text + found : `${text}${found}; ${searchReport}`;
   }

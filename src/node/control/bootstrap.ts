@@ -90,10 +90,10 @@ export class Bootstrap {
     const vote = decodeVote(promise);
     this.#promise = promise.length === 0 || vote !== null ? null : codec.decodeBootstrapSet(promise);
     if (promise.length > 0 && vote === null && this.#promise === null) {
-      throw damaged(path, IDENTITY_FILE, 0, 'what it has promised is no bootstrap set');
+      throw damaged(path, IDENTITY_FILE, 0, 'the bootstrap promise cannot be decoded');
     }
     if (vote !== null && founders.length > 0) {
-      const text = `${path} has voted on a cluster with others that were started with --expect: start it so, or move it away`;
+      const text = `${path} contains a bootstrap vote from a start with --expect; start the node with --expect again, or move the directory away`;
       throw new KeyvalError('KV_USAGE', text);
     }
     this.#vote = expect === 0 ? null : new BootstrapVote(host, vote, (set) => this.#foundInTime(set));
@@ -132,8 +132,8 @@ export class Bootstrap {
   #boundText({ clusterId, founders }: BootstrapSet, cluster: string): string {
     const asker = founders[0]?.address;
     return (
-      `${asker}, to which this node has promised to found cluster ${clusterId} with it, before it may join ${cluster}; ` +
-      `if ${asker} is gone for good, stop this node, move its state directory away and start it again`
+      `${asker}, because this node agreed to bootstrap cluster ${clusterId} with it and cannot join ${cluster} until that is resolved; ` +
+      `if ${asker} is permanently gone, stop this node, move its state directory away and start it again`
     );
   }
 
@@ -147,20 +147,22 @@ export class Bootstrap {
     }
     if (!this.#self.mayVote) {
       return waiting.for(
-        'a member of a cluster: without a state directory (--data) a node founds none, unless --new is given',
+        'a member of an existing cluster, because a node without a state directory (--data) bootstraps a cluster only with --new',
       );
     }
     const others = identity.founders.filter((address) => address !== identity.address);
     const missing = others.filter((address) => peers.at(address) === null);
     if (missing.length > 0)
-      return waiting.for(`${missing.join(', ')} of --peers: not linked, so no cluster is founded yet`);
+      return waiting.for(
+        `${missing.join(', ')} to connect, because all nodes in --peers are needed to bootstrap the cluster`,
+      );
     const asker = identity.founders[0] as string;
     if (asker !== identity.address) return waiting.for(this.#askerText(asker));
     const silent = others.filter((address) => !this.#candidates.has(address));
-    if (silent.length > 0) return waiting.for(`${silent.join(', ')} to say how they were started`);
+    if (silent.length > 0) return waiting.for(`${silent.join(', ')} to report startup options`);
     const nobodyKeepsKeys = [...this.#candidates.values(), this.#self].every(({ role }) => role === 'witness');
     if (nobodyKeepsKeys)
-      return waiting.for('a node of --peers that is started without --witness: nobody would keep keys');
+      return waiting.for('a node in --peers that is started without --witness, because witnesses store no keys');
     this.#ask();
   }
 
@@ -171,7 +173,7 @@ export class Bootstrap {
   #searchText(): string {
     const { peers, searchReport } = this.#host;
     const found = peers.all.map(({ address }) => address).join(', ');
-    const text = found === '' ? 'a member of a cluster' : `${found} to belong to a cluster`;
+    const text = found === '' ? 'a member of an existing cluster' : `${found} to belong to a cluster`;
     return searchReport === '' ? text : `${text}; ${searchReport}`;
   }
 
@@ -181,8 +183,8 @@ export class Bootstrap {
 
   #askerText(asker: string): string {
     const promise = this.#promise;
-    if (promise === null) return `${asker} to ask for the bootstrap of the cluster`;
-    return `${promise.founders[0]?.address} to found cluster ${promise.clusterId}, as promised`;
+    if (promise === null) return `${asker} to propose the cluster bootstrap`;
+    return `${promise.founders[0]?.address} to bootstrap cluster ${promise.clusterId}, as agreed`;
   }
 
   #ask(): void {
@@ -200,8 +202,8 @@ export class Bootstrap {
       for (const address of open)
         this.#host.send(address, op.FNDQ, (frames) => codec.encodeBootstrapSet(frames, promise));
     }
-    const texts = open.map((address) => `${address} (${this.#refused.get(address) ?? 'no answer yet'})`);
-    waiting.for(`the promise to found the cluster of ${texts.join(', ')}`);
+    const texts = open.map((address) => `${address} (${this.#refused.get(address) ?? 'no reply yet'})`);
+    waiting.for(`the bootstrap proposal to be accepted by ${texts.join(', ')}`);
   }
 
   /**
@@ -289,9 +291,9 @@ export class Bootstrap {
     const promise = this.#promise;
     if (promise?.clusterId === set.clusterId) return '';
     const member = peers.all.find(({ clusterId }) => clusterId !== '');
-    if (member !== undefined) return `${member.address} belongs to cluster ${member.clusterId} already`;
+    if (member !== undefined) return `${member.address} already belongs to cluster ${member.clusterId}`;
     if (promise !== null && !givesWay(promise, set, own))
-      return `it has promised something else: ${otherPromiseText(promise)}`;
+      return `it has accepted a different proposal and is waiting for ${otherPromiseText(promise)}`;
     return objection(set, asker, own);
   }
 
@@ -310,7 +312,7 @@ export class Bootstrap {
 function otherPromiseText({ clusterId, founders }: BootstrapSet): string {
   const list = founders.map(({ address }) => address).join(',');
   return (
-    `${founders[0]?.address}, to which this node has promised to found cluster ${clusterId} of ${list}; if that is not ` +
-    'wanted any more, stop this node, move its state directory away and start it again'
+    `${founders[0]?.address}, with which this node agreed to bootstrap cluster ${clusterId} of ${list}; ` +
+    'to cancel that, stop this node, move its state directory away and start it again'
   );
 }

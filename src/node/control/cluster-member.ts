@@ -255,9 +255,9 @@ export class ClusterMember implements DriverHost {
   #askToBeTakenIn(): void {
     const { ports, waiting, self, keeper } = this.#host;
     const { isTakenIn } = this;
-    if (this.isRemoved) return waiting.for(`its end: ${removalText(keeper.path)}`);
+    if (this.isRemoved) return waiting.for(`shutdown: ${removalText(keeper.path)}`);
     if (this.isOver)
-      return waiting.for('its end: it was taken off the cluster map; start it again to let it join anew');
+      return waiting.for('a restart: this node was removed from the cluster map and must restart to rejoin');
     if (isTakenIn) waiting.over();
     else waiting.for(this.#absenceText());
     if (isTakenIn && !this.#joining.wantsVote(this.configuration)) return;
@@ -270,10 +270,10 @@ export class ClusterMember implements DriverHost {
   #absenceText(): string {
     const { keeper, peers } = this.#host;
     const leader = this.leaderAddress;
-    if (leader !== '') return `the commander ${leader} to enter this incarnation of this node into the cluster map`;
+    if (leader !== '') return `the commander ${leader} to add this node's current incarnation to the cluster map`;
     const absent = this.configuration.voters.filter((id) => id !== keeper.nodeId && peers.withNode(id) === null);
     const names = absent.map((id) => this.nameOf(id)).join(', ');
-    return `a commander of cluster ${keeper.clusterId}${names === '' ? '' : `; not linked: ${names}`}`;
+    return `a commander of cluster ${keeper.clusterId}${names === '' ? '' : `; not connected: ${names}`}`;
   }
 
   #keepConfiguration(): void {
@@ -310,7 +310,7 @@ export class ClusterMember implements DriverHost {
   send(message: Message): void {
     const opcode = raftOpcodes.get(message.type);
     const peer = this.#host.peers.withNode(message.to);
-    assert(opcode !== undefined, 'control: every message of Raft has its opcode');
+    assert(opcode !== undefined, 'control: Raft message type has no opcode');
     if (peer !== null) this.#host.send(peer.address, opcode, (frames) => encodeRaftMessage(frames, message));
   }
 
@@ -323,9 +323,9 @@ export class ClusterMember implements DriverHost {
   apply({ kind, data, index }: Entry): void {
     if (kind !== EntryKind.command) return;
     const before = this.clusterMap;
-    assert(before !== null, 'control: a cluster map is founded before it is changed');
+    assert(before !== null, 'control: cannot apply a command without a cluster map');
     const command = decodeCommand(data);
-    if (command === null) return this.#host.failed(newer(`entry ${index} of the cluster map`));
+    if (command === null) return this.#host.failed(newer(`Raft log entry ${index}`));
     const { clusterMap, refused } = applyCommand(before, command);
     if (refused !== null) this.#tellRefused(command, refused);
     if (clusterMap.version !== before.version) this.#changed(clusterMap, before);
@@ -338,7 +338,7 @@ export class ClusterMember implements DriverHost {
   }
 
   save(): Uint8Array {
-    assert(this.clusterMap !== null, 'control: what was applied has made a cluster map');
+    assert(this.clusterMap !== null, 'control: cannot take a snapshot without a cluster map');
     return encodeMap(this.clusterMap);
   }
 

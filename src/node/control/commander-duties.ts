@@ -116,8 +116,8 @@ export class CommanderDuties {
   transfer(partition: number, to: number): string | null {
     const { clusterMap } = this.#context;
     const entry = clusterMap?.partitions[partition];
-    if (clusterMap === null || entry === undefined) return 'no cluster has been founded yet';
-    if (!entry.target.includes(to)) return 'that member is not to keep the partition';
+    if (clusterMap === null || entry === undefined) return 'the cluster has not been bootstrapped yet';
+    if (!entry.target.includes(to)) return 'that member is not assigned to the partition';
     const target = [to, ...entry.target.filter((slot) => slot !== to)];
     if (entry.target[0] !== to)
       this.#context.control.propose({ kind: 'retarget', partition, version: entry.version, target });

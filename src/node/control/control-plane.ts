@@ -106,8 +106,8 @@ export class ControlPlane implements BootstrapHost {
     if (name === identity.cluster) return member;
     throw new KeyvalError(
       'KV_WRONG_CLUSTER',
-      `${keeper.path} belongs to cluster '${name}', this node was started for '${identity.cluster}'; ` +
-        'name another directory with --data, or the right cluster with --cluster',
+      `${keeper.path} belongs to cluster '${name}', but this node was started for '${identity.cluster}'; ` +
+        'specify another directory with --data, or the correct cluster with --cluster',
     );
   }
 
@@ -157,8 +157,8 @@ export class ControlPlane implements BootstrapHost {
     this.failed(
       new KeyvalError(
         'KV_STATE',
-        `${address} has the same node id: the state directory ${this.keeper.path} is a copy of the other's, or the other ` +
-          'way round; move the copy away and start that node with an empty one',
+        `${address} has the same node id as this node (${this.keeper.path}), so one state directory is a copy of the other; ` +
+          'move the copy away and start that node with an empty directory',
       ),
     );
   }
@@ -275,7 +275,7 @@ export class ControlPlane implements BootstrapHost {
 
   join(clusterId: string): void {
     this.#joins = clusterId;
-    this.waiting.for(`the commander of cluster ${clusterId} to take this node in`);
+    this.waiting.for(`the commander of cluster ${clusterId} to admit this node`);
   }
 
   found(set: codec.BootstrapSet): void {
@@ -325,13 +325,13 @@ export class ControlPlane implements BootstrapHost {
     const why = this.obstacleToRecovery();
     if (why !== null || member === null || this.#opened === null || member.clusterMap === null) {
       this.ports.log.write('warn', 'forced recovery refused', { why });
-      return why ?? 'this node knows no cluster map yet';
+      return why ?? 'this node has no cluster map yet';
     }
     const { keeper, ports, clusterId: former, nodeId: self } = this;
     const { raft, unapplied, lastTerm, clusterMap: before } = member;
     const clusterId = nextClusterId(former, ports.random);
     const clusterMap = recoveredMap(before, unapplied, { self, clusterId, unixMs: ports.clock.unixMs() });
-    if (clusterMap === null) return 'its log has entries of a newer version of keyval; upgrade this node';
+    if (clusterMap === null) return 'the Raft log has entries from a newer version of keyval; upgrade this node';
     member.stop();
     const forgotten = member.configuration.voters.filter((id) => id !== self).map((id) => member.nameOf(id));
     const { lastIndex: entry, commit } = raft;
@@ -362,10 +362,10 @@ export class ControlPlane implements BootstrapHost {
   obstacleToRecovery(): string | null {
     const { keeper, ports, peers, commanderHeardMs } = this;
     if (this.#isStopped) return 'this node is stopping';
-    if (this.clusterMap === null) return 'this node knows no cluster map yet';
-    if (this.#member?.isRemoved) return 'an operator has removed this node; ask a member';
-    if (keeper.isVolatile) return 'this node keeps no state (--data none)';
-    if (keeper.isBusy) return 'this node is writing to its state directory; ask again';
+    if (this.clusterMap === null) return 'this node has no cluster map yet';
+    if (this.#member?.isRemoved) return 'an operator has removed this node; run the command on a current member';
+    if (keeper.isVolatile) return 'this node has no state directory (--data none)';
+    if (keeper.isBusy) return 'this node is writing to its state directory; try again';
     return obstacleToRecovery({
       nowMs: ports.clock.monotonicMs(),
       startedMs: this.#startedMs,

@@ -39,14 +39,14 @@ export interface Silence {
 export function obstacleToRecovery({ nowMs, startedMs, commanderHeardMs, linkedMs, linked }: Silence): string | null {
   if (linked.length > 0) {
     const names = linked.join(', ');
-    return `${names} ${linked.length === 1 ? 'is' : 'are'} linked; stop every other member of the cluster for good first`;
+    return `${names} ${linked.length === 1 ? 'is' : 'are'} still connected; permanently stop all other members of the cluster first`;
   }
   const sinceMs = nowMs - Math.max(startedMs, commanderHeardMs, linkedMs);
   if (sinceMs >= ALL_STOPPED_MS) return null;
   const waitSeconds = Math.ceil((ALL_STOPPED_MS - sinceMs) / 1000);
   return (
-    'a member that is cut off from this node may be serving yet, because it heard a commander a short while ago; ' +
-    `ask again in ${waitSeconds} s`
+    'a member that is cut off from this node may still be serving, because it may have had recent contact with a commander; ' +
+    `try again in ${waitSeconds} s`
   );
 }
 

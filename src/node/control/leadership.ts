@@ -58,14 +58,17 @@ export class Leadership {
       this.#isStandingTold = true;
     }
     if (before.role !== 'leader') return;
-    const cause = term > before.term ? 'another term has begun' : 'a majority of the voters was not heard, or left';
+    const cause =
+      term > before.term
+        ? 'a new term has started'
+        : 'no contact with a majority of the voters, or this node left the Raft configuration';
     this.#log.write('warn', 'leadership lost', { term, formerTerm: before.term, cause });
   }
 
   #silence({ leader, leaderHeardMs }: RaftStatus): string {
-    if (!Number.isFinite(leaderHeardMs)) return 'no leader was heard since the start';
+    if (!Number.isFinite(leaderHeardMs)) return 'no message from a leader since startup';
     const silentMs = Math.round(this.#clock.monotonicMs() - leaderHeardMs);
-    const name = leader === NOBODY ? 'the former leader' : this.#nameOf(leader);
+    const name = leader === NOBODY ? 'the previous leader' : this.#nameOf(leader);
     return `${name} silent for ${silentMs} ms`;
   }
 
@@ -98,5 +101,5 @@ export class Leadership {
 
 /** Returns the cause to log for an election that was not triggered by a timeout. */
 function asked(leader: NodeId): string {
-  return leader === NOBODY ? 'nobody can be leading' : 'the leader hands over';
+  return leader === NOBODY ? 'there cannot be a leader yet' : 'the leader is transferring leadership';
 }

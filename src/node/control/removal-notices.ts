@@ -42,5 +42,5 @@ export class RemovalNotices {
 export function removalText(directory: string): string {
   const way =
     directory === '' ? 'start it again' : `move its state directory ${directory} away (--data) and start it again`;
-  return `an operator has removed this node from the cluster; to let it join as a new one, ${way}`;
+  return `an operator has removed this node from the cluster; to rejoin as a new node, ${way}`;
 }

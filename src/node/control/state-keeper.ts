@@ -60,7 +60,10 @@ export class StateKeeper {
    * Sets the cluster ID from the cluster map, which includes the suffix of any forced recovery (forced-recovery.ts).
    */
   belongsTo(clusterId: string): void {
-    assert(areOfOneCluster(clusterId, this.#identity.cluster), 'control: a directory keeps one cluster');
+    assert(
+      areOfOneCluster(clusterId, this.#identity.cluster),
+      'control: the cluster map belongs to a different cluster than the state directory',
+    );
     this.#recovered = clusterId;
   }
 
@@ -89,7 +92,7 @@ export class StateKeeper {
   }
 
   keepPromise(promise: Uint8Array, done: () => void): void {
-    assert(this.clusterId === '', 'control: who has a cluster promises nothing any more');
+    assert(this.clusterId === '', 'control: a cluster member cannot make a bootstrap promise');
     this.#keep({ ...this.#identity, promise }, done);
   }
 
@@ -105,7 +108,7 @@ export class StateKeeper {
 
   /** Permanently records that this node belongs to the cluster, and creates its Raft log starting at `snapshot`. */
   found(clusterId: string, snapshot: Snapshot, done: (opened: Opened) => void): void {
-    assert(this.clusterId === '', 'control: a directory names one cluster, once');
+    assert(this.clusterId === '', 'control: the state directory already belongs to a cluster');
     const identity = { node: this.nodeId, cluster: clusterId, promise: NOTHING };
     const disk = this.#disk;
     if (disk === null) {
@@ -126,7 +129,10 @@ export class StateKeeper {
    * @throws KeyvalError if the log is damaged or was written by a newer version.
    */
   open(): Opened {
-    assert(this.#disk !== null && this.clusterId !== '', 'control: there is a log to open');
+    assert(
+      this.#disk !== null && this.clusterId !== '',
+      'control: opening the Raft log requires a state directory and a cluster',
+    );
     const { log, state, tornBytes } = DurableLog.open(this.#disk, this.#identity);
     return { storage: log, state, tornBytes };
   }
@@ -144,9 +150,13 @@ export class StateKeeper {
 export function stateError(error: Error, path: string): KeyvalError {
   if (error instanceof KeyvalError) return error;
   const text = `the state directory ${path} could not be written: ${error.message}`;
-  return new KeyvalError('KV_STATE', `${text}; see that the disk has room and works, then start the node again`, {
-    cause: error,
-  });
+  return new KeyvalError(
+    'KV_STATE',
+    `${text}; check that the disk is healthy and has free space, then restart the node`,
+    {
+      cause: error,
+    },
+  );
 }
 
 /** Returns a random, non-zero 48-bit node ID. */

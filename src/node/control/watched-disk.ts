@@ -36,7 +36,7 @@ export class WatchedDisk implements Disk {
 
   write(steps: readonly DiskStep[], done: (error: Error | null) => void): void {
     if (this.#isStopped) return;
-    assert(!this.#isWriting, 'control: one write after another');
+    assert(!this.#isWriting, 'control: a disk write is already in progress');
     this.#isWriting = true;
     this.#disk.write(steps, (error) => {
       this.#isWriting = false;

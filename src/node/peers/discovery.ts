@@ -119,7 +119,7 @@ export class Discovery {
     this.#giveUp();
     await this.#addresses();
     if (this.#candidates.isOverfull)
-      this.#troubles.set('', `more than ${CANDIDATES_MAX} addresses; the rest is left out`);
+      this.#troubles.set('', `more than ${CANDIDATES_MAX} addresses; the rest are ignored`);
     const open = this.#candidates.all.filter(({ name }) => !this.#isLinked(name));
     const found = await Promise.all(open.map((candidate) => this.#whoIsAt(candidate)));
     if (this.#isStopped) return;
@@ -143,7 +143,7 @@ export class Discovery {
   async #addressesFrom(source: JoinSource, round: number): Promise<void> {
     try {
       const addresses = await this.#addressesOf(source);
-      if (addresses.length === 0) this.#troubles.set(source.text, 'leads to no address');
+      if (addresses.length === 0) this.#troubles.set(source.text, 'resolves to no addresses');
       for (const address of addresses) this.#candidates.add(address, round);
     } catch (error) {
       this.#troubles.set(source.text, (error as Error).message);
@@ -154,7 +154,7 @@ export class Discovery {
     if (source.kind === 'address') return [source.address];
     if (source.kind === 'multicast') return (this.#groups.get(source) as MulticastSearch).addresses();
     const { lookUps } = this.#context.ports;
-    if (lookUps === undefined) throw new Error('there is no way to look up names here');
+    if (lookUps === undefined) throw new Error('DNS lookups are not available in this environment');
     if (source.kind === 'srv') return lookUps.services(source.name);
     const hosts = await lookUps.hosts(source.name);
     return hosts.map((host) => ({ host, port: source.port, foundAs: source.name }));
@@ -192,7 +192,7 @@ export class Discovery {
   #isOther({ at, address, nodeId }: Found): boolean {
     const { identity } = this.#context;
     if (address === identity.address) {
-      const text = `calls itself ${address}, as this node does; give each its own --advertise`;
+      const text = `advertises ${address}, the same address as this node; give each node its own --advertise`;
       if (nodeId !== identity.nodeId) this.#troubles.set(at.text, text);
       return false;
     }
@@ -212,7 +212,7 @@ export class Discovery {
   #foreign({ at, address, clusterId }: Found, ours: string): void {
     this.#troubles.set(
       at.text,
-      `${address} belongs to the cluster ${clusterId}, this node to ${ours}; it is left alone`,
+      `${address} is ignored because it belongs to cluster ${clusterId}, but this node belongs to ${ours}`,
     );
   }
 

@@ -90,9 +90,9 @@ export class Links {
       if (this.#started) this.#dialFirst(known);
     }
     if (known !== undefined) return known;
-    assert(address !== this.#context.settings.address, 'links: nobody is a peer of its own');
+    assert(address !== this.#context.settings.address, 'links: a node cannot be its own peer');
     const parsed = parseAddress(address);
-    assert(parsed !== null, 'links: members are addresses');
+    assert(parsed !== null, 'links: a member must have a valid address');
     const peer = new Peer(this.#freePlace(), address, parsed, new Uploads(PEER_UPLOADS_MAX, () => true));
     peer.lostAtMs = this.#context.nowMs;
     this.#context.peers[peer.index] = peer;
@@ -121,7 +121,10 @@ export class Links {
       if (isIdle && (oldest === null || peer.lostAtMs < oldest.lostAtMs)) oldest = peer;
     }
     if (oldest === null)
-      throw new KeyvalError('KV_OVERLOADED', `${PEERS_MAX} nodes are linked here; no more are let in`);
+      throw new KeyvalError(
+        'KV_OVERLOADED',
+        `${PEERS_MAX} nodes are already connected to this node, which is the maximum`,
+      );
     this.forget(oldest.name);
     this.#byName.delete(oldest.name);
     return oldest.index;
@@ -174,7 +177,7 @@ export class Links {
     if (welcome.address !== peer.name) {
       throw new KeyvalError(
         'KV_CONFIG_MISMATCH',
-        `at ${peer.name} answers a node that calls itself ${welcome.address}`,
+        `the node at ${peer.name} advertises a different address, ${welcome.address}; check its --advertise`,
       );
     }
     checkClusters(peer.name, welcome.clusterId, this.#context.identity.clusterId);
@@ -188,11 +191,11 @@ export class Links {
    */
   accepted(connection: Connection, hello: Hello): void {
     const { peer, role, version } = hello;
-    assert(peer !== null, 'links: a peer says who it is');
+    assert(peer !== null, 'links: a peer login must include the peer identity');
     if (role === Role.liveness) this.#liveness.accepted(connection, peer);
     else if (parseAddress(peer.address) !== null)
       this.#take(this.to(peer.address), connection, { ...peer, version }, role);
-    else throw new KeyvalError('KV_BAD_REQUEST', `HELO: '${peer.address}' is no address`);
+    else throw new KeyvalError('KV_BAD_REQUEST', `HELO: '${peer.address}' is not a valid address`);
     this.#connections.keepLink(connection);
   }
 
@@ -236,7 +239,7 @@ export class Links {
     if (peer.control !== null && this.#context.nowMs - peer.heardAtMs < SILENCE_MS) {
       throw new KeyvalError(
         'KV_CONFIG_MISMATCH',
-        `another process is connected as ${peer.name}; it was heard just now`,
+        `another process is connected as ${peer.name} and is still sending heartbeats`,
       );
     }
     peer.bulk?.destroy();
@@ -306,7 +309,7 @@ export class Links {
       peer.lostAtMs = this.#context.nowMs;
       peer.appending = false;
       peer.acknowledging = false;
-      this.#setState(peer, 'connecting', `the link broke${error === null ? '' : `: ${error.message}`}`);
+      this.#setState(peer, 'connecting', `the connection was lost${error === null ? '' : `: ${error.message}`}`);
       this.#controlLost(peer);
     }
     for (const dialer of this.#dialers.get(peer) ?? []) dialer.lost(connection);

@@ -64,7 +64,10 @@ export class LivenessLinks implements FrameHandler {
   accepted(connection: Connection, hello: PeerHello): void {
     const peer = this.#context.peers.find(({ name }) => name === hello.address) ?? null;
     if (peer === null || peer.incarnation === null || !sameIncarnation(peer.incarnation, 0, hello.incarnation)) {
-      throw new KeyvalError('KV_BAD_REQUEST', `HELO: ${hello.address} has no control link here to add this one to`);
+      throw new KeyvalError(
+        'KV_BAD_REQUEST',
+        `HELO: ${hello.address} must open a control connection before a liveness connection`,
+      );
     }
     peer.liveness?.destroy();
     peer.liveness = connection;

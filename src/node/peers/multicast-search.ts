@@ -62,7 +62,7 @@ export class MulticastSearch {
   async #open(): Promise<MulticastGroup> {
     const { multicast } = this.#context.ports;
     try {
-      if (multicast === undefined) throw new Error('there is no multicast here');
+      if (multicast === undefined) throw new Error('multicast is not available in this environment');
       const group = await multicast.open(this.#group, (bytes, from) => this.#heard(bytes, from));
       if (this.#isStopped) group.close();
       return group;
@@ -86,7 +86,7 @@ export class MulticastSearch {
     if (this.#found.length > 0) return this.#found;
     const secret = settings.secret === null ? 'without a secret' : "with this node's secret";
     throw new Error(
-      `nobody of the cluster '${settings.cluster}' ${secret} answers; the others need ${this.#option}, too`,
+      `no member of cluster '${settings.cluster}' ${secret} replied; the other members also need ${this.#option}`,
     );
   }
 

@@ -142,7 +142,7 @@ export class PeerHandler implements FrameHandler {
   #reply(peer: Peer, connection: Connection): void {
     const { decoder } = connection;
     if (connection === peer.bulk && decoder.opcode === op.FAIL) {
-      const error = new KeyvalError('KV_NO_QUORUM', `${peer.name} could not take the value`);
+      const error = new KeyvalError('KV_NO_QUORUM', `${peer.name} rejected the upload of the value`);
       return this.#dataPlane.largeWrites.uploaded(peer, decoder.messageId, error);
     }
     this.#forwarder.reply(peer.index, decoder);

@@ -70,7 +70,7 @@ class Probe implements FrameHandler {
     connection.decoder.lengthMax = CLIENT_FRAME_LENGTH_MAX;
     this.#caller.start(connection.frames);
     connection.loginTimer = ports.timers.after(PROBE_MS, () => {
-      this.#reject(new Error(`no answer within ${PROBE_MS} ms`));
+      this.#reject(new Error(`no reply within ${PROBE_MS} ms`));
       connection.destroy();
     });
     return connection;
@@ -90,7 +90,7 @@ class Probe implements FrameHandler {
   }
 
   badLength(): void {
-    this.#reject(new Error('no node of keyval answers there'));
+    this.#reject(new Error('the server at this address is not a keyval node'));
   }
 
   closed(_: Connection, error: Error | null): void {

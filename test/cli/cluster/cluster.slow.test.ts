@@ -146,7 +146,7 @@ test('members and partitions are tables', async (t) => {
   t.is(partitionsText(await admin.partitions({ of: addresses[2] })), 'no partitions match');
   await t.throwsAsync(admin.partitions({ of: '127.0.0.9:1' }), {
     code: 'KV_USAGE',
-    message: `127.0.0.9:1 is not a member of the cluster; there are ${addresses.join(', ')}`,
+    message: `127.0.0.9:1 is not a member of the cluster; the members are ${addresses.join(', ')}`,
   });
 });
 
@@ -257,7 +257,7 @@ test('settings: shown, changed in whatever case they are typed, and what a lower
   t.is(warningText(after, before), '');
   await t.throwsAsync(admin.changeSettings({ min: 4 }), {
     code: 'KV_USAGE',
-    message: /there are 3 copies of each key/,
+    message: /min must not exceed replicas \(3\)/,
   });
 });
 
@@ -351,10 +351,10 @@ test('remove and replace: the cluster takes note, the command waits until the no
   t.is(node.clusterMap?.members[2]?.drainTo, 3);
   const unknown = await keyval(t, first, ['cluster', 'remove', '127.0.0.9:1']);
   t.is(unknown.code, 2);
-  t.regex(unknown.stderr, /127\.0\.0\.9:1 is not a member of the cluster; there are 127\.0\.0\.1:21951, /);
+  t.regex(unknown.stderr, /127\.0\.0\.9:1 is not a member of the cluster; the members are 127\.0\.0\.1:21951, /);
   const isUp = await keyval(t, first, ['cluster', 'remove', fourth, '--lost']);
   t.is(isUp.code, 2);
-  t.regex(isUp.stderr, /only a member that is down can be lost/);
+  t.regex(isUp.stderr, /only a member that is down can be removed with --lost/);
 });
 
 test('a member can be named without the default port and in any letter case', async (t) => {

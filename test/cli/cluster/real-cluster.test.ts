@@ -14,7 +14,7 @@ test('a cluster of one', async (t) => {
     text.includes(`\ncommander ${address}\nvoters ${address}\n1 member: 1 up\n4 partitions: 4 ok (3 copies, min 1)\n`),
   );
   t.regex(text, /\ncan lose 0 nodes and stay available, 0 without losing a key\n/);
-  await t.throwsAsync(client.admin().transfer(0), { code: 'KV_NO_QUORUM', message: /nobody else who is up/ });
+  await t.throwsAsync(client.admin().transfer(0), { code: 'KV_NO_QUORUM', message: /no other in-sync replica is up/ });
   await t.throwsAsync(client.admin().recover(address, true), { code: 'KV_USAGE' });
 });
 

@@ -116,7 +116,7 @@ test.serial(
     t.regex(trial.stdout, /Nothing was changed\. To break the lock, add --yes\.\n$/);
     t.is((await client.admin().lock('hung')).lock?.waiterCount, 1);
     const wrong = await locks(t, 'break', 'hung', '--token', '7', '--yes');
-    t.deepEqual([wrong.code, wrong.stderr], [6, 'keyval: KV_NOT_HELD: nobody holds the lock under token 7\n']);
+    t.deepEqual([wrong.code, wrong.stderr], [6, 'keyval: KV_NOT_HELD: the lock is not held with token 7\n']);
 
     const broken = locks(t, 'break', 'hung', '--yes');
     const taken = await next;

@@ -87,7 +87,7 @@ test('a node is missing: it is shown with its error, and what it keeps from work
   t.regex(table.stdout, /^cluster keyval: 2 nodes, 1 up; 0 of 16 partitions accept writes\n/);
   t.regex(table.stdout, /\n127\.0\.0\.2:21300 +down +-/);
   t.regex(table.stdout, /\n127\.0\.0\.2:21300 is down: KV_\w+: /);
-  t.regex(table.stdout, /\n127\.0\.0\.1:21300 rejects some writes: waits for 127\.0\.0\.2:21300 of --peers/);
+  t.regex(table.stdout, /\n127\.0\.0\.1:21300 rejects some writes: waiting for 127\.0\.0\.2:21300 to connect/);
   t.is(json.code, 5);
   const { nodes } = JSON.parse(json.stdout);
   t.is(nodes.find(({ endpoint }: { endpoint: string }) => endpoint === missing).state, 'down');

@@ -111,7 +111,7 @@ test('before the bootstrap there is no cluster, and nothing to ask about it', (t
   ] as const)
     t.is(
       refusal(() => ask(null, request, { control })),
-      'KV_NO_QUORUM: 10.0.0.2:6234 knows of no cluster yet (founding): it waits for promises of 10.0.0.3:6234',
+      'KV_NO_QUORUM: 10.0.0.2:6234 has not joined a cluster yet (founding): it is waiting for promises of 10.0.0.3:6234',
     );
 });
 
@@ -165,7 +165,7 @@ test('partitions: all, those of one node, those that are lost', (t) => {
   t.true(kept.every(({ target }) => target.includes(of)));
   t.is(
     refusal(() => ask(clusterMap, { command: 'partitions', from: 0, of: '10.0.0.9:6234' })),
-    `KV_USAGE: 10.0.0.9:6234 is not a member of the cluster; there are ${addresses.join(', ')}`,
+    `KV_USAGE: 10.0.0.9:6234 is not a member of the cluster; the members are ${addresses.join(', ')}`,
   );
 });
 
@@ -215,22 +215,16 @@ test('R17: a hand-over is asked of the node with the slot, and only where it can
   for (const [act, message] of [
     [() => to(addresses[0]), `KV_USAGE: ${addresses[0]} is already primary of partition 1`],
     [() => to('10.0.0.9:6234'), /^KV_USAGE: 10\.0\.0\.9:6234 is not a member/],
-    [
-      () => to(addresses[2], withPartition(clusterMap, 1, { isr: [0, 1] })),
-      `${cannot} ${addresses[2]} does not hold all of it`,
-    ],
+    [() => to(addresses[2], withPartition(clusterMap, 1, { isr: [0, 1] })), `${cannot} ${addresses[2]} is not in sync`],
     [() => to(addresses[2], withMember(clusterMap, 2, { health: 'leaving' })), `${cannot} ${addresses[2]} is not up`],
-    [
-      () => to(undefined, withPartition(clusterMap, 1, { isr: [0] })),
-      `${cannot} nobody else who is up holds all of it`,
-    ],
+    [() => to(undefined, withPartition(clusterMap, 1, { isr: [0] })), `${cannot} no other in-sync replica is up`],
     [
       () => to(undefined, withPartition(clusterMap, 1, { primary: NO_MEMBER })),
-      `${cannot} it has no primary at present`,
+      `${cannot} it currently has no primary`,
     ],
     [
       () => ask(clusterMap, { command: 'transfer', partition: 4 }),
-      'KV_USAGE: there is no partition 4; they are 0 to 3',
+      'KV_USAGE: there is no partition 4; valid partitions are 0 to 3',
     ],
     [
       () => ask(clusterMap, { command: 'transfer', partition: 1 }, { requestTransfer: () => 'another is under way' }),
@@ -253,11 +247,11 @@ test('R9: a cluster is recovered by force only without a commander, by a node th
   const act = (isTrial: boolean, extras: Extras): unknown => ask(three, { command: 'reform', isTrial }, extras);
   t.regex(
     refusal(() => act(false, { recover })),
-    /^KV_USAGE: the cluster has a commander, 10\.0\.0\.1:6234: .*nothing needs to be recovered$/,
+    /^KV_USAGE: the cluster has a commander, 10\.0\.0\.1:6234, .*nothing needs to be recovered$/,
   );
   t.regex(
     refusal(() => act(false, { recover, control: { leader: '', directory: '' } })),
-    /^KV_USAGE: 10\.0\.0\.2:6234 keeps no state/,
+    /^KV_USAGE: 10\.0\.0\.2:6234 has no state directory/,
   );
   const control = { leader: '' };
   t.like(act(true, { recover, control }), { isBegun: false, obstacle: null });
@@ -268,7 +262,7 @@ test('R9: a cluster is recovered by force only without a commander, by a node th
   t.true(isBegun);
   t.is(recoveries, 1);
   t.regex(steps.join('\n'), /10\.0\.0\.2:6234 becomes the only voter of cluster keyval \(c1u573r\)/);
-  t.regex(steps.join('\n'), /other voters \(10\.0\.0\.1:6234, 10\.0\.0\.3:6234\) must be stopped for good/);
+  t.regex(steps.join('\n'), /other voters \(10\.0\.0\.1:6234, 10\.0\.0\.3:6234\) must be stopped permanently/);
   t.is(
     refusal(() => act(false, { recover: () => 'it is still joining', control })),
     'KV_NO_QUORUM: the cluster cannot be recovered by force: it is still joining',

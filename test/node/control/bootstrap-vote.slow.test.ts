@@ -95,7 +95,7 @@ test('fewer than expected found nothing, and say how many are missing', (t) => {
   const world = worldOf(3, 2);
   world.run(5000);
   t.deepEqual(world.clusters, []);
-  t.is(waitsFor(world, 'a:1'), '1 more node that expect 3, besides b:1');
+  t.is(waitsFor(world, 'a:1'), '1 more node with --expect 3, besides b:1');
   world.add('c:1', { founders: [], expect: 3 });
   world.until('there is a cluster', () => world.isSettled);
   t.is(world.clusters.length, 1);
@@ -107,7 +107,7 @@ test('H17: twice as many as expected refuse, and say what to do', (t) => {
   t.deepEqual(world.clusters, []);
   t.is(
     waitsFor(world, 'a:1'),
-    'fewer nodes, or a higher --expect: 6 that expect 3 could found two clusters; start all with --expect 4, or only 5 of them until there is a cluster',
+    'fewer nodes, or a higher --expect: 6 nodes with --expect 3 could bootstrap two separate clusters; start all with --expect 4, or start at most 5 of them until the cluster exists',
   );
   world.node('f:1').crash();
   world.until('five found one', () => world.isSettled);
@@ -141,10 +141,13 @@ test('other numbers and options are told', (t) => {
   const world = worldOf(2, 1);
   world.add('b:1', { founders: [], expect: 3 });
   world.run(1000);
-  t.is(waitsFor(world, 'a:1'), 'all to expect as many: b:1 was started with --expect 3, this node with 2');
+  t.is(waitsFor(world, 'a:1'), 'all nodes to use the same --expect: b:1 was started with --expect 3, this node with 2');
   world.node('b:1').restart({ founders: [], expect: 2, settings: { replicas: 2 } });
   world.run(1000);
-  t.is(waitsFor(world, 'a:1'), 'b:1 to be started with the same options: --replicas 2 there, 3 here');
+  t.is(
+    waitsFor(world, 'a:1'),
+    'b:1 to be started with the same options: --replicas is 2 on the other node but 3 on this node',
+  );
 });
 
 test('a cluster in sight is joined, however many are expected', (t) => {

@@ -119,8 +119,8 @@ test('different lists found nothing, and say so', (t) => {
   world.add('c:1', { founders: ['a:1', 'c:1'] });
   world.run(5000);
   t.deepEqual(world.clusters, []);
-  t.regex(waitsFor(world.node('a:1')), /c:1 \(its --peers name a:1,c:1, those of a:1 name a:1,b:1,c:1\)/);
-  t.true(world.node('a:1').lines.some((line) => /warn waiting .*its --peers name a:1,c:1/.test(line)));
+  t.regex(waitsFor(world.node('a:1')), /c:1 \(its --peers list is a:1,c:1, but the list of a:1 is a:1,b:1,c:1\)/);
+  t.true(world.node('a:1').lines.some((line) => /warn waiting .*its --peers list is a:1,c:1/.test(line)));
   t.true(world.node('c:1').lines.some((line) => /warn bootstrap refused/.test(line)));
   world.node('c:1').restart({ founders: ABC });
   settled(world);
@@ -133,7 +133,10 @@ test('different options found nothing, and say which', (t) => {
   world.add('b:1', { founders: ['a:1', 'b:1'] });
   world.run(3000);
   t.deepEqual(world.clusters, []);
-  t.regex(waitsFor(world.node('a:1')), /b:1 \(started with other options: --partitions 8 there, 4 here\)/);
+  t.regex(
+    waitsFor(world.node('a:1')),
+    /b:1 \(it was started with different options: --partitions is 8 on the other node but 4 on this node\)/,
+  );
   // The asker has promised its set to itself; nobody has founded it, so it may ask for another one.
   world.node('a:1').restart({ founders: ['a:1', 'b:1'] });
   settled(world);
@@ -145,7 +148,7 @@ test('a founder that is missing is named', (t) => {
   world.add('a:1', { founders: ABC });
   world.add('b:1', { founders: ABC });
   world.run(3000);
-  t.regex(waitsFor(world.node('b:1')), /^c:1 of --peers: not linked/);
+  t.regex(waitsFor(world.node('b:1')), /^c:1 to connect, because all nodes in --peers/);
   t.deepEqual(world.clusters, []);
   world.add('c:1', { founders: ABC });
   settled(world);
@@ -169,7 +172,7 @@ test('a promise is given once: another asker is refused, and told what to do', (
   world.node('c:1').restart({ founders: ['b:1', 'c:1'] });
   world.run(5000);
   t.deepEqual(world.clusters, []);
-  t.regex(waitsFor(b), /a:1, to which this node has promised .* move its state directory away/);
+  t.regex(waitsFor(b), /a:1, with which this node agreed to bootstrap .* move its state directory away/);
 });
 
 test('without a directory a node founds nothing, unless it is told that there was no cluster', (t) => {
@@ -177,7 +180,7 @@ test('without a directory a node founds nothing, unless it is told that there wa
   world.add('a:1', { founders: ['a:1'], isVolatile: true });
   world.run(3000);
   t.deepEqual(world.clusters, []);
-  t.regex(waitsFor(world.node('a:1')), /without a state directory \(--data\) a node founds none, unless --new/);
+  t.regex(waitsFor(world.node('a:1')), /without a state directory \(--data\) bootstraps a cluster only with --new/);
   world.node('a:1').restart({ founders: ['a:1'], isVolatile: true, settings: { isNew: true } });
   settled(world);
   t.is(world.node('a:1').plane?.clusterMap?.partitions[0]?.locksFromMs, 0);
@@ -224,10 +227,7 @@ test('a promise binds as long as its asker may have founded: nothing else is joi
   const b = world.node('b:1');
   world.run(5000);
   t.is(b.clusterId, '');
-  t.regex(
-    waitsFor(b),
-    /a:1, to which this node has promised to found cluster [0-9a-f]{16} with it, before it may join/,
-  );
+  t.regex(waitsFor(b), /a:1, because this node agreed to bootstrap cluster [0-9a-f]{16} with it and cannot join/);
   world.node('a:1').start();
   settled(world);
   t.deepEqual(world.clusters, [world.node('c:1').clusterId]);

@@ -88,16 +88,16 @@ test('R9: epochs and tokens grow beyond what the lost ones may have granted, and
   }
 });
 
-test('R9: it is refused while a commander leads, a member is linked, or a node without one may be serving yet', (t) => {
+test('R9: it is refused while a commander leads, a member is linked, or a node without one may still be serving', (t) => {
   const world = founded();
   const node = world.node('c:1');
-  t.regex(recover(world, node) ?? '', /^a:1, b:1 are linked; stop every other member/);
+  t.regex(recover(world, node) ?? '', /^a:1, b:1 are still connected; permanently stop all other members/);
   world.node('a:1').crash();
   world.run(ALL_STOPPED_MS * 2);
-  t.regex(recover(world, node) ?? '', /^b:1 is linked/);
+  t.regex(recover(world, node) ?? '', /^b:1 is still connected/);
   world.node('b:1').crash();
   world.run(2000);
-  t.regex(recover(world, node) ?? '', /may be serving yet.*ask again in 30 s$/);
+  t.regex(recover(world, node) ?? '', /may still be serving.*try again in 30 s$/);
   t.is(node.clusterId, world.node('a:1').clusterId || node.clusterId);
   world.run(31_000);
   t.is(recover(world, node), null);
@@ -115,7 +115,7 @@ test('R9: a node that was started anew waits just as long: it does not know who 
   const node = world.node('b:1');
   node.start();
   world.run(20_000);
-  t.regex(recover(world, node) ?? '', /ask again in 12 s$/);
+  t.regex(recover(world, node) ?? '', /try again in 12 s$/);
   world.run(13_000);
   t.is(recover(world, node), null);
   world.until('it leads, in its new incarnation', () => leads(node) && node.plane?.status.state === 'member');
@@ -126,10 +126,10 @@ test('a node without a directory, or without a cluster map, recovers nothing', (
   const world = new World();
   const volatile = world.add('v:1', { founders: ['v:1'], isVolatile: true, settings: { isNew: true } });
   world.until('it leads', () => leads(volatile));
-  t.regex(recover(world, volatile) ?? '', /keeps no state/);
+  t.regex(recover(world, volatile) ?? '', /has no state directory/);
   const empty = world.add('x:1', { founders: ['x:1', 'y:1'] });
   world.cuts.add('v:1 x:1');
-  t.is(recover(world, empty), 'this node knows no cluster map yet');
+  t.is(recover(world, empty), 'this node has no cluster map yet');
 });
 
 test('what stands in its log counts, committed or not: a new leader would have kept it, too', (t) => {
@@ -228,7 +228,7 @@ test('the recovered cluster is restarted as what it is, and may be recovered by 
   world.run(ALL_STOPPED_MS);
   // A commander that leads alone needs none of it; the request is refused before it comes here. Once more, all the same:
   world.run(100);
-  t.regex(recover(world, node) ?? '', /ask again in 32 s/);
+  t.regex(recover(world, node) ?? '', /try again in 32 s/);
 });
 
 test('ids of forced recoveries: one cluster, another number, another chance', (t) => {

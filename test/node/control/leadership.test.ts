@@ -70,7 +70,9 @@ test('leadership is handed over on purpose, without a pause', (t) => {
   t.false(former.plane?.isCommander);
   t.is(former.plane?.commanderAddress, commanderOf(world).address);
   t.true(former.lines.some((line) => /info handing over leadership/.test(line)));
-  t.true(commanderOf(world).lines.some((line) => /standing for election .*the leader hands over/.test(line)));
+  t.true(
+    commanderOf(world).lines.some((line) => /standing for election .*the leader is transferring leadership/.test(line)),
+  );
 });
 
 test('R9: when a commander was heard last is known, also after it is gone', (t) => {
@@ -92,7 +94,7 @@ test('a leader that hears no majority stops being the commander', (t) => {
   world.run(1500);
   t.false(leader.plane?.isCommander);
   t.not(world.commander, leader);
-  t.true(leader.lines.some((line) => /warn leadership lost .*a majority of the voters was not heard/.test(line)));
+  t.true(leader.lines.some((line) => /warn leadership lost .*no contact with a majority of the voters/.test(line)));
 });
 
 test('every change of leadership is told with its cause and the time without a leader', (t) => {

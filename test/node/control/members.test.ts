@@ -163,7 +163,7 @@ test('asking binds nobody: a directory names a cluster only once that has taken 
   const node = world.add('d:1', { founders: [...ABC, 'd:1'] });
   world.run(3000);
   t.is(node.clusterId, '');
-  t.regex(node.plane?.status.waitsFor ?? '', /^the commander of cluster [0-9a-f]{16} to take this node in/);
+  t.regex(node.plane?.status.waitsFor ?? '', /^the commander of cluster [0-9a-f]{16} to admit this node/);
   node.restart({ founders: ['d:1'] });
   t.is(node.clusterId, '');
 });
@@ -205,7 +205,7 @@ test('a directory of another cluster is refused', (t) => {
   const node = world.node('a:1');
   t.throws(() => node.restart({ settings: { clusterName: 'other' } }), {
     code: 'KV_WRONG_CLUSTER',
-    message: /\/data\/a:1 belongs to cluster 'test', this node was started for 'other'; name another directory/,
+    message: /\/data\/a:1 belongs to cluster 'test', but this node was started for 'other'; specify another directory/,
   });
 });
 
@@ -225,7 +225,10 @@ test('a disk that fails ends the node: it answers nobody any more', (t) => {
   node.plane?.propose(touch(node));
   world.until('failed', () => node.failure !== null, 2000);
   t.is(node.failure?.code, 'KV_STATE');
-  t.regex(node.failure?.message ?? '', /\/data\/.* could not be written: no space left; see that the disk has room/);
+  t.regex(
+    node.failure?.message ?? '',
+    /\/data\/.* could not be written: no space left; check that the disk is healthy and has free space/,
+  );
   world.until('another leads', () => world.commander !== null && world.commander !== node, 2000);
 });
 

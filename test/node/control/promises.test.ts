@@ -42,8 +42,11 @@ test('the same asker may ask for another set, and never goes back', (t) => {
   plane.ask('n1:1', setOf([A, plane.self, C], X, 1));
   plane.ask('n1:1', setOf([A, plane.self, C], Z, 2));
   const [late, equal] = plane.answers('n1:1');
-  t.regex(late ?? '', /^it has promised something else: n1:1, to which this node has promised to found cluster 2222/);
-  t.regex(equal ?? '', /^it has promised something else/);
+  t.regex(
+    late ?? '',
+    /^it has accepted a different proposal and is waiting for n1:1, with which this node agreed to bootstrap cluster 2222/,
+  );
+  t.regex(equal ?? '', /^it has accepted a different proposal/);
 });
 
 test('what was promised is promised again, also in another incarnation', (t) => {
@@ -64,7 +67,7 @@ test('an asker whose directory was wiped may have founded before: its next incar
   const wiped = peer(9, { address: 'n1:1' });
   plane.link(wiped);
   plane.ask('n1:1', setOf([wiped, plane.self, C], Y));
-  t.regex(plane.answers('n1:1')[0] ?? '', /^it has promised something else/);
+  t.regex(plane.answers('n1:1')[0] ?? '', /^it has accepted a different proposal/);
 });
 
 test('an asker without a directory has forgotten its set with its incarnation: the next one may ask', (t) => {
@@ -81,20 +84,20 @@ test('an asker without a directory has forgotten its set with its incarnation: t
 test('nobody but the one whose address sorts first may ask', (t) => {
   const plane = asked();
   plane.ask('n3:1', setOf([A, plane.self, C], X));
-  t.deepEqual(plane.answers('n3:1'), ['not n3:1, but n1:1 is to ask']);
+  t.deepEqual(plane.answers('n3:1'), ['the bootstrap must be proposed by n1:1, not by n3:1']);
 });
 
 test('a set that names another node at the own address is refused', (t) => {
   const plane = asked();
   plane.ask('n1:1', setOf([A, peer(8, { address: 'n2:1' }), C], X));
-  t.deepEqual(plane.answers('n1:1'), ['it has become another node meanwhile']);
+  t.deepEqual(plane.answers('n1:1'), ['its node ID has changed since the proposal was made']);
 });
 
 test('nothing is promised while a member of a cluster is linked', (t) => {
   const plane = asked();
   plane.announce('n3:1', Y);
   plane.ask('n1:1', setOf([A, plane.self, C], X));
-  t.deepEqual(plane.answers('n1:1'), [`n3:1 belongs to cluster ${Y} already`]);
+  t.deepEqual(plane.answers('n1:1'), [`n3:1 already belongs to cluster ${Y}`]);
 });
 
 test('a promise alone founds nothing; that somebody belongs to its cluster does', (t) => {

@@ -127,7 +127,7 @@ scenario(
       copies.set(copy.partition, { ...copy, mark: { ...copy.mark, unixMs: (written?.mark?.unixMs ?? 0) - 10_000 } });
     }
     heir.boot();
-    t.regex(await whyClosed(heir), /last written 10 s before others.*then run keyval cluster load$/);
+    t.regex(await whyClosed(heir), /last written 10 s before the newest copy.*then run keyval cluster load$/);
     load(heir, false);
     t.deepEqual(await heir.content(), { ...contentOf('old'), k0: 'new' });
   },

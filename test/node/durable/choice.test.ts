@@ -117,6 +117,9 @@ scenario(
     t.like(c.map.store, SHARED_THROUGH);
     c.kill();
     c.boot();
-    t.regex(String((await c.untilLogged('partitions are not loaded')).why), /it was stored, and no member has a copy/);
+    t.regex(
+      String((await c.untilLogged('partitions are not loaded')).why),
+      /the partition was stored, but no member has a copy/,
+    );
   },
 );

@@ -151,7 +151,10 @@ scenario(
     c.kill();
     mendLate();
     c.boot();
-    t.regex(String((await c.untilLogged('partitions are not loaded')).why), /none is there with its copy/);
+    t.regex(
+      String((await c.untilLogged('partitions are not loaded')).why),
+      /none of the members .* is available with its copy/,
+    );
     mend();
     t.is(await c.client.get('a'), '1');
   },

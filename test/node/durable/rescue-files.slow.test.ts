@@ -281,6 +281,9 @@ scenario(
     await c.sleep(60_000);
     const obstacle = holder.node?.dataPlane.durability.obstacleOf(0);
     t.true(obstacle?.needsOperator);
-    t.regex(obstacle?.why ?? '', /rescue file, but the copy that it builds on is damaged.*--accept-loss/);
+    t.regex(
+      obstacle?.why ?? '',
+      /rescue file, but the stored copy that the file is based on is damaged.*--accept-loss/,
+    );
   },
 );

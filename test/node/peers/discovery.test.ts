@@ -147,7 +147,7 @@ test('a member links members of its cluster and leaves others alone', async (t) 
   t.deepEqual([...scene.links.keys()], ['10.0.0.1:6234']);
   t.is(
     scene.searchReport,
-    `10.0.0.2:6234: 10.0.0.2:6234 belongs to the cluster ${Y}, this node to ${X}; it is left alone`,
+    `10.0.0.2:6234: 10.0.0.2:6234 is ignored because it belongs to cluster ${Y}, but this node belongs to ${X}`,
   );
 });
 
@@ -160,7 +160,7 @@ test('an answer that names fewer nodes takes none away; who is gone is given up 
   scene.hosts.set('kv', []);
   await scene.run(5000);
   t.is(scene.links.size, 2);
-  t.regex(scene.searchReport, /dns:kv:6234: leads to no address/);
+  t.regex(scene.searchReport, /dns:kv:6234: resolves to no addresses/);
   scene.nodes.clear();
   await scene.run(100_000);
   t.is(scene.links.size, 0);
@@ -175,8 +175,8 @@ test('addresses that lead nowhere from here, or to this one, are told', async (t
   t.deepEqual(scene.searchReport.split('; '), [
     '10.0.0.1:6234: advertises 127.0.0.1:6234, which other machines cannot reach',
     'restart that node with --advertise 10.0.0.1:6234',
-    '10.0.0.2:6234: calls itself 10.0.0.9:6234, as this node does',
-    'give each its own --advertise',
+    '10.0.0.2:6234: advertises 10.0.0.9:6234, the same address as this node',
+    'give each node its own --advertise',
   ]);
 });
 
@@ -186,7 +186,7 @@ test('256 addresses at most; new ones take the place of those that were named lo
   scene.hosts.set('kv', hosts(1));
   await scene.run(100);
   t.is(new Set(scene.probed).size, 256);
-  t.regex(scene.searchReport, /^more than 256 addresses; the rest is left out/);
+  t.regex(scene.searchReport, /^more than 256 addresses; the rest are ignored/);
   scene.hosts.set('kv', hosts(2).slice(0, 200));
   scene.probed.length = 0;
   await scene.run(1500);

@@ -39,10 +39,10 @@ test('nodes that know nothing but a number and a secret found one cluster; anoth
   const all = [...hosts, '127.0.0.3'].map((host) => `${host}:26941`);
   for (const node of [...founders, other])
     await until('three are members', () => membersOf(node).join() === all.join());
-  await until('the stranger says why', () => String(stranger.status().obstacle).includes('nobody of'));
+  await until('the stranger says why', () => String(stranger.status().obstacle).includes('no member of'));
   t.regex(
     String(stranger.status().obstacle),
-    /nobody of the cluster 'keyval' with this node's secret answers; the others need --join multicast, too$/,
+    /no member of cluster 'keyval' with this node's secret replied; the other members also need --join multicast$/,
   );
 });
 

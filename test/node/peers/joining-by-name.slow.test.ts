@@ -108,9 +108,12 @@ test('what is wrong is told: no such name, nobody there, two clusters', async (t
   const early = await started(t, { ...options, join: ['dns:kv.test:26932'], listen: '127.0.0.24:26932' });
   t.regex(
     await obstacle(lost, /;/),
-    /waits for a member of a cluster; dns:typo\.test:26932: this name does not exist, or has no address \(ENOTFOUND\)$/,
+    /waiting for a member of an existing cluster; dns:typo\.test:26932: this name does not exist, or has no address \(ENOTFOUND\)$/,
   );
-  t.regex(await obstacle(early, /;/), /waits for a member of a cluster; 127\.0\.0\.21:26932: .*ECONNREFUSED/);
+  t.regex(
+    await obstacle(early, /;/),
+    /waiting for a member of an existing cluster; 127\.0\.0\.21:26932: .*ECONNREFUSED/,
+  );
 
   const [one] = await startedAll(t, [
     { listen: '127.0.0.21:26932', new: true },

@@ -122,7 +122,7 @@ test('R3: what another incarnation tells, or another node, counts for nothing', 
 
 test('an incarnation without a control link is let in by no other', (t) => {
   const bench = new Bench();
-  const refusal = /^FAIL HELO: 127\.0\.0\.1:6234 has no control link here/;
+  const refusal = /^FAIL HELO: 127\.0\.0\.1:6234 must open a control connection/;
   t.regex(bench.login(Role.liveness).said, refusal);
   bench.login(Role.control);
   t.regex(bench.login(Role.liveness, NEXT_LIFE).said, refusal);
