@@ -16,28 +16,28 @@ export const NEVER_ABSENT: Pick<MapMember, 'absentMs' | 'healthSinceMs' | 'drain
 };
 
 /** Accumulated absence decays this many times more slowly than it grows. */
-const SHRINKS_SLOWER = 10;
+const DECAY_DIVISOR = 10;
 
 /** Returns the member's accumulated absence at `unixMs` in milliseconds, according to the cluster map. */
 export function absenceOf({ health, absentMs, healthSinceMs }: MapMember, unixMs: number): number {
   // A `healthSinceMs` of 0 means that no health change was recorded. Cluster versions below 3 do not record any.
   const passedMs = healthSinceMs === 0 ? 0 : Math.max(0, unixMs - healthSinceMs);
-  return health === 'down' ? absentMs + passedMs : Math.max(0, absentMs - Math.floor(passedMs / SHRINKS_SLOWER));
+  return health === 'down' ? absentMs + passedMs : Math.max(0, absentMs - Math.floor(passedMs / DECAY_DIVISOR));
 }
 
 /**
  * Returns a copy of the member whose health changed to `health` at `unixMs`.
  *
- * @param isCounted false below cluster version 3, where absence is not tracked so that older nodes compute the same
+ * @param tracksAbsence false below cluster version 3, where absence is not tracked so that older nodes compute the same
  *   cluster map
  */
 export function withHealthAt(
   member: MapMember,
   health: MapMember['health'],
   unixMs: number,
-  isCounted: boolean,
+  tracksAbsence: boolean,
 ): MapMember {
-  if (!isCounted) return { ...member, health };
+  if (!tracksAbsence) return { ...member, health };
   return { ...member, health, absentMs: absenceOf(member, unixMs), healthSinceMs: unixMs };
 }
 

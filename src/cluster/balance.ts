@@ -43,15 +43,15 @@ class Assignment {
   add(partition: number): void {
     const candidates = this.#candidates[partition] as readonly number[];
     const direct = candidates.find((member) => this.#hasRoom(member));
-    if (direct !== undefined) this.#give(partition, direct);
-    else if (!this.#makeRoom(partition)) this.#give(partition, candidates[0] as number);
+    if (direct !== undefined) this.#assign(partition, direct);
+    else if (!this.#augment(partition)) this.#assign(partition, candidates[0] as number);
   }
 
   /**
    * Searches breadth-first from the partition's members for the nearest member with spare capacity, then shifts
    * primaries along that path. Returns false if there is no such member.
    */
-  #makeRoom(partition: number): boolean {
+  #augment(partition: number): boolean {
     const cameBy = new Array<number>(this.#room.length).fill(NONE); // the partition that each member would take over
     const reached: number[] = [];
     const reach = (member: number, by: number): void => {
@@ -73,19 +73,19 @@ class Assignment {
    * Walks the augmenting path backwards from the member with spare capacity, making each member primary of the
    * partition that led to it.
    */
-  #shift(roomy: number, cameBy: readonly number[], partition: number): true {
-    let taker = roomy;
+  #shift(endMember: number, cameBy: readonly number[], partition: number): true {
+    let taker = endMember;
     for (;;) {
       const taken = cameBy[taker] as number;
       const giver = this.primaries[taken] as number;
-      this.#give(taken, taker);
+      this.#assign(taken, taker);
       if (taken === partition) return true;
       this.#room[giver] = (this.#room[giver] as number) + 1;
       taker = giver;
     }
   }
 
-  #give(partition: number, member: number): void {
+  #assign(partition: number, member: number): void {
     this.primaries[partition] = member;
     this.#room[member] = (this.#room[member] as number) - 1;
   }

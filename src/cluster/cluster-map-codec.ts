@@ -189,11 +189,11 @@ function isConsistent(clusterMap: ClusterMap): boolean {
     areDistinct(present.map((member) => member.id)) &&
     areDistinct(present.map((member) => member.address)) &&
     present.every((member) => member.joinedAt <= clusterMap.version) &&
-    clusterMap.partitions.every((partition) => isSound(partition, clusterMap))
+    clusterMap.partitions.every((partition) => isValidPartition(partition, clusterMap))
   );
 }
 
-function isSound(partition: MapPartition, clusterMap: ClusterMap): boolean {
+function isValidPartition(partition: MapPartition, clusterMap: ClusterMap): boolean {
   const { version, epoch, firstEpoch, primary, isr, eligible, target, lost } = partition;
   const electorate = [...isr, ...eligible];
   return (

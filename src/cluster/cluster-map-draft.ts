@@ -38,7 +38,7 @@ export class MapDraft {
 
   /** Returns the finished cluster map, or the original map object if nothing changed. */
   finish(): ClusterMap {
-    if (!this.#hasSameKeepers()) this.#keepersChanged();
+    if (!this.#hasSameDataMembers()) this.#onDataMembersChanged();
     const partitions = this.#partitions.map((partition, i) => {
       const settled = settle(partition, this);
       return settled === this.before.partitions[i] ? settled : { ...settled, version: this.version };
@@ -57,11 +57,11 @@ export class MapDraft {
    * Returns true if no data member was added, removed or replaced. Health changes are ignored because they do not
    * affect placement.
    */
-  #hasSameKeepers(): boolean {
-    const isKeeper = (member: MapMember | null | undefined): boolean => member?.role === 'data';
+  #hasSameDataMembers(): boolean {
+    const isDataMember = (member: MapMember | null | undefined): boolean => member?.role === 'data';
     return this.members.every((member, slot) => {
       const before = this.before.members[slot];
-      return isKeeper(member) === isKeeper(before) && (!isKeeper(member) || member?.id === before?.id);
+      return isDataMember(member) === isDataMember(before) && (!isDataMember(member) || member?.id === before?.id);
     });
   }
 
@@ -70,7 +70,7 @@ export class MapDraft {
    * placement immediately. Later versions only drop departed members and flag the map, and the commander proposes the
    * new placement.
    */
-  #keepersChanged(): void {
+  #onDataMembersChanged(): void {
     if (this.settings.clusterVersion < HEALING_VERSION) {
       const targets = placeTargets(this);
       return this.changePartitions((partition, index) => withTarget(partition, targets[index] ?? []));

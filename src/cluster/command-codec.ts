@@ -139,7 +139,7 @@ function readCommand(fields: JsonFields): Command | null {
       const { partition, version } = readVersion(fields);
       const epoch = fields.whole(EPOCH_MAX);
       const by = fields.whole(NO_MEMBER);
-      return { kind, partition, version, epoch, by, members: fields.list(SLOT_MAX, readMeasured) };
+      return { kind, partition, version, epoch, by, members: fields.list(SLOT_MAX, readMemberIncarnation) };
     }
     case 'hand-over': {
       const { partition, version } = readVersion(fields);
@@ -159,7 +159,7 @@ function readCommand(fields: JsonFields): Command | null {
       return { kind, ...readVersion(fields) };
     case 'upgrade': {
       const clusterVersion = fields.whole(VERSION_MAX, 2);
-      const members = fields.list(SLOT_MAX, readSpeaker);
+      const members = fields.list(SLOT_MAX, readMemberVersion);
       const command = {
         kind,
         clusterVersion,
@@ -200,7 +200,7 @@ function readIncarnation(value: unknown): string | null {
   return typeof value === 'string' && INCARNATION.test(value) ? value : null;
 }
 
-function readSpeaker(value: unknown): UpgradeCommand['members'][number] | null {
+function readMemberVersion(value: unknown): UpgradeCommand['members'][number] | null {
   const fields = new JsonFields(value);
   const slot = fields.whole(SLOT_MAX);
   const incarnation = fields.text(INCARNATION);
@@ -208,7 +208,7 @@ function readSpeaker(value: unknown): UpgradeCommand['members'][number] | null {
   return fields.isComplete ? { slot, incarnation, protocolVersion } : null;
 }
 
-function readMeasured(value: unknown): InSyncCommand['members'][number] | null {
+function readMemberIncarnation(value: unknown): InSyncCommand['members'][number] | null {
   const fields = new JsonFields(value);
   const slot = fields.whole(SLOT_MAX);
   const incarnation = fields.text(INCARNATION);

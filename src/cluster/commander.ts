@@ -33,7 +33,7 @@ export interface Decision {
 }
 
 /** A proposal can be lost, so it is repeated after this interval or as soon as the cluster map changes. */
-const AGAIN_MS = 1_000;
+const RETRY_MS = 1_000;
 
 interface Proposed {
   readonly version: number;
@@ -68,7 +68,7 @@ export class Commander {
   decide(clusterMap: ClusterMap, observation: Observation): Decision {
     const { nowMs, unixMs, withoutStore = [] } = observation;
     this.#silence.observe(clusterMap, observation);
-    for (const [key, { atMs }] of [...this.#proposed]) if (nowMs - atMs >= AGAIN_MS) this.#proposed.delete(key);
+    for (const [key, { atMs }] of [...this.#proposed]) if (nowMs - atMs >= RETRY_MS) this.#proposed.delete(key);
     const wanted: Command[] = [
       ...this.#healthCommands(clusterMap, observation),
       ...this.#cutOffs.commands(clusterMap, observation, this.#silence),
@@ -110,8 +110,8 @@ export class Commander {
   #healthChange(member: MapMember, self: number): 'down' | 'up' | null {
     if (member.health === 'down') {
       // A late stall report extends the timeout, but does not show that the member's main thread is running again.
-      const isHeard = this.#silence.wasHeard(member) && this.#silence.of(member) < SILENT_MS;
-      const isBack = member.slot === self || isHeard;
+      const isResponsive = this.#silence.wasHeard(member) && this.#silence.of(member) < SILENT_MS;
+      const isBack = member.slot === self || isResponsive;
       return isBack ? 'up' : null;
     }
     return member.slot !== self && this.#silence.isTooLong(member) ? 'down' : null;

@@ -33,12 +33,14 @@ export function copysetsOf(row: readonly number[], copies: number, partitions: n
     const end = group === groups - 1 ? row.length : start + copies;
     const members = row.slice(start, end);
     if (members.length === copies) add(members, start, end);
-    else for (let at = 0; at < members.length; at += 1) add(around(members, at, copies), start + at, start + at + 1);
+    else
+      for (let at = 0; at < members.length; at += 1)
+        add(wrappingSlice(members, at, copies), start + at, start + at + 1);
   }
   return sets;
 }
 
 /** Returns `count` members starting at index `at`, wrapping around at the end of the list. */
-function around(members: readonly number[], at: number, count: number): number[] {
+function wrappingSlice(members: readonly number[], at: number, count: number): number[] {
   return Array.from({ length: count }, (_, step) => members[(at + step) % members.length] as number);
 }

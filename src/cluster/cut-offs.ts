@@ -31,9 +31,9 @@ const BROKEN_MS = 10_000;
  * The grace period in which a primary that can reach enough other replicas may add them to its in-sync set instead of
  * being replaced.
  */
-const HELP_ITSELF_MS = 2_000;
+const SELF_RECOVERY_MS = 2_000;
 /** A member must have sent the commander a heartbeat within this time to be made primary. Otherwise it may be dead. */
-const HEARD_LATELY_MS = 300;
+const RECENT_HEARTBEAT_MS = 300;
 
 interface Reported extends CutOffReport {
   readonly firstMs: number;
@@ -58,8 +58,8 @@ export class CutOffs {
     return [...this.#reports.values()].flatMap((report) => {
       const { partition, epoch, firstMs } = report;
       const entry = clusterMap.partitions[partition] as MapPartition;
-      const mayHelpItself = observation.nowMs - firstMs < HELP_ITSELF_MS;
-      const to = this.#choose(clusterMap, entry, mayHelpItself, observation.unixMs, silence);
+      const isInGracePeriod = observation.nowMs - firstMs < SELF_RECOVERY_MS;
+      const to = this.#choose(clusterMap, entry, isInGracePeriod, observation.unixMs, silence);
       if (to === NO_MEMBER) return [];
       return [{ kind: 'hand-over', partition, version: entry.version, epoch, by: NO_MEMBER, to } as const];
     });
@@ -68,22 +68,22 @@ export class CutOffs {
   #choose(
     clusterMap: ClusterMap,
     entry: MapPartition,
-    mayHelpItself: boolean,
+    isInGracePeriod: boolean,
     unixMs: number,
     silence: Silence,
   ): number {
     const needed = minOf(clusterMap, entry) - 1;
-    const isThere = (slot: number): boolean => {
+    const isResponsive = (slot: number): boolean => {
       const member = memberIn(clusterMap, slot);
-      return member !== null && isUpKeeper(clusterMap, slot) && silence.isHeardWithin(HEARD_LATELY_MS, member);
+      return member !== null && isUpKeeper(clusterMap, slot) && silence.isHeardWithin(RECENT_HEARTBEAT_MS, member);
     };
     const electorate = electorateOf(entry);
-    const keepers = [...new Set([...electorate, ...entry.target])].filter(isThere);
+    const keepers = [...new Set([...electorate, ...entry.target])].filter(isResponsive);
     const reach = (from: number): number =>
       keepers.filter((slot) => slot !== from && !this.#broken.has(pairOf(from, slot))).length;
-    if (mayHelpItself && reach(entry.primary) >= needed) return NO_MEMBER;
+    if (isInGracePeriod && reach(entry.primary) >= needed) return NO_MEMBER;
 
-    const able = electorate.filter((slot) => slot !== entry.primary && isThere(slot) && reach(slot) >= needed);
+    const able = electorate.filter((slot) => slot !== entry.primary && isResponsive(slot) && reach(slot) >= needed);
     const isSteady = (slot: number): boolean => {
       const member = memberIn(clusterMap, slot);
       return member !== null && !isFlapping(member, unixMs);

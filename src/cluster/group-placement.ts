@@ -21,21 +21,25 @@ type Target = readonly number[];
  * A member's replica count may differ from its fair share by less than this, due to rounding, without triggering a
  * rebalance.
  */
-const UNEVEN = 2;
+const DEFAULT_TOLERANCE = 2;
 
 /**
  * Returns the slots assigned to each partition, with the preferred primary first. The lists are empty if there are no
  * data members.
- * @param present the current assignments without departed members; at bootstrap, an empty list for each partition
+ * @param current the current assignments without departed members; at bootstrap, an empty list for each partition
  * @param tolerance no replica is moved while every member's replica count differs from its fair share by less than this
  */
-export function placeInGroups(roll: Roll, present: readonly Target[], tolerance: number = UNEVEN): readonly Target[] {
-  const keepers = dataMembers(roll);
-  if (keepers.length === 0) return present.map(() => []);
-  const copies = Math.min(roll.settings.replicas, keepers.length);
-  const kept = keepersOf(roll, present, keepers, copies, tolerance).map(sorted);
+export function placeInGroups(
+  roll: Roll,
+  current: readonly Target[],
+  tolerance: number = DEFAULT_TOLERANCE,
+): readonly Target[] {
+  const dataNodes = dataMembers(roll);
+  if (dataNodes.length === 0) return current.map(() => []);
+  const copies = Math.min(roll.settings.replicas, dataNodes.length);
+  const kept = chooseMembers(roll, current, dataNodes, copies, tolerance).map(sorted);
   const isTogether = roll.settings.primaries === 'together';
-  const primaries = isTogether ? leadersOf(kept, present) : spreadPrimaries(kept, present, keepers);
+  const primaries = isTogether ? concentratePrimaries(kept, current) : spreadPrimaries(kept, current, dataNodes);
   return kept.map((target, index) => {
     const others = target.filter((slot) => slot !== primaries[index]);
     // The order of the backups decides who takes over from a failed primary: one member with `together`, or several
@@ -48,23 +52,23 @@ export function placeInGroups(roll: Roll, present: readonly Target[], tolerance:
  * Returns the members for each partition. Retains the current assignment if it is balanced and spans enough zones.
  * Otherwise uses equally sized groups, or a zone-by-zone layout if those groups would span too few zones (H15).
  */
-function keepersOf(
+function chooseMembers(
   roll: Roll,
-  present: readonly Target[],
-  keepers: readonly MapMember[],
+  current: readonly Target[],
+  dataNodes: readonly MapMember[],
   copies: number,
   tolerance: number,
 ): readonly Target[] {
-  const zones = Math.min(copies, new Set(keepers.map(zoneOf)).size);
+  const zones = Math.min(copies, new Set(dataNodes.map(zoneOf)).size);
   const isSpread = (target: Target): boolean => zonesIn(roll, target) >= zones;
   const isFine = (shareOf: (slot: number) => number): boolean =>
-    present.every(isSpread) && isInOrder(present, keepers, copies, shareOf, tolerance);
-  if (isFine(() => (present.length * copies) / keepers.length)) return present;
-  const groups = copysetsOf(rowOf(present, keepers, copies), copies, present.length);
-  if (groups.every(({ members }) => isSpread(members))) return regrouped(present, keepers, copies, groups);
-  const places = placesByZone(keepers, copies, present.length);
-  if (isFine((slot) => places.get(slot) ?? 0)) return present;
-  return regrouped(present, keepers, copies, copysetsByZone(places, present.length));
+    current.every(isSpread) && isBalanced(current, dataNodes, copies, shareOf, tolerance);
+  if (isFine(() => (current.length * copies) / dataNodes.length)) return current;
+  const groups = copysetsOf(groupingOrder(current, dataNodes, copies), copies, current.length);
+  if (groups.every(({ members }) => isSpread(members))) return assignToCopysets(current, dataNodes, copies, groups);
+  const places = placesByZone(dataNodes, copies, current.length);
+  if (isFine((slot) => places.get(slot) ?? 0)) return current;
+  return assignToCopysets(current, dataNodes, copies, copysetsByZone(places, current.length));
 }
 
 function sorted(target: Target): number[] {
@@ -75,17 +79,17 @@ function sorted(target: Target): number[] {
  * Returns true if every partition has all its replicas, every member hosts about its fair share, and there are no more
  * distinct member sets than members.
  */
-function isInOrder(
-  present: readonly Target[],
-  keepers: readonly MapMember[],
+function isBalanced(
+  current: readonly Target[],
+  dataNodes: readonly MapMember[],
   copies: number,
   shareOf: (slot: number) => number,
   tolerance: number,
 ): boolean {
-  if (present.some((target) => target.length !== copies)) return false;
-  if (countsOfSets(present).size > keepers.length) return false;
-  const places = countsOf(present);
-  return keepers.every(({ slot }) => Math.abs((places.get(slot) ?? 0) - shareOf(slot)) < tolerance);
+  if (current.some((target) => target.length !== copies)) return false;
+  if (countsOfSets(current).size > dataNodes.length) return false;
+  const places = countsOf(current);
+  return dataNodes.every(({ slot }) => Math.abs((places.get(slot) ?? 0) - shareOf(slot)) < tolerance);
 }
 
 function countsOf(targets: readonly Target[]): Map<number, number> {
@@ -109,22 +113,24 @@ function countsOfSets(targets: readonly Target[]): Map<string, { readonly target
 /**
  * Assigns each partition to the copyset that shares the most members with its current replicas and still has capacity.
  */
-function regrouped(
-  present: readonly Target[],
-  keepers: readonly MapMember[],
+function assignToCopysets(
+  current: readonly Target[],
+  dataNodes: readonly MapMember[],
   copies: number,
   sets: readonly Copyset[],
 ): Target[] {
   const room = sets.map(({ partitions }) => partitions);
-  const setsWith = new Map(keepers.map(({ slot }) => [slot, indexesOf(sets, ({ members }) => members.includes(slot))]));
-  const placed = new Array<Target | undefined>(present.length);
+  const setsWith = new Map(
+    dataNodes.map(({ slot }) => [slot, indexesOf(sets, ({ members }) => members.includes(slot))]),
+  );
+  const placed = new Array<Target | undefined>(current.length);
   const place = (index: number, set: number | undefined): void => {
     if (set === undefined) return;
     room[set] = (room[set] as number) - 1;
     placed[index] = sets[set]?.members;
   };
   for (let common = copies; common > 0; common -= 1) {
-    for (const [index, target] of present.entries()) {
+    for (const [index, target] of current.entries()) {
       if (placed[index] !== undefined) continue;
       const near = target.flatMap((slot) => setsWith.get(slot) ?? []);
       const fits = (set: number): boolean => {
@@ -134,7 +140,7 @@ function regrouped(
     }
   }
   let next = 0;
-  for (let index = 0; index < present.length; index += 1) {
+  for (let index = 0; index < current.length; index += 1) {
     if (placed[index] !== undefined) continue;
     while (room[next] === 0) next += 1;
     place(index, next);
@@ -150,47 +156,47 @@ function indexesOf<T>(items: readonly T[], isWanted: (item: T) => boolean): numb
  * Returns the members in the order in which they are cut into groups. Existing complete groups stay together, and the
  * remaining members form new groups.
  */
-function rowOf(present: readonly Target[], keepers: readonly MapMember[], copies: number): number[] {
-  const whole = [...countsOfSets(present.filter((target) => target.length === copies)).values()];
+function groupingOrder(current: readonly Target[], dataNodes: readonly MapMember[], copies: number): number[] {
+  const completeSets = [...countsOfSets(current.filter((target) => target.length === copies)).values()];
   const row: number[] = [];
-  for (const { target } of whole.sort((one, other) => other.count - one.count)) {
+  for (const { target } of completeSets.sort((one, other) => other.count - one.count)) {
     if (!target.some((slot) => row.includes(slot))) pushAll(row, target);
   }
-  const others = keepers.filter(({ slot }) => !row.includes(slot));
-  return [...row, ...dealt(others, copies)];
+  const others = dataNodes.filter(({ slot }) => !row.includes(slot));
+  return [...row, ...interleave(others, copies)];
 }
 
 /**
  * Orders the members so that neighbors by zone and slot end up in different groups. Slots follow the address order at
  * bootstrap, and nearby machines tend to fail together.
  */
-function dealt(members: readonly MapMember[], copies: number): number[] {
+function interleave(members: readonly MapMember[], copies: number): number[] {
   const inOrder = [...members].sort((one, other) => {
     return one.zone === other.zone ? one.slot - other.slot : one.zone < other.zone ? -1 : 1;
   });
   const slots = inOrder.map(({ slot }) => slot);
   const groups = Math.max(1, Math.floor(slots.length / copies));
-  const dealtOut = Array.from({ length: groups * copies }, (_, place) => {
+  const interleaved = Array.from({ length: groups * copies }, (_, place) => {
     return slots[Math.floor(place / copies) + (place % copies) * groups];
   });
-  return [...dealtOut.filter((slot) => slot !== undefined), ...slots.slice(groups * copies)];
+  return [...interleaved.filter((slot) => slot !== undefined), ...slots.slice(groups * copies)];
 }
 
 /** Chooses the primaries so that every member has about the same number, retaining current primaries where possible. */
 function spreadPrimaries(
   kept: readonly Target[],
-  present: readonly Target[],
-  keepers: readonly MapMember[],
+  current: readonly Target[],
+  dataNodes: readonly MapMember[],
 ): readonly number[] {
-  const places = new Map(keepers.map(({ slot }, place) => [slot, place]));
+  const places = new Map(dataNodes.map(({ slot }, place) => [slot, place]));
   const candidates = kept.map((target, index) => {
-    const now = present[index]?.[0];
+    const now = current[index]?.[0];
     const turned = target.map((_, step) => target[(index + step) % target.length] as number);
     const first = now !== undefined && target.includes(now) ? now : (turned[0] as number);
     return [first, ...turned.filter((slot) => slot !== first)].map((slot) => places.get(slot) as number);
   });
-  const caps = keepers.map(() => Math.ceil(kept.length / keepers.length));
-  return balancePrimaries(candidates, caps).map((place) => (keepers[place] as MapMember).slot);
+  const caps = dataNodes.map(() => Math.ceil(kept.length / dataNodes.length));
+  return balancePrimaries(candidates, caps).map((place) => (dataNodes[place] as MapMember).slot);
 }
 
 /**
@@ -198,8 +204,8 @@ function spreadPrimaries(
  * replica sets without a primary. Ties go to the member with more current primaries, then to the highest slot, because
  * the commander usually has a low slot and a single failure should not take out both roles.
  */
-function leadersOf(kept: readonly Target[], present: readonly Target[]): number[] {
-  const leads = countsOf(present.map((target) => target.slice(0, 1)));
+function concentratePrimaries(kept: readonly Target[], current: readonly Target[]): number[] {
+  const leads = countsOf(current.map((target) => target.slice(0, 1)));
   const sets = countsOfSets(kept);
   const leaders = new Map<string, number>();
   while (leaders.size < sets.size) {

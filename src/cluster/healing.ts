@@ -30,14 +30,14 @@ export const REPLACE_AFTER_MS = 60_000;
  */
 export const ENDANGERED_PART: number = 1 / 6;
 /** `replace-after` is multiplied by this factor for members that failed together. */
-const TOGETHER = 10;
-const TOGETHER_MS = 10_000;
+const GROUP_FAILURE_FACTOR = 10;
+const GROUP_FAILURE_WINDOW_MS = 10_000;
 /**
- * The maximum number of concurrent partition copies that a member sends (`FILLS_OUT_MAX`) and receives
- * (`FILLS_IN_MAX`).
+ * The maximum number of concurrent partition copies that a member sends (`COPIES_OUT_MAX`) and receives
+ * (`COPIES_IN_MAX`).
  */
-const FILLS_OUT_MAX = 2;
-const FILLS_IN_MAX = 4;
+const COPIES_OUT_MAX = 2;
+const COPIES_IN_MAX = 4;
 
 interface Vacancy {
   readonly index: number;
@@ -83,7 +83,7 @@ export function isAwayFor({ absentMs, missedMs }: Absentee, clusterMap: ClusterM
 
 /** Returns the replicas to reassign, at most one per partition, starting with the partitions that are most at risk. */
 function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[]): Vacancy[] {
-  const isTogether = fellTogether(clusterMap, absentees);
+  const isTogether = detectGroupFailure(clusterMap, absentees);
   const away = new Map(absentees.map((one) => [one.member.slot, one]));
   const vacancies: Vacancy[] = [];
   for (const [index, partition] of clusterMap.partitions.entries()) {
@@ -92,7 +92,11 @@ function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[]): Va
       const absentee = away.get(slot);
       if (absentee === undefined) return memberIn(clusterMap, slot)?.drainTo != null;
       if (absentee.member.drainTo !== null) return true;
-      return isAwayFor(absentee, clusterMap, isBelowMin ? ENDANGERED_PART : isTogether(slot) ? TOGETHER : 1);
+      return isAwayFor(
+        absentee,
+        clusterMap,
+        isBelowMin ? ENDANGERED_PART : isTogether(slot) ? GROUP_FAILURE_FACTOR : 1,
+      );
     };
     // Replace members that are down before members that are only being removed.
     const free = partition.target.filter(isFree).sort((one, other) => Number(away.has(other)) - Number(away.has(one)));
@@ -110,15 +114,17 @@ function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[]): Va
  * Returns a predicate for the members that failed within seconds of each other, either as an entire zone of at least
  * two members, or as a group of at least three that makes up a third of the data members (H2).
  */
-function fellTogether(clusterMap: ClusterMap, absentees: readonly Absentee[]): (slot: number) => boolean {
-  const keepers = dataMembers(clusterMap);
+function detectGroupFailure(clusterMap: ClusterMap, absentees: readonly Absentee[]): (slot: number) => boolean {
+  const dataNodes = dataMembers(clusterMap);
   const together = new Set<number>();
   for (const { member } of absentees) {
-    const near = absentees.filter((one) => Math.abs(one.member.healthSinceMs - member.healthSinceMs) <= TOGETHER_MS);
+    const near = absentees.filter(
+      (one) => Math.abs(one.member.healthSinceMs - member.healthSinceMs) <= GROUP_FAILURE_WINDOW_MS,
+    );
     const slots = new Set(near.map((one) => one.member.slot));
-    const zone = member.zone === '' ? [] : keepers.filter((one) => one.zone === member.zone);
+    const zone = member.zone === '' ? [] : dataNodes.filter((one) => one.zone === member.zone);
     const isZone = zone.length >= 2 && zone.every(({ slot }) => slots.has(slot));
-    if (isZone || (near.length >= 3 && near.length * 3 >= keepers.length)) together.add(member.slot);
+    if (isZone || (near.length >= 3 && near.length * 3 >= dataNodes.length)) together.add(member.slot);
   }
   return (slot) => together.has(slot);
 }
@@ -129,9 +135,9 @@ class Assignment {
   readonly #candidates: readonly MapMember[];
   readonly #withoutStore: readonly number[];
   /** The number of replicas assigned to each member, by slot. */
-  readonly #places = new Map<number, number>();
-  readonly #fillsOut = new Map<number, number>();
-  readonly #fillsIn = new Map<number, number>();
+  readonly #replicaCounts = new Map<number, number>();
+  readonly #copiesOut = new Map<number, number>();
+  readonly #copiesIn = new Map<number, number>();
   /** The distinct sets of members that host partitions together. */
   readonly #sets = new Set<string>();
   /**
@@ -147,15 +153,15 @@ class Assignment {
       isUpKeeper(clusterMap, member.slot) && member.drainTo === null && !isFlapping(member, unixMs);
     this.#candidates = dataMembers(clusterMap).filter(isCandidate);
     for (const partition of clusterMap.partitions) {
-      this.#sets.add(nameOf(partition.target));
-      for (const slot of partition.target) add(this.#places, slot);
-      for (const slot of learnersOf(clusterMap, partition)) this.#begin(partition.primary, slot);
+      this.#sets.add(setKeyOf(partition.target));
+      for (const slot of partition.target) add(this.#replicaCounts, slot);
+      for (const slot of learnersOf(clusterMap, partition)) this.#countCopy(partition.primary, slot);
     }
   }
 
-  #begin(from: number, to: number): void {
-    add(this.#fillsOut, from);
-    add(this.#fillsIn, to);
+  #countCopy(from: number, to: number): void {
+    add(this.#copiesOut, from);
+    add(this.#copiesIn, to);
   }
 
   give(vacancies: readonly Vacancy[]): RetargetCommand[] {
@@ -166,9 +172,9 @@ class Assignment {
       const to = this.#successor(partition, from);
       if (to === NO_MEMBER) continue;
       if (!partition.isr.includes(to)) {
-        if ((this.#fillsOut.get(primary) ?? 0) >= FILLS_OUT_MAX || (this.#fillsIn.get(to) ?? 0) >= FILLS_IN_MAX)
+        if ((this.#copiesOut.get(primary) ?? 0) >= COPIES_OUT_MAX || (this.#copiesIn.get(to) ?? 0) >= COPIES_IN_MAX)
           continue;
-        this.#begin(primary, to);
+        this.#countCopy(primary, to);
       }
       // The new member goes last, which makes it the least preferred primary.
       const next = [...target.filter((slot) => slot !== from.slot), to];
@@ -186,7 +192,7 @@ class Assignment {
   #successor(partition: MapPartition, from: MapMember): number {
     const { target } = partition;
     const rest = target.filter((slot) => slot !== from.slot);
-    const key = `${nameOf(target)} ${from.slot}`;
+    const key = `${setKeyOf(target)} ${from.slot}`;
     const known = this.#successors.get(key);
     if (known !== undefined) return known;
     const zones = new Set(rest.map((slot) => memberIn(this.#clusterMap, slot)?.zone ?? ''));
@@ -196,8 +202,8 @@ class Assignment {
       this.#withoutStore.includes(slot) ? 1 : 0,
       holders.includes(slot) ? 0 : 1,
       zone !== '' && zones.has(zone) ? 1 : 0,
-      this.#sets.has(nameOf([...rest, slot])) ? 0 : 1,
-      this.#places.get(slot) ?? 0,
+      this.#sets.has(setKeyOf([...rest, slot])) ? 0 : 1,
+      this.#replicaCounts.get(slot) ?? 0,
       slot,
     ];
     const [best] = this.#candidates
@@ -206,15 +212,15 @@ class Assignment {
       .sort((one, other) => compareRanks(one.rank, other.rank));
     if (best === undefined) return NO_MEMBER;
     this.#successors.set(key, best.slot);
-    this.#sets.add(nameOf([...rest, best.slot]));
+    this.#sets.add(setKeyOf([...rest, best.slot]));
     for (const { target: same } of this.#clusterMap.partitions) {
-      if (nameOf(same) === nameOf(target)) add(this.#places, best.slot);
+      if (setKeyOf(same) === setKeyOf(target)) add(this.#replicaCounts, best.slot);
     }
     return best.slot;
   }
 }
 
-function nameOf(target: readonly number[]): string {
+function setKeyOf(target: readonly number[]): string {
   return [...target].sort((one, other) => one - other).join();
 }
 

@@ -27,11 +27,11 @@ export class JsonFields {
   /** Reads an integer from `min` to `max`, inclusive. */
   whole(max: number = Number.MAX_SAFE_INTEGER, min = 0): number {
     const value = this.any();
-    return this.#check(isWhole(value, min, max), value, min);
+    return this.#check(isIntegerInRange(value, min, max), value, min);
   }
 
   wholes(max: number, lengthMax: number): number[] {
-    return this.list(lengthMax, (item) => (isWhole(item, 0, max) ? item : null));
+    return this.list(lengthMax, (item) => (isIntegerInRange(item, 0, max) ? item : null));
   }
 
   text(pattern: RegExp): string {
@@ -86,14 +86,14 @@ export class JsonFields {
     return this.#items[this.#at++];
   }
 
-  #check<T>(isGood: boolean, value: unknown, instead: T): T {
+  #check<T>(isGood: boolean, value: unknown, fallback: T): T {
     if (isGood) return value as T;
     this.isBad = true;
-    return instead;
+    return fallback;
   }
 }
 
-function isWhole(value: unknown, min: number, max: number): value is number {
+function isIntegerInRange(value: unknown, min: number, max: number): value is number {
   return Number.isSafeInteger(value) && (value as number) >= min && (value as number) <= max;
 }
 

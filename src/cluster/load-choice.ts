@@ -86,14 +86,14 @@ export function chooseLoad(question: LoadQuestion): Load | Obstacle {
   const stored = clusterMap.store?.partitions[partition] as StoredPartition;
   const isAsked = stored.askedAt === entry.epoch;
   const acceptsLoss = isAsked && stored.acceptsLoss;
-  const early = tooEarly(question, entry, stored, isAsked);
+  const early = reasonToWait(question, entry, stored, isAsked);
   if (early !== null) return early;
 
   const candidates = dataMembers(clusterMap).flatMap((member) => {
     const report = reports.get(member.slot);
     return report === undefined || member.health !== 'up' ? [] : [{ ...report, member }];
   });
-  const awaited = awaitedOf(question, stored, acceptsLoss);
+  const awaited = awaitedMembers(question, stored, acceptsLoss);
   const [best] = candidates.sort((one, other) =>
     compareRanks(rankOf(one, entry, stored), rankOf(other, entry, stored)),
   );
@@ -108,8 +108,8 @@ export function chooseLoad(question: LoadQuestion): Load | Obstacle {
 
   const unproven = acceptsLoss ? null : adoptionObstacle(question, best, candidates, stored, isAsked);
   if (unproven !== null) return { why: unproven, needsOperator: true };
-  const doubt = acceptsLoss ? null : doubtOf(best, candidates, awaited, stored, clusterMap);
-  if (doubt !== null) return { why: `${doubt}; ${wayOut(best, question.unixMs)}`, needsOperator: true };
+  const doubt = acceptsLoss ? null : lossRiskOf(best, candidates, awaited, stored, clusterMap);
+  if (doubt !== null) return { why: `${doubt}; ${recoveryAdvice(best, question.unixMs)}`, needsOperator: true };
   if (best.mark !== null && best.clockDoubt?.isBlocking)
     return {
       why: describeWrongClock(best.member.address, best.mark.unixMs, best.clockDoubt.unixMs),
@@ -134,7 +134,7 @@ export function chooseLoad(question: LoadQuestion): Load | Obstacle {
  * Returns why the partition must not be loaded yet, or null. The loss policy may require an operator, and a previous
  * replica may still be serving or may return with all the data (R9, S14).
  */
-function tooEarly(
+function reasonToWait(
   { clusterMap, waitedMs }: LoadQuestion,
   entry: MapPartition,
   stored: StoredPartition,
@@ -157,7 +157,7 @@ function tooEarly(
  * Returns the members that have not reported yet and may have a newer copy. With a shared store there are none, because
  * all members see the same copy.
  */
-function awaitedOf(
+function awaitedMembers(
   { clusterMap, reports }: LoadQuestion,
   { durable }: StoredPartition,
   acceptsLoss: boolean,
@@ -181,7 +181,7 @@ function rankOf(
   const place = target.indexOf(member.slot);
   return [
     Number(mark === null),
-    Number(isAdopted && isOwn(stored)),
+    Number(isAdopted && hasOwnCopies(stored)),
     Number(isDamaged),
     -(mark?.epoch ?? 0),
     -(mark?.operation ?? 0),
@@ -194,7 +194,7 @@ function rankOf(
  * Returns true if this cluster has stored the partition itself, which makes any copies from an adopted cluster
  * obsolete.
  */
-function isOwn({ durable, floor }: StoredPartition): boolean {
+function hasOwnCopies({ durable, floor }: StoredPartition): boolean {
   return durable.length > 0 || floor.operation > 0;
 }
 
@@ -209,7 +209,7 @@ function adoptionObstacle(
   stored: StoredPartition,
   isAsked: boolean,
 ): string | null {
-  if (isOwn(stored) || isDamaged) return null;
+  if (hasOwnCopies(stored) || isDamaged) return null;
   if (mark === null) return isAdopting(stored) ? missingCopyText(clusterMap, adoption) : null;
   if (!isAdopted || clusterMap.store?.kind !== 'local') return null;
   const newer = all.find((one) => one.isDamaged && compareRevisions(one.mark ?? mark, mark) > 0);
@@ -221,7 +221,7 @@ function adoptionObstacle(
  * Returns why the best stored copy may lack writes that the cluster recorded as stored, or null if it is safe to load
  * (S14, S16, S24).
  */
-function doubtOf(
+function lossRiskOf(
   best: Candidate,
   all: readonly Candidate[],
   awaited: readonly MapMember[],
@@ -233,7 +233,7 @@ function doubtOf(
   if (mark === null ? all.some(({ isDamaged }) => isDamaged) : best.isDamaged) return 'every copy is damaged';
   if (mark === null && wasStored(stored)) return 'the partition was stored, but no member has a copy';
   if (mark === null) return awaited.length > 0 ? `${namesOf(awaited)} may have a copy` : null;
-  if (best.isAdopted) return isOwn(stored) ? 'the best copy was written by another cluster' : null;
+  if (best.isAdopted) return hasOwnCopies(stored) ? 'the best copy was written by another cluster' : null;
   if (compareRevisions(mark, floor) < 0) return 'the best copy is older than what the cluster has stored';
   const vouches = ({ member, mark: own }: Candidate): boolean =>
     durable.includes(member.id) &&
@@ -245,7 +245,7 @@ function doubtOf(
   return `none of the members that stored every write (${names.join(', ')}) is available with its copy`;
 }
 
-function wayOut({ mark, member, isDamaged }: Candidate, unixMs: number): string {
+function recoveryAdvice({ mark, member, isDamaged }: Candidate, unixMs: number): string {
   const command = 'restore the correct store, or run keyval cluster load --accept-loss to';
   if (mark === null) return `${command} start the partition empty`;
   const ageSeconds = Math.max(0, Math.round((unixMs - mark.unixMs) / 1000));

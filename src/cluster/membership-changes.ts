@@ -32,7 +32,7 @@ export const ALL_STOPPED_MS = 32_000;
  * How long to wait after a partition is lost through a restart. The old process no longer serves, but a read lease that
  * it granted can remain valid for this long (R12).
  */
-const GRANTS_GONE_MS = 1_000;
+const READ_LEASE_WAIT_MS = 1_000;
 
 export function join(draft: MapDraft, command: JoinCommand): string | null {
   const { clusterVersion } = draft.settings;
@@ -45,7 +45,9 @@ export function join(draft: MapDraft, command: JoinCommand): string | null {
   const holder = memberAt(draft, command.address);
   if (holder !== null && holder.id !== command.id) {
     const refusal =
-      holder.health === 'up' ? `${holder.address} is the address of a member that is up` : removal(draft, holder);
+      holder.health === 'up'
+        ? `${holder.address} is the address of a member that is up`
+        : removalRejection(draft, holder);
     if (refusal !== null) return refusal;
   }
   if (known !== null && known.former === command.incarnation) {
@@ -53,13 +55,13 @@ export function join(draft: MapDraft, command: JoinCommand): string | null {
   }
   const slot = known?.slot ?? freeSlot(draft);
   const others = draft.members.filter((member) => member !== null && member.slot !== slot).length;
-  if (slot === NO_MEMBER || (isCounted(draft) && others >= MEMBERS_MAX)) {
+  if (slot === NO_MEMBER || (tracksAbsence(draft) && others >= MEMBERS_MAX)) {
     return `a cluster has at most ${MEMBERS_MAX} members; remove one first`;
   }
 
   if (holder !== null && holder.id !== command.id) takeOff(draft, holder, command.nowMs);
   if (known === null) draft.members[slot] = newcomer(draft, command, slot);
-  else if (known.incarnation !== command.incarnation) comeAgain(draft, known, command);
+  else if (known.incarnation !== command.incarnation) rejoin(draft, known, command);
   else if (known.address !== command.address) draft.members[slot] = { ...known, address: command.address };
   return null;
 }
@@ -76,16 +78,16 @@ function newcomer(draft: MapDraft, command: JoinCommand, slot: number): MapMembe
  * Registers a restarted member. The same log entry fences off its previous incarnation by removing it from all in-sync
  * and eligible sets and electing new primaries for its partitions (R3).
  */
-function comeAgain(draft: MapDraft, known: MapMember, command: JoinCommand): void {
+function rejoin(draft: MapDraft, known: MapMember, command: JoinCommand): void {
   const { slot, incarnation: former } = known;
   const failuresMs = known.health === 'up' ? withFailure(known.failuresMs, command.nowMs) : known.failuresMs;
   // A restart neither resets the member's accumulated absence nor cancels its removal (H3, H10).
-  const { absentMs, healthSinceMs } = withHealthAt(known, 'up', command.nowMs, isCounted(draft));
+  const { absentMs, healthSinceMs } = withHealthAt(known, 'up', command.nowMs, tracksAbsence(draft));
   const { drainTo } = known;
   draft.members[slot] = { ...newcomer(draft, command, slot), former, failuresMs, absentMs, healthSinceMs, drainTo };
   placeAgain(draft, slot);
-  if (isCounted(draft) && command.zone !== known.zone) draft.unplacedSince = draft.version;
-  draft.changePartitions((partition) => fenced(partition, draft, known, command.nowMs, GRANTS_GONE_MS));
+  if (tracksAbsence(draft) && command.zone !== known.zone) draft.unplacedSince = draft.version;
+  draft.changePartitions((partition) => withoutReplica(partition, draft, known, command.nowMs, READ_LEASE_WAIT_MS));
 }
 
 /** Returns the lowest slot that is free and not referenced by any partition, or NO_MEMBER if there is none. */
@@ -103,7 +105,7 @@ function freeSlot(draft: MapDraft): number {
  * Returns the partition without a member whose replica is permanently gone. Marks the partition as lost if that was its
  * last up-to-date replica.
  */
-function fenced(
+function withoutReplica(
   partition: MapPartition,
   draft: MapDraft,
   member: MapMember,
@@ -149,15 +151,15 @@ export function named(draft: MapDraft, command: Pick<LeaveCommand, 'slot' | 'inc
 function goDown(draft: MapDraft, member: MapMember, nowMs: number): void {
   if (member.health === 'down') return;
   const failuresMs = member.health === 'up' ? withFailure(member.failuresMs, nowMs) : member.failuresMs;
-  draft.members[member.slot] = { ...withHealthAt(member, 'down', nowMs, isCounted(draft)), failuresMs };
-  draft.changePartitions((partition) => silenced(partition, draft, member.slot, nowMs));
+  draft.members[member.slot] = { ...withHealthAt(member, 'down', nowMs, tracksAbsence(draft)), failuresMs };
+  draft.changePartitions((partition) => withMemberDown(partition, draft, member.slot, nowMs));
 }
 
 /**
  * Returns the partition after a member went down. The member moves from the in-sync set to the eligible set, and a new
  * primary is elected if necessary. `settle` later decides whether the member stays eligible.
  */
-function silenced(partition: MapPartition, draft: MapDraft, slot: number, nowMs: number): MapPartition {
+function withMemberDown(partition: MapPartition, draft: MapDraft, slot: number, nowMs: number): MapPartition {
   if (partition.primary === slot) return elect(partition, draft, nowMs);
   if (partition.primary === NO_MEMBER || !partition.isr.includes(slot)) return partition;
   const isr = partition.isr.filter((other) => other !== slot);
@@ -169,7 +171,8 @@ function silenced(partition: MapPartition, draft: MapDraft, slot: number, nowMs:
  * member has no assignments left, or if its zone would improve a partition's zone coverage (H15).
  */
 export function placeAgain(draft: MapDraft, slot: number): void {
-  const isKeeper = isCounted(draft) && draft.members[slot]?.role === 'data' && draft.members[slot]?.drainTo === null;
+  const isKeeper =
+    tracksAbsence(draft) && draft.members[slot]?.role === 'data' && draft.members[slot]?.drainTo === null;
   if (!isKeeper) return;
   const targets = draft.before.partitions.map(({ target }) => target);
   const lacksZone = (target: readonly number[]): boolean =>
@@ -177,7 +180,7 @@ export function placeAgain(draft: MapDraft, slot: number): void {
   if (targets.some(lacksZone) || !targets.some((target) => target.includes(slot))) draft.unplacedSince = draft.version;
 }
 
-function isCounted({ settings }: MapDraft): boolean {
+function tracksAbsence({ settings }: MapDraft): boolean {
   return settings.clusterVersion >= HEALING_VERSION;
 }
 
@@ -187,7 +190,7 @@ function withFailure(failuresMs: readonly number[], nowMs: number): readonly num
 
 function comeUp(draft: MapDraft, member: MapMember, nowMs: number): void {
   if (member.health !== 'down') return;
-  draft.members[member.slot] = withHealthAt(member, 'up', nowMs, isCounted(draft));
+  draft.members[member.slot] = withHealthAt(member, 'up', nowMs, tracksAbsence(draft));
   placeAgain(draft, member.slot);
   draft.changePartitions((partition) => {
     const canBePrimary = partition.primary === NO_MEMBER && electorateOf(partition).includes(member.slot);
@@ -199,7 +202,7 @@ export function leave(draft: MapDraft, command: LeaveCommand): string | null {
   const member = named(draft, command);
   if (typeof member === 'string') return member;
   if (command.kind === 'remove') {
-    const refusal = removal(draft, member);
+    const refusal = removalRejection(draft, member);
     if (refusal === null) takeOff(draft, member, command.nowMs);
     return refusal;
   }
@@ -209,7 +212,7 @@ export function leave(draft: MapDraft, command: LeaveCommand): string | null {
 }
 
 /** Returns why the member cannot be removed from the cluster map, or null if it can. */
-function removal(draft: MapDraft, member: MapMember): string | null {
+function removalRejection(draft: MapDraft, member: MapMember): string | null {
   if (member.health === 'down') return null;
   const isKeeper = draft.before.partitions.some((partition) => electorateOf(partition).includes(member.slot));
   return isKeeper ? `${member.address} still hosts partitions` : null;
@@ -227,5 +230,5 @@ export function takeOff(
 ): void {
   if (isFinal) draft.removed = [...draft.removed, member.id].slice(-REMOVED_MAX);
   draft.members[member.slot] = null;
-  draft.changePartitions((partition) => fenced(partition, draft, member, nowMs, ALL_STOPPED_MS));
+  draft.changePartitions((partition) => withoutReplica(partition, draft, member, nowMs, ALL_STOPPED_MS));
 }

@@ -42,7 +42,7 @@ export function changePartition(clusterMap: ClusterMap, partition: MapPartition,
  * Returns an error message unless `by` is the partition's primary and `epoch` is its current epoch. Otherwise returns
  * null.
  */
-function impostor(partition: MapPartition, by: number, epoch: number): string | null {
+function rejectIfNotPrimary(partition: MapPartition, by: number, epoch: number): string | null {
   if (by === NO_MEMBER || by !== partition.primary) return 'only the current primary may propose this';
   if (epoch !== partition.epoch) return `stale epoch; the current epoch is ${partition.epoch}`;
   return null;
@@ -53,7 +53,7 @@ function impostor(partition: MapPartition, by: number, epoch: number): string | 
  * commander looks for a better primary instead (R18).
  */
 function shrink(clusterMap: ClusterMap, partition: MapPartition, command: InSyncCommand): Changed {
-  const refusal = impostor(partition, command.by, command.epoch);
+  const refusal = rejectIfNotPrimary(partition, command.by, command.epoch);
   if (refusal !== null) return refusal;
   const gone = command.members.map((member) => member.slot);
   if (gone.includes(partition.primary)) return 'a primary cannot remove itself from the in-sync set';
@@ -69,12 +69,12 @@ function shrink(clusterMap: ClusterMap, partition: MapPartition, command: InSync
  * progress (R19).
  */
 function expand(clusterMap: ClusterMap, partition: MapPartition, command: InSyncCommand): Changed {
-  const refusal = impostor(partition, command.by, command.epoch);
+  const refusal = rejectIfNotPrimary(partition, command.by, command.epoch);
   if (refusal !== null) return refusal;
   for (const { slot, incarnation } of command.members) {
     const member = memberIn(clusterMap, slot);
     if (member === null) return `no member has slot ${slot}`;
-    const objection = objectionTo(member, incarnation, partition);
+    const objection = reasonNotToAdd(member, incarnation, partition);
     if (objection !== null) return `${member.address} ${objection}`;
   }
   const coming = command.members.map((member) => member.slot).filter((slot) => !partition.isr.includes(slot));
@@ -82,7 +82,7 @@ function expand(clusterMap: ClusterMap, partition: MapPartition, command: InSync
   return { ...partition, isr, eligible: partition.eligible.filter((slot) => !isr.includes(slot)) };
 }
 
-function objectionTo(member: MapMember, incarnation: string, partition: MapPartition): string | null {
+function reasonNotToAdd(member: MapMember, incarnation: string, partition: MapPartition): string | null {
   if (member.incarnation !== incarnation) return 'has restarted in the meantime';
   if (member.health !== 'up') return `is ${member.health}`;
   if (member.role !== 'data') return 'is a witness';
@@ -103,7 +103,7 @@ function handOver(clusterMap: ClusterMap, partition: MapPartition, command: Hand
     if (!isUpKeeper(clusterMap, to)) return 'the new primary must be up';
     return primaryEpoch(partition, clusterMap, to, to === partition.primary ? NO_MEMBER : partition.primary);
   }
-  const refusal = impostor(partition, by, epoch);
+  const refusal = rejectIfNotPrimary(partition, by, epoch);
   if (refusal !== null) return refusal;
   if (!partition.isr.includes(to)) return 'the new primary must be in sync';
   if (to !== by && !isUpKeeper(clusterMap, to)) return 'the new primary must be up';
@@ -133,16 +133,16 @@ export function place(draft: MapDraft, { since, targets }: PlaceCommand): string
   if (since === 0 || since !== before.unplacedSince)
     return 'the members or settings changed after the placement was computed';
   const wanted = new Map(targets.map((one) => [one.partition, one]));
-  let isWhole = true;
+  let isFullyApplied = true;
   draft.changePartitions((partition, index) => {
     const one = wanted.get(index);
     if (one === undefined) return partition;
     const changed = one.version === partition.version ? retarget(before, partition, one) : 'another version';
     if (typeof changed !== 'string') return changed;
-    isWhole = false;
+    isFullyApplied = false;
     return partition;
   });
-  if (isWhole) draft.unplacedSince = 0;
+  if (isFullyApplied) draft.unplacedSince = 0;
   return null;
 }
 
@@ -154,7 +154,7 @@ function revive(clusterMap: ClusterMap, partition: MapPartition, command: Revive
   if (partition.lost === null) return 'the partition is not lost';
   if (clusterMap.store !== undefined && clusterMap.settings.onLoss !== 'empty')
     return 'the partition must be loaded from the store';
-  const primary = partition.target.find((slot) => isUpKeeper(clusterMap, slot)) ?? anyKeeper(clusterMap);
+  const primary = partition.target.find((slot) => isUpKeeper(clusterMap, slot)) ?? anyUpDataMember(clusterMap);
   if (primary === NO_MEMBER) return 'no data member is up';
   // The cluster map may have been restored from a backup, in which case higher epochs than it records were already used
   // (L2).
@@ -173,6 +173,6 @@ export function begunAnew(
   return { ...partition, epoch, firstEpoch: epoch, primary, isr: [primary], eligible: [], lost: null, locksFromMs };
 }
 
-function anyKeeper(clusterMap: ClusterMap): number {
+function anyUpDataMember(clusterMap: ClusterMap): number {
   return clusterMap.members.find((member) => member !== null && isUpKeeper(clusterMap, member.slot))?.slot ?? NO_MEMBER;
 }

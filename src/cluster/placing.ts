@@ -22,7 +22,7 @@ export function balancedTargets(
   tolerance?: number,
 ): PlaceCommand['targets'] {
   const { partitions } = clusterMap;
-  const members = clusterMap.members.map((member) => (takesPart(clusterMap, member) ? member : null));
+  const members = clusterMap.members.map((member) => (isAssignable(clusterMap, member) ? member : null));
   const wanted = placeInGroups(
     { ...clusterMap, members },
     partitions.map(({ target }) => target.filter((slot) => members[slot])),
@@ -40,7 +40,7 @@ export function balancedTargets(
  * Returns true if the member should be assigned replicas. This excludes members that are being removed, and members
  * that are down and have already been replaced (healing.ts).
  */
-function takesPart({ partitions }: ClusterMap, member: MapMember | null): boolean {
+function isAssignable({ partitions }: ClusterMap, member: MapMember | null): boolean {
   if (member === null || member.drainTo !== null) return false;
   return member.health !== 'down' || partitions.some(({ target }) => target.includes(member.slot));
 }

@@ -111,7 +111,7 @@ function applyToPartition(clusterMap: ClusterMap, command: PartitionCommand): Ap
   const next = typeof changed === 'string' ? partition : settle(changed, clusterMap);
   const after = withPartition(clusterMap, command.partition, next);
   if (next.firstEpoch !== partition.firstEpoch) return { clusterMap: withoutCopies(after, command.partition), refused };
-  const isLate = partition.target.some((slot) => !next.target.includes(slot) && isBack(clusterMap, slot));
+  const isLate = partition.target.some((slot) => !next.target.includes(slot) && hasRecentlyReturned(clusterMap, slot));
   return { clusterMap: isLate ? { ...after, unplacedSince: after.version } : after, refused };
 }
 
@@ -119,7 +119,7 @@ function applyToPartition(clusterMap: ClusterMap, command: PartitionCommand): Ap
  * Returns true if the member is up again after a recent absence. If its replica was being reassigned when it returned,
  * the placement that followed its return missed that change and must be repeated (H15).
  */
-function isBack({ members, settings }: ClusterMap, slot: number): boolean {
+function hasRecentlyReturned({ members, settings }: ClusterMap, slot: number): boolean {
   const member = settings.clusterVersion < STORE_VERSION ? null : members[slot];
   return member?.health === 'up' && member.drainTo === null && member.absentMs > 0;
 }

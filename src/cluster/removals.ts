@@ -20,7 +20,10 @@ export function drain(draft: MapDraft, command: DrainCommand): string | null {
   const member = named(draft, command);
   if (typeof member === 'string') return member;
   if (member.drainTo === command.to) return null;
-  const refusal = command.to === null ? null : (needed(draft, member) ?? unfit(draft, member, command.to));
+  const refusal =
+    command.to === null
+      ? null
+      : (rejectIfTooFewRemain(draft, member) ?? rejectIfInvalidSuccessor(draft, member, command.to));
   if (refusal !== null) return refusal;
   draft.members[member.slot] = { ...member, drainTo: command.to };
   if (command.to === null) placeAgain(draft, member.slot);
@@ -38,7 +41,7 @@ function isWithoutSuccessor(draft: MapDraft): boolean {
 }
 
 /** Returns an error message if removing the member would leave too few members to commit writes, or null otherwise. */
-function needed(draft: MapDraft, { slot, role, address }: MapMember): string | null {
+function rejectIfTooFewRemain(draft: MapDraft, { slot, role, address }: MapMember): string | null {
   if (role !== 'data') return null;
   const staying = dataMembers(draft).filter((one) => one.slot !== slot && one.drainTo === null);
   const up = staying.filter((one) => isUpKeeper(draft, one.slot)).length;
@@ -48,7 +51,7 @@ function needed(draft: MapDraft, { slot, role, address }: MapMember): string | n
   return `without ${address} only ${up} data members would be up, but a write needs ${min}; add a node first, or lower min`;
 }
 
-function unfit(draft: MapDraft, member: MapMember, to: number): string | null {
+function rejectIfInvalidSuccessor(draft: MapDraft, member: MapMember, to: number): string | null {
   if (to === NO_MEMBER) return null;
   const successor = memberIn(draft, to);
   if (successor === null || to === member.slot || successor.role !== 'data')

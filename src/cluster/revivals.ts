@@ -17,7 +17,7 @@ export class Revivals {
   #clusterMap: ClusterMap | null = null;
 
   commands(clusterMap: ClusterMap, nowMs: number, unixMs: number, onLoss: 'stop' | 'empty' | 'load'): ReviveCommand[] {
-    this.#look(clusterMap, nowMs);
+    this.#trackLosses(clusterMap, nowMs);
     if (onLoss !== 'empty' || this.#seenMs.size === 0) return [];
     if (!clusterMap.members.some((_, slot) => isUpKeeper(clusterMap, slot))) return [];
     const due: ReviveCommand[] = [];
@@ -33,7 +33,7 @@ export class Revivals {
     return due;
   }
 
-  #look(clusterMap: ClusterMap, nowMs: number): void {
+  #trackLosses(clusterMap: ClusterMap, nowMs: number): void {
     if (clusterMap === this.#clusterMap) return;
     this.#clusterMap = clusterMap;
     for (const [index, { lost }] of clusterMap.partitions.entries()) {

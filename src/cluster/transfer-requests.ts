@@ -16,12 +16,12 @@ export const TRANSFER_REQUESTS_MAX = 8;
 /**
  * A transfer request that has had no effect for this long goes to the back of the queue, so that others can proceed.
  */
-const WISH_MS = 5_000;
+const REQUEST_TIMEOUT_MS = 5_000;
 /**
  * The interval for re-evaluating an unchanged cluster map, which is needed because a member's flapping status expires
  * over time.
  */
-const LOOK_AGAIN_MS = 1_000;
+const RECHECK_MS = 1_000;
 
 interface Waiting {
   readonly to: number;
@@ -34,13 +34,13 @@ export class TransferRequests {
   /** The pending transfers by partition, oldest first. */
   readonly #waiting = new Map<number, Waiting>();
   #clusterMap: ClusterMap | null = null;
-  #lookedMs = Number.NEGATIVE_INFINITY;
+  #refreshedMs = Number.NEGATIVE_INFINITY;
 
   /** Returns the transfer requests to send now. */
   next(clusterMap: ClusterMap, nowMs: number, unixMs: number): TransferRequest[] {
-    if (clusterMap !== this.#clusterMap || nowMs - this.#lookedMs >= LOOK_AGAIN_MS)
-      this.#look(clusterMap, nowMs, unixMs);
-    this.#giveUp(nowMs);
+    if (clusterMap !== this.#clusterMap || nowMs - this.#refreshedMs >= RECHECK_MS)
+      this.#refresh(clusterMap, nowMs, unixMs);
+    this.#requeueExpired(nowMs);
     let room = TRANSFER_REQUESTS_MAX;
     for (const { sentMs } of this.#waiting.values()) if (sentMs !== null) room--;
     const transferRequests: TransferRequest[] = [];
@@ -53,9 +53,9 @@ export class TransferRequests {
     return transferRequests;
   }
 
-  #look(clusterMap: ClusterMap, nowMs: number, unixMs: number): void {
+  #refresh(clusterMap: ClusterMap, nowMs: number, unixMs: number): void {
     this.#clusterMap = clusterMap;
-    this.#lookedMs = nowMs;
+    this.#refreshedMs = nowMs;
     for (const [index, partition] of clusterMap.partitions.entries()) {
       const to = betterPrimary(clusterMap, partition, unixMs);
       if (this.#waiting.get(index)?.to === to) continue;
@@ -64,9 +64,9 @@ export class TransferRequests {
     }
   }
 
-  #giveUp(nowMs: number): void {
+  #requeueExpired(nowMs: number): void {
     for (const [partition, { to, sentMs }] of [...this.#waiting]) {
-      if (sentMs === null || nowMs - sentMs < WISH_MS) continue;
+      if (sentMs === null || nowMs - sentMs < REQUEST_TIMEOUT_MS) continue;
       this.#waiting.delete(partition);
       this.#waiting.set(partition, { to, sinceMs: nowMs, sentMs: null });
     }

@@ -16,7 +16,7 @@ import { REPLACE_AFTER_MS } from './healing.ts';
 import type { Observation } from './silence.ts';
 
 /** The default of `--min` on version 1 nodes, before it is capped at the replication factor. */
-const USUAL_MIN = 2;
+const DEFAULT_MIN = 2;
 
 export function upgradeOf(
   clusterMap: ClusterMap,
@@ -26,7 +26,7 @@ export function upgradeOf(
   const { settings } = clusterMap;
   const { own } = observation;
   if (own.protocolVersion <= settings.clusterVersion) return [];
-  const without = lostOlder(clusterMap, observation, absentees);
+  const without = skippedIncarnations(clusterMap, observation, absentees);
   const members = clusterMap.members.flatMap((member) => {
     return member === null || without.includes(member.incarnation)
       ? []
@@ -34,12 +34,12 @@ export function upgradeOf(
   });
   const clusterVersion = smallestOf(members.map(({ protocolVersion }) => protocolVersion));
   if (clusterVersion <= settings.clusterVersion) return [];
-  const isUsual = own.min === null && settings.min === Math.min(USUAL_MIN, settings.replicas);
+  const isDefault = own.min === null && settings.min === Math.min(DEFAULT_MIN, settings.replicas);
   const command: UpgradeCommand = {
     kind: 'upgrade',
     clusterVersion,
     members,
-    min: isUsual ? 0 : settings.min,
+    min: isDefault ? 0 : settings.min,
     onLoss: own.onLoss ?? 'auto',
   };
   if (without.length === 0) return [command];
@@ -50,7 +50,11 @@ export function upgradeOf(
  * Returns the incarnations of the members that block the upgrade but have been down for so long that it proceeds
  * without them.
  */
-function lostOlder(clusterMap: ClusterMap, observation: Observation, absentees: readonly Absentee[]): string[] {
+function skippedIncarnations(
+  clusterMap: ClusterMap,
+  observation: Observation,
+  absentees: readonly Absentee[],
+): string[] {
   const { replaceAfterMs, clusterVersion } = clusterMap.settings;
   const waitMs = replaceAfterMs || observation.own.replaceAfterMs || REPLACE_AFTER_MS;
   return absentees

@@ -225,12 +225,12 @@ export function answerClusterRequest(host: ClusterHost, request: ClusterRequest)
     case 'settings':
       return settings(host, request);
     case 'remove':
-      return agree(host, removalIn(mapOf(host), request, Math.floor(host.context.ports.clock.unixMs())));
+      return proposeIfNeeded(host, removalIn(mapOf(host), request, Math.floor(host.context.ports.clock.unixMs())));
     case 'load':
-      return agree(host, loadAsked(mapOf(host), request.acceptsLoss));
+      return proposeIfNeeded(host, loadAsked(mapOf(host), request.acceptsLoss));
     case 'raise-epochs': {
       const command = raiseEpochsCommand(mapOf(host), request, host.context.ports.clock.unixMs());
-      return { ...agree(host, command), epoch: command.epoch };
+      return { ...proposeIfNeeded(host, command), epoch: command.epoch };
     }
     case 'reform':
       return recover(host, request.isTrial);
@@ -276,15 +276,15 @@ function transfer(host: ClusterHost, index: number, address: string | undefined)
     const last = clusterMap.partitions.length - 1;
     throw new KeyvalError('KV_USAGE', `there is no partition ${index}; valid partitions are 0 to ${last}`);
   }
-  if (partition.primary === NO_MEMBER) throw impossible(index, 'it currently has no primary');
+  if (partition.primary === NO_MEMBER) throw handOverError(index, 'it currently has no primary');
   const to = address === undefined ? successorOf(clusterMap, partition, index) : slotAt(clusterMap, address);
   const answer = { partition: index, from: addressOf(clusterMap, partition.primary), to: addressOf(clusterMap, to) };
   if (to === partition.primary)
     throw new KeyvalError('KV_USAGE', `${answer.to} is already primary of partition ${index}`);
-  if (!partition.isr.includes(to)) throw impossible(index, `${answer.to} is not in sync`);
-  if (!isUpKeeper(clusterMap, to)) throw impossible(index, `${answer.to} is not up`);
+  if (!partition.isr.includes(to)) throw handOverError(index, `${answer.to} is not in sync`);
+  if (!isUpKeeper(clusterMap, to)) throw handOverError(index, `${answer.to} is not up`);
   const obstacle = host.requestTransfer(index, to);
-  if (obstacle !== null) throw impossible(index, obstacle);
+  if (obstacle !== null) throw handOverError(index, obstacle);
   return answer;
 }
 
@@ -295,7 +295,7 @@ function transfer(host: ClusterHost, index: number, address: string | undefined)
 function successorOf(clusterMap: ClusterMap, { primary, isr, target }: MapPartition, index: number): number {
   const preferred = [...target.filter((slot) => isr.includes(slot)), ...isr];
   const to = preferred.find((slot) => slot !== primary && isUpKeeper(clusterMap, slot));
-  if (to === undefined) throw impossible(index, 'no other in-sync replica is up');
+  if (to === undefined) throw handOverError(index, 'no other in-sync replica is up');
   return to;
 }
 
@@ -315,7 +315,7 @@ function settings(
   if (onLoss === 'load' && mapOf(host).store === undefined) {
     throw new KeyvalError('KV_USAGE', 'on-loss=load needs a store; start every node with --store');
   }
-  const answer = agree(host, {
+  const answer = proposeIfNeeded(host, {
     kind: 'settings',
     replicas: replicas ?? null,
     min: min === 'auto' ? 0 : (min ?? null),
@@ -331,7 +331,7 @@ function settings(
  * Proposes the command unless the cluster map already reflects it, and reports which case applies. A null command means
  * that there is nothing to do.
  */
-function agree(host: ClusterHost, command: Command | null): SettingsAnswer {
+function proposeIfNeeded(host: ClusterHost, command: Command | null): SettingsAnswer {
   const clusterMap = mapOf(host);
   if (command === null) return { isDone: true };
   if (clusterMap.settings.clusterVersion < versionNeededBy(command)) {
@@ -344,7 +344,7 @@ function agree(host: ClusterHost, command: Command | null): SettingsAnswer {
   return { isDone: after === clusterMap };
 }
 
-function impossible(partition: number, why: string): KeyvalError {
+function handOverError(partition: number, why: string): KeyvalError {
   return new KeyvalError('KV_NO_QUORUM', `partition ${partition} cannot be handed over now: ${why}`);
 }
 

@@ -19,8 +19,9 @@ export function permitted<R extends ClusterRequest | LockRequest>(user: User | n
 }
 
 function refusalOf(user: User, request: ClusterRequest | LockRequest): string | null {
-  const toSee = (key: Uint8Array): string | null => (user.maySeeLocks(key) ? null : forbiddenText(user, 'lock', key));
-  const toRule = (key: Uint8Array): string | null =>
+  const checkView = (key: Uint8Array): string | null =>
+    user.maySeeLocks(key) ? null : forbiddenText(user, 'lock', key);
+  const checkAdmin = (key: Uint8Array): string | null =>
     user.may('admin', key) ? null : forbiddenText(user, 'admin', key);
   switch (request.command) {
     case 'status':
@@ -28,12 +29,12 @@ function refusalOf(user: User, request: ClusterRequest | LockRequest): string | 
     case 'partitions':
       return null;
     case 'locks':
-      return toSee(keyBytesOf(request.prefix) ?? ALL_KEYS);
+      return checkView(keyBytesOf(request.prefix) ?? ALL_KEYS);
     case 'lock':
-      return toSee(keyBytesOf(request.name) ?? ALL_KEYS);
+      return checkView(keyBytesOf(request.name) ?? ALL_KEYS);
     case 'break-lock':
-      return toRule(keyBytesOf(request.name) ?? ALL_KEYS);
+      return checkAdmin(keyBytesOf(request.name) ?? ALL_KEYS);
     default:
-      return toRule(ALL_KEYS);
+      return checkAdmin(ALL_KEYS);
   }
 }

@@ -26,7 +26,7 @@ export class MemoryReport {
    * The time since which this node has been waiting for a snapshot from a primary that runs an older release, or null
    * if it is not waiting.
    */
-  #owedSinceMs: number | null = null;
+  #awaitingSnapshotSinceMs: number | null = null;
   #olderPrimary = '';
 
   /** @param countRejected returns the number of requests that this node has rejected with KV_OUT_OF_MEMORY */
@@ -110,14 +110,14 @@ export class MemoryReport {
   }
 
   get #isStarved(): boolean {
-    if (this.#owedSinceMs === null) return false;
-    return this.#context.nowMs - Math.max(this.#owedSinceMs, this.#catchUp.lastSliceMs) > NO_SNAPSHOT_MS;
+    if (this.#awaitingSnapshotSinceMs === null) return false;
+    return this.#context.nowMs - Math.max(this.#awaitingSnapshotSinceMs, this.#catchUp.lastSliceMs) > NO_SNAPSHOT_MS;
   }
 
   #watchOlderPrimaries(): void {
     const { log, nowMs } = this.#context;
     this.#olderPrimary = this.#findOlderPrimary();
-    this.#owedSinceMs = this.#olderPrimary === '' ? null : (this.#owedSinceMs ?? nowMs);
+    this.#awaitingSnapshotSinceMs = this.#olderPrimary === '' ? null : (this.#awaitingSnapshotSinceMs ?? nowMs);
     if (!this.#isStarved || nowMs - this.#olderLoggedAtMs < REPEAT_MS) return;
     this.#olderLoggedAtMs = nowMs;
     log.write('warn', 'a primary of an older release sends no copy', { message: this.copyObstacles().at(-1) });

@@ -41,13 +41,13 @@ const NOTHING: Uint8Array = new Uint8Array(0);
 export function lockRequestIn(document: Readonly<Record<string, unknown>>): LockRequest | null {
   switch (document.command) {
     case 'locks':
-      return surveyIn(document);
+      return parseLockListing(document);
     case 'lock':
     case 'break-lock': {
       const key = keyBytesOf(document.name);
       if (key === null || key.length === 0 || key.length > KEY_BYTES_MAX) return null;
       const name = keyNameOf(key);
-      if (document.command === 'lock') return lockQueryIn(name, document.page);
+      if (document.command === 'lock') return parseLockQuery(name, document.page);
       const { tokens } = document;
       return areTokens(tokens) ? { command: 'break-lock', name, tokens } : null;
     }
@@ -56,7 +56,7 @@ export function lockRequestIn(document: Readonly<Record<string, unknown>>): Lock
   }
 }
 
-function lockQueryIn(name: KeyName, page: unknown): LockRequest | null {
+function parseLockQuery(name: KeyName, page: unknown): LockRequest | null {
   if (page === undefined) return { command: 'lock', name };
   const { list, from } = (page ?? {}) as Readonly<Record<string, unknown>>;
   if (list !== 'holders' && list !== 'waiters') return null;
@@ -64,7 +64,7 @@ function lockQueryIn(name: KeyName, page: unknown): LockRequest | null {
   return typeof from === 'string' ? { command: 'lock', name, page: { list, from } } : null;
 }
 
-function surveyIn({ from, limit, prefix, waited }: Readonly<Record<string, unknown>>): LockRequest | null {
+function parseLockListing({ from, limit, prefix, waited }: Readonly<Record<string, unknown>>): LockRequest | null {
   const { partition, slot, epoch } = (from ?? {}) as Readonly<Record<string, unknown>>;
   if (!isIndex(partition) || !isIndex(slot) || !isIndex(limit) || limit > LOCKS_LISTED_MAX) return null;
   if (waited !== undefined && typeof waited !== 'boolean') return null;

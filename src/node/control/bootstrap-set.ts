@@ -89,17 +89,17 @@ function nodeAt(address: string, { identity, nodeId }: Own, peers: LinkedPeers):
   return address === identity.address ? nodeId : (peers.at(address)?.nodeId ?? null);
 }
 
-/** Returns why this node rejects the bootstrap proposal `set` from `asker`, or '' if it can accept it. */
-export function objection(set: BootstrapSet, asker: LinkedPeer, own: Own): string {
+/** Returns why this node rejects the bootstrap proposal `set` from `proposer`, or '' if it can accept it. */
+export function objection(set: BootstrapSet, proposer: LinkedPeer, own: Own): string {
   const { identity, nodeId } = own;
   if (!founderOf(own).mayVote) return 'it has no state directory and was not started with --new';
   const list = addressesOf(set);
   if (!isEqualList(list, identity.founders)) {
-    return `its --peers list is ${identity.founders.join(',')}, but the list of ${asker.address} is ${list.join(',')}`;
+    return `its --peers list is ${identity.founders.join(',')}, but the list of ${proposer.address} is ${list.join(',')}`;
   }
   const [first] = set.founders;
-  if (first?.address !== asker.address || first.nodeId !== asker.nodeId) {
-    return `the bootstrap must be proposed by ${first?.address}, not by ${asker.address}`;
+  if (first?.address !== proposer.address || first.nodeId !== proposer.nodeId) {
+    return `the bootstrap must be proposed by ${first?.address}, not by ${proposer.address}`;
   }
   const self = set.founders.find(({ address }) => address === identity.address);
   if (self?.nodeId !== nodeId) return 'its node ID has changed since the proposal was made';
@@ -116,12 +116,12 @@ export function objection(set: BootstrapSet, asker: LinkedPeer, own: Own): strin
  * restarts.
  */
 export function givesWay(promise: BootstrapSet, set: BootstrapSet, own: Own): boolean {
-  const asker = promise.founders[0];
-  const asksNow = set.founders[0];
-  if (asker === undefined || asksNow === undefined) return false;
-  if (asker.nodeId === own.nodeId) return true;
-  if (asker.nodeId === asksNow.nodeId) return set.attempt > promise.attempt;
-  return asker.isVolatile && asker.address === asksNow.address;
+  const proposer = promise.founders[0];
+  const newProposer = set.founders[0];
+  if (proposer === undefined || newProposer === undefined) return false;
+  if (proposer.nodeId === own.nodeId) return true;
+  if (proposer.nodeId === newProposer.nodeId) return set.attempt > promise.attempt;
+  return proposer.isVolatile && proposer.address === newProposer.address;
 }
 
 /**

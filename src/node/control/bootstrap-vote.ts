@@ -13,23 +13,23 @@ import { decidedSet, following, nextBallot, noVote, proposal, type Votes } from 
 import type { BootstrapHost } from './bootstrap.ts';
 import { differingSettings, drawClusterId, founderOf, settingsOf } from './bootstrap-set.ts';
 
-const TELL_AGAIN_MS = 500;
+const RESEND_MS = 500;
 /**
  * A node whose ballot was superseded waits for a random time between one and two times this value before it starts
  * another.
  */
-const BEGIN_AGAIN_MS = 1000;
+const BALLOT_RETRY_MS = 1000;
 
 export class BootstrapVote {
   readonly #host: BootstrapHost;
   readonly #found: (set: BootstrapSet) => void;
   #vote: Vote;
   /** The latest vote message from each peer that has no cluster yet, by address. */
-  readonly #told = new Map<string, Told>();
+  readonly #peerVotes = new Map<string, Told>();
   /** The ID of the cluster that the nodes agreed on, or '' until this node has learned the decision. */
   #decidedId = '';
-  #toldMs = Number.NEGATIVE_INFINITY;
-  #beginMs = Number.NEGATIVE_INFINITY;
+  #sentMs = Number.NEGATIVE_INFINITY;
+  #nextBallotMs = Number.NEGATIVE_INFINITY;
 
   /**
    * @param vote the vote saved in the state directory, or null if there is none
@@ -44,11 +44,11 @@ export class BootstrapVote {
   told(address: string, told: Told): void {
     const peer = this.#host.peers.at(address);
     if (peer === null || told.self.nodeId !== peer.nodeId || told.self.isVolatile) return;
-    this.#told.set(address, told);
+    this.#peerVotes.set(address, told);
   }
 
   unlinked(address: string): void {
-    this.#told.delete(address);
+    this.#peerVotes.delete(address);
   }
 
   /**
@@ -56,7 +56,7 @@ export class BootstrapVote {
    * seen the proposal or is not one of its initial members.
    */
   setOf(clusterId: string): BootstrapSet | null {
-    const votes = [this.#vote, ...[...this.#told.values()].map(({ vote }) => vote)];
+    const votes = [this.#vote, ...[...this.#peerVotes.values()].map(({ vote }) => vote)];
     const accepted = votes.find((vote) => vote.accepted?.set.clusterId === clusterId)?.accepted;
     return accepted !== null && accepted !== undefined && this.#isFounderOf(accepted.set) ? accepted.set : null;
   }
@@ -69,15 +69,15 @@ export class BootstrapVote {
   consider(): void {
     const { keeper, peers, waiting } = this.#host;
     if (keeper.clusterId !== '' || keeper.isBusy) return;
-    const others = [...this.#told.values()].filter(({ self }) => peers.at(self.address)?.clusterId === '');
-    const obstacle = this.#obstacle(others);
+    const others = [...this.#peerVotes.values()].filter(({ self }) => peers.at(self.address)?.clusterId === '');
+    const obstacle = this.#blockingReason(others);
     if (obstacle === '') this.#step(others);
     else waiting.for(obstacle);
-    this.#tell();
+    this.#broadcast();
   }
 
   /** Returns why this node cannot safely bootstrap a cluster with these peers, or '' if it can. */
-  #obstacle(others: readonly Told[]): string {
+  #blockingReason(others: readonly Told[]): string {
     const { identity } = this.#host;
     const { expect } = identity;
     for (const { expected, self, settings } of others) {
@@ -98,13 +98,13 @@ export class BootstrapVote {
   #step(others: readonly Told[]): void {
     const { keeper, identity, waiting } = this.#host;
     const vote = others.reduce((own, told) => following(own, told.vote), this.#vote);
-    if (vote !== this.#vote) return this.#keep(vote);
+    if (vote !== this.#vote) return this.#persist(vote);
     const votes: Votes = new Map([
       [keeper.nodeId, vote],
       ...others.map((told) => [told.self.nodeId, told.vote] as const),
     ]);
     const decided = decidedSet(votes, identity.expect) ?? others.find((told) => told.isDecided)?.vote.accepted?.set;
-    if (decided !== undefined) return this.#decided(decided);
+    if (decided !== undefined) return this.#onDecided(decided);
     if (others.length + 1 < identity.expect) return waiting.for(this.#missingText(others));
     if (others.every(({ self }) => self.role === 'witness') && identity.role === 'witness')
       return waiting.for('a node that is started without --witness, because witnesses store no keys');
@@ -112,8 +112,8 @@ export class BootstrapVote {
     this.#propose(votes, others);
   }
 
-  #decided(set: BootstrapSet): void {
-    if (this.#decidedId === '') this.#toldMs = Number.NEGATIVE_INFINITY;
+  #onDecided(set: BootstrapSet): void {
+    if (this.#decidedId === '') this.#sentMs = Number.NEGATIVE_INFINITY;
     this.#decidedId = set.clusterId;
     if (this.#isFounderOf(set)) return this.#found(set);
     const founders = set.founders.map(({ address }) => address).join(', ');
@@ -139,12 +139,12 @@ export class BootstrapVote {
     const { promised, accepted } = this.#vote;
     const newSet = (nodes: readonly number[]): BootstrapSet => this.#newSet(promised, nodes, others);
     const proposed = proposal(votes, nodeId, identity.expect, newSet);
-    if (proposed !== null) return this.#keep(proposed);
+    if (proposed !== null) return this.#persist(proposed);
     const nowMs = ports.clock.monotonicMs();
     const isFirst = others.every(({ self }) => identity.address < self.address);
-    if (!isFirst || promised.nodeId === nodeId || nowMs < this.#beginMs) return;
-    this.#beginMs = nowMs + BEGIN_AGAIN_MS * (1 + ports.random.u32() / 2 ** 32);
-    this.#keep({ promised: nextBallot(this.#vote, nodeId), accepted });
+    if (!isFirst || promised.nodeId === nodeId || nowMs < this.#nextBallotMs) return;
+    this.#nextBallotMs = nowMs + BALLOT_RETRY_MS * (1 + ports.random.u32() / 2 ** 32);
+    this.#persist({ promised: nextBallot(this.#vote, nodeId), accepted });
   }
 
   #newSet({ round }: Ballot, nodes: readonly number[], others: readonly Told[]): BootstrapSet {
@@ -161,21 +161,21 @@ export class BootstrapVote {
   }
 
   /** Persists a new vote. The vote takes effect and is sent to the peers only once it is on disk. */
-  #keep(vote: Vote): void {
+  #persist(vote: Vote): void {
     const writer = new ByteWriter();
     encodeVote(writer, vote);
     this.#host.keeper.keepPromise(writer.finish(), () => {
       this.#vote = vote;
-      this.#toldMs = Number.NEGATIVE_INFINITY;
+      this.#sentMs = Number.NEGATIVE_INFINITY;
       this.consider();
     });
   }
 
-  #tell(): void {
+  #broadcast(): void {
     const { keeper, peers, identity, ports } = this.#host;
     const nowMs = ports.clock.monotonicMs();
-    if (keeper.clusterId !== '' || keeper.isBusy || nowMs - this.#toldMs < TELL_AGAIN_MS) return;
-    this.#toldMs = nowMs;
+    if (keeper.clusterId !== '' || keeper.isBusy || nowMs - this.#sentMs < RESEND_MS) return;
+    this.#sentMs = nowMs;
     const self = founderOf({ identity, nodeId: keeper.nodeId, isVolatile: keeper.isVolatile });
     const settings = settingsOf(identity);
     const isDecided = this.#vote.accepted?.set.clusterId === this.#decidedId;

@@ -42,7 +42,7 @@ import type { Waiting } from './waiting.ts';
 
 type BootstrapSet = codec.BootstrapSet;
 
-const ASK_AGAIN_MS = 500;
+const RESEND_MS = 500;
 const MS_PER_SECOND = 1000;
 
 export interface BootstrapHost {
@@ -96,7 +96,7 @@ export class Bootstrap {
       const text = `${path} contains a bootstrap vote from a start with --expect; start the node with --expect again, or move the directory away`;
       throw new KeyvalError('KV_USAGE', text);
     }
-    this.#vote = expect === 0 ? null : new BootstrapVote(host, vote, (set) => this.#foundInTime(set));
+    this.#vote = expect === 0 ? null : new BootstrapVote(host, vote, (set) => this.#createWhenDue(set));
   }
 
   get #own(): Own {
@@ -115,7 +115,7 @@ export class Bootstrap {
     const [cluster] = clusters;
     const promise = this.#promise;
     if (promise !== null && clusters.includes(promise.clusterId)) return this.#host.found(promise);
-    if (cluster === undefined) return this.#found();
+    if (cluster === undefined) return this.#tryBootstrap();
     const agreed = clusters.map((id) => this.#vote?.setOf(id) ?? null).find((set) => set !== null);
     if (agreed !== undefined) return this.#host.found(agreed);
     if (clusters.length > 1) return waiting.for(`the other nodes to belong to one cluster: ${this.#clustersText()}`);
@@ -139,7 +139,7 @@ export class Bootstrap {
 
   // ── proposer ──
 
-  #found(): void {
+  #tryBootstrap(): void {
     const { identity, peers, waiting } = this.#host;
     if (identity.founders.length === 0) {
       if (this.#promise !== null) return waiting.for(otherPromiseText(this.#promise));
@@ -157,13 +157,13 @@ export class Bootstrap {
         `${missing.join(', ')} to connect, because all nodes in --peers are needed to bootstrap the cluster`,
       );
     const asker = identity.founders[0] as string;
-    if (asker !== identity.address) return waiting.for(this.#askerText(asker));
+    if (asker !== identity.address) return waiting.for(this.#proposerText(asker));
     const silent = others.filter((address) => !this.#candidates.has(address));
     if (silent.length > 0) return waiting.for(`${silent.join(', ')} to report startup options`);
     const nobodyKeepsKeys = [...this.#candidates.values(), this.#self].every(({ role }) => role === 'witness');
     if (nobodyKeepsKeys)
       return waiting.for('a node in --peers that is started without --witness, because witnesses store no keys');
-    this.#ask();
+    this.#requestPromises();
   }
 
   /**
@@ -181,13 +181,13 @@ export class Bootstrap {
     return founderOf(this.#own);
   }
 
-  #askerText(asker: string): string {
+  #proposerText(asker: string): string {
     const promise = this.#promise;
     if (promise === null) return `${asker} to propose the cluster bootstrap`;
     return `${promise.founders[0]?.address} to bootstrap cluster ${promise.clusterId}, as agreed`;
   }
 
-  #ask(): void {
+  #requestPromises(): void {
     const promise = this.#promise;
     const own = this.#own;
     const { peers, identity, waiting, ports } = this.#host;
@@ -195,9 +195,9 @@ export class Bootstrap {
     if (promise.founders[0]?.nodeId !== own.nodeId) return waiting.for(otherPromiseText(promise));
     if (!isCurrent(promise, own, peers)) return this.#propose(promise.attempt + 1);
     const open = identity.founders.filter((address) => address !== identity.address && !this.#promised.has(address));
-    if (open.length === 0) return this.#foundInTime(promise);
+    if (open.length === 0) return this.#createWhenDue(promise);
     const nowMs = ports.clock.monotonicMs();
-    if (nowMs - this.#askedMs >= ASK_AGAIN_MS) {
+    if (nowMs - this.#askedMs >= RESEND_MS) {
       this.#askedMs = nowMs;
       for (const address of open)
         this.#host.send(address, op.FNDQ, (frames) => codec.encodeBootstrapSet(frames, promise));
@@ -210,7 +210,7 @@ export class Bootstrap {
    * Creates the cluster once the wall clock has reached the proposal's start second. The first epoch equals that
    * second, so without the wait, two clusters bootstrapped within one second would issue the same fencing tokens (L2).
    */
-  #foundInTime(promise: BootstrapSet): void {
+  #createWhenDue(promise: BootstrapSet): void {
     const { timers, clock } = this.#host.ports;
     const earlyMs = promise.foundedAtSeconds * MS_PER_SECOND - clock.unixMs();
     // A longer wait means that the clock was set back.
@@ -230,10 +230,10 @@ export class Bootstrap {
     const foundedAtSeconds = Math.floor(ports.clock.unixMs() / MS_PER_SECOND) + 1;
     const clusterId = drawClusterId(ports.random);
     const set = { clusterId, attempt, foundedAtSeconds, settings: settingsOf(identity), founders };
-    this.#keep(set, () => this.consider());
+    this.#persist(set, () => this.consider());
   }
 
-  #keep(set: BootstrapSet, done: () => void): void {
+  #persist(set: BootstrapSet, done: () => void): void {
     const writer = new ByteWriter();
     codec.encodeBootstrapSet(writer, set);
     this.#host.keeper.keepPromise(writer.finish(), () => {
@@ -280,9 +280,9 @@ export class Bootstrap {
     const asker = peers.at(address);
     if (asker === null || keeper.clusterId !== '' || keeper.isBusy) return; // The proposer will retry.
     const why = this.#objection(set, asker);
-    if (why !== '') return this.#refuse(address, set, why);
-    if (set.clusterId === this.#promise?.clusterId) return this.#answer(address, set, true, '');
-    this.#keep(set, () => this.#answer(address, set, true, ''));
+    if (why !== '') return this.#reject(address, set, why);
+    if (set.clusterId === this.#promise?.clusterId) return this.#reply(address, set, true, '');
+    this.#persist(set, () => this.#reply(address, set, true, ''));
   }
 
   #objection(set: BootstrapSet, asker: LinkedPeer): string {
@@ -297,14 +297,14 @@ export class Bootstrap {
     return objection(set, asker, own);
   }
 
-  #refuse(address: string, set: BootstrapSet, why: string): void {
+  #reject(address: string, set: BootstrapSet, why: string): void {
     const { log } = this.#host.ports;
     if (this.#loggedObjection !== why) log.write('warn', 'bootstrap refused', { asker: address, why });
     this.#loggedObjection = why;
-    this.#answer(address, set, false, why);
+    this.#reply(address, set, false, why);
   }
 
-  #answer(address: string, { clusterId }: BootstrapSet, isPromised: boolean, why: string): void {
+  #reply(address: string, { clusterId }: BootstrapSet, isPromised: boolean, why: string): void {
     this.#host.send(address, op.FNDA, (frames) => codec.encodeBootstrapAnswer(frames, { clusterId, isPromised, why }));
   }
 }

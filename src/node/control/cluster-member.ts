@@ -64,7 +64,7 @@ export class ClusterMember implements DriverHost {
     this.#host = host;
     const { data } = opened.state.snapshot;
     if (data.length > 0) this.clusterMap = decodeMap(data);
-    if (data.length > 0 && this.clusterMap === null) throw newer('the cluster map');
+    if (data.length > 0 && this.clusterMap === null) throw newerVersionError('the cluster map');
     this.#driver = new RaftDriver(this, keeper.nodeId, opened);
     this.#notices = new RemovalNotices(peers);
     this.#joining = new Joining(peers, self);
@@ -80,7 +80,7 @@ export class ClusterMember implements DriverHost {
    */
   start(isFirst: boolean, before: ClusterMap | null = null): void {
     const { self } = this.#host;
-    if (this.clusterMap !== null) this.#changed(this.clusterMap, before);
+    if (this.clusterMap !== null) this.#onMapChanged(this.clusterMap, before);
     const { voters } = this.configuration;
     const isAlone = voters.length === 1 && voters[0] === self.nodeId;
     if (isFirst || isAlone) this.#driver.stand(self.nodeId);
@@ -201,7 +201,7 @@ export class ClusterMember implements DriverHost {
       return this.#host.failed(new KeyvalError('KV_STATE', removalText(this.#host.keeper.path)));
     this.#hasLeft = true;
     this.#driver.stop();
-    if (clusterMap.version > (this.clusterMap?.version ?? 0)) this.#changed(clusterMap, this.clusterMap);
+    if (clusterMap.version > (this.clusterMap?.version ?? 0)) this.#onMapChanged(clusterMap, this.clusterMap);
   }
 
   /**
@@ -211,7 +211,7 @@ export class ClusterMember implements DriverHost {
   linked(id: NodeId): void {
     this.#driver.raft.reconnected(id);
     this.#joining.hurry();
-    this.#askToBeTakenIn();
+    this.#requestJoin();
   }
 
   transferLeadership(): void {
@@ -227,7 +227,7 @@ export class ClusterMember implements DriverHost {
     const leaves = (id: NodeId): number =>
       Number(this.clusterMap?.members.find((one) => one?.id === id)?.drainTo != null);
     const [best] = voters
-      .filter((id) => this.#isHeard(id))
+      .filter((id) => this.#isResponsive(id))
       .sort((a, b) => leaves(a) - leaves(b) || matchOf(b) - matchOf(a) || place(a) - place(b));
     if (best === undefined) return;
     this.ports.log.write('info', 'handing over leadership', { to: this.nameOf(best) });
@@ -237,13 +237,13 @@ export class ClusterMember implements DriverHost {
   // ── periodic work ──
 
   tick(): void {
-    this.#askToBeTakenIn();
+    this.#requestJoin();
     if (this.#hasLeft) return;
-    this.#keepConfiguration();
-    this.#tellRemoved();
+    this.#updateConfiguration();
+    this.#notifyRemovedNodes();
   }
 
-  #tellRemoved(): void {
+  #notifyRemovedNodes(): void {
     const { clusterMap } = this;
     if (clusterMap === null || clusterMap.removed.length === 0 || this.raft.commit < this.raft.lastIndex) return;
     for (const address of this.#notices.due(clusterMap, this.configuration, this.ports.clock.monotonicMs())) {
@@ -252,7 +252,7 @@ export class ClusterMember implements DriverHost {
     }
   }
 
-  #askToBeTakenIn(): void {
+  #requestJoin(): void {
     const { ports, waiting, self, keeper } = this.#host;
     const { isTakenIn } = this;
     if (this.isRemoved) return waiting.for(`shutdown: ${removalText(keeper.path)}`);
@@ -276,7 +276,7 @@ export class ClusterMember implements DriverHost {
     return `a commander of cluster ${keeper.clusterId}${names === '' ? '' : `; not connected: ${names}`}`;
   }
 
-  #keepConfiguration(): void {
+  #updateConfiguration(): void {
     const { clusterMap } = this;
     const { keeper } = this.#host;
     if (clusterMap === null || !this.raft.mayAct) return;
@@ -289,7 +289,7 @@ export class ClusterMember implements DriverHost {
       self: keeper.nodeId,
       configuration: this.configuration,
       clusterMap,
-      isHeard: (id) => this.#isHeard(id),
+      isHeard: (id) => this.#isResponsive(id),
       isAway: (id) => isAway(id, ENDANGERED_PART),
       isLost: (id) => isAway(id, 1),
       isReadyToVote: (id) => this.#joinRequests.wantsVote(id) && progress.get(id)?.state === 'replicate',
@@ -300,7 +300,7 @@ export class ClusterMember implements DriverHost {
     this.ports.log.write('info', 'configuration', { change: change.kind, node: this.nameOf(change.id) });
   }
 
-  #isHeard(id: NodeId): boolean {
+  #isResponsive(id: NodeId): boolean {
     const heardMs = this.#driver.raft.progress.get(id)?.heardMs ?? Number.NEGATIVE_INFINITY;
     return this.ports.clock.monotonicMs() - heardMs < defaultRaftSettings.electionMs;
   }
@@ -316,8 +316,8 @@ export class ClusterMember implements DriverHost {
 
   load({ data }: Snapshot): void {
     const clusterMap = decodeMap(data);
-    if (clusterMap === null) this.#host.failed(newer('the cluster map'));
-    else this.#changed(clusterMap, this.clusterMap);
+    if (clusterMap === null) this.#host.failed(newerVersionError('the cluster map'));
+    else this.#onMapChanged(clusterMap, this.clusterMap);
   }
 
   apply({ kind, data, index }: Entry): void {
@@ -325,16 +325,16 @@ export class ClusterMember implements DriverHost {
     const before = this.clusterMap;
     assert(before !== null, 'control: cannot apply a command without a cluster map');
     const command = decodeCommand(data);
-    if (command === null) return this.#host.failed(newer(`Raft log entry ${index}`));
+    if (command === null) return this.#host.failed(newerVersionError(`Raft log entry ${index}`));
     const { clusterMap, refused } = applyCommand(before, command);
-    if (refused !== null) this.#tellRefused(command, refused);
-    if (clusterMap.version !== before.version) this.#changed(clusterMap, before);
+    if (refused !== null) this.#logRejection(command, refused);
+    if (clusterMap.version !== before.version) this.#onMapChanged(clusterMap, before);
   }
 
-  #tellRefused(command: Command, why: string): void {
+  #logRejection(command: Command, why: string): void {
     // Conflicts between proposals for the same partition version are normal, so they are logged only at debug level.
-    const isWorthTelling = this.raft.role === 'leader' && !('partition' in command);
-    this.ports.log.write(isWorthTelling ? 'info' : 'debug', 'command refused', { ...command, why });
+    const isNotable = this.raft.role === 'leader' && !('partition' in command);
+    this.ports.log.write(isNotable ? 'info' : 'debug', 'command refused', { ...command, why });
   }
 
   save(): Uint8Array {
@@ -350,14 +350,14 @@ export class ClusterMember implements DriverHost {
     this.#leader = raft.leader;
     this.#joinRequests.reset();
     this.#joining.hurry();
-    if (raft.leader !== NOBODY) this.#askToBeTakenIn();
+    if (raft.leader !== NOBODY) this.#requestJoin();
   }
 
   failed(error: Error): void {
     this.#host.failed(stateError(error, this.#host.keeper.path));
   }
 
-  #changed(clusterMap: ClusterMap, before: ClusterMap | null): void {
+  #onMapChanged(clusterMap: ClusterMap, before: ClusterMap | null): void {
     this.clusterMap = clusterMap;
     this.#joinRequests.clusterMapChanged(clusterMap, before);
     this.#followSeniority(clusterMap);
@@ -379,6 +379,6 @@ export class ClusterMember implements DriverHost {
   }
 }
 
-function newer(what: string): KeyvalError {
+function newerVersionError(what: string): KeyvalError {
   return new KeyvalError('KV_VERSION', `${what} was written by a newer version of keyval; upgrade this node`);
 }

@@ -14,7 +14,7 @@ import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { HandOvers } from '../replication/hand-overs.ts';
 
 /** The retry interval for transferring leadership away from a commander that is being removed. */
-const LEAVE_AGAIN_MS = 1_000;
+const TRANSFER_RETRY_MS = 1_000;
 
 export class CommanderDuties {
   readonly #context: NodeContext;
@@ -62,7 +62,9 @@ export class CommanderDuties {
     }
     if (this.#policy === null) this.#checkClock(clusterMap);
     this.#policy ??= new Commander();
-    const members = clusterMap.members.map((member) => this.#heard(member?.slot ?? -1, member?.health === 'down'));
+    const members = clusterMap.members.map((member) =>
+      this.#heartbeatState(member?.slot ?? -1, member?.health === 'down'),
+    );
     const { commands, transferRequests } = this.#policy.decide(clusterMap, {
       nowMs,
       unixMs: Math.floor(ports.clock.unixMs()),
@@ -73,7 +75,7 @@ export class CommanderDuties {
     });
     for (const command of commands) this.#context.control.propose(command);
     for (const { partition, to } of transferRequests) this.requestTransfer(clusterMap, partition, to);
-    this.#leave(clusterMap);
+    this.#stepDownIfDrained(clusterMap);
   }
 
   #checkClock(clusterMap: ClusterMap): void {
@@ -89,15 +91,15 @@ export class CommanderDuties {
    * Transfers Raft leadership if this node is being removed and holds no more data, so that the next commander can
    * complete the removal (H10).
    */
-  #leave(clusterMap: ClusterMap): void {
+  #stepDownIfDrained(clusterMap: ClusterMap): void {
     const { control, members, nowMs } = this.#context;
     const drainTo = clusterMap.members[members.self]?.drainTo ?? null;
-    if (drainTo === null || nowMs - this.#leftMs < LEAVE_AGAIN_MS || !isDrained(clusterMap, members.self)) return;
+    if (drainTo === null || nowMs - this.#leftMs < TRANSFER_RETRY_MS || !isDrained(clusterMap, members.self)) return;
     this.#leftMs = nowMs;
     control.transferLeadership();
   }
 
-  #heard(slot: number, isDown: boolean): HeardMember | null {
+  #heartbeatState(slot: number, isDown: boolean): HeardMember | null {
     const peer = this.#context.members.anyPeerOf(slot);
     if (peer === null) return null;
     const { heardAtMs: heardMs, protocolVersion } = peer;

@@ -67,7 +67,7 @@ export class ControlPlane implements BootstrapHost {
   /** The last time at which this node was connected to another member of its cluster. */
   #linkedMs = Number.NEGATIVE_INFINITY;
   /** The ID of the cluster that this node is trying to join, or '' if there is none. */
-  #joins = '';
+  #joiningClusterId = '';
   #introducedMs = Number.NEGATIVE_INFINITY;
   #timer: TimerHandle | null = null;
   #isStopped = false;
@@ -133,7 +133,7 @@ export class ControlPlane implements BootstrapHost {
     this.#bootstrap.unlinked(address);
     const peer = this.peers.add(address, facts);
     const { clusterId } = this.keeper;
-    if (peer.nodeId === this.keeper.nodeId) return this.#sameNode(address);
+    if (peer.nodeId === this.keeper.nodeId) return this.#onDuplicateNodeId(address);
     if (clusterId !== '') this.#announce(address);
     if (clusterId !== '' && peer.clusterId !== '' && peer.clusterId !== clusterId) {
       const fields = { peer: address, theirs: peer.clusterId, ours: clusterId };
@@ -149,7 +149,7 @@ export class ControlPlane implements BootstrapHost {
    * Handles a peer that has this node's ID, which means that a state directory was copied. Two nodes with one ID could
    * vote twice, so this node fails unless the cluster map lists it at its own address.
    */
-  #sameNode(address: string): void {
+  #onDuplicateNodeId(address: string): void {
     this.peers.remove(address);
     const entitled = this.clusterMap?.members.find((member) => member?.id === this.nodeId)?.address;
     if (entitled === this.identity.address)
@@ -182,7 +182,7 @@ export class ControlPlane implements BootstrapHost {
     if (keeper.clusterId !== '' || nowMs - this.#introducedMs < INTRODUCE_AGAIN_MS) return;
     this.#introducedMs = nowMs;
     for (const { address, clusterId, protocolVersion } of peers.all) {
-      if (clusterId !== this.#joins) continue;
+      if (clusterId !== this.#joiningClusterId) continue;
       // An older node that bootstraps the cluster proposes again without end if a member reports a version above that of its link.
       const founder =
         clusterId === '' ? { ...self, protocolVersion: Math.min(self.protocolVersion, protocolVersion) } : self;
@@ -196,30 +196,32 @@ export class ControlPlane implements BootstrapHost {
   frame(address: string, opcode: number, bytes: Uint8Array, start: number, end: number): boolean {
     if (this.#isStopped) return true;
     const type = codec.raftTypes.get(opcode);
-    if (type !== undefined) return this.#raftFrame(address, type, bytes.subarray(start, end));
+    if (type !== undefined) return this.#onRaftFrame(address, type, bytes.subarray(start, end));
     switch (opcode) {
       case op.FNDQ:
-        return given(codec.decodeBootstrapSet(bytes, start, end), (set) => this.#bootstrap.asked(address, set));
+        return ifPresent(codec.decodeBootstrapSet(bytes, start, end), (set) => this.#bootstrap.asked(address, set));
       case op.FNDA:
-        return given(codec.decodeBootstrapAnswer(bytes, start, end), (answer) =>
+        return ifPresent(codec.decodeBootstrapAnswer(bytes, start, end), (answer) =>
           this.#bootstrap.answered(address, answer),
         );
       case op.FNDC:
-        return given(codec.decodeClusterId(bytes, start, end), (clusterId) => this.#announced(address, clusterId));
+        return ifPresent(codec.decodeClusterId(bytes, start, end), (clusterId) =>
+          this.#onClusterAnnounced(address, clusterId),
+        );
       case op.FNDV:
-        return given(decodeTold(bytes, start, end), (told) => this.#bootstrap.told(address, told));
+        return ifPresent(decodeTold(bytes, start, end), (told) => this.#bootstrap.told(address, told));
       case op.JOIN:
-        return given(codec.decodeFounder(bytes, start, end), (founder) => this.#joinAsked(address, founder));
+        return ifPresent(codec.decodeFounder(bytes, start, end), (founder) => this.#onJoinRequest(address, founder));
       case op.GONE:
-        return given(decodeMap(bytes.subarray(start, end)), (clusterMap) => this.#removedBy(address, clusterMap));
+        return ifPresent(decodeMap(bytes.subarray(start, end)), (clusterMap) => this.#onRemoved(address, clusterMap));
       case op.PROP:
-        return this.#proposed(address, bytes.slice(start, end));
+        return this.#onProposal(address, bytes.slice(start, end));
       default:
         return false;
     }
   }
 
-  #raftFrame(address: string, type: RaftMessageType, body: Uint8Array): boolean {
+  #onRaftFrame(address: string, type: RaftMessageType, body: Uint8Array): boolean {
     const peer = this.peers.at(address);
     let message: Message;
     try {
@@ -231,24 +233,25 @@ export class ControlPlane implements BootstrapHost {
     if (peer === null || message.from !== peer.nodeId || message.to !== this.nodeId || peer.clusterId === '')
       return true;
     if (peer.clusterId === this.keeper.clusterId) this.#member?.step(message);
-    else if (peer.clusterId === this.#joins) this.#takenIn(peer.clusterId);
+    else if (peer.clusterId === this.#joiningClusterId) this.#onAdmitted(peer.clusterId);
     return true;
   }
 
-  #proposed(address: string, command: Uint8Array): boolean {
-    const isFellow = this.clusterId !== '' && this.peers.at(address)?.clusterId === this.clusterId;
-    return !isFellow || this.#member === null || this.#member.proposed(command);
+  #onProposal(address: string, command: Uint8Array): boolean {
+    const isSameCluster = this.clusterId !== '' && this.peers.at(address)?.clusterId === this.clusterId;
+    return !isSameCluster || this.#member === null || this.#member.proposed(command);
   }
 
-  #removedBy(address: string, clusterMap: ClusterMap): void {
+  #onRemoved(address: string, clusterMap: ClusterMap): void {
     const { clusterId, partitions } = clusterMap.settings;
     if (!clusterMap.removed.includes(this.nodeId) || this.peers.at(address)?.clusterId !== clusterId) return;
-    if (clusterId === this.#joins) return this.failed(new KeyvalError('KV_STATE', removalText(this.keeper.path)));
+    if (clusterId === this.#joiningClusterId)
+      return this.failed(new KeyvalError('KV_STATE', removalText(this.keeper.path)));
     const fits = clusterId === this.clusterId && partitions === (this.clusterMap?.settings.partitions ?? partitions);
     if (fits) this.#member?.removedBy(clusterMap);
   }
 
-  #announced(address: string, clusterId: string): void {
+  #onClusterAnnounced(address: string, clusterId: string): void {
     const peer = this.peers.at(address);
     if (peer === null) return;
     peer.clusterId = clusterId;
@@ -257,7 +260,7 @@ export class ControlPlane implements BootstrapHost {
     this.#introduce();
   }
 
-  #joinAsked(address: string, founder: codec.Founder): void {
+  #onJoinRequest(address: string, founder: codec.Founder): void {
     const theirs = this.peers.at(address)?.clusterId ?? '';
     // The peer is in another cluster, or a forced recovery has separated it from this one.
     if (theirs !== '' && theirs !== this.clusterId) return;
@@ -269,12 +272,12 @@ export class ControlPlane implements BootstrapHost {
 
   #consider(): void {
     if (this.#isStopped || this.keeper.clusterId !== '') return;
-    this.#joins = '';
+    this.#joiningClusterId = '';
     this.#bootstrap.consider();
   }
 
   join(clusterId: string): void {
-    this.#joins = clusterId;
+    this.#joiningClusterId = clusterId;
     this.waiting.for(`the commander of cluster ${clusterId} to admit this node`);
   }
 
@@ -287,22 +290,22 @@ export class ControlPlane implements BootstrapHost {
     const snapshot = { index: 1, term: 1, configuration, data: encodeMap(clusterMap) };
     const founders = set.founders.map(({ address }) => address);
     const locksAfterMs = clusterMap.partitions[0]?.locksFromMs === 0 ? 0 : outlasting(clusterMap.settings.maxLeaseMs);
-    this.#belong(clusterId, snapshot, FOUNDED, { founders, locksAfterMs });
+    this.#enterCluster(clusterId, snapshot, FOUNDED, { founders, locksAfterMs });
   }
 
   /**
    * Records that this node has joined the cluster. Called on the first Raft message from that cluster, which only
    * members receive.
    */
-  #takenIn(clusterId: string): void {
+  #onAdmitted(clusterId: string): void {
     if (this.keeper.isBusy) return; // Raft will resend the message.
     const snapshot = { index: 0, term: 0, configuration: noMembers, data: NOTHING };
-    this.#belong(clusterId, snapshot, 'cluster joined', {});
+    this.#enterCluster(clusterId, snapshot, 'cluster joined', {});
   }
 
-  #belong(clusterId: string, snapshot: Snapshot, event: string, fields: Record<string, unknown>): void {
+  #enterCluster(clusterId: string, snapshot: Snapshot, event: string, fields: Record<string, unknown>): void {
     this.keeper.found(clusterId, snapshot, (opened) => {
-      this.#joins = '';
+      this.#joiningClusterId = '';
       this.waiting.over();
       this.ports.log.write('info', event, { clusterId, ...fields });
       const member = this.#open(opened);
@@ -396,9 +399,9 @@ export class ControlPlane implements BootstrapHost {
       ['--on-loss', settings.clusterVersion < SETTINGS_VERSION ? null : own.onLoss, settings.onLoss],
       ['--replace-after', settings.replaceAfterMs === 0 ? null : (own.replaceAfterMs ?? null), settings.replaceAfterMs],
     ] as const;
-    for (const [option, given, kept] of options) {
-      const isIgnored = given !== null && given !== kept;
-      if (isIgnored) this.ports.log.write('warn', 'option ignored', { option, given, kept });
+    for (const [option, ifPresent, kept] of options) {
+      const isIgnored = ifPresent !== null && ifPresent !== kept;
+      if (isIgnored) this.ports.log.write('warn', 'option ignored', { option, given: ifPresent, kept });
     }
   }
 
@@ -479,7 +482,7 @@ export class ControlPlane implements BootstrapHost {
 }
 
 /** Calls `take` with the value unless it is null. Returns true if it was called. */
-function given<T>(value: T | null, take: (value: T) => void): boolean {
+function ifPresent<T>(value: T | null, take: (value: T) => void): boolean {
   if (value === null) return false;
   take(value);
   return true;

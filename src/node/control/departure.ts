@@ -11,11 +11,11 @@ import type { HandOvers } from '../replication/hand-overs.ts';
 /** The interval at which the progress of the shutdown is checked. */
 const STEP_MS = 20;
 /** The retry interval for the proposal that marks this node as leaving. */
-const AGAIN_MS = 500;
+const RETRY_MS = 500;
 /** The longest wait for the commander to replace an unresponsive primary. */
 const FAILOVER_MS = 2000;
 /** The maximum number of concurrent hand-overs. */
-const AT_ONCE = 64;
+const CONCURRENT_HAND_OVERS = 64;
 
 export class Departure {
   readonly #context: NodeContext;
@@ -62,15 +62,15 @@ export class Departure {
     const own = clusterMap.partitions.flatMap((entry, partition) =>
       entry.primary === self ? [{ entry, partition }] : [],
     );
-    const given = own.filter(({ entry }) => heirOf(clusterMap, entry, self) !== NO_MEMBER);
-    for (const { entry, partition } of given) {
-      if (this.#handOvers.size >= AT_ONCE) break;
-      this.#handOvers.begin(partition, heirOf(clusterMap, entry, self));
+    const transferable = own.filter(({ entry }) => successorOf(clusterMap, entry, self) !== NO_MEMBER);
+    for (const { entry, partition } of transferable) {
+      if (this.#handOvers.size >= CONCURRENT_HAND_OVERS) break;
+      this.#handOvers.begin(partition, successorOf(clusterMap, entry, self));
     }
-    if (nowMs - this.#askedMs > AGAIN_MS) this.#sayGoodbye(clusterMap, self, nowMs);
+    if (nowMs - this.#askedMs > RETRY_MS) this.#proposeLeaving(clusterMap, self, nowMs);
     const leads = control.isCommander && control.status.voters.length > 1;
-    if (given.length === 0 && leads) control.transferLeadership();
-    return given.length > 0 || leads || this.#isNeeded(clusterMap, self);
+    if (transferable.length === 0 && leads) control.transferLeadership();
+    return transferable.length > 0 || leads || this.#canLeaveInSyncSet(clusterMap, self);
   }
 
   /**
@@ -84,7 +84,7 @@ export class Departure {
     );
   }
 
-  #sayGoodbye(clusterMap: ClusterMap, slot: number, nowMs: number): void {
+  #proposeLeaving(clusterMap: ClusterMap, slot: number, nowMs: number): void {
     const incarnation = clusterMap.members[slot]?.incarnation;
     if (incarnation === undefined) return;
     this.#askedMs = nowMs;
@@ -93,7 +93,7 @@ export class Departure {
   }
 
   /** Returns true if this node is still in an in-sync set that is large enough to commit without it. */
-  #isNeeded(clusterMap: ClusterMap, self: number): boolean {
+  #canLeaveInSyncSet(clusterMap: ClusterMap, self: number): boolean {
     return clusterMap.partitions.some(
       (entry) => entry.isr.includes(self) && entry.isr.length > minOf(clusterMap, entry),
     );
@@ -104,7 +104,7 @@ export class Departure {
  * Returns the slot of the member that should become primary: the first other in-sync replica that is up, in placement
  * order. Returns NO_MEMBER if there is none.
  */
-function heirOf(clusterMap: ClusterMap, { isr, target }: MapPartition, self: number): number {
-  const heirs = [...target.filter((slot) => isr.includes(slot)), ...isr].filter((slot) => slot !== self);
-  return heirs.find((slot) => isUpKeeper(clusterMap, slot)) ?? NO_MEMBER;
+function successorOf(clusterMap: ClusterMap, { isr, target }: MapPartition, self: number): number {
+  const successors = [...target.filter((slot) => isr.includes(slot)), ...isr].filter((slot) => slot !== self);
+  return successors.find((slot) => isUpKeeper(clusterMap, slot)) ?? NO_MEMBER;
 }

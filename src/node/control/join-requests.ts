@@ -72,13 +72,13 @@ export class JoinRequests {
     } as const;
     // Try the command locally first, so that repeated requests do not fill the Raft log with rejected entries.
     const why = clusterMap === null ? 'there is no cluster map yet' : (applyCommand(clusterMap, command).refused ?? '');
-    this.#tell(address, why);
+    this.#logDeferral(address, why);
     if (why !== '') return;
     this.#proposed.set(id, { incarnation, atMs: nowMs });
     this.#propose(command);
   }
 
-  #tell(address: string, why: string): void {
+  #logDeferral(address: string, why: string): void {
     if (this.#loggedWhy.get(address) === why) return;
     this.#loggedWhy.set(address, why);
     if (why !== '') this.#log.write('info', 'join put off', { node: address, why });

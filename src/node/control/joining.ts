@@ -11,16 +11,16 @@ import type { Founder } from '../../protocol/control-codec.ts';
 import type { Configuration } from '../../raft/messages.ts';
 import type { LinkedPeers } from './linked-peers.ts';
 
-const ASK_AGAIN_MS = 300;
+const JOIN_RETRY_MS = 300;
 /** The retry interval for a request to become a Raft voter. It is long because nothing is blocked in the meantime. */
-const ASK_VOTE_AGAIN_MS = 2000;
+const VOTE_RETRY_MS = 2000;
 
 export class Joining {
   readonly #peers: LinkedPeers;
   readonly #self: Founder;
   #askedMs = Number.NEGATIVE_INFINITY;
   #turn = 0;
-  #wasTakenIn = false;
+  #hadJoined = false;
 
   constructor(peers: LinkedPeers, self: Founder) {
     this.#peers = peers;
@@ -37,7 +37,7 @@ export class Joining {
     const { nodeId, incarnation, address } = this.#self;
     const own = clusterMap?.members.find((member) => member?.id === nodeId);
     const isTakenIn = own?.incarnation === incarnation && own.address === address;
-    this.#wasTakenIn ||= isTakenIn;
+    this.#hadJoined ||= isTakenIn;
     return isTakenIn;
   }
 
@@ -46,7 +46,7 @@ export class Joining {
    * then restart to rejoin.
    */
   isOver(clusterMap: ClusterMap | null): boolean {
-    return !this.isTakenIn(clusterMap) && this.#wasTakenIn;
+    return !this.isTakenIn(clusterMap) && this.#hadJoined;
   }
 
   wantsVote({ learners }: Configuration): boolean {
@@ -55,7 +55,7 @@ export class Joining {
 
   /** Returns true if it is time to send another join request, and records the request as sent. */
   isDue(nowMs: number, isTakenIn: boolean): boolean {
-    if (nowMs - this.#askedMs < (isTakenIn ? ASK_VOTE_AGAIN_MS : ASK_AGAIN_MS)) return false;
+    if (nowMs - this.#askedMs < (isTakenIn ? VOTE_RETRY_MS : JOIN_RETRY_MS)) return false;
     this.#askedMs = nowMs;
     return true;
   }

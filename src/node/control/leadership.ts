@@ -7,7 +7,7 @@ import { NOBODY, type NodeId } from '../../raft/messages.ts';
 import type { RaftStatus } from '../../raft/raft.ts';
 
 /** A warning is logged after this long without a leader, and repeated at the same interval. */
-const TELL_AFTER_MS = 5000;
+const WARN_AFTER_MS = 5000;
 
 export class Leadership {
   readonly #clock: Clock;
@@ -23,7 +23,7 @@ export class Leadership {
    * True if this node's candidacy has been logged since a leader was last known. Further attempts are logged at debug
    * level.
    */
-  #isStandingTold = false;
+  #hasLoggedCandidacy = false;
   changes = 0;
 
   constructor(clock: Clock, log: Log, self: NodeId, nameOf: (id: NodeId) => string, status: RaftStatus) {
@@ -47,15 +47,15 @@ export class Leadership {
     this.#before = status;
     if (status.role !== before.role) this.#roleChanged(before, status);
     if (status.leader !== this.#leader) this.#leaderChanged(status);
-    if (status.leader === NOBODY) this.#tellAbsence(status);
+    if (status.leader === NOBODY) this.#logAbsence(status);
   }
 
   #roleChanged(before: RaftStatus, { role, term }: RaftStatus): void {
     if (before.role === 'follower' && role !== 'follower') {
       const isAsked = role !== 'pre-candidate';
-      const cause = isAsked ? asked(before.leader) : this.#silence(before);
-      this.#log.write(this.#isStandingTold ? 'debug' : 'info', 'standing for election', { term, cause });
-      this.#isStandingTold = true;
+      const cause = isAsked ? immediateElectionCause(before.leader) : this.#silence(before);
+      this.#log.write(this.#hasLoggedCandidacy ? 'debug' : 'info', 'standing for election', { term, cause });
+      this.#hasLoggedCandidacy = true;
     }
     if (before.role !== 'leader') return;
     const cause =
@@ -82,7 +82,7 @@ export class Leadership {
       this.#loggedMs = nowMs;
       return;
     }
-    this.#isStandingTold = false;
+    this.#hasLoggedCandidacy = false;
     const withoutLeaderMs = former === NOBODY ? nowMs - this.#lostMs : 0;
     this.#withoutMs += withoutLeaderMs;
     this.changes += 1;
@@ -91,15 +91,15 @@ export class Leadership {
     this.#log.write('info', 'commander', fields);
   }
 
-  #tellAbsence({ term, role }: RaftStatus): void {
+  #logAbsence({ term, role }: RaftStatus): void {
     const nowMs = this.#clock.monotonicMs();
-    if (nowMs - this.#loggedMs < TELL_AFTER_MS) return;
+    if (nowMs - this.#loggedMs < WARN_AFTER_MS) return;
     this.#loggedMs = nowMs;
     this.#log.write('warn', 'no commander', { forMs: Math.round(nowMs - this.#lostMs), term, role });
   }
 }
 
 /** Returns the cause to log for an election that was not triggered by a timeout. */
-function asked(leader: NodeId): string {
+function immediateElectionCause(leader: NodeId): string {
   return leader === NOBODY ? 'there cannot be a leader yet' : 'the leader is transferring leadership';
 }

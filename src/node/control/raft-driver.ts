@@ -41,7 +41,7 @@ export class RaftDriver {
   #isTurnDue = false;
   #isPersisting = false;
   #isStopped = false;
-  #isSnapshotTooLargeTold = false;
+  #hasLoggedSnapshotTooLarge = false;
 
   constructor(host: DriverHost, id: NodeId, { storage, state }: Opened) {
     this.#host = host;
@@ -137,8 +137,8 @@ export class RaftDriver {
   #compact(): void {
     if (!this.raft.wantsSnapshot) return;
     const state = this.#host.save();
-    if (this.raft.compact(state) || this.#isSnapshotTooLargeTold) return;
-    this.#isSnapshotTooLargeTold = true;
+    if (this.raft.compact(state) || this.#hasLoggedSnapshotTooLarge) return;
+    this.#hasLoggedSnapshotTooLarge = true;
     this.#host.ports.log.write('error', 'snapshot too large', { bytes: state.length });
   }
 

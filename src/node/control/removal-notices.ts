@@ -8,13 +8,13 @@ import { isMember } from '../../raft/configuration.ts';
 import type { Configuration } from '../../raft/messages.ts';
 import type { LinkedPeer, LinkedPeers } from './linked-peers.ts';
 
-const LOOK_AGAIN_MS = 500;
+const CHECK_INTERVAL_MS = 500;
 
 export class RemovalNotices {
   readonly #peers: LinkedPeers;
   /** The version of the cluster map that was last sent on each connection. */
   readonly #sent = new WeakMap<LinkedPeer, number>();
-  #lookedMs = Number.NEGATIVE_INFINITY;
+  #checkedMs = Number.NEGATIVE_INFINITY;
 
   constructor(peers: LinkedPeers) {
     this.#peers = peers;
@@ -25,8 +25,8 @@ export class RemovalNotices {
    * are still in the committed Raft `configuration` are skipped, because their votes may be needed.
    */
   due({ removed, version }: ClusterMap, configuration: Configuration, nowMs: number): string[] {
-    if (nowMs - this.#lookedMs < LOOK_AGAIN_MS) return [];
-    this.#lookedMs = nowMs;
+    if (nowMs - this.#checkedMs < CHECK_INTERVAL_MS) return [];
+    this.#checkedMs = nowMs;
     const due = removed
       .flatMap((id) => this.#peers.withNode(id) ?? [])
       .filter((peer) => !isMember(configuration, peer.nodeId) && this.#sent.get(peer) !== version);

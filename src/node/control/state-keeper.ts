@@ -44,7 +44,7 @@ export class StateKeeper {
     this.#failed = failed;
     const known = this.#disk === null ? null : readIdentity(this.#disk);
     this.#isFresh = known === null;
-    this.#identity = known ?? { node: drawNodeId(random), cluster: '', promise: NOTHING };
+    this.#identity = known ?? { node: randomNodeId(random), cluster: '', promise: NOTHING };
   }
 
   get nodeId(): number {
@@ -88,15 +88,15 @@ export class StateKeeper {
   start(done: () => void): void {
     if (!this.#isFresh) return done();
     this.#isFresh = false;
-    this.#keep(this.#identity, done);
+    this.#persist(this.#identity, done);
   }
 
   keepPromise(promise: Uint8Array, done: () => void): void {
     assert(this.clusterId === '', 'control: a cluster member cannot make a bootstrap promise');
-    this.#keep({ ...this.#identity, promise }, done);
+    this.#persist({ ...this.#identity, promise }, done);
   }
 
-  #keep(identity: Identity, done: () => void): void {
+  #persist(identity: Identity, done: () => void): void {
     this.#isFresh = false;
     const kept = (): void => {
       this.#identity = identity;
@@ -160,7 +160,7 @@ export function stateError(error: Error, path: string): KeyvalError {
 }
 
 /** Returns a random, non-zero 48-bit node ID. */
-function drawNodeId(random: Random): number {
+function randomNodeId(random: Random): number {
   const bytes = new Uint8Array(6);
   do random.fill(bytes);
   while (bytes.every((byte) => byte === 0));

@@ -5,8 +5,8 @@
 import type { Clock, Log } from '../../base/ports.ts';
 
 /** Shorter waits are normal at startup and are not logged. */
-const TELL_AFTER_MS = 2000;
-const TELL_AGAIN_MS = 30_000;
+const LOG_AFTER_MS = 2000;
+const LOG_AGAIN_MS = 30_000;
 
 export class Waiting {
   readonly #clock: Clock;
@@ -27,8 +27,8 @@ export class Waiting {
     const nowMs = this.#clock.monotonicMs();
     if (this.cause === '') this.#sinceMs = nowMs;
     this.cause = cause;
-    const isQuiet = nowMs - this.#loggedMs < (cause === this.#loggedCause ? TELL_AGAIN_MS : TELL_AFTER_MS);
-    if (isQuiet || nowMs - this.#sinceMs < TELL_AFTER_MS) return;
+    const isQuiet = nowMs - this.#loggedMs < (cause === this.#loggedCause ? LOG_AGAIN_MS : LOG_AFTER_MS);
+    if (isQuiet || nowMs - this.#sinceMs < LOG_AFTER_MS) return;
     this.#loggedMs = nowMs;
     this.#loggedCause = cause;
     this.#log.write('warn', 'waiting', { for: cause, sinceMs: Math.round(nowMs - this.#sinceMs) });

@@ -29,14 +29,14 @@ export class Candidates {
       known.round = round;
       return;
     }
-    if (this.#byText.size >= CANDIDATES_MAX && !this.#makeRoom(round)) {
+    if (this.#byText.size >= CANDIDATES_MAX && !this.#evictOldest(round)) {
       this.isOverfull = true;
       return;
     }
     this.#byText.set(text, { text, address, round, name: '' });
   }
 
-  #makeRoom(round: number): boolean {
+  #evictOldest(round: number): boolean {
     let oldest: Candidate | null = null;
     for (const one of this.#byText.values()) if (oldest === null || one.round < oldest.round) oldest = one;
     if (oldest === null || oldest.round >= round) return false;

@@ -38,7 +38,7 @@ export class Dialer implements FrameHandler {
   #caller: Caller | null = null;
   #connection: Connection | null = null;
   #stopped = false;
-  #toldRefusal = '';
+  #loggedRejection = '';
 
   constructor(context: NodeContext, connections: Connections, peer: Peer, wanted: LinkWanted) {
     this.#context = context;
@@ -51,7 +51,7 @@ export class Dialer implements FrameHandler {
 
   async start(): Promise<void> {
     if (this.#stopped) return;
-    if (this.#wanted.isThere()) return this.#again();
+    if (this.#wanted.isThere()) return this.#scheduleRetry();
     try {
       await this.#context.ports.transport.connect(
         this.#peer.address,
@@ -60,8 +60,8 @@ export class Dialer implements FrameHandler {
       );
     } catch (cause) {
       this.#peer.reason = `cannot connect: ${cause instanceof Error ? cause.message : String(cause)}`;
-      if (cause instanceof KeyvalError && cause.code === 'KV_TLS') this.#refused(cause);
-      this.#again();
+      if (cause instanceof KeyvalError && cause.code === 'KV_TLS') this.#onRejected(cause);
+      this.#scheduleRetry();
     }
   }
 
@@ -84,17 +84,17 @@ export class Dialer implements FrameHandler {
       connection.loggedIn();
       this.#wanted.linked(connection, welcome);
       this.#backoff.reset();
-      this.#toldRefusal = '';
+      this.#loggedRejection = '';
     } catch (error) {
       if (!(error instanceof KeyvalError)) throw error;
-      this.#refused(error);
+      this.#onRejected(error);
       connection.destroy();
     }
   }
 
-  #refused(error: KeyvalError): void {
-    if (this.#toldRefusal !== error.message) {
-      this.#toldRefusal = error.message;
+  #onRejected(error: KeyvalError): void {
+    if (this.#loggedRejection !== error.message) {
+      this.#loggedRejection = error.message;
       this.#context.log.write('error', 'peer refuses', {
         peer: this.#peer.name,
         code: error.code,
@@ -105,7 +105,7 @@ export class Dialer implements FrameHandler {
   }
 
   badLength(connection: Connection, length: number): void {
-    this.#refused(new KeyvalError('KV_BAD_FRAME', `${this.#peer.name} announced a frame of ${length} bytes`));
+    this.#onRejected(new KeyvalError('KV_BAD_FRAME', `${this.#peer.name} announced a frame of ${length} bytes`));
     connection.destroy();
   }
 
@@ -118,10 +118,10 @@ export class Dialer implements FrameHandler {
   lost(connection: Connection): void {
     if (connection !== this.#connection) return;
     this.#connection = null;
-    this.#again();
+    this.#scheduleRetry();
   }
 
-  #again(): void {
+  #scheduleRetry(): void {
     if (this.#stopped) return;
     this.#context.ports.timers.after(this.#backoff.next(), () => void this.start());
   }

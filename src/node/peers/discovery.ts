@@ -22,13 +22,13 @@ import { type Answer, whoIsAt } from './probe.ts';
 const FIRST_PAUSE_MS = 1000;
 const LAST_PAUSE_MS = 30_000;
 /** How long a round waits for name lookups. Later results are used in the next round. */
-const NAMES_MS = 5000;
+const LOOKUP_TIMEOUT_MS = 5000;
 /** Discovery starts after this long without a message from the commander, which normally sends ten per second. */
 const NO_COMMANDER_MS = 1000;
 /** A discovered node that is not a member is no longer dialed after it has been unreachable for this long. */
 const GIVEN_UP_MS = 30_000;
 /** The maximum number of problems listed in the discovery report. */
-const TROUBLES_TOLD = 5;
+const PROBLEMS_REPORTED_MAX = 5;
 
 /** The operations on peer connections that discovery needs. */
 export interface FoundLinks {
@@ -56,9 +56,9 @@ export class Discovery {
   /** The addresses that are being dialed because discovery found them, with the time at which dialing started. */
   readonly #dialled = new Map<string, number>();
   /** The problems found in the current round, by source or address. */
-  readonly #troubles = new Map<string, string>();
+  readonly #problems = new Map<string, string>();
   #round = 0;
-  #isAsking = false;
+  #isSearching = false;
   #pauseMs = FIRST_PAUSE_MS;
   #askAtMs = Number.NEGATIVE_INFINITY;
   #listenAtMs = Number.NEGATIVE_INFINITY;
@@ -78,16 +78,16 @@ export class Discovery {
   }
 
   tick(): void {
-    if (this.#sources.length === 0 || this.#isStopped || this.#isAsking) return;
+    if (this.#sources.length === 0 || this.#isStopped || this.#isSearching) return;
     const { nowMs } = this.#context;
     this.#listen(nowMs);
-    if (!this.#isSomebodyMissing) {
+    if (!this.#needsDiscovery) {
       this.#pauseMs = FIRST_PAUSE_MS;
       this.#askAtMs = nowMs;
     } else if (nowMs >= this.#askAtMs) {
-      this.#isAsking = true;
-      void this.#look().then(() => {
-        this.#isAsking = false;
+      this.#isSearching = true;
+      void this.#runRound().then(() => {
+        this.#isSearching = false;
         this.#askAtMs = this.#context.nowMs + this.#pauseMs;
         this.#pauseMs = Math.min(2 * this.#pauseMs, LAST_PAUSE_MS);
       });
@@ -107,24 +107,24 @@ export class Discovery {
     for (const group of this.#groups.values()) group.listen().catch(() => undefined);
   }
 
-  get #isSomebodyMissing(): boolean {
+  get #needsDiscovery(): boolean {
     const { clusterMap, control, nowMs } = this.#context;
     if (clusterMap === null || nowMs - control.commanderHeardMs > NO_COMMANDER_MS) return true;
     return clusterMap.members.some((member) => member?.health === 'down');
   }
 
-  async #look(): Promise<void> {
+  async #runRound(): Promise<void> {
     this.#round += 1;
-    this.#troubles.clear();
-    this.#giveUp();
+    this.#problems.clear();
+    this.#forgetUnreachable();
     await this.#addresses();
     if (this.#candidates.isOverfull)
-      this.#troubles.set('', `more than ${CANDIDATES_MAX} addresses; the rest are ignored`);
+      this.#problems.set('', `more than ${CANDIDATES_MAX} addresses; the rest are ignored`);
     const open = this.#candidates.all.filter(({ name }) => !this.#isLinked(name));
-    const found = await Promise.all(open.map((candidate) => this.#whoIsAt(candidate)));
+    const found = await Promise.all(open.map((candidate) => this.#probe(candidate)));
     if (this.#isStopped) return;
-    this.#take(found.filter((one) => one !== null));
-    this.#tell();
+    this.#handleProbeResults(found.filter((one) => one !== null));
+    this.#publishReport();
   }
 
   // ── addresses ──
@@ -132,7 +132,7 @@ export class Discovery {
   /** Collects candidate addresses from all sources that respond in time. */
   #addresses(): Promise<void> {
     return new Promise((resolve) => {
-      const timer = this.#context.ports.timers.after(NAMES_MS, resolve);
+      const timer = this.#context.ports.timers.after(LOOKUP_TIMEOUT_MS, resolve);
       void Promise.all(this.#sources.map((source) => this.#addressesFrom(source, this.#round))).then(() => {
         timer.cancel();
         resolve();
@@ -143,10 +143,10 @@ export class Discovery {
   async #addressesFrom(source: JoinSource, round: number): Promise<void> {
     try {
       const addresses = await this.#addressesOf(source);
-      if (addresses.length === 0) this.#troubles.set(source.text, 'resolves to no addresses');
+      if (addresses.length === 0) this.#problems.set(source.text, 'resolves to no addresses');
       for (const address of addresses) this.#candidates.add(address, round);
     } catch (error) {
-      this.#troubles.set(source.text, (error as Error).message);
+      this.#problems.set(source.text, (error as Error).message);
     }
   }
 
@@ -166,25 +166,25 @@ export class Discovery {
     return name !== '' && (this.#links.get(name)?.control ?? null) !== null;
   }
 
-  async #whoIsAt(at: Candidate): Promise<Found | null> {
+  async #probe(at: Candidate): Promise<Found | null> {
     try {
       const answer = await this.#ask(at.address, this.#context, this.#connections);
       at.name = answer.address;
       return { ...answer, at };
     } catch (error) {
-      this.#troubles.set(at.text, (error as Error).message);
+      this.#problems.set(at.text, (error as Error).message);
       return null;
     }
   }
 
-  #take(answers: readonly Found[]): void {
+  #handleProbeResults(answers: readonly Found[]): void {
     const { clusterId: ours } = this.#context.identity;
     const others = answers.filter((one) => this.#isOther(one));
     const clusters = new Set(others.map(({ clusterId }) => clusterId).filter((id) => id !== ''));
-    if (ours === '' && clusters.size > 1) return this.#toldApart(others);
+    if (ours === '' && clusters.size > 1) return this.#reportMultipleClusters(others);
     for (const one of others) {
       if (ours === '' || one.clusterId === ours) this.#link(one);
-      else if (one.clusterId !== '') this.#foreign(one, ours);
+      else if (one.clusterId !== '') this.#reportForeignCluster(one, ours);
     }
   }
 
@@ -193,24 +193,24 @@ export class Discovery {
     const { identity } = this.#context;
     if (address === identity.address) {
       const text = `advertises ${address}, the same address as this node; give each node its own --advertise`;
-      if (nodeId !== identity.nodeId) this.#troubles.set(at.text, text);
+      if (nodeId !== identity.nodeId) this.#problems.set(at.text, text);
       return false;
     }
     const own = parseAddress(address);
     if (own !== null && (isLoopback(at.address.host) || !isLoopback(own.host))) return true;
     const fix = `restart that node with --advertise ${at.text}`;
-    this.#troubles.set(at.text, `advertises ${address}, which other machines cannot reach; ${fix}`);
+    this.#problems.set(at.text, `advertises ${address}, which other machines cannot reach; ${fix}`);
     return false;
   }
 
-  #toldApart(answers: readonly Found[]): void {
+  #reportMultipleClusters(answers: readonly Found[]): void {
     const members = answers.filter(({ clusterId }) => clusterId !== '');
     const list = members.map(({ address, clusterId }) => `${address} belongs to ${clusterId}`).join(', ');
-    this.#troubles.set('', `two clusters were found, and this node joins neither: ${list}; check --join`);
+    this.#problems.set('', `two clusters were found, and this node joins neither: ${list}; check --join`);
   }
 
-  #foreign({ at, address, clusterId }: Found, ours: string): void {
-    this.#troubles.set(
+  #reportForeignCluster({ at, address, clusterId }: Found, ours: string): void {
+    this.#problems.set(
       at.text,
       `${address} is ignored because it belongs to cluster ${clusterId}, but this node belongs to ${ours}`,
     );
@@ -223,7 +223,7 @@ export class Discovery {
       else this.#links.toUnaware(address);
       if (!this.#dialled.has(address)) this.#dialled.set(address, this.#context.nowMs);
     } catch (error) {
-      this.#troubles.set(at.text, (error as Error).message);
+      this.#problems.set(at.text, (error as Error).message);
     }
   }
 
@@ -231,7 +231,7 @@ export class Discovery {
    * Stops dialing discovered nodes that have been unreachable for too long. Members are dialed for as long as they are
    * in the cluster map.
    */
-  #giveUp(): void {
+  #forgetUnreachable(): void {
     const { nowMs, settings } = this.#context;
     for (const [address, sinceMs] of this.#dialled) {
       const peer = this.#links.get(address);
@@ -243,10 +243,10 @@ export class Discovery {
   }
 
   /** Publishes and logs the discovery report if it has changed. */
-  #tell(): void {
-    const told = [...this.#troubles].sort().map(([where, what]) => (where === '' ? what : `${where}: ${what}`));
-    const more = told.length - TROUBLES_TOLD;
-    const report = [...told.slice(0, TROUBLES_TOLD), ...(more > 0 ? [`and ${more} more`] : [])].join('; ');
+  #publishReport(): void {
+    const told = [...this.#problems].sort().map(([where, what]) => (where === '' ? what : `${where}: ${what}`));
+    const more = told.length - PROBLEMS_REPORTED_MAX;
+    const report = [...told.slice(0, PROBLEMS_REPORTED_MAX), ...(more > 0 ? [`and ${more} more`] : [])].join('; ');
     const { control, log } = this.#context;
     if (report === control.searchReport) return;
     control.searchReport = report;

@@ -41,7 +41,7 @@ export class KnownMembers {
       if (peer === null) return;
       gone.delete(peer);
       peer.slot = slot;
-      this.#name(peer);
+      this.#checkIncarnation(peer);
       peer.lease.mapApplied(clusterMap.version, nowMs);
     });
     for (const peer of gone) this.#leave(peer, links);
@@ -56,10 +56,10 @@ export class KnownMembers {
 
   /** Checks a peer against the cluster map after it has logged in with a new incarnation. */
   met(peer: Peer): void {
-    this.#name(peer);
+    this.#checkIncarnation(peer);
   }
 
-  #name(peer: Peer): void {
+  #checkIncarnation(peer: Peer): void {
     const { slot, incarnation } = peer;
     peer.isNamed = slot !== NO_MEMBER && incarnation !== null && hexOf(incarnation) === this.#incarnations[slot];
   }

@@ -39,7 +39,7 @@ const GIVE_UP_MS = 15_000;
  * Normally only the node with the lower address dials. The other node also dials once there has been no connection for
  * this long.
  */
-const DIAL_TOO_MS = 1000;
+const FALLBACK_DIAL_MS = 1000;
 
 export class Links {
   readonly #context: NodeContext;
@@ -93,7 +93,7 @@ export class Links {
     assert(address !== this.#context.settings.address, 'links: a node cannot be its own peer');
     const parsed = parseAddress(address);
     assert(parsed !== null, 'links: a member must have a valid address');
-    const peer = new Peer(this.#freePlace(), address, parsed, new Uploads(PEER_UPLOADS_MAX, () => true));
+    const peer = new Peer(this.#allocateIndex(), address, parsed, new Uploads(PEER_UPLOADS_MAX, () => true));
     peer.lostAtMs = this.#context.nowMs;
     this.#context.peers[peer.index] = peer;
     this.#byName.set(address, peer);
@@ -113,7 +113,7 @@ export class Links {
    * longest.
    * @throws KeyvalError KV_OVERLOADED if no peer can be evicted.
    */
-  #freePlace(): number {
+  #allocateIndex(): number {
     if (this.#context.peers.length < PEERS_MAX) return this.#context.peers.length;
     let oldest: Peer | null = null;
     for (const peer of this.#context.peers) {
@@ -150,8 +150,8 @@ export class Links {
       const wanted: LinkWanted = {
         hello: () => this.#hello(role),
         isThere: () => linkOf(peer, role) !== null,
-        linked: (connection, welcome) => this.#dialled(peer, connection, welcome, role),
-        refused: (error) => this.#refused(peer, error),
+        linked: (connection, welcome) => this.#onDialed(peer, connection, welcome, role),
+        refused: (error) => this.#onRejected(peer, error),
       };
       return new Dialer(this.#context, this.#connections, peer, wanted);
     });
@@ -173,7 +173,7 @@ export class Links {
     };
   }
 
-  #dialled(peer: Peer, connection: Connection, welcome: Welcome, role: number): void {
+  #onDialed(peer: Peer, connection: Connection, welcome: Welcome, role: number): void {
     if (welcome.address !== peer.name) {
       throw new KeyvalError(
         'KV_CONFIG_MISMATCH',
@@ -181,7 +181,7 @@ export class Links {
       );
     }
     checkClusters(peer.name, welcome.clusterId, this.#context.identity.clusterId);
-    this.#take(peer, connection, welcome, role);
+    this.#adopt(peer, connection, welcome, role);
     this.#connections.keepLink(connection);
   }
 
@@ -194,16 +194,16 @@ export class Links {
     assert(peer !== null, 'links: a peer login must include the peer identity');
     if (role === Role.liveness) this.#liveness.accepted(connection, peer);
     else if (parseAddress(peer.address) !== null)
-      this.#take(this.to(peer.address), connection, { ...peer, version }, role);
+      this.#adopt(this.to(peer.address), connection, { ...peer, version }, role);
     else throw new KeyvalError('KV_BAD_REQUEST', `HELO: '${peer.address}' is not a valid address`);
     this.#connections.keepLink(connection);
   }
 
-  #take(peer: Peer, connection: Connection, other: OtherNode, role: number): void {
+  #adopt(peer: Peer, connection: Connection, other: OtherNode, role: number): void {
     const { incarnation, nodeId, clusterId, version } = other;
     const known = peer.incarnation !== null && sameIncarnation(peer.incarnation, 0, incarnation);
-    this.#checkTwins(peer, nodeId);
-    if (!known) this.#newIncarnation(peer, incarnation);
+    this.#checkDuplicateNodeId(peer, nodeId);
+    if (!known) this.#onNewIncarnation(peer, incarnation);
     peer.nodeId = nodeId;
     peer.protocolVersion = Math.min(version, this.#context.settings.own.protocolVersion);
     connection.handler = this.#handler;
@@ -211,15 +211,15 @@ export class Links {
     connection.name = peer.name;
     connection.decoder.lengthMax = FRAME_LENGTH_MAX;
     connection.onDrained = (): void => this.#context.ports.turn.wake();
-    if (role === Role.bulk) this.#takeBulk(peer, connection);
-    else this.#takeControl(peer, connection, clusterId);
+    if (role === Role.bulk) this.#adoptBulk(peer, connection);
+    else this.#adoptControl(peer, connection, clusterId);
   }
 
   /**
    * Checks that no other node has the peer's node ID. A copied state directory would let two nodes vote under one ID.
    * @throws KeyvalError KV_CONFIG_MISMATCH
    */
-  #checkTwins(peer: Peer, nodeId: number): void {
+  #checkDuplicateNodeId(peer: Peer, nodeId: number): void {
     const { identity, settings } = this.#context;
     const twin = this.#context.peers.find((one) => one !== peer && one.nodeId === nodeId && one.healthy)?.name;
     const name = identity.nodeId === nodeId ? settings.address : twin;
@@ -235,7 +235,7 @@ export class Links {
    * @throws KeyvalError KV_CONFIG_MISMATCH if the previous process is still sending, which means that two processes use
    *   one address.
    */
-  #newIncarnation(peer: Peer, incarnation: Uint8Array): void {
+  #onNewIncarnation(peer: Peer, incarnation: Uint8Array): void {
     if (peer.control !== null && this.#context.nowMs - peer.heardAtMs < SILENCE_MS) {
       throw new KeyvalError(
         'KV_CONFIG_MISMATCH',
@@ -252,7 +252,7 @@ export class Links {
     this.#dataPlane.met(peer);
   }
 
-  #takeBulk(peer: Peer, connection: Connection): void {
+  #adoptBulk(peer: Peer, connection: Connection): void {
     const old = peer.bulk;
     peer.bulk = connection;
     if (old !== null) {
@@ -267,7 +267,7 @@ export class Links {
     this.#dataPlane.bulkLost(peer);
   }
 
-  #takeControl(peer: Peer, connection: Connection, clusterId: string): void {
+  #adoptControl(peer: Peer, connection: Connection, clusterId: string): void {
     const old = peer.control;
     peer.control = connection;
     peer.heardAtMs = this.#context.nowMs;
@@ -290,7 +290,7 @@ export class Links {
     this.#context.control.unlinked(peer.name);
   }
 
-  #refused(peer: Peer, error: KeyvalError): void {
+  #onRejected(peer: Peer, error: KeyvalError): void {
     if (peer.control === null) this.#setState(peer, 'refused', `${error.code}: ${error.message}`);
   }
 
@@ -342,7 +342,7 @@ export class Links {
     const { nowMs } = this.#context;
     if (paused) peer.presumeHeard(nowMs);
     if (peer.control === null) {
-      if (nowMs - peer.lostAtMs > DIAL_TOO_MS) this.#dial(peer);
+      if (nowMs - peer.lostAtMs > FALLBACK_DIAL_MS) this.#dial(peer);
       return;
     }
     const silentMs = Math.round(nowMs - peer.heardAtMs);

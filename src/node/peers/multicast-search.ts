@@ -63,7 +63,7 @@ export class MulticastSearch {
     const { multicast } = this.#context.ports;
     try {
       if (multicast === undefined) throw new Error('multicast is not available in this environment');
-      const group = await multicast.open(this.#group, (bytes, from) => this.#heard(bytes, from));
+      const group = await multicast.open(this.#group, (bytes, from) => this.#onDatagram(bytes, from));
       if (this.#isStopped) group.close();
       return group;
     } catch (error) {
@@ -98,7 +98,7 @@ export class MulticastSearch {
     );
   }
 
-  #heard(bytes: Uint8Array, from: Address): void {
+  #onDatagram(bytes: Uint8Array, from: Address): void {
     const { settings, ports } = this.#context;
     const { secret, acceptSecret } = settings;
     const datagram =
@@ -107,7 +107,7 @@ export class MulticastSearch {
     if (this.#isStopped || datagram === null || datagram.cluster !== settings.cluster) return;
     const isOwn = datagram.nonce.every((byte, at) => byte === this.#nonce[at]);
     if (datagram.address === null) {
-      if (!isOwn) void this.#answer(datagram, from);
+      if (!isOwn) void this.#reply(datagram, from);
     } else if (isOwn && this.#found.length < CANDIDATES_MAX) {
       const address = parseAddress(datagram.address);
       // A gossip member that listens on all interfaces is reachable at the source address of its reply.
@@ -115,7 +115,7 @@ export class MulticastSearch {
     }
   }
 
-  async #answer({ nonce, cluster }: Datagram, to: Address): Promise<void> {
+  async #reply({ nonce, cluster }: Datagram, to: Address): Promise<void> {
     const { settings, ports } = this.#context;
     const nowMs = ports.clock.monotonicMs();
     if (nowMs - this.#secondMs >= 1000) {

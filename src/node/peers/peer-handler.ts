@@ -52,7 +52,7 @@ export class PeerHandler implements FrameHandler {
       case op.ACKN:
         return this.#acknowledged(peer, connection);
       case op.BEAT:
-        return this.#beat(peer, connection);
+        return this.#onHeartbeat(peer, connection);
       case op.STGE:
         return this.#upload(peer, connection);
       case op.STGD:
@@ -68,11 +68,11 @@ export class PeerHandler implements FrameHandler {
       case op.FAIL:
         return this.#reply(peer, connection);
       default:
-        return this.#rare(peer, connection);
+        return this.#onRareFrame(peer, connection);
     }
   }
 
-  #rare(peer: Peer, connection: Connection): void {
+  #onRareFrame(peer: Peer, connection: Connection): void {
     const { opcode, buffer, bodyStart, bodyEnd } = connection.decoder;
     const dataPlane = this.#dataPlane;
     switch (opcode) {
@@ -97,28 +97,28 @@ export class PeerHandler implements FrameHandler {
       case op.LRLS:
       case op.REPT:
       case op.WISH:
-        return this.#named(peer, connection);
+        return this.#onPartitionFrame(peer, connection);
       case op.OWNR:
-        return this.#owner(connection);
+        return this.#onOwner(connection);
       default:
-        if (isOfClients(opcode)) return this.#host.request(connection);
+        if (isClientRequest(opcode)) return this.#host.request(connection);
         return this.#check(this.#context.control.frame(peer.name, opcode, buffer, bodyStart, bodyEnd), connection);
     }
   }
 
   /** Handles an OWNR frame, which identifies the client whose sessions the following forwarded request refers to. */
-  #owner(connection: Connection): void {
+  #onOwner(connection: Connection): void {
     const { buffer, bodyStart, bodyEnd } = connection.decoder;
     this.#check(bodyEnd === bodyStart || bodyEnd - bodyStart === OWNER_BYTES, connection);
     connection.owner = bodyEnd === bodyStart ? NOBODY : hexOf(buffer, bodyStart, bodyEnd);
   }
 
-  #check(sound: boolean, connection: Connection): void {
-    if (!sound) this.#malformed(connection, op.opcodeName(connection.decoder.opcode));
+  #check(isValid: boolean, connection: Connection): void {
+    if (!isValid) this.#malformed(connection, op.opcodeName(connection.decoder.opcode));
   }
 
   /** Handles the short messages that start with a partition and an epoch. */
-  #named(peer: Peer, connection: Connection): void {
+  #onPartitionFrame(peer: Peer, connection: Connection): void {
     const { opcode, messageId, buffer, bodyStart, bodyEnd } = connection.decoder;
     if (bodyEnd - bodyStart < codec.NAMED_REST) return this.#check(false, connection);
     const partition = readU16(buffer, bodyStart + codec.NAMED_PARTITION);
@@ -148,7 +148,7 @@ export class PeerHandler implements FrameHandler {
     this.#forwarder.reply(peer.index, decoder);
   }
 
-  #known(peer: Peer, connection: Connection): boolean {
+  #hasKnownIncarnation(peer: Peer, connection: Connection): boolean {
     const { buffer, bodyStart, bodyEnd } = connection.decoder;
     if (bodyEnd - bodyStart < codec.PEER_RECORDS || peer.incarnation === null) return false;
     return codec.sameIncarnation(buffer, bodyStart, peer.incarnation);
@@ -159,7 +159,7 @@ export class PeerHandler implements FrameHandler {
    * cluster map (R2).
    */
   #append(peer: Peer, connection: Connection): void {
-    if (!this.#known(peer, connection) || !peer.isNamed) return;
+    if (!this.#hasKnownIncarnation(peer, connection) || !peer.isNamed) return;
     const { buffer, bodyStart, bodyEnd } = connection.decoder;
     const { backups, nowMs } = this.#context;
     for (let at = bodyStart + codec.PEER_RECORDS; at < bodyEnd; ) {
@@ -184,12 +184,12 @@ export class PeerHandler implements FrameHandler {
   }
 
   #acknowledged(peer: Peer, connection: Connection): void {
-    if (!this.#known(peer, connection) || !peer.isNamed) return;
+    if (!this.#hasKnownIncarnation(peer, connection) || !peer.isNamed) return;
     const { buffer, bodyStart, bodyEnd } = connection.decoder;
     for (let at = bodyStart + codec.PEER_RECORDS; at + codec.ACK_BYTES <= bodyEnd; at += codec.ACK_BYTES) {
       const partition = this.#context.primaries[readU16(buffer, at + codec.ACK_PARTITION)] ?? null;
       if (partition === null || partition.epoch !== readU32(buffer, at + codec.ACK_CONFIGURATION)) continue;
-      if (!this.#taken(peer, partition, buffer, at)) return this.#malformed(connection, 'ACKN');
+      if (!this.#applyAcknowledgement(peer, partition, buffer, at)) return this.#malformed(connection, 'ACKN');
     }
   }
 
@@ -197,7 +197,7 @@ export class PeerHandler implements FrameHandler {
    * Processes one acknowledgement for a partition that this node leads. Returns false if it refers to an entry that was
    * never appended.
    */
-  #taken(peer: Peer, partition: PartitionPrimary, buffer: Uint8Array, at: number): boolean {
+  #applyAcknowledgement(peer: Peer, partition: PartitionPrimary, buffer: Uint8Array, at: number): boolean {
     const follower = partition.primary.follower(peer.slot);
     if (follower === null) return true;
     const epoch = readU32(buffer, at + codec.ACK_EPOCH);
@@ -217,8 +217,8 @@ export class PeerHandler implements FrameHandler {
     return true;
   }
 
-  #beat(peer: Peer, connection: Connection): void {
-    if (!this.#known(peer, connection)) return;
+  #onHeartbeat(peer: Peer, connection: Connection): void {
+    if (!this.#hasKnownIncarnation(peer, connection)) return;
     const { buffer, bodyStart, bodyEnd } = connection.decoder;
     if (bodyEnd - bodyStart < codec.BEAT_BYTES) return this.#malformed(connection, 'BEAT');
     const flags = buffer[bodyStart + codec.BEAT_FLAGS] as number;
@@ -259,7 +259,7 @@ export class PeerHandler implements FrameHandler {
 }
 
 /** Returns true if the opcode is not a control plane message, and is therefore handled as a client request. */
-function isOfClients(opcode: number): boolean {
+function isClientRequest(opcode: number): boolean {
   return !CONTROL_OPCODES.has(opcode);
 }
 

@@ -48,14 +48,14 @@ export class PeerLease {
    */
   received(askedMs: number, version: number, applied: number, nowMs: number): void {
     const until = askedMs + LEASE_MS;
-    if (version <= applied) this.#counts(until, nowMs);
+    if (version <= applied) this.#extend(until, nowMs);
     else {
       this.#nextUntilMs = until;
       this.#nextVersion = version;
     }
   }
 
-  #counts(untilMs: number, nowMs: number): void {
+  #extend(untilMs: number, nowMs: number): void {
     if (untilMs <= this.untilMs) return;
     if (this.untilMs < nowMs) this.fromMs = nowMs;
     this.untilMs = untilMs;
@@ -63,7 +63,7 @@ export class PeerLease {
 
   /** Activates a pending grant once this node has applied the cluster map version that it requires. */
   mapApplied(applied: number, nowMs: number): void {
-    if (this.#nextVersion <= applied) this.#counts(this.#nextUntilMs, nowMs);
+    if (this.#nextVersion <= applied) this.#extend(this.#nextUntilMs, nowMs);
   }
 
   /** Invalidates the lease from the peer, because the peer has restarted or the local clock has jumped. */

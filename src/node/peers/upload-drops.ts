@@ -6,7 +6,7 @@
 import { DROP } from '../../protocol/opcode.ts';
 import type { Connection } from '../connection/connection.ts';
 
-function tellDrop({ frames }: Connection, upload: number): void {
+function sendDrop({ frames }: Connection, upload: number): void {
   frames.begin(DROP, upload);
   frames.end();
 }
@@ -31,7 +31,7 @@ export class PieceDrops {
   /** Requests that the peer discard an upload. If `bulk` is null, the DROP is sent once there is a connection. */
   add(upload: number, bulk: Connection | null): void {
     this.#uploads.push(upload);
-    if (bulk !== null) tellDrop(bulk, upload);
+    if (bulk !== null) sendDrop(bulk, upload);
   }
 
   /**
@@ -44,7 +44,7 @@ export class PieceDrops {
   }
 
   linked(bulk: Connection): void {
-    for (const upload of this.#uploads) if (upload !== NONE) tellDrop(bulk, upload);
+    for (const upload of this.#uploads) if (upload !== NONE) sendDrop(bulk, upload);
   }
 
   /** Confirms the first `added` drops, because the peer has acknowledged chunks that were sent after them. */
@@ -60,7 +60,7 @@ export class PieceDrops {
   }
 }
 
-const NOT_ORDERED: number = Number.POSITIVE_INFINITY;
+const NOT_SENT: number = Number.POSITIVE_INFINITY;
 
 /**
  * Pending DROP messages for the values of log entries that this node will no longer send to the peer. They are sent on
@@ -71,23 +71,23 @@ export class EntryDrops {
    * For each upload, the monotonic time at which its DROP was sent on the current connection, or NOT_ORDERED if it is
    * unsent.
    */
-  readonly #orderedAtMs: Map<number, number> = new Map();
+  readonly #sentAtMs: Map<number, number> = new Map();
 
   has(upload: number): boolean {
-    return this.#orderedAtMs.has(upload);
+    return this.#sentAtMs.has(upload);
   }
 
   add(upload: number): void {
-    this.#orderedAtMs.set(upload, NOT_ORDERED);
+    this.#sentAtMs.set(upload, NOT_SENT);
   }
 
   /** Sends the DROP messages that have not been sent on the current connection yet. */
   tell(control: Connection, nowMs: number): void {
-    if (this.#orderedAtMs.size === 0) return;
-    for (const [upload, orderedAtMs] of this.#orderedAtMs) {
-      if (orderedAtMs !== NOT_ORDERED) continue;
-      tellDrop(control, upload);
-      this.#orderedAtMs.set(upload, nowMs);
+    if (this.#sentAtMs.size === 0) return;
+    for (const [upload, sentAtMs] of this.#sentAtMs) {
+      if (sentAtMs !== NOT_SENT) continue;
+      sendDrop(control, upload);
+      this.#sentAtMs.set(upload, nowMs);
     }
   }
 
@@ -96,19 +96,19 @@ export class EntryDrops {
    * there were any.
    */
   answered(sentMs: number): boolean {
-    const { size } = this.#orderedAtMs;
+    const { size } = this.#sentAtMs;
     if (size === 0) return false;
-    for (const [upload, orderedAtMs] of this.#orderedAtMs) if (orderedAtMs < sentMs) this.#orderedAtMs.delete(upload);
-    return this.#orderedAtMs.size < size;
+    for (const [upload, sentAtMs] of this.#sentAtMs) if (sentAtMs < sentMs) this.#sentAtMs.delete(upload);
+    return this.#sentAtMs.size < size;
   }
 
   /** Marks all drops as unsent after the control connection was replaced. */
   linkChanged(): void {
-    for (const upload of this.#orderedAtMs.keys()) this.#orderedAtMs.set(upload, NOT_ORDERED);
+    for (const upload of this.#sentAtMs.keys()) this.#sentAtMs.set(upload, NOT_SENT);
   }
 
   /** Discards all pending drops because the peer has restarted and holds no uploads. */
   clear(): void {
-    this.#orderedAtMs.clear();
+    this.#sentAtMs.clear();
   }
 }
