@@ -1,4 +1,7 @@
-/** Cuts a stream of bytes into the blocks of a backup file. No block is handed on before its checksum is found right. */
+/**
+ * Splits a byte stream into the blocks of a backup file (backup-format.ts). A block is returned only after its checksum
+ * has been verified.
+ */
 import { createHash, type Hash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import { bytesEqual, readU16, readU32 } from '../base/bytes.ts';
@@ -18,7 +21,7 @@ export interface Block {
   readonly body: Uint8Array;
 }
 
-/** Files that are taken for backups, by their first bytes in Latin-1. */
+/** File types that users mistake for a backup: their leading bytes in Latin-1, and the advice to print for each. */
 const otherFormats: readonly (readonly [readonly string[], string])[] = [
   [['\x1f\x8b'], 'it is compressed with gzip; use: gunzip -c FILE | keyval restore -'],
   [['\x28\xb5\x2f\xfd'], 'it is compressed with zstd; use: zstd -dc FILE | keyval restore -'],
@@ -33,16 +36,19 @@ export class BackupBlocks {
   #piece: Uint8Array = new Uint8Array(0);
   #checksum = 0;
   #blockAt = 0;
-  /** Bytes read so far. */
+  /** The number of bytes read from the stream so far. */
   offset = 0;
 
-  /** `name`: of the file, for messages. */
+  /** @param name The name of the backup file, used in error messages. */
   constructor(name: string, pieces: AsyncIterator<Uint8Array>) {
     this.#name = name;
     this.#pieces = pieces;
   }
 
-  /** Reads what stands before the first block. @throws KeyvalError KV_STORE */
+  /**
+   * Reads and validates the magic bytes and the format number that precede the first block.
+   * @throws KeyvalError KV_STORE if the file is empty, truncated, not a backup, or in a newer format.
+   */
   async open(): Promise<void> {
     const opening = await this.#upTo(OPENING_BYTES);
     if (opening.length === 0) throw this.#refusal('is empty: the backup that was to write it has failed');
@@ -60,7 +66,10 @@ export class BackupBlocks {
     this.#hash.update(opening);
   }
 
-  /** @throws KeyvalError KV_STORE */
+  /**
+   * Reads the next block and verifies its checksum.
+   * @throws KeyvalError KV_STORE if the block is corrupt or truncated.
+   */
   async next(): Promise<Block> {
     this.#blockAt = this.offset;
     const head = await this.#exactly(BLOCK_HEAD_BYTES);
@@ -75,14 +84,17 @@ export class BackupBlocks {
     return { kind, body };
   }
 
-  /** Behind the last block, which has brought `sha256`. @throws KeyvalError KV_STORE */
+  /**
+   * Verifies the file against `sha256`, the digest in its last block, and checks that no data follows that block.
+   * @throws KeyvalError KV_STORE if either check fails.
+   */
   async end(sha256: Uint8Array): Promise<void> {
     if (!this.#hash.digest().equals(sha256)) throw this.damage('the SHA-256 of the file is wrong');
     this.#blockAt = this.offset;
     if ((await this.#upTo(1)).length > 0) throw this.damage('more bytes follow the end of the backup');
   }
 
-  /** The error for something wrong with the block read last. */
+  /** Returns an error that reports corruption at the offset of the most recently read block. */
   damage(what: string): KeyvalError {
     return this.#refusal(`is damaged at byte ${this.#blockAt}: ${what}; use another copy or an earlier backup`);
   }
@@ -101,7 +113,7 @@ export class BackupBlocks {
     return bytes;
   }
 
-  /** Fewer only at the end of the stream. */
+  /** Reads `length` bytes. Returns fewer only if the stream ends first. */
   async #upTo(length: number): Promise<Uint8Array> {
     const bytes = new Uint8Array(length);
     let filled = 0;

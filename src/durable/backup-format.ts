@@ -1,8 +1,9 @@
 /**
- * The layout of a backup file (docs/operations/backup.md). Numbers are big-endian. Nothing points back, so it goes through a pipe.
+ * The layout of a backup file (docs/operations/backup.md). Numbers are big-endian. The file is written and read
+ * strictly in sequence, so it can be streamed through a pipe.
  *
  *     file    "KVBACKUP" | format u16 | head | (partition | (rows | more…)… | end)… | finish
- *     block   kind u8 | length u32 | body | CRC-32 of kind, length and body, begun with that of the block before
+ *     block   kind u8 | length u32 | body | CRC-32 of kind, length and body, seeded with the previous block's CRC
  */
 
 export const MAGIC: Uint8Array = new TextEncoder().encode('KVBACKUP');
@@ -15,27 +16,30 @@ export const BLOCK_HEAD_BYTES = 5;
 export const CHECKSUM_BYTES = 4;
 export const BODY_BYTES_MAX: number = 2 * 1024 * 1024;
 
-/** partition u16 | epoch u32 | operation u32 | Unix ms u48 */
+/** The body size of a `partition` block: partition u16 | epoch u32 | operation u32 | Unix ms u48. */
 export const PARTITION_BYTES = 16;
-/** key length u16 | value length u32 | epoch u32 | operation u32 | ms to live u48 (0: no end); then key and value */
+/**
+ * The size of the header that precedes each row's key and value: key length u16 | value length u32 | epoch u32 |
+ * operation u32 | remaining TTL in ms u48 (0 if the key does not expire).
+ */
 export const ROW_HEAD_BYTES = 20;
-/** keys u64 */
+/** The body size of an `end` block, which holds the partition's key count as a u64. */
 export const END_BYTES = 8;
-/** partitions u16 | keys u64 | SHA-256 of the file up to this block */
+/** The body size of the `finish` block: partition count u16 | key count u64 | SHA-256 of all preceding bytes. */
 export const FINISH_BYTES = 42;
 
 export interface BackupHead {
   readonly cluster: string;
-  /** Of the cluster; the file may hold fewer. */
+  /** The number of partitions in the source cluster. The backup file may contain fewer. */
   readonly partitions: number;
-  /** Only keys that begin with it were taken. */
+  /** The key prefix that the backup was restricted to, or '' if it includes all keys. */
   readonly prefix: string;
   readonly begunMs: number;
-  /** Of the program that wrote the file. */
+  /** The version of keyval that wrote the file. */
   readonly version: string;
   /**
-   * The TTLs of a partition keep running from its Unix time. False in files of older programs, whose TTLs resume at the restore.
-   * The writer's default is true.
+   * True if TTLs keep counting down from the time at which each partition was backed up. False in files from older
+   * versions of keyval, whose TTLs resume when they are restored. `BackupWriter` defaults to true.
    */
   readonly countsDowntime?: boolean;
 }

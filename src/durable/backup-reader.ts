@@ -1,4 +1,7 @@
-/** Reads a backup file (backup-format.ts) from its start to its end, and checks all of it. It holds one block and one value at a time. */
+/**
+ * Reads a backup file (backup-format.ts) sequentially and validates all of it. Only one block and one value are held in
+ * memory at a time.
+ */
 import { readBigU64, readU16, readU32, readU48 } from '../base/bytes.ts';
 import type { Revision } from '../base/revision.ts';
 import { VALUE_BYTES_MAX } from '../protocol/limits.ts';
@@ -17,30 +20,38 @@ export interface BackupPartition extends Revision {
   readonly unixMs: number;
 }
 
-/** Epoch and operation 0: the revision of the key is not known; it is at most that of its partition. */
+/**
+ * One key of a backup. If `epoch` and `operation` are 0, the key's revision is unknown, but it is no higher than the
+ * revision of its partition.
+ */
 export interface BackupRow extends Revision {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
-  /** 0: none. */
+  /** The remaining TTL in milliseconds, or 0 if the key does not expire. */
   readonly ttlMs: number;
 }
 
 export interface BackupVisitor {
   partition(partition: BackupPartition, head: BackupHead): void;
-  /** Of the partition named last. `offset`: bytes of the file read so far. */
+  /**
+   * Receives rows of the partition that was last passed to `partition()`. `offset` is the number of bytes read from the
+   * file so far.
+   */
   rows(rows: readonly BackupRow[], offset: number): Promise<void> | void;
 }
 
 export interface BackupContents {
   readonly head: BackupHead;
-  /** In the file. */
+  /** The number of partitions that the file contains. */
   readonly partitions: number;
   readonly keys: number;
 }
 
 /**
- * The file is known to be whole only when this resolves. `name`: of the file, for messages.
- * @throws KeyvalError KV_STORE when it is damaged, cut off, newer or no backup; whatever the visitor throws
+ * Streams the partitions and rows of a backup file to `visitor`. The file is known to be intact only once the returned
+ * promise resolves. `name` identifies the file in error messages.
+ * @throws KeyvalError KV_STORE if the file is corrupt, truncated, in a newer format or not a backup. Errors from the
+ *   visitor are passed on.
  */
 export async function readBackup(
   name: string,
@@ -83,7 +94,7 @@ async function readFile(blocks: BackupBlocks, visitor: BackupVisitor): Promise<B
   return { head, partitions: seen.size, keys };
 }
 
-/** Gives the number of its keys. */
+/** Passes the rows of one partition to the visitor and returns the number of keys read. */
 async function readPartition(blocks: BackupBlocks, visitor: BackupVisitor): Promise<number> {
   let keys = 0;
   let block = await blocks.next();

@@ -1,4 +1,7 @@
-/** Writes a backup file (backup-format.ts), block by block. What it hands to `out` is the receiver's to keep. */
+/**
+ * Writes a backup file (backup-format.ts) block by block. The writer never reuses a buffer that it has passed to the
+ * `out` callback, so the callback may retain it.
+ */
 import { createHash, type Hash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import { assert } from '../base/assert.ts';
@@ -19,7 +22,7 @@ import {
   ROW_HEAD_BYTES,
 } from './backup-format.ts';
 
-/** Body of a block of rows; it has room for the longest key. */
+/** The maximum body size of a `rows` block. It is large enough for the longest possible key. */
 const ROWS_BYTES = 256 * 1024;
 
 export class BackupWriter {
@@ -28,7 +31,10 @@ export class BackupWriter {
   #rowsLength = 0;
   #hash: Hash = createHash('sha256');
   #checksum = 0;
-  /** The partition under way, with the sums as they were before it. */
+  /**
+   * The partition being written, or null. Holds its key count so far, and the file's hash and CRC from before the
+   * partition started, which `dropPartition` restores.
+   */
   #open: { keys: number; readonly hash: Hash; readonly checksum: number } | null = null;
   #partitions = 0;
   #keys = 0;
@@ -47,7 +53,10 @@ export class BackupWriter {
     this.#block(BlockKind.head, new TextEncoder().encode(head));
   }
 
-  /** Begins a partition, each at most once: its state at `revision`, which it had at `unixMs`. */
+  /**
+   * Starts a partition, whose rows are its state at `revision` as of the time `unixMs`. Each partition may be written
+   * at most once.
+   */
   partition(partition: number, revision: Revision, unixMs: number): void {
     assert(this.#open === null, 'a partition of a backup ends before the next begins');
     this.#open = { keys: 0, hash: this.#hash.copy(), checksum: this.#checksum };
@@ -59,7 +68,7 @@ export class BackupWriter {
     this.#block(BlockKind.partition, body);
   }
 
-  /** `ttlMs`: what is left of the time to live; 0: the key has none. */
+  /** Adds a key to the current partition. `ttlMs` is the remaining TTL, or 0 if the key does not expire. */
   row(key: Uint8Array, value: Uint8Array, revision: Revision, ttlMs: number): void {
     assert(this.#open !== null, 'a row of a backup belongs to a partition');
     this.#open.keys += 1;
@@ -94,7 +103,10 @@ export class BackupWriter {
     this.#open = null;
   }
 
-  /** Forgets the partition under way, if any. The caller drops what `out` was given since it began. */
+  /**
+   * Abandons the partition being written, if any. The caller must discard all bytes that were passed to `out` since
+   * that partition started.
+   */
   dropPartition(): void {
     if (this.#open === null) return;
     this.#hash = this.#open.hash;

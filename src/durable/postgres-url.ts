@@ -1,4 +1,7 @@
-/** The syntax of libpq's connection URIs. `URL` cannot parse them, because they may list several hosts with ports. */
+/**
+ * Parses and redacts PostgreSQL connection URIs in libpq's syntax. The `URL` class cannot parse them, because they may
+ * list several hosts with ports.
+ */
 import { withoutSecret } from '../base/secret.ts';
 
 /** The parameters that keyval knows, each with the environment variable that provides its default, if there is one. */
@@ -47,7 +50,7 @@ export const POSTGRES_PARAMETERS = {
   gssdelegation: 'PGGSSDELEGATION',
   krbsrvname: 'PGKRBSRVNAME',
   replication: null,
-  // The rest are extensions of the package pg, which released versions of keyval accepted.
+  // The remaining parameters are extensions of the `pg` package, which earlier releases of keyval accepted.
   ssl: null,
   uselibpqcompat: null,
   statement_timeout: null,
@@ -65,11 +68,14 @@ export function isPostgresParameter(name: string): name is PostgresParameter {
 export interface PostgresUrl {
   /** All parts of the URL under libpq's names. `host` and `port` are comma-separated lists. */
   readonly parameters: ReadonlyMap<PostgresParameter, string>;
-  /** Parts of the URL that are ignored, or that released versions read differently. They contain no secret. */
+  /**
+   * Warnings about parts of the URL that are ignored, or that earlier releases interpreted differently. They never
+   * contain a secret.
+   */
   readonly warnings: readonly string[];
 }
 
-// An @ after the host is rejected: it means that a part of the password would be taken for the host.
+// An @ after the host is rejected, because it suggests that part of the password would be parsed as the host.
 const URI = /^postgres(?:ql)?:\/\/(?:([^/?#]*)@)?([^/?#@]*)(?:\/([^?#@]*))?(?:\?([^#@]*))?$/;
 const HOST = /^(?:\[([^\]]+)\]|([^:[\]\s]*))(?::(\d*))?$/;
 /** In `options`, a + after `-c` or before the next option is a form-encoded space, as `URLSearchParams` writes it. */
@@ -134,7 +140,7 @@ function splitAt(text: string, separator: string): [before: string, after: strin
   return index < 0 ? [text, ''] : [text.slice(0, index), text.slice(index + 1)];
 }
 
-/** Decodes percent escapes. Unlike libpq it tolerates a stray %, in the same way as released versions did. */
+/** Decodes percent escapes. Unlike libpq, it tolerates a stray %, as earlier releases of keyval did. */
 function decode(text: string): string {
   try {
     return decodeURIComponent(text);

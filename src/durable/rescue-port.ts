@@ -1,8 +1,11 @@
-/** The folder in which a node writes its rescue files (S31): a real one in `io/store/`, a simulated one in `testing/`. */
+/**
+ * The interface to the directory for rescue files, in which a stopping node saves writes that did not reach the durable
+ * store (S31). `io/store/` implements it on disk, and `testing/` simulates it.
+ */
 
 export const RESCUE_SUFFIX = '.rescue';
 
-/** Every call rejects with a `StoreError` whose message names the file and the cause. */
+/** A directory of rescue files. A method that fails rejects with a `StoreError` that names the file and the cause. */
 export interface RescueFolder {
   /** Returns the full path of a file, for messages. */
   pathOf(name: string): string;

@@ -1,39 +1,57 @@
 /**
- * The durable store as a node sees it (docs/design/store.md): SQLite and PostgreSQL in `io/store/`, a simulated one in `testing/`.
- * A store holds one *copy* of each partition: the rows of one committed state, and the *mark* that names this state.
+ * The interface between a node and its durable store (docs/design/store.md). `io/store/` implements it for SQLite and
+ * PostgreSQL, and `testing/` simulates it.
  *
- * A node has one call under way at a time; only `beat` and `close` may come beside another. Every call ends, if only by a
- * time-out, and fails with a `StoreError`.
+ * A store holds one *copy* of each partition: the rows of one committed state, plus a *mark*, the watermark that
+ * identifies this state.
+ *
+ * A node makes one call at a time, except that `beat` and `close` may overlap with another call. Every call eventually
+ * completes or times out, and a failed call rejects with a `StoreError`.
  */
 import type { Revision } from '../base/revision.ts';
 
-/** local: a file of each node, written by every replica. shared: one database, written by primaries (S2). */
+/**
+ * `local` is one SQLite file per node, to which the node writes all its replicas. `shared` is one PostgreSQL database
+ * for the cluster, to which only primaries write (S2).
+ */
 export type StoreKind = 'local' | 'shared';
 
-/** The state that a copy stands for: the one after the entry of this revision. */
+/**
+ * The watermark of a partition's stored copy. The copy holds the state of the partition right after the log entry with
+ * this revision was applied.
+ */
 export interface Mark extends Revision {
-  /** Id of the cluster that wrote it. */
+  /** The ID of the cluster that wrote the stored copy. */
   readonly cluster: string;
-  /** Entries applied since the partition began, or began anew. */
+  /**
+   * The number of log entries applied since the partition was created, or since it last restarted empty or from the
+   * store.
+   */
   readonly position: number;
   readonly logMs: number;
-  /** Every write that was answered before this moment is in the copy. */
+  /** The Unix time up to which the stored copy is complete: it includes every write acknowledged before then. */
   readonly unixMs: number;
-  /** Keys of the state; the copy has `keys − refused` rows. */
+  /**
+   * The number of keys in the partition. The stored copy has `keys − refused` rows, because the database may reject
+   * some.
+   */
   readonly keys: number;
   readonly refused: number;
 }
 
 export interface Copy {
   readonly partition: number;
-  /** Epoch and incarnation of the primary that claimed it last (S6); 0 and '' in a local store. */
+  /**
+   * The epoch of the primary that last claimed the right to write the stored copy (S6). `writer` is that primary's
+   * incarnation. They are 0 and '' in a local store.
+   */
   readonly writerEpoch: number;
   readonly writer: string;
-  /** Null: claimed, and never written. */
+  /** The watermark of the stored copy, or null if a primary has claimed the copy but nothing has been written yet. */
   readonly mark: Mark | null;
 }
 
-/** The node that opens a store. */
+/** Identifies the node that opens a store, and its cluster. */
 export interface StoreUser {
   readonly cluster: string;
   readonly partitions: number;
@@ -41,7 +59,10 @@ export interface StoreUser {
   readonly incarnation: string;
 }
 
-/** S29: the members that held data of a cluster, as one of them recorded it in its local store. */
+/**
+ * The list of members that held a cluster's data, as one member recorded it in its local store. A cluster that adopts
+ * the store uses it to check that no member's file is missing (S29).
+ */
 export interface Roster {
   readonly cluster: string;
   /** The version of the cluster map from which the roster was taken. */
@@ -56,38 +77,61 @@ export interface Claim {
   readonly epoch: number;
 }
 
-/** What a batch does to one copy. */
+/** Describes how a write batch updates the stored copy of one partition. */
 export interface BatchPart {
   readonly partition: number;
-  /** Shared: the part is left out unless this incarnation has claimed the copy in this epoch. */
+  /**
+   * The epoch of the writing primary. A shared store skips this part unless this node's incarnation has claimed the
+   * partition in that epoch.
+   */
   readonly writerEpoch: number;
-  /** The part is left out unless the copy's mark has this revision; null: unless it has none. */
+  /**
+   * The revision that the stored copy must currently have, or null if it must have no watermark yet. The store skips
+   * this part if the revision does not match.
+   */
   readonly from: Revision | null;
-  /** The store adds the rows that it refuses in this batch to `refused`. */
+  /**
+   * The watermark of the stored copy after this batch. The store adds the number of rows that it rejects in this batch
+   * to `to.refused`.
+   */
   readonly to: Mark;
-  /** The rows are the whole state: the store writes what differs, in any field, and deletes all others (S3). */
+  /**
+   * True if the batch carries all rows of the partition rather than only the changes. The store then writes the rows
+   * that differ in any field, and deletes stored rows that the batch lacks (S3).
+   */
   readonly isWhole: boolean;
-  /** With `isWhole`: rows of the copy that are newer than this revision go to a backup file first (S19). */
+  /**
+   * If this is set and `isWhole` is true, stored rows newer than this revision are saved to a backup file before they
+   * are replaced (S19).
+   */
   readonly rescueAbove: Revision | null;
 }
 
-/** Rows of a batch (stored-rows.ts). The bytes fill their buffer, which is the store's from now on. */
+/**
+ * A chunk of a batch's rows, encoded as in stored-rows.ts. `rows` spans its entire ArrayBuffer, whose ownership passes
+ * to the store.
+ */
 export interface Page {
   readonly rows: Uint8Array;
   readonly isLast: boolean;
 }
 
 export interface Batch {
-  /** Ascending by partition. */
+  /** One entry per partition, in ascending order of partition number. */
   readonly parts: readonly BatchPart[];
   /**
-   * The next page; it may have no rows. Rows come in the order of the parts, within a part removals first; a key may be removed
-   * several times, and is written once. Null: the batch is given up; the store rolls back and leaves out every part.
+   * Returns the next page of rows, which may be empty. Rows follow the order of `parts`, and within a part removals
+   * come first. A key may be removed several times but is written at most once.
+   *
+   * Returns null to abort the batch. The store then rolls back and reports every part as skipped.
    */
   next(): Page | null;
 }
 
-/** S13, shared stores only: the row was left out, and the former row of its key deleted. */
+/**
+ * A row that the database rejected. The store skipped it and deleted the key's previous row. This happens only in a
+ * shared store (S13).
+ */
 export interface RefusedRow extends Revision {
   readonly partition: number;
   readonly key: Uint8Array;
@@ -101,7 +145,10 @@ export interface Rescue {
 }
 
 export interface BatchResult {
-  /** Partitions whose copies are unchanged. All other parts are committed and synced, in one transaction (S1). */
+  /**
+   * The partitions that the store skipped, whose stored copies are unchanged. All other parts were committed and synced
+   * in one transaction (S1).
+   */
   readonly leftOut: readonly number[];
   readonly refused: readonly RefusedRow[];
   readonly rescued: readonly Rescue[];
@@ -109,11 +156,14 @@ export interface BatchResult {
 
 export interface ReadResult {
   readonly mark: Mark | null;
-  /** What is wrong with the copy: checksums, the number of rows, pages of the file (S24); null: nothing. */
+  /**
+   * A description of the corruption found (a wrong checksum, a wrong row count or bad file pages), or null if the
+   * stored copy is intact (S24).
+   */
   readonly damage: string | null;
 }
 
-/** A node that has served from a shared store (S9). */
+/** The heartbeat row of a node that has served keys from a shared store (S9). */
 export interface NodeRow {
   readonly incarnation: string;
   readonly address: string;
@@ -122,55 +172,75 @@ export interface NodeRow {
 
 export interface StorePort {
   readonly kind: StoreKind;
-  /** For people; without a password. */
+  /** The name of the store for logs and messages. It contains no password. */
   readonly name: string;
-  /** The node was started with `--store-adopt`. */
+  /** True if the node was started with `--store-adopt`. */
   readonly mayAdopt: boolean;
-  /** Makes the tables, or checks whose they are and takes them over where that was asked for (S9, S25). Repeated until it succeeds. */
+  /**
+   * Creates the tables, or verifies that the existing tables belong to this cluster. Takes over another cluster's
+   * tables if `--store-adopt` allows it (S9, S25). The node retries this call until it succeeds.
+   */
   open(user: StoreUser): Promise<void>;
   /**
-   * S6, S7: makes this incarnation the writer of each copy, unless a higher epoch has claimed it, or another incarnation in the same;
-   * waits for transactions on these copies to end. Gives all copies of the store. A local store is given no claims.
+   * Registers this node's incarnation as the only writer of each given partition, and returns the metadata of all
+   * stored copies. A claim has no effect if a higher epoch, or another incarnation in the same epoch, has already
+   * claimed the partition. Waits for open transactions on these partitions to end (S6, S7). For a local store, `claims`
+   * is always empty.
    */
   claim(claims: readonly Claim[]): Promise<readonly Copy[]>;
-  /** After a failure nobody knows whether it was committed: `claim` tells. */
+  /**
+   * Writes a batch in one transaction. If the call fails, the batch may or may not have been committed; call `claim`
+   * and check the watermarks to find out.
+   */
   write(batch: Batch): Promise<BatchResult>;
-  /** Hands the sound rows of one state of a copy to `take`, page by page. */
+  /** Reads a consistent snapshot of a partition's stored copy, and passes its intact rows to `take` page by page. */
   read(partition: number, take: (rows: Uint8Array) => void): Promise<ReadResult>;
   close(): Promise<void>;
 }
 
 export interface LocalStore extends StorePort {
   readonly kind: 'local';
-  /** S19: deletes rows and mark. */
+  /** Deletes a partition's rows and watermark. Rows newer than `rescueAbove` are saved to a backup file first (S19). */
   drop(partition: number, rescueAbove: Revision | null): Promise<readonly Rescue[]>;
-  /** S24: moves a damaged file away and says where to; the next `open` makes a new one. */
+  /** Renames a corrupt database file and returns its new path. The next `open` creates a new file (S24). */
   setAside(): Promise<string>;
-  /** S29: returns the stored rosters, at most one per cluster. */
+  /** Returns the stored rosters (lists of the members that hold data), at most one per cluster (S29). */
   readRosters(): Promise<readonly Roster[]>;
-  /** S29: replaces the stored rosters in one transaction. */
+  /** Replaces all stored rosters in one transaction (S29). */
   writeRosters(rosters: readonly Roster[]): Promise<void>;
 }
 
 export interface SharedStore extends StorePort {
   readonly kind: 'shared';
-  /** S9: counts up the row of this node if it serves, and gives the rows of all nodes. */
+  /**
+   * Increments this node's heartbeat counter in the database if `serves` is true, and returns the heartbeat rows of all
+   * nodes (S9).
+   */
   beat(serves: boolean): Promise<readonly NodeRow[]>;
 }
 
 export type Store = LocalStore | SharedStore;
 
-/** S21: a few bytes that outlive the process, though perhaps not the machine. Neither call fails or waits for a disk to sync. */
+/**
+ * A small file in which a node records how far it has applied each partition (S21). It survives a process crash, but
+ * not necessarily a machine crash. Neither method throws or waits for an fsync.
+ */
 export interface ProgressFile {
-  /** What the former incarnation wrote last, whole or torn; null: nothing. */
+  /**
+   * Returns the bytes that the node last wrote before its restart, which may be a torn write, or null if there are
+   * none.
+   */
   read(): Uint8Array | null;
   write(bytes: Uint8Array): void;
 }
 
 /**
- * passing: it may work later (unreachable, slow, full). read-only: the same, for a shared store that rejects writes and serves reads.
- * damaged: a local file cannot be believed any more.
- * unfit: the store is not for this node (another cluster's, a newer format, other partitions), which stops.
+ * Classifies a store failure.
+ *
+ * - `passing`: a transient failure; the store is unreachable, slow or full.
+ * - `read-only`: a transient failure in which a shared store serves reads but rejects writes.
+ * - `damaged`: a local database file is corrupt and can no longer be trusted.
+ * - `unfit`: the store belongs to another cluster, or has a newer format or another partition count. The node stops.
  */
 export type StoreTrouble = 'passing' | 'read-only' | 'damaged' | 'unfit';
 

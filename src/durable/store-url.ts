@@ -1,4 +1,7 @@
-/** What `--store` names. A text that names nothing is never repeated in a message: a password may be anywhere in it. */
+/**
+ * Parses and redacts the value of `--store`. An invalid value is never quoted in a message, because it may contain a
+ * password anywhere.
+ */
 import { withoutSecret } from '../base/secret.ts';
 import { parsePostgresUrl, redactPostgresUrl } from './postgres-url.ts';
 
@@ -7,10 +10,10 @@ export type StorePlace =
   | { readonly kind: 'shared'; readonly url: string };
 
 export const STORE_RULE = 'sqlite:PATH or postgres://USER@HOST:PORT/DATABASE';
-/** Goes behind the name of the option. */
+/** The error text for an invalid store URL. The caller prepends the name of the option. */
 export const STORE_MISTAKE: string = ` is ${STORE_RULE}; PATH names a file, and @ / ? # in a password are percent-encoded`;
 
-/** Null: it names no store. */
+/** Parses a `sqlite:` or `postgres://` store URL. Returns null if the text is not a valid store URL. */
 export function parseStoreUrl(text: string): StorePlace | null {
   if (/\p{Cc}/u.test(text)) return null;
   const path = /^sqlite:(?:\/\/)?(.*)$/.exec(text)?.[1];

@@ -1,18 +1,20 @@
 /**
- * Rows on their way between a node and its store, packed so that they cross threads in one piece. Big-endian:
+ * Encodes the rows that pass between a node and its durable store. Rows are packed into pages so that many can be
+ * transferred to another thread in one buffer. Numbers are big-endian:
  *
  *     partition u16 | key length u16 | value length u32 | epoch u32 | operation u32 | deadline u48 | key | value
  *
- * Operation 0: the key is removed. The deadline is log time; 0: none.
+ * A row with operation 0 removes its key. The deadline is the key's expiry time on the partition's log clock, or 0 if
+ * the key does not expire.
  */
 import { copyBytes, readU16, readU32, readU48, writeU16, writeU32, writeU48 } from '../base/bytes.ts';
 
 const HEAD_BYTES = 22;
-/** The main thread packs or takes in so much in about half a millisecond. */
+/** The target size of a page of rows. The main thread encodes or decodes this much in about half a millisecond. */
 export const PAGE_BYTES: number = 128 * 1024;
 
 export class RowWriter {
-  /** Of the rows to come. */
+  /** The partition number that is written into subsequent rows. */
   partition = 0;
   #bytes: Uint8Array = new Uint8Array(1024);
   #length = 0;
@@ -22,7 +24,7 @@ export class RowWriter {
     return this.#length >= PAGE_BYTES;
   }
 
-  /** False: the page is full now. */
+  /** Appends a row to the page. Returns false if the page is now full. */
   entry(
     key: Uint8Array,
     keyStart: number,
@@ -55,7 +57,7 @@ export class RowWriter {
     return this.entry(key, start, end, key, 0, 0, 0, 0, 0);
   }
 
-  /** The row that was added last; valid until the next. */
+  /** A view of the most recently added row. It is valid until the next row is added. */
   get last(): Uint8Array {
     return this.#bytes.subarray(this.#lastAt, this.#length);
   }
@@ -70,7 +72,7 @@ export class RowWriter {
     this.#bytes = larger;
   }
 
-  /** The rows so far, in a buffer of their own. */
+  /** Returns the rows added so far in a new buffer, and starts an empty page. */
   take(): Uint8Array {
     const rows = this.#bytes.slice(0, this.#length);
     this.#length = 0;
@@ -78,7 +80,10 @@ export class RowWriter {
   }
 }
 
-/** A cursor: after `next` the fields tell of one row. Its key is `bytes[keyStart, keyEnd)`, its value `bytes[keyEnd, end)`. */
+/**
+ * A cursor over a page of encoded rows. After each `next()`, the fields describe the current row: its key is
+ * `bytes[keyStart, keyEnd)` and its value is `bytes[keyEnd, end)`.
+ */
 export class RowReader {
   readonly bytes: Uint8Array;
   partition = 0;
@@ -98,7 +103,7 @@ export class RowReader {
     return this.operation === 0;
   }
 
-  /** False: there is none. */
+  /** Advances to the next row. Returns false at the end of the page. */
   next(): boolean {
     const { bytes, end: at } = this;
     if (at >= bytes.length) return false;

@@ -1,4 +1,7 @@
-/** S1, S3: the rows and marks of one batch, within a transaction that holds its copies. */
+/**
+ * Writes the rows and watermarks of one batch to the database. It runs inside a transaction that has already locked the
+ * batch's partitions (S1, S3).
+ */
 import type { BatchPart, Page, RefusedRow } from '../../durable/store-port.ts';
 import { RowReader } from '../../durable/stored-rows.ts';
 import { Comparison } from './comparison.ts';
@@ -7,9 +10,12 @@ import type { Database, Row } from './database.ts';
 import { type Changes, indexKey, putOf } from './key-rows.ts';
 import { markRow } from './tables.ts';
 
-/** Changes go to the database after so many bytes of pages, */
+/** Buffered changes are sent to the database once this many bytes of rows have arrived. */
 const FLUSH_BYTES = 512 * 1024;
-/** or after this time even if there are none: a transaction that seems idle is ended (S7). */
+/**
+ * Buffered changes are flushed at least this often, even if there are none, because the database aborts a transaction
+ * that looks idle (S7).
+ */
 const FLUSH_MS = 1000;
 const REMOVALS_MAX = 5000;
 
@@ -22,20 +28,23 @@ export class BatchWrite {
   readonly refused: RefusedRow[] = [];
   readonly #database: Database;
   readonly #parts: readonly BatchPart[];
-  /** The part whose rows are arriving. */
+  /** The index in `#parts` of the part whose rows are currently arriving. */
   #at = -1;
   #comparison: Comparison | null = null;
   #changes: Changes = { removals: [], puts: [] };
   #bytes = 0;
   #flushedMs: number = performance.now();
 
-  /** `parts`: those that are not left out. */
+  /** @param parts The parts of the batch that the store has accepted. Rows of other partitions are ignored. */
   constructor(database: Database, parts: readonly BatchPart[]) {
     this.#database = database;
     this.#parts = parts;
   }
 
-  /** True: committed. False: the batch was given up, and the transaction is still open. */
+  /**
+   * Writes all pages that `next` yields, commits and returns true. Returns false, with the transaction still open, if
+   * the node aborted the batch.
+   */
   async run(next: () => Promise<Page | null>): Promise<boolean> {
     for (;;) {
       const page = await next();
@@ -77,7 +86,7 @@ export class BatchWrite {
     const comparison = new Comparison();
     const scan = new CopyScan(this.#database, part.partition);
     await scan.run((rows) => comparison.add(rows));
-    // Not even the key of a damaged row can be believed, so the whole copy is written anew.
+    // Even the key of a corrupt row cannot be trusted, so all rows of the partition are deleted and rewritten.
     if (scan.damaged > 0) await deleteRows(this.#database, part.partition);
     else if (scan.sound > 0) this.#comparison = comparison;
   }

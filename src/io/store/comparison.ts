@@ -1,19 +1,25 @@
-/** S3: what a copy holds, without the values, to tell which rows of a whole state differ and which it lacks. */
+/**
+ * Compares a partition's in-memory state with its stored rows, to find the rows that must be written and the stale rows
+ * that must be deleted (S3). It indexes the revision and checksum of each stored key, but not its value.
+ */
 import { hashBytes } from '../../base/bytes.ts';
 import { RowReader } from '../../durable/stored-rows.ts';
 import { checksumOf } from './key-rows.ts';
 
-/** A Map takes 2^24 entries, a partition more. */
+/**
+ * The index is sharded over this many Maps, because a Map holds at most 2^24 entries and a partition may have more
+ * keys.
+ */
 const MAPS = 16;
 
 export class Comparison {
-  /** By key: where its epoch, operation and checksum stand in `#facts`. */
+  /** Maps each stored key to the index in `#rowInfo` at which its epoch, operation and checksum start. */
   readonly #places: Map<string, number>[] = Array.from({ length: MAPS }, () => new Map());
   readonly #facts: number[] = [];
   #page: Uint8Array | null = null;
   #buffer: Buffer = Buffer.alloc(0);
 
-  /** Sound rows of the copy. */
+  /** Adds a page of intact stored rows to the index. */
   add(rows: Uint8Array): void {
     for (const row = new RowReader(rows); row.next(); ) {
       this.#placesOf(row).set(this.#keyOf(row), this.#facts.length);
@@ -21,7 +27,7 @@ export class Comparison {
     }
   }
 
-  /** Ticks off a row of the state. True: the copy has the same. */
+  /** Records that the row's key exists in memory. Returns true if the store already has an identical row. */
   match(row: RowReader): boolean {
     const facts = this.#facts;
     const at = this.#placesOf(row).get(this.#keyOf(row));
@@ -31,7 +37,7 @@ export class Comparison {
     return isSame;
   }
 
-  /** Keys that were not ticked off. */
+  /** Yields the stored keys that were never passed to `match`, and thus no longer exist in memory. */
   *surplus(): Generator<Uint8Array> {
     for (const places of this.#places) {
       for (const [key, at] of places) if (this.#facts[at] !== -1) yield Buffer.from(key, 'latin1');

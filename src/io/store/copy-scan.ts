@@ -1,4 +1,4 @@
-/** S24: reads the rows of a copy, and packs those that pass their checks into pages. */
+/** Reads the stored rows of one partition, verifies their checksums, and packs the intact rows into pages (S24). */
 import { crc32 } from 'node:zlib';
 import { RowWriter } from '../../durable/stored-rows.ts';
 import type { Database } from './database.ts';
@@ -15,7 +15,10 @@ export class CopyScan {
     this.#page.partition = partition;
   }
 
-  /** Within a transaction. If it fails, `take` has had the sound rows up to there. */
+  /**
+   * Passes all intact rows to `take`, page by page. The caller must have started a transaction. If the scan fails,
+   * `take` still receives the intact rows read before the failure.
+   */
   async run(take: (rows: Uint8Array) => void | Promise<void>): Promise<void> {
     const page = this.#page;
     try {
@@ -32,7 +35,10 @@ export class CopyScan {
     }
   }
 
-  /** In a damaged file a column may have any type. */
+  /**
+   * Adds a row to the page, or returns false if the row is corrupt. Column types are checked too, because a corrupt
+   * SQLite file can return any type.
+   */
   #add([key, wholeKey, epoch, operation, deadlineMs, checksum, length]: KeyRow, value: Uint8Array): boolean {
     const whole = wholeKey ?? key;
     if (!(key instanceof Uint8Array && whole instanceof Uint8Array && value instanceof Uint8Array)) return false;

@@ -1,4 +1,7 @@
-/** What `SqlStore` needs of a database: all in which SQLite and PostgreSQL differ. One transaction at a time. */
+/**
+ * The database driver interface that `SqlStore` uses. It hides all differences between SQLite and PostgreSQL. A driver
+ * runs one transaction at a time.
+ */
 import type { Copy, RefusedRow, StoreError, StoreKind } from '../../durable/store-port.ts';
 import type { Changes, KeyRow } from './key-rows.ts';
 import type { Dialect, Owner } from './tables.ts';
@@ -7,7 +10,7 @@ export type Value = string | number | Uint8Array | null;
 export type Row = readonly Value[];
 
 export interface Locked {
-  /** As it is once the locks are held. */
+  /** The cluster that owns the store, read after the row locks were acquired. Null if the store has no owner. */
   readonly owner: Owner | null;
   readonly copies: readonly Copy[];
 }
@@ -15,22 +18,25 @@ export interface Locked {
 export interface Database {
   readonly kind: StoreKind;
   readonly dialect: Dialect;
-  /** Connects if need be. A transaction that reads sees one state. */
+  /** Starts a transaction, connecting first if necessary. A read transaction sees a consistent snapshot. */
   begin(access: 'read' | 'write'): Promise<void>;
-  /** Begins to write, once no other transaction holds these copies. */
+  /** Starts a write transaction and locks the given partitions, waiting for other transactions that hold them. */
   beginWith(partitions: readonly number[]): Promise<Locked>;
-  /** `?` stands for the next value. */
+  /** Runs a SQL statement and returns its rows. Each `?` in `text` is a placeholder for the next of `values`. */
   query(text: string, ...values: Value[]): Promise<Row[]>;
-  /** Those of `TABLES` that exist. */
+  /** Returns the names of the keyval tables that exist in the database. */
   tables(): Promise<string[]>;
-  /** All rows of a copy, a few MiB at a time at most. */
+  /** Yields all stored rows of a partition, in chunks of at most a few MiB. */
   scan(partition: number): AsyncIterable<readonly KeyRow[]>;
   apply(changes: Changes): Promise<RefusedRow[]>;
-  /** Applies the last changes, sets the marks (`markRow`) and commits. False: a row is refused, and nothing of this was done. */
+  /**
+   * Applies the last changes of a batch, writes the watermark rows (see `markRow`) and commits. Returns false, having
+   * done none of this, if the database rejects one of the rows.
+   */
   finish(changes: Changes, marks: readonly Row[]): Promise<boolean>;
-  /** Ends whatever transaction is open after `cause` was thrown, and says what it means. */
+  /** Aborts any open transaction after `cause` was thrown, and converts `cause` to a `StoreError`. */
   failed(cause: unknown): StoreError;
-  /** Another transaction was faster; the same may be tried again at once. */
+  /** Returns true if `cause` is a conflict with a concurrent transaction, so that an immediate retry may succeed. */
   isRace(cause: unknown): boolean;
   close(): void;
 }

@@ -1,4 +1,7 @@
-/** Rescue files in a directory of the file system. */
+/**
+ * Implements `RescueFolder` on a directory of the file system. A stopping node saves writes there that did not reach
+ * the durable store.
+ */
 import { type FileHandle, open, readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { RESCUE_SUFFIX, type RescueFolder } from '../../durable/rescue-port.ts';

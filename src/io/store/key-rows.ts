@@ -1,15 +1,21 @@
-/** A key as the tables hold it: long keys by their hash, large values in pieces, and a checksum over all of it. */
+/**
+ * Converts keys and values to the form in which the SQL tables hold them. Long keys are indexed by a prefix and a hash,
+ * large values are split into chunks, and each row has a checksum.
+ */
 import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import type { RowReader } from '../../durable/stored-rows.ts';
 
-/** An index of PostgreSQL takes 2,704 bytes. */
+/** Longer keys are indexed by a hash, because a PostgreSQL index entry is limited to 2,704 bytes. */
 const KEY_BYTES_MAX = 1000;
-/** With the hash one byte more than any key that stands for itself. */
+/**
+ * The length of the prefix that is retained from a long key. With the 32-byte hash, the result is one byte longer than
+ * any unhashed key, so the two cannot collide.
+ */
 const KEY_START_BYTES = 969;
 export const PIECE_BYTES: number = 1024 * 1024;
 
-/** A row of `keyval_keys` as it is read, without its partition. */
+/** A row of the table `keyval_keys` as a scan returns it, without the partition column. */
 export type KeyRow = readonly [
   key: Uint8Array,
   wholeKey: Uint8Array | null,
@@ -23,7 +29,7 @@ export type KeyRow = readonly [
 
 export interface RowKey {
   readonly partition: number;
-  /** As `indexKey` gives it. */
+  /** The key as it appears in the table's primary key (see `indexKey`). */
   readonly key: Uint8Array;
 }
 
@@ -36,7 +42,7 @@ export interface Put extends RowKey {
   readonly value: Uint8Array;
 }
 
-/** Removals are done first. */
+/** A set of row changes to send to the database. Removals are applied before puts. */
 export interface Changes {
   readonly removals: RowKey[];
   readonly puts: Put[];

@@ -1,22 +1,28 @@
-/** What passes between a store's thread and its proxy. Pages go either way, and the receiver tells each that it has taken. */
+/**
+ * Defines the messages between the durable store's worker thread and its proxy on the main thread. Pages of rows flow
+ * in both directions, and the receiver acknowledges each page for flow control.
+ */
 import type { Revision } from '../../base/revision.ts';
 import type { BatchPart, Claim, Copy, Page, Roster, StoreTrouble, StoreUser } from '../../durable/store-port.ts';
 import type { StorePlace } from '../../durable/store-url.ts';
 
-/** No further page is sent while so many bytes are not taken yet. */
+/** The flow-control window. A sender pauses while this many bytes of pages are unacknowledged. */
 export const WINDOW_BYTES: number = 512 * 1024;
-/** So often the thread says that it runs, and the proxy looks whether it has. */
+/**
+ * The interval at which the store's worker thread sends a liveness message, and at which the main thread checks for
+ * one.
+ */
 export const ALIVE_MS = 1000;
 
 export interface StoreLimits {
-  /** For what takes a database no work: a connection, BEGIN, closing. */
+  /** The timeout for operations that cost the database almost no work: connecting, BEGIN and closing. */
   readonly answerMs: number;
-  /** S7: for a statement, and between two of a transaction. */
+  /** The timeout for one SQL statement. `idleMs` limits the pause between two statements of a transaction (S7). */
   readonly statementMs: number;
   readonly idleMs: number;
-  /** For the former holder of a file to end. */
+  /** How long to wait for another process to release the lock on the SQLite file. */
   readonly holderMs: number;
-  /** For a thread that is blocked, as by a disk that hangs. */
+  /** How long the store's worker thread may be unresponsive, for example on a hung disk, before it is terminated. */
   readonly silenceMs: number;
 }
 
@@ -30,9 +36,12 @@ export const usualLimits: StoreLimits = {
 
 export interface StoreSettings {
   readonly place: StorePlace;
-  /** S9: id of the cluster whose store may be taken over. */
+  /** The ID of another cluster whose store this node may take over (`--store-adopt`), or null (S9). */
   readonly adopt: string | null;
-  /** S19: where backup files go, and the version of keyval that they name. */
+  /**
+   * The directory for backup files of rows that are about to be overwritten (S19). `version` is the keyval version that
+   * is recorded in these files.
+   */
   readonly rescueFolder: string;
   readonly version: string;
   readonly isReadOnly: boolean;
@@ -41,7 +50,9 @@ export interface StoreSettings {
 
 export interface StoreWork {
   readonly settings: StoreSettings;
-  /** For whom a former thread had opened the store. */
+  /**
+   * The identity with which a previous worker thread opened the store, or null if the store has not been opened yet.
+   */
   readonly user: StoreUser | null;
 }
 
@@ -73,14 +84,14 @@ export type Outcome =
 export type WarningEvent = 'store is held up' | 'store settings need attention';
 export type WarningHandler = (message: string, event: WarningEvent) => void;
 
-/** `id` names the call. */
+/** A message to the store's worker thread. `id` identifies the call that the message belongs to. */
 export type ToThread = (Call | Flow) & { readonly id: number };
 export type FromThread =
   | ((Outcome | Flow) & { readonly id: number })
   | { readonly kind: 'alive' }
   | { readonly kind: 'warning'; readonly event: WarningEvent; readonly message: string };
 
-/** The buffer that changes threads with a message. */
+/** Returns the transfer list for `postMessage`: the buffer of the message's page of rows, if it has one. */
 export function transferOf(message: ToThread | FromThread): ArrayBuffer[] {
   return 'page' in message && message.page !== null ? [message.page.rows.buffer as ArrayBuffer] : [];
 }

@@ -1,4 +1,7 @@
-/** The ports of a node that has a store. Nothing is opened before the node asks for it. */
+/**
+ * Creates the I/O ports of a node that runs with `--store`: the store itself, the rescue folder and the progress file.
+ * Nothing is opened until the node first uses it.
+ */
 import { dirname, resolve } from 'node:path';
 import type { Log } from '../../base/ports.ts';
 import type { RescueFolder } from '../../durable/rescue-port.ts';
@@ -14,7 +17,11 @@ export interface NodeStore {
   close(): Promise<void>;
 }
 
-/** `directory`: the state directory. @throws KeyvalError KV_USAGE */
+/**
+ * Validates the store's location and returns the node's store ports. `directory` is the node's state directory, or null
+ * if it has none.
+ * @throws KeyvalError KV_USAGE if the path or URL cannot be used.
+ */
 export function nodeStore(
   asked: Pick<StoreSettings, 'place' | 'adopt' | 'version'>,
   directory: string | null,

@@ -1,10 +1,16 @@
-/** S9, S25: makes the tables that are missing, and decides whether a store is for this cluster. All within a transaction. */
+/**
+ * Creates missing tables, and checks that a store belongs to this cluster or may be adopted by it (S9, S25). All
+ * functions expect an open transaction.
+ */
 import { StoreError, type StoreUser } from '../../durable/store-port.ts';
 import { areOfOneCluster, recoveriesOf } from '../../protocol/cluster-id.ts';
 import type { Database } from './database.ts';
 import { creationOf, type Owner, ownerOf, SELECT_OWNER, STORE_FORMAT, TABLES } from './tables.ts';
 
-/** Reads the one column that every format has. */
+/**
+ * Throws a `StoreError` if the store's format version is not supported. It reads only the `format` column, which exists
+ * in every version.
+ */
 export async function checkFormat(database: Database): Promise<void> {
   const format = (await database.query('SELECT format FROM keyval_store'))[0]?.[0] ?? STORE_FORMAT;
   if (format === STORE_FORMAT) return;
@@ -18,7 +24,10 @@ export function isOwnedBy(owner: Owner | null, { cluster, partitions }: StoreUse
   return owner?.cluster === cluster && owner.partitions === partitions && owner.format === STORE_FORMAT;
 }
 
-/** Writes nothing to a store that is in order, so that one on a full disk can be loaded. */
+/**
+ * Creates missing tables and records this cluster as the store's owner. It writes nothing if the store is already set
+ * up, so that a store on a full disk can still be loaded.
+ */
 export async function takeOwnership(database: Database, user: StoreUser, adopt: string | null): Promise<void> {
   await makeTables(database);
   if (isOwnedBy(ownerOf((await database.query(SELECT_OWNER))[0]), user)) return;
@@ -26,7 +35,8 @@ export async function takeOwnership(database: Database, user: StoreUser, adopt: 
   const owner = ownerOf((await database.query(`${SELECT_OWNER} ${forUpdate}`))[0]);
   if (isOwnedBy(owner, user)) return;
   if (owner !== null) checkOwner(owner, user, adopt);
-  // Waits for the batches of the former owner; its later ones see the new owner.
+  // Locking these rows waits for the previous owner's in-flight batches. Its later batches will see the new owner and
+  // fail.
   const writers = await database.query(`SELECT cluster FROM keyval_partitions ORDER BY partition ${forUpdate}`);
   const member = database.kind === 'local' ? user.address : '';
   if (owner !== null)
@@ -41,7 +51,8 @@ async function makeTables(database: Database): Promise<void> {
   if (present.includes('keyval_store')) await checkFormat(database);
   const missing = TABLES.filter((table) => !present.includes(table));
   for (const table of missing) await database.query(creationOf(table, database.dialect));
-  // A mark does not outlive its rows: the copy's writer would add differences to nothing (S8).
+  // If a table of rows was dropped, the watermarks must be cleared too. Otherwise a node would write incremental
+  // changes on top of missing rows (S8).
   const unmark = 'UPDATE keyval_partitions SET cluster = NULL';
   if (missing.includes('keyval_keys')) await database.query(unmark);
   else if (missing.includes('keyval_pieces'))
@@ -59,7 +70,8 @@ function checkOwner({ cluster, partitions }: Owner, user: StoreUser, adopt: stri
 
 function checkCluster(owner: string, own: string, adopt: string | null): void {
   if (owner === own || owner === adopt) return;
-  // The file of a member that was away may have missed a forced recovery of the cluster that is adopted, too.
+  // A forced recovery changes the cluster ID, so the file of a member that was offline may still carry an earlier ID of
+  // this cluster or of the adopted one.
   if (isRecoveryOf(owner, own) || (adopt !== null && isRecoveryOf(owner, adopt))) return;
   const advice = areOfOneCluster(owner, own)
     ? 'that one was recovered by force without this node, which may join it with an empty state directory'

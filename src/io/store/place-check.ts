@@ -1,4 +1,7 @@
-/** What can be told of a store before it is opened, so that a mistake shows at the start. */
+/**
+ * Validates a store's file path or PostgreSQL settings without opening the store, so that configuration errors are
+ * reported at startup.
+ */
 import { accessSync, constants, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { type StorePlace, storeName } from '../../durable/store-url.ts';
@@ -8,7 +11,10 @@ import { programOf } from '../threads/threads.ts';
 import { resolveSettings } from './libpq/settings.ts';
 import type { WarningHandler } from './messages.ts';
 
-/** Returns the place with an absolute path, and reports doubtful settings to `warn`. @throws KeyvalError KV_USAGE */
+/**
+ * Validates a store location and returns it, with a SQLite path made absolute. Reports questionable settings to `warn`.
+ * @throws KeyvalError KV_USAGE if the location cannot be used.
+ */
 export function checkedPlace(asked: StorePlace, access: 'read' | 'write', warn: WarningHandler): StorePlace {
   const place = asked.kind === 'local' ? { ...asked, path: resolve(asked.path) } : asked;
   const fault =
@@ -44,7 +50,7 @@ function settingsFault(url: string, warn: WarningHandler): string | null {
 
 function packageFault(): string | null {
   try {
-    // In this form bundlers leave it alone.
+    // This indirect form stops bundlers from trying to resolve the optional `pg` package.
     process.getBuiltinModule('node:module').createRequire(programOf('store/worker')).resolve('pg');
     return null;
   } catch {

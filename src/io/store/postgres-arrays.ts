@@ -1,4 +1,6 @@
-/** Columns of many rows as values of one statement. */
+/**
+ * Encodes one column of many rows as a PostgreSQL array parameter, so that a single statement can write all the rows.
+ */
 
 const BYTEA = 17;
 
@@ -6,10 +8,14 @@ export function numberArray<T>(rows: readonly T[], column: (row: T) => number): 
   return `{${rows.map(column).join()}}`;
 }
 
-/** A `bytea[]` in binary form: as text it would be twice as long, and be parsed twice. */
+/**
+ * Encodes a column as a `bytea[]` in PostgreSQL's binary format. The text format would be twice as long and be parsed
+ * twice.
+ */
 export function bytesArray<T>(rows: readonly T[], column: (row: T) => Uint8Array | null): Uint8Array {
   const items = rows.map(column);
-  // Dimensions, whether it has nulls, type, length, first index.
+  // The array header holds the number of dimensions, a has-nulls flag, the element type, the length and the lower
+  // bound.
   const head = [1, Number(items.includes(null)), BYTEA, items.length, 1];
   const array = Buffer.allocUnsafe(items.reduce((sum, item) => sum + 4 + (item?.length ?? 0), 4 * head.length));
   let at = 0;

@@ -1,4 +1,7 @@
-/** S23: one connection to PostgreSQL, made when it is needed. Statements that are sent together cost one round trip. */
+/**
+ * Manages one lazily opened connection to PostgreSQL (S23). Statements that are sent together are pipelined and cost
+ * one round trip.
+ */
 import pg from 'pg';
 import type { StoreError } from '../../durable/store-port.ts';
 import type { Row, Value } from './database.ts';
@@ -7,10 +10,11 @@ import { describeFailure } from './libpq/failures.ts';
 import type { ConnectionSettings } from './libpq/settings.ts';
 import type { StoreLimits } from './messages.ts';
 
-/** `?` stands for the next value. */
+/** A SQL statement and its parameters. Each `?` in the text is a placeholder for the next value. */
 export type Statement = readonly [text: string, ...values: Value[]];
 
-// Every number in the tables is below 2^53. No other code in this thread uses the package.
+// Parsing bigint as Number is safe, because every number in the tables is below 2^53. The setting is global, but no
+// other code in this thread uses `pg`.
 pg.types.setTypeParser(pg.types.builtins.INT8, Number);
 
 const KEEP_ALIVE_SECONDS = 5;
@@ -25,9 +29,9 @@ export class PostgresLink {
   readonly #limits: StoreLimits;
   #client: pg.Client | null = null;
   #connecting: AbortController | null = null;
-  /** Why there is no client. */
+  /** The error that `send` throws while there is no connection. */
   #loss: Error = new Error('not connected');
-  /** Behind each BEGIN. */
+  /** The SET LOCAL statements that are appended to each BEGIN. */
   #settings = '';
 
   constructor(connectionSettings: () => ConnectionSettings, limits: StoreLimits) {
@@ -43,28 +47,36 @@ export class PostgresLink {
     const wanted: Record<string, string | number> = {
       statement_timeout: this.#limits.statementMs,
       idle_in_transaction_session_timeout: this.#limits.idleMs,
-      // Neither of these two ends a transaction whose machine has vanished in the middle of a message.
+      // The two timeouts above do not end a transaction if the client's machine disappears in the middle of a message.
       tcp_user_timeout: this.#limits.statementMs,
       tcp_keepalives_idle: KEEP_ALIVE_SECONDS,
       tcp_keepalives_interval: KEEP_ALIVE_SECONDS,
       synchronous_commit: 'on',
-      // Before a table has statistics, the planner would sort a whole copy for each page of it.
+      // Until a table has statistics, the planner would otherwise sort all rows of a partition for each page that is
+      // read.
       enable_sort: 'off',
       jit: 'off',
     };
-    // Kin of PostgreSQL lack some of them, and remote_apply is more than is asked for.
+    // Skip settings that a PostgreSQL-compatible database lacks. Also leave synchronous_commit = remote_apply alone,
+    // because it is stronger than `on`.
     const text = "SELECT name FROM pg_settings WHERE name = ANY (?::text[]) AND setting <> 'remote_apply'";
     const [known = []] = await this.send([[text, `{${Object.keys(wanted).join()}}`]]);
     this.#settings = known.map(([name]) => `; SET LOCAL ${name} = ${wanted[name as string]}`).join('');
   }
 
-  /** Begins a transaction that limits itself (S7), and gives the rows of `statements`. */
+  /**
+   * Starts a transaction with timeouts (S7), runs `statements` in it, and returns the rows of each statement. Connects
+   * first if necessary.
+   */
   async begin(access: 'read' | 'write', statements: readonly Statement[]): Promise<Row[][]> {
     if (this.#client === null) await this.#connect();
     return (await this.send([[BEGIN[access] + this.#settings], ...statements])).slice(1);
   }
 
-  /** Gives the rows of each, or throws the first error once all are answered. */
+  /**
+   * Pipelines the statements and returns the rows of each. If any fails, throws the first error after all replies have
+   * arrived.
+   */
   async send(statements: readonly Statement[]): Promise<Row[][]> {
     const client = this.#client;
     if (client === null) throw this.#loss;
@@ -96,13 +108,16 @@ export class PostgresLink {
     client?.connection.stream.destroy(why);
   }
 
-  /** The end of the connection rolls back, and the next one finds the server that takes writes by then. */
+  /**
+   * Closes the connection after an error and converts `cause` to a `StoreError`. Closing rolls back the transaction,
+   * and lets the next connection find the writable server after a database failover.
+   */
   failed(cause: unknown): StoreError {
     this.close();
     return describeFailure(cause);
   }
 
-  /** Says goodbye, and waits for nothing. */
+  /** Sends PostgreSQL's Terminate message and destroys the socket without waiting for the server. */
   close(): void {
     void this.#client?.end();
     this.#cut(new Error('the connection was closed'));

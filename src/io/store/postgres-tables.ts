@@ -16,7 +16,10 @@ type Found = readonly [table: string, schema: string, isInFirstSchema: boolean, 
 export class PostgresTables {
   readonly #privileges: string;
   readonly #warn: (message: string) => void;
-  /** A schema stays in use after its privileges are revoked: that must be an error, and not start an empty store. */
+  /**
+   * The schemas whose tables this store has used. If the role later loses its privileges on one, queries must fail
+   * rather than create an empty store in another schema.
+   */
   readonly #schemasInUse: Set<string> = new Set();
   readonly #schemasReported: Set<string> = new Set();
 

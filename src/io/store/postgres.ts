@@ -1,4 +1,7 @@
-/** S13, S23: PostgreSQL as the database of a store. A small batch takes two round trips: the locks, then all the rest. */
+/**
+ * The PostgreSQL driver of the durable store (S13, S23). A small batch takes two round trips: one to lock its
+ * partitions, and one to write and commit.
+ */
 import type { NodeRow, RefusedRow, StoreError, StoreUser } from '../../durable/store-port.ts';
 import type { Database, Locked, Row, Value } from './database.ts';
 import { type Changes, type KeyRow, PIECE_BYTES, type Put, piecesOf, type RowKey } from './key-rows.ts';
@@ -22,12 +25,15 @@ import {
 
 const SCAN_ROWS = 4000;
 const SCAN_BYTES = 4 * 1024 * 1024;
-/** Rows of nodes that have not served for so long are deleted. */
+/** A node's heartbeat row is deleted once it has not been updated for this long. */
 const NODE_ROW_MS = 3_600_000;
 
-/** Data exception, violated constraint, exceeded limit. */
+/** The SQLSTATE classes that a single bad row can cause: data exception, constraint violation and exceeded limit. */
 const OF_A_ROW = /^(?:22|23|54)/;
-/** A row, table or type is there already; serialization failure; deadlock. */
+/**
+ * The SQLSTATEs of conflicts between concurrent transactions: duplicate row, table or type, serialization failure, and
+ * deadlock.
+ */
 const RACES = ['23505', '42P07', '42710', '40001', '40P01'];
 
 const unnest = (types: string): string => `SELECT * FROM unnest(${types.replaceAll(/\w+/g, '?::$&[]')})`;
@@ -60,7 +66,7 @@ export class Postgres implements Database {
     forUpdate: 'FOR UPDATE',
   };
   readonly #link: PostgresLink;
-  /** Beats do not wait for batches. */
+  /** A separate connection for heartbeats, so that a long batch does not delay them. */
   readonly #beatLink: PostgresLink;
   readonly #tables: PostgresTables;
   #hasPieces = true;
@@ -68,7 +74,8 @@ export class Postgres implements Database {
 
   constructor(url: string, limits: StoreLimits, isReadOnly: boolean, warn: (message: string) => void) {
     let resolved: ConnectionSettings | undefined;
-    // Resolved once, so that a root certificate that disappears later fails connections instead of ending verification.
+    // The settings are resolved only once. If the root certificate file disappears later, connections then fail instead
+    // of silently skipping verification.
     const settings = (): ConnectionSettings => (resolved ??= resolveSettings(url, process.env));
     this.#link = new PostgresLink(settings, limits);
     this.#beatLink = new PostgresLink(settings, { ...limits, statementMs: limits.answerMs });
@@ -96,7 +103,10 @@ export class Postgres implements Database {
     return this.#tables.list(this);
   }
 
-  /** The database looks for the next rows while these are checked. */
+  /**
+   * Yields the stored rows of a partition in chunks. The next chunk is prefetched while the caller processes the
+   * current one.
+   */
   async *scan(partition: number): AsyncGenerator<KeyRow[]> {
     for (let coming = this.query(SCAN, partition, new Uint8Array(0), SCAN_ROWS); ; ) {
       const rows = (await coming) as unknown as KeyRow[];
@@ -104,7 +114,7 @@ export class Postgres implements Database {
       if (last === undefined) return;
       const from = Buffer.concat([last[0], Uint8Array.of(0)]);
       coming = this.query(SCAN, partition, from, Math.min(SCAN_ROWS, 2 * rows.length));
-      // It may fail before it is awaited.
+      // Avoid an unhandled rejection if the prefetch fails before it is awaited.
       coming.catch(() => undefined);
       yield rows;
     }
@@ -117,7 +127,10 @@ export class Postgres implements Database {
     return refused;
   }
 
-  /** S13: halves the rows until those are found that the database refuses. */
+  /**
+   * Writes the rows. If the database rejects some, finds them by bisection, deletes their previous versions and adds
+   * them to `refused` (S13).
+   */
   async #put(puts: readonly Put[], refused: RefusedRow[]): Promise<void> {
     const reason = await this.#attempt([...this.#putting(puts), ['RELEASE SAVEPOINT attempt']], puts);
     if (reason === null) return;
@@ -130,14 +143,17 @@ export class Postgres implements Database {
     refused.push({ partition, key: Uint8Array.from(wholeKey ?? key), epoch, operation, reason });
   }
 
-  /** Gives why one of `puts` was refused, and then none of `statements` counts; null: all were done. */
+  /**
+   * Runs `statements` under a savepoint and returns null if they succeed. If the database rejects one of `puts`, rolls
+   * back to the savepoint and returns the reason.
+   */
   async #attempt(statements: readonly Statement[], puts: readonly Put[]): Promise<string | null> {
     try {
       await this.#link.send([['SAVEPOINT attempt'], ...statements]);
       return null;
     } catch (cause) {
       if (puts.length === 0 || !OF_A_ROW.test(stateOf(cause))) throw cause;
-      // There is no savepoint any more if it was the commit that failed.
+      // If the COMMIT itself failed, the savepoint no longer exists, so rethrow the original error.
       await this.query('ROLLBACK TO SAVEPOINT attempt; RELEASE SAVEPOINT attempt').catch(() => Promise.reject(cause));
       return `${(cause as Error).message} (SQLSTATE ${stateOf(cause)})`;
     }
@@ -145,7 +161,8 @@ export class Postgres implements Database {
 
   async finish({ removals, puts }: Changes, marks: readonly Row[]): Promise<boolean> {
     const columns = MARK_COLUMNS.map((_, at) => `{${marks.map((mark) => JSON.stringify(mark[at])).join()}}`);
-    // After an error RELEASE fails, and the COMMIT in the same text is not reached: the transaction stays open.
+    // If an earlier statement fails, RELEASE fails too and the COMMIT in the same query string is skipped, so the
+    // transaction stays open.
     const ending: Statement[] = [[MARK, ...columns], ['RELEASE SAVEPOINT attempt; COMMIT']];
     return (await this.#attempt([...this.#removing(removals), ...this.#putting(puts), ...ending], puts)) === null;
   }
@@ -180,7 +197,10 @@ export class Postgres implements Database {
     return [...this.#removingPieces(puts), rows, ...pieces];
   }
 
-  /** S9. Each incarnation adds one row, so each prunes once. */
+  /**
+   * Increments this node's heartbeat counter if `serves` is true, and returns the heartbeat rows of all nodes (S9).
+   * Each node process adds one row, so it is enough for each to prune old rows once.
+   */
   async beat({ incarnation, address }: StoreUser, serves: boolean): Promise<NodeRow[]> {
     const statements: Statement[] = serves ? [[BEAT, incarnation, address]] : [];
     if (serves && !this.#hasPruned) statements.push([PRUNE]);

@@ -1,4 +1,7 @@
-/** S21: the file `progress` in the state directory, overwritten in place and never synced. Its reader ignores a tail. */
+/**
+ * Stores a node's replication progress in the file `progress` of its state directory (S21). The file is overwritten in
+ * place and never synced or truncated, so its reader must ignore trailing bytes.
+ */
 import { constants, readFileSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -23,7 +26,10 @@ export class DiskProgressFile implements ProgressFile {
     }
   }
 
-  /** While a write is in flight, only the latest `bytes` are kept for the next one. */
+  /**
+   * Overwrites the file asynchronously. If a write is already in flight, only the most recent `bytes` are written after
+   * it.
+   */
   write(bytes: Uint8Array): void {
     if (this.#isClosed) return;
     this.#next = bytes;
@@ -43,7 +49,7 @@ export class DiskProgressFile implements ProgressFile {
       this.#handle ??= await open(this.#path, constants.O_WRONLY | constants.O_CREAT, 0o600);
       await this.#handle.write(bytes, 0, bytes.length, 0);
     } catch {
-      // No key depends on it, and the next write tries again.
+      // Ignore the error: the progress file holds no keys, and the next write tries again.
     }
   }
 

@@ -1,4 +1,7 @@
-/** S19: rows of a copy that are newer than a revision go to a backup file, which is synced before they are replaced. */
+/**
+ * Saves stored rows that are newer than a given revision to a backup file before the store overwrites or deletes them
+ * (S19). The file is synced before the rows are touched.
+ */
 import { appendFileSync, closeSync, fsyncSync, openSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { compareRevisions, type Revision } from '../../base/revision.ts';
@@ -15,7 +18,11 @@ export interface RescueSettings {
   readonly version: string;
 }
 
-/** Within a transaction. The file is named after the mark, so that a batch which is tried again makes no second one. */
+/**
+ * Writes the stored rows of `copy` that are newer than `above` to a backup file. Returns a description of the file, or
+ * an empty array if there are no such rows. The caller must have started a transaction. The file name is derived from
+ * the copy's watermark, so a retried batch does not create a second file.
+ */
 export async function rescue(
   database: Database,
   copy: Copy | undefined,

@@ -1,4 +1,7 @@
-/** S29: reads and writes the table `keyval_rosters` of a SQLite store. Older versions of keyval ignore this table. */
+/**
+ * Reads and writes the SQLite table `keyval_rosters`, which lists the members that hold a cluster's data (S29). Older
+ * versions of keyval ignore this table.
+ */
 import * as v from 'valibot';
 import type { Roster } from '../../durable/store-port.ts';
 import type { Database } from './database.ts';

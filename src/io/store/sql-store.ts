@@ -1,4 +1,7 @@
-/** The calls of a store as transactions, alike for both databases. It runs in the store's thread. */
+/**
+ * Implements the operations of the durable store as SQL transactions, for both SQLite and PostgreSQL. It runs in the
+ * store's worker thread.
+ */
 import { pushAll } from '../../base/arrays.ts';
 import { type Revision, revisionText } from '../../base/revision.ts';
 import {
@@ -23,7 +26,10 @@ import { rescue } from './rescue.ts';
 import { readRosters, writeRosters } from './roster-table.ts';
 import { copyOf, type Owner, ownerOf, SELECT_COPIES, SELECT_OWNER } from './tables.ts';
 
-/** Of nodes that make the tables at the same time one wins, and the others look again. */
+/**
+ * The maximum number of retries when opening the store. If several nodes create the tables concurrently, one succeeds
+ * and the others retry.
+ */
 const RACES_MAX = 5;
 
 const CLAIM = `INSERT INTO keyval_partitions (partition, writer_epoch, writer)
@@ -35,10 +41,10 @@ export class SqlStore {
   readonly #database: Database;
   readonly #settings: StoreSettings;
   #user: StoreUser | null;
-  /** Tables and owner were in order, and nothing has failed since. */
+  /** True if the tables and their owner have been verified and no call has failed since. */
   #isChecked = false;
 
-  /** `user`: for whom a former thread had opened it. */
+  /** @param user The identity with which a previous worker thread opened the store, or null. */
   constructor(database: Database, settings: StoreSettings, user: StoreUser | null) {
     this.#database = database;
     this.#settings = settings;
@@ -67,7 +73,11 @@ export class SqlStore {
     }
   }
 
-  /** A store that turns unfit under a running node does not stop it: its memory may have the only keys that are left. */
+  /**
+   * Runs `work`, and verifies the store again first if the previous call failed. Once the store has been opened, a
+   * fatal (`unfit`) error is downgraded to a transient one: the node must keep running, because its memory may hold the
+   * only remaining copy of the keys.
+   */
   async #call<T>(work: (database: Database) => Promise<T>): Promise<T> {
     try {
       if (!this.#isChecked && !this.#settings.isReadOnly) await this.open(this.user);
@@ -106,7 +116,10 @@ export class SqlStore {
     });
   }
 
-  /** A conflict locks the row even where the claim changes nothing, and so waits for a batch in doubt (S7). */
+  /**
+   * Claims partitions for this node and returns the metadata of all stored copies. ON CONFLICT locks each row even if
+   * the claim changes nothing, so this also waits for an earlier batch whose outcome is unknown (S7).
+   */
   claim(claims: readonly Claim[]): Promise<Copy[]> {
     return this.#call(async (database) => {
       const sorted = claims.toSorted((one, other) => one.partition - other.partition);
@@ -149,7 +162,10 @@ export class SqlStore {
     return new Map(copies.map((copy) => [copy.partition, copy]));
   }
 
-  /** S6. */
+  /**
+   * Returns true if the stored copy is at the revision that the batch expects and, in a shared store, is claimed by
+   * this node in the batch's epoch (S6).
+   */
   #fits({ from, writerEpoch }: BatchPart, copy: Copy | undefined): boolean {
     if (revisionText(copy?.mark ?? null) !== revisionText(from)) return false;
     return (

@@ -1,4 +1,7 @@
-/** The files of a SQLite store: private, held by one process (S9), and moved away when they are damaged (S24). */
+/**
+ * Manages the files of a SQLite store. It creates them with owner-only permissions, locks them against other processes
+ * (S9), and renames them if they are corrupt (S24).
+ */
 import { randomUUID } from 'node:crypto';
 import { existsSync, realpathSync, renameSync, statSync, writeFileSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
@@ -6,23 +9,32 @@ import { StoreError } from '../../durable/store-port.ts';
 import { takeKernelLock } from '../fs/kernel-lock.ts';
 
 export class SqliteFile {
-  /** Without symbolic links once it is held: lock and WAL lie beside the real file. */
+  /**
+   * The path of the database file. `hold` resolves symbolic links in it, because the lock file and the WAL must be next
+   * to the real file.
+   */
   path: string;
   readonly #patienceMs: number;
   #lock: DatabaseSync | null = null;
   #refusedSinceMs: number | null = null;
   #inode: number | null = null;
 
-  /** `patienceMs`: for so long another holder may be one that was killed and has not ended yet. */
+  /**
+   * @param lockWaitMs How long a lock held by another process counts as a transient failure. That process may have been
+   *   killed and not have exited yet.
+   */
   constructor(path: string, patienceMs: number) {
     this.path = path;
     this.#patienceMs = patienceMs;
   }
 
-  /** Makes the file if need be. */
+  /**
+   * Takes the exclusive lock on the database file, and creates the file if it does not exist.
+   * @throws StoreError if the file cannot be locked.
+   */
   hold(): void {
     if (this.#lock !== null) return;
-    // SQLite gives the WAL the same mode.
+    // SQLite creates the WAL with the same permissions as the database file.
     if (!existsSync(this.path)) writeFileSync(this.path, '', { flag: 'a', mode: 0o600 });
     this.path = realpathSync(this.path);
     const outcome = takeKernelLock(`${this.path}.lock`, `${this.path}.lock-${randomUUID()}`);
@@ -40,7 +52,10 @@ export class SqliteFile {
     this.#inode = statSync(this.path).ino;
   }
 
-  /** SQLite would go on writing to a file that has no name any more. */
+  /**
+   * Throws if the database file was deleted or replaced since it was locked. SQLite would not notice, and would keep
+   * writing to the unlinked file.
+   */
   checkInPlace(): void {
     if (this.#inode === null || statSync(this.path, { throwIfNoEntry: false })?.ino === this.#inode) return;
     throw new StoreError('damaged', 'the file was removed or replaced while the node ran');
@@ -50,7 +65,10 @@ export class SqliteFile {
     return statSync(`${this.path}-wal`, { throwIfNoEntry: false })?.size ?? 0;
   }
 
-  /** The database goes first: without its WAL it would pass for a sound, older one. */
+  /**
+   * Renames the corrupt database and its WAL files, releases the lock, and returns the new path. The database is
+   * renamed first: if it were left behind without its WAL, it would look like an intact but older database.
+   */
   setAside(): string {
     this.hold();
     const aside = `${this.path}.damaged-${new Date().toISOString().replaceAll(/[-:.]/g, '')}`;

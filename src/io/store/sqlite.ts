@@ -1,4 +1,7 @@
-/** S22: SQLite as the database of a store. Its calls block, which is why the store has a thread. */
+/**
+ * The SQLite driver of the durable store (S22). Calls to `node:sqlite` block, which is why the store runs in a worker
+ * thread.
+ */
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type RefusedRow, StoreError } from '../../durable/store-port.ts';
@@ -19,7 +22,10 @@ import {
   upsertOf,
 } from './tables.ts';
 
-/** A search in a table without rowids reads the whole of each row that it passes, so larger values lie apart. */
+/**
+ * Larger values are stored in `keyval_pieces`, because a lookup in a WITHOUT ROWID table reads every row that it
+ * compares in full.
+ */
 const INLINE_BYTES_MAX = 8192;
 const SCAN_ROWS = 512;
 const CHECKPOINT_BYTES = 64 * 1024 * 1024;
@@ -30,12 +36,18 @@ const PRAGMAS = `PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fu
 const PUT = upsertOf('keyval_keys', KEY_COLUMNS, 2, 'VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)');
 const MARK = upsertOf('keyval_partitions', MARK_COLUMNS, 1, 'VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)');
 const SELECT_COPY = `${SELECT_COPIES} WHERE partition = ?`;
-/** As reals: node:sqlite throws at an integer above 2^53, which a damaged row may have. */
+/**
+ * Integer columns are read as floats, because `node:sqlite` throws on an integer above 2^53, which a corrupt row may
+ * contain.
+ */
 const SCAN = `SELECT key, whole_key, epoch + 0.0, operation + 0.0, deadline_ms + 0.0, checksum + 0.0, length + 0.0, value
   FROM keyval_keys WHERE partition = ?`;
 
 const Code = { busy: 5, readOnly: 8, io: 10, corrupt: 11, full: 13, cannotOpen: 14, noDatabase: 26 } as const;
-/** IOERR_WRITE, _NOMEM, _SHMOPEN and _SHMSIZE: what quotas and full disks cause. Nothing that was synced is in doubt. */
+/**
+ * The error codes that a full disk or a quota causes: SQLITE_FULL and SQLITE_IOERR_WRITE, _NOMEM, _SHMOPEN and
+ * _SHMSIZE. They do not mean that synced data is corrupt.
+ */
 const LACKS_ROOM: readonly number[] = [Code.full, 778, 3082, 4618, 4874];
 const DAMAGE: readonly number[] = [Code.io, Code.corrupt, Code.noDatabase];
 const advice: Readonly<Record<number, string>> = {
@@ -58,11 +70,11 @@ export class Sqlite implements Database {
   readonly #warn: (message: string) => void;
   readonly #statements: Map<string, StatementSync> = new Map();
   #connection: DatabaseSync | null = null;
-  /** Set while the file is open as immutable. */
+  /** Detects concurrent changes while the file is open in SQLite's immutable mode. Null in any other mode. */
   #snapshot: SqliteSnapshot | null = null;
   #hasPieces = true;
   #isWalTold = false;
-  /** Found between calls; the next one tells it. */
+  /** Corruption that was detected between calls, during a checkpoint. The next transaction throws this error. */
   #damage: StoreError | null = null;
 
   constructor(file: SqliteFile, isReadOnly: boolean, warn: (message: string) => void) {
@@ -179,7 +191,10 @@ export class Sqlite implements Database {
     return true;
   }
 
-  /** Between batches, once the last is answered. The next one begins the WAL anew, and cuts it to the limit. */
+  /**
+   * Checkpoints the WAL if it has outgrown its limit. The worker calls this between batches, after it has replied. The
+   * next batch then restarts the WAL and truncates it to the limit.
+   */
   tidy(): void {
     try {
       const bytes = this.#file.walBytes;
@@ -195,7 +210,10 @@ export class Sqlite implements Database {
     }
   }
 
-  /** Closing rolls back whatever is open and frees the WAL's space; the next connection sees permissions that were mended. */
+  /**
+   * Closes the connection after an error and converts `cause` to a `StoreError`. Closing rolls back any open
+   * transaction, frees the WAL's disk space, and lets the next connection pick up corrected file permissions.
+   */
   failed(cause: unknown): StoreError {
     // A file that changes under an immutable connection can look damaged.
     const change = this.#snapshot?.findChange();

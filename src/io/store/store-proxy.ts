@@ -1,4 +1,6 @@
-/** The port of a store, with the database in a thread of its own. */
+/**
+ * Implements `StorePort` on the main thread by forwarding each call to the worker thread that runs the database driver.
+ */
 import type { Revision } from '../../base/revision.ts';
 import type {
   Batch,
@@ -18,7 +20,10 @@ import { storeName } from '../../durable/store-url.ts';
 import { type Contents, type StoreSettings, type WarningHandler, WINDOW_BYTES } from './messages.ts';
 import { StoreThread } from './store-thread.ts';
 
-/** Packed for each that was taken, until the window is full: the main thread has other work between them. */
+/**
+ * The maximum number of pages that are encoded per acknowledged page. The limit lets the main thread serve requests
+ * while the flow-control window fills.
+ */
 const PAGES_AT_ONCE = 2;
 
 export class StoreProxy implements StorePort {

@@ -1,4 +1,7 @@
-/** Reads the store of any cluster, also one that is in use: no lock is taken and no table changed. */
+/**
+ * Opens a durable store for reading, as `keyval backup --store` does. The store may belong to any cluster and may be in
+ * use, because the reader takes no lock and changes no table.
+ */
 import type { StorePort } from '../../durable/store-port.ts';
 import { parseStoreUrl, STORE_MISTAKE } from '../../durable/store-url.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -7,15 +10,24 @@ import { checkedPlace } from './place-check.ts';
 import { StoreProxy } from './store-proxy.ts';
 
 export interface StoreReader extends Contents {
-  /** Fails with a StoreError, or with what `take` has thrown. */
+  /**
+   * Reads the stored rows of one partition. Rejects with a `StoreError`, or with the error that the `take` callback
+   * threw.
+   */
   readonly read: StorePort['read'];
   close(): Promise<void>;
 }
 
-/** What is read may go to a slow pipe, and keeps no writer waiting. */
+/**
+ * The idle timeout of a read transaction. It is long because the output may go to a slow pipe, and a reader does not
+ * block writers.
+ */
 const IDLE_MS = 600_000;
 
-/** @throws KeyvalError KV_USAGE, KV_STORE */
+/**
+ * Opens the store at `url` read-only and reads its metadata.
+ * @throws KeyvalError KV_USAGE if the URL or path is invalid, or KV_STORE if the store cannot be read.
+ */
 export async function openStoreReader(url: string, warn: (message: string) => void = () => {}): Promise<StoreReader> {
   const asked = parseStoreUrl(url);
   if (asked === null) throw new KeyvalError('KV_USAGE', `--store${STORE_MISTAKE}`);

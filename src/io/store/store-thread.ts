@@ -1,4 +1,7 @@
-/** The main thread's side of a store's thread. It is started by the first call, and anew by the next if it ends or hangs. */
+/**
+ * Manages the durable store's worker thread from the main thread. The first call starts the worker. If the worker exits
+ * or hangs, pending calls fail and the next call starts a new one.
+ */
 import { Worker } from 'node:worker_threads';
 import { StoreError } from '../../durable/store-port.ts';
 import { ownStart, programOf } from '../threads/threads.ts';
@@ -22,13 +25,16 @@ interface Pending {
 }
 
 export class StoreThread {
-  /** What the next thread begins with. */
+  /** The `workerData` for the next worker thread that is started. */
   work: StoreWork;
   readonly #warn: WarningHandler;
   readonly #pending: Map<number, Pending> = new Map();
   #worker: Worker | null = null;
   #watch: NodeJS.Timeout | undefined;
-  /** Counted by the watch, so that a stall of the whole process is not held against the thread. */
+  /**
+   * How long the worker has been silent with calls pending. It is counted in timer ticks rather than by the clock, so
+   * that a pause of the whole process is not blamed on the worker.
+   */
   #silentMs = 0;
   #lastId = 0;
   #ended: Promise<unknown> = Promise.resolve();
@@ -91,7 +97,10 @@ export class StoreThread {
     else pending.reject(new StoreError(message.trouble, message.message));
   }
 
-  /** Its connections, transactions and locks end with it. */
+  /**
+   * Terminates the worker and rejects all pending calls with `error`. This also closes the worker's connections and
+   * releases its transactions and locks.
+   */
   #end(error: StoreError): void {
     clearInterval(this.#watch);
     this.#ended = this.#worker?.terminate() ?? this.#ended;
@@ -101,7 +110,10 @@ export class StoreThread {
     this.#pending.clear();
   }
 
-  /** Calls under way fail. A thread that is blocked is not waited for beyond the limit. */
+  /**
+   * Closes the database and stops the worker. Pending calls are rejected. Waits at most `limits.answerMs` for a blocked
+   * worker.
+   */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
@@ -118,7 +130,8 @@ export class StoreThread {
 }
 
 function spawn(workerData: StoreWork): Worker {
-  // That node:sqlite is experimental, or what the next pg will drop, is no news for who runs a node.
+  // Suppress Node.js warnings, such as that `node:sqlite` is experimental or `pg` deprecations. An operator cannot act
+  // on them.
   const options = { name: 'keyval store', ...ownStart(), execArgv: ['--no-warnings'], workerData };
   try {
     return new Worker(new URL(programOf('../store/worker')), options);

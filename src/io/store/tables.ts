@@ -1,4 +1,7 @@
-/** The tables of a store (docs/reference/store-format.md), and the rows that tell of owner and marks. */
+/**
+ * Defines the SQL tables of a durable store (docs/reference/store-format.md), and converts their owner and watermark
+ * rows to and from objects.
+ */
 import type { Copy, Mark } from '../../durable/store-port.ts';
 
 export const STORE_FORMAT = 1;
@@ -7,10 +10,10 @@ export const TABLES = ['keyval_store', 'keyval_partitions', 'keyval_keys', 'keyv
 export interface Dialect {
   readonly number: string;
   readonly bytes: string;
-  /** Behind the columns of every table, and behind that for the table of keys. */
+  /** SQL that follows the column list of every CREATE TABLE. For `keyval_keys`, `keysOptions` is appended after it. */
   readonly tableOptions: string;
   readonly keysOptions: string;
-  /** Behind a SELECT whose rows are to be locked. */
+  /** The clause that is appended to a SELECT to lock its rows. */
   readonly forUpdate: string;
 }
 
@@ -37,7 +40,10 @@ export interface Owner {
   readonly partitions: number;
 }
 
-/** The last column tells whether any value lies in pieces: most stores have none to delete. */
+/**
+ * Selects the store's owner. The last column is true if any value is stored in chunks; most stores have none, so writes
+ * can skip deleting from `keyval_pieces`.
+ */
 export const SELECT_OWNER =
   'SELECT format, cluster, partitions, EXISTS (SELECT 1 FROM keyval_pieces) FROM keyval_store';
 
@@ -51,7 +57,7 @@ const MARK_NUMBERS = ['epoch', 'operation', 'position', 'log_ms', 'unix_ms', 'ke
 export const MARK_COLUMNS: readonly string[] = ['partition', 'cluster', ...MARK_NUMBERS];
 export const SELECT_COPIES: string = `SELECT writer_epoch, writer, ${MARK_COLUMNS.join(', ')} FROM keyval_partitions`;
 
-/** In the order of `MARK_COLUMNS`. */
+/** Converts a partition's watermark to a table row, in the order of `MARK_COLUMNS`. */
 export function markRow(partition: number, mark: Mark): (string | number)[] {
   const { cluster, epoch, operation, position, logMs, unixMs, keys, refused } = mark;
   return [partition, cluster, epoch, operation, position, Math.floor(logMs), Math.floor(unixMs), keys, refused];
@@ -79,7 +85,10 @@ export const KEY_COLUMNS: readonly string[] = [
 ];
 export const INSERT_PIECE = 'INSERT INTO keyval_pieces (partition, key, piece, bytes) VALUES (?, ?, ?, ?)';
 
-/** Writes the rows of `source` over those that are equal in the first `keyColumns` columns. */
+/**
+ * Returns a SQL statement that upserts the rows of `source` into `table`. The first `keyColumns` columns form the
+ * conflict key.
+ */
 export function upsertOf(table: string, columns: readonly string[], keyColumns: number, source: string): string {
   const updates = columns.slice(keyColumns).map((name) => `${name} = excluded.${name}`);
   return `INSERT INTO ${table} (${columns.join(', ')}) ${source}

@@ -1,4 +1,7 @@
-/** The program of a store's thread: it answers the calls of store-thread.ts. Only the database that is used is loaded. */
+/**
+ * The entry point of the durable store's worker thread. It executes the calls that store-thread.ts sends, and imports
+ * only the database driver that is needed.
+ */
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { type Page, StoreError } from '../../durable/store-port.ts';
 import {
@@ -23,7 +26,7 @@ function post(message: FromThread): void {
   port.postMessage(message, transferOf(message));
 }
 
-/** The pages of one call. */
+/** Sends and receives the pages of rows of one call, with flow control. */
 class Pages {
   readonly #id: number;
   readonly #arrived: (Page | null)[] = [];
@@ -106,7 +109,10 @@ function perform(call: Call, pages: Pages): unknown {
   }
 }
 
-/** Any error but a StoreError ends the thread; the next call gets a new one. */
+/**
+ * Executes a call and posts its result or `StoreError` to the main thread. Any other error crashes the worker, and the
+ * next call starts a new one.
+ */
 async function answer(id: number, call: Call): Promise<void> {
   const pages = new Pages(id);
   calls.set(id, pages);

@@ -1,4 +1,7 @@
-/** S23: opens a connection the way libpq does: host by host, with and without TLS, until a server suits the target. */
+/**
+ * Opens a PostgreSQL connection the way libpq does: it tries each host, with and without TLS, until a server matches
+ * `target_session_attrs` (S23).
+ */
 import pg from 'pg';
 import { StoreError } from '../../../durable/store-port.ts';
 import { describeFailure, PASSWORD_ADVICE, stateOf } from './failures.ts';
@@ -7,9 +10,12 @@ import { findPassword } from './password-file.ts';
 import type { AuthMethod, ConnectionSettings, Server, Target } from './settings.ts';
 import { tlsOptions } from './tls-settings.ts';
 
-/** The server is starting, stopping or recovering. After any other rejection libpq tries no further host. */
+/**
+ * The SQLSTATE of a server that is starting, stopping or recovering. After any other rejection by a server, libpq does
+ * not try the next host.
+ */
 const CANNOT_CONNECT_NOW = '57P03';
-/** How pg reports that the server has declined TLS. */
+/** The error message with which `pg` reports that the server declined TLS. */
 const NO_TLS = 'The server does not support SSL connections';
 const SESSION_STATE = "SELECT current_setting('transaction_read_only') = 'on', pg_catalog.pg_is_in_recovery()";
 
@@ -19,9 +25,9 @@ interface Failure {
 }
 
 /**
- * Returns a client that is connected to the first suitable server. `defaultTimeoutMs` limits each attempt unless the
- * settings have a limit of their own.
- * @throws StoreError with the reason for each server, or the reason of `signal` once it is aborted.
+ * Returns a client that is connected to the first suitable server. `defaultTimeoutMs` limits each attempt unless
+ * `connect_timeout` is set.
+ * @throws StoreError that lists why each server failed, or the abort reason if `signal` is aborted.
  */
 export async function connect(
   settings: ConnectionSettings,
@@ -53,16 +59,16 @@ export async function connect(
   throw summarize(settings, failures);
 }
 
-/** One connection to one server, with or without TLS. */
+/** One attempt to connect to one PostgreSQL server, with or without TLS. */
 class Attempt {
   readonly #settings: ConnectionSettings;
   readonly #server: Server;
   readonly #usesTls: boolean;
-  /** The server has accepted the socket and has not yet accepted the login. */
+  /** True after the socket has connected and until the server accepts the login. */
   #isNegotiating = false;
   #authMethod: AuthMethod = 'none';
   #offersBinding = false;
-  /** The server has started SCRAM and has not yet proved that it knows the password. */
+  /** True while the server has started SCRAM authentication but has not yet proved that it knows the password. */
   #owesProof = false;
 
   constructor(settings: ConnectionSettings, server: Server, usesTls: boolean) {
@@ -95,7 +101,10 @@ class Attempt {
     }
   }
 
-  /** Returns whether `allow` and `prefer` try again after this failure: only if the handshake or the login failed. */
+  /**
+   * Returns true if `sslmode=allow` or `prefer` should retry this server with TLS toggled. That applies only if the TLS
+   * handshake or the login failed.
+   */
   mayTryOtherTransport(cause: unknown): boolean {
     if (cause instanceof StoreError) return false;
     return this.#isNegotiating && stateOf(cause) !== CANNOT_CONNECT_NOW;
@@ -113,7 +122,7 @@ class Attempt {
       ssl: this.#usesTls && tlsOptions(settings.tls, this.#server.name),
       sslnegotiation: this.#usesTls ? settings.tls.negotiation : 'postgres',
       enableChannelBinding: this.#usesTls && settings.channelBinding !== 'disable',
-      // pg would replace an empty string with PGOPTIONS.
+      // Pass a space instead of an empty string, which `pg` would replace with PGOPTIONS.
       options: settings.options === '' ? ' ' : settings.options,
       application_name: settings.applicationName,
       keepAlive: settings.keepAlive,
@@ -123,7 +132,7 @@ class Attempt {
     const client = new pg.Client(config);
     // Errors also reject the pending call, which is where they are handled.
     client.on('error', () => {});
-    // These listeners run before those of pg, which adds its own in `connect`.
+    // These listeners run before those of `pg`, which registers its own in `connect()`.
     client.connection
       .on('connect', () => {
         this.#isNegotiating = true;
@@ -148,7 +157,10 @@ class Attempt {
     return client;
   }
 
-  /** pg calls this when the server requests a password, so a forbidden method never gets to see it. */
+  /**
+   * Returns the password for this server. `pg` calls this only when the server requests a password, so the
+   * authentication method can be checked before the password is sent.
+   */
   #password(): string {
     this.#checkAuthMethod();
     const { password, passwordFile, database, user } = this.#settings;

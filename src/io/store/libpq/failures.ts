@@ -1,4 +1,4 @@
-/** Turns the errors of the package pg into store errors that tell the operator what to do. */
+/** Converts errors from the `pg` package to `StoreError`s that include advice for the operator. */
 import pg from 'pg';
 import { StoreError } from '../../../durable/store-port.ts';
 

@@ -26,7 +26,10 @@ export function currentAccount(): UserInfo<string> | null {
   }
 }
 
-/** Reads a file that a setting names. @throws StoreError */
+/**
+ * Returns the text of the file that the connection parameter `setting` refers to.
+ * @throws StoreError if the file cannot be read.
+ */
 export function readSettingFile(setting: string, path: string): string {
   try {
     return readFileSync(path, 'utf8');
@@ -38,7 +41,10 @@ export function readSettingFile(setting: string, path: string): string {
 export class Parameters {
   readonly env: NodeJS.ProcessEnv;
   readonly inUrl: ReadonlyMap<PostgresParameter, string>;
-  /** What the operator should know about these settings. The code that interprets them adds to it. */
+  /**
+   * Warnings for the operator about the connection parameters. Code that interprets the parameters appends to this
+   * list.
+   */
   readonly warnings: string[];
   readonly #inService: ReadonlyMap<PostgresParameter, string> = new Map();
 
@@ -58,20 +64,29 @@ export class Parameters {
     return this.inUrl.get(name) ?? this.#inService.get(name) ?? ((variable && this.env[variable]) || undefined);
   }
 
-  /** Returns the name under which the operator has set the parameter: its own, or that of its variable. */
+  /**
+   * Returns the name to use for a parameter in messages: its environment variable if the value came from there, and
+   * otherwise the parameter's own name.
+   */
   label(name: PostgresParameter): string {
     const isFromEnv = !this.inUrl.has(name) && !this.#inService.has(name) && this.get(name) !== undefined;
     return (isFromEnv && POSTGRES_PARAMETERS[name]) || name;
   }
 
-  /** @throws StoreError if the value is not one of `choices`. */
+  /**
+   * Returns the value of an enumerated parameter, or undefined if it is not set.
+   * @throws StoreError if the value is not one of `choices`.
+   */
   choice<const T extends string>(name: PostgresParameter, choices: readonly T[]): T | undefined {
     const value = this.get(name);
     if (value === undefined || choices.includes(value as T)) return value as T | undefined;
     throw this.invalid(name, `one of ${choices.join(', ')}`);
   }
 
-  /** @throws StoreError if the value is not an integer. */
+  /**
+   * Returns the value of an integer parameter, or undefined if it is not set.
+   * @throws StoreError if the value is not an integer.
+   */
   integer(name: PostgresParameter): number | undefined {
     const value = this.get(name);
     if (value === undefined) return undefined;
@@ -79,7 +94,10 @@ export class Parameters {
     return Number(value);
   }
 
-  /** Returns the error for an invalid value. It quotes simple values only: a mistyped separator can append a password. */
+  /**
+   * Returns the error for an invalid parameter value. Only simple values are quoted in it, because a mistyped separator
+   * in the URL can append the password to a value.
+   */
   invalid(name: PostgresParameter, expected: string): StoreError {
     const value = this.get(name) ?? '';
     return invalidSetting(

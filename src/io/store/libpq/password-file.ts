@@ -1,9 +1,10 @@
-/** libpq's password file, usually ~/.pgpass. Each line is `host:port:database:user:password`. */
+/** Looks up passwords in libpq's password file, usually ~/.pgpass. Each line is `host:port:database:user:password`. */
 import { statSync } from 'node:fs';
 import { invalidSetting, readSettingFile } from './parameters.ts';
 
 const FIELD = String.raw`((?:\\.|[^:\\])*)`;
-// A colon in the password needs no escape. libpq ends the password there, but released versions of keyval did not.
+// An unescaped colon is accepted as part of the password. libpq would end the password there, but earlier releases of
+// keyval did not.
 const LINE = new RegExp(`^${FIELD}:${FIELD}:${FIELD}:${FIELD}:(.+)`);
 
 export interface Login {

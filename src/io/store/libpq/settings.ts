@@ -1,6 +1,7 @@
 /**
- * S23: works out what a `postgres://` URL means to psql in a given environment. The package pg reads URLs differently, so
- * it only ever gets explicit options. This file does not load pg, which lets the main thread validate a URL at the start.
+ * Resolves a `postgres://` URL and the PG* environment variables into connection settings, as psql would (S23). The
+ * `pg` package interprets URLs differently, so it is only ever given explicit options. This file does not import `pg`,
+ * so the main thread can use it to validate a URL at startup.
  */
 import { existsSync } from 'node:fs';
 import { isIP } from 'node:net';
@@ -9,7 +10,7 @@ import { currentAccount, invalidSetting, Parameters } from './parameters.ts';
 import { resolveTls, type TlsSettings } from './tls-settings.ts';
 
 const DEFAULT_PORT = 5432;
-/** libpq has its socket directory compiled in: this one in Linux distributions, /tmp elsewhere. */
+/** The default Unix socket directory that Linux distributions compile into libpq. Other builds use /tmp. */
 const PACKAGED_SOCKET_FOLDER = '/var/run/postgresql';
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 
@@ -24,7 +25,10 @@ const PG_TIMEOUTS = [
 export type Target = (typeof TARGETS)[number];
 export type AuthMethod = (typeof AUTH_METHODS)[number];
 
-/** Parameters that keyval cannot honour, unless the value matches `unless`. Ignoring a `fatal` one would be unsafe. */
+/**
+ * The libpq parameters that keyval does not support, except for values that match `unless`. A `fatal` parameter causes
+ * an error rather than a warning, because ignoring it would be unsafe.
+ */
 const UNSUPPORTED: readonly { name: PostgresParameter; unless?: RegExp; fatal?: true; reason: string }[] = [
   { name: 'gssencmode', unless: /^(?:disable|prefer)$/, fatal: true, reason: 'keyval has no GSSAPI' },
   { name: 'requirepeer', fatal: true, reason: 'Node.js cannot identify the owner of a socket' },
@@ -47,10 +51,10 @@ export interface Server {
   /** What to connect to: a host name, an IP address, or the directory of a Unix socket. */
   readonly address: string;
   readonly port: number;
-  /** The name that the certificate must have. It differs from `address` if `hostaddr` is set. */
+  /** The host name that the server's certificate must match. It differs from `address` if `hostaddr` is set. */
   readonly name: string;
   readonly isSocket: boolean;
-  /** The socket that stands in for an omitted host. It counts as `localhost` in the password file. */
+  /** True for the Unix socket that is tried when no host is given. It matches `localhost` in the password file. */
   readonly isDefaultSocket: boolean;
 }
 
@@ -65,18 +69,21 @@ export interface ConnectionSettings {
   readonly authMethods: readonly AuthMethod[];
   readonly channelBinding: 'disable' | 'prefer' | 'require';
   readonly tls: TlsSettings;
-  /** For each server. Undefined if the store's own limit applies. */
+  /** The timeout for each connection attempt, from `connect_timeout`. Undefined if the store's default applies. */
   readonly connectTimeoutMs: number | undefined;
   readonly keepAlive: boolean;
   readonly keepAliveIdleMs: number;
   readonly options: string | undefined;
   readonly applicationName: string;
   readonly timeouts: Partial<Record<(typeof PG_TIMEOUTS)[number], number>>;
-  /** Messages for the operator. They contain no secret. */
+  /** Warnings about the settings, for the operator. They never contain a secret. */
   readonly warnings: readonly string[];
 }
 
-/** @throws StoreError if a parameter is invalid, or demands something that keyval cannot provide. */
+/**
+ * Returns the connection settings for a `postgres://` URL in the environment `env`.
+ * @throws StoreError if a parameter is invalid or requires a feature that keyval does not support.
+ */
 export function resolveSettings(url: string, env: NodeJS.ProcessEnv): ConnectionSettings {
   const parameters = new Parameters(url, env);
   checkSupport(parameters);
@@ -93,7 +100,8 @@ export function resolveSettings(url: string, env: NodeJS.ProcessEnv): Connection
     password: parameters.get('password'),
     passwordFile: parameters.get('passfile') ?? parameters.userFile('.pgpass', 'pgpass.conf'),
     authMethods: authMethodsOf(parameters),
-    // Off unless it is requested: pg cannot bind to every kind of certificate, and `prefer` guarantees nothing.
+    // Channel binding is off by default, because `pg` does not support it for every kind of certificate, and `prefer`
+    // guarantees nothing.
     channelBinding: parameters.choice('channel_binding', ['disable', 'prefer', 'require']) ?? 'disable',
     tls: resolveTls(
       parameters,
@@ -145,7 +153,7 @@ function serversOf(parameters: Parameters): Server[] {
       isDefaultSocket,
     });
     if (address !== '' || host !== '') return [server(address || host)];
-    // Without a host psql uses the socket, and released versions used localhost. Both keep working.
+    // Without a host, psql uses the Unix socket, but earlier releases of keyval used localhost. Try both.
     const folder = existsSync(PACKAGED_SOCKET_FOLDER) ? PACKAGED_SOCKET_FOLDER : '/tmp';
     return [server(folder, true), server('localhost')];
   });
@@ -161,7 +169,10 @@ function defaultUser({ env, warnings }: Parameters): string {
   return user;
 }
 
-/** `require_auth` lists either the allowed methods, or the forbidden ones, each with a leading `!`. */
+/**
+ * Returns the authentication methods that `require_auth` allows. The parameter lists either the allowed methods, or the
+ * forbidden methods with a leading `!` each.
+ */
 function authMethodsOf(parameters: Parameters): readonly AuthMethod[] {
   const entries = parameters.get('require_auth')?.split(',');
   if (entries === undefined) return AUTH_METHODS;

@@ -10,7 +10,10 @@ const MODES = ['disable', 'allow', 'prefer', 'require', 'verify-ca', 'verify-ful
 const VERSIONS = ['TLSv1', 'TLSv1.1', 'TLSv1.2', 'TLSv1.3'] as const;
 type Mode = (typeof MODES)[number];
 
-/** What the values of pg's `ssl` parameter mean. libpq reads `ssl=true` as `require`, which would be weaker. */
+/**
+ * Maps the `ssl` URL parameter of the `pg` package to an `sslmode`. libpq treats `ssl=true` as `require`, which would
+ * be weaker.
+ */
 const MODE_OF_SSL = {
   true: 'verify-full',
   1: 'verify-full',
@@ -19,7 +22,7 @@ const MODE_OF_SSL = {
   'no-verify': 'no-verify',
 } as const;
 
-/** What a connection is guaranteed to have, in ascending order. */
+/** The levels of security that a connection can be guaranteed to have, from weakest to strongest. */
 const Protection = { none: 0, encryption: 1, authority: 2, hostName: 3 } as const;
 const SHORTCOMINGS = [
   'may be unencrypted',
@@ -32,7 +35,10 @@ export interface TlsSettings {
   readonly attempts: readonly boolean[];
   readonly negotiation: 'postgres' | 'direct';
   readonly verifies: 'nothing' | 'authority' | 'host name';
-  /** A path, `system`, or undefined for the authorities that Node.js trusts. */
+  /**
+   * The path of the root certificate file, `system` for the system's trust store, or undefined for the certificate
+   * authorities that Node.js trusts.
+   */
   readonly rootCert: string | undefined;
   readonly crl: string | undefined;
   readonly crlFolder: string | undefined;
@@ -41,7 +47,11 @@ export interface TlsSettings {
   readonly maxVersion: SecureVersion | undefined;
 }
 
-/** `usesTcp` is false if all hosts are Unix sockets, which never use TLS. @throws StoreError */
+/**
+ * Returns the TLS settings for the given connection parameters. `usesTcp` is false if all hosts are Unix sockets, which
+ * never use TLS.
+ * @throws StoreError if the parameters are invalid or contradict each other.
+ */
 export function resolveTls(parameters: Parameters, usesTcp: boolean): TlsSettings {
   const negotiation = parameters.choice('sslnegotiation', ['postgres', 'direct']) ?? 'postgres';
   const isSystem = parameters.get('sslrootcert') === 'system';
@@ -58,7 +68,8 @@ export function resolveTls(parameters: Parameters, usesTcp: boolean): TlsSetting
     const named = parameters.get(name);
     const path = named ?? parameters.userFile(`.postgresql/${defaultName}`, defaultName);
     if (path !== undefined && existsSync(path)) return path;
-    // libpq skips most missing files. Here a connection fails instead if it was clearly meant to use the file.
+    // libpq silently ignores most missing files. Here the connection fails instead if the operator clearly meant the
+    // file to be used.
     if (named === undefined || parameters.inUrl.has(name) || (mustVerify && name !== 'sslcert')) return named;
     parameters.warnings.push(`${parameters.label(name)} has no effect, because ${named} does not exist`);
     return undefined;
@@ -114,7 +125,9 @@ function warnIfWeaker(parameters: Parameters, mode: Mode, { attempts, verifies }
   );
 }
 
-/** Returns the protection that the same settings had in released versions, which left the URL to the package pg. */
+/**
+ * Returns the security level that the same settings had in keyval 0.1.0, which let the `pg` package interpret the URL.
+ */
 function releasedProtection({ inUrl, env }: Parameters): number {
   const mode = inUrl.get('sslmode');
   if (mode === 'disable') return Protection.none;
@@ -125,7 +138,7 @@ function releasedProtection({ inUrl, env }: Parameters): number {
   if (mode === 'no-verify') return Protection.encryption;
   if (mode !== undefined || inUrl.has('sslrootcert') || inUrl.has('sslcert') || inUrl.has('sslkey'))
     return Protection.hostName;
-  // The meaning of `ssl` has not changed.
+  // The `ssl` parameter means the same as in keyval 0.1.0, so it never needs a warning.
   if (inUrl.has('ssl')) return Protection.none;
   if (inUrl.get('sslnegotiation') === 'direct') return Protection.hostName;
   if (env.PGSSLMODE === 'no-verify') return Protection.encryption;
@@ -133,7 +146,8 @@ function releasedProtection({ inUrl, env }: Parameters): number {
 }
 
 /**
- * Returns the options for one connection to `hostName`. The files are read each time, so renewed ones need no restart.
+ * Returns the `node:tls` options for one connection to `hostName`. Certificate files are read on every call, so
+ * renewing them needs no restart.
  * @throws StoreError if a file cannot be read or used.
  */
 export function tlsOptions(settings: TlsSettings, hostName: string): ConnectionOptions {
@@ -172,7 +186,10 @@ function readAuthorities(rootCert: string): string[] {
   return system.length > 0 ? system : tls.getCACertificates('default');
 }
 
-/** Returns one string per list, because Node.js reads only the first list of a string. */
+/**
+ * Reads the certificate revocation lists. Returns one string per list, because Node.js parses only the first list in a
+ * string.
+ */
 function readRevocationLists({ crl, crlFolder }: TlsSettings): string[] {
   const paths = crl === undefined ? [] : [crl];
   if (crlFolder !== undefined) {
@@ -184,7 +201,10 @@ function readRevocationLists({ crl, crlFolder }: TlsSettings): string[] {
   return paths.flatMap((path) => readSettingFile('sslcrl', path).split(/(?<=-----END X509 CRL-----)\s*(?=-----BEGIN)/));
 }
 
-/** Like libpq, also accepts an IP address that the certificate has as a DNS name, or as its only name. */
+/**
+ * Verifies that the certificate matches `hostName`, and returns an error if it does not. Like libpq, it also accepts an
+ * IP address that appears as a DNS name, or as the common name of a certificate without IP addresses.
+ */
 function checkName(hostName: string, certificate: PeerCertificate): Error | undefined {
   if (isIP(hostName) !== 0) {
     const names = certificate.subjectaltname?.split(', ') ?? [];
