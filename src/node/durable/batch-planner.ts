@@ -1,15 +1,20 @@
 /**
- * Chooses the partitions of the next batch so that none starves (S4).
+ * Chooses which partitions go into the next write batch to the durable store, so that no partition starves (S4).
  *
- * Comparisons and differences take turns, so a difference waits for at most one batch of comparisons. Among the comparisons, the
- * partition whose last attempt is oldest goes first, so each waiting partition is compared before any other is compared twice.
+ * A partition needs either a *difference*, which writes only its changed keys, or a *comparison*, which checks all its
+ * keys against the stored rows. Batches of the two kinds alternate, so a difference waits for at most one batch of
+ * comparisons. Among comparisons, the partition with the oldest attempt goes first, so every waiting partition is
+ * compared before any is compared twice.
  */
 
 const COMPARED_KEYS_MAX = 20_000;
 
 export interface PlannedPartition {
   readonly id: number;
-  /** When this node started the last batch for the partition, and the last comparison. */
+  /**
+   * When this node last started a store batch for the partition. `comparedAtMs` is when it last started a full
+   * comparison.
+   */
   readonly writtenAtMs: number;
   readonly comparedAtMs: number;
   readonly kept: { readonly state: { readonly keys: { readonly size: number; readonly bytes: number } } };
@@ -21,7 +26,10 @@ export class BatchPlanner {
   #comparedLast = false;
   #partsMax: number = Number.POSITIVE_INFINITY;
 
-  /** A batch of comparisons is closed once its partitions have this many bytes or keys. */
+  /**
+   * A batch of full comparisons takes no more partitions once their total size reaches `comparedBytesMax` bytes or
+   * `comparedKeysMax` keys.
+   */
   constructor(comparedBytesMax: number, comparedKeysMax: number = COMPARED_KEYS_MAX) {
     this.#comparedBytesMax = comparedBytesMax;
     this.#comparedKeysMax = comparedKeysMax;
@@ -50,7 +58,10 @@ export class BatchPlanner {
     return chosen;
   }
 
-  /** A batch of `parts` partitions ran out of memory for the keys that changed meanwhile. The next batches are smaller. */
+  /**
+   * Halves the number of partitions per batch. Called when a batch of `parts` partitions ran out of memory for the keys
+   * that changed while it was being written.
+   */
   onOutOfMemory(parts: number): void {
     this.#partsMax = Math.ceil(parts / 2);
   }

@@ -1,10 +1,15 @@
-/** When the keys of a partition changed, to the tick: so the age of what a copy lacks is known from its position alone (S20). */
+/**
+ * Records when a partition's keys changed, by log position and with the resolution of one timer tick. The lag of a
+ * stored copy can then be computed from its log position alone (S20).
+ */
 
-/** Beyond so many, neighbours among the older ones are merged. */
+/** When there are more samples than this, adjacent samples in the older half are merged. */
 const SAMPLES_MAX = 256;
 
 interface Sample {
-  /** Changes up to this position came at `atMs` or later. */
+  /**
+   * The last log position that this sample covers. The changes since the previous sample happened at `atMs` or later.
+   */
   readonly position: number;
   readonly atMs: number;
 }
@@ -18,7 +23,7 @@ export class ChangeTimes {
     this.#lookedMs = nowMs;
   }
 
-  /** To be called every tick. */
+  /** Records the log position of the partition's latest change. Must be called on every tick. */
   look(lastChange: number, nowMs: number): void {
     if (lastChange > this.#position) this.#samples.push({ position: lastChange, atMs: this.#lookedMs });
     this.#position = lastChange;
@@ -30,13 +35,16 @@ export class ChangeTimes {
     });
   }
 
-  /** Of the oldest change after `position`; 0: there is none. */
+  /** Returns the age of the oldest change after the log position `position`, or 0 if there is no such change. */
   ageMs(position: number, nowMs: number): number {
     for (const sample of this.#samples) if (sample.position > position) return nowMs - sample.atMs;
     return 0;
   }
 
-  /** The newest stays: a copy that turns out to be lost is late by that one at least. */
+  /**
+   * Discards the samples up to `position`. The newest sample is always retained, so that a stored copy that turns out
+   * to be lost still shows a lag.
+   */
   forget(position: number): void {
     while (this.#samples.length > 1 && (this.#samples[0] as Sample).position <= position) this.#samples.shift();
   }

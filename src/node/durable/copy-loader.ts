@@ -1,4 +1,7 @@
-/** S17: fills a partition from this node's store before its epoch begins here, or tells the cluster that it cannot. */
+/**
+ * Loads a partition's keys from this node's durable store before the node starts to serve the partition as primary
+ * (S17). If the load is impossible, it reports that to the commander.
+ */
 import { largestOf, smallestOf } from '../../base/arrays.ts';
 import { compareRevisions, revisionText } from '../../base/revision.ts';
 import type { ClusterMap, MapPartition } from '../../cluster/cluster-map.ts';
@@ -12,9 +15,9 @@ import { LoadClock } from './load-clock.ts';
 import { fits as fitsCopy, isNewer, type RescueFiles, type Section } from './rescue-files.ts';
 import type { StoreSession } from './store-session.ts';
 
-/** A store that fails for so long leaves the load to another member. */
+/** If the store has been failing for this long, the node gives up its pending loads so that another member can try. */
 const GIVE_UP_MS = 10_000;
-/** The loaded state counts as this entry of the first epoch. */
+/** The log position and operation number that a partition has right after it is loaded from the store. */
 const LOADED = 1;
 
 interface Loaded {
@@ -23,11 +26,14 @@ interface Loaded {
   readonly keys: number;
   /** The rescue file that was applied, or null. */
   readonly rescueFile: string | null;
-  /** S18: the downtime that was counted against TTLs. */
+  /** The downtime in milliseconds that was subtracted from the TTLs of the loaded keys (S18). */
   readonly downtimeMs: number;
 }
 
-/** The copy that a partition has to be filled from before this node, its primary, serves it; null: none. */
+/**
+ * Returns the stored copy that this node, as the elected primary, must load before it can serve the partition. Returns
+ * null if no load is needed.
+ */
 export function awaitedSource({ clusterMap, elected, replicas }: NodeContext, partition: number): Source | null {
   if (!elected.has(partition) || replicas[partition]?.replica.isEmpty === false) return null;
   return clusterMap?.store?.partitions[partition]?.source ?? null;
@@ -43,10 +49,13 @@ export class CopyLoader {
   readonly #session: StoreSession;
   readonly #partitions: Partitions;
   readonly #rescues: RescueFiles | null;
-  /** By partition: the epoch in which it was given up. It is not loaded in that one any more, for the proposal may come late. */
+  /**
+   * Maps a partition to the epoch in which this node gave up loading it. The load is never retried in that epoch,
+   * because the `give-up-load` proposal may still be committed later.
+   */
   readonly #givenUp: Map<number, number> = new Map();
   #loading: PartitionState | null = null;
-  /** For one line of the log, when the last one is there. */
+  /** The completed loads that have not been logged yet. They are summarized in one log line when no load is pending. */
   #loaded: Loaded[] = [];
   #beganMs = 0;
 
@@ -62,7 +71,7 @@ export class CopyLoader {
     return this.#loading?.bytes ?? 0;
   }
 
-  /** Partitions that are still to be loaded here. */
+  /** The partitions that this node still has to load from the store. */
   get pending(): number[] {
     return [...this.#context.elected].filter((id) => this.#isWanted(id, this.#partitions.entry(id).epoch));
   }
@@ -72,20 +81,26 @@ export class CopyLoader {
     return isPresent && !this.#context.stopping && awaitedSource(this.#context, partition) !== null;
   }
 
-  /** The job that loads the next one; null: there is none. */
+  /** Returns a job that loads the next pending partition, or null if none can be loaded now. */
   loading(): (() => Promise<void>) | null {
     const next = this.pending.find((id) => this.#mayRead(id, this.#partitions.entry(id).epoch));
     return next === undefined ? null : () => this.#load(next, this.#partitions.entry(next));
   }
 
-  /** S6: the copy is claimed, or else the store is read-only and no later primary has claimed it. */
+  /**
+   * Returns true if the partition's stored copy may be loaded: either this node has claimed it, or the store is
+   * read-only and no primary of this or a later epoch has claimed it (S6).
+   */
   #mayRead(partition: number, epoch: number): boolean {
     const session = this.#session;
     if (session.hasClaimed(partition, epoch)) return true;
     return this.#readsUnclaimed && (session.copies.get(partition)?.writerEpoch ?? 0) < epoch;
   }
 
-  /** Never with `through`: only a claim keeps the previous primary from storing and acknowledging one more write. */
+  /**
+   * True if partitions may be loaded without a claim because the store is read-only. This is never allowed in
+   * write-through mode, where only a claim stops the previous primary from storing and acknowledging another write.
+   */
   get #readsUnclaimed(): boolean {
     return this.#session.isReadOnly && this.#context.clusterMap?.store?.mode === 'behind';
   }
@@ -101,11 +116,12 @@ export class CopyLoader {
       const hasTtls = state.keys.earliestDeadlineMs() < Number.POSITIVE_INFINITY;
       const isRejected = (read: Mark): boolean => hasTtls && !this.clock.accepts(partition, entry.epoch, read);
       if (mark === null || isRejected(mark)) return void this.#givenUp.set(partition, entry.epoch);
-      // The rescued rows are not in the copy, so it keeps its mark until the first comparison writes them.
+      // Rows from a rescue file are not in the store yet, so the stored watermark stays unchanged until the first full
+      // comparison writes them.
       if (rescueFile === null && this.#isWanted(partition, entry.epoch))
         await this.#markAsLoaded(partition, entry, mark, this.clock.markedLogMs(source, mark));
       if (!this.#isWanted(partition, entry.epoch)) return;
-      // The clock or the setting may have changed during the write.
+      // Check again, because the wall clock or the `ttl-downtime` setting may have changed during the write.
       if (isRejected(mark)) return void this.#givenUp.set(partition, entry.epoch);
       const logMs = this.clock.resumedLogMs(source, mark);
       this.clock.onLoaded(partition);
@@ -126,7 +142,10 @@ export class CopyLoader {
     }
   }
 
-  /** Fills `state` from the copy and from a newer rescue file (S32). The mark is null if that is not what the commander chose. */
+  /**
+   * Fills `state` from the partition's stored copy and from a newer rescue file, if there is one (S32). The returned
+   * watermark is null if the data is unreadable or older than the `source` that the commander chose.
+   */
   async #read(
     partition: number,
     source: Source,
@@ -149,7 +168,7 @@ export class CopyLoader {
     return { mark: null, rescueFile };
   }
 
-  /** Returns false if the file cannot be read any more. */
+  /** Applies one partition's rows from a rescue file to `state`. Returns false if the file can no longer be read. */
   async #applyRescue(section: Section, state: PartitionState): Promise<boolean> {
     try {
       for await (const page of (this.#rescues as RescueFiles).read(section))
@@ -161,7 +180,10 @@ export class CopyLoader {
     }
   }
 
-  /** Returns false, and applies nothing, if the node is out of memory. */
+  /**
+   * Applies a page of stored rows to the key table. Returns false, without applying any row, if the node is out of
+   * memory.
+   */
   #applyRows(bytes: Uint8Array, { keys }: PartitionState): boolean {
     const { memory } = this.#context;
     if (!memory.admit(bytes.length, memory.limits.emergency)) return false;
@@ -175,7 +197,10 @@ export class CopyLoader {
     return true;
   }
 
-  /** Returns the mark of the copy, or null if there is no copy or it is damaged. */
+  /**
+   * Reads a partition's stored rows into `state` and returns their watermark. Returns null if nothing is stored, or if
+   * the rows are corrupt and the commander has not chosen to salvage them.
+   */
   async #readCopy(partition: number, source: Source, state: PartitionState): Promise<Mark | null> {
     const session = this.#session;
     const { log } = this.#context;
@@ -200,7 +225,10 @@ export class CopyLoader {
     return mark;
   }
 
-  /** From now on this copy wins against those that were passed over. A disk that is full is no reason not to serve. */
+  /**
+   * Advances the watermark of the loaded copy to the partition's new epoch, so that it outranks other nodes' copies in
+   * any later load. A failed write, for example on a full disk, does not stop the partition from serving.
+   */
   async #markAsLoaded(
     partition: number,
     { epoch, firstEpoch }: MapPartition,
@@ -219,7 +247,10 @@ export class CopyLoader {
       .catch((error) => session.failed(error));
   }
 
-  /** To be called a few times a second. */
+  /**
+   * Logs completed loads, gives up pending loads if the store keeps failing, and reports abandoned loads to the
+   * commander. Must be called a few times a second.
+   */
   tick(): void {
     const { control, nowMs, ports } = this.#context;
     const { failure, failingSinceMs } = this.#session;
@@ -235,7 +266,10 @@ export class CopyLoader {
     if (changes.length > 0) control.propose({ kind: 'give-up-load', changes, nowMs: Math.floor(ports.clock.unixMs()) });
   }
 
-  /** S21, S33: logs what was loaded and what is missing. A count of 0 is logged only if it is known to be right. */
+  /**
+   * Logs which data was loaded from the store and how much was lost. Zero lost operations are reported only if the load
+   * is proven to be complete (S21, S33).
+   */
   #logLoaded(): void {
     const { log, nowMs } = this.#context;
     const loaded = this.#loaded;

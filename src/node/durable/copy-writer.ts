@@ -1,4 +1,8 @@
-/** Brings the copies in this node's store forward: which are due (S10), by a difference or by a comparison (S3), and which go (S19). */
+/**
+ * Keeps the partitions in this node's durable store up to date. It decides when a partition is due to be written (S10),
+ * whether writing its changed keys is enough or all keys must be compared with the stored rows (S3), and when a stored
+ * copy can be deleted (S19).
+ */
 import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../base/revision.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { electorateOf } from '../../cluster/electorate.ts';
@@ -12,33 +16,45 @@ import { notedBytesOf, notesBudgetBytes } from './notes-budget.ts';
 import type { StoreSession } from './store-session.ts';
 import { TableBatch } from './table-batch.ts';
 
-/** Looked at every tick, so that a batch begins within 500 ms. */
+/**
+ * How long a primary lets changes accumulate in write-behind mode. The delay is checked on every tick, so a batch
+ * starts within 500 ms of a change.
+ */
 const PRIMARY_DELAY_MS = 400;
 const BACKUP_DELAY_MS = 5000;
-/** About forty keys. A partition's turn lasts for two ticks. */
+/**
+ * A partition counts as busy once its record of changed keys has this size, which is about forty keys. Busy partitions
+ * are written in staggered time slots of `TURN_MS`, or two ticks.
+ */
 const BUSY_NOTES_BYTES = 500;
 const TURN_MS = 200;
-/** Entries that change no key move the mark after this time, so that all copies come to the same one. */
+/**
+ * The delay, per store mode, after which the stored watermark is advanced over log entries that changed no key. This
+ * makes all stored copies of a partition converge on the same watermark.
+ */
 const MARK_DELAY_MS = { behind: 5000, through: 1000 } as const;
-/** S18: the mark of a partition with TTLs is rewritten this often even without new entries, so that its times stay recent. */
+/**
+ * The watermark of a partition with TTLs is rewritten this often even without new log entries, so that its timestamps
+ * stay recent (S18).
+ */
 const CLOCK_MARK_MS = { running: 10_000, stopping: 1000 } as const;
 const REFUSED_AGAIN_MS = 3_600_000;
-/** A store that has failed for this long is in an outage, which may last for any time (S4). */
+/** After failing for this long, the store is considered to be in an outage of unknown length (S4). */
 const OUTAGE_MS = 3000;
-/** Of the rows that are refused in one batch. */
+/** The maximum number of rows rejected by the database that are logged per batch. */
 const LOGGED_ROWS_MAX = 10;
 
 export class CopyWriter {
   batches = 0;
   readonly #context: NodeContext;
   readonly #session: StoreSession;
-  /** By partition: its last entry here when this node survived a forced recovery. */
+  /** Maps a partition to the revision of its last log entry on this node at the time of a forced recovery. */
   readonly #recoveredAt: Map<number, Revision> = new Map();
   readonly #notesBudget: number;
   readonly #planner: BatchPlanner;
   /** The partitions for which this node has committed a batch since it started. */
   readonly #written: Set<number> = new Set();
-  /** The partitions whose last batch ran out of memory although it had no other part. */
+  /** The partitions whose last batch ran out of memory even though it contained no other partition. */
   readonly #outgrown: Set<number> = new Set();
   #isWriting = false;
 
@@ -49,7 +65,7 @@ export class CopyWriter {
     this.#planner = new BatchPlanner(this.#notesBudget, context.settings.comparedKeysMax);
   }
 
-  /** False during an outage of the store, unless a batch is in flight that may end it. */
+  /** False if the store is in an outage and no batch is in flight that might end the outage. */
   get isProgressing(): boolean {
     const { failure, failingSinceMs } = this.#session;
     return this.#isWriting || failure === null || this.#context.nowMs - failingSinceMs < OUTAGE_MS;
@@ -59,14 +75,21 @@ export class CopyWriter {
     return this.#context.clusterMap as ClusterMap;
   }
 
-  /** S2. A replica that is still being filled begins no copy. */
+  /**
+   * Returns true if this node writes the partition to its store (S2). Only the primary writes to a shared store. Every
+   * replica writes to its local store, except that a replica that is still catching up does not start a full
+   * comparison.
+   */
   isWriterOf(partition: DurablePartition): boolean {
     if (partition.kept.applied === 0) return false;
     if (this.#session.store.kind === 'shared') return partition.primary !== null;
     return electorateOf(partition.entry).includes(this.#context.members.self) || !this.needsComparison(partition);
   }
 
-  /** The mark of the copy, if that is a state of the partition's present history and can be believed. */
+  /**
+   * Returns the watermark of the partition's stored copy. Returns null if the copy cannot be trusted or does not belong
+   * to the partition's current log history.
+   */
   markOf({ id, entry, refused }: DurablePartition): Mark | null {
     const session = this.#session;
     const mark = session.markOf(id);
@@ -79,42 +102,59 @@ export class CopyWriter {
     return cluster === this.#clusterMap.settings.clusterId && epoch >= entry.firstEpoch && epoch <= entry.epoch;
   }
 
-  /** S3: a difference cannot bring the copy forward. */
+  /**
+   * Returns true if writing only the changed keys cannot bring the stored copy up to date, so that all keys must be
+   * compared with the stored rows (S3).
+   */
   needsComparison(partition: DurablePartition): boolean {
     const mark = this.markOf(partition);
     if (mark === null || mark.position < partition.notes.since) return true;
     return mark.refused > 0 && this.#context.nowMs - partition.comparedAtMs >= REFUSED_AGAIN_MS;
   }
 
-  /** This node has a change to store, or it is stopping and has yet to check that its file is still there. */
+  /**
+   * Returns true if this node has changes of the partition that it still has to store. Also true while a stopping node
+   * has yet to check that its SQLite file still exists.
+   */
   owes(partition: DurablePartition): boolean {
     if (!this.isWriterOf(partition)) return false;
     return this.#session.needsLastRead || (this.markOf(partition)?.position ?? -1) < partition.notes.lastChange;
   }
 
-  /** The mark is behind the replica, if only by entries that changed no key. */
+  /**
+   * Returns true if the stored watermark lags behind the replica's applied position, even if the missing log entries
+   * changed no key.
+   */
   isBehind(partition: DurablePartition): boolean {
     return this.isWriterOf(partition) && (this.markOf(partition)?.position ?? -1) < partition.kept.applied;
   }
 
-  /** The copy has not been up to date since this node started. */
+  /**
+   * Returns true if the partition's stored copy needs a full comparison and has not been written since this node
+   * started.
+   */
   awaitsFirstComparison(partition: DurablePartition): boolean {
     return !this.#written.has(partition.id) && this.isWriterOf(partition) && this.needsComparison(partition);
   }
 
-  /** S20. */
+  /**
+   * Returns the age of the partition's oldest change that this node has not stored yet, or 0 if there is none (S20).
+   */
   lagMs(partition: DurablePartition): number {
     if (!this.owes(partition)) return 0;
     return partition.times.ageMs(this.markOf(partition)?.position ?? 0, this.#context.nowMs);
   }
 
-  /** Returns the partitions of the next batch, which the caller must start now; none if nothing is due. */
+  /**
+   * Returns the partitions for the next batch, or an empty array if none is due. The caller must start the batch
+   * immediately.
+   */
   due(partitions: readonly DurablePartition[]): DurablePartition[] {
     const comparisons: DurablePartition[] = [];
     const current: DurablePartition[] = [];
     for (const partition of partitions)
       if (this.#mayWrite(partition)) (this.needsComparison(partition) ? comparisons : current).push(partition);
-    // S4: changes do not wait for their delay if that could make the notes overflow.
+    // Skip the write-behind delay if waiting could push the record of changed keys over its memory budget (S4).
     const isUrgent = comparisons.length > 0 || notedBytesOf(current) > this.#notesBudget / 2;
     const differences = current.filter((partition) => {
       const mark = this.markOf(partition) as Mark;
@@ -123,14 +163,17 @@ export class CopyWriter {
     return this.#planner.next(differences, comparisons);
   }
 
-  /** S3: a copy never goes back; the replica applies as far as its mark first. */
+  /**
+   * Returns true if this node may write the partition now. A stored copy must never move backwards, so the replica
+   * first has to apply its log up to the stored watermark (S3).
+   */
   #mayWrite(partition: DurablePartition): boolean {
     const { id, entry, kept, settled } = partition;
     if (!this.isWriterOf(partition) || !this.#session.hasClaimed(id, entry.epoch)) return false;
     const mark = this.#session.markOf(id);
     if (mark === null || !this.#isOfHistory(mark, entry)) return kept.applied >= settled;
     if (!this.#session.suspect.has(id)) return kept.applied >= mark.position;
-    // Its mark may be made up, or another primary may have mended the copy since.
+    // The watermark of a suspect copy may be bogus, or another primary may have repaired the copy in the meantime.
     return kept.applied >= Math.max(settled, Math.min(mark.position, kept.log.next));
   }
 
@@ -140,14 +183,16 @@ export class CopyWriter {
     if (mark.position === kept.applied) return this.#hasOldClock(partition);
     if (mark.epoch < kept.state.appliedEpoch || stopping || this.#hasLeavingReplica(partition)) return true;
     const mode = this.#clusterMap.store?.mode ?? 'behind';
-    // S5: the notes of the next primary may start after the mark, and it would have to compare the copy.
+    // Write immediately before a hand-over. Otherwise the next primary's record of changed keys might start after the
+    // stored watermark, which would force a full comparison (S5).
     if (primary !== null && primary.closedFor !== null) return true;
     if (notes.lastChange <= mark.position) return nowMs - partition.writtenAtMs >= MARK_DELAY_MS[mode];
     if (mode === 'through') return true;
     const delayMs = this.#delayMs(partition);
     const ageMs = partition.times.ageMs(mark.position, nowMs);
     if (ageMs >= delayMs) return true;
-    // Busy partitions take turns, evenly over the delay: all at once would take the processor from requests for long.
+    // Spread busy partitions evenly over the delay. Writing them all together would take the CPU away from requests for
+    // too long.
     const sinceTurnMs = (nowMs + (partition.id * delayMs) / this.#context.partitionCount) % delayMs;
     return (
       notes.notedBytes >= BUSY_NOTES_BYTES && sinceTurnMs < Math.min(ageMs, nowMs - partition.writtenAtMs, TURN_MS)
@@ -162,22 +207,32 @@ export class CopyWriter {
     return writtenAtMs < nowMs - (nowMs % CLOCK_MARK_MS.running);
   }
 
-  /** S30: a replica that is stopping waits until its writes are stored. */
+  /**
+   * Returns true if one of the partition's replicas is shutting down. That node waits until its writes are stored, so
+   * batches should start without delay (S30).
+   */
   #hasLeavingReplica({ entry }: DurablePartition): boolean {
     const { members } = this.#clusterMap;
     return entry.target.some((slot) => members[slot]?.health === 'leaving');
   }
 
-  /** A backup takes its time only while the primary's copy is up to date. */
+  /**
+   * Returns how long changes may wait before they are stored. A backup uses the longer delay only while the primary's
+   * own stored copy is up to date.
+   */
   #delayMs({ primary, entry, stored }: DurablePartition): number {
     const primaryId = this.#clusterMap.members[entry.primary]?.id ?? -1;
     return primary === null && stored.durable.includes(primaryId) ? BACKUP_DELAY_MS : PRIMARY_DELAY_MS;
   }
 
-  /** @throws StoreError */
+  /**
+   * Writes the given partitions to the store in one batch.
+   * @throws StoreError if the store fails or the batch runs out of memory.
+   */
   async write(partitions: readonly DurablePartition[]): Promise<void> {
     const { memory, log } = this.#context;
-    // S4: memory beyond the reserve counts against --max-memory, so writes are rejected until the batch has caught up.
+    // A partition that ran out of memory on its own may exceed the store's memory reserve. The excess counts against
+    // --max-memory, so client writes may be rejected until the batch finishes (S4).
     const isOutgrown = partitions.some(({ id }) => this.#outgrown.has(id));
     const reserve = isOutgrown ? Number.POSITIVE_INFINITY : memory.limits.storeReserve;
     const batch = new TableBatch((bytes) => memory.reserveForCopy(bytes, reserve));
@@ -215,7 +270,10 @@ export class CopyWriter {
     }
   }
 
-  /** Gives the refused rows that the batch does not try again (S13). */
+  /**
+   * Adds a partition to the batch. Returns the rows that the database rejected earlier and that this batch does not
+   * retry (S13).
+   */
   #add(batch: TableBatch, partition: DurablePartition): RefusedRow[] {
     const { id, entry, kept, notes } = partition;
     const { keys, appliedEpoch: epoch, appliedOperation: operation } = kept.state;
@@ -252,7 +310,10 @@ export class CopyWriter {
     return refused;
   }
 
-  /** The cluster has just been recovered by force, and goes on with what these replicas held under the cluster map `before`. */
+  /**
+   * Records the last revision that each local replica held when the cluster was recovered by force. `before` is the
+   * cluster map from before the recovery.
+   */
   recovered(partitions: readonly DurablePartition[], before: ClusterMap): void {
     for (const { id, kept } of partitions) {
       const { epoch } = before.partitions[id] as MapPartition;
@@ -260,7 +321,11 @@ export class CopyWriter {
     }
   }
 
-  /** S19: a copy of another history may have rows that the present one never had. */
+  /**
+   * Returns the revision above which stored rows must be saved to a backup file before they are replaced, or null if
+   * there are no such rows. A copy from before a load or a recovery may hold writes that the partition no longer has
+   * (S19).
+   */
   #rescueAbove(partition: number): Revision | null {
     const mark = this.#session.markOf(partition);
     if (mark === null || mark.keys === 0) return null;
@@ -268,7 +333,10 @@ export class CopyWriter {
     return compareRevisions(mark, { epoch, operation }) > 0 ? { epoch, operation } : null;
   }
 
-  /** How much of the history that `mark` belongs to the present one is known to have. */
+  /**
+   * Returns the revision up to which the partition's current history is known to include the writes of the stored copy
+   * with the watermark `mark`.
+   */
   #takenOver(partition: number, mark: Mark): Revision {
     const { partitions, settings, store } = this.#clusterMap;
     if (mark.epoch >= (partitions[partition] as MapPartition).firstEpoch) {
@@ -279,7 +347,10 @@ export class CopyWriter {
     return forks.sort(compareRevisions)[0] ?? NO_REVISION;
   }
 
-  /** S19: the job that drops a local copy which is needed no more; null: there is none. */
+  /**
+   * Returns a job that deletes a partition from the local store once this node no longer hosts it and other members
+   * have stored it, or null if there is no such partition (S19).
+   */
   dropping(): (() => Promise<void>) | null {
     const { store, copies } = this.#session;
     const { control, replicas } = this.#context;

@@ -1,9 +1,12 @@
 /**
- * A node's part in keeping keys in a durable store, put together (docs/design/store.md). The cluster map says whether there is one,
- * and in which mode; a node without a store of that kind takes part all the same, as one whose store fails.
+ * Coordinates everything that a node does to persist keys in the durable store (docs/design/store.md). The cluster map
+ * specifies whether the cluster has a store, and its mode. A node that lacks that kind of store still takes part, and
+ * behaves as if its store were failing.
  *
- *     key table ─► change notes ─► copy-writer ─► store ─► marks ─► settling (primary) ─► held replies
- *     store ─► reports ─► store-duties (commander) ─► cluster map ─► copy-loader ─► key table
+ *     write: key table ─► change notes ─► copy-writer ─► store ─► watermarks ─► settling (primary) ─► held replies
+ *     load:  store ─► reports ─► store-duties (commander) ─► cluster map ─► copy-loader ─► key table
+ *
+ * *Change notes* record which keys have changed. A change is *settled* once it is in every store that must have it.
  */
 
 import { largestOf } from '../../base/arrays.ts';
@@ -30,11 +33,11 @@ import { Settling, STALL_MS } from './settling.ts';
 import { SAID_MS, StoreDuties } from './store-duties.ts';
 import { StoreLog } from './store-log.ts';
 
-/** Messages are repeated after so many ticks. */
+/** Status messages about the store are resent to other members once per this many ticks. */
 const TICKS_PER_ROUND = 3;
 const KEYS_SHOWN_MAX = 10;
 
-/** Moves a primary for good to the member in slot `to`. */
+/** Permanently moves the primary role of a partition to the member in slot `to`. */
 export type Transfer = (partition: number, to: number) => void;
 
 export class Durability implements OwnStoreHost {
@@ -51,14 +54,17 @@ export class Durability implements OwnStoreHost {
   #duties: StoreDuties | null = null;
   readonly #partitions: Map<number, DurablePartition> = new Map();
   #kept: DurablePartition[] | null = null;
-  /** By partition: the position that its primary was told last. */
+  /** Maps a partition to the stored log position that this node last reported to the partition's primary. */
   readonly #marksTold: Map<number, number> = new Map();
-  /** By slot: when it said that it reaches the shared store. */
+  /** Maps a member's slot to the time at which that member last reported that it can write to the shared store. */
   readonly #reachableMs: Map<number, number> = new Map();
   #obstacles: ReadonlyMap<number, Obstacle> = new Map();
   #obstaclesAtMs = 0;
   #hasLoadedAll = false;
-  /** The commander has told this node that other members do not offer its store yet. */
+  /**
+   * True once the commander has replied that it cannot switch to this node's store yet, because other members are not
+   * configured with it.
+   */
   #isOfferDeferred = false;
   #ticks = 0;
 
@@ -90,12 +96,14 @@ export class Durability implements OwnStoreHost {
     return this.kept.reduce((sum, { held }) => sum + held.bytes, this.#own?.loader.bytes ?? 0);
   }
 
-  /** S27: at the commander, the slots of the members that run without the cluster's store. */
+  /** The slots of the members that run without the cluster's store (S27). Empty unless this node is the commander. */
   get withoutStore(): readonly number[] {
     return this.#duties?.withoutStore ?? [];
   }
 
-  /** S25: this process bootstrapped the cluster with a store, and the cluster map does not name one yet. */
+  /**
+   * True if this node bootstrapped the cluster with `--store`, but the cluster map does not record a store yet (S25).
+   */
   get #awaitsFirstStore(): boolean {
     const { clusterMap, members } = this.#context;
     if (this.#own === null || clusterMap === null || clusterMap.store !== undefined) return false;
@@ -103,8 +111,9 @@ export class Durability implements OwnStoreHost {
   }
 
   /**
-   * S25: this node was started with another store or mode than the cluster has, and may be the last one of a rolling change. It is
-   * not ready until it knows, because the operator relies on the new store from then on.
+   * True if this node was started with a different store or mode than the cluster uses, and the commander has not yet
+   * decided whether to switch. This node may be the last of a rolling change, after which the operator relies on the
+   * new store, so it does not report ready in the meantime (S25).
    */
   get #awaitsStoreChange(): boolean {
     const { clusterMap } = this.#context;
@@ -122,9 +131,11 @@ export class Durability implements OwnStoreHost {
     return this.#own?.isInUse ? this.#own : null;
   }
 
-  // ---- roles
+  // ---- Role changes
 
-  /** Roles have changed already. */
+  /**
+   * Applies a new cluster map to the store's state. It is called after the node's partition roles have been updated.
+   */
   clusterMapChanged({ store, partitions, settings }: ClusterMap, before: ClusterMap | null): void {
     if (before !== null && settings.clusterId !== before.settings.clusterId)
       this.#own?.writer.recovered(this.kept, before);
@@ -168,14 +179,20 @@ export class Durability implements OwnStoreHost {
     partition.refused = [];
   }
 
-  /** Whether a replica without entries says nothing of the keys: its copy is not loaded yet, or the store is not agreed on yet. */
+  /**
+   * Returns true if the local replica is empty only because the partition has not been loaded yet, or because the
+   * cluster has not agreed on a store yet. Its keys may then still exist in the store.
+   */
   awaitsStore(id: number): boolean {
     const { clusterMap, replicas } = this.#context;
     if (replicas[id]?.replica.isEmpty === false) return false;
     return clusterMap?.store === undefined ? this.#own !== null : awaitedSource(this.#context, id) !== null;
   }
 
-  /** Whether a hand-over had better wait: the next primary may be stopping, too, and replies are about to leave. */
+  /**
+   * Returns true if a hand-over of the partition should wait for a pending store write. Held replies are about to be
+   * sent, or the shared store is behind and the next primary may be shutting down too.
+   */
   isStoring(id: number): boolean {
     const partition = this.#partitions.get(id);
     const own = this.#used;
@@ -183,7 +200,7 @@ export class Durability implements OwnStoreHost {
     return partition.held.size > 0 || (own.session.store.kind === 'shared' && own.writer.isBehind(partition));
   }
 
-  // ---- messages
+  // ---- Messages between nodes
 
   readonly #send: Send = (slot, message) => {
     const { members } = this.#context;
@@ -191,7 +208,7 @@ export class Durability implements OwnStoreHost {
     else sendMessage(members.peerOf(slot), message);
   };
 
-  /** False: malformed. */
+  /** Handles a STOR frame from another node. Returns false if the frame is malformed. */
   frame(peer: Peer, body: Uint8Array): boolean {
     const message = decodeMessage(body);
     if (message !== null && peer.isNamed) this.#take(peer.slot, message);
@@ -239,7 +256,7 @@ export class Durability implements OwnStoreHost {
     }
   }
 
-  /** Tells primaries, this node among them, how far its copies have got. */
+  /** Reports the watermarks in this node's store to the primaries of the partitions, which may include this node. */
   stored(): void {
     const own = this.#used;
     if (own === null) return;
@@ -256,9 +273,12 @@ export class Durability implements OwnStoreHost {
     for (const [slot, some] of rows) this.#send(slot, { kind: 'marks', rows: some });
   }
 
-  // ---- time
+  // ---- Periodic work
 
-  /** S11: backups hear of the commit point at once, and a batch begins. After the entries of this turn have been sent. */
+  /**
+   * In write-through mode, sends new commit points to the backups and starts a store batch without delay (S11). It is
+   * called at the end of an event-loop turn, after the turn's log entries have been sent.
+   */
   endOfTurn(): void {
     if (!this.isThrough) return;
     const { kept } = this;
@@ -312,7 +332,8 @@ export class Durability implements OwnStoreHost {
     const hasOffer = this.#isStandby || !isSameChoice(this.#choice, clusterMap.store);
     if (hasOffer && (own === null || own.isInUse || own.session.knowsCopies)) {
       const isUnused = replicas.every((kept) => kept?.replica.isEmpty !== false);
-      // S29: the keys of the previous cluster may all be in the files of other nodes.
+      // Announce an adoption even if this node's store is empty, because the previous cluster's keys may all be in
+      // other nodes' files (S29).
       const expectsCopies = own?.session.store.mayAdopt === true && clusterMap.store === undefined && isUnused;
       const adopts = expectsCopies || own?.adopts === true;
       this.#send(commander, { kind: 'offer', choice: this.#choice, adopts, isUnused });
@@ -324,7 +345,10 @@ export class Durability implements OwnStoreHost {
       this.#send(commander, { kind: 'copies', rows, rosters: own?.rosters?.reports(clusterMap) ?? [] });
   }
 
-  /** S12: primaries go where the shared store can be reached. */
+  /**
+   * Tells primaries when this node can write to the shared store. If it has been unable to for too long, hands its own
+   * primaries over to members that can (S12).
+   */
   #followStore(clusterMap: ClusterMap): void {
     const { members, nowMs } = this.#context;
     const own = this.#used;
@@ -339,7 +363,10 @@ export class Durability implements OwnStoreHost {
     }
   }
 
-  /** S4, S5. */
+  /**
+   * Discards the records of changed keys that have been stored, and keeps the remaining records within their memory
+   * budget (S4, S5).
+   */
   #forgetNotes(): void {
     const own = this.#used;
     for (const partition of this.kept) {
@@ -352,14 +379,17 @@ export class Durability implements OwnStoreHost {
     trimNotes(this.kept, own?.writer ?? null, memory, settings.memoryBytesMax);
   }
 
-  /** Replies wait for the store. */
+  /** True if any client reply is being held back until the store has the data that it depends on. */
   get holdsReplies(): boolean {
     return this.kept.some(({ held }) => held.size > 0);
   }
 
-  // ---- for people
+  // ---- Status and readiness
 
-  /** Why this node does not store as it was started to, though no call has failed; null: it does. */
+  /**
+   * Describes a configuration problem that stops this node from using its store as intended, such as a mismatch with
+   * the cluster's store. Null if there is none. Failed store calls are reported separately.
+   */
   get #trouble(): string | null {
     const { clusterMap, settings } = this.#context;
     if (settings.isWitness || isSameChoice(this.#choice, clusterMap?.store)) return this.#own?.rivalry ?? null;
@@ -373,13 +403,19 @@ export class Durability implements OwnStoreHost {
     return this.#own?.session.failure ?? (this.#used === null ? this.#trouble : this.#used.rivalry);
   }
 
-  /** Why a partition without a primary is not loaded yet; null: the cluster has no store. */
+  /**
+   * Returns the reason why a partition without a primary has not been loaded from the store yet, or null if the cluster
+   * has no store.
+   */
   obstacleOf(partition: number): Obstacle | null {
     if (this.#context.clusterMap?.store === undefined) return null;
     return this.#obstacles.get(partition) ?? { why: 'it is about to be loaded from the store', needsOperator: false };
   }
 
-  /** Why the node is not ready yet after its start: keys are about to come back from the store. Null: that is over. */
+  /**
+   * Returns the store-related reason why this node is not ready after its start, such as partitions that are still
+   * being loaded. Returns null if there is none.
+   */
   startObstacle(): string | null {
     const { clusterMap, elected, members } = this.#context;
     if (clusterMap === null || members.self === NO_MEMBER) return null;
@@ -391,7 +427,7 @@ export class Durability implements OwnStoreHost {
     const own = [...elected].find((id) => this.awaitsStore(id));
     if (own !== undefined) return `partition ${own} waits for the store: ${this.#failure ?? 'it is being loaded'}`;
     if (this.#hasLoadedAll) return this.#comparisonObstacle();
-    // A replica that is fenced by its own restart may be named primary still.
+    // The cluster map may still name a primary whose node has since restarted, so also require a link to that member.
     const isServed = (id: number, primary: number): boolean =>
       primary === members.self || members.peerOf(primary) !== null || this.obstacleOf(id)?.needsOperator !== false;
     const next = clusterMap.partitions.findIndex(({ primary }, id) => !isServed(id, primary));
@@ -400,8 +436,10 @@ export class Durability implements OwnStoreHost {
   }
 
   /**
-   * S12: a file counts towards `min` only after its first comparison, so a rolling restart must not go on before that. A file that
-   * fails does not make the node unready, because waiting would not help and the node can serve from memory.
+   * Returns a reason for not being ready if, in write-through mode, the local store has not caught up since the node
+   * started. A SQLite file counts towards `min` only after its first full comparison, so a rolling restart must wait
+   * for that (S12). A failing file does not make the node unready, because waiting would not help and the node can
+   * serve from memory.
    */
   #comparisonObstacle(): string | null {
     const own = this.#used;
@@ -410,7 +448,10 @@ export class Durability implements OwnStoreHost {
     return count === 0 ? null : `the store of this node is not up to date yet for ${count} partitions`;
   }
 
-  /** Null: neither this node nor the cluster has a store. */
+  /**
+   * Returns the store's status as this node sees it, or null if the node is a witness or neither it nor the cluster has
+   * a store.
+   */
   facts(): StoreFacts | null {
     const { clusterMap, settings } = this.#context;
     const own = this.#own;

@@ -1,10 +1,15 @@
 /**
- * What the primary of one epoch knows of its partition's copies, and makes of it: the settled point (S11), the durable set (S12) and
- * the floor (S16).
+ * Tracks, on the primary of one epoch, how far each member has stored the partition. From these watermarks the primary
+ * derives three things:
  *
- * Why every member of the durable set has each answered write: a primary settles only what all of the set that it knows, and of the
- * one it has proposed, have stored. A member comes in only with the settled point, and with the barrier, behind all that a former
- * primary can ever answer. Taking members out is harmless.
+ * - the settled position, up to which all writes are durably stored (S11);
+ * - the durable set, the members whose local stores must have a write before it is settled (S12);
+ * - the floor, a revision in the cluster map that every healthy stored copy has reached (S16).
+ *
+ * Every member of the durable set has every settled write, for these reasons. A primary settles a position only when
+ * all members of the current set, and of any set that it has proposed, have stored it. A member is added only once it
+ * has stored the settled position and the epoch's barrier entry, which follows everything that a previous primary could
+ * acknowledge. Removing a member is always safe.
  */
 import { smallestOf } from '../../base/arrays.ts';
 import { compareRevisions, NO_REVISION, type Revision } from '../../base/revision.ts';
@@ -16,7 +21,10 @@ import type { DurablePartition } from './durable-partition.ts';
 
 const LATE_MS = { through: 1000, behind: 10_000 } as const;
 const PROPOSE_AGAIN_MS = 400;
-/** S28: how long a primary without the store waits for a backup that has it, and how often it raises the floor. */
+/**
+ * How long a primary that has no store waits for a backup with a store to report, and the minimum interval at which it
+ * then raises the floor (S28).
+ */
 const UNSTORED_MS = 1000;
 
 type SetChange = DurableSetsCommand['changes'][number];
@@ -24,16 +32,19 @@ type SetChange = DurableSetsCommand['changes'][number];
 export class EpochMarks {
   readonly partition: DurablePartition;
   readonly primary: PartitionPrimary;
-  /** The settled point that followers were told. */
+  /** The settled log position that was last sent to the followers. */
   told = 0;
-  /** By node: the position of its copy, as the incarnation that said so had it. */
+  /** Maps a node to the log position that its store has reached, and to the incarnation that reported this position. */
   readonly #marks: Map<NodeId, { readonly incarnation: string; readonly position: number }> = new Map();
   #highest: Revision = NO_REVISION;
   #highestBefore: Revision = NO_REVISION;
-  /** It ends when the cluster map has passed its version, and not before (R1). */
+  /**
+   * The pending proposal to change the durable set. It may still be committed until the set's version in the cluster
+   * map has moved on, so it must be honoured until then (R1).
+   */
   #proposal: SetChange | null = null;
   #proposedAtMs = 0;
-  /** S28: the earliest time at which `unstoredFloor` raises the floor; null before its first call. */
+  /** The earliest time at which `unstoredFloor` may raise the floor, or null before its first call (S28). */
   #unstoredDueMs: number | null = null;
 
   constructor(partition: DurablePartition, primary: PartitionPrimary) {
@@ -63,7 +74,7 @@ export class EpochMarks {
     return smallestOf(needed.map((id) => this.#positionOf(memberOf(clusterMap, id))));
   }
 
-  /** Addresses of the members whose copies are waited for. */
+  /** Returns the addresses of the members that have not yet stored the partition's latest change. */
   lacking(clusterMap: ClusterMap): string[] {
     const { entry, notes, stored } = this.partition;
     return clusterMap.members.flatMap((member) => {
@@ -72,7 +83,10 @@ export class EpochMarks {
     });
   }
 
-  /** To be proposed now; null: nothing. */
+  /**
+   * Returns the change to the partition's durable set that should be proposed now, or null if there is none. A pending
+   * proposal is repeated periodically.
+   */
   setChange(clusterMap: ClusterMap, nowMs: number): SetChange | null {
     if (this.#proposed === null) this.#proposal = this.#betterSet(clusterMap, nowMs);
     else if (nowMs - this.#proposedAtMs < PROPOSE_AGAIN_MS) return null;
@@ -96,14 +110,15 @@ export class EpochMarks {
   }
 
   /**
-   * S28: returns a floor at the applied revision if this primary, which lacks the store, has changes that no replica can store.
-   * The copies of previous holders are then below the floor, and only an operator can have them loaded. Returns null otherwise.
+   * Returns a proposal to raise the partition's floor (the minimum revision for an automatic load) to the applied
+   * revision, if this primary has no store and no other replica can store its changes. Outdated copies on other nodes
+   * can then be loaded only by an operator (S28). Returns null otherwise.
    */
   unstoredFloor(clusterMap: ClusterMap, nowMs: number): FloorsCommand['changes'][number] | null {
     const { id, entry, stored, kept, notes, settled } = this.partition;
     this.#unstoredDueMs ??= nowMs + (entry.isr.length > 1 ? UNSTORED_MS : 0);
     if (nowMs < this.#unstoredDueMs || notes.lastChange <= settled) return null;
-    // A backup with a local store reports its marks even while that store fails.
+    // A backup with a local store reports its watermarks even while that store is failing.
     if (entry.isr.some((slot) => this.#hasReported(clusterMap.members[slot] as MapMember))) return null;
     const { appliedEpoch: epoch, appliedOperation: operation } = kept.state;
     if (compareRevisions({ epoch, operation }, stored.floor) <= 0) return null;
@@ -115,7 +130,11 @@ export class EpochMarks {
     return this.#marks.get(id)?.incarnation === incarnation;
   }
 
-  /** To be asked once in each period of floors; null: the cluster map has it. A shared copy has no others to wait for. */
+  /**
+   * Returns a proposal to raise the partition's floor, or null if the cluster map is up to date. Call it once per floor
+   * interval. With local stores the floor trails by one interval, so that slower members can reach it. With a shared
+   * store it is the latest watermark.
+   */
   floorChange(isShared: boolean): FloorsCommand['changes'][number] | null {
     const { id, stored, kept } = this.partition;
     const { epoch, operation } = isShared ? this.#highest : this.#highestBefore;

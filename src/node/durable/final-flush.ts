@@ -11,16 +11,27 @@ import { lastUnappliedWrite } from './log-tail.ts';
 import type { FinalCommitRow } from './messages.ts';
 import type { OwnStore } from './own-store.ts';
 
-/** The longest wait for a store that is slow. */
+/** The maximum time that a stopping node waits for a slow store. */
 const FLUSH_MS_MAX = 30_000;
-/** The longest wait for a store that fails. It leaves time for the rescue file within a stop timeout of 30 s. */
+/**
+ * The maximum time that a stopping node waits for a failing store. It leaves time to write a rescue file within a stop
+ * timeout of 30 s.
+ */
 const FAILING_MS_MAX = 20_000;
-/** The longest wait for other nodes that make no progress. It covers a failover and a backup's delay (S10). */
+/**
+ * The maximum time that a stopping node waits for other nodes that make no progress. It covers a failover plus a
+ * backup's write-behind delay (S10).
+ */
 const IDLE_MS_MAX = 6000;
 const POLL_MS = 10;
-/** The interval at which a node that waits for others reads the marks of a shared store. */
+/**
+ * The interval at which a stopping node polls the watermarks in a shared store while it waits for other nodes to write.
+ */
 const READ_MARKS_MS = 250;
-/** The first entry of a history is a barrier or the loaded state, never a write. */
+/**
+ * The position after the first entry of a partition's log. That entry is an epoch barrier or the loaded state, never a
+ * client write, so it need not be stored.
+ */
 const FIRST_ENTRY = 1;
 
 /** The state of a replica when the flush started. */
@@ -34,10 +45,15 @@ export class FinalFlush {
   readonly #own: OwnStore | null;
   readonly #partitions: () => readonly DurablePartition[];
   readonly #starts: Map<DurablePartition, Start> = new Map();
-  /** The commit points at which primaries have stopped. */
+  /**
+   * For each partition whose primary has shut down, the epoch and the final commit position that the primary announced.
+   */
   readonly #finalCommits: WeakMap<DurablePartition, { readonly epoch: number; readonly commit: number }> =
     new WeakMap();
-  /** The partitions whose primary was still running when the wait ended. It stores the later writes. */
+  /**
+   * The partitions whose primary was still running on another node when the wait ended. That primary is responsible for
+   * writes that arrived after the flush started.
+   */
   #continued: ReadonlySet<DurablePartition> = new Set();
 
   constructor(context: NodeContext, own: OwnStore | null, partitions: () => readonly DurablePartition[]) {
@@ -82,7 +98,10 @@ export class FinalFlush {
     }
   }
 
-  /** The batch in flight and the next one may only update the clock of a mark (S18). They get time to finish, too. */
+  /**
+   * Returns true while one of the first two batches of the flush is running. These may only refresh the timestamps of a
+   * watermark (S18), but the flush waits for them too.
+   */
   #isInFirstBatches(batchesBefore: number): boolean {
     const own = this.#used;
     return own?.session.isBusy === true && own.writer.batches < batchesBefore + 2;
@@ -99,14 +118,17 @@ export class FinalFlush {
     return idleMs < IDLE_MS_MAX && elapsedMs < FLUSH_MS_MAX;
   }
 
-  /** A primary may exit before it has reported its last batch, so the store itself is the better source. */
+  /**
+   * Schedules a fresh read of the shared store's watermarks. A primary may exit before it has reported its last batch,
+   * so the store is more reliable than its reports.
+   */
   #readMarksAgain(): void {
     const session = this.#used?.session;
     if (session?.store.kind === 'shared' && session.isFree && this.#context.nowMs - session.readAtMs >= READ_MARKS_MS)
       session.readAtMs = Number.NEGATIVE_INFINITY;
   }
 
-  /** Returns whether this node still has to bring its copy up to the state that it had when the flush started. */
+  /** Returns true if this node's store does not yet have the state that the replica had when the flush started. */
   #isWriting(partition: DurablePartition): boolean {
     const writer = this.#used?.writer;
     if (writer === undefined || !writer.isWriterOf(partition)) return false;
@@ -127,12 +149,14 @@ export class FinalFlush {
       let required = this.lastWrite(partition);
       if (this.#continued.has(partition)) required = Math.min(required, this.#starts.get(partition)?.lastWrite ?? 0);
       if (this.#used?.session.hasLost(partition.id)) {
-        // Not even the loaded state, or what was stored before it was acknowledged, is in this node's store any more.
+        // The SQLite file was lost, so this node's store no longer has even the loaded state or the writes that were
+        // stored before they were acknowledged.
         if (partition.kept.gate !== null)
           required = Math.min(required, Math.max(partition.settled, partition.inheritedUntil));
         return required > this.#storedByOthers(partition);
       }
-      // In `through` mode a write is stored before it is acknowledged.
+      // In write-through mode a write is stored before it is acknowledged, so only writes from before the switch to
+      // that mode matter.
       if (partition.kept.gate !== null) required = Math.min(required, partition.inheritedUntil);
       return required > Math.max(FIRST_ENTRY, this.basePosition(partition), this.#storedByOthers(partition));
     });
@@ -147,7 +171,7 @@ export class FinalFlush {
     return Math.max(notes.lastChange, lastUnappliedWrite(kept, end));
   }
 
-  /** Returns a position that the copy in this node's store is known to have reached. */
+  /** Returns a log position up to which the partition is known to be in this node's store. */
   basePosition(partition: DurablePartition): number {
     const own = this.#used;
     if (own === null) return 0;
@@ -162,7 +186,9 @@ export class FinalFlush {
     return Math.max(partition.settled, isOfHistory ? mark.position : 0);
   }
 
-  /** Returns a position that is stored somewhere other than in this node's store. */
+  /**
+   * Returns a log position up to which the partition is known to be stored somewhere other than in this node's store.
+   */
   #storedByOthers({ settled, stored }: DurablePartition): number {
     const { clusterMap, control } = this.#context;
     if (clusterMap?.store?.kind === 'shared') return this.#used === null ? settled : 0;

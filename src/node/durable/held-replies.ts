@@ -1,7 +1,10 @@
 /**
- * S11: replies of one partition that show what is not settled yet. Each is written as usual, taken back out of its connection's
- * buffer, and put in again once the store has the state that it was made of. So a key that changes all the time is read all the
- * same, and no object is made for a reply.
+ * Holds back one partition's client replies in write-through mode until the state that they reflect is in the durable
+ * store (S11).
+ *
+ * A reply is encoded as usual, moved out of its connection's output buffer, and moved back once the store has reached
+ * the log position at which the reply was made. A constantly changing key can therefore still be read, and no object is
+ * allocated per reply.
  */
 import { copyBytes, hashBytes, readU32 } from '../../base/bytes.ts';
 import { FixedQueue } from '../../base/fixed-queue.ts';
@@ -9,24 +12,27 @@ import { MovedFlag } from '../../protocol/client-codec.ts';
 import { FRAME_HEADER_BYTES } from '../../protocol/limits.ts';
 import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts';
 
-/** In place of the hash of a written key. */
+/** The value that is recorded instead of a key hash when a held reply belongs to a read. */
 export const READ = -1;
-/** What a reply costs beside its bytes. */
+/** The estimated memory overhead of a held reply, in addition to its encoded bytes. */
 const REPLY_BYTES = 64;
 const BUFFER_BYTES = 4096;
 
-/** Small enough to be no object on the heap. */
+/** Returns a 30-bit hash of a key, which V8 can store as a small integer without allocating. */
 export function keyHashOf(key: Uint8Array, start: number, end: number): number {
   return hashBytes(key, start, end) >>> 2;
 }
 
 export class HeldReplies {
-  /** Columns, oldest first; positions only grow. */
+  /** The held replies are stored in parallel queues, oldest first. Their log positions never decrease. */
   readonly #targets: FixedQueue<ReplyTarget> = new FixedQueue();
   readonly #messageIds: FixedQueue<number> = new FixedQueue();
   readonly #positions: FixedQueue<number> = new FixedQueue();
   readonly #keyHashes: FixedQueue<number> = new FixedQueue();
-  /** Sends what is too large to be copied; null: the reply is the next frame in `#frames[#start, #end)`. */
+  /**
+   * For each held reply, a callback that sends it if it is too large to copy, or null if the reply is the next frame in
+   * `#frames[#start, #end)`.
+   */
   readonly #senders: FixedQueue<(() => void) | null> = new FixedQueue();
   #frames: Uint8Array = new Uint8Array(0);
   #start = 0;
@@ -40,7 +46,10 @@ export class HeldReplies {
     return this.#end - this.#start + this.size * REPLY_BYTES;
   }
 
-  /** Holds the frame that was written to `to` from offset `at` on, if there is one, until `position` is settled. */
+  /**
+   * Removes the reply frame that starts at offset `at` from the output buffer of `to`, and holds it until the log
+   * position `position` is stored. Does nothing if no frame was written.
+   */
   hold(to: ReplyTarget, at: number, position: number, keyHash: number): void {
     const { frames } = to;
     const length = frames.length - at;
@@ -52,7 +61,7 @@ export class HeldReplies {
     this.#add(to, readU32(frames.buffer, at + 8), position, keyHash, null);
   }
 
-  /** The same for a read whose reply `send` writes. */
+  /** Holds a read until the log position `position` is stored, and then calls `send` to write its reply. */
   defer(to: ReplyTarget, messageId: number, position: number, send: () => void): void {
     this.#add(to, messageId, position, READ, send);
   }
@@ -74,7 +83,10 @@ export class HeldReplies {
     this.#end = kept.length;
   }
 
-  /** Sends what `settled` allows. `refusals`: by the hash of a key, why the store has left it out (S13). */
+  /**
+   * Sends the held replies up to the log position `settled`. `refusals` maps key hashes to the reason why the database
+   * rejected the key's row; a write to such a key gets KV_AMBIGUOUS instead (S13).
+   */
   release(settled: number, refusals: ReadonlyMap<number, string>): void {
     for (; this.size > 0 && (this.#positions.peek() as number) <= settled; this.#dropOldest()) {
       const to = this.#targets.peek() as ReplyTarget;
@@ -92,7 +104,10 @@ export class HeldReplies {
     }
   }
 
-  /** The store is not waited for any longer: reads were not done, and of writes it is not known whether they last. */
+  /**
+   * Stops waiting for the store and fails all held replies. Reads get KV_NO_QUORUM. Writes get KV_AMBIGUOUS, because
+   * they are applied in memory but may not be durable.
+   */
   fail(why: string): void {
     for (; this.size > 0; this.#dropOldest()) {
       const to = this.#targets.peek() as ReplyTarget;
@@ -102,7 +117,10 @@ export class HeldReplies {
     }
   }
 
-  /** R16: clients ask again at the member in slot `primary`. */
+  /**
+   * Replaces all held replies with redirects to the member in slot `primary`. The outcome of writes is flagged as
+   * unknown (R16).
+   */
   move(partition: number, primary: number): void {
     for (; this.size > 0; this.#dropOldest()) {
       const flags = this.#keyHashes.peek() === READ ? 0 : MovedFlag.unknown;

@@ -1,4 +1,7 @@
-/** S18: chooses the log time at which a loaded partition resumes, and holds back a load while this node's wall clock looks wrong. */
+/**
+ * Chooses the log time (the clock for TTLs) at which a partition resumes after it is loaded from the store. It also
+ * blocks a load while this node's wall clock looks wrong, because keys could then expire by mistake (S18).
+ */
 
 import { describeWrongClock, downtimeMs, isPlausibleDowntime } from '../../base/downtime.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
@@ -7,14 +10,20 @@ import type { Source } from '../../cluster/map-store.ts';
 import type { Mark } from '../../durable/store-port.ts';
 import type { NodeContext } from '../context.ts';
 
-/** All partitions of a node are usually rejected together, so the log names only the first one in this time. */
+/**
+ * The minimum interval between log lines about a wrong clock. A wrong clock usually affects all partitions, so only the
+ * first is logged.
+ */
 const LOG_AGAIN_MS = 60_000;
 
 export class LoadClock {
   readonly #context: NodeContext;
   /** By partition: the epoch in which this node rejected the load because of its clock. */
   readonly #rejectedIn: Map<number, number> = new Map();
-  /** The rejected partitions that an operator has asked to load anyway. The cluster map forgets a request with `--accept-loss`. */
+  /**
+   * The partitions that an operator has asked to load despite the suspect clock. They are remembered here because the
+   * cluster map does not retain a request made with `--accept-loss`.
+   */
   readonly #overridden: Set<number> = new Set();
   #loggedAtMs: number = Number.NEGATIVE_INFINITY;
 
@@ -30,19 +39,26 @@ export class LoadClock {
     return Math.max(0, Math.floor(this.#context.ports.clock.unixMs()));
   }
 
-  /** Returns what the commander must know about this node's clock, or null if the clock is plausible or is not used. */
+  /**
+   * Returns a report for the commander if this node's wall clock is implausible compared with the time in the stored
+   * watermark. Returns null if the clock is plausible, is not needed, or an operator has overridden the check.
+   */
   doubtAbout(partition: number, mark: Mark | null): ClockDoubt | null {
     const unixMs = this.#unixMs;
     if (mark === null || !this.#clusterMap.settings.countsDowntime) return null;
     if (isPlausibleDowntime(mark.unixMs, unixMs)) return null;
-    // `keyval cluster load` overrides the check only after a rejection, so that the operator has been told about the clock.
+    // `keyval cluster load` overrides the check only if it was run after a rejection, so that the operator has seen the
+    // clock warning.
     const rejectedIn = this.#rejectedIn.get(partition);
     const askedAt = this.#clusterMap.store?.partitions[partition]?.askedAt ?? 0;
     if (rejectedIn !== undefined && askedAt >= rejectedIn) this.#overridden.add(partition);
     return this.#overridden.has(partition) ? null : { unixMs, isBlocking: rejectedIn !== undefined };
   }
 
-  /** Checks the clock before a copy that has keys with a TTL is loaded in `epoch`. Logs the reason and returns false to reject it. */
+  /**
+   * Checks the wall clock before a stored partition with TTLs is loaded in `epoch`. If the clock looks wrong, logs the
+   * reason and returns false.
+   */
   accepts(partition: number, epoch: number, mark: Mark): boolean {
     const doubt = this.doubtAbout(partition, mark);
     if (doubt === null) return true;
@@ -56,21 +72,25 @@ export class LoadClock {
     return false;
   }
 
-  /** An operator's override applies to one load only. */
+  /** Clears the partition's clock rejection after a load, because an operator's override applies to one load only. */
   onLoaded(partition: number): void {
     this.#rejectedIn.delete(partition);
     this.#overridden.delete(partition);
   }
 
   /**
-   * Returns the log time to write into the mark of a loaded copy, whose Unix time does not change. If downtime counts, the two times
-   * must remain readings of one moment, or the next load would count the same downtime again.
+   * Returns the log time to write into the watermark of a partition that was just loaded. The watermark's Unix time
+   * stays unchanged. If downtime counts against TTLs, both times must describe the same moment, or the next load would
+   * count the same downtime again.
    */
   markedLogMs(source: Source, mark: Mark): number {
     return this.#clusterMap.settings.countsDowntime ? mark.logMs : lastKnownLogMs(source, mark);
   }
 
-  /** Returns the log time at which the partition resumes now. */
+  /**
+   * Returns the log time at which a loaded partition resumes. It includes the downtime if the cluster counts downtime
+   * against TTLs.
+   */
   resumedLogMs(source: Source, mark: Mark): number {
     const pausedMs = lastKnownLogMs(source, mark);
     if (!this.#clusterMap.settings.countsDowntime) return pausedMs;
@@ -78,7 +98,10 @@ export class LoadClock {
   }
 }
 
-/** The copy may have advanced to a later epoch since the commander chose it. The clock of an earlier epoch does not apply to it (R23). */
+/**
+ * Returns the latest log time that is known for a stored partition. If the stored copy has advanced to a later epoch
+ * since the commander chose it, the time from the earlier epoch is ignored (R23).
+ */
 function lastKnownLogMs(source: Source, mark: Mark): number {
   return mark.epoch > source.epoch ? mark.logMs : Math.max(source.logMs, mark.logMs);
 }

@@ -1,4 +1,7 @@
-/** What members tell each other about the store: STOR frames on control links, each one JSON object. All are repeated, none is answered. */
+/**
+ * Defines the messages that members exchange about the durable store. Each is one JSON object in a STOR frame on a
+ * control link. Messages are not acknowledged; senders repeat them periodically instead.
+ */
 import * as v from 'valibot';
 import type { ReportedRoster } from '../../cluster/adoption.ts';
 import { bytesOfJson, jsonOfBytes } from '../../cluster/json-fields.ts';
@@ -9,13 +12,19 @@ import type { LogEnd, StopReport } from '../../cluster/stop-reports.ts';
 import { STOR } from '../../protocol/opcode.ts';
 import type { Peer } from '../peers/peer.ts';
 
-/** S25, S27, to the commander: the sender was started with another store than the cluster has, or it is a standby member. */
+/**
+ * Tells the commander which store the sender is configured with. A node sends it if that differs from the cluster's
+ * store, or if the node is a standby member (S25, S27).
+ */
 export interface Offer {
   readonly kind: 'offer';
   readonly choice: StoreChoice | null;
-  /** Its store has copies of another cluster, or the cluster is new and the sender was started with `--store-adopt`. */
+  /**
+   * True if the sender's store holds data of another cluster, or if the cluster is new and the sender was started with
+   * `--store-adopt`.
+   */
   readonly adopts: boolean;
-  /** None of its replicas has an entry. */
+  /** True if none of the sender's replicas has a log entry yet. */
   readonly isUnused: boolean;
 }
 
@@ -31,24 +40,38 @@ export type FinalCommitRow = readonly [partition: number, epoch: number, commit:
 
 export type StoreMessage =
   | Offer
-  /** S25, from the commander: the receiver's offer does not change the cluster's store at present. Since version 5. */
+  /**
+   * Sent by the commander when the receiver's offer does not change the cluster's store for now (S25). Requires cluster
+   * version 5.
+   */
   | { readonly kind: 'offer-deferred' }
-  /** S12, to a primary: how far the sender's local copies have got; position 0: it has none. */
+  /**
+   * Tells a primary how far the sender has stored each partition. Position 0 means that the sender has no usable stored
+   * copy (S12).
+   */
   | { readonly kind: 'marks'; readonly rows: readonly MarkRow[] }
-  /** S5, to a follower. */
+  /** Tells a follower up to which log position each partition is durably stored (S5). */
   | { readonly kind: 'settled'; readonly rows: readonly SettledRow[] }
-  /** S12, to a primary: the sender can write to the shared store. */
+  /** Tells a primary that the sender can write to the shared store (S12). */
   | { readonly kind: 'reachable' }
-  /** S15, S29, to the commander. Nodes before protocol version 5 neither send nor read `rosters`. */
+  /**
+   * Tells the commander which stored copies the sender could load (S15, S29). Nodes before protocol version 5 neither
+   * send nor read `rosters`.
+   */
   | { readonly kind: 'copies'; readonly rows: readonly CopyReport[]; readonly rosters: readonly ReportedRoster[] }
-  /** S30, from a primary that stops to its followers. Since version 5. */
+  /**
+   * Tells followers the final commit positions of a primary that is shutting down (S30). Requires cluster version 5.
+   */
   | { readonly kind: 'final-commits'; readonly rows: readonly FinalCommitRow[] }
-  /** S32, S33, to the commander while a partition has no primary. Since version 5. */
+  /**
+   * Tells the commander, while a partition has no primary, what the sender held at its last shutdown and in its rescue
+   * files (S32, S33). Requires cluster version 5.
+   */
   | { readonly kind: 'stops'; readonly rows: readonly StopReport[] }
-  /** From the commander: why partitions are not loaded. */
+  /** Sent by the commander to explain why partitions have not been loaded from the store yet. */
   | { readonly kind: 'obstacles'; readonly rows: readonly (Obstacle & { readonly partition: number })[] };
 
-/** To the member in a slot, which may be this node. */
+/** Sends a store message to the member in `slot`, which may be this node. */
 export type Send = (slot: number, message: StoreMessage) => void;
 
 const upTo = (max: number) => v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(max));
@@ -101,7 +124,9 @@ const schema = v.variant('kind', [
   }),
 ]);
 
-/** A link with more than this unsent gets the next one instead. */
+/**
+ * A store message is dropped if its link has more than this many bytes queued. The next periodic message replaces it.
+ */
 const UNSENT_BYTES_MAX: number = 16 * 1024 * 1024;
 
 export function sendMessage(peer: Peer | null, message: StoreMessage): void {
@@ -113,7 +138,7 @@ export function sendMessage(peer: Peer | null, message: StoreMessage): void {
   frames.end();
 }
 
-/** Null: it is none. */
+/** Parses and validates the body of a STOR frame. Returns null if it is malformed. */
 export function decodeMessage(bytes: Uint8Array): StoreMessage | null {
   const parsed = v.safeParse(schema, jsonOfBytes(bytes), { abortEarly: true });
   return parsed.success ? parsed.output : null;

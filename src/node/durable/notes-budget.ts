@@ -1,26 +1,34 @@
 /**
- * Bounds the memory of a node's change notes without undoing the progress of the store (S4).
+ * Limits the memory used by a node's change notes, the records of which keys have changed and must still be written to
+ * the durable store (S4).
  *
- * Dropping the notes of a copy that is up to date costs a comparison, and more notes pile up during that comparison. So the notes
- * that no batch of this node will read are dropped first. The others may exceed the budget while the store makes progress and the
- * node has memory to spare. If they must go, as few partitions as possible lose them.
+ * Dropping a partition's notes forces a full comparison with the stored rows, during which more notes pile up. Notes
+ * that no batch of this node will read are therefore dropped first. The others may exceed the budget while the store
+ * makes progress and the node has free memory. If they must be dropped, as few partitions as possible lose them.
  */
 import type { NodeMemory } from '../node-memory.ts';
 
 const BUDGET_SHARE = 1 / 32;
-/** The budget and the hard limit of a node without `--max-memory`. */
+/**
+ * The memory budget for change notes on a node without `--max-memory`. The next constant is the hard limit on such a
+ * node.
+ */
 const BUDGET_BYTES_UNLIMITED: number = 256 * 1024 * 1024;
 const LIMIT_BYTES_UNLIMITED: number = 4 * BUDGET_BYTES_UNLIMITED;
 
 export interface NotedPartition {
   readonly notes: { readonly notedBytes: number; readonly lastChange: number };
-  /** The position of the state that a running comparison writes; null if none is running. */
+  /**
+   * The log position of the state that a running full comparison is writing to the store, or null if none is running.
+   */
   readonly comparingAt: number | null;
-  /** Drops what a difference would need to write the changes up to `position`. */
+  /**
+   * Drops the records of the keys that changed up to `position`. Storing those changes then requires a full comparison.
+   */
   dropNotes(position: number): void;
 }
 
-/** What the budget needs to know about the node's writer. */
+/** The part of `CopyWriter` that `trimNotes` uses to decide which change notes are still needed. */
 export interface NotesReader<P> {
   /** False while the store is failing and no batch is in flight. */
   readonly isProgressing: boolean;
@@ -28,7 +36,10 @@ export interface NotesReader<P> {
   needsComparison(partition: P): boolean;
 }
 
-/** Returns the memory that the notes of a node may always use. `memoryBytesMax` is 0 if the node has no limit. */
+/**
+ * Returns the number of bytes that a node may always use to track changed keys. `memoryBytesMax` is 0 if the node has
+ * no memory limit.
+ */
 export function notesBudgetBytes(memoryBytesMax: number): number {
   return memoryBytesMax * BUDGET_SHARE || BUDGET_BYTES_UNLIMITED;
 }
@@ -37,7 +48,10 @@ export function notedBytesOf(partitions: readonly NotedPartition[]): number {
   return partitions.reduce((sum, { notes }) => sum + notes.notedBytes, 0);
 }
 
-/** Drops notes until they fit. `writer` is null if the node does not write to the cluster's store. */
+/**
+ * Drops change notes (records of changed keys), least useful first, if they exceed their memory budget. `writer` is
+ * null if this node does not write to the cluster's store.
+ */
 export function trimNotes<P extends NotedPartition>(
   partitions: readonly P[],
   writer: NotesReader<P> | null,
@@ -55,13 +69,13 @@ export function trimNotes<P extends NotedPartition>(
   const largestFirst = partitions.toSorted((one, other) => other.notes.notedBytes - one.notes.notedBytes);
   const written = largestFirst.filter((partition) => writer?.isWriterOf(partition));
 
-  // A comparison covers every change before its start.
+  // A full comparison stores every change made before it starts, so the notes of those changes are not needed.
   for (const partition of written)
     if (writer?.needsComparison(partition)) drop(partition, partition.comparingAt ?? partition.notes.lastChange);
-  // These notes only spare a comparison after a failover.
+  // The notes of partitions that this node does not write only serve to avoid a full comparison after a failover.
   for (const partition of largestFirst) if (bytes > budget && !writer?.isWriterOf(partition)) drop(partition);
 
-  // The buffers grow by doubling, and that must not take the memory that writes need.
+  // Require headroom, because the note buffers grow by doubling and must not take the memory that client writes need.
   const hasRoom = memoryBytesMax === 0 ? bytes <= LIMIT_BYTES_UNLIMITED : memory.hasRoom(bytes + budget);
   if (writer?.isProgressing && hasRoom) return;
   for (const partition of written) if (bytes > budget && partition.comparingAt === null) drop(partition);

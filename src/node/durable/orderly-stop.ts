@@ -1,4 +1,7 @@
-/** The store's part of an orderly stop (S30, S31, S33), and what the next incarnation reports about it. */
+/**
+ * Handles the durable store during a graceful shutdown: it waits for pending writes, saves unstored writes to a rescue
+ * file, and records what the node held (S30, S31, S33). After a restart it reports this information to the commander.
+ */
 import { hexOf } from '../../base/bytes.ts';
 import { compareRevisions } from '../../base/revision.ts';
 import { RECOVERY_VERSION } from '../../base/versions.ts';
@@ -17,7 +20,10 @@ import type { FinalCommitRow, Send } from './messages.ts';
 import type { OwnStore } from './own-store.ts';
 import { type WrittenRescue, writeRescueFile } from './rescue-writer.ts';
 
-/** Stands for the contents of a file that cannot be read. No copy contains it. */
+/**
+ * A log position after every possible write. It is reported for an unreadable rescue file, so that no stored copy
+ * appears to include that file's writes.
+ */
 const AFTER_EVERY_WRITE: LogEnd = { epoch: EPOCH_MAX, operation: 0, firstEpoch: EPOCH_MAX, lastChange: 0 };
 
 export interface OrderlyStopHost {
@@ -46,8 +52,9 @@ export class OrderlyStop {
   }
 
   /**
-   * Ends all commits on this node and sends the final commit points to the followers, so that they need not save entries that
-   * were never acknowledged. The control plane must have stopped, and the links must still be open.
+   * Stops all commits on this node and sends the final commit positions to the followers, so that they need not save
+   * entries that were never acknowledged. The control plane must have stopped, and the links to other nodes must still
+   * be open.
    */
   seal(): void {
     if (this.#own !== null) this.#own.isStopped = true;
@@ -68,7 +75,9 @@ export class OrderlyStop {
   }
 
   /**
-   * Saves what is not stored and records the stop. All connections must be closed.
+   * Saves unstored writes to a rescue file and records the shutdown in the progress file. All connections must be
+   * closed.
+   *
    * Returns null if the store has every write that this node is responsible for, and otherwise the error to exit with.
    */
   async finish(): Promise<KeyvalError | null> {
@@ -103,7 +112,10 @@ export class OrderlyStop {
     return { ...kept.replica.epochs.lastBefore(Math.max(kept.applied, lastChange)), firstEpoch, lastChange };
   }
 
-  /** Returns the file, or the reason why there is none. */
+  /**
+   * Writes a rescue file for the given partitions. Returns its description, or an error message if it could not be
+   * written.
+   */
   async #save(partitions: readonly DurablePartition[]): Promise<WrittenRescue | string> {
     const folder = this.#context.ports.rescueFolder;
     if (folder === undefined) return 'this node was started without --store';
@@ -115,7 +127,10 @@ export class OrderlyStop {
     }
   }
 
-  /** Returns what this node knows from earlier stops, for the commander. Returns null if there is nothing to send yet. */
+  /**
+   * Returns reports for the commander on what this node held at its last shutdown and what its rescue files contain.
+   * Returns null if no report is needed or the files are still being listed.
+   */
   reports({ members, partitions, settings, store }: ClusterMap): StopReport[] | null {
     const own = this.#own;
     if (store === undefined || settings.clusterVersion < RECOVERY_VERSION) return null;
@@ -126,10 +141,11 @@ export class OrderlyStop {
     const record = own.progress.stopRecord;
     const recorded = new Map(record?.held);
     const isOfPrevious = record?.incarnation === members[this.#context.members.self]?.former;
-    // The record also shows what a file contained whose header cannot be read.
+    // If a rescue file's header is unreadable, the shutdown record still shows which partitions the file contained.
     const unreadable = rescues?.unreadable.get(record?.rescue?.name ?? '');
     const inUnreadable = new Set(unreadable === undefined ? [] : record?.rescue?.partitions);
-    // An adopting cluster has no record, so an unreadable file may contain newer writes to any partition.
+    // A cluster that adopts another cluster's store has no shutdown record, so an unreadable file may contain newer
+    // writes to any partition.
     const [unknownFile] = rescues?.unreadable.values() ?? [];
     return store.partitions.flatMap((stored, partition): StopReport[] => {
       if (unknownFile !== undefined && isAdopting(stored))

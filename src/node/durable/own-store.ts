@@ -1,4 +1,7 @@
-/** The store that this node was started with: what is done with it next, and what the node says of it. */
+/**
+ * Drives the durable store that this node was started with. It schedules one job at a time (open, claim, load, write or
+ * delete), and reports the store's contents and health.
+ */
 import { largestOf } from '../../base/arrays.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import type { CopyReport } from '../../cluster/load-choice.ts';
@@ -16,21 +19,30 @@ import { Rosters } from './rosters.ts';
 import { SharedWatch } from './shared-watch.ts';
 import { StoreSession } from './store-session.ts';
 
-/** S8: marks are read at this interval; those of a shared store more often while a claim is refused or a partition has no primary. */
+/**
+ * The interval at which the watermarks are read back from the store to detect outside changes (S8). A shared store is
+ * read every `READ_SOON_MS` while a claim is unsuccessful or a load is expected.
+ */
 const READ_MS = 10_000;
 const READ_SOON_MS = 500;
-/** A claim that is refused for so long is no race with a successor. */
+/**
+ * If a primary's claim on a stored partition keeps failing for this long, the cause is a second cluster rather than a
+ * race with the next primary.
+ */
 const REFUSED_MS = 10_000;
-/** S12: a node takes over for the store's sake only if it has had no trouble for so long, and has written lately. */
+/**
+ * A node offers to take over from primaries that cannot reach the shared store only if its own store calls have not
+ * failed for this long, and it has written within `RECENT_WRITE_MS` (S12).
+ */
 const UNTROUBLED_MS = 30_000;
 const WROTE_MS = 2500;
 
 type Job = () => Promise<void>;
 
 export interface OwnStoreHost {
-  /** Ascending. */
+  /** The partitions that this node hosts, in ascending order of ID. */
   readonly kept: readonly DurablePartition[];
-  /** Marks may have moved. */
+  /** Called after each store job, because the stored watermarks may have advanced. */
   stored(): void;
 }
 
@@ -41,16 +53,19 @@ export class OwnStore {
   readonly progress: Progress;
   /** Null if the node has no folder for rescue files. */
   readonly rescues: RescueFiles | null;
-  /** Null for a shared store. */
+  /** Maintains the list of data-holding members in a local store. Null if the store is shared. */
   readonly rosters: Rosters | null;
   isStopped = false;
   readonly #context: NodeContext;
   readonly #host: OwnStoreHost;
   readonly #cleanup: RescueCleanup | null;
   readonly #watch: SharedWatch | null;
-  /** By partition: the epoch that was claimed last, and since when. */
+  /**
+   * Maps a partition to the epoch that this node last tried to claim in the shared store, and to the time of the first
+   * attempt.
+   */
   readonly #claimed: Map<number, { readonly epoch: number; readonly sinceMs: number }> = new Map();
-  /** Loads and batches take turns. */
+  /** True if the last job was a write batch. Loads and write batches alternate, so that neither starves. */
   #hasWritten = false;
 
   constructor(context: NodeContext, store: Store, partitions: Partitions, host: OwnStoreHost) {
@@ -71,12 +86,12 @@ export class OwnStore {
     this.#watch = store.kind === 'shared' ? new SharedWatch(context, store, this.session) : null;
   }
 
-  /** The cluster has a store of this kind. */
+  /** True if the cluster is configured with the same kind of store (local or shared) as this node. */
   get isInUse(): boolean {
     return this.#context.clusterMap?.store?.kind === this.session.store.kind;
   }
 
-  /** Begins the next job, if the store is free. */
+  /** Starts the next store job, unless one is running or the store is backing off after a failure. */
   work(): void {
     const { clusterMap, members } = this.#context;
     if (this.isStopped || !this.session.isFree || clusterMap === null || members.self === NO_MEMBER) return;
@@ -104,13 +119,19 @@ export class OwnStore {
       : null;
   }
 
-  /** The rosters are read first, because the copies are reported as soon as they are known. */
+  /**
+   * Reads the rosters and watermarks from the local store. The rosters come first, because the stored copies are
+   * reported to the commander as soon as their watermarks are known.
+   */
   async #readLocal(): Promise<void> {
     await this.rosters?.read();
     await this.session.claim([]);
   }
 
-  /** S24: no copy in a damaged file may be needed any more. A primary that is alone with its partition may still be loading it. */
+  /**
+   * Returns true if no partition may still have to be loaded from this node's corrupt file, so that the file can be
+   * replaced (S24). A primary that is the only in-sync replica of its partition may still be loading.
+   */
   #isAllInMemory({ partitions }: ClusterMap): boolean {
     const { elected, members } = this.#context;
     return partitions.every(({ primary, isr, target }, id) => {
@@ -128,7 +149,7 @@ export class OwnStore {
     if (!this.isInUse) return [];
     const { session } = this;
     const { self } = this.#context.members;
-    // A claim would fail, and the marks that a load needs would not be read.
+    // While the store is read-only, a claim would fail and the watermarks that a load needs would not be read.
     const readsOnly = session.isReadOnly && this.#isLoadAhead(clusterMap);
     return clusterMap.partitions.flatMap(({ primary, epoch, firstEpoch }, partition) => {
       if (primary !== self) return [];
@@ -168,7 +189,7 @@ export class OwnStore {
     this.work();
   }
 
-  /** S9: it has copies that another cluster wrote. */
+  /** True if this node's store holds partitions that another cluster wrote (S9). */
   get adopts(): boolean {
     return [...this.session.copies.values()].some(({ mark }) => this.#isAdopted(mark));
   }
@@ -177,7 +198,10 @@ export class OwnStore {
     return mark !== null && !areOfOneCluster(mark.cluster, this.#context.clusterMap?.settings.clusterId ?? '');
   }
 
-  /** S15: of the partitions without a primary, as far as this node could load them now. */
+  /**
+   * Returns a report for the commander on this node's stored copy of each partition that has no primary. Returns no
+   * reports while this node could not load from its store (S15).
+   */
   reports({ partitions }: ClusterMap): CopyReport[] {
     const { session } = this;
     const isUnreadable = session.damage !== null && !session.knowsCopies;
@@ -187,7 +211,8 @@ export class OwnStore {
     return partitions.flatMap(({ primary, epoch }, partition) => {
       if (primary !== NO_MEMBER) return [];
       const { mark: stored = null, writerEpoch = 0 } = session.copies.get(partition) ?? {};
-      // S32: the copy counts as far as a rescue file brings it. A file with the complete state does not need the copy.
+      // Report the watermark that the stored copy reaches once a newer rescue file is applied. A rescue file with the
+      // complete state does not need the stored copy at all (S32).
       const rescued = this.rescues?.newest(partition);
       const mark = rescued?.mark ?? stored;
       const isDamaged = isUnreadable || (session.damaged.has(partition) && rescued?.since !== null);
@@ -207,7 +232,10 @@ export class OwnStore {
     });
   }
 
-  /** S12: for how long calls have failed, or neither batches nor beats have been answered. A long batch alone says nothing. */
+  /**
+   * How long the store has been unreachable: either its calls have been failing, or both batches and heartbeats have
+   * gone unanswered. A slow batch alone does not count (S12).
+   */
   get outOfReachMs(): number {
     const { failure, failingSinceMs } = this.session;
     if (failure !== null) return this.#context.nowMs - failingSinceMs;
@@ -218,7 +246,10 @@ export class OwnStore {
     return Math.min(lagMs, this.#watch?.unansweredMs ?? 0);
   }
 
-  /** S12: a primary that cannot reach the shared store may hand over to this node. */
+  /**
+   * True if this node has recently written to the shared store without failures, so that a primary that cannot reach
+   * the store may hand over to it (S12).
+   */
   get isReachable(): boolean {
     const { nowMs } = this.#context;
     return (
@@ -228,7 +259,10 @@ export class OwnStore {
     );
   }
 
-  /** S8, S9: signs that two clusters with one identity use the store; null: there is none. */
+  /**
+   * A warning if two clusters with the same ID appear to be using the shared store, or null if there is no sign of that
+   * (S8, S9).
+   */
   get rivalry(): string | null {
     const advice = 'a copy of this cluster runs elsewhere; stop one of them';
     if (this.#watch?.stranger) return `${this.#watch.stranger} serves from this store and is no member: ${advice}`;

@@ -1,9 +1,10 @@
 /**
- * S21: how far this node has applied each partition, kept where its next incarnation finds it. Big-endian:
+ * Records how far this node has applied each partition in the progress file. After a restart, this shows how many
+ * writes a load from the store is missing (S21). Numbers are big-endian:
  *
  *     count u16 | (partition u16 | epoch u32 | operation u32 | last change u48 | log ms u48 | Unix ms u48) × count | CRC-32
  *
- * After an orderly stop, a stop record follows (stop-record.ts).
+ * After a graceful shutdown, a stop record follows (stop-record.ts).
  */
 import { ByteReader } from '../../base/byte-reader.ts';
 import { ByteWriter } from '../../base/byte-writer.ts';
@@ -17,12 +18,12 @@ import { decodeStopRecord, encodeStopRecord, type StopRecord } from './stop-reco
 const ROW_BYTES = 28;
 
 export class Progress {
-  /** What an earlier incarnation recorded when it stopped in order, or null. */
+  /** The record that an earlier run of this node wrote when it shut down gracefully, or null if there is none. */
   readonly stopRecord: StopRecord | null = null;
   readonly #file: ProgressFile | undefined;
   readonly #reached: Map<number, Reached> = new Map();
 
-  /** A torn file says nothing. */
+  /** Reads the progress that the previous run recorded. A truncated or corrupt file is treated as empty. */
   constructor(file: ProgressFile | undefined) {
     this.#file = file;
     const bytes = file?.read() ?? new Uint8Array(0);
@@ -44,7 +45,10 @@ export class Progress {
     return this.#reached.get(partition) ?? null;
   }
 
-  /** `partitions`: those that are being served. What is known of the others stays. */
+  /**
+   * Records the current progress of the given partitions and rewrites the file. The entries of all other partitions are
+   * retained.
+   */
   note(partitions: readonly DurablePartition[]): void {
     if (partitions.length === 0) return;
     for (const one of partitions) {

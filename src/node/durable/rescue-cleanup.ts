@@ -1,6 +1,6 @@
 /**
- * Removes a rescue file once the store is newer than all of it (S32). If a partition was loaded without the file, the rows that
- * the load lacked are first copied to a backup file, as in S19.
+ * Deletes a rescue file (writes saved at shutdown) once the durable store has advanced past everything in it (S32). If
+ * a partition was loaded without the file, the rows that the load missed are first copied to a backup file (S19).
  */
 import { smallestOf } from '../../base/arrays.ts';
 import { compareRevisions, NO_REVISION, type Revision } from '../../base/revision.ts';
@@ -17,7 +17,10 @@ import type { RescueFile, RescueFiles, Section } from './rescue-files.ts';
 export class RescueCleanup {
   readonly #context: NodeContext;
   readonly #rescues: RescueFiles;
-  /** Names of the files that have been relevant at some time. An adopted store soon loses the marks that show it. */
+  /**
+   * The names of the rescue files that were ever found to belong to this cluster or to the one it adopted. They are
+   * remembered because an adopted store's watermarks, which prove this, are soon overwritten.
+   */
   readonly #relevant: Set<string> = new Set();
   #isBusy = false;
 
@@ -40,7 +43,8 @@ export class RescueCleanup {
       const isStored = ({ partition, mark }: Section): boolean => {
         const stored = store.partitions[partition];
         if (stored === undefined || !isFloorOfStoredMark(stored)) return false;
-        // A file at the floor may replace a copy that was lost after it had raised the floor (S24).
+        // A rescue file whose revision equals the floor may still be needed, if the stored copy that raised the floor
+        // has since been lost (S24).
         const order = compareRevisions(stored.floor, mark);
         return order > 0 || (order === 0 && rescues.newest(partition) === null);
       };
@@ -117,8 +121,9 @@ export class RescueCleanup {
 }
 
 /**
- * Returns whether the floor shows that a store has reached it. It does not before the first mark is entered, or after
- * `keyval cluster load --accept-loss` has set it to the loaded revision, which may exist only in a rescue file.
+ * Returns true if the partition's floor revision proves that some store has reached it. That is not so before the first
+ * watermark is recorded, or after `keyval cluster load --accept-loss` has set the floor to the loaded revision, which
+ * may exist only in a rescue file.
  */
 function isFloorOfStoredMark({ floor, source }: StoredPartition): boolean {
   return floor.operation > 0 && (source === null || compareRevisions(floor, source) !== 0);

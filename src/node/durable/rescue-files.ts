@@ -1,4 +1,7 @@
-/** The rescue files that a node finds when it starts: it verifies them and offers their contents to loads (S32). */
+/**
+ * Finds and verifies the rescue files in which earlier runs of this node saved unstored writes at shutdown, and
+ * provides their rows when a partition is loaded (S32).
+ */
 import { compareRevisions, type Revision } from '../../base/revision.ts';
 import type { RescueFolder } from '../../durable/rescue-port.ts';
 import { type Mark, StoreError } from '../../durable/store-port.ts';
@@ -10,9 +13,9 @@ import type { StoreSession } from './store-session.ts';
 /** The rows of one partition in a rescue file. */
 export interface Section extends RescuePart {
   readonly file: string;
-  /** Where the rows start. Null until they have been verified. */
+  /** The byte offset in the file at which the rows start. Null until the rows have been verified. */
   offset: number | null;
-  /** Why the rows cannot be read; null if they can. */
+  /** The reason why the rows cannot be read, or null if no damage has been found. */
   damage: string | null;
 }
 
@@ -23,11 +26,11 @@ export interface RescueFile {
 }
 
 export class RescueFiles {
-  /** The files with a readable header, by name. */
+  /** The rescue files with a readable header, by file name. */
   readonly files: Map<string, RescueFile> = new Map();
-  /** Why the other files cannot be read, by name. */
+  /** Maps the name of each rescue file with an unreadable header to the error message. */
   readonly unreadable: Map<string, string> = new Map();
-  /** `listed` means that the headers are known and the rows are being verified. */
+  /** The progress of `scan`. In the state `listed`, the headers have been read and the rows are being verified. */
   state: 'listing' | 'listed' | 'verified' = 'listing';
   readonly folder: RescueFolder;
   readonly #context: NodeContext;
@@ -95,7 +98,10 @@ export class RescueFiles {
     return [...this.#session.copies.values()].some(({ mark }) => mark && areOfOneCluster(mark.cluster, header.cluster));
   }
 
-  /** Logs once if a file is known not to be relevant, because it would otherwise be ignored silently. */
+  /**
+   * Logs a warning, once per file, that a rescue file belongs to another cluster. The file would otherwise be ignored
+   * silently.
+   */
   warnIfForeign(file: RescueFile): void {
     if (!this.#session.knowsCopies || this.#warned.has(file)) return;
     this.#warned.add(file);
@@ -106,7 +112,7 @@ export class RescueFiles {
     });
   }
 
-  /** Returns the sections of all relevant files for a partition, the newest first. */
+  /** Returns a partition's sections from all rescue files that belong to this cluster, newest first. */
   sectionsOf(partition: number): Section[] {
     return [...this.files.values()]
       .filter((file) => this.isRelevant(file))
@@ -115,8 +121,8 @@ export class RescueFiles {
   }
 
   /**
-   * Returns the newest section that can be applied to the copy in the store, or null if there is none. A section that is not newer
-   * than the copy is never returned, so a stale file cannot roll a key back.
+   * Returns the newest rescue file section that can be applied to the partition's stored copy, or null if there is
+   * none. Only a section that is newer than the stored copy qualifies, so a stale file cannot roll a key back.
    */
   newest(partition: number): Section | null {
     const mark = this.#session.markOf(partition);
@@ -124,7 +130,7 @@ export class RescueFiles {
     return usable.find((section) => isNewer(section.mark, mark)) ?? null;
   }
 
-  /** Returns why a section cannot be applied, or null if no reason is known. */
+  /** Returns the reason why a rescue file section cannot be applied, or null if no problem is known. */
   problemOf(section: Section): string | null {
     if (section.damage !== null) return section.damage;
     const { damage, knowsCopies, store } = this.#session;
@@ -133,7 +139,10 @@ export class RescueFiles {
     return `${this.folder.pathOf(section.file)} contains changes to a newer copy than the one in ${store.name}`;
   }
 
-  /** Yields the pages of rows of a verified section. If that fails, the section is not used again. @throws StoreError */
+  /**
+   * Yields the pages of rows of a verified rescue file section.
+   * @throws StoreError if the file cannot be read. The section is then never used again.
+   */
   async *read(section: Section): AsyncGenerator<Uint8Array> {
     try {
       yield* new RescueReader(this.folder, section.file, section.offset as number).readSection();
@@ -148,7 +157,10 @@ export function isNewer(one: Revision, other: Revision | null): boolean {
   return other === null || compareRevisions(one, other) > 0;
 }
 
-/** Returns whether the rows of `part` and the copy at `mark` together contain the complete state. */
+/**
+ * Returns true if applying the rescued rows of `part` to the stored copy with the watermark `mark` yields the
+ * partition's complete state.
+ */
 export function fits({ since, firstEpoch, mark: { cluster } }: RescuePart, mark: Mark | null): boolean {
   if (since === null) return true;
   return mark !== null && mark.cluster === cluster && mark.epoch >= firstEpoch && mark.position >= since;

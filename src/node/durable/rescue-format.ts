@@ -1,12 +1,14 @@
 /**
- * The layout of a rescue file (S31). All numbers are big-endian.
+ * Encodes and decodes rescue files, in which a stopping node saves writes that did not reach the durable store (S31).
+ * All numbers are big-endian.
  *
  *     file    = "KVRESCUE" | format u16 | header frame | section × number of parts
  *     section = frame with rows … | empty frame
  *     frame   = length u32 | CRC-32 of the length and the payload u32 | payload
  *
- * The header is JSON and lists one part for each partition. Rows have the layout of stored-rows.ts, removals first. Because the
- * header comes first, a truncated file still shows which partitions it lacks, and its complete sections remain usable.
+ * The header is JSON and lists one part for each partition. Rows have the layout of stored-rows.ts, with removals
+ * first. Because the header comes first, a truncated file still shows which partitions it lacks, and its complete
+ * sections remain usable.
  */
 import { crc32 } from 'node:zlib';
 import * as v from 'valibot';
@@ -20,19 +22,21 @@ const MAGIC: Uint8Array = new TextEncoder().encode('KVRESCUE');
 const FORMAT = 1;
 const OPENING_BYTES: number = MAGIC.length + 2;
 const FRAME_HEAD_BYTES = 8;
-/** A page of rows ends with at most one value of 64 MiB. */
+/** The maximum size of a frame. A page of rows exceeds its target size by at most one value of up to 64 MiB. */
 const FRAME_BYTES_MAX: number = 65 * 1024 * 1024;
 
 /** What a rescue file contains for one partition. */
 export interface RescuePart {
   readonly partition: number;
-  /** The first epoch of the partition's history. Positions are comparable only within one history. */
+  /** The epoch in which the partition's log started. Log positions are comparable only if this epoch is the same. */
   readonly firstEpoch: number;
-  /** The rows are the changes after this position. Null means that they are the complete state. */
+  /**
+   * The log position after which the rows' changes were made, or null if the rows are the partition's complete state.
+   */
   readonly since: number | null;
-  /** The position of the last change to a key. */
+  /** The log position of the last change to a key. */
   readonly lastChange: number;
-  /** The state that results from applying the rows. */
+  /** The watermark of the state that results from applying the rows. */
   readonly mark: Mark;
 }
 

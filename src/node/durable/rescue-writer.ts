@@ -29,7 +29,8 @@ export async function writeRescueFile(
   const { clusterId: cluster, partitions: count } = (context.clusterMap as ClusterMap).settings;
   const sources = new Map(partitions.map((partition) => [preparePart(cluster, flush, partition), partition]));
   const header = { cluster, partitions: count, version: context.settings.version, parts: [...sources.keys()] };
-  // The incarnation makes the name unique, so no earlier file is replaced before the store has its writes.
+  // The incarnation makes the file name unique, so that an earlier rescue file with unstored writes is never
+  // overwritten.
   const name = `rescued-${hexOf(context.incarnation)}${RESCUE_SUFFIX}`;
   await folder.write(
     name,
@@ -51,7 +52,7 @@ function preparePart(cluster: string, flush: FinalFlush, partition: DurableParti
 }
 
 function* pagesOf({ partition, since, mark }: RescuePart, { kept }: DurablePartition): Generator<Uint8Array> {
-  // The table does not change any more, so the batch never needs memory to set an entry aside.
+  // The key table no longer changes, so the batch never needs memory to preserve an overwritten entry.
   const batch = new TableBatch(() => true);
   const part = { partition, writerEpoch: 0, from: null, to: mark, isWhole: since === null, rescueAbove: null };
   batch.add(part, kept.state.keys, since ?? 0);

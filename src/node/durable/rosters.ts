@@ -1,4 +1,7 @@
-/** S29: records in a node's local store which members hold the cluster's data, so that a later adoption knows which files it needs. */
+/**
+ * Maintains the roster in a node's local store: the list of members that hold the cluster's data. A cluster that later
+ * adopts the store uses it to determine which members' files it needs (S29).
+ */
 import { RECOVERY_VERSION } from '../../base/versions.ts';
 import type { ReportedRoster } from '../../cluster/adoption.ts';
 import type { ClusterMap, NodeId } from '../../cluster/cluster-map.ts';
@@ -11,20 +14,23 @@ import { areOfOneCluster, RECOVERY_MARK, recoveriesOf } from '../../protocol/clu
 export class Rosters {
   readonly #store: LocalStore;
   #stored: readonly Roster[] = [];
-  /** The cluster map with which the stored rosters were last found to agree. */
+  /** The cluster map against which the stored rosters were last found to be up to date. */
   #checked: ClusterMap | null = null;
 
   constructor(store: LocalStore) {
     this.#store = store;
   }
 
-  /** @throws StoreError */
+  /**
+   * Loads the rosters from the local store.
+   * @throws StoreError if the store cannot be read.
+   */
   async read(): Promise<void> {
     this.#stored = await this.#store.readRosters();
     this.#checked = null;
   }
 
-  /** Returns the rosters that previous clusters left in the store. */
+  /** Returns the member lists that previous clusters left in this node's store, for the commander. */
   reports({ settings }: ClusterMap): ReportedRoster[] {
     return this.#ofOtherClusters(settings.clusterId).map(({ cluster, ...roster }) => ({
       ...roster,

@@ -1,4 +1,8 @@
-/** The primaries of a node and their copies: marks come in, settled points go out (S5), durable sets and floors are proposed. */
+/**
+ * Determines how far each partition that this node leads is durably stored ("settled"). It collects the replicas' store
+ * watermarks, sends the settled positions to the followers (S5), and proposes durable sets and floors for the cluster
+ * map (see epoch-marks.ts).
+ */
 import type { ClusterMap, MapMember } from '../../cluster/cluster-map.ts';
 import { CHANGES_MAX } from '../../cluster/map-store.ts';
 import { storeStallText } from '../../protocol/store-stall.ts';
@@ -8,9 +12,12 @@ import { EpochMarks } from './epoch-marks.ts';
 import type { MarkRow, Send, SettledRow } from './messages.ts';
 
 const FLOORS_MS = 10_000;
-/** S12: with nothing settled for so long, requests that would wait are refused; and those that wait, where the store is known to fail. */
+/**
+ * In write-through mode, once a change has gone unstored for this long, new requests that would wait for the store are
+ * rejected. Requests that are already waiting fail too if the store is known to be failing (S12).
+ */
 export const STALL_MS = 3000;
-/** For a store that is only slow they wait so long. */
+/** The maximum time that replies are held for a store that is slow but not failing. */
 const HELD_MS_MAX = 30_000;
 
 export class Settling {
@@ -25,7 +32,7 @@ export class Settling {
     this.#floorsAtMs = context.nowMs;
   }
 
-  /** Null: this node is not its primary. */
+  /** Returns the partition's watermark tracker for the current epoch, or null if this node is not the primary. */
   #marksOf(partition: DurablePartition): EpochMarks | null {
     const { primary } = partition;
     if (primary === null) return null;
@@ -43,7 +50,11 @@ export class Settling {
     partition.settle(this.#marksOf(partition)?.settledIn(this.#context.clusterMap as ClusterMap) ?? 0);
   }
 
-  /** `failure`: what is wrong with this node's store. `tellsAll`: also what followers were told before. */
+  /**
+   * Detects stalled partitions, sends settled positions to followers, and proposes changes to durable sets and floors.
+   * `failure` describes the current problem with this node's store, if any. If `resendsAll` is true, unchanged
+   * positions are sent too.
+   */
   tick(
     partitions: readonly DurablePartition[],
     clusterMap: ClusterMap,
@@ -57,7 +68,8 @@ export class Settling {
     this.#tellSettled(epochs.filter(({ partition, told }) => tellsAll || told !== partition.settled));
     const sets = isShared ? [] : epochs.flatMap((marks) => marks.setChange(clusterMap, nowMs) ?? []);
     for (const changes of inCommands(sets)) control.propose({ kind: 'durable-sets', changes });
-    // S14: that there is a shared copy at all the cluster map is to know at once.
+    // Propose the first floor immediately, so that the cluster map records that the shared store has data for the
+    // partition (S14).
     const isFirst = isShared && tellsAll && epochs.some(({ partition }) => partition.stored.floor.operation === 0);
     if (!isFirst && nowMs - this.#floorsAtMs < FLOORS_MS) return;
     this.#floorsAtMs = nowMs;
@@ -65,7 +77,11 @@ export class Settling {
     for (const changes of inCommands(floors)) control.propose({ kind: 'floors', changes });
   }
 
-  /** S28: called every tick on a node that acknowledges writes in `behind` mode without having the cluster's store. */
+  /**
+   * Raises the floors of partitions whose changes no replica can store, so that outdated stored copies are not loaded
+   * automatically (S28). It is called on every tick if this node acknowledges writes in write-behind mode without
+   * having the cluster's store.
+   */
   outdateCopies(partitions: readonly DurablePartition[], clusterMap: ClusterMap): void {
     const { control, nowMs } = this.#context;
     const floors = partitions.flatMap((partition) => this.#marksOf(partition)?.unstoredFloor(clusterMap, nowMs) ?? []);

@@ -1,26 +1,31 @@
-/** S9: who else serves from a shared store. A node that is no member does so only where this cluster's state directories were copied. */
+/**
+ * Writes this node's heartbeat to a shared store, and watches for heartbeats from nodes outside the cluster (S9). Such
+ * a node exists only if this cluster's state directories were copied and started as a second cluster.
+ */
 import { type NodeRow, type SharedStore, StoreError } from '../../durable/store-port.ts';
 import type { NodeContext } from '../context.ts';
 import type { StoreSession } from './store-session.ts';
 
 const BEAT_MS = 1000;
-/** A node that serves has counted up its row within this time. */
+/** Every node that serves from the shared store increments its heartbeat counter at least once within this time. */
 const QUIET_MS = 2500;
 
 export class SharedWatch {
-  /** Address of a node that serves and is no member; null: none was seen lately. */
+  /** The address of a non-member node that is serving from the shared store, or null if none was seen recently. */
   stranger: string | null = null;
-  /** No stranger has served for long enough: copies may be loaded. */
+  /**
+   * True if no non-member node has sent a heartbeat for `QUIET_MS`, so that partitions may be loaded from the store.
+   */
   isAlone = false;
-  /** When the store took a beat last. */
+  /** The send time of this node's last heartbeat that the store accepted. */
   wroteAtMs: number = Number.NEGATIVE_INFINITY;
   readonly #context: NodeContext;
   readonly #store: SharedStore;
   readonly #session: StoreSession;
-  /** By incarnation; null: the last look failed. */
+  /** The heartbeat counters from the last poll, by incarnation. Null before the first poll and after a failed one. */
   #beats: Map<string, number> | null = null;
   #quietSinceMs = 0;
-  /** When the last beat that was answered had been sent. */
+  /** The start time of the last successful poll of the heartbeat table. */
   #lookedAtMs = 0;
   #askedAtMs: number = Number.NEGATIVE_INFINITY;
   #isAsking = false;
@@ -32,15 +37,16 @@ export class SharedWatch {
   }
 
   /**
-   * Whether this node may claim a copy that the partition's current history has not claimed yet. No node can show that it serves while
-   * the store is read-only, so after that the store must be writable and free of strangers for the whole quiet period.
+   * True if this node may claim a stored partition that no primary has claimed since the partition was last loaded.
+   * Nodes cannot write heartbeats while the store is read-only. After such a period, the store must therefore be
+   * writable for `QUIET_MS` without a heartbeat from a non-member.
    */
   get mayTakeOver(): boolean {
     const { wasReadOnly, writableSinceMs } = this.#session;
     return !wasReadOnly || (this.isAlone && this.#lookedAtMs - writableSinceMs >= QUIET_MS);
   }
 
-  /** Of the beat that is under way; 0: none is. */
+  /** How long the current heartbeat has been in flight, or 0 if none is. */
   get unansweredMs(): number {
     return this.#isAsking ? this.#context.nowMs - this.#askedAtMs : 0;
   }
@@ -60,7 +66,10 @@ export class SharedWatch {
     this.#isAsking = false;
   }
 
-  /** Returns null if the store is read-only. @throws StoreError */
+  /**
+   * Writes this node's heartbeat and returns the heartbeat rows of all nodes, or null if the store is read-only.
+   * @throws StoreError on any other failure.
+   */
   async #beat(): Promise<readonly NodeRow[] | null> {
     try {
       const rows = await this.#store.beat(true);

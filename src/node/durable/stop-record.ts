@@ -1,9 +1,11 @@
 /**
- * What a node held when it stopped in order (S33). The record follows the rows of the progress file:
+ * Encodes the stop record, which lists how far a node's logs reached when it shut down gracefully (S33). The record
+ * follows the rows of the progress file:
  *
  *     length u32 | JSON | CRC-32 of the JSON u32
  *
- * The progress file is not synced. That is safe, because a missing or outdated record only makes a loss unknown.
+ * The progress file is not synced. That is safe, because a missing or outdated record only causes the data loss of a
+ * later load to be reported as unknown.
  */
 import * as v from 'valibot';
 import { readU32, writeU32 } from '../../base/bytes.ts';
@@ -34,7 +36,7 @@ export function encodeStopRecord(record: StopRecord): Uint8Array {
   return bytes;
 }
 
-/** Returns null if `bytes` do not start with an intact record. */
+/** Decodes a stop record. Returns null if `bytes` do not start with an intact record. */
 export function decodeStopRecord(bytes: Uint8Array): StopRecord | null {
   const end = bytes.length < 4 ? 4 : 4 + readU32(bytes, 0);
   if (bytes.length < end + 4 || readU32(bytes, end) !== crc32(bytes, 4, end)) return null;

@@ -1,4 +1,7 @@
-/** What the commander does for the store: it takes one into use that all members offer (S25), and has partitions loaded (S15). */
+/**
+ * The commander's tasks for the durable store. It activates a store once all data members are configured with it (S25),
+ * and chooses which member loads a partition that has no primary (S15).
+ */
 import { RECOVERY_VERSION } from '../../base/versions.ts';
 import { type AdoptionEvidence, adoptionEvidence, type ReportedRoster } from '../../cluster/adoption.ts';
 import { type ClusterMap, type MapMember, type MapSettings, NO_MEMBER } from '../../cluster/cluster-map.ts';
@@ -12,7 +15,7 @@ import { checkLoad, type StopReport, type StopReports } from '../../cluster/stop
 import type { NodeContext } from '../context.ts';
 import type { Offer, Send } from './messages.ts';
 
-/** What a member does not repeat within this time it says no more. */
+/** A member's report about the store expires unless the member repeats it within this time. */
 export const SAID_MS = 1500;
 const LOG_AGAIN_MS = 60_000;
 
@@ -21,19 +24,22 @@ interface Said<T> {
   readonly atMs: number;
 }
 
-/** One for each time that a node is commander. */
+/** The commander's store-related state. A new instance is created each time this node becomes commander. */
 export class StoreDuties {
-  /** S27: slots of the members that have reported that they run without the cluster's store. */
+  /** The slots of the members that have reported that they run without the cluster's store (S27). */
   withoutStore: readonly number[] = [];
   readonly #context: NodeContext;
   readonly #send: Send;
   readonly #startedMs: number;
-  /** By incarnation. */
+  /** This map and the following ones hold each member's latest report, keyed by the member's incarnation. */
   readonly #offers: Map<string, Said<Offer>> = new Map();
   readonly #reports: Map<string, Said<ReadonlyMap<number, CopyReport>>> = new Map();
   readonly #stops: Map<string, Said<StopReports>> = new Map();
   readonly #rosters: Map<string, Said<readonly ReportedRoster[]>> = new Map();
-  /** By partition without a primary: its epoch and whether it is lost, and since when it was seen so. */
+  /**
+   * Maps each partition without a primary to its state (its epoch and whether it is lost), and to the time at which
+   * that state was first seen.
+   */
   #seen: Map<number, Said<string>> = new Map();
   #loggedAtMs: number = Number.NEGATIVE_INFINITY;
 
@@ -59,7 +65,10 @@ export class StoreDuties {
     this.#stops.set(incarnation, { what: new Map(rows.map((row) => [row.partition, row])), atMs: this.#context.nowMs });
   }
 
-  /** To be called a few times a second. */
+  /**
+   * Expires old reports, then proposes admissions, store changes and partition loads. Must be called a few times a
+   * second.
+   */
   tick(clusterMap: ClusterMap): void {
     const { nowMs, ports } = this.#context;
     for (const said of [this.#offers, this.#reports, this.#stops, this.#rosters]) {
@@ -71,7 +80,10 @@ export class StoreDuties {
     if (clusterMap.store !== undefined) this.#load(clusterMap, unixMs);
   }
 
-  /** S27: admits the standby members that have the cluster's store, and notes which members lack it. */
+  /**
+   * Promotes standby members that have the cluster's store to data members, and records which members lack the store
+   * (S27).
+   */
   #admit(clusterMap: ClusterMap): void {
     const withoutStore: number[] = [];
     for (const { slot, incarnation, role } of clusterMap.members.filter((member) => member !== null)) {
@@ -83,7 +95,10 @@ export class StoreDuties {
     this.withoutStore = withoutStore;
   }
 
-  /** S25: tells the members that offer another store not to wait for it. A new commander first waits for everyone's offer. */
+  /**
+   * Tells members that are configured with a different store that the cluster will not switch to it for now (S25). A
+   * new commander first waits long enough to have received all offers.
+   */
   #deferOffers({ members, settings }: ClusterMap): void {
     if (settings.clusterVersion < RECOVERY_VERSION || this.#context.nowMs - this.#startedMs <= SAID_MS) return;
     for (const member of members) {
@@ -92,8 +107,8 @@ export class StoreDuties {
   }
 
   /**
-   * Proposes the store that all members offer, and returns whether it has. A member that is down counts until others have taken
-   * over its partitions.
+   * Proposes a switch to the store that all data members are configured with, and returns true if it made a proposal. A
+   * member that is down blocks the switch until other members have taken over its partitions.
    */
   #agree(clusterMap: ClusterMap, nowMs: number): boolean {
     const { control, settings } = this.#context;
@@ -164,7 +179,10 @@ export class StoreDuties {
       this.#log('partitions are not loaded', { count: closed.length, partition: first.partition, why: first.why });
   }
 
-  /** Returns null in a cluster whose members do not send stop reports yet. */
+  /**
+   * Returns the members' reports on their last shutdown, by slot. Returns null if the cluster version is too old for
+   * these reports.
+   */
   #stopsBySlot(clusterMap: ClusterMap): Map<number, StopReports> | null {
     if (clusterMap.settings.clusterVersion < RECOVERY_VERSION) return null;
     const stops = new Map<number, StopReports>();
@@ -175,7 +193,11 @@ export class StoreDuties {
     return stops;
   }
 
-  /** S29: only the members that are candidates for a load count, so that a file is never present without its copies being compared. */
+  /**
+   * Collects the rosters and stored copies that decide whether another cluster's store can be adopted (S29). Only
+   * members that are up count, so that a member's file is never considered present unless its copies are also
+   * candidates for the load.
+   */
   #adoptionEvidence(clusterMap: ClusterMap): AdoptionEvidence {
     const members = dataMembers(clusterMap).filter(({ health }) => health === 'up');
     return adoptionEvidence(
@@ -202,7 +224,10 @@ export class StoreDuties {
   }
 }
 
-/** Returns the `on-loss` setting after a change of the store. Only `empty` ends with the first store, whose keys it would discard. */
+/**
+ * Returns the `on-loss` setting to use after the cluster's store changes. The setting is retained, except that `empty`
+ * becomes `auto` when the cluster gets its first store, because `empty` would discard the stored keys.
+ */
 function retainedOnLoss({ settings, store }: ClusterMap): MapSettings['onLoss'] {
   return store === undefined && settings.onLoss === 'empty' ? 'auto' : settings.onLoss;
 }

@@ -1,10 +1,16 @@
-/** S20: tells the log of a lag, or of another trouble with the store, when it has lasted for a while, then each minute, and when it ends. */
+/**
+ * Logs store lag and store configuration problems (S20). A problem is logged once it has lasted for a while and then
+ * every minute. The end of a lag is logged too.
+ */
 import type { StoreFacts } from '../../protocol/node-facts.ts';
 import type { NodeContext } from '../context.ts';
 
 const FIRST_MS = 5000;
 const AGAIN_MS = 60_000;
-/** A new cluster needs an election and an open store on every node before it can activate the store. */
+/**
+ * The grace period before a new cluster logs that its store is not in use. It first needs an election and an open store
+ * on every node.
+ */
 const FIRST_START_MS = 30_000;
 
 export class StoreLog {
@@ -16,7 +22,10 @@ export class StoreLog {
     this.#context = context;
   }
 
-  /** `trouble`: one that no failed call of the store has told. Backups begin their batches after five seconds. */
+  /**
+   * Logs the store's lag and the configuration problem `trouble`, if either is due to be logged. Backups are allowed
+   * twice the lag of primaries, because they delay their batches by five seconds.
+   */
   look({ name: store, lagMs, backupLagMs, failure }: StoreFacts, trouble: string | null, isFirstStart: boolean): void {
     const { log, nowMs } = this.#context;
     const lags = lagMs > FIRST_MS || backupLagMs > 2 * FIRST_MS;

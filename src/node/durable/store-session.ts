@@ -1,4 +1,7 @@
-/** A node's hold on its store: opened once, one call at a time, a pause after a failure; and what is known of the copies in it. */
+/**
+ * Manages a node's access to its durable store. It opens the store, runs one job at a time, backs off after a failure,
+ * and caches the watermark of each stored partition.
+ */
 import { hexOf } from '../../base/bytes.ts';
 import { Backoff } from '../../base/jitter.ts';
 import { revisionText } from '../../base/revision.ts';
@@ -23,37 +26,43 @@ const LOG_AGAIN_MS = 60_000;
 export class StoreSession {
   readonly store: Store;
   readonly incarnation: string;
-  /** As last read or written, by partition. */
+  /** The metadata of each stored partition as this node last read or wrote it. */
   copies: Map<number, Copy> = new Map();
-  /** Partitions whose copy is not believed until it has been compared (S8), and those that have failed a check (S24). */
+  /**
+   * The partitions whose stored copy is not trusted until it has been fully compared with memory (S8). `damaged` lists
+   * those that failed an integrity check (S24).
+   */
   readonly suspect: Set<number> = new Set();
   readonly damaged: Set<number> = new Set();
-  /** S24: why the whole file is not believed; null: it is. */
+  /** The reason why the entire SQLite file is considered corrupt, or null if it is not (S24). */
   damage: string | null = null;
-  /** What went wrong since the store last did what it was asked; null: nothing. */
+  /** The message of the store's most recent error, or null if the store has worked since. */
   failure: string | null = null;
   failingSinceMs = 0;
   failedAtMs: number = Number.NEGATIVE_INFINITY;
-  /** When `copies` were read; −∞: they have to be read before anything else is done (S7). */
+  /** When `copies` was last read from the store. −∞ forces a new read before any other job (S7). */
   readAtMs: number = Number.NEGATIVE_INFINITY;
   isBusy = false;
-  /** The last failure was that the shared store is read-only, and no write has succeeded since. */
+  /** True if the last failure was caused by a read-only shared store, and no write has succeeded since. */
   isReadOnly = false;
-  /** The shared store was read-only at some time since this node started. */
+  /** True if the shared store has been read-only at any time since this node started. */
   wasReadOnly = false;
-  /** When a write first succeeded after the last failure that puts writes in doubt; ∞: none has yet. */
+  /**
+   * The time of the first successful write after the last failure that may have affected writes. It is +∞ until such a
+   * write succeeds, and −∞ if there was no such failure.
+   */
   writableSinceMs: number = Number.NEGATIVE_INFINITY;
   readonly #context: NodeContext;
   readonly #onIdle: () => void;
   readonly #backoff: Backoff;
-  /** Marks of a batch that may have been committed. */
+  /** The watermarks of a batch whose outcome is unknown, by partition. The batch may have been committed. */
   readonly #doubtful: Map<number, Mark> = new Map();
   #openedFor = '';
   #pausedUntilMs = 0;
   #hasReadWhileStopping = false;
-  /** The partitions whose copies went with a damaged file and have not been written again. */
+  /** The partitions whose stored copies were lost with a corrupt file and have not been rewritten yet. */
   readonly #lost: Set<number> = new Set();
-  /** The start of a failure that was logged, until its end is logged too. */
+  /** The start time of a failure that has been logged. It is reset to null when the recovery is logged. */
   #loggedFailureSinceMs: number | null = null;
   #loggedAtMs: number = Number.NEGATIVE_INFINITY;
 
@@ -73,7 +82,10 @@ export class StoreSession {
     return this.isOpen && this.readAtMs > Number.NEGATIVE_INFINITY;
   }
 
-  /** The store is not for this node, which stops. */
+  /**
+   * True if the store is permanently unusable for this node, for example because it belongs to another cluster. The
+   * node then stops.
+   */
   get isUnfit(): boolean {
     return this.#pausedUntilMs === Number.POSITIVE_INFINITY;
   }
@@ -82,12 +94,18 @@ export class StoreSession {
     return !this.isBusy && this.#context.nowMs >= this.#pausedUntilMs;
   }
 
-  /** S8: a node that stops reads the marks of its file once more, because the file may have been deleted since the last batch. */
+  /**
+   * True if this node is stopping and must read its SQLite file's watermarks once more, to detect whether the file was
+   * deleted since the last batch (S8).
+   */
   get needsLastRead(): boolean {
     return this.store.kind === 'local' && this.#context.stopping && !this.#hasReadWhileStopping;
   }
 
-  /** S24: the partition had a copy in a file that is damaged or deleted, and has no new one yet. */
+  /**
+   * Returns true if the partition was stored in a file that is corrupt or deleted, and has not been stored again since
+   * (S24).
+   */
   hasLost(partition: number): boolean {
     return this.#lost.has(partition) || (this.damage !== null && this.markOf(partition) !== null);
   }
@@ -96,13 +114,19 @@ export class StoreSession {
     return this.copies.get(partition)?.mark ?? null;
   }
 
-  /** S6: whether this node may write the copy as its primary in `epoch`. A local one is its own. */
+  /**
+   * Returns true if this node holds the claim to write the partition as its primary in `epoch` (S6). Always true for a
+   * local store.
+   */
   hasClaimed(partition: number, epoch: number): boolean {
     const copy = this.copies.get(partition);
     return this.store.kind === 'local' || (copy?.writer === this.incarnation && copy.writerEpoch === epoch);
   }
 
-  /** `job` has the store to itself. Any error but a StoreError is a fault of this program, and ends it. */
+  /**
+   * Runs `job` with exclusive access to the store, and records a `StoreError` as a store failure. Any other error is a
+   * bug and crashes the process.
+   */
   async run(job: () => Promise<void>): Promise<void> {
     this.isBusy = true;
     try {
@@ -123,7 +147,8 @@ export class StoreSession {
     this.#recordFailure(error);
     this.readAtMs = Number.NEGATIVE_INFINITY;
     this.#pausedUntilMs = nowMs + this.#backoff.next();
-    // A file that this cluster has never used may be anything: it is not moved away.
+    // If this cluster does not use a local store yet, an unreadable file could be any unrelated file, so stop the node
+    // rather than rename the file.
     if (trouble === 'unfit' || (trouble === 'damaged' && clusterMap?.store?.kind !== this.store.kind)) {
       this.#pausedUntilMs = Number.POSITIVE_INFINITY;
       return control.failed(new KeyvalError('KV_STORE', `--store ${this.store.name}: ${message}`));
@@ -132,7 +157,7 @@ export class StoreSession {
     this.#logFailure();
   }
 
-  /** A heartbeat has found the shared store read-only. Other calls go on, because reads still work. */
+  /** Records that a heartbeat found the shared store read-only. Other jobs are not paused, because reads still work. */
   onReadOnly(error: StoreError): void {
     this.#recordFailure(error);
     this.#logFailure();
@@ -145,7 +170,7 @@ export class StoreSession {
     this.failedAtMs = nowMs;
     this.isReadOnly = trouble === 'read-only';
     this.wasReadOnly ||= this.isReadOnly;
-    // A database may come back as a standby.
+    // After any failure, the database may come back as a read-only standby.
     if (this.store.kind === 'shared') this.writableSinceMs = Number.POSITIVE_INFINITY;
   }
 
@@ -157,15 +182,16 @@ export class StoreSession {
     log.write('error', 'store fails', { store: this.store.name, message: this.failure });
   }
 
-  /** The store has accepted a claim, a batch or a heartbeat. */
+  /** Records that the store has accepted a write: a claim, a batch or a heartbeat. */
   onWritten(): void {
     this.isReadOnly = false;
     this.writableSinceMs = Math.min(this.writableSinceMs, this.#context.touch());
   }
 
   /**
-   * Ends the current failure. Call it when the store has done all that it was asked; reading marks alone shows little of a full disk.
-   * The log reports the recovery only once the store has also accepted a write.
+   * Clears the store's failure state. Call it only after real work has succeeded or when none is pending, because
+   * reading watermarks succeeds even on a full disk. The recovery is logged only once the store has also accepted a
+   * write.
    */
   succeeded(): void {
     if (this.isReadOnly) return;
@@ -206,7 +232,11 @@ export class StoreSession {
     this.#doubtful.clear();
   }
 
-  /** S8: while the claim holds, no mark stands there but one that this node has written. */
+  /**
+   * Compares a partition's previously known watermark with the one just read. While this node holds the claim, a
+   * watermark that it did not write means that the database was restored or modified, so the stored copy becomes
+   * suspect (S8).
+   */
   #check({ partition, writer, writerEpoch, mark }: Copy): void {
     const expected = revisionText(mark);
     const found = revisionText(this.markOf(partition));

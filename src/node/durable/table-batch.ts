@@ -1,4 +1,7 @@
-/** S1: a batch of the states that some partitions have now, handed out page by page while they go on changing. */
+/**
+ * A write batch for the durable store that takes point-in-time snapshots of several partitions' key tables. It yields
+ * their rows page by page while the partitions keep changing (S1).
+ */
 import type { Batch, BatchPart, Page } from '../../durable/store-port.ts';
 import { RowWriter } from '../../durable/stored-rows.ts';
 import { REMOVAL_KEY, removalEnd } from '../../keyspace/change-notes.ts';
@@ -15,7 +18,10 @@ interface Reading {
 
 export class TableBatch implements Batch {
   readonly parts: BatchPart[] = [];
-  /** It was given up because what changed meanwhile did not fit into memory. */
+  /**
+   * True if the batch was aborted because there was no memory to preserve the keys that changed while it was being
+   * read.
+   */
   lacksRoom = false;
   readonly #readings: Reading[] = [];
   readonly #rows: RowWriter = new RowWriter();
@@ -26,7 +32,10 @@ export class TableBatch implements Batch {
     this.#reserve = reserve;
   }
 
-  /** Unless the part is whole: the keys that have changed after `position`. */
+  /**
+   * Adds a partition to the batch: all its keys if `part.isWhole` is true, and otherwise only the keys that changed
+   * after the log position `position`.
+   */
   add(part: BatchPart, keys: KeyTable, position: number): void {
     const notes = part.isWhole ? null : keys.notes;
     const snapshot = new TableSnapshot(
