@@ -1,25 +1,26 @@
 /**
- * Base64 (RFC 4648 §4) between bytes and bytes, strict: the usual alphabet, padding to a multiple of four, no other
- * character, and nothing in the bits that padding leaves over, so that each value has one text only.
+ * A strict base64 codec (RFC 4648 §4) that works on byte arrays without creating strings. The decoder requires the
+ * standard alphabet, padding to a multiple of four characters, and zeros in the unused trailing bits, so each value has
+ * exactly one encoding.
  */
 
 const ALPHABET: Uint8Array = new TextEncoder().encode(
   'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/',
 );
 const PAD = 0x3d;
-/** What no character stands for: a bit above the six. */
+/** The value in the decoding table for a character outside the alphabet. It is one bit above the six data bits. */
 const INVALID = 64;
 const VALUE_OF = new Uint8Array(256).fill(INVALID);
 ALPHABET.forEach((character, value) => {
   VALUE_OF[character] = value;
 });
 
-/** Characters that `bytes` bytes take. */
+/** Returns the length of the base64 encoding of `bytes` bytes. */
 export function base64Length(bytes: number): number {
   return Math.ceil(bytes / 3) * 4;
 }
 
-/** Writes `source[start, end)` to `target` at `at`, base64Length(end − start) characters. */
+/** Encodes `source[start, end)` as base64 into `target` at offset `at`. It writes `base64Length(end - start)` bytes. */
 export function writeBase64(source: Uint8Array, start: number, end: number, target: Uint8Array, at: number): void {
   let to = at;
   let from = start;
@@ -40,7 +41,10 @@ export function writeBase64(source: Uint8Array, start: number, end: number, targ
   target[to + 3] = PAD;
 }
 
-/** Bytes that the characters `source[start, end)` stand for, if they are base64 at all; −1: their number cannot be. */
+/**
+ * Returns the decoded length of the base64 text `source[start, end)`, or −1 if its length is not a multiple of four.
+ * The characters are not validated.
+ */
 export function base64Bytes(source: Uint8Array, start: number, end: number): number {
   const length = end - start;
   if (length % 4 !== 0) return -1;
@@ -49,7 +53,10 @@ export function base64Bytes(source: Uint8Array, start: number, end: number): num
   return (length / 4) * 3 - (source[end - 2] === PAD ? 2 : 1);
 }
 
-/** Reads `source[start, end)` into `target` at `at`, base64Bytes(…) bytes. False: that is not base64. */
+/**
+ * Decodes the base64 text `source[start, end)` into `target` at offset `at`. Returns false if the text is not valid
+ * base64.
+ */
 export function readBase64(source: Uint8Array, start: number, end: number, target: Uint8Array, at: number): boolean {
   const bytes = base64Bytes(source, start, end);
   if (bytes < 0) return false;
@@ -71,7 +78,7 @@ export function readBase64(source: Uint8Array, start: number, end: number, targe
   return seen < INVALID && readLast(source, wholeEnd, target, to, bytes % 3);
 }
 
-/** The last four characters, one or two of which are padding. */
+/** Decodes a final group of four characters that ends with padding. Returns false if the group is invalid. */
 function readLast(source: Uint8Array, from: number, target: Uint8Array, at: number, bytes: number): boolean {
   const a = VALUE_OF[source[from] as number] as number;
   const b = VALUE_OF[source[from + 1] as number] as number;

@@ -1,7 +1,7 @@
 /**
- * Reads one line of JSON (RFC 8259): an object with the members of a row and no others. It notes where the members stand
- * and copies nothing. What is wrong with a line is a code and a text in fields rather than an exception: a chunk may
- * consist of wrong lines.
+ * Parses one line of an NDJSON import (RFC 8259): an object with a key, a value, an optional TTL and no other fields.
+ * The parser records the offsets of the strings instead of copying them. It reports errors in its `code` and `message`
+ * fields rather than by throwing, because every line of a chunk may be invalid.
  */
 import { isUtf8 } from 'node:buffer';
 import { bytesEqual } from '../base/bytes.ts';
@@ -30,21 +30,21 @@ const LETTER_U = 0x75;
 const OPEN = 0x7b;
 const CLOSE = 0x7d;
 
-/** A number of more characters is none that a row could have. */
+/** The maximum length of a number literal. A longer one is rejected as an invalid TTL. */
 const NUMBER_CHARACTERS_MAX = 32;
 const JSON_NUMBER = /^-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][+-]?[0-9]+)?$/;
-/** Of a name that is not known, this much is shown. */
+/** The maximum number of characters of an unknown field name that an error message quotes. */
 const NAME_SHOWN_MAX = 40;
 
 export class LineReader {
   readonly key: Member = new Member();
   readonly value: Member = new Member();
   ttlMs = 0;
-  /** What is wrong, when `read` says so. */
+  /** The error code for the last invalid line. `message` holds the error text. */
   code: Code = 'KV_BAD_REQUEST';
   message = '';
   readonly #bytes: Uint8Array;
-  /** The whole text is valid UTF-8, so each line is. */
+  /** True if the entire input is known to be valid UTF-8, so that single lines need no check. */
   readonly #allValid: boolean;
   readonly #name: Member = new Member();
   #ttlGiven = false;
@@ -57,7 +57,7 @@ export class LineReader {
     this.#allValid = allValid;
   }
 
-  /** Reads the line `[start, end)`. Gives a LineStatus. */
+  /** Parses the line at the offsets `[start, end)` and returns a `LineStatus`. */
   read(start: number, end: number): number {
     this.#lineStart = start;
     this.#at = start;
@@ -70,7 +70,7 @@ export class LineReader {
     return this.#line() ? LineStatus.row : LineStatus.wrong;
   }
 
-  /** False, with what is wrong in `code` and `message`. */
+  /** Records a parse error in `code` and `message`, and returns false. */
   wrong(message: string, code: Code = 'KV_BAD_REQUEST'): false {
     this.code = code;
     this.message = message;
@@ -132,7 +132,10 @@ export class LineReader {
     return this.wrong(`${what} has half of a surrogate pair, which is no character; bytes go into key64 and value64`);
   }
 
-  /** A string in quotes: where it stands. */
+  /**
+   * Scans a JSON string and records its offsets in `member`. Returns false on a syntax error; `what` names the expected
+   * token in the message.
+   */
   #string(member: Member, what: string): boolean {
     const bytes = this.#bytes;
     const end = this.#end;
@@ -160,7 +163,7 @@ export class LineReader {
     return true;
   }
 
-  /** Characters of the escape at `at`; 0: it is none. */
+  /** Returns the length of the escape sequence at offset `at`. If it is invalid, records an error and returns 0. */
   #escapeLength(at: number): number {
     const letter = at + 1 < this.#end ? (this.#bytes[at + 1] as number) : 0;
     if (UNESCAPED[letter] !== 0) return 2;
@@ -184,14 +187,14 @@ export class LineReader {
     return true;
   }
 
-  /** Passes white space. Gives where it is now. */
+  /** Skips whitespace and returns the new offset. */
   #skip(): number {
     const bytes = this.#bytes;
     while (this.#at < this.#end && isSpace(bytes[this.#at] as number)) this.#at += 1;
     return this.#at;
   }
 
-  /** Passes white space and the character, if it comes next. */
+  /** Skips whitespace, then consumes `character` and returns true if it comes next. */
   #take(character: number): boolean {
     if (this.#skip() === this.#end || this.#bytes[this.#at] !== character) return false;
     this.#at += 1;

@@ -1,21 +1,24 @@
 /**
- * One string of a line of JSON: where its bytes stand, and its escapes taken out. Used again for every line, so that a
- * chunk of many lines makes no object per line.
+ * Represents one JSON string in an NDJSON line by its byte offsets, and unescapes it. Instances are reused for every
+ * line, so that parsing allocates no object per line.
  */
 
 const BACKSLASH = 0x5c;
 const LETTER_U = 0x75;
 
-/** What stands for the letter behind a backslash; 0: nothing does. */
+/**
+ * Maps the character after a backslash to the byte that the JSON escape denotes, or to 0 if there is no such
+ * one-character escape.
+ */
 export const UNESCAPED: Uint8Array = new Uint8Array(256);
 for (const [letter, character] of ['""', '\\\\', '//', 'b\b', 'f\f', 'n\n', 'r\r', 't\t'] as const) {
   UNESCAPED[(letter as string).charCodeAt(0)] = (character as string).charCodeAt(0);
 }
 
 export class Member {
-  /** It has been given in this line. */
+  /** True if the field has appeared in the current line. */
   given = false;
-  /** What it says is base64. */
+  /** True if the string is base64-encoded (`key64` or `value64`). */
   base64 = false;
   escaped = false;
   source: Uint8Array = new Uint8Array(0);
@@ -30,11 +33,14 @@ export class Member {
     this.escaped = escaped;
   }
 
-  /** Takes the escapes out. False: it has half of a surrogate pair, for which there are no bytes. */
+  /**
+   * Decodes the string's escape sequences to UTF-8. Returns false if it contains an unpaired surrogate, which UTF-8
+   * cannot encode.
+   */
   unescape(): boolean {
     if (!this.escaped) return true;
     const { source, end } = this;
-    // Taken out, an escape is never longer than it was.
+    // The unescaped string is never longer than the escaped one.
     if (this.#scratch.length < end - this.start) this.#scratch = new Uint8Array((end - this.start) * 2);
     const target = this.#scratch;
     let to = 0;
@@ -58,7 +64,7 @@ export class Member {
   }
 }
 
-/** The character of the `\uXXXX` at `at`, or of the pair of them; −1 for half a pair. */
+/** Returns the code point of the `\uXXXX` escape or surrogate pair at offset `at`, or −1 for an unpaired surrogate. */
 function codePointAt(source: Uint8Array, at: number, end: number): number {
   const unit = hexUnit(source, at + 2);
   if (unit < 0xd800 || unit > 0xdfff) return unit;
@@ -68,7 +74,7 @@ function codePointAt(source: Uint8Array, at: number, end: number): number {
   return 0x10000 + ((unit - 0xd800) << 10) + (low - 0xdc00);
 }
 
-/** The number that four hexadecimal digits name; −1: they are none. */
+/** Parses four hexadecimal digits at offset `at`. Returns −1 if any of them is invalid. */
 export function hexUnit(source: Uint8Array, at: number): number {
   let unit = 0;
   for (let index = at; index < at + 4; index += 1) {

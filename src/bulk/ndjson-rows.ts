@@ -1,8 +1,10 @@
 /**
- * NDJSON to packed rows. A line is `{"key":"text","value":"text","ttlMs":12345}`, with `key64`, `value64` in base64
- * where there is no text. Each line is read in place: first where its members stand, then their bytes go straight into
- * the rows. A line that is wrong is an error of that line, and the others go on. Empty lines, `\r\n`, a byte order mark at
- * the start and a missing last newline are taken.
+ * Parses NDJSON into packed rows (rows.ts). A line has the form `{"key":"text","value":"text","ttlMs":12345}`; binary
+ * data goes into `key64` or `value64` as base64. Each line is parsed in place, and its bytes are copied directly into
+ * the output.
+ *
+ * An invalid line is reported and does not stop the other lines. Empty lines, `\r\n`, a leading byte order mark and a
+ * missing final newline are accepted.
  */
 import { isUtf8 } from 'node:buffer';
 import { copyBytes } from '../base/bytes.ts';
@@ -13,34 +15,35 @@ import { LineReader, LineStatus } from './line-reader.ts';
 import type { Member } from './member.ts';
 import { RowWriter } from './rows.ts';
 
-/** Why a line is no row. */
+/** Describes why one line of an import failed. */
 export interface LineError {
-  /** From 1 in the text. */
+  /** The 1-based line number in the input. */
   readonly line: number;
   readonly code: Code;
   readonly message: string;
 }
 
 export interface ParsedRows {
-  /** Packed: see rows.ts. */
+  /** The valid rows, in the packed format of rows.ts. */
   readonly rows: Uint8Array<ArrayBuffer>;
   readonly count: number;
-  /** The first `errorsMax` of them, and how many there are. */
+  /** The errors of the first `errorsMax` invalid lines. `failed` is the total number of invalid lines. */
   readonly errors: readonly LineError[];
   readonly failed: number;
-  /** Lines seen, empty ones included. */
+  /** The number of lines read, including empty ones. */
   readonly lines: number;
 }
 
-/** So many errors of lines are told, the others are counted. */
+/** The default maximum number of line errors that are reported in detail. Further errors are only counted. */
 export const LINE_ERRORS_MAX = 100;
 
 const NEWLINE = 0x0a;
 const BYTE_ORDER_MARK: readonly number[] = [0xef, 0xbb, 0xbf];
 
-/** Parses whole lines; the first one is number `firstLine`. */
+/** Parses complete NDJSON lines into packed rows. `firstLine` is the line number of the first line in `text`. */
 export function parseRows(text: Uint8Array, firstLine = 1, errorsMax: number = LINE_ERRORS_MAX): ParsedRows {
-  // A row is never longer than its line: the names and marks of the shortest line take more than the head of a row.
+  // A packed row is never longer than its line, because the JSON syntax of the shortest line is longer than a row
+  // header.
   const rows = new RowWriter(text.length);
   const errors: LineError[] = [];
   const reader = new LineReader(text, isUtf8(text));
@@ -63,7 +66,10 @@ function afterByteOrderMark(text: Uint8Array): number {
   return BYTE_ORDER_MARK.every((byte, at) => text[at] === byte) ? BYTE_ORDER_MARK.length : 0;
 }
 
-/** False: the line is wrong, and the reader says why. */
+/**
+ * Parses one line and appends its row, unless the line is empty. Returns false if the line is invalid; the error is
+ * then in `reader`.
+ */
 function takeLine(reader: LineReader, start: number, end: number, line: number, rows: RowWriter): boolean {
   const status = reader.read(start, end);
   if (status !== LineStatus.row) return status === LineStatus.empty;
@@ -84,7 +90,7 @@ function takeLine(reader: LineReader, start: number, end: number, line: number, 
   return true;
 }
 
-/** Bytes that the member stands for; −1: they cannot be base64. */
+/** Returns the decoded length of a key or value in bytes, or −1 if its length is invalid for base64. */
 function lengthOf(member: Member): number {
   return member.base64 ? base64Bytes(member.source, member.start, member.end) : member.end - member.start;
 }

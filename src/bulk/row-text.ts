@@ -1,6 +1,7 @@
 /**
- * Packed rows as NDJSON, one line each: `{"key":"text","value":"text","ttlMs":12345}`. What is not valid UTF-8 stands in
- * base64 as `key64`, `value64`. The text is written as bytes: no string is made of a row.
+ * Encodes packed rows as NDJSON, one line per row: `{"key":"text","value":"text","ttlMs":12345}`. A key or value that
+ * is not valid UTF-8 is written in base64 as `key64` or `value64`. The output is built as bytes, without creating
+ * strings.
  */
 import { isUtf8 } from 'node:buffer';
 import { copyBytes } from '../base/bytes.ts';
@@ -23,12 +24,15 @@ const LETTER_U = 0x75;
 const DIGIT_0 = 0x30;
 const SPACE = 0x20;
 
-/** Most bytes of a line besides key and value: the longest names, and a ttlMs of 15 digits. */
+/**
+ * An upper bound on the size of a line excluding its key and value, allowing for the longest field names and a 15-digit
+ * `ttlMs`.
+ */
 const FRAME_BYTES_MAX = 64;
-/** A byte of text becomes six at most: \u001f. */
+/** The maximum size of one byte after JSON escaping, as in `\u001f`. */
 const ESCAPED_BYTES_MAX = 6;
 
-/** Letter behind the backslash for a byte below 0x20 or one that needs one; 0: \u00xx, or as it is. */
+/** Maps a byte to the character of its two-character JSON escape, or to 0 if it has none. */
 const SHORT_ESCAPE = new Uint8Array(256);
 for (const [byte, letter] of [
   [0x08, 'b'],
@@ -42,7 +46,7 @@ for (const [byte, letter] of [
   SHORT_ESCAPE[byte] = letter.charCodeAt(0);
 }
 
-/** The text of packed rows. */
+/** Encodes packed rows as NDJSON and returns the UTF-8 bytes. */
 export function encodeRows(rows: Uint8Array): Uint8Array<ArrayBuffer> {
   const text = new Text(rows.length * 2);
   const row = new RowReader(rows);
@@ -56,7 +60,7 @@ export function encodeRows(rows: Uint8Array): Uint8Array<ArrayBuffer> {
   return text.bytes.subarray(0, text.length);
 }
 
-/** Bytes that grow. */
+/** A growable output buffer for NDJSON. */
 class Text {
   bytes: Uint8Array<ArrayBuffer>;
   length = 0;
@@ -102,14 +106,20 @@ class Text {
   }
 }
 
-/** Short ASCII, which most keys are, is told without a view. */
+/**
+ * Returns true if `bytes[start, end)` is valid UTF-8. ASCII, which covers most keys, is recognized without allocating a
+ * subarray.
+ */
 function isText(bytes: Uint8Array, start: number, end: number): boolean {
   let at = start;
   while (at < end && (bytes[at] as number) < 0x80) at += 1;
   return at === end || isUtf8(bytes.subarray(at, end));
 }
 
-/** Writes a JSON string without its quotes. Gives where it ends. */
+/**
+ * Writes `source[start, end)` to `target` with JSON escaping and without quotes. Returns the offset after the last byte
+ * written.
+ */
 function writeEscaped(source: Uint8Array, start: number, end: number, target: Uint8Array, from: number): number {
   let at = from;
   for (let index = start; index < end; index += 1) {

@@ -1,11 +1,11 @@
 /**
- * Packed rows: many keys with their values in one array of bytes, so that a worker thread takes or gives all of them by
- * handing over one buffer. Nothing is built per row.
+ * Reads and writes packed rows: many keys and values in one byte array, so that they can be transferred to or from a
+ * worker thread as a single buffer. No object is allocated per row. Each row has this layout, with big-endian numbers:
  *
- *     keyLength u16 | valueLength u32 | ttlMs u48 (0 none) | slot u16 | line u32 | key | value        … and the next row
+ *     keyLength u16 | valueLength u32 | ttlMs u48 (0 if none) | slot u16 | line u32 | key | value
  *
- * `slot` is the key's hash slot; `line` is where the row stood in its chunk of text, from 1, and 0 where it came from
- * no text. Numbers are big-endian, as on the wire.
+ * `slot` is the key's hash slot. `line` is the row's 1-based line number in its NDJSON chunk, or 0 if the row was not
+ * parsed from text.
  */
 import { assert } from '../base/assert.ts';
 import { copyBytes, readU16, readU32, readU48, writeU16, writeU32, writeU48 } from '../base/bytes.ts';
@@ -15,22 +15,28 @@ export const ROW_VALUE_LENGTH = 2;
 export const ROW_TTL = 6;
 export const ROW_SLOT = 12;
 export const ROW_LINE = 14;
-/** Bytes of a row before its key. */
+/** The size of the header that precedes a row's key. */
 export const ROW_HEAD_BYTES = 18;
 
-/** Times to live are below this: the wire has 48 bits, and a deadline must stay exact in a double. */
+/**
+ * The exclusive upper limit for a TTL. The wire format has 48 bits, and the resulting deadline must remain exact in a
+ * double.
+ */
 export const TTL_MS_LIMIT: number = 2 ** 47;
 
 const FIRST_CAPACITY_BYTES = 4096;
 
-/** Walks packed rows: `next()` moves to a row, whose parts then stand in the fields as offsets into `bytes`. */
+/**
+ * A cursor over packed rows. After each `next()`, the fields describe the current row, with its key and value as
+ * offsets into `bytes`.
+ */
 export class RowReader {
   readonly bytes: Uint8Array;
   keyStart = 0;
   keyEnd = 0;
   valueStart = 0;
   valueEnd = 0;
-  /** 0: it does not expire. */
+  /** The row's TTL in milliseconds, or 0 if the key does not expire. */
   ttlMs = 0;
   slot = 0;
   line = 0;
@@ -40,7 +46,7 @@ export class RowReader {
     this.bytes = rows;
   }
 
-  /** False when there is no further row. */
+  /** Advances to the next row. Returns false if there are no more rows. */
   next(): boolean {
     const { bytes } = this;
     const at = this.#at;
@@ -59,18 +65,18 @@ export class RowReader {
   }
 }
 
-/** Packs rows one after the other into a buffer that grows. */
+/** Appends packed rows to a growable buffer. */
 export class RowWriter {
   #bytes: Uint8Array<ArrayBuffer>;
   #length = 0;
   #rows = 0;
 
-  /** `capacityBytes`: what is expected; more is made room for. */
+  /** @param capacityBytes The initial size of the buffer, which grows as needed. */
   constructor(capacityBytes: number = FIRST_CAPACITY_BYTES) {
     this.#bytes = new Uint8Array(capacityBytes);
   }
 
-  /** Rows written so far, and their bytes. */
+  /** The number of rows written so far. */
   get rows(): number {
     return this.#rows;
   }
@@ -97,8 +103,9 @@ export class RowWriter {
   }
 
   /**
-   * Makes room for a row of these lengths. Gives where in `bytes` its key goes, with the value right behind it. The row
-   * counts once `end` is called; without that, the next `begin` writes over it.
+   * Starts a row with the given lengths, and returns the offset in `bytes` at which the caller must write the key,
+   * directly followed by the value. The row is added only when `end` is called; otherwise the next `begin` overwrites
+   * it.
    */
   begin(keyLength: number, valueLength: number, ttlMs: number, line: number): number {
     const at = this.#length;
@@ -112,12 +119,12 @@ export class RowWriter {
     return at + ROW_HEAD_BYTES;
   }
 
-  /** The array that is written to; it may be another one after each `begin`. */
+  /** The output buffer. Each call to `begin` may replace it with a larger one. */
   get bytes(): Uint8Array {
     return this.#bytes;
   }
 
-  /** Key and value of the row that was begun are there: notes its slot. */
+  /** Completes the row that `begin` started, and computes its hash slot. The key and value must have been written. */
   end(): void {
     const at = this.#length;
     const bytes = this.#bytes;
@@ -134,7 +141,10 @@ export class RowWriter {
     this.#bytes = grown;
   }
 
-  /** The rows; the writer begins anew. Nothing else uses their buffer, which may be longer than they are. */
+  /**
+   * Returns the packed rows and resets the writer. The caller owns their underlying buffer, which may be longer than
+   * the rows.
+   */
   take(): Uint8Array<ArrayBuffer> {
     const rows = this.#bytes.subarray(0, this.#length);
     this.#bytes = new Uint8Array(0);

@@ -1,15 +1,15 @@
 /**
- * The tasks that a worker thread may take: each has one array of bytes as input and runs the same here as there. From
- * which size on a worker is worth it was measured, not guessed.
+ * Defines the CPU-heavy tasks that can be offloaded to a worker thread. Each takes one byte array and gives the same
+ * result on any thread.
  */
 import { rowsDigest, sha256 } from './digest.ts';
 import { type ParsedRows, parseRows } from './ndjson-rows.ts';
 import { encodeRows } from './row-text.ts';
 
 export interface TaskOutputs {
-  /** NDJSON to packed rows. */
+  /** The result of parsing NDJSON into packed rows. */
   parseRows: ParsedRows;
-  /** Packed rows to NDJSON. */
+  /** The result of encoding packed rows as NDJSON. */
   encodeRows: Uint8Array<ArrayBuffer>;
   sha256: Uint8Array<ArrayBuffer>;
   rowsDigest: Uint8Array<ArrayBuffer>;
@@ -18,12 +18,14 @@ export interface TaskOutputs {
 export type TaskKind = keyof TaskOutputs;
 
 /**
- * Inputs of fewer bytes are worked on where they are. From `npm run crossover`, Node 24 on two x64 cores: the smallest size
- * at which a worker at least halves the time that the main thread is busy, which is what other requests wait for. Handing
- * over takes it 20 to 30 microseconds, whatever the size; parsing takes 95 for 16 KiB, encoding 70, SHA-256 52 for 64 KiB.
- * Memory is handed over rather than copied or shared: from 1 MiB on copying costs more, and sharing would need memory kept
- * for outputs. Batches of requests are not here: their frames must be handled one by one all the same, and hashing the
- * keys of the largest takes the main thread about as long as handing it over.
+ * The minimum input size at which each task is offloaded to a worker thread. It is the smallest size at which
+ * offloading at least halves the main thread's busy time, measured with `npm run crossover` on Node.js 24 and two x64
+ * cores. Offloading costs the main thread 20 to 30 µs at any size. Inline, parsing 16 KiB takes 95 µs, encoding 16 KiB
+ * 70 µs, and hashing 64 KiB 52 µs.
+ *
+ * Buffers are transferred, because copying costs more from 1 MiB upwards, and shared memory would have to be reserved
+ * for the outputs. Batches of requests are not offloaded: their frames must be handled one by one anyway, and hashing
+ * the keys of the largest batch takes about as long as offloading it.
  */
 export const WORKER_BYTES_MIN: Readonly<Record<TaskKind, number>> = {
   parseRows: 16 * 1024,
@@ -43,7 +45,7 @@ export function runTask<K extends TaskKind>(kind: K, input: Uint8Array): TaskOut
   return tasks[kind](input);
 }
 
-/** The memory of an output, which a worker hands over rather than copies. */
+/** Returns the ArrayBuffer of a task's output, which the worker thread transfers instead of copying. */
 export function bufferOf(output: TaskOutputs[TaskKind]): ArrayBuffer {
   return output instanceof Uint8Array ? output.buffer : output.rows.buffer;
 }

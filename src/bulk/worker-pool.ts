@@ -1,28 +1,33 @@
 /**
- * The port to worker threads: a caller with much work on bytes asks a pool, and does not know where it is done. `io/` has
- * the pool with threads; the one here does everything at once, on the caller's thread.
+ * The interface through which CPU-heavy tasks are offloaded to worker threads. `io/` implements it with real threads.
+ * `InlineWorkers` in this file runs every task on the calling thread.
  */
 import type { SpreadMs, WorkerFacts } from '../protocol/node-facts.ts';
 import { runTask, type TaskKind, type TaskOutputs } from './tasks.ts';
 
 export interface WorkerPool {
-  /** Whether `run` hands an input of this size to a thread; if not, the caller may as well do it at once. */
+  /**
+   * Returns true if `run` would send an input of this size to a worker thread. If not, the caller may run the task
+   * inline.
+   */
   takes(kind: TaskKind, bytes: number): boolean;
-  /** The caller has done a task itself: for the statistics. */
+  /** Records in the statistics that the caller ran a task inline. */
   countInline(): void;
   /**
-   * Runs a task. The input is given away: it must own its buffer, which may be gone when this returns.
-   * @throws KeyvalError KV_OVERLOADED when too many tasks wait, KV_INTERNAL when the thread failed, KV_STOPPING
+   * Runs a task and takes ownership of `input`. The input must not share its buffer, because the buffer may be
+   * transferred to a worker thread.
+   * @throws KeyvalError KV_OVERLOADED if too many tasks are queued, KV_INTERNAL if the thread failed, or KV_STOPPING if
+   *   the pool is closed.
    */
   run<K extends TaskKind>(kind: K, input: Uint8Array<ArrayBuffer>): Promise<TaskOutputs[K]>;
   readonly stats: WorkerFacts;
-  /** Ends the threads; what runs or waits fails. */
+  /** Terminates the worker threads. Running and queued tasks are rejected. */
   close(): Promise<void>;
 }
 
 const NOTHING: SpreadMs = { p50: 0, p99: 0, max: 0 };
 
-/** No threads at all. */
+/** A worker pool without threads, which runs every task on the calling thread. */
 export class InlineWorkers implements WorkerPool {
   #inline = 0;
 

@@ -1,7 +1,9 @@
 /**
- * LOAD: a chunk of rows, parsed by a worker thread or, without threads, in pieces here; its rows are then written like
- * anybody's, through a client inside this process. As many rows are under way as keep queues short (row-window.ts), and few
- * are begun in a turn, whatever is loaded, so that other requests pass in between; loads take turns.
+ * Handles LOAD requests, which import a chunk of NDJSON rows. A worker thread parses the chunk or, if none takes it,
+ * the main thread parses it incrementally. The rows are then written as ordinary puts through an in-process client.
+ *
+ * To keep the latency of other requests low, the number of rows in flight is limited (row-window.ts), and only a few
+ * rows are started per event-loop turn. Concurrent loads are served round-robin.
  */
 import { readU32 } from '../../base/bytes.ts';
 import { FixedQueue } from '../../base/fixed-queue.ts';
@@ -22,25 +24,36 @@ import { RowWindow } from './row-window.ts';
 
 export const LOADS_PER_CONNECTION_MAX = 4;
 export const LOADS_MAX = 32;
-/** Rows begun in one turn: some 100 microseconds. */
+/** The maximum number of row writes started per event-loop turn, which takes about 100 microseconds. */
 const ROWS_PER_TURN_MAX = 32;
-/** Rows of one load before it is another's turn. */
+/** The maximum number of consecutive rows started for one LOAD request before the next request is served. */
 const ROWS_IN_A_ROW_MAX = 8;
-/** Least that a load costs of a turn: a piece of its text may have been parsed. */
+/**
+ * The minimum number of rows charged to the event-loop turn's budget for each LOAD request served, because serving it
+ * may have involved parsing text.
+ */
 const ROWS_OF_A_PIECE = 8;
-/** How often loads that have to wait for the rows of others are looked at: whether their time is over. */
+/**
+ * The interval at which queued LOAD requests are checked for expired deadlines while the window of in-flight rows is
+ * full.
+ */
 const LOOK_MS = 50;
-/** How long the rows under way have when the node stops. */
+/** How long a stopping node waits for in-flight rows before it closes the in-process client. */
 const STOP_MS = 500;
-/** How long the client that writes them has to say goodbye; then what is still under way has failed. */
+/**
+ * How long a stopping node waits for the in-process client to close. LOAD requests that are still unfinished then fail.
+ */
 const GOODBYE_MS = 1500;
-/** Kept back of the caller's time, at most, so that it hears what became of the rows. */
+/**
+ * The maximum share of a LOAD request's timeout that is reserved for the reply, so that the client learns which rows
+ * were written.
+ */
 const ANSWER_MS_MAX = 500;
 
 export class BulkRequests {
   readonly #context: NodeContext;
   readonly #loads: Set<Load> = new Set();
-  /** Loads with rows to write; each is in here once, or rests while it has none. */
+  /** The round-robin queue of LOAD requests that have rows left to start. Each request appears at most once. */
   readonly #ready: FixedQueue<Load> = new FixedQueue();
   readonly #window: RowWindow = new RowWindow();
   #writer: Promise<BulkWriter> | null = null;
@@ -56,14 +69,14 @@ export class BulkRequests {
     this.#turn = (): void => this.#endOfTurn();
   }
 
-  /** Memory of chunks under way. */
+  /** The memory in bytes held by the chunks of unfinished LOAD requests. */
   get bytes(): number {
     let bytes = 0;
     for (const load of this.#loads) bytes += load.bytes;
     return bytes;
   }
 
-  /** LOAD, whose body is `bytes[start, end)`. */
+  /** Handles a LOAD request whose body is `bytes[start, end)`. */
   load(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
     const refusal = this.#refusal(from, bytes, start, end);
     if (refusal !== null) return replyFail(from, messageId, refusal[0], refusal[1]);
@@ -78,7 +91,7 @@ export class BulkRequests {
     void this.#begin(load, handed ? text : null);
   }
 
-  /** Why a LOAD is not begun; null: it is. */
+  /** Returns the error with which a LOAD request must be rejected, or null if it is accepted. */
   #refusal(from: Connection, bytes: Uint8Array, start: number, end: number): Refusal | null {
     if (end - start < LOAD_LINES || bytes[start + LOAD_FLAGS] !== 0) {
       return ['KV_BAD_REQUEST', layoutText('LOAD')];
@@ -93,7 +106,7 @@ export class BulkRequests {
     let own = 0;
     for (const load of this.#loads) if (load.to === from) own += 1;
     if (own >= LOADS_PER_CONNECTION_MAX) return ['KV_OVERLOADED', `this connection has ${own} loads under way already`];
-    // Its text and then its rows, which are no longer.
+    // The chunk needs memory first as text and then as parsed rows, which are never larger than the text.
     if (!this.#context.memory.admit(length)) return ['KV_OUT_OF_MEMORY', 'this node has no memory for the chunk'];
     return null;
   }
@@ -113,7 +126,7 @@ export class BulkRequests {
     this.#schedule();
   }
 
-  /** Ends a load without an account of its rows. */
+  /** Fails a LOAD request with an error reply instead of a per-row result. */
   #refuse(load: Load, code: Code, message: string): void {
     if (!this.#loads.delete(load)) return;
     if (!load.to.closed) replyFail(load.to, load.messageId, code, message);
@@ -125,7 +138,7 @@ export class BulkRequests {
       this.#opened = await this.#context.ports.openBulkWriter();
       return this.#opened;
     } catch (error) {
-      this.#writer = null; // the next load tries again
+      this.#writer = null; // The next LOAD request tries again.
       throw error;
     }
   }
@@ -141,7 +154,9 @@ export class BulkRequests {
     timers.atTurnEnd(this.#turn);
   }
 
-  /** No row can be begun; loads whose time is over are told so nevertheless. */
+  /**
+   * Fails the remaining rows of queued LOAD requests whose deadline has passed, even though no new row can be started.
+   */
   #endLate(): void {
     this.#look = null;
     const nowMs = this.#context.touch();
@@ -161,7 +176,10 @@ export class BulkRequests {
     this.#schedule();
   }
 
-  /** Begins up to `most` rows of a load, and puts it back in line if it has more. Gives how many. */
+  /**
+   * Starts writing up to `most` rows of a LOAD request, and requeues the request if it has more. Returns the number of
+   * rows started.
+   */
   #beginRows(load: Load, most: number, nowMs: number): number {
     const end = this.#endOf(load, nowMs);
     if (end !== null) {
@@ -184,7 +202,9 @@ export class BulkRequests {
     return begun;
   }
 
-  /** Why no further row of a load is begun; null: they are. */
+  /**
+   * Returns the error that prevents further rows of the LOAD request from being started, or null if it may continue.
+   */
   #endOf(load: Load, nowMs: number): Refusal | null {
     if (this.#context.stopping) return STOPPING;
     return nowMs < load.untilMs ? null : ['KV_DEADLINE', 'the deadline passed before the row was begun'];
@@ -218,7 +238,7 @@ export class BulkRequests {
     this.#schedule();
   }
 
-  /** Answers a load of which nothing is left. */
+  /** Sends the result of a LOAD request if it has no queued or in-flight rows left. */
   #checkEnd(load: Load): void {
     if (load.underWay > 0 || load.waiting || !this.#loads.delete(load)) return;
     if (!load.to.closed) writeLoaded(load.to.frames, LODD, load.messageId, load.result);
@@ -233,7 +253,7 @@ export class BulkRequests {
     for (const load of this.#loads) if (load.to === connection) load.abandon();
   }
 
-  /** Begins no further row, gives those under way a moment, and answers. */
+  /** Stops starting rows, waits briefly for those in flight, and replies to all unfinished LOAD requests. */
   async stop(): Promise<void> {
     const writer = this.#writer;
     if (writer === null) return;
@@ -254,12 +274,18 @@ export class BulkRequests {
   }
 }
 
-/** The rest is for the answer: it is to be there before the caller's time is over. */
+/**
+ * Returns how much of a LOAD request's timeout may be spent on writing rows. The rest is reserved so that the reply
+ * arrives in time.
+ */
 function timeForRows(timeLeftMs: number): number {
   return timeLeftMs - Math.min(ANSWER_MS_MAX, timeLeftMs / 8);
 }
 
-/** A node that stops closes the client of its loads: its rows are to be loaded elsewhere. */
+/**
+ * Returns the error code to report for a failed row. KV_CLOSED means that this node is stopping and has closed its
+ * in-process client, so it becomes KV_STOPPING, which tells the caller to retry on another node.
+ */
 function codeOf(error: unknown): Code {
   if (!(error instanceof KeyvalError)) return 'KV_INTERNAL';
   return error.code === 'KV_CLOSED' ? 'KV_STOPPING' : error.code;

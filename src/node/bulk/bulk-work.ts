@@ -1,7 +1,10 @@
-/** Work on many bytes at once, done here or elsewhere: the worker knows from which size on a hand-over is worth it. */
+/**
+ * CPU-heavy operations on large buffers, for exports and digests. An implementation returns the result directly for a
+ * small input, and a promise if it offloads the work.
+ */
 export interface BulkWork {
-  /** Packed rows as NDJSON; the rows are given away. */
+  /** Encodes packed rows as NDJSON. Takes ownership of `rows`. */
   encodeRows(rows: Uint8Array<ArrayBuffer>): Uint8Array | Promise<Uint8Array>;
-  /** The bytes stay as they are meanwhile. */
+  /** Returns the SHA-256 of `bytes`. The caller must not modify them until the result is available. */
   sha256(bytes: Uint8Array): Uint8Array | Promise<Uint8Array>;
 }

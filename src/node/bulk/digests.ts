@@ -1,7 +1,8 @@
 /**
- * Digests (HASH, HSHD). Of a value: at its primary. Of a partition: at any replica, at exactly the operation that the
- * caller names; a replica that has not come there yet waits for it, so that all replicas can be compared at one operation
- * while writes go on. The table is walked in slices over a snapshot.
+ * Computes digests for HASH requests and sends the HSHD replies. The digest of a value is computed by the partition's
+ * primary. The digest of a partition can be computed by any replica, at exactly the revision that the client specifies.
+ * A replica that has not reached that revision waits for it, so that all replicas can be compared while writes
+ * continue. The key table is hashed incrementally from a snapshot.
  */
 
 import { readU16, readU32 } from '../../base/bytes.ts';
@@ -35,9 +36,9 @@ interface Running {
   readonly messageId: number;
 }
 
-/** Longest wait for an operation, whatever the caller would wait. */
+/** The maximum time that a replica waits to reach the requested revision, even if the client's timeout is longer. */
 const WAIT_MS_MAX = 5000;
-/** Bytes of values being hashed by threads, or in slices. */
+/** The limit on the total size of the values that are being hashed asynchronously. */
 const HASHING_BYTES_MAX: number = 128 * 1024 * 1024;
 const NO_DIGEST = new Uint8Array(0);
 
@@ -54,7 +55,7 @@ export class Digests {
     this.#work = work;
   }
 
-  /** SHA-256 of the value of a key, as committed. */
+  /** Replies with the SHA-256 of a key's committed value. */
   value(partition: PartitionPrimary, to: Connection, messageId: number, bytes: Uint8Array, start: number): void {
     if (!partition.serving || !partition.lease.holds)
       return replyFail(to, messageId, 'KV_NO_QUORUM', partition.obstacle());
@@ -89,7 +90,10 @@ export class Digests {
     });
   }
 
-  /** Content digest of the partition whose replica `state` is, at the revision that the body names. */
+  /**
+   * Replies with a digest of the partition's contents, computed from the local replica `state` at the revision
+   * specified in the request.
+   */
   partition(state: PartitionState, to: Connection, messageId: number, bytes: Uint8Array, start: number): void {
     if (this.#running.length + this.#waiting.size >= DIGESTS_MAX) {
       return replyFail(to, messageId, 'KV_OVERLOADED', 'too many digests of partitions are under way');
@@ -113,7 +117,10 @@ export class Digests {
     for (const one of [...this.#waiting]) if (one.to === connection) this.#forget(one);
   }
 
-  /** An entry was applied for which somebody may wait. */
+  /**
+   * Called after a log entry has been applied. Starts the digests that were waiting for this revision, and replies to
+   * requests whose revision has been passed.
+   */
   #applied(state: PartitionState): void {
     for (const one of [...this.#waiting]) {
       if (one.state !== state) continue;
@@ -140,7 +147,10 @@ export class Digests {
     if (this.#running.length === 1) this.#slice();
   }
 
-  /** One slice of one digest a turn, in rotation: however many are under way, others wait no longer for it. */
+  /**
+   * Advances one running digest by one step per event-loop turn, round-robin. Other requests are thus delayed no more
+   * by many digests than by one.
+   */
   #slice(): void {
     const one = this.#running.shift();
     if (one === undefined) return;
@@ -163,13 +173,19 @@ function answer({ digest, to, messageId }: Running, state: number): void {
   } else replyFail(to, messageId, 'KV_NOT_FOUND', 'the partition was emptied');
 }
 
-/** 1: the revision is still to come; 0: this is it; −1: it has passed. */
+/**
+ * Returns 1 if the given revision is ahead of the replica's applied revision, 0 if they are equal, and −1 if it is
+ * older.
+ */
 function ahead(state: PartitionState, epoch: number, operation: number): number {
   const difference = epoch - state.appliedEpoch || operation - state.appliedOperation;
   return Math.sign(difference);
 }
 
-/** A copy, unless it is an array that stays as it is. */
+/**
+ * Returns the value in `slot` as bytes that will not change. Small values are copied; large values are immutable and
+ * are returned directly.
+ */
 function bytesOfValue({ keys }: PartitionState, slot: number): Uint8Array {
   const large = keys.largeValue(slot);
   if (large !== null) return large;
@@ -202,7 +218,10 @@ function writeDigest(
   frames.end();
 }
 
-/** S11. A large value is hashed over many turns, in which its epoch may end. */
+/**
+ * Calls `send` once the partition's current state is in the durable store (S11). Hashing a large value takes many
+ * event-loop turns, so this also rejects the request if the node is no longer the primary.
+ */
 function sendWhenSettled(
   { id, ended, kept: { gate } }: PartitionPrimary,
   to: Connection,

@@ -1,7 +1,7 @@
 /**
- * Exports: one committed state of a partition each, read by a client page by page as NDJSON (XPRT, XPRD). A page is
- * packed here and made text where that is cheapest; the last one carries a check over all of them. What nobody reads on
- * is forgotten.
+ * Serves partition exports (XPRT requests, XPRD replies). An export is a snapshot of one partition, which a client
+ * reads page by page as NDJSON. Pages are packed on the main thread, and large ones are converted to text by a worker
+ * thread. The last page carries a checksum of all pages. An export that the client stops reading is discarded.
  */
 import { createHash, type Hash } from 'node:crypto';
 import { bytesEqual } from '../../base/bytes.ts';
@@ -32,13 +32,13 @@ interface Export {
   readonly partition: PartitionPrimary;
   readonly snapshot: TableSnapshot;
   readonly sink: PageSink;
-  /** Over the SHA-256 of the text of each page. */
+  /** The running checksum of the export: a SHA-256 over the SHA-256 of each page's text. */
   readonly check: Hash;
   usedAtMs: number;
-  /** Memory of the page being made. */
+  /** The memory in bytes held by the page that is being encoded or sent. */
   busyBytes: number;
   busy: boolean;
-  /** The request for a page that waits for memory. */
+  /** A page request that is waiting for memory, or null. */
   waiting: { readonly messageId: number; readonly rowsMax: number } | null;
 }
 
@@ -49,7 +49,10 @@ export class Exports {
   readonly #context: NodeContext;
   readonly #work: BulkWork;
   readonly #open: Map<number, Export> = new Map();
-  /** Begins anywhere: a number that another node gave is none here, though the partition has moved here. */
+  /**
+   * The most recently assigned export ID. It starts at a random value, so that an ID from another node is unlikely to
+   * match an export here after a partition has moved.
+   */
   #lastNumber: number;
   #timer: TimerHandle | null = null;
 
@@ -59,7 +62,10 @@ export class Exports {
     this.#lastNumber = context.random.u32();
   }
 
-  /** Memory of pages on their way; what snapshots set aside counts with their tables. */
+  /**
+   * The memory in bytes held by export pages in flight. Old values retained for snapshots are counted by their key
+   * tables.
+   */
   get bytes(): number {
     let bytes = 0;
     for (const one of this.#open.values()) bytes += one.busyBytes;
@@ -70,7 +76,10 @@ export class Exports {
     return this.#open.size;
   }
 
-  /** The first page of a new export of a partition that is served, of the keys that begin with `prefix`. */
+  /**
+   * Starts an export of the partition's keys that begin with `prefix`, and sends its first page. The partition must be
+   * serving.
+   */
   begin(partition: PartitionPrimary, to: Connection, messageId: number, rowsMax: number, prefix: Uint8Array): void {
     if (this.#open.size >= EXPORTS_MAX) {
       return replyFail(to, messageId, 'KV_OVERLOADED', `this node has ${this.#open.size} exports under way already`);
@@ -95,10 +104,14 @@ export class Exports {
     this.#open.set(one.number, one);
     this.#timer ??= this.#context.ports.timers.after(EXPORT_IDLE_MS / 4, () => this.#dropIdle());
     if (gate === null) this.#page(one, messageId, rowsMax);
-    else gate.deferRead(to, messageId, () => this.next(partition.id, one.number, to, messageId, rowsMax, 0)); // S11
+    // Wait for the store (S11).
+    else gate.deferRead(to, messageId, () => this.next(partition.id, one.number, to, messageId, rowsMax, 0));
   }
 
-  /** The next page of export `number`, or what `flags` say instead. */
+  /**
+   * Sends the next page of the export with the ID `number`. If `flags` is set, closes the export or keeps it alive
+   * instead.
+   */
   next(partition: number, number: number, to: Connection, messageId: number, rowsMax: number, flags: number): void {
     const one = this.#open.get(number);
     if (one === undefined || one.connection !== to || one.partition.id !== partition) {
@@ -140,8 +153,8 @@ export class Exports {
   }
 
   /**
-   * H9: a page holds at least one row of any size, so it is never rejected. Instead, while the memory for copies is exhausted,
-   * no page is started as long as a large one is in flight.
+   * Returns true if a new page must wait because the memory for copies is exhausted and a large page is in flight. A
+   * page holds at least one row of any size, so it is delayed rather than rejected (H9).
    */
   #mustWait(): boolean {
     if (this.#context.memory.hasRoomForCopy(0)) return false;
@@ -221,7 +234,7 @@ export class Exports {
     sendFragments(connection.queue, messageId, text).then(sent, () => connection.destroy());
   }
 
-  /** The state could not be kept. */
+  /** Aborts an export whose snapshot was invalidated or that ran out of memory, and sends the error to the client. */
   #lost(one: Export, messageId: number, state: number): void {
     this.#drop(one);
     const [code, text] = reasons[state] ?? (['KV_NOT_FOUND', 'it is not there any more'] as const);
@@ -241,7 +254,9 @@ const reasons: Readonly<Record<number, readonly [Code, string]>> = {
   [SnapshotState.cleared]: ['KV_NOT_FOUND', 'the partition was emptied'],
 };
 
-/** Packs the keys with a prefix that are not due at the moment of the snapshot. */
+/**
+ * Collects the rows of one export page. It skips keys that lack the prefix or had expired when the snapshot was taken.
+ */
 class PageSink implements EntrySink {
   readonly rows: RowWriter = new RowWriter();
   rowsMax: number = Number.POSITIVE_INFINITY;

@@ -1,4 +1,4 @@
-/** One LOAD under way: what is left of its rows, how many are being written, and what has failed. */
+/** Tracks one LOAD request: its remaining rows, the number of rows in flight, and the rows that failed. */
 import { type LineError, type ParsedRows, parseRows } from '../../bulk/ndjson-rows.ts';
 import { RowReader } from '../../bulk/rows.ts';
 import type { Code } from '../../errors.ts';
@@ -6,7 +6,7 @@ import { LOAD_FAILURES_MAX } from '../../protocol/limits.ts';
 import type { LoadResult } from '../../protocol/load-codec.ts';
 import type { Connection } from '../connection/connection.ts';
 
-/** Text parsed at once on this thread: about half a millisecond. */
+/** The amount of text that the main thread parses in one step, which takes about half a millisecond. */
 const PIECE_BYTES: number = 32 * 1024;
 const NEWLINE = 0x0a;
 const NOTHING = new Uint8Array(0);
@@ -14,13 +14,13 @@ const NOTHING = new Uint8Array(0);
 export class Load {
   readonly to: Connection;
   readonly messageId: number;
-  /** Monotonic milliseconds after which no further row is begun. */
+  /** The monotonic time in milliseconds after which no more rows are started. */
   readonly untilMs: number;
-  /** Memory it holds. */
+  /** The memory in bytes that the request's chunk holds. */
   readonly bytes: number;
-  /** Rows being written. */
+  /** The number of row writes in flight. */
   underWay = 0;
-  /** It is in line for its rows to be begun. */
+  /** True while the request is queued to have more of its rows started. */
   waiting = false;
   #text: Uint8Array;
   #textAt = 0;
@@ -31,7 +31,9 @@ export class Load {
   #abandoned = false;
   readonly #failures: LineError[] = [];
 
-  /** `text` is what is parsed here, piece by piece; empty when a worker thread does it. */
+  /**
+   * @param text The NDJSON to parse incrementally on the main thread. It is empty if a worker thread parses the chunk.
+   */
   constructor(to: Connection, messageId: number, untilMs: number, bytes: number, text: Uint8Array) {
     this.to = to;
     this.messageId = messageId;
@@ -40,7 +42,10 @@ export class Load {
     this.#text = text;
   }
 
-  /** Rows that have been parsed; a worker thread may come with them when nobody wants them any more. */
+  /**
+   * Accepts parsed rows and records their parse errors. Ignores rows that a worker thread delivers after the request
+   * was abandoned.
+   */
   take({ rows, errors, failed }: ParsedRows): void {
     if (this.#abandoned) return;
     this.#rows = new RowReader(rows);
@@ -48,7 +53,10 @@ export class Load {
     for (const error of errors) this.#note(error);
   }
 
-  /** The next row, in the fields of the reader; null when there is none. At most one piece of text is parsed for it. */
+  /**
+   * Advances to the next row and returns the reader positioned on it. Parses at most one more block of text, so a null
+   * result means the end only if `hasText` is false.
+   */
   next(): RowReader | null {
     if (this.#rows.next()) return this.#rows;
     if (!this.hasText) return null;
@@ -72,26 +80,29 @@ export class Load {
     this.take(parsed);
   }
 
-  /** A row that was begun is stored. */
+  /** Records that an in-flight row was written. */
   written(): void {
     this.underWay -= 1;
     this.#written += 1;
   }
 
-  /** A row that was begun is not, or perhaps. */
+  /** Records that an in-flight row failed or has an unknown outcome. */
   failed(line: number, code: Code, message: string): void {
     this.underWay -= 1;
     this.#fail(line, code, message);
   }
 
-  /** The rows that have been parsed, or those of the next piece of text, will not be begun. */
+  /**
+   * Fails all parsed rows that have not been started. If there are none, parses the next block of text and fails its
+   * rows.
+   */
   failRows(code: Code, message: string): void {
     for (let row = this.next(); row !== null; row = this.#rows.next() ? this.#rows : null) {
       this.#fail(row.line, code, message);
     }
   }
 
-  /** Nobody waits for the answer: what has not been begun is forgotten. */
+  /** Discards all rows that have not been started. Called when the client has disconnected. */
   abandon(): void {
     this.#abandoned = true;
     this.#text = NOTHING;

@@ -1,11 +1,14 @@
-/** The work of exports and digests by a pool: small inputs at once, large ones in a thread, very large ones in slices. */
+/**
+ * Implements `BulkWork` for exports and digests with a worker pool. Small inputs are processed inline and large ones in
+ * a worker thread. Very large inputs are copied or hashed over several event-loop turns.
+ */
 import type { Timers } from '../../base/ports.ts';
 import { runTask } from '../../bulk/tasks.ts';
 import type { WorkerPool } from '../../bulk/worker-pool.ts';
 import type { BulkWork } from './bulk-work.ts';
 import { slicedCopy, slicedSha256 } from './slices.ts';
 
-/** More than this is not even copied at once. */
+/** Inputs larger than this are copied or hashed over several event-loop turns rather than in one step. */
 const AT_ONCE_BYTES_MAX: number = 1024 * 1024;
 
 export function poolWork(workers: WorkerPool, timers: Timers): BulkWork {
@@ -16,7 +19,7 @@ export function poolWork(workers: WorkerPool, timers: Timers): BulkWork {
       return runTask('encodeRows', rows);
     },
     sha256(bytes) {
-      // The thread gets a copy: the caller keeps its bytes.
+      // A worker thread is given a copy, because the caller still needs its buffer.
       const taken = workers.takes('sha256', bytes.length);
       if (!taken) workers.countInline();
       if (bytes.length > AT_ONCE_BYTES_MAX) {

@@ -1,19 +1,24 @@
 /**
- * How many rows of bulk loads may be under way: as many as keep the queues short that other requests stand in, too. Who
- * has w rows under way makes everybody wait for about w rows; so the window shrinks when rows take longer than they would
- * without queues, and grows while they do not (the idea of LEDBAT, RFC 6817: a target for the delay that one causes).
+ * Limits the number of bulk-import rows in flight, so that the queues shared with other requests stay short. With w
+ * rows in flight, every other request waits for about w rows. The window therefore shrinks when rows take longer than
+ * they would without queuing, and grows otherwise. Like LEDBAT (RFC 6817), it aims at a target for the added delay.
  *
- *     delay  = mean time of the rows of a round − shortest time known        a round: as many rows as the window has
- *     window ← window · target / delay     at least half of it, when delay is above the target
- *     window ← window + window / 8         otherwise
+ * The window is adjusted after each round, which is as many rows as the window allows:
+ *
+ *     delay  = mean latency of the round's rows − lowest known latency
+ *     window ← window · max(1/2, target / delay)     if delay > target
+ *     window ← window + window / 8                   otherwise
  */
 
 export const WINDOW_MIN = 8;
 export const WINDOW_MAX = 256;
 const WINDOW_FIRST = 32;
-/** Delay that bulk loads may cause. */
+/** The queuing delay that bulk imports may add to other requests. */
 export const TARGET_MS = 2;
-/** The shortest time is forgotten by so much a second, so that it follows when ways become longer. */
+/**
+ * The fraction by which the lowest known latency is raised per second, so that it adapts when the base latency
+ * increases.
+ */
 const SHORTEST_GROWTH = 0.005;
 const SHRINK_MIN = 0.5;
 
@@ -24,12 +29,12 @@ export class RowWindow {
   #count = 0;
   #roundAtMs = 0;
 
-  /** Rows that may be under way. */
+  /** The number of rows that may currently be in flight. */
   get size(): number {
     return this.#size;
   }
 
-  /** A row is done at `nowMs`, so long after it was begun. */
+  /** Records that a row write finished at `nowMs` with a latency of `tookMs`. */
   ended(tookMs: number, nowMs: number): void {
     this.#shortestMs = Math.min(this.#shortestMs, tookMs);
     this.#sumMs += tookMs;
@@ -40,7 +45,7 @@ export class RowWindow {
   #endRound(nowMs: number): void {
     const delayMs = this.#sumMs / this.#count - this.#shortestMs;
     this.#size = nextWindow(this.#size, delayMs);
-    // Rounds with no load in between say nothing of how old the shortest time is.
+    // Cap the round's duration, so that idle time between imports does not inflate the lowest known latency.
     const roundMs = Math.min(1000, nowMs - this.#roundAtMs);
     this.#shortestMs *= 1 + (SHORTEST_GROWTH * roundMs) / 1000;
     this.#roundAtMs = nowMs;

@@ -1,8 +1,11 @@
-/** Work on very many bytes, a slice a turn, without holding up others. The bytes stay as they are meanwhile. */
+/**
+ * Hashes or copies a very large buffer in slices, one per event-loop turn, so that other requests are not blocked. The
+ * buffer must not change until the work is done.
+ */
 import { createHash } from 'node:crypto';
 import type { Timers } from '../../base/ports.ts';
 
-/** About a millisecond of hashing, a fraction of one of copying. */
+/** The number of bytes processed per event-loop turn. Hashing them takes about a millisecond, and copying them less. */
 const SLICE_BYTES: number = 512 * 1024;
 
 export async function slicedSha256(bytes: Uint8Array, timers: Timers): Promise<Uint8Array> {
@@ -17,7 +20,7 @@ export async function slicedCopy(bytes: Uint8Array, timers: Timers): Promise<Uin
   return copy;
 }
 
-/** Calls `work` with each slice and where it stands. */
+/** Calls `work` with each slice of `bytes` and its offset, one slice per event-loop turn. */
 function inSlices(bytes: Uint8Array, timers: Timers, work: (slice: Uint8Array, at: number) => void): Promise<void> {
   let at = 0;
   return new Promise((resolve) => {

@@ -1,4 +1,7 @@
-/** XPRT and HASH: checks their layout, finds the replica here, or says who is primary. They are never forwarded. */
+/**
+ * Validates export (XPRT) and digest (HASH) requests and dispatches them to the local replica. These requests are never
+ * forwarded: if this node cannot serve one, it redirects the client to the primary.
+ */
 import { readU16, readU32 } from '../../base/bytes.ts';
 import { hashSlot, partitionShift } from '../../base/hash-slot.ts';
 import * as codec from '../../protocol/export-codec.ts';
@@ -27,12 +30,12 @@ export class WholePartitionRequests {
     this.#shift = partitionShift(partitions);
   }
 
-  /** Memory of pages on their way. */
+  /** The memory in bytes held by export pages in flight. */
   get bytes(): number {
     return this.#exports.bytes;
   }
 
-  /** XPRT: a page of an export. */
+  /** Handles an XPRT request, which starts an export of a partition or fetches its next page. */
   export(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
     const { partitionCount, primaries } = this.#context;
     const prefixStart = start + codec.EXPORT_PREFIX;
@@ -53,7 +56,7 @@ export class WholePartitionRequests {
     this.#exports.next(partition, snapshot, from, messageId, rowsMax, flags);
   }
 
-  /** HASH: a digest of a value or of a partition. */
+  /** Handles a HASH request, which returns the digest of one value or of an entire partition. */
   hash(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
     const { partitionCount, primaries, backups } = this.#context;
     if (end - start < codec.HASH_KEY) return void malformed(from, messageId, 'HASH');

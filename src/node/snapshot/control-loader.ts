@@ -1,6 +1,7 @@
 /**
- * Puts sessions, locks and the requests for them back from the parts of a snapshot (layout.ts). Numbers are believed only when
- * all of them are there: those in use and the free ones must be 0, 1, 2, … without a gap.
+ * Restores a partition's sessions, locks and lock requests from the parts of a snapshot (layout.ts). Session slots and
+ * request numbers are validated once all have arrived: together, the used and the free numbers must form the sequence
+ * 0, 1, 2, … without gaps.
  */
 import { ByteReader } from '../../base/byte-reader.ts';
 import { hexOf } from '../../base/bytes.ts';
@@ -39,16 +40,16 @@ const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 export class ControlLoader {
   readonly #state: PartitionState;
   readonly #freeSlots: number[] = [];
-  /** Slot of the session before. */
+  /** The slot of the most recently loaded session, to which the following `record` parts belong. */
   #session: number = NONE;
   #lock: number = NONE;
-  /** In which it is held, as far as has come. */
+  /** The modes of the holders of the current lock that have been loaded so far. */
   readonly #modes: number[] = [];
-  /** Until all are there: by number. */
+  /** The loaded lock requests by request number. They are buffered until all have arrived. */
   readonly #requests: Map<number, LoadedRequest> = new Map();
   readonly #conversions: Map<number, LoadedConversion> = new Map();
   readonly #formers: Map<number, LoadedConversion> = new Map();
-  /** Requests and conversions as they came: that is how they stand in line. */
+  /** Lock requests and mode conversions in snapshot order, which is also their order in the lock queues. */
   readonly #inLine: (LoadedRequest | LoadedConversion)[] = [];
   readonly #held: number[] = [];
   readonly #waits: number[] = [];
@@ -102,7 +103,7 @@ export class ControlLoader {
     outcomes.record(session, sequence, lowestUnanswered, status, epoch, operation, high, low);
   }
 
-  /** All sessions are there. */
+  /** Validates the session slots and restores their free list. Called after the last session part. */
   sessionsDone(): void {
     const slots = [...this.#state.attachments].map(({ slot }) => slot);
     expect(isNumbering(slots, this.#freeSlots), 'the slots of sessions have gaps');
@@ -188,7 +189,10 @@ export class ControlLoader {
     readList(bytes, start, end, this.#freeRequests);
   }
 
-  /** All locks are there, with those who hold them and those who wait. */
+  /**
+   * Validates the buffered lock requests and adds them to the lock table. Called after the last part that describes
+   * locks.
+   */
   locksDone(): void {
     const { locks } = this.#state;
     const all = [...this.#requests.values()];
@@ -224,7 +228,7 @@ export class ControlLoader {
   }
 }
 
-/** Whether both name the same numbers, each once. */
+/** Returns true if both lists contain the same numbers, without duplicates. */
 function isSame(listed: readonly number[], wanted: readonly number[]): boolean {
   const set = new Set(listed);
   return listed.length === wanted.length && set.size === listed.length && wanted.every((number) => set.has(number));
@@ -236,7 +240,7 @@ function readList(bytes: Uint8Array, start: number, end: number, into: number[])
   expect(reader.isComplete, 'a list of numbers is cut short');
 }
 
-/** Whether both together are the numbers from 0 on, each once. */
+/** Returns true if `used` and `free` together contain each of the numbers 0, 1, …, n − 1 exactly once. */
 function isNumbering(used: readonly number[], free: readonly number[]): boolean {
   const seen = new Uint8Array(used.length + free.length);
   for (const numbers of [used, free]) {

@@ -1,6 +1,6 @@
 /**
- * Sessions and locks of a partition as parts of a snapshot (layout.ts). They are copied all at once, when the snapshot is
- * taken: beside the keys they are small.
+ * Encodes a partition's sessions and locks as parts of a snapshot (layout.ts). They are small compared with the keys,
+ * so they are copied in one step when the snapshot is taken.
  */
 import { assert } from '../../base/assert.ts';
 import { ByteWriter } from '../../base/byte-writer.ts';

@@ -1,4 +1,7 @@
-/** Puts keys back from the parts of a snapshot (layout.ts): most come whole, a value that was cut piece by piece. */
+/**
+ * Restores a partition's keys from the parts of a snapshot (layout.ts), and reassembles values that were split across
+ * slices.
+ */
 import { readU16, readU32 } from '../../base/bytes.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
@@ -7,7 +10,7 @@ import { expect } from './malformed.ts';
 
 const TWO_TO_32 = 0x1_0000_0000;
 
-/** An entry whose value is not yet whole. */
+/** A key whose value has only partly arrived. */
 interface Unfinished {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
@@ -25,12 +28,12 @@ export class KeyLoader {
     this.#keys = keys;
   }
 
-  /** Every value is whole. */
+  /** True if no partly received value is pending. */
   get isWhole(): boolean {
     return this.#unfinished === null;
   }
 
-  /** Memory of the value under way. */
+  /** The memory in bytes that is allocated for a partly received value. */
   get bytes(): number {
     return this.#unfinished?.value.length ?? 0;
   }

@@ -1,38 +1,45 @@
 /**
- * How the committed state of a partition lies in the slices of a snapshot (R21). A slice is whole parts; its checksum
- * goes on from that of the slice before, so that a slice that is damaged, missing, doubled or of another snapshot is
- * found out where it comes, and the last one checks all of them. Numbers are big-endian.
+ * The wire format of a partition snapshot, which transfers the committed state to another replica (R21).
  *
- *     slice        checksum u32 (CRC-32 of what follows, begun with the checksum before) | sequence u32 | parts …
- *     part         tag u8 | length u32 | body of that length
+ * A snapshot is a sequence of *slices*, and each slice holds complete *parts*. The checksums of the slices are chained.
+ * A slice that is corrupt, missing, duplicated or from another snapshot is therefore detected on arrival, and the last
+ * checksum covers all slices. Numbers are big-endian.
  *
- *      1 head      version u8 | partition u16 | epoch u32 | operation u32 | position u48 | timeMs u48 |
- *                  last outcome: epoch u32, operation u32, payload u32 u32 | then each epoch: epoch u32, start u48
- *      2 freeSlots of sessions, u32 each: taken again from the last one on
- *      3 session   slot u32 | epoch u32 | operation u32 | mark u32 | leaseMs u32 | session 16 bytes | name
- *      4 record    of the session before: ahead of its lowest unanswered sequence u16 | status u8 | epoch u32 | operation u32 |
- *      payload u32 u32
- *      5 lock      key
- *      6 request   for the lock before, in order, those who hold it first: number u32 | state u8 (RequestState) |
- *                  session's slot u32 (2^32−1: nobody's) | sequence u32 | token u32 u32 | sinceMs u48 | mode u8 | flow u32 |
- *                  delayMs u32 | untilMs u48 | label
- *     12 conversion  of a request of the lock before, in order, from mode null in line with those who wait: number u32 | former
- *     u8 (1: what it was, 0: what it waits
- *                  for) | mode u8 | sequence u32 | token u32 u32 | sinceMs u48
- *     13 held      numbers of requests, u32 each: the locks of a session in the order in which they were granted
- *      7 waits     the same: its waits in the order in which it began them
- *      8 freeRequests  numbers, u32 each, like freeSlots
- *      9 entry     key length u16 | value length u32 | epoch u32 | operation u32 | deadlineMs u64 | key | value
- *     10 more      bytes of the value of the entry before: one that does not fit a slice is cut
- *     14 losses    added u48 | sinceMs u48 | the last ones of them, oldest first, in the parts that follow
- *     15 loss      cause u8 | atMs u48 | key length u16 | token u32 u32 | mode u8 | flow u32 | sinceMs u48 | delayMs u32 |
- *                  named u8 (1: with a session of 16 bytes, which follows) | name text16 | label text16 | by text16 | first bytes
- *                  of the key
- *     11 end       how many: sessions u32 | locks u32 | waits u32 | keys u32
+ *     slice            checksum u32 | sequence u32 | parts …
+ *                      The checksum is the CRC-32 of the rest of the slice, seeded with the previous checksum.
+ *     part             tag u8 | length u32 | body
  *
- * Parts come in the order of these sections; sessions may stand in any. Slots of sessions and
- * numbers of requests are carried, with those that are free, because what the state says of later entries names them. Slots
- * of keys and of locks are not: nothing that an entry does depends on them.
+ *      1 head          version u8 | partition u16 | epoch u32 | operation u32 | position u48 | timeMs u48 |
+ *                      last outcome (epoch u32, operation u32, payload u32 u32) | per epoch (epoch u32, start u48)
+ *      2 freeSlots     The free session slots, u32 each. They are reused from the end of the list.
+ *      3 session       slot u32 | epoch u32 | operation u32 | lowest unanswered sequence u32 | leaseMs u32 |
+ *                      session ID 16 bytes | name
+ *      4 record        The outcome of a request of the preceding session, retained for retries:
+ *                      offset from the lowest unanswered sequence u16 | status u8 | epoch u32 | operation u32 |
+ *                      payload u32 u32
+ *      5 lock          key
+ *      6 request       A request for the preceding lock, in queue order with the holders first:
+ *                      number u32 | state u8 (RequestState) | session slot u32 (2^32 − 1 if none) | sequence u32 |
+ *                      token u32 u32 | sinceMs u48 | mode u8 | flow u32 | delayMs u32 | untilMs u48 | label
+ *     12 conversion    A mode conversion by a holder of the preceding lock, in queue order. Conversions from
+ *                      the null mode appear among the waiting requests:
+ *                      number u32 | former u8 (1 for the previous mode, 0 for the awaited mode) | mode u8 |
+ *                      sequence u32 | token u32 u32 | sinceMs u48
+ *     13 held          Request numbers, u32 each: each session's locks in the order in which they were granted.
+ *      7 waits         Request numbers, u32 each: each session's waits in the order in which they started.
+ *      8 freeRequests  The free request numbers, u32 each. They are reused from the end of the list.
+ *     14 losses        Starts the history of lost locks: total count u48 | sinceMs u48
+ *     15 loss          One of the most recently lost locks, oldest first:
+ *                      cause u8 | atMs u48 | key length u16 | token u32 u32 | mode u8 | flow u32 | sinceMs u48 |
+ *                      delayMs u32 | has session u8 | session ID 16 bytes, if present | name text16 |
+ *                      label text16 | by text16 | first bytes of the key
+ *      9 entry         key length u16 | value length u32 | epoch u32 | operation u32 | deadlineMs u64 | key | value
+ *     10 more          Further bytes of the preceding entry's value, if it did not fit into one slice.
+ *     11 end           The counts: sessions u32 | locks u32 | waits u32 | keys u32
+ *
+ * Parts appear in the order listed, and sessions in any order among themselves. Session slots and request numbers are
+ * preserved, including their free lists, because the results of later log entries refer to them. The slots of keys and
+ * locks are not preserved, because no log entry's effect depends on them.
  */
 
 export const FORMAT_VERSION = 2;
@@ -60,7 +67,7 @@ export const Part = {
 export const RequestState = { granted: 0, waiting: 1, abandoned: 2 } as const;
 export const NOBODY = 0xffff_ffff;
 
-/** Bytes of bodies before what has no fixed length. */
+/** This and the following constants are the sizes of the fixed-length fields in the body of each kind of part. */
 export const HEAD_BYTES = 39;
 export const EPOCH_BYTES = 10;
 export const SESSION_BYTES = 36;
@@ -70,7 +77,7 @@ export const CONVERSION_BYTES = 24;
 export const ENTRY_BYTES = 22;
 export const END_BYTES = 16;
 
-/** Session ids are 16 bytes: 32 hexadecimal digits. */
+/** The size of a session ID, which is 32 hexadecimal digits as text. */
 export const SESSION_ID_BYTES = 16;
-/** Numbers in one part of a list. */
+/** The maximum number of entries in one list part. Longer lists are split into several parts. */
 export const LIST_PART_MAX = 32;

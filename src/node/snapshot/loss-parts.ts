@@ -1,4 +1,4 @@
-/** The losses of locks (L14) as parts of a snapshot (layout.ts), written and read. */
+/** Encodes and decodes a partition's history of lost locks as parts of a snapshot (layout.ts, L14). */
 import { ByteReader } from '../../base/byte-reader.ts';
 import { ByteWriter } from '../../base/byte-writer.ts';
 import { LOCK_MODES } from '../../base/lock-mode.ts';
@@ -93,7 +93,7 @@ export class LossLoader {
     this.#read.push({ ...head, key, session, name, label, by });
   }
 
-  /** All of them are there. */
+  /** Checks that the expected number of lost-lock records has arrived, and restores them. */
   done(): void {
     expect(this.#read.length === Math.min(Math.max(0, this.#added), LOSSES_MAX), 'it does not have all of its losses');
     this.#losses.restore(Math.max(0, this.#added), this.#sinceMs, this.#read);

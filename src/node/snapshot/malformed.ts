@@ -1,7 +1,10 @@
-/** What is wrong with a slice of a snapshot. */
+/** Provides the check with which the snapshot loaders reject a malformed slice. */
 import { KeyvalError } from '../../errors.ts';
 
-/** @throws KeyvalError KV_BAD_FRAME unless `holds` */
+/**
+ * Rejects the snapshot with the reason `text` unless the condition is true.
+ * @throws KeyvalError KV_BAD_FRAME if the condition is false.
+ */
 export function expect(holds: boolean, text: string): asserts holds {
   if (!holds) throw new KeyvalError('KV_BAD_FRAME', `snapshot of a partition: ${text}; it has to be sent anew`);
 }

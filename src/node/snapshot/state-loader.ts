@@ -1,6 +1,7 @@
 /**
- * A committed state put together from the slices of a snapshot (R21, layout.ts), beside the live one: it takes the live
- * one's place only when it is whole and its checksum right. Whatever is wrong with a slice ends it, and frees its memory.
+ * Rebuilds a partition's committed state from the slices of a snapshot (layout.ts, R21). The new state is built
+ * alongside the live one, and may replace it only once it is complete and all checksums match. An invalid slice aborts
+ * the load and frees its memory.
  */
 
 import { crc32 } from 'node:zlib';
@@ -17,7 +18,7 @@ import { LossLoader } from './loss-parts.ts';
 import { expect } from './malformed.ts';
 import type { SnapshotHead } from './state-snapshot.ts';
 
-/** Order of the sections; parts of one section may alternate. */
+/** The sections of a snapshot in their required order. Different kinds of parts may interleave within a section. */
 const Section = {
   none: 0,
   head: 1,
@@ -50,13 +51,13 @@ const sectionOf: Readonly<Record<number, number>> = {
   [Part.end]: Section.end,
 };
 
-/** It is not the first slice of its snapshot. */
+/** Returns true if `slice` is not the first slice of its snapshot. */
 export function isLaterSlice(slice: Uint8Array): boolean {
   return slice.length >= layout.SLICE_HEAD_BYTES && readU32(slice, 4) > 0;
 }
 
 export class StateLoader {
-  /** From the first slice on. */
+  /** The snapshot's header, or null until the first slice has been loaded. */
   head: SnapshotHead | null = null;
   #state: PartitionState | null;
   readonly #control: ControlLoader;
@@ -67,7 +68,7 @@ export class StateLoader {
   #section: number = Section.none;
   #done = false;
 
-  /** `makeState` makes an empty state whose keys lie in `arena`. */
+  /** @param makeState Creates an empty partition state that allocates its keys in `arena`. */
   constructor(arena: Arena, makeState: (arena: Arena) => PartitionState) {
     const state = makeState(arena);
     this.#state = state;
@@ -76,19 +77,19 @@ export class StateLoader {
     this.#losses = new LossLoader(state.losses);
   }
 
-  /** Whole, and its checksum right. */
+  /** True once the entire snapshot has been loaded and verified. */
   get done(): boolean {
     return this.#done;
   }
 
-  /** Memory held. */
+  /** The memory in bytes that the partly loaded state uses. */
   get bytes(): number {
     return this.#state === null ? 0 : this.#state.bytes + this.#keys.bytes;
   }
 
   /**
-   * The next slice.
-   * @throws KeyvalError KV_BAD_FRAME when it is not what was given out as the next one; all memory is free then
+   * Verifies and applies the next slice of the snapshot.
+   * @throws KeyvalError KV_BAD_FRAME if the slice is corrupt or out of order. The loader has then freed all its memory.
    */
   take(slice: Uint8Array): void {
     try {
@@ -99,7 +100,10 @@ export class StateLoader {
     }
   }
 
-  /** The loaded state, once, which is the caller's from now on. */
+  /**
+   * Returns the loaded state and passes its ownership to the caller. It may be called only once, after `done` has
+   * become true.
+   */
   state(): PartitionState {
     const state = this.#state;
     assert(this.done && state !== null, 'snapshot: only a whole state is handed over, and once');
@@ -107,7 +111,7 @@ export class StateLoader {
     return state;
   }
 
-  /** Frees everything. */
+  /** Aborts the load and frees the partly loaded state. */
   abandon(): void {
     this.#keys.abandon();
     if (this.#state === null) return;

@@ -1,7 +1,7 @@
 /**
- * The committed state of a partition at one revision, given out in bounded slices while further entries are applied to it
- * (R21). Sessions and locks are copied at once; a key is copied before it changes, unless it was given out already
- * (table-snapshot.ts).
+ * Takes a snapshot of a partition's committed state at one revision, and encodes it in slices of bounded size while
+ * further log entries are applied (R21). Sessions and locks are copied up front. Keys are copy-on-write: a key is
+ * copied before it changes, unless it has already been sent (table-snapshot.ts).
  *
  *     ┌──────┬────────────────────┬────────────────────────────────┬─────┐
  *     │ head │ sessions and locks │ keys, a page of the table each │ end │
@@ -21,27 +21,27 @@ import { Part } from './layout.ts';
 
 export interface SnapshotHead {
   readonly partition: number;
-  /** Revision of the entry applied last, its place in the log, and its time. */
+  /** This and the next three fields describe the last applied log entry: its revision, log position and log time. */
   readonly epoch: number;
   readonly operation: number;
   readonly position: number;
   readonly timeMs: number;
-  /** Where epochs begin in the log. */
+  /** The log position at which each epoch starts. */
   readonly epochs: readonly { readonly epoch: number; readonly start: number }[];
 }
 
-/** A slice is never asked to be smaller. */
+/** The minimum slice size. A smaller requested size is raised to this. */
 const SLICE_BYTES_MIN = 128;
 const TWO_TO_32 = 0x1_0000_0000;
 const NOTHING: Uint8Array = new Uint8Array(0);
 
 export class StateSnapshot implements EntrySink {
   readonly #table: TableSnapshot;
-  /** Parts made at once, those before `#preparedAt` given out. */
+  /** The encoded header, sessions and locks. The bytes before `#preparedAt` have already been sent. */
   #prepared: Uint8Array = NOTHING;
   #preparedAt = 0;
   readonly #end: Uint8Array;
-  /** Of a value that was cut: what is still to be given out. */
+  /** The unsent remainder of a value that did not fit into the previous slice. */
   #rest: Uint8Array = NOTHING;
   #slice: ByteWriter = new ByteWriter();
   #sliceEnd = 0;
@@ -50,8 +50,9 @@ export class StateSnapshot implements EntrySink {
   #ended = false;
 
   /**
-   * The state as it is now; `head` names the entry it applied last. `reserve` returns whether there is memory to retain
-   * the old values of keys that change later. Starting a snapshot never fails, so that a full node can be copied.
+   * Takes a snapshot of `state`, whose last applied log entry `head` must describe. `reserve` returns whether there is
+   * memory to retain the old values of keys that change later. Starting a snapshot never fails, so that a node at its
+   * memory limit can still be replicated.
    */
   constructor(state: PartitionState, head: SnapshotHead, reserve: (bytes: number) => boolean = () => true) {
     const { appliedEpoch, appliedOperation } = state;
@@ -62,20 +63,26 @@ export class StateSnapshot implements EntrySink {
     this.#table = new TableSnapshot(state.keys, appliedEpoch, appliedOperation, reserve);
   }
 
-  /** Memory held, besides what is set aside of the keys, which counts with their table. */
+  /**
+   * The memory in bytes that the snapshot holds. Retained old values of keys are excluded, because the key table counts
+   * them.
+   */
   get bytes(): number {
     return this.#prepared.length + this.#rest.length;
   }
 
-  /** It could not keep the state, for want of memory or because the state was emptied: begin anew. */
+  /**
+   * True if the snapshot was invalidated, because memory ran out or the partition was emptied. The caller must start a
+   * new one.
+   */
   get failed(): boolean {
     const { state } = this.#table;
     return state === SnapshotState.noRoom || state === SnapshotState.cleared;
   }
 
   /**
-   * The next slice, which is the caller's: at most about `bytesMax` bytes (a key is not cut, and has up to 64 KiB). Null
-   * when everything was given out, and when it has failed.
+   * Returns the next slice in a buffer that the caller owns, or null if the snapshot is finished or has failed. A slice
+   * may exceed `bytesMax` by up to 64 KiB, because keys are never split.
    */
   next(bytesMax: number): Uint8Array | null {
     if (this.failed) this.close();
@@ -90,7 +97,7 @@ export class StateSnapshot implements EntrySink {
     return this.failed ? null : this.#finishSlice();
   }
 
-  /** Nobody wants the rest. */
+  /** Ends the snapshot, finished or not, and releases its memory. */
   close(): void {
     this.#table.close();
     this.#prepared = NOTHING;
@@ -100,12 +107,12 @@ export class StateSnapshot implements EntrySink {
     this.#ended = true;
   }
 
-  // ---- slices
+  // ---- Building slices
 
   #beginSlice(bytesMax: number): void {
     this.#slice.clear();
     this.#sliceEnd = Math.max(SLICE_BYTES_MIN, bytesMax);
-    this.#slice.u32(0); // the checksum, when all is there
+    this.#slice.u32(0); // Placeholder for the checksum.
     this.#slice.u32(this.#sequence);
     this.#sequence += 1;
   }
@@ -121,7 +128,7 @@ export class StateSnapshot implements EntrySink {
     return this.#sliceEnd - this.#slice.length;
   }
 
-  /** As many parts as fit, one at least. */
+  /** Copies as many of the encoded header, session and lock parts into the slice as fit, and at least one. */
   #givePrepared(): void {
     const bytes = this.#prepared;
     const from = this.#preparedAt;
@@ -156,7 +163,7 @@ export class StateSnapshot implements EntrySink {
     this.#rest = length === this.#rest.length ? NOTHING : this.#rest.subarray(length);
   }
 
-  // ---- told by the table
+  // ---- EntrySink, called by the table snapshot
 
   entry(
     key: Uint8Array,
@@ -184,7 +191,8 @@ export class StateSnapshot implements EntrySink {
     out.bytes(key, keyStart, keyEnd);
     out.bytes(value, valueStart, valueStart + given);
     if (given < valueLength) {
-      // A value in a block of the table may change once this returns; a large one never does.
+      // A value stored inline in a block of the key table may be overwritten after this call, so it is copied. Large
+      // values are immutable.
       const inBlock = valueFitsBlock(keyLength, valueLength);
       this.#rest = inBlock ? value.slice(valueStart + given, valueEnd) : value.subarray(valueStart + given, valueEnd);
     }
@@ -192,7 +200,10 @@ export class StateSnapshot implements EntrySink {
   }
 }
 
-/** With the outcome of the entry applied last, which entries that have none leave standing. */
+/**
+ * Encodes the snapshot's header. It includes the most recent operation outcome, which is part of the state because
+ * entries without an outcome leave it unchanged.
+ */
 function headPart(state: PartitionState, head: SnapshotHead): Uint8Array {
   const writer = new ByteWriter();
   beginPart(writer, Part.head, layout.HEAD_BYTES + head.epochs.length * layout.EPOCH_BYTES);
