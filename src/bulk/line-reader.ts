@@ -78,18 +78,18 @@ export class LineReader {
   }
 
   #expected(what: string): false {
-    const where = this.#at < this.#end ? `at column ${this.#at - this.#lineStart + 1}` : 'where the line ends';
-    return this.wrong(`this is no JSON object: ${what} is expected ${where}`);
+    const where = this.#at < this.#end ? `at column ${this.#at - this.#lineStart + 1}` : 'at the end of the line';
+    return this.wrong(`invalid JSON object: expected ${what} ${where}`);
   }
 
   #line(): boolean {
     const valid = this.#allValid || isUtf8(this.#bytes.subarray(this.#lineStart, this.#end));
-    if (!valid) return this.wrong('the line is not valid UTF-8; bytes that are no text go into key64 and value64');
+    if (!valid) return this.wrong('the line is not valid UTF-8; use key64 or value64 for binary data');
     if (!this.#take(OPEN)) return this.#expected("'{'");
     if (!this.#members()) return false;
     if (this.#skip() !== this.#end) return this.#expected('the end of the line');
-    if (!this.key.given) return this.wrong("there is no key: give 'key' or 'key64'");
-    return this.value.given || this.wrong("there is no value: give 'value' or 'value64'");
+    if (!this.key.given) return this.wrong("missing key: specify 'key' or 'key64'");
+    return this.value.given || this.wrong("missing value: specify 'value' or 'value64'");
   }
 
   #members(): boolean {
@@ -103,8 +103,8 @@ export class LineReader {
   #member(): boolean {
     const name = this.#name;
     this.#skip();
-    if (!this.#string(name, 'a name in quotes')) return false;
-    if (!name.unescape()) return this.#halfPair('a name');
+    if (!this.#string(name, 'a quoted field name')) return false;
+    if (!name.unescape()) return this.#halfPair('a field name');
     if (!this.#take(COLON)) return this.#expected("':'");
     this.#skip();
     if (isCalled(name, KEY)) return this.#text(this.key, 'key', false);
@@ -112,24 +112,25 @@ export class LineReader {
     if (isCalled(name, TTL)) return this.#ttl();
     if (isCalled(name, KEY_64)) return this.#text(this.key, 'key', true);
     if (isCalled(name, VALUE_64)) return this.#text(this.value, 'value', true);
-    return this.wrong(`there is no member '${shown(name)}'; a row has key or key64, value or value64, and ttlMs`);
+    // `keyval import` matches the start of this message to recognize the exports of other stores.
+    return this.wrong(`there is no member '${shown(name)}'; expected key, key64, value, value64 or ttlMs`);
   }
 
   #text(member: Member, name: string, base64: boolean): boolean {
     const own = base64 ? `${name}64` : name;
     if (member.given) {
       const both = member.base64 === base64 ? `'${own}' is given twice` : `'${name}' and '${name}64' are both given`;
-      return this.wrong(`${both}; give one`);
+      return this.wrong(`${both}; specify only one`);
     }
-    if (this.#at < this.#end && this.#bytes[this.#at] !== QUOTE) return this.wrong(`'${own}' is a string in quotes`);
-    if (!this.#string(member, `the string of '${own}'`)) return false;
+    if (this.#at < this.#end && this.#bytes[this.#at] !== QUOTE) return this.wrong(`'${own}' must be a string`);
+    if (!this.#string(member, `a string for '${own}'`)) return false;
     member.given = true;
     member.base64 = base64;
     return member.unescape() || this.#halfPair(`'${own}'`);
   }
 
   #halfPair(what: string): false {
-    return this.wrong(`${what} has half of a surrogate pair, which is no character; bytes go into key64 and value64`);
+    return this.wrong(`${what} contains an unpaired surrogate; use key64 or value64 for binary data`);
   }
 
   /**
@@ -152,9 +153,7 @@ export class LineReader {
         escaped = true;
         at += length - 1;
       } else if (byte < SPACE) {
-        return this.wrong(
-          `a control character at column ${at - this.#lineStart + 1}; in JSON it is written as an escape`,
-        );
+        return this.wrong(`unescaped control character at column ${at - this.#lineStart + 1}`);
       }
     }
     this.#at = at + 1;
@@ -168,12 +167,12 @@ export class LineReader {
     const letter = at + 1 < this.#end ? (this.#bytes[at + 1] as number) : 0;
     if (UNESCAPED[letter] !== 0) return 2;
     if (letter === LETTER_U && at + 6 <= this.#end && hexUnit(this.#bytes, at + 2) >= 0) return 6;
-    this.wrong(`an escape that JSON does not have, at column ${at - this.#lineStart + 1}`);
+    this.wrong(`invalid JSON escape at column ${at - this.#lineStart + 1}`);
     return 0;
   }
 
   #ttl(): boolean {
-    if (this.#ttlGiven) return this.wrong("'ttlMs' is given twice; give one");
+    if (this.#ttlGiven) return this.wrong("'ttlMs' is given twice; specify only one");
     this.#ttlGiven = true;
     const start = this.#at;
     while (this.#at < this.#end && !endsNumber(this.#bytes[this.#at] as number)) this.#at += 1;
@@ -181,7 +180,7 @@ export class LineReader {
     if (token === 'null') return true;
     const ttlMs = this.#at - start <= NUMBER_CHARACTERS_MAX && JSON_NUMBER.test(token) ? Number(token) : Number.NaN;
     if (!(Number.isInteger(ttlMs) && ttlMs > 0 && ttlMs < TTL_MS_LIMIT)) {
-      return this.wrong(`'ttlMs' is a whole number of milliseconds above 0 and below 2^47, not ${token}`);
+      return this.wrong(`'ttlMs' must be an integer number of milliseconds above 0 and below 2^47, got ${token}`);
     }
     this.ttlMs = ttlMs;
     return true;

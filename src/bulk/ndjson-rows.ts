@@ -78,10 +78,10 @@ function takeLine(reader: LineReader, start: number, end: number, line: number, 
   if (keyLength < 0) return reader.wrong(notBase64('key64'));
   if (valueLength < 0) return reader.wrong(notBase64('value64'));
   if (keyLength === 0 || keyLength > KEY_BYTES_MAX) {
-    return reader.wrong(`the key has ${keyLength} bytes; a key has 1 to 65,535`, 'KV_BAD_KEY');
+    return reader.wrong(`the key has ${keyLength} bytes; a key must have 1 to 65,535 bytes`, 'KV_BAD_KEY');
   }
   if (valueLength > VALUE_BYTES_MAX) {
-    return reader.wrong(`the value has ${valueLength} bytes; the largest has ${VALUE_BYTES_MAX}`, 'KV_TOO_LARGE');
+    return reader.wrong(`the value has ${valueLength} bytes; the limit is ${VALUE_BYTES_MAX}`, 'KV_TOO_LARGE');
   }
   const at = rows.begin(keyLength, valueLength, reader.ttlMs, line);
   if (!copyMember(reader.key, rows.bytes, at)) return reader.wrong(notBase64('key64'));
@@ -103,5 +103,5 @@ function copyMember(member: Member, target: Uint8Array, at: number): boolean {
 }
 
 function notBase64(name: string): string {
-  return `'${name}' is not base64: A-Z a-z 0-9 + /, padded with = to a multiple of four characters`;
+  return `'${name}' is not valid base64: expected A-Z a-z 0-9 + /, padded with = to a multiple of four characters`;
 }

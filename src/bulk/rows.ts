@@ -51,12 +51,12 @@ export class RowReader {
     const { bytes } = this;
     const at = this.#at;
     if (at === bytes.length) return false;
-    assert(at + ROW_HEAD_BYTES <= bytes.length, 'packed rows end behind a whole row');
+    assert(at + ROW_HEAD_BYTES <= bytes.length, 'packed rows must end with a complete row');
     this.keyStart = at + ROW_HEAD_BYTES;
     this.keyEnd = this.keyStart + readU16(bytes, at);
     this.valueStart = this.keyEnd;
     this.valueEnd = this.keyEnd + readU32(bytes, at + ROW_VALUE_LENGTH);
-    assert(this.valueEnd <= bytes.length, 'packed rows end behind a whole row');
+    assert(this.valueEnd <= bytes.length, 'packed rows must end with a complete row');
     this.ttlMs = readU48(bytes, at + ROW_TTL);
     this.slot = readU16(bytes, at + ROW_SLOT);
     this.line = readU32(bytes, at + ROW_LINE);

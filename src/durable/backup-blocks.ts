@@ -25,8 +25,8 @@ export interface Block {
 const otherFormats: readonly (readonly [readonly string[], string])[] = [
   [['\x1f\x8b'], 'it is compressed with gzip; use: gunzip -c FILE | keyval restore -'],
   [['\x28\xb5\x2f\xfd'], 'it is compressed with zstd; use: zstd -dc FILE | keyval restore -'],
-  [['SQLite for'], 'it is a SQLite database; make a backup of a store with: keyval backup --store sqlite:PATH FILE'],
-  [['{', '[', '\xef\xbb\xbf{'], 'it looks like JSON, as keyval export writes it; use: keyval import FILE'],
+  [['SQLite for'], 'it is a SQLite database; to back up a store, use: keyval backup --store sqlite:PATH FILE'],
+  [['{', '[', '\xef\xbb\xbf{'], 'it looks like JSON from keyval export; use: keyval import FILE'],
 ];
 
 export class BackupBlocks {
@@ -51,17 +51,19 @@ export class BackupBlocks {
    */
   async open(): Promise<void> {
     const opening = await this.#upTo(OPENING_BYTES);
-    if (opening.length === 0) throw this.#refusal('is empty: the backup that was to write it has failed');
+    if (opening.length === 0) throw this.#refusal('is empty; the backup command that created it probably failed');
     if (!bytesEqual(opening, 0, MAGIC, 0, Math.min(opening.length, MAGIC.length))) {
       const text = String.fromCharCode(...opening);
       const other = otherFormats.find(([starts]) => starts.some((start) => text.startsWith(start)));
-      throw this.#refusal(`is not a file of keyval backup: ${other?.[1] ?? 'it does not begin with KVBACKUP'}`);
+      throw this.#refusal(`is not a keyval backup file: ${other?.[1] ?? 'it does not begin with KVBACKUP'}`);
     }
     if (opening.length < OPENING_BYTES) throw this.#cutOff();
     const format = readU16(opening, MAGIC.length);
-    if (format === 0) throw this.damage('there is no format 0');
+    if (format === 0) throw this.damage('invalid format version 0');
     if (format > BACKUP_FORMAT) {
-      throw this.#refusal(`has format ${format}, and this keyval reads up to ${BACKUP_FORMAT}; use a newer keyval`);
+      throw this.#refusal(
+        `has format ${format}, but this version of keyval reads formats up to ${BACKUP_FORMAT}; upgrade keyval`,
+      );
     }
     this.#hash.update(opening);
   }
@@ -74,11 +76,11 @@ export class BackupBlocks {
     this.#blockAt = this.offset;
     const head = await this.#exactly(BLOCK_HEAD_BYTES);
     const length = readU32(head, 1);
-    if (length > BODY_BYTES_MAX) throw this.damage(`a block claims ${length} bytes`);
+    if (length > BODY_BYTES_MAX) throw this.damage(`invalid block length ${length}`);
     const rest = await this.#exactly(length + CHECKSUM_BYTES);
     const body = rest.subarray(0, length);
     this.#checksum = crc32(body, crc32(head, this.#checksum));
-    if (this.#checksum !== readU32(rest, length)) throw this.damage('the checksum of a block is wrong');
+    if (this.#checksum !== readU32(rest, length)) throw this.damage('block checksum mismatch');
     const kind = head[0] as number;
     if (kind !== BlockKind.finish) this.#hash.update(head).update(rest);
     return { kind, body };
@@ -89,9 +91,9 @@ export class BackupBlocks {
    * @throws KeyvalError KV_STORE if either check fails.
    */
   async end(sha256: Uint8Array): Promise<void> {
-    if (!this.#hash.digest().equals(sha256)) throw this.damage('the SHA-256 of the file is wrong');
+    if (!this.#hash.digest().equals(sha256)) throw this.damage('SHA-256 mismatch');
     this.#blockAt = this.offset;
-    if ((await this.#upTo(1)).length > 0) throw this.damage('more bytes follow the end of the backup');
+    if ((await this.#upTo(1)).length > 0) throw this.damage('unexpected data after the end of the backup');
   }
 
   /** Returns an error that reports corruption at the offset of the most recently read block. */
@@ -100,7 +102,7 @@ export class BackupBlocks {
   }
 
   #cutOff(): KeyvalError {
-    return this.#refusal(`is cut off after ${this.offset} bytes; copy it again or use an earlier backup`);
+    return this.#refusal(`is truncated after ${this.offset} bytes; copy it again or use an earlier backup`);
   }
 
   #refusal(text: string): KeyvalError {

@@ -69,7 +69,7 @@ export async function readBackup(
 async function readFile(blocks: BackupBlocks, visitor: BackupVisitor): Promise<BackupContents> {
   await blocks.open();
   const head = parseHead(bodyOf(blocks, await blocks.next(), 'head'));
-  if (head === null) throw blocks.damage('its head cannot be read');
+  if (head === null) throw blocks.damage('invalid file header');
   const seen = new Set<number>();
   let keys = 0;
   let block = await blocks.next();
@@ -77,8 +77,8 @@ async function readFile(blocks: BackupBlocks, visitor: BackupVisitor): Promise<B
     const body = bodyOf(blocks, block, 'partition', PARTITION_BYTES);
     const partition = readU16(body, 0);
     if (partition >= head.partitions)
-      throw blocks.damage(`there is no partition ${partition} among ${head.partitions}`);
-    if (seen.has(partition)) throw blocks.damage(`partition ${partition} comes twice`);
+      throw blocks.damage(`partition ${partition} is out of range for ${head.partitions} partitions`);
+    if (seen.has(partition)) throw blocks.damage(`duplicate partition ${partition}`);
     seen.add(partition);
     visitor.partition(
       { partition, epoch: readU32(body, 2), operation: readU32(body, 6), unixMs: readU48(body, 10) },
@@ -88,7 +88,7 @@ async function readFile(blocks: BackupBlocks, visitor: BackupVisitor): Promise<B
   }
   const finish = bodyOf(blocks, block, 'finish', FINISH_BYTES);
   if (readU16(finish, 0) !== seen.size || readBigU64(finish, 2) !== BigInt(keys)) {
-    throw blocks.damage(`its ${seen.size} partitions with ${keys} keys are not what was written`);
+    throw blocks.damage(`read ${seen.size} partitions with ${keys} keys, which does not match the recorded totals`);
   }
   await blocks.end(finish.subarray(10));
   return { head, partitions: seen.size, keys };
@@ -112,11 +112,11 @@ async function readRows(blocks: BackupBlocks, body: Uint8Array): Promise<BackupR
   const rows: BackupRow[] = [];
   for (let at = 0; at < body.length; ) {
     const keyAt = at + ROW_HEAD_BYTES;
-    if (keyAt > body.length) throw blocks.damage('a block ends within the head of a row');
+    if (keyAt > body.length) throw blocks.damage('truncated row header');
     const valueAt = keyAt + readU16(body, at);
     const length = readU32(body, at + 2);
     if (valueAt === keyAt || valueAt > body.length || length > VALUE_BYTES_MAX) {
-      throw blocks.damage(`a row claims a key of ${valueAt - keyAt} bytes and a value of ${length}`);
+      throw blocks.damage(`invalid row with key length ${valueAt - keyAt} and value length ${length}`);
     }
     const first = body.subarray(valueAt, valueAt + length);
     rows.push({
@@ -136,7 +136,7 @@ async function readLongValue(blocks: BackupBlocks, first: Uint8Array, length: nu
   value.set(first);
   for (let filled = first.length; filled < length; ) {
     const more = bodyOf(blocks, await blocks.next(), 'more');
-    if (filled + more.length > length) throw blocks.damage(`a value is longer than its ${length} bytes`);
+    if (filled + more.length > length) throw blocks.damage(`a value exceeds its declared length of ${length} bytes`);
     value.set(more, filled);
     filled += more.length;
   }
@@ -150,7 +150,7 @@ function bodyOf(
   length: number = body.length,
 ): Uint8Array {
   if (kind === BlockKind[due] && body.length === length) return body;
-  throw blocks.damage(`a block of kind ${kind} with ${body.length} bytes stands where '${due}' is due`);
+  throw blocks.damage(`expected block '${due}', got a block of kind ${kind} with ${body.length} bytes`);
 }
 
 function parseHead(body: Uint8Array): BackupHead | null {

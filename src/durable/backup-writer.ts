@@ -58,7 +58,7 @@ export class BackupWriter {
    * at most once.
    */
   partition(partition: number, revision: Revision, unixMs: number): void {
-    assert(this.#open === null, 'a partition of a backup ends before the next begins');
+    assert(this.#open === null, 'backup: the previous partition must be ended before the next one starts');
     this.#open = { keys: 0, hash: this.#hash.copy(), checksum: this.#checksum };
     const body = new Uint8Array(PARTITION_BYTES);
     writeU16(body, 0, partition);
@@ -70,7 +70,7 @@ export class BackupWriter {
 
   /** Adds a key to the current partition. `ttlMs` is the remaining TTL, or 0 if the key does not expire. */
   row(key: Uint8Array, value: Uint8Array, revision: Revision, ttlMs: number): void {
-    assert(this.#open !== null, 'a row of a backup belongs to a partition');
+    assert(this.#open !== null, 'backup: a partition must be started before rows are added');
     this.#open.keys += 1;
     if (this.#rowsLength + ROW_HEAD_BYTES + key.length + value.length > ROWS_BYTES) this.#flushRows();
     const rows = this.#rows;
@@ -93,7 +93,7 @@ export class BackupWriter {
   }
 
   endPartition(): void {
-    assert(this.#open !== null, 'a partition of a backup begins before it ends');
+    assert(this.#open !== null, 'backup: a partition must be started before it is ended');
     this.#flushRows();
     const body = new Uint8Array(END_BYTES);
     writeU48(body, 2, this.#open.keys);
@@ -116,7 +116,7 @@ export class BackupWriter {
   }
 
   finish(): void {
-    assert(this.#open === null, 'a backup holds only whole partitions');
+    assert(this.#open === null, 'backup: the last partition must be ended before the file is finished');
     const body = new Uint8Array(FINISH_BYTES);
     writeU16(body, 0, this.#partitions);
     writeU48(body, 4, this.#keys);

@@ -11,7 +11,7 @@ export type StorePlace =
 
 export const STORE_RULE = 'sqlite:PATH or postgres://USER@HOST:PORT/DATABASE';
 /** The error text for an invalid store URL. The caller prepends the name of the option. */
-export const STORE_MISTAKE: string = ` is ${STORE_RULE}; PATH names a file, and @ / ? # in a password are percent-encoded`;
+export const STORE_MISTAKE: string = ` must be ${STORE_RULE}; PATH must name a file, and @ / ? # in a password must be percent-encoded`;
 
 /** Parses a `sqlite:` or `postgres://` store URL. Returns null if the text is not a valid store URL. */
 export function parseStoreUrl(text: string): StorePlace | null {

@@ -69,6 +69,6 @@ test('a row that was begun and not ended is written over', (t) => {
 test('rows that are cut off are noticed', (t) => {
   const packed = pack([{ key: new Uint8Array(5), value: new Uint8Array(5), ttlMs: 0, line: 1 }], new RowWriter());
   for (const length of [1, ROW_HEAD_BYTES, packed.length - 1]) {
-    t.throws(() => unpack(packed.subarray(0, length)), { message: /packed rows end behind a whole row/ });
+    t.throws(() => unpack(packed.subarray(0, length)), { message: /packed rows must end with a complete row/ });
   }
 });

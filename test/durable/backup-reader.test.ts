@@ -51,27 +51,30 @@ test('values that end around the end of a block, and the largest, come back with
 
 test('S26: a file that is cut or changed at any byte, or goes on, is refused', async (t) => {
   for (let at = 1; at < golden.length; at += 1) {
-    await t.throwsAsync(partitionsIn(golden.subarray(0, at)), { code, message: /is cut off after/ });
+    await t.throwsAsync(partitionsIn(golden.subarray(0, at)), { code, message: /is truncated after/ });
     await t.throwsAsync(partitionsIn(golden.map((byte, place) => (place === at ? byte ^ (1 << (at % 8)) : byte))), {
       code,
     });
   }
-  await t.throwsAsync(partitionsIn(Buffer.concat([golden, golden])), { code, message: /more bytes follow/ });
+  await t.throwsAsync(partitionsIn(Buffer.concat([golden, golden])), {
+    code,
+    message: /unexpected data after the end/,
+  });
 });
 
 test('S26: blocks that do not fit together are refused though their checksums are right', async (t) => {
   const cases: [block: number, at: number, byte: number, message: RegExp][] = [
-    [1, 5, 0, /head cannot be read/],
-    [2, 6, 4, /no partition 4 among 4/],
-    [5, 6, 3, /partition 3 comes twice/],
-    [3, 0, 9, /kind 9 .* where 'end' is due/],
-    [3, 6, 0, /a key of 0 bytes/],
-    [3, 7, 0xff, /a value of 4278190083/],
-    [3, 9, 1, /where 'more' is due/],
-    [3, 10, 9, /within the head of a row/],
+    [1, 5, 0, /invalid file header/],
+    [2, 6, 4, /partition 4 is out of range for 4/],
+    [5, 6, 3, /duplicate partition 3/],
+    [3, 0, 9, /expected block 'end', got a block of kind 9/],
+    [3, 6, 0, /key length 0 and/],
+    [3, 7, 0xff, /value length 4278190083/],
+    [3, 9, 1, /expected block 'more'/],
+    [3, 10, 9, /truncated row header/],
     [3, 25, 0, /SHA-256/],
     [4, 12, 3, /2 keys instead of 3/],
-    [7, 6, 3, /not what was written/],
+    [7, 6, 3, /does not match the recorded totals/],
   ];
   for (const [changed, at, byte, message] of cases) {
     const blocks = blocksOf(inGolden).map((block) => Buffer.from(block));
@@ -88,7 +91,7 @@ test('S26: blocks that do not fit together are refused though their checksums ar
 test('other files are told for what they are', async (t) => {
   const cases: [string | Uint8Array, RegExp][] = [
     ['', /is empty/],
-    ['KVBACKUP\0\x02', /has format 2, .* use a newer keyval/],
+    ['KVBACKUP\0\x02', /has format 2, .* upgrade keyval/],
     ['{"key":"a","value":"b"}\n', /keyval import/],
     [gzipSync(golden), /gunzip -c/],
     ['SQLite format 3\0', /keyval backup --store sqlite:/],

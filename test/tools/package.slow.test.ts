@@ -140,6 +140,6 @@ test('a store runs from the build, and PostgreSQL says which package it lacks', 
     await node.close();`;
   const cwd = installed(t, files);
   const { stdout } = await run(process.execPath, ['--input-type=module', '-e', program], { cwd, timeout: 55_000 });
-  t.regex(stdout, /needs the package pg; install it beside keyval/);
+  t.regex(stdout, /requires the pg package; install it next to keyval/);
   t.true(readFileSync(join(cwd, 'keys.db')).includes('kept on a disk'));
 });

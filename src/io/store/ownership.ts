@@ -16,7 +16,7 @@ export async function checkFormat(database: Database): Promise<void> {
   if (format === STORE_FORMAT) return;
   throw new StoreError(
     'unfit',
-    `it has format ${format}, and this keyval knows format ${STORE_FORMAT}; run the newer keyval, or take the keys out with its keyval backup --store and put them back with keyval restore`,
+    `the store has format ${format}, but this version of keyval supports format ${STORE_FORMAT}; upgrade keyval, or run keyval backup --store with the newer version and keyval restore with this one`,
   );
 }
 
@@ -64,7 +64,7 @@ function checkOwner({ cluster, partitions }: Owner, user: StoreUser, adopt: stri
   if (partitions === user.partitions) return;
   throw new StoreError(
     'unfit',
-    `it has ${partitions} partitions, and this cluster ${user.partitions}; found the cluster with --partitions ${partitions}, or move the keys with keyval backup --store and keyval restore`,
+    `the store has ${partitions} partitions, but this cluster has ${user.partitions}; bootstrap the cluster with --partitions ${partitions}, or move the keys with keyval backup --store and keyval restore`,
   );
 }
 
@@ -74,9 +74,9 @@ function checkCluster(owner: string, own: string, adopt: string | null): void {
   // this cluster or of the adopted one.
   if (isRecoveryOf(owner, own) || (adopt !== null && isRecoveryOf(owner, adopt))) return;
   const advice = areOfOneCluster(owner, own)
-    ? 'that one was recovered by force without this node, which may join it with an empty state directory'
-    : `name another store, or, if that cluster is gone for good, take over its keys with --store-adopt ${owner}`;
-  throw new StoreError('unfit', `it belongs to cluster ${owner}, and this is cluster ${own}; ${advice}`);
+    ? 'that cluster was recovered by force without this node; to join it, restart this node with an empty state directory'
+    : `use a different store or, if that cluster no longer exists, take over its keys with --store-adopt ${owner}`;
+  throw new StoreError('unfit', `the store belongs to cluster ${owner}, but this is cluster ${own}; ${advice}`);
 }
 
 function isRecoveryOf(former: string, later: string): boolean {

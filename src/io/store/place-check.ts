@@ -27,7 +27,7 @@ function fileFault(path: string, access: 'read' | 'write'): string | null {
   const folder = dirname(path);
   try {
     const above = statSync(folder, { throwIfNoEntry: false });
-    if (above === undefined) return `the folder ${folder} does not exist; create it, or name another file`;
+    if (above === undefined) return `the folder ${folder} does not exist; create it, or use a different path`;
     if (!above.isDirectory()) return `${folder} is not a folder`;
     const found = statSync(path, { throwIfNoEntry: false });
     if (found?.isFile() === false) return `${path} is ${found.isDirectory() ? 'a folder, ' : ''}not a file`;
@@ -54,6 +54,6 @@ function packageFault(): string | null {
     process.getBuiltinModule('node:module').createRequire(programOf('store/worker')).resolve('pg');
     return null;
   } catch {
-    return 'PostgreSQL needs the package pg; install it beside keyval: npm install pg (with -g if keyval was installed so)';
+    return 'a PostgreSQL store requires the pg package; install it next to keyval: npm install pg (add -g if keyval is installed globally)';
   }
 }

@@ -92,7 +92,7 @@ export class PostgresLink {
     client.connection.stream.uncork();
     const rows: Row[][] = [];
     for (const { answer, limitMs } of answers) {
-      const timer = setTimeout(() => this.#cut(new Error(`no answer within ${limitMs} ms`)), limitMs);
+      const timer = setTimeout(() => this.#cut(new Error(`no reply within ${limitMs} ms`)), limitMs);
       rows.push((await answer)?.rows ?? []);
       clearTimeout(timer);
     }

@@ -57,7 +57,10 @@ export async function rescue(
     return [{ partition, rows, file }];
   } catch (cause) {
     if ((cause as NodeJS.ErrnoException).syscall === undefined) throw cause;
-    throw new StoreError('passing', `rows of partition ${partition} cannot be rescued: ${fileTrouble(folder, cause)}`);
+    throw new StoreError(
+      'passing',
+      `cannot save the newer rows of partition ${partition} to a backup file: ${fileTrouble(folder, cause)}`,
+    );
   } finally {
     rmSync(part, { force: true });
   }

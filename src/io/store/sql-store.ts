@@ -92,7 +92,7 @@ export class SqlStore {
   #checkOwner(owner: Owner | null): void {
     if (this.#settings.isReadOnly || isOwnedBy(owner, this.user)) return;
     const whose = owner === null ? 'no cluster' : `cluster ${owner.cluster}`;
-    throw new StoreError('passing', `it was restored or taken over by others, and belongs to ${whose} now`);
+    throw new StoreError('passing', `the store was restored or taken over, and now belongs to ${whose}`);
   }
 
   async #owner(): Promise<Owner | null> {
@@ -109,7 +109,7 @@ export class SqlStore {
       const isStore = (await database.tables()).includes('keyval_store');
       if (isStore) await checkFormat(database);
       const owner = isStore ? await this.#owner() : null;
-      if (owner === null) throw new StoreError('unfit', 'no cluster has stored anything there');
+      if (owner === null) throw new StoreError('unfit', 'the database contains no keyval store');
       const copies = await this.#copies();
       await database.query('COMMIT');
       return { cluster: owner.cluster, partitions: owner.partitions, copies };
@@ -227,5 +227,5 @@ export class SqlStore {
 
 function damageOf({ sound, damaged }: CopyScan, { keys, refused }: Mark): string | null {
   if (damaged > 0) return `the checksum is wrong in ${damaged} of ${sound + damaged} rows`;
-  return sound === keys - refused ? null : `its mark counts ${keys - refused} rows, but it has ${sound}`;
+  return sound === keys - refused ? null : `expected ${keys - refused} stored rows, found ${sound}`;
 }

@@ -45,7 +45,7 @@ export class SqliteFile {
     if (outcome.kind === 'held') {
       this.#refusedSinceMs ??= performance.now();
       const trouble = performance.now() - this.#refusedSinceMs < this.#patienceMs ? 'passing' : 'unfit';
-      throw new StoreError(trouble, 'another node holds the file; give each node a file of its own');
+      throw new StoreError(trouble, 'the file is locked by another node; each node needs its own file');
     }
     this.#lock = outcome.lock;
     this.#refusedSinceMs = null;
@@ -58,7 +58,7 @@ export class SqliteFile {
    */
   checkInPlace(): void {
     if (this.#inode === null || statSync(this.path, { throwIfNoEntry: false })?.ino === this.#inode) return;
-    throw new StoreError('damaged', 'the file was removed or replaced while the node ran');
+    throw new StoreError('damaged', 'the file was removed or replaced while the node was running');
   }
 
   get walBytes(): number {

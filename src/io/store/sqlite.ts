@@ -102,7 +102,7 @@ export class Sqlite implements Database {
       if (other !== undefined && (await this.tables()).length === 0)
         throw new StoreError(
           'unfit',
-          `it is the database of another program, with a table ${other}; name another file`,
+          `the file is another program's database (it has a table ${other}); use a different file`,
         );
       if (!this.#isReadOnly) this.#connection.exec(PRAGMAS);
     } catch (cause) {
@@ -202,7 +202,9 @@ export class Sqlite implements Database {
       const [[, frames, moved] = []] = this.#all('PRAGMA wal_checkpoint(PASSIVE)');
       const isHeldUp = frames !== moved && bytes >= WAL_BYTES_TOLD;
       if (isHeldUp && !this.#isWalTold)
-        this.#warn(`${this.#file.path}-wal has grown to ${bytes} bytes: end the program that keeps reading the file`);
+        this.#warn(
+          `${this.#file.path}-wal has grown to ${bytes} bytes: stop the program that holds a read transaction open on the database`,
+        );
       this.#isWalTold = isHeldUp;
     } catch (cause) {
       const error = this.#errorOf(cause);
@@ -229,7 +231,7 @@ export class Sqlite implements Database {
     if (LACKS_ROOM.includes(errcode))
       return new StoreError('passing', `the file cannot be written (${message}); free some space on its disk`);
     if (DAMAGE.includes(errcode & 0xff))
-      return new StoreError('damaged', `the file is damaged, or is no store of keyval (${message})`);
+      return new StoreError('damaged', `the file is damaged, or is not a keyval store (${message})`);
     return new StoreError('passing', `${message}${advice[errcode & 0xff] ?? ''}`);
   }
 

@@ -63,11 +63,11 @@ export class StoreThread {
   #start(): Worker {
     const worker = spawn(this.work);
     const ended = (why: string): void => {
-      if (this.#worker === worker) this.#end(new StoreError('passing', `the thread of the store ${why}`));
+      if (this.#worker === worker) this.#end(new StoreError('passing', `the store's worker thread ${why}`));
     };
     worker.on('message', (message: FromThread) => this.#worker === worker && this.#hear(message));
-    worker.on('error', (error) => ended(`has failed: ${error instanceof Error ? error.message : error}`));
-    worker.on('exit', (code) => ended(`has ended with ${code}`));
+    worker.on('error', (error) => ended(`failed: ${error instanceof Error ? error.message : error}`));
+    worker.on('exit', (code) => ended(`exited with code ${code}`));
     this.#silentMs = 0;
     this.#watch = setInterval(() => {
       this.#silentMs = this.#pending.size === 0 ? 0 : this.#silentMs + ALIVE_MS;
@@ -88,7 +88,7 @@ export class StoreThread {
         return pending.onFlow?.(message, (flow) => this.#post({ ...flow, id }));
       } catch (error) {
         pending.reject(error);
-        return this.#end(new StoreError('passing', 'another call of the store was broken off'));
+        return this.#end(new StoreError('passing', 'aborted because another store call failed'));
       }
     }
     this.#pending.delete(id);
@@ -136,6 +136,6 @@ function spawn(workerData: StoreWork): Worker {
   try {
     return new Worker(new URL(programOf('../store/worker')), options);
   } catch (cause) {
-    throw new StoreError('passing', `the thread of the store cannot be started: ${(cause as Error).message}`);
+    throw new StoreError('passing', `cannot start the store's worker thread: ${(cause as Error).message}`);
   }
 }

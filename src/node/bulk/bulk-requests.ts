@@ -98,16 +98,19 @@ export class BulkRequests {
     }
     const length = end - start - LOAD_LINES;
     if (length > LOAD_BYTES_MAX) {
-      return ['KV_TOO_LARGE', `a chunk of ${length} bytes; at most ${LOAD_BYTES_MAX} are loaded at once`];
+      return ['KV_TOO_LARGE', `the chunk has ${length} bytes, but the limit is ${LOAD_BYTES_MAX}; send smaller chunks`];
     }
     const late = lateness(this.#context.stopping, bytes, start);
     if (late !== null) return late;
-    if (this.#loads.size >= LOADS_MAX) return ['KV_OVERLOADED', `this node has ${LOADS_MAX} loads under way already`];
+    if (this.#loads.size >= LOADS_MAX)
+      return ['KV_OVERLOADED', `this node already has ${LOADS_MAX} loads in progress; retry later`];
     let own = 0;
     for (const load of this.#loads) if (load.to === from) own += 1;
-    if (own >= LOADS_PER_CONNECTION_MAX) return ['KV_OVERLOADED', `this connection has ${own} loads under way already`];
+    if (own >= LOADS_PER_CONNECTION_MAX)
+      return ['KV_OVERLOADED', `this connection already has ${own} loads in progress; wait for one to finish`];
     // The chunk needs memory first as text and then as parsed rows, which are never larger than the text.
-    if (!this.#context.memory.admit(length)) return ['KV_OUT_OF_MEMORY', 'this node has no memory for the chunk'];
+    if (!this.#context.memory.admit(length))
+      return ['KV_OUT_OF_MEMORY', 'this node does not have enough free memory for the chunk'];
     return null;
   }
 
@@ -207,7 +210,7 @@ export class BulkRequests {
    */
   #endOf(load: Load, nowMs: number): Refusal | null {
     if (this.#context.stopping) return STOPPING;
-    return nowMs < load.untilMs ? null : ['KV_DEADLINE', 'the deadline passed before the row was begun'];
+    return nowMs < load.untilMs ? null : ['KV_DEADLINE', 'the deadline passed before the row could be written'];
   }
 
   #write(load: Load, row: RowReader, nowMs: number): void {
@@ -266,7 +269,7 @@ export class BulkRequests {
     const closed = writer.then((opened) => opened.close()).catch(() => undefined);
     await Promise.race([Promise.all([idle, closed]), this.#context.pause(GOODBYE_MS)]);
     this.#endLate();
-    this.#refuseAll('KV_AMBIGUOUS', 'this node stopped before the load was done; some of its rows may be stored');
+    this.#refuseAll('KV_AMBIGUOUS', 'this node stopped before the load finished; some of its rows may be stored');
   }
 
   #refuseAll(code: Code, message: string): void {

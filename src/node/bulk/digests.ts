@@ -96,7 +96,7 @@ export class Digests {
    */
   partition(state: PartitionState, to: Connection, messageId: number, bytes: Uint8Array, start: number): void {
     if (this.#running.length + this.#waiting.size >= DIGESTS_MAX) {
-      return replyFail(to, messageId, 'KV_OVERLOADED', 'too many digests of partitions are under way');
+      return replyFail(to, messageId, 'KV_OVERLOADED', 'too many partition digests are in progress; retry later');
     }
     const epoch = readU32(bytes, start + codec.HASH_EPOCH);
     const operation = readU32(bytes, start + codec.HASH_OPERATION);
@@ -169,7 +169,12 @@ function answer({ digest, to, messageId }: Running, state: number): void {
     new DataView(sum.buffer).setBigUint64(0, digest.digest);
     writeDigest(to, messageId, codec.HashedState.digest, epoch, operation, digest.keys, sum);
   } else if (state === SnapshotState.noRoom) {
-    replyFail(to, messageId, 'KV_OUT_OF_MEMORY', 'there is no memory to keep the state while writes go on');
+    replyFail(
+      to,
+      messageId,
+      'KV_OUT_OF_MEMORY',
+      'not enough memory to retain a snapshot of the partition while writes continue',
+    );
   } else replyFail(to, messageId, 'KV_NOT_FOUND', 'the partition was emptied');
 }
 
@@ -228,7 +233,7 @@ function sendWhenSettled(
   messageId: number,
   send: () => void,
 ): void {
-  if (ended) replyFail(to, messageId, 'KV_NO_QUORUM', `partition ${id} has another primary by now; ask again`);
+  if (ended) replyFail(to, messageId, 'KV_NO_QUORUM', `partition ${id} has a new primary; retry the request`);
   else if (!gate?.isUnsettled) send();
   else if (!gate.refuses(to, messageId)) gate.deferRead(to, messageId, send);
 }

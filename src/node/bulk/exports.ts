@@ -82,7 +82,12 @@ export class Exports {
    */
   begin(partition: PartitionPrimary, to: Connection, messageId: number, rowsMax: number, prefix: Uint8Array): void {
     if (this.#open.size >= EXPORTS_MAX) {
-      return replyFail(to, messageId, 'KV_OVERLOADED', `this node has ${this.#open.size} exports under way already`);
+      return replyFail(
+        to,
+        messageId,
+        'KV_OVERLOADED',
+        `this node already has ${this.#open.size} exports in progress; retry later`,
+      );
     }
     const gate = partition.kept.gate?.isUnsettled ? partition.kept.gate : null;
     if (gate?.refuses(to, messageId)) return;
@@ -115,10 +120,10 @@ export class Exports {
   next(partition: number, number: number, to: Connection, messageId: number, rowsMax: number, flags: number): void {
     const one = this.#open.get(number);
     if (one === undefined || one.connection !== to || one.partition.id !== partition) {
-      return replyFail(to, messageId, 'KV_NOT_FOUND', `export ${number} is not there any more; begin again`);
+      return replyFail(to, messageId, 'KV_NOT_FOUND', `export ${number} no longer exists; start the export again`);
     }
     if (one.busy || one.waiting !== null)
-      return replyFail(to, messageId, 'KV_BAD_REQUEST', 'a page of this export is still on its way');
+      return replyFail(to, messageId, 'KV_BAD_REQUEST', 'the previous page of this export is still in flight');
     if (flags === codec.ExportFlag.close) {
       this.#drop(one);
       return writePage(one, messageId, NO_TEXT, 0, NO_CHECK, true);
@@ -200,7 +205,11 @@ export class Exports {
   #send(one: Export, messageId: number, text: Uint8Array, count: number, last: boolean): void {
     one.busyBytes = text.length;
     if (text.length > EXPORT_TEXT_BYTES_MAX) {
-      return this.#failed(one, messageId, new KeyvalError('KV_TOO_LARGE', `a line of ${text.length} bytes`));
+      return this.#failed(
+        one,
+        messageId,
+        new KeyvalError('KV_TOO_LARGE', `a line of ${text.length} bytes exceeds the size limit`),
+      );
     }
     const digest = this.#work.sha256(text);
     if (digest instanceof Uint8Array) return this.#reply(one, messageId, text, count, last, digest);
@@ -237,20 +246,20 @@ export class Exports {
   /** Aborts an export whose snapshot was invalidated or that ran out of memory, and sends the error to the client. */
   #lost(one: Export, messageId: number, state: number): void {
     this.#drop(one);
-    const [code, text] = reasons[state] ?? (['KV_NOT_FOUND', 'it is not there any more'] as const);
-    replyFail(one.connection, messageId, code, `partition ${one.partition.id}: the export was given up: ${text}`);
+    const [code, text] = reasons[state] ?? (['KV_NOT_FOUND', 'its snapshot no longer exists'] as const);
+    replyFail(one.connection, messageId, code, `partition ${one.partition.id}: the export was aborted: ${text}`);
   }
 
   #failed(one: Export, messageId: number, error: unknown): void {
     this.#drop(one);
     const known = error instanceof KeyvalError ? error : null;
     const text = error instanceof Error ? error.message : String(error);
-    replyFail(one.connection, messageId, known?.code ?? 'KV_INTERNAL', `the export was given up: ${text}`);
+    replyFail(one.connection, messageId, known?.code ?? 'KV_INTERNAL', `the export was aborted: ${text}`);
   }
 }
 
 const reasons: Readonly<Record<number, readonly [Code, string]>> = {
-  [SnapshotState.noRoom]: ['KV_OUT_OF_MEMORY', 'there is no memory to keep its state while writes go on'],
+  [SnapshotState.noRoom]: ['KV_OUT_OF_MEMORY', 'not enough memory to retain its snapshot while writes continue'],
   [SnapshotState.cleared]: ['KV_NOT_FOUND', 'the partition was emptied'],
 };
 

@@ -246,7 +246,10 @@ export class CopyWriter {
     if (batch.lacksRoom) {
       this.#planner.onOutOfMemory(partitions.length);
       if (partitions.length === 1) this.#outgrown.add((partitions[0] as DurablePartition).id);
-      throw new StoreError('passing', 'no memory for the keys that changed during a batch; raise --max-memory');
+      throw new StoreError(
+        'passing',
+        'not enough memory to retain the keys that changed while a batch was being stored; raise --max-memory',
+      );
     }
     this.#planner.onCommitted();
     this.#session.succeeded();

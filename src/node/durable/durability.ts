@@ -393,10 +393,10 @@ export class Durability implements OwnStoreHost {
   get #trouble(): string | null {
     const { clusterMap, settings } = this.#context;
     if (settings.isWitness || isSameChoice(this.#choice, clusterMap?.store)) return this.#own?.rivalry ?? null;
-    const both = `this node has ${choiceText(this.#choice)}, the cluster ${choiceText(clusterMap?.store)}`;
+    const both = `this node has ${choiceText(this.#choice)}, but the cluster has ${choiceText(clusterMap?.store)}`;
     if (this.#isStandby && clusterMap !== null && !canStore(clusterMap, this.#choice))
       return `${both}; this node is assigned no partitions until it is restarted with the cluster's kind of store`;
-    return `${both}; that changes once every node that keeps keys runs with the same, and has opened its store`;
+    return `${both}; the cluster switches once every data node runs with the same store settings and has opened its store`;
   }
 
   get #failure(): string | null {
@@ -420,12 +420,12 @@ export class Durability implements OwnStoreHost {
     const { clusterMap, elected, members } = this.#context;
     if (clusterMap === null || members.self === NO_MEMBER) return null;
     if (this.#isStandby && canStore(clusterMap, this.#choice))
-      return 'this node waits for the commander to admit it as a data member';
+      return 'this node is waiting for the commander to admit it as a data member';
     if (this.#own === null) return null;
     if (this.#awaitsFirstStore) return `the cluster's store is not active yet: ${this.#failure}`;
     if (this.#awaitsStoreChange) return `the cluster is about to switch to ${choiceText(this.#choice)}`;
     const own = [...elected].find((id) => this.awaitsStore(id));
-    if (own !== undefined) return `partition ${own} waits for the store: ${this.#failure ?? 'it is being loaded'}`;
+    if (own !== undefined) return `partition ${own} is waiting for the store: ${this.#failure ?? 'it is being loaded'}`;
     if (this.#hasLoadedAll) return this.#comparisonObstacle();
     // The cluster map may still name a primary whose node has since restarted, so also require a link to that member.
     const isServed = (id: number, primary: number): boolean =>

@@ -113,7 +113,7 @@ export class HeldReplies {
       const to = this.#targets.peek() as ReplyTarget;
       const messageId = this.#messageIds.peek() as number;
       if (this.#keyHashes.peek() === READ) replyFail(to, messageId, 'KV_NO_QUORUM', why);
-      else replyFail(to, messageId, 'KV_AMBIGUOUS', `the write is in memory and not in the store; ${why}`);
+      else replyFail(to, messageId, 'KV_AMBIGUOUS', `the write was applied in memory but is not in the store; ${why}`);
     }
   }
 

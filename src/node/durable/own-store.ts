@@ -264,8 +264,9 @@ export class OwnStore {
    * (S8, S9).
    */
   get rivalry(): string | null {
-    const advice = 'a copy of this cluster runs elsewhere; stop one of them';
-    if (this.#watch?.stranger) return `${this.#watch.stranger} serves from this store and is no member: ${advice}`;
+    const advice = 'a copy of this cluster is running elsewhere; stop one of the two clusters';
+    if (this.#watch?.stranger)
+      return `${this.#watch.stranger} is using this store but is not a member of this cluster: ${advice}`;
     for (const [partition, { epoch, sinceMs }] of this.#claimed) {
       const isRefused =
         this.session.knowsCopies &&

@@ -85,7 +85,7 @@ export class RescueCleanup {
       partitions: skipped.size,
       rows: counts.rows,
       backup: counts.rows === 0 ? null : folder.pathOf(name),
-      advice: 'keyval restore adds the keys of the backup that do not exist now; deletions are not repeated',
+      advice: 'run keyval restore on the backup to add the keys that are missing now; deletions are not replayed',
     });
   }
 

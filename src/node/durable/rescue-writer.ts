@@ -58,7 +58,7 @@ function* pagesOf({ partition, since, mark }: RescuePart, { kept }: DurableParti
   batch.add(part, kept.state.keys, since ?? 0);
   for (let isLast = false; !isLast; ) {
     const page = batch.next();
-    assert(page !== null, 'rescue: the table of a stopped node does not change');
+    assert(page !== null, 'rescue: the key table of a stopped node must not change');
     yield page.rows;
     isLast = page.isLast;
   }

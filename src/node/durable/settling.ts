@@ -93,7 +93,7 @@ export class Settling {
     partition.stall = null;
     if (ageMs < STALL_MS) return;
     const lacking = clusterMap.store?.kind === 'local' ? (this.#marksOf(partition)?.lacking(clusterMap) ?? []) : [];
-    partition.stall = storeStallText(partition.id, lacking, ageMs, failure ?? 'keyval status says more');
+    partition.stall = storeStallText(partition.id, lacking, ageMs, failure ?? 'run keyval status for details');
     if (failure !== null || ageMs > HELD_MS_MAX) partition.held.fail(partition.stall);
   }
 

@@ -130,7 +130,7 @@ export class StoreDuties {
       (clusterMap.store !== undefined || offers.some((one) => !one.isUnused))
     ) {
       const why =
-        'this cluster has keys of its own; adopt a store with a new cluster, or use keyval backup --store and keyval restore';
+        'this cluster already has keys of its own; adopt the store with a new cluster, or use keyval backup --store and keyval restore';
       this.#log('store is not adopted', { why });
       return false;
     }

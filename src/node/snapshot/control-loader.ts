@@ -72,14 +72,14 @@ export class ControlLoader {
     const leaseMs = reader.u32();
     const session = reader.bytes(layout.SESSION_ID_BYTES);
     const name = reader.bytes(reader.left);
-    expect(!reader.isShort, 'a session is cut short');
-    expect(slot < SLOTS_MAX && name.length <= NAME_BYTES_MAX, 'a session whose slot, or name, cannot be');
+    expect(!reader.isShort, 'truncated session');
+    expect(slot < SLOTS_MAX && name.length <= NAME_BYTES_MAX, 'session slot or name length is out of range');
     const { attachments } = this.#state;
     const isNew =
       !attachments.isUsed(slot) &&
       attachments.findSession(session, 0) === NONE &&
       attachments.find(epoch, operation) === NONE;
-    expect(isNew, `session ${hexOf(session)} comes twice`);
+    expect(isNew, `duplicate session ${hexOf(session)}`);
     attachments.restore(slot, { epoch, operation, session, leaseMs, name }, lowestUnanswered);
     this.#session = slot;
   }
@@ -92,30 +92,30 @@ export class ControlLoader {
     const operation = reader.u32() | 0;
     const high = reader.u32() | 0;
     const low = reader.u32() | 0;
-    expect(reader.isComplete, 'a record has the wrong length');
+    expect(reader.isComplete, 'an outcome record has the wrong length');
     const session = this.#session;
-    expect(session !== NONE && ahead < RECORDS_MAX, 'a record without a place');
-    expect(isKept(status), `a record of status ${status}`);
+    expect(session !== NONE && ahead < RECORDS_MAX, 'an outcome record has no session or its sequence is out of range');
+    expect(isKept(status), `an outcome record has the invalid status ${status}`);
     const { outcomes } = this.#state.attachments;
     const lowestUnanswered = outcomes.lowestUnanswered(session);
     const sequence = (lowestUnanswered + ahead) | 0;
-    expect(outcomes.status(session, sequence) === RecordStatus.none, 'a record comes twice');
+    expect(outcomes.status(session, sequence) === RecordStatus.none, 'duplicate outcome record');
     outcomes.record(session, sequence, lowestUnanswered, status, epoch, operation, high, low);
   }
 
   /** Validates the session slots and restores their free list. Called after the last session part. */
   sessionsDone(): void {
     const slots = [...this.#state.attachments].map(({ slot }) => slot);
-    expect(isNumbering(slots, this.#freeSlots), 'the slots of sessions have gaps');
+    expect(isNumbering(slots, this.#freeSlots), 'session slots are not contiguous');
     this.#state.attachments.restoreFreeSlots(this.#freeSlots);
   }
 
   lock(bytes: Uint8Array, start: number, end: number): void {
     const key = bytes.subarray(start, end);
-    expect(key.length > 0 && key.length <= KEY_BYTES_MAX, 'a lock without a key');
+    expect(key.length > 0 && key.length <= KEY_BYTES_MAX, 'a lock key is empty or too long');
     const { locks } = this.#state;
-    expect(locks.find(key, 0, key.length) < 0, 'a lock comes twice');
-    expect(this.#lock === NONE || this.#modes.length > 0, 'a lock that nobody holds');
+    expect(locks.find(key, 0, key.length) < 0, 'duplicate lock');
+    expect(this.#lock === NONE || this.#modes.length > 0, 'a lock has no holder');
     this.#lock = locks.restoreLock(key);
     this.#modes.length = 0;
   }
@@ -134,18 +134,18 @@ export class ControlLoader {
     const delayMs = reader.u32();
     const untilMs = reader.u48();
     const label = utf8.decode(reader.bytes(reader.left));
-    expect(!reader.isShort && mode < LOCK_MODES, 'a request for a lock is cut short');
+    expect(!reader.isShort && mode < LOCK_MODES, 'a lock request is truncated or has an invalid mode');
     const lock = this.#lock;
-    expect(lock !== NONE && !this.#requests.has(number), 'a request for no lock, or one that comes twice');
-    expect(state <= RequestState.abandoned, `a request for a lock in state ${state}`);
+    expect(lock !== NONE && !this.#requests.has(number), 'a lock request is a duplicate or has no lock');
+    expect(state <= RequestState.abandoned, `a lock request has the invalid state ${state}`);
     const isAbandoned = state === RequestState.abandoned;
-    expect(isAbandoned === (attachment === NONE), 'a lock of nobody');
-    expect(isAbandoned || this.#state.attachments.isUsed(attachment), 'a lock of nobody');
-    if (state === RequestState.waiting) expect(this.#modes.length > 0, 'a wait for a lock that nobody holds');
+    expect(isAbandoned === (attachment === NONE), 'a lock request must have a session unless it is abandoned');
+    expect(isAbandoned || this.#state.attachments.isUsed(attachment), 'a lock request refers to an unknown session');
+    if (state === RequestState.waiting) expect(this.#modes.length > 0, 'a request waits for a lock that has no holder');
     else {
       expect(
         this.#modes.every((other) => isCompatible(other, mode)),
-        'a lock held in modes that do not go together',
+        'a lock is held in incompatible modes',
       );
       this.#modes.push(mode);
     }
@@ -164,14 +164,14 @@ export class ControlLoader {
     const epoch = reader.u32();
     const operation = reader.u32() | 0;
     const sinceMs = reader.u48();
-    expect(reader.isComplete && mode < LOCK_MODES, 'a conversion has the wrong length');
+    expect(reader.isComplete && mode < LOCK_MODES, 'a lock conversion has the wrong length or an invalid mode');
     const request = this.#requests.get(number);
     const isOfLock = request?.state === RequestState.granted && request.lock === this.#lock;
-    expect(isOfLock, 'a conversion of what is not held');
+    expect(isOfLock, 'a lock conversion refers to a request that does not hold the lock');
     const [weaker, stronger] = isFormer ? [mode, request.facts.mode] : [request.facts.mode, mode];
-    expect(isDownward(stronger, weaker), 'a conversion that does not go upward');
+    expect(isDownward(stronger, weaker), 'a lock conversion does not lead to a stronger mode');
     const conversions = isFormer ? this.#formers : this.#conversions;
-    expect(!conversions.has(number), 'a conversion comes twice');
+    expect(!conversions.has(number), 'duplicate lock conversion');
     const loaded = { number, conversion: { mode, sequence, epoch, operation, sinceMs } };
     conversions.set(number, loaded);
     if (!isFormer) this.#inLine.push(loaded);
@@ -196,14 +196,14 @@ export class ControlLoader {
   locksDone(): void {
     const { locks } = this.#state;
     const all = [...this.#requests.values()];
-    expect(this.#lock === NONE || this.#modes.length > 0, 'a lock that nobody holds');
-    expect(isNumbering([...this.#requests.keys()], this.#freeRequests), 'the numbers of requests have gaps');
+    expect(this.#lock === NONE || this.#modes.length > 0, 'a lock has no holder');
+    expect(isNumbering([...this.#requests.keys()], this.#freeRequests), 'lock request numbers are not contiguous');
     const holding = all.filter(({ state }) => state === RequestState.granted).map(({ number }) => number);
     const waiting = all.filter(({ state }) => state === RequestState.waiting).map(({ number }) => number);
-    expect(isSame(this.#held, holding), 'the locks of sessions are not those that are held');
+    expect(isSame(this.#held, holding), 'the locks listed for sessions do not match the granted requests');
     expect(
       isSame(this.#waits, [...waiting, ...this.#conversions.keys()]),
-      'the waits of sessions are not those of locks',
+      'the waits listed for sessions do not match the lock queues',
     );
     for (const one of this.#inLine) {
       if ('conversion' in one) locks.restoreConversion(one.number, one.conversion);
@@ -237,7 +237,7 @@ function isSame(listed: readonly number[], wanted: readonly number[]): boolean {
 function readList(bytes: Uint8Array, start: number, end: number, into: number[]): void {
   const reader = new ByteReader(bytes, start, end);
   while (reader.left >= 4) into.push(reader.u32());
-  expect(reader.isComplete, 'a list of numbers is cut short');
+  expect(reader.isComplete, 'truncated list of numbers');
 }
 
 /** Returns true if `used` and `free` together contain each of the numbers 0, 1, …, n − 1 exactly once. */

@@ -61,7 +61,7 @@ function writeSession(writer: ByteWriter, attachment: Attachment, outcomes: Outc
 }
 
 function writeHex(writer: ByteWriter, digits: string): void {
-  assert(digits.length === layout.SESSION_ID_BYTES * 2, 'snapshot: a session id has 16 bytes');
+  assert(digits.length === layout.SESSION_ID_BYTES * 2, 'snapshot: a session ID must have 16 bytes');
   for (let at = 0; at < digits.length; at += 8) writer.u32(Number.parseInt(digits.slice(at, at + 8), 16));
 }
 
@@ -141,6 +141,6 @@ function waitsInOrder({ attachments, locks }: PartitionState): number[] {
   const waits: number[] = [];
   for (const { slot } of attachments)
     for (let request = locks.firstWait(slot); request !== NONE; request = locks.waitAfter(request)) waits.push(request);
-  assert(waits.length === locks.waiting, 'snapshot: every wait is one of a session that is attached');
+  assert(waits.length === locks.waiting, 'snapshot: every waiting request must belong to an attached session');
   return waits;
 }

@@ -39,20 +39,23 @@ export class KeyLoader {
   }
 
   entry(bytes: Uint8Array, start: number, end: number): void {
-    expect(this.isWhole, 'a key comes before the value of the one before is whole');
-    expect(end - start >= ENTRY_BYTES, 'a key is cut short');
+    expect(this.isWhole, 'a key starts before the previous value is complete');
+    expect(end - start >= ENTRY_BYTES, 'truncated key entry');
     const keyStart = start + ENTRY_BYTES;
     const keyEnd = keyStart + readU16(bytes, start);
     const valueLength = readU32(bytes, start + 2);
     const epoch = readU32(bytes, start + 6);
     const operation = readU32(bytes, start + 10);
     const deadlineMs = readU32(bytes, start + 14) * TWO_TO_32 + readU32(bytes, start + 18);
-    expect(keyEnd > keyStart && keyEnd <= end && end - keyEnd <= valueLength, 'a key or its value is cut short');
+    expect(
+      keyEnd > keyStart && keyEnd <= end && end - keyEnd <= valueLength,
+      'a key entry has an invalid key or value length',
+    );
     expect(
       valueLength <= VALUE_BYTES_MAX && Number.isSafeInteger(deadlineMs),
       'a value or a deadline is out of bounds',
     );
-    expect(this.#keys.find(bytes, keyStart, keyEnd) < 0, 'a key comes twice');
+    expect(this.#keys.find(bytes, keyStart, keyEnd) < 0, 'duplicate key');
     if (end - keyEnd === valueLength) {
       this.#keys.put(bytes, keyStart, keyEnd, bytes, keyEnd, end, epoch, operation, deadlineMs);
       return;
@@ -65,7 +68,7 @@ export class KeyLoader {
 
   more(bytes: Uint8Array, start: number, end: number): void {
     const one = this.#unfinished;
-    expect(one !== null && one.received + end - start <= one.value.length, 'more of a value than there is');
+    expect(one !== null && one.received + end - start <= one.value.length, 'value data exceeds the declared length');
     one.value.set(bytes.subarray(start, end), one.received);
     one.received += end - start;
     if (one.received < one.value.length) return;

@@ -64,10 +64,10 @@ export class LossLoader {
 
   begin(bytes: Uint8Array, start: number, end: number): void {
     const reader = new ByteReader(bytes, start, end);
-    expect(this.#added < 0, 'its losses begin twice');
+    expect(this.#added < 0, 'duplicate header of the lost-lock history');
     this.#added = reader.u48();
     this.#sinceMs = reader.u48();
-    expect(reader.isComplete, 'the head of its losses has the wrong length');
+    expect(reader.isComplete, 'the header of the lost-lock history has the wrong length');
   }
 
   loss(bytes: Uint8Array, start: number, end: number): void {
@@ -86,16 +86,19 @@ export class LossLoader {
     const session = sessionIn(reader);
     const [name, label, by] = [textIn(reader), textIn(reader), textIn(reader)];
     const key = reader.bytes(reader.left);
-    expect(!reader.isShort && head.mode < LOCK_MODES, 'a loss is cut short');
-    expect(head.cause > 0 && head.cause <= LOSS_CAUSES, `a loss of cause ${head.cause}`);
-    expect(key.length === Math.min(head.keyLength, LOSS_KEY_BYTES_MAX), 'a loss of no key');
-    expect(this.#read.length < LOSSES_MAX, 'it has too many losses');
+    expect(!reader.isShort && head.mode < LOCK_MODES, 'a lost-lock record is truncated or has an invalid mode');
+    expect(head.cause > 0 && head.cause <= LOSS_CAUSES, `a lost-lock record has the invalid cause ${head.cause}`);
+    expect(key.length === Math.min(head.keyLength, LOSS_KEY_BYTES_MAX), 'a lost-lock record has the wrong key length');
+    expect(this.#read.length < LOSSES_MAX, 'too many lost-lock records');
     this.#read.push({ ...head, key, session, name, label, by });
   }
 
   /** Checks that the expected number of lost-lock records has arrived, and restores them. */
   done(): void {
-    expect(this.#read.length === Math.min(Math.max(0, this.#added), LOSSES_MAX), 'it does not have all of its losses');
+    expect(
+      this.#read.length === Math.min(Math.max(0, this.#added), LOSSES_MAX),
+      'the number of lost-lock records does not match their header',
+    );
     this.#losses.restore(Math.max(0, this.#added), this.#sinceMs, this.#read);
   }
 }
@@ -109,6 +112,6 @@ function sessionIn(reader: ByteReader): string {
 
 function textIn(reader: ByteReader): string {
   const text = decoder.decode(reader.bytes(reader.u16()));
-  expect(text.length <= LOSS_TEXT_MAX, 'a loss with too long a text');
+  expect(text.length <= LOSS_TEXT_MAX, 'a text field of a lost-lock record is too long');
   return text;
 }

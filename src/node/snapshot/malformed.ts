@@ -6,5 +6,6 @@ import { KeyvalError } from '../../errors.ts';
  * @throws KeyvalError KV_BAD_FRAME if the condition is false.
  */
 export function expect(holds: boolean, text: string): asserts holds {
-  if (!holds) throw new KeyvalError('KV_BAD_FRAME', `snapshot of a partition: ${text}; it has to be sent anew`);
+  if (!holds)
+    throw new KeyvalError('KV_BAD_FRAME', `invalid partition snapshot: ${text}; the snapshot must be sent again`);
 }

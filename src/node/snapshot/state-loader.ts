@@ -106,7 +106,7 @@ export class StateLoader {
    */
   state(): PartitionState {
     const state = this.#state;
-    assert(this.done && state !== null, 'snapshot: only a whole state is handed over, and once');
+    assert(this.done && state !== null, 'snapshot: the state can be taken only once, after loading has finished');
     this.#state = null;
     return state;
   }
@@ -121,19 +121,19 @@ export class StateLoader {
   }
 
   #take(slice: Uint8Array): void {
-    expect(this.#state !== null && !this.done, 'a slice comes behind the end, or after a failure');
-    expect(slice.length >= layout.SLICE_HEAD_BYTES, `a slice of ${slice.length} bytes`);
+    expect(this.#state !== null && !this.done, 'received a slice after the end or after a failure');
+    expect(slice.length >= layout.SLICE_HEAD_BYTES, `a slice of ${slice.length} bytes is too short`);
     const sequence = readU32(slice, 4);
-    expect(sequence === this.#sequence, `slice ${sequence} comes where ${this.#sequence} is due`);
+    expect(sequence === this.#sequence, `expected slice ${this.#sequence}, got slice ${sequence}`);
     this.#checksum = crc32(slice.subarray(4), this.#checksum);
     expect(readU32(slice, 0) === this.#checksum, `slice ${sequence} is damaged`);
     this.#sequence += 1;
     let at = layout.SLICE_HEAD_BYTES;
     while (at < slice.length) {
       const start = at + layout.PART_HEAD_BYTES;
-      expect(start <= slice.length, 'a part is cut short');
+      expect(start <= slice.length, 'truncated part');
       const end = start + readU32(slice, at + 1);
-      expect(end <= slice.length, 'a part is cut short');
+      expect(end <= slice.length, 'truncated part');
       this.#part(slice[at] as number, slice, start, end);
       at = end;
     }
@@ -178,9 +178,9 @@ export class StateLoader {
   #enter(section: number): void {
     const before = this.#section;
     if (before === Section.losses && section !== before) this.#losses.done();
-    expect(before !== Section.none || section === Section.head, 'it does not begin with its head');
+    expect(before !== Section.none || section === Section.head, 'the first part is not the header');
     if (section === before && section !== Section.head) return;
-    expect(section > before, 'a part stands where it cannot stand');
+    expect(section > before, 'a part is unknown or out of order');
     if (before <= Section.sessions && section > Section.sessions) this.#control.sessionsDone();
     if (before <= Section.freeRequests && section > Section.freeRequests) this.#control.locksDone();
     this.#section = section;
@@ -189,7 +189,7 @@ export class StateLoader {
   #readHead(bytes: Uint8Array, start: number, end: number): void {
     const reader = new ByteReader(bytes, start, end);
     const version = reader.u8();
-    expect(version === layout.FORMAT_VERSION, `format ${version}; this node knows ${layout.FORMAT_VERSION}`);
+    expect(version === layout.FORMAT_VERSION, `expected format ${layout.FORMAT_VERSION}, got format ${version}`);
     const partition = reader.u16();
     const epoch = reader.u32();
     const operation = reader.u32() | 0;
@@ -202,7 +202,7 @@ export class StateLoader {
     state.payloadLow = reader.u32() | 0;
     const epochs: { epoch: number; start: number }[] = [];
     while (reader.left >= layout.EPOCH_BYTES) epochs.push({ epoch: reader.u32(), start: reader.u48() });
-    expect(reader.isComplete, 'its head has the wrong length');
+    expect(reader.isComplete, 'the header has the wrong length');
     state.restoredAt(epoch, operation, timeMs);
     this.head = { partition, epoch, operation, position, timeMs, epochs };
   }
@@ -211,13 +211,10 @@ export class StateLoader {
     const { attachments, locks, keys } = this.#state as PartitionState;
     const reader = new ByteReader(bytes, start, end);
     const announced = [reader.u32(), reader.u32(), reader.u32(), reader.u32()];
-    expect(reader.isComplete && end === bytes.length, 'something stands behind its end');
-    expect(this.#keys.isWhole, 'the value of its last key is cut short');
+    expect(reader.isComplete && end === bytes.length, 'the end part has the wrong length or is followed by more data');
+    expect(this.#keys.isWhole, 'the value of the last key is truncated');
     const found = [attachments.size, locks.size, locks.waiting, keys.size];
-    expect(
-      announced.join() === found.join(),
-      `it has ${found} sessions, locks, waiters, keys; it announced ${announced}`,
-    );
+    expect(announced.join() === found.join(), `expected ${announced} sessions, locks, waiters and keys, got ${found}`);
     this.#done = true;
   }
 }

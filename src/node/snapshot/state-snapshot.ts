@@ -56,7 +56,10 @@ export class StateSnapshot implements EntrySink {
    */
   constructor(state: PartitionState, head: SnapshotHead, reserve: (bytes: number) => boolean = () => true) {
     const { appliedEpoch, appliedOperation } = state;
-    assert(head.epoch === appliedEpoch && head.operation === appliedOperation, 'snapshot: its head names its revision');
+    assert(
+      head.epoch === appliedEpoch && head.operation === appliedOperation,
+      'snapshot: the header must match the applied revision',
+    );
     const control = controlParts(state);
     this.#prepared = joined(headPart(state, head), control);
     this.#end = endPart(state);

@@ -37,7 +37,7 @@ test('options that do not go together are named', (t) => {
   refuses({ store, port: 0 }, /^--store with port 0/);
   refuses({ store, storeAdopt: 'yes' }, /the id of a cluster/);
   for (const store of ['', 'keys.db', 'sqlite:', 'sqlite::memory:', 'sqlite:a/', 'sqlite:a\n', 'postgres://h:port/d'])
-    refuses({ store }, /^--store is sqlite:PATH or/);
+    refuses({ store }, /^--store must be sqlite:PATH or/);
 });
 
 test('S23: no password is in what is said of a configuration', async (t) => {

@@ -178,7 +178,7 @@ test('S23: the password may be in PGPASSWORD or a password file, and is not show
   process.env.PGPASSWORD = server.password;
   await opened(t, bare);
   delete process.env.PGPASSWORD;
-  await fails(t, opened(t, bare), 'passing', /asks for a password/);
+  await fails(t, opened(t, bare), 'passing', /requires a password/);
   writeFileSync(process.env.PGPASSFILE, `127.0.0.1:*:*:keyval:${server.password}\n`, { mode: 0o600 });
   await opened(t, bare);
 });
@@ -255,7 +255,7 @@ test('S7: calls to a database that hangs end, and so does closing', async (t) =>
   // On a busy machine it may time out before anything hangs.
   while (await hasty.open(USER).catch(() => true));
   hangs = true;
-  await fails(t, hasty.write(batchOf(step(0, [A]))), 'passing', /no answer within 700 ms/);
+  await fails(t, hasty.write(batchOf(step(0, [A]))), 'passing', /no reply within 700 ms/);
   await fails(t, hasty.beat(true), 'passing', /timeout/);
   await Promise.all([fails(t, marksOf(patient), 'passing', /closed/), patient.close()]);
 });
@@ -263,7 +263,7 @@ test('S7: calls to a database that hangs end, and so does closing', async (t) =>
 test('a thread that is silent beyond its limit is given up', async (t) => {
   const site = await siteOf(t);
   await holding(t, site, 'CREATE TABLE keyval_store ()');
-  await fails(t, opened(t, site, { limits: { silenceMs: 1 } }), 'passing', /thread of the store was blocked/);
+  await fails(t, opened(t, site, { limits: { silenceMs: 1 } }), 'passing', /worker thread was blocked/);
 });
 
 test('S23: a server that has crashed is connected to anew', async (t) => {

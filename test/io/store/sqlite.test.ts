@@ -83,11 +83,11 @@ test('S9: a file has one node, by whatever name; a holder that may be ending is 
     t,
     opened(t, { ...site, url: `${site.url}2` }, { limits: { holderMs: 0 } }),
     'unfit',
-    /another node holds/,
+    /locked by another node/,
   );
   const next = storeOf(t, site);
-  await fails(t, next.open(USER), 'passing', /another node holds/);
-  await t.throwsAsync(next.setAside(), { message: /another node holds/ });
+  await fails(t, next.open(USER), 'passing', /locked by another node/);
+  await t.throwsAsync(next.setAside(), { message: /locked by another node/ });
   await holder.close();
   await next.open(USER);
 });
@@ -98,8 +98,8 @@ test('a foreign file is refused and left as it is', async (t) => {
   writeFileSync(text.path, 'a letter\n'.repeat(200));
   const contents = (): string[] => [database, text].map(({ path }) => readFileSync(path, 'hex'));
   const before = contents();
-  await fails(t, opened(t, database), 'unfit', /another program, with a table orders/);
-  await fails(t, opened(t, text), 'damaged', /no store of keyval/);
+  await fails(t, opened(t, database), 'unfit', /another program's database \(it has a table orders\)/);
+  await fails(t, opened(t, text), 'damaged', /not a keyval store/);
   t.deepEqual(contents(), before);
 });
 

@@ -77,7 +77,7 @@ test('a connection has four loads under way, its fifth is refused; others have t
   const [greedy, other] = [await raw(t, node.address), await raw(t, node.address)];
   for (const id of [1, 2, 3, 4, 5]) greedy.send('LOAD', id, load(rows(5), 1000));
   const refusal = await greedy.next();
-  t.is(describe(refusal), 'FAIL 17 this connection has 4 loads under way already');
+  t.is(describe(refusal), 'FAIL 17 this connection already has 4 loads in progress; wait for one to finish');
   t.is(refusal.messageId, 5);
   t.is(loaded(await other.request('LOAD', 1, load(rows(5), 1000))).failed, 5);
   for (const id of [1, 2, 3, 4]) t.is(loaded(await greedy.reply(id)).failed, 5);

@@ -46,6 +46,6 @@ scenario('S25: initial members report that another one lacks the store', { store
   const [first, second] = fresh.seats as [Seat, Seat];
   first.store.choice = null;
   fresh.boot();
-  t.regex(String((await fresh.untilLogged('store is not in use')).why), /the cluster no --store/);
+  t.regex(String((await fresh.untilLogged('store is not in use')).why), /the cluster has no --store/);
   t.regex(String(second.node?.obstacles()[0]), /store is not active yet/);
 });

@@ -80,7 +80,7 @@ scenario(
     await fill(c);
     twinOf(c);
     await c.sleep(30_000);
-    t.regex(String(c.logged('store is not in use')[0]?.why), /a copy of this cluster runs elsewhere/);
+    t.regex(String(c.logged('store is not in use')[0]?.why), /a copy of this cluster is running elsewhere/);
     t.deepEqual(c.logged('partitions loaded from the store'), []);
   },
 );
@@ -101,6 +101,6 @@ scenario(
     mend();
     await c.sleep(30_000);
     t.deepEqual(c.storedKeys(), ['a', 'of the original']);
-    t.regex(`${twin.facts().failure}`, /a copy of this cluster runs elsewhere/);
+    t.regex(`${twin.facts().failure}`, /a copy of this cluster is running elsewhere/);
   },
 );

@@ -89,7 +89,7 @@ scenario(
     const twin = c.another();
     for (const [name, bytes] of c.primary.disk.files) twin.seats[0]?.disk.files.set(name, bytes.slice());
     twin.boot();
-    t.regex(String((await c.untilLogged('store is not in use')).why), /a copy of this cluster runs elsewhere/);
+    t.regex(String((await c.untilLogged('store is not in use')).why), /a copy of this cluster is running elsewhere/);
     await c.sleep(10_000);
     await c.client.put('a', '1');
     c.kill();

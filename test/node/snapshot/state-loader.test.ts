@@ -118,7 +118,7 @@ test('R21: a snapshot that ends early is not done, and what is loaded of it coun
   t.false(loader.done);
   t.true(loader.bytes > 50_000);
   t.true(arena.usedBytes > 0);
-  t.throws(() => loader.state(), { message: /whole/ });
+  t.throws(() => loader.state(), { message: /after loading has finished/ });
   loader.abandon();
   t.is(loader.bytes, 0);
   t.is(arena.usedBytes, 0);

@@ -168,7 +168,7 @@ class Attempt {
     const { name, port, isDefaultSocket } = this.#server;
     const hosts = isDefaultSocket || name === '/var/run/postgresql' ? [name, 'localhost'] : [name];
     const found = passwordFile && findPassword(passwordFile, { hosts, port, database, user });
-    if (!found) throw invalidSetting(`the database asks for a password${PASSWORD_ADVICE}`);
+    if (!found) throw invalidSetting(`the database requires a password${PASSWORD_ADVICE}`);
     return found;
   }
 

@@ -4,10 +4,10 @@ import { StoreError } from '../../../durable/store-port.ts';
 
 const READ_ONLY = '25006';
 
-export const PASSWORD_ADVICE = '; give the password in the URL, in PGPASSWORD or in ~/.pgpass';
+export const PASSWORD_ADVICE = '; set the password in the URL, in PGPASSWORD or in ~/.pgpass';
 
 const ADVICE_BY_STATE: Readonly<Record<string, string>> = {
-  [READ_ONLY]: '; name the server that takes writes, or list all servers with target_session_attrs=read-write',
+  [READ_ONLY]: '; connect to the writable server, or list all servers with target_session_attrs=read-write',
   '28P01': '; check the password in the URL, in PGPASSWORD or in ~/.pgpass',
   '3D000': '; create the database first',
   '3F000': '; create a schema of the search path first',
@@ -27,6 +27,6 @@ export function describeFailure(cause: unknown): StoreError {
   const state = stateOf(cause);
   const trouble = state === READ_ONLY ? 'read-only' : 'passing';
   if (state !== '') return new StoreError(trouble, `${message} (SQLSTATE ${state})${ADVICE_BY_STATE[state] ?? ''}`);
-  const advice = UNKNOWN_AUTHORITY.test(code ?? '') ? "; name the server's certificate authority in sslrootcert" : '';
+  const advice = UNKNOWN_AUTHORITY.test(code ?? '') ? "; set sslrootcert to the server's CA certificate" : '';
   return new StoreError('passing', `the database cannot be reached: ${message}${advice}`);
 }

@@ -30,21 +30,21 @@ export type AuthMethod = (typeof AUTH_METHODS)[number];
  * an error rather than a warning, because ignoring it would be unsafe.
  */
 const UNSUPPORTED: readonly { name: PostgresParameter; unless?: RegExp; fatal?: true; reason: string }[] = [
-  { name: 'gssencmode', unless: /^(?:disable|prefer)$/, fatal: true, reason: 'keyval has no GSSAPI' },
+  { name: 'gssencmode', unless: /^(?:disable|prefer)$/, fatal: true, reason: 'keyval does not support GSSAPI' },
   { name: 'requirepeer', fatal: true, reason: 'Node.js cannot identify the owner of a socket' },
   { name: 'sslcertmode', unless: /^(?!require$)/, fatal: true, reason: 'Node.js does not report certificate requests' },
   { name: 'replication', unless: /^(?:0|false|off|no)$/, fatal: true, reason: 'keyval needs an ordinary session' },
   { name: 'min_protocol_version', unless: /^3\.0$/, fatal: true, reason: 'keyval uses protocol 3.0' },
   { name: 'max_protocol_version', unless: /^3\.0$/, reason: 'keyval uses protocol 3.0' },
-  { name: 'gsslib', reason: 'keyval has no GSSAPI' },
-  { name: 'gssdelegation', unless: /^0$/, reason: 'keyval has no GSSAPI' },
-  { name: 'krbsrvname', reason: 'keyval has no GSSAPI' },
+  { name: 'gsslib', reason: 'keyval does not support GSSAPI' },
+  { name: 'gssdelegation', unless: /^0$/, reason: 'keyval does not support GSSAPI' },
+  { name: 'krbsrvname', reason: 'keyval does not support GSSAPI' },
   { name: 'sslsni', unless: /^1$/, reason: 'keyval always sends the server name' },
-  { name: 'sslcompression', unless: /^0$/, reason: 'Node.js has no TLS compression' },
+  { name: 'sslcompression', unless: /^0$/, reason: 'Node.js does not support TLS compression' },
   { name: 'client_encoding', unless: /^(?:utf-?8|unicode|auto)$/i, reason: 'keyval always uses UTF-8' },
-  { name: 'keepalives_interval', reason: 'keyval sets its own time limits' },
-  { name: 'keepalives_count', reason: 'keyval sets its own time limits' },
-  { name: 'tcp_user_timeout', reason: 'keyval sets its own time limits' },
+  { name: 'keepalives_interval', reason: 'keyval sets its own timeouts' },
+  { name: 'keepalives_count', reason: 'keyval sets its own timeouts' },
+  { name: 'tcp_user_timeout', reason: 'keyval sets its own timeouts' },
 ];
 
 export interface Server {

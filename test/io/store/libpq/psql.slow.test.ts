@@ -203,7 +203,7 @@ const AS_IN_PSQL: readonly Case[] = [
   ['guarded:{password}@{host}/main', 'guarded main tls', { env: { PGPASSWORD: 'hunter3' } }],
   ['guarded@{host}/main?password=hunter2:+%40/', 'guarded main tls'],
   ['guarded:hunter3@{host}/main', /^password authentication failed/],
-  ['cleartext@{host}/main', /asks for a password/],
+  ['cleartext@{host}/main', /requires a password/],
   ['guarded@{host}/main', 'guarded main tls', { env: { PGPASSWORD: PASSWORD }, home: { '.pgpass': '*:*:*:*:no' } }],
   [
     'guarded@{host}/main',
@@ -297,6 +297,6 @@ test("sslrootcert=system verifies the server with the system's trust store, in k
     const args = ['src/cli/bin/keyval.js', 'backup', '--store', url, join(folderOf(t), 'keys.kvb')];
     return promisify(execFile)(process.execPath, args, { env });
   };
-  await t.throwsAsync(backUp('localhost'), { message: /no cluster has stored anything there/ });
+  await t.throwsAsync(backUp('localhost'), { message: /the database contains no keyval store/ });
   await t.throwsAsync(backUp('127.0.0.1'), { message: /does not match/ });
 });

@@ -89,7 +89,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
       t,
       broken(() => worker.terminate()),
       'passing',
-      /thread of the store has ended/,
+      /worker thread exited/,
     );
     t.deepEqual(await marksOf(store), []);
     t.deepEqual(await site.sql('SELECT count(*) FROM keyval_keys'), ['0']);
@@ -170,7 +170,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     for (const [at, harm] of harms.entries()) {
       await site.sql(harm);
       const copy = await copyIn(store);
-      t.regex(String(copy.damage), at < 4 ? /wrong in 1 of 3 rows/ : /counts 3 rows, but it has 2/);
+      t.regex(String(copy.damage), at < 4 ? /wrong in 1 of 3 rows/ : /expected 3 stored rows, found 2/);
       t.is(copy.rows.length, 2);
       await store.write(batchOf(step(at + 1, rows, { isWhole: true })));
       await holds(t, store, rows);
@@ -185,7 +185,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
       t,
       unable.write(batchOf(step(1, [A], rescuing))),
       'passing',
-      /cannot be rescued: .*gone does not exist/,
+      /cannot save the newer rows .* to a backup file: .*gone does not exist/,
     );
     await unable.close();
     const store = await opened(t, site);
