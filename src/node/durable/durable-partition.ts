@@ -1,4 +1,8 @@
-/** What a replica knows of its partition's way into the store, for one history of it: what has changed, and what is settled. */
+/**
+ * Tracks how much of one partition replica has reached the durable store: which keys have changed, and up to which log
+ * position the changes are *settled*, meaning durably stored. In write-through mode it also holds back replies that
+ * depend on unsettled changes. A new instance is created whenever the partition's log restarts.
+ */
 
 import type { MapPartition } from '../../cluster/cluster-map.ts';
 import type { StoredPartition } from '../../cluster/map-store.ts';
@@ -15,7 +19,10 @@ import type { StaleReads } from '../partition/stale-reads.ts';
 import { ChangeTimes } from './change-times.ts';
 import { HeldReplies, keyHashOf, READ } from './held-replies.ts';
 
-/** With more than this held back, further requests that would be are refused. */
+/**
+ * The limit on the size of a partition's replies that wait for the store. Above it, further requests that would have to
+ * wait are rejected.
+ */
 const HELD_BYTES_MAX: number = 4 * 1024 * 1024;
 const FULL_TEXT = 'too many replies wait for the store';
 
@@ -25,24 +32,35 @@ export class DurablePartition {
   readonly id: number;
   readonly kept: PartitionReplica;
   readonly firstEpoch: number;
-  /** The entries before this position were written before the store had its current kind and mode. */
+  /**
+   * The end of the log at the time when the store got its current kind and mode. Earlier entries were written under the
+   * previous settings.
+   */
   readonly inheritedUntil: number;
   readonly times: ChangeTimes;
   readonly held: HeldReplies = new HeldReplies();
-  /** Every change up to this position is settled. */
+  /** The log position up to which every change is durably stored. */
   settled = 0;
-  /** S12: why nothing settles, for clients; null: it does. */
+  /**
+   * The error text for clients while the store is stalled in write-through mode, or null if it is making progress
+   * (S12).
+   */
   stall: string | null = null;
-  /** When this node began its last batch for it, and its last comparison. */
+  /**
+   * When this node last started a store batch for the partition. `comparedAtMs` is when it last started a full
+   * comparison.
+   */
   writtenAtMs: number;
   comparedAtMs: number;
-  /** The position of the state that a running comparison writes; null if none is running. */
+  /**
+   * The log position of the state that a running full comparison is writing to the store, or null if none is running.
+   */
   comparingAt: number | null = null;
   #refused: readonly RefusedRow[] = [];
   readonly #refusals: Map<number, string> = new Map();
   readonly #context: NodeContext;
   readonly #ages: StaleReads;
-  /** When the state here was last known to be the latest; null: never. */
+  /** The last time at which this replica was known to be up to date, or null if it never was. */
   #latestMs: number | null = null;
 
   constructor(context: NodeContext, kept: PartitionReplica, ages: StaleReads) {
@@ -70,25 +88,32 @@ export class DurablePartition {
     return this.#context.clusterMap?.store?.partitions[this.id] as StoredPartition;
   }
 
-  /** Null: another node is primary, or none. */
+  /** The partition's primary state if this node is the primary, and null otherwise. */
   get primary(): PartitionPrimary | null {
     return this.#context.primaries[this.id] ?? null;
   }
 
-  /** At a backup: that of its last entry, and what has passed since. */
+  /**
+   * Returns the partition's current log time. A backup estimates it from the time of its last entry plus the time
+   * elapsed since.
+   */
   logTimeMs(): number {
     return this.primary?.logTimeMs() ?? this.kept.replica.logTimeAt(this.#context.nowMs);
   }
 
   /**
-   * Every write that was answered before this moment is applied here (R13). Only a replica that nobody has vouched for yet goes by the
-   * time of its last entry, which may have been long on its way.
+   * Returns a Unix time such that this replica has applied every write acknowledged before it (R13). A replica that has
+   * never been confirmed as up to date falls back on the time of its last entry, which may have been delayed in
+   * transit.
    */
   completeUntilUnixMs(): number {
     return this.markTimes().unixMs;
   }
 
-  /** S18: returns the moment of `completeUntilUnixMs` on both clocks, so that a load can convert between them. */
+  /**
+   * Returns the time up to which this replica is complete, as both log time and Unix time, so that a later load can
+   * convert between the two clocks (S18).
+   */
   markTimes(): Pick<Mark, 'logMs' | 'unixMs'> {
     const ageMs = this.#ages.ageMs(this.id);
     const { nowMs } = this.#context;
@@ -100,7 +125,7 @@ export class DurablePartition {
     };
   }
 
-  /** S13: keys that the copy lacks. */
+  /** The rows that the database rejected. Their keys exist only in memory (S13). */
   get refused(): readonly RefusedRow[] {
     return this.#refused;
   }
@@ -115,8 +140,9 @@ export class DurablePartition {
   }
 
   /**
-   * S4: frees the notes up to `position`. In `through` mode the replica still has to know which keys are not settled, or it could
-   * serve no read at all. That takes a few bytes per key, and it is bounded because writes are rejected while nothing settles (S12).
+   * Frees the records of the keys that changed up to `position` (S4). In write-through mode the replica must still know
+   * which keys are not stored yet, or it could serve no reads. That takes a few bytes per key, and is bounded because
+   * writes are rejected while the store is stalled (S12).
    */
   dropNotes(position: number): void {
     this.notes.forget(this.kept.gate === null ? position : Math.min(position, this.settled));
@@ -128,20 +154,26 @@ export class DurablePartition {
     this.held.release(this.settled, this.#refusals);
   }
 
-  // ---- S11: asked by those who answer, where the mode is `through`
+  // ---- Write-through mode: called by the request handlers before they reply (S11)
 
   get isUnsettled(): boolean {
     return this.notes.lastChange > this.settled;
   }
 
-  /** The key `key[start, end)` stands in `slot`; −1: it is not there. */
+  /**
+   * Returns true if the key `key[start, end)` has a change that is not durably stored yet. `slot` is the key's slot in
+   * the key table, or −1 if the key does not exist.
+   */
   isKeyUnsettled(slot: number, key: Uint8Array, start: number, end: number): boolean {
     if (!this.isUnsettled) return false;
     const { notes, settled } = this;
     return slot < 0 ? notes.isRemovedAfter(settled, key, start, end) : notes.isWrittenAfter(settled, slot);
   }
 
-  /** Refuses a request that would have to wait for a store that stands still (R7, S12). True when it did. */
+  /**
+   * Sends an error reply and returns true if the store is stalled or too many replies are already waiting for it (R7,
+   * S12). Otherwise returns false.
+   */
   refuses(to: ReplyTarget, messageId: number): boolean {
     if (this.stall !== null) replyFail(to, messageId, 'KV_NO_QUORUM', this.stall);
     else if (this.held.bytes > HELD_BYTES_MAX) replyFail(to, messageId, 'KV_OVERLOADED', FULL_TEXT);
@@ -149,17 +181,23 @@ export class DurablePartition {
     return true;
   }
 
-  /** Holds the reply to a read that was written to `to` from offset `at` on. */
+  /**
+   * Holds back a read's reply, which starts at offset `at` in the output buffer of `to`, until the current state is
+   * durably stored.
+   */
   holdRead(to: ReplyTarget, at: number): void {
     this.held.hold(to, at, this.notes.lastChange, READ);
   }
 
-  /** `send` answers with what was read now. */
+  /** Calls `send` to reply to a read once the current state is durably stored. */
   deferRead(to: ReplyTarget, messageId: number, send: () => void): void {
     this.held.defer(to, messageId, this.notes.lastChange, send);
   }
 
-  /** Holds the reply to the write whose body begins at `bytes[start]`, as `holdRead` does. */
+  /**
+   * Holds back a write's reply, which starts at offset `at` in the output buffer of `to`, until the write is durably
+   * stored. The request's body starts at `bytes[start]`.
+   */
   holdWrite(to: ReplyTarget, at: number, bytes: Uint8Array, start: number): void {
     this.held.hold(to, at, this.notes.lastChange, keyHashOf(bytes, start + WRITE_KEY, keyEndOf(bytes, start)));
     if (!this.isUnsettled) this.settle(0);

@@ -1,6 +1,7 @@
 /**
- * The entries at the end of a replica's log that it has not applied. A follower learns the commit point after the primary has
- * replied, so these entries may contain acknowledged writes (S30).
+ * Inspects and applies the unapplied entries at the end of a replica's log during shutdown. A follower learns the
+ * commit position only after the primary has replied to the client, so these entries may contain acknowledged writes
+ * (S30).
  */
 
 import { operationOfEntry, writesKey } from '../../protocol/operations.ts';
