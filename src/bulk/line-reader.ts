@@ -66,8 +66,8 @@ export class LineReader {
     this.value.given = false;
     this.#ttlGiven = false;
     this.ttlMs = 0;
-    if (this.#skip() === end) return LineStatus.empty;
-    return this.#line() ? LineStatus.row : LineStatus.wrong;
+    if (this.#skipWhitespace() === end) return LineStatus.empty;
+    return this.#parseLine() ? LineStatus.row : LineStatus.wrong;
   }
 
   /** Records a parse error in `code` and `message`, and returns false. */
@@ -82,54 +82,54 @@ export class LineReader {
     return this.wrong(`invalid JSON object: expected ${what} ${where}`);
   }
 
-  #line(): boolean {
+  #parseLine(): boolean {
     const valid = this.#allValid || isUtf8(this.#bytes.subarray(this.#lineStart, this.#end));
     if (!valid) return this.wrong('the line is not valid UTF-8; use key64 or value64 for binary data');
-    if (!this.#take(OPEN)) return this.#expected("'{'");
-    if (!this.#members()) return false;
-    if (this.#skip() !== this.#end) return this.#expected('the end of the line');
+    if (!this.#consume(OPEN)) return this.#expected("'{'");
+    if (!this.#parseFields()) return false;
+    if (this.#skipWhitespace() !== this.#end) return this.#expected('the end of the line');
     if (!this.key.given) return this.wrong("missing key: specify 'key' or 'key64'");
     return this.value.given || this.wrong("missing value: specify 'value' or 'value64'");
   }
 
-  #members(): boolean {
-    if (this.#take(CLOSE)) return true;
+  #parseFields(): boolean {
+    if (this.#consume(CLOSE)) return true;
     do {
-      if (!this.#member()) return false;
-    } while (this.#take(COMMA));
-    return this.#take(CLOSE) || this.#expected("',' or '}'");
+      if (!this.#parseField()) return false;
+    } while (this.#consume(COMMA));
+    return this.#consume(CLOSE) || this.#expected("',' or '}'");
   }
 
-  #member(): boolean {
+  #parseField(): boolean {
     const name = this.#name;
-    this.#skip();
-    if (!this.#string(name, 'a quoted field name')) return false;
-    if (!name.unescape()) return this.#halfPair('a field name');
-    if (!this.#take(COLON)) return this.#expected("':'");
-    this.#skip();
-    if (isCalled(name, KEY)) return this.#text(this.key, 'key', false);
-    if (isCalled(name, VALUE)) return this.#text(this.value, 'value', false);
-    if (isCalled(name, TTL)) return this.#ttl();
-    if (isCalled(name, KEY_64)) return this.#text(this.key, 'key', true);
-    if (isCalled(name, VALUE_64)) return this.#text(this.value, 'value', true);
+    this.#skipWhitespace();
+    if (!this.#parseString(name, 'a quoted field name')) return false;
+    if (!name.unescape()) return this.#failUnpairedSurrogate('a field name');
+    if (!this.#consume(COLON)) return this.#expected("':'");
+    this.#skipWhitespace();
+    if (nameEquals(name, KEY)) return this.#parseTextField(this.key, 'key', false);
+    if (nameEquals(name, VALUE)) return this.#parseTextField(this.value, 'value', false);
+    if (nameEquals(name, TTL)) return this.#parseTtl();
+    if (nameEquals(name, KEY_64)) return this.#parseTextField(this.key, 'key', true);
+    if (nameEquals(name, VALUE_64)) return this.#parseTextField(this.value, 'value', true);
     // `keyval import` matches the start of this message to recognize the exports of other stores.
-    return this.wrong(`there is no member '${shown(name)}'; expected key, key64, value, value64 or ttlMs`);
+    return this.wrong(`there is no member '${truncatedName(name)}'; expected key, key64, value, value64 or ttlMs`);
   }
 
-  #text(member: Member, name: string, base64: boolean): boolean {
+  #parseTextField(member: Member, name: string, base64: boolean): boolean {
     const own = base64 ? `${name}64` : name;
     if (member.given) {
       const both = member.base64 === base64 ? `'${own}' is given twice` : `'${name}' and '${name}64' are both given`;
       return this.wrong(`${both}; specify only one`);
     }
     if (this.#at < this.#end && this.#bytes[this.#at] !== QUOTE) return this.wrong(`'${own}' must be a string`);
-    if (!this.#string(member, `a string for '${own}'`)) return false;
+    if (!this.#parseString(member, `a string for '${own}'`)) return false;
     member.given = true;
     member.base64 = base64;
-    return member.unescape() || this.#halfPair(`'${own}'`);
+    return member.unescape() || this.#failUnpairedSurrogate(`'${own}'`);
   }
 
-  #halfPair(what: string): false {
+  #failUnpairedSurrogate(what: string): false {
     return this.wrong(`${what} contains an unpaired surrogate; use key64 or value64 for binary data`);
   }
 
@@ -137,7 +137,7 @@ export class LineReader {
    * Scans a JSON string and records its offsets in `member`. Returns false on a syntax error; `what` names the expected
    * token in the message.
    */
-  #string(member: Member, what: string): boolean {
+  #parseString(member: Member, what: string): boolean {
     const bytes = this.#bytes;
     const end = this.#end;
     if (this.#at === end || bytes[this.#at] !== QUOTE) return this.#expected(what);
@@ -171,7 +171,7 @@ export class LineReader {
     return 0;
   }
 
-  #ttl(): boolean {
+  #parseTtl(): boolean {
     if (this.#ttlGiven) return this.wrong("'ttlMs' is given twice; specify only one");
     this.#ttlGiven = true;
     const start = this.#at;
@@ -187,15 +187,15 @@ export class LineReader {
   }
 
   /** Skips whitespace and returns the new offset. */
-  #skip(): number {
+  #skipWhitespace(): number {
     const bytes = this.#bytes;
     while (this.#at < this.#end && isSpace(bytes[this.#at] as number)) this.#at += 1;
     return this.#at;
   }
 
   /** Skips whitespace, then consumes `character` and returns true if it comes next. */
-  #take(character: number): boolean {
-    if (this.#skip() === this.#end || this.#bytes[this.#at] !== character) return false;
+  #consume(character: number): boolean {
+    if (this.#skipWhitespace() === this.#end || this.#bytes[this.#at] !== character) return false;
     this.#at += 1;
     return true;
   }
@@ -209,11 +209,11 @@ function endsNumber(byte: number): boolean {
   return byte === COMMA || byte === CLOSE || isSpace(byte);
 }
 
-function isCalled(name: Member, known: Uint8Array): boolean {
+function nameEquals(name: Member, known: Uint8Array): boolean {
   return name.end - name.start === known.length && bytesEqual(name.source, name.start, known, 0, known.length);
 }
 
-function shown(name: Member): string {
+function truncatedName(name: Member): string {
   const whole = text.decode(name.source.subarray(name.start, name.end));
   return whole.length > NAME_SHOWN_MAX ? `${whole.slice(0, NAME_SHOWN_MAX)}…` : whole;
 }

@@ -48,7 +48,7 @@ for (const [byte, letter] of [
 
 /** Encodes packed rows as NDJSON and returns the UTF-8 bytes. */
 export function encodeRows(rows: Uint8Array): Uint8Array<ArrayBuffer> {
-  const text = new Text(rows.length * 2);
+  const text = new TextBuffer(rows.length * 2);
   const row = new RowReader(rows);
   while (row.next()) {
     text.reserve(FRAME_BYTES_MAX + (row.valueEnd - row.keyStart) * ESCAPED_BYTES_MAX);
@@ -61,7 +61,7 @@ export function encodeRows(rows: Uint8Array): Uint8Array<ArrayBuffer> {
 }
 
 /** A growable output buffer for NDJSON. */
-class Text {
+class TextBuffer {
   bytes: Uint8Array<ArrayBuffer>;
   length = 0;
 

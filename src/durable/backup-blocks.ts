@@ -31,18 +31,18 @@ const otherFormats: readonly (readonly [readonly string[], string])[] = [
 
 export class BackupBlocks {
   readonly #name: string;
-  readonly #pieces: AsyncIterator<Uint8Array>;
+  readonly #chunks: AsyncIterator<Uint8Array>;
   readonly #hash: Hash = createHash('sha256');
-  #piece: Uint8Array = new Uint8Array(0);
+  #chunk: Uint8Array = new Uint8Array(0);
   #checksum = 0;
-  #blockAt = 0;
+  #blockOffset = 0;
   /** The number of bytes read from the stream so far. */
   offset = 0;
 
   /** @param name The name of the backup file, used in error messages. */
-  constructor(name: string, pieces: AsyncIterator<Uint8Array>) {
+  constructor(name: string, chunks: AsyncIterator<Uint8Array>) {
     this.#name = name;
-    this.#pieces = pieces;
+    this.#chunks = chunks;
   }
 
   /**
@@ -50,18 +50,18 @@ export class BackupBlocks {
    * @throws KeyvalError KV_STORE if the file is empty, truncated, not a backup, or in a newer format.
    */
   async open(): Promise<void> {
-    const opening = await this.#upTo(OPENING_BYTES);
-    if (opening.length === 0) throw this.#refusal('is empty; the backup command that created it probably failed');
+    const opening = await this.#readUpTo(OPENING_BYTES);
+    if (opening.length === 0) throw this.#error('is empty; the backup command that created it probably failed');
     if (!bytesEqual(opening, 0, MAGIC, 0, Math.min(opening.length, MAGIC.length))) {
       const text = String.fromCharCode(...opening);
       const other = otherFormats.find(([starts]) => starts.some((start) => text.startsWith(start)));
-      throw this.#refusal(`is not a keyval backup file: ${other?.[1] ?? 'it does not begin with KVBACKUP'}`);
+      throw this.#error(`is not a keyval backup file: ${other?.[1] ?? 'it does not begin with KVBACKUP'}`);
     }
-    if (opening.length < OPENING_BYTES) throw this.#cutOff();
+    if (opening.length < OPENING_BYTES) throw this.#truncatedError();
     const format = readU16(opening, MAGIC.length);
     if (format === 0) throw this.damage('invalid format version 0');
     if (format > BACKUP_FORMAT) {
-      throw this.#refusal(
+      throw this.#error(
         `has format ${format}, but this version of keyval reads formats up to ${BACKUP_FORMAT}; upgrade keyval`,
       );
     }
@@ -73,11 +73,11 @@ export class BackupBlocks {
    * @throws KeyvalError KV_STORE if the block is corrupt or truncated.
    */
   async next(): Promise<Block> {
-    this.#blockAt = this.offset;
-    const head = await this.#exactly(BLOCK_HEAD_BYTES);
+    this.#blockOffset = this.offset;
+    const head = await this.#readExactly(BLOCK_HEAD_BYTES);
     const length = readU32(head, 1);
     if (length > BODY_BYTES_MAX) throw this.damage(`invalid block length ${length}`);
-    const rest = await this.#exactly(length + CHECKSUM_BYTES);
+    const rest = await this.#readExactly(length + CHECKSUM_BYTES);
     const body = rest.subarray(0, length);
     this.#checksum = crc32(body, crc32(head, this.#checksum));
     if (this.#checksum !== readU32(rest, length)) throw this.damage('block checksum mismatch');
@@ -92,43 +92,43 @@ export class BackupBlocks {
    */
   async end(sha256: Uint8Array): Promise<void> {
     if (!this.#hash.digest().equals(sha256)) throw this.damage('SHA-256 mismatch');
-    this.#blockAt = this.offset;
-    if ((await this.#upTo(1)).length > 0) throw this.damage('unexpected data after the end of the backup');
+    this.#blockOffset = this.offset;
+    if ((await this.#readUpTo(1)).length > 0) throw this.damage('unexpected data after the end of the backup');
   }
 
   /** Returns an error that reports corruption at the offset of the most recently read block. */
   damage(what: string): KeyvalError {
-    return this.#refusal(`is damaged at byte ${this.#blockAt}: ${what}; use another copy or an earlier backup`);
+    return this.#error(`is damaged at byte ${this.#blockOffset}: ${what}; use another copy or an earlier backup`);
   }
 
-  #cutOff(): KeyvalError {
-    return this.#refusal(`is truncated after ${this.offset} bytes; copy it again or use an earlier backup`);
+  #truncatedError(): KeyvalError {
+    return this.#error(`is truncated after ${this.offset} bytes; copy it again or use an earlier backup`);
   }
 
-  #refusal(text: string): KeyvalError {
+  #error(text: string): KeyvalError {
     return new KeyvalError('KV_STORE', `${this.#name} ${text}`);
   }
 
-  async #exactly(length: number): Promise<Uint8Array> {
-    const bytes = await this.#upTo(length);
-    if (bytes.length < length) throw this.#cutOff();
+  async #readExactly(length: number): Promise<Uint8Array> {
+    const bytes = await this.#readUpTo(length);
+    if (bytes.length < length) throw this.#truncatedError();
     return bytes;
   }
 
   /** Reads `length` bytes. Returns fewer only if the stream ends first. */
-  async #upTo(length: number): Promise<Uint8Array> {
+  async #readUpTo(length: number): Promise<Uint8Array> {
     const bytes = new Uint8Array(length);
     let filled = 0;
     while (filled < length) {
-      if (this.#piece.length === 0) {
-        const next = await this.#pieces.next();
+      if (this.#chunk.length === 0) {
+        const next = await this.#chunks.next();
         if (next.done === true) break;
-        this.#piece = next.value;
+        this.#chunk = next.value;
       }
-      const part = this.#piece.subarray(0, length - filled);
+      const part = this.#chunk.subarray(0, length - filled);
       bytes.set(part, filled);
       filled += part.length;
-      this.#piece = this.#piece.subarray(part.length);
+      this.#chunk = this.#chunk.subarray(part.length);
     }
     this.offset += filled;
     return bytes.subarray(0, filled);

@@ -55,10 +55,10 @@ export interface BackupContents {
  */
 export async function readBackup(
   name: string,
-  pieces: AsyncIterable<Uint8Array>,
+  chunks: AsyncIterable<Uint8Array>,
   visitor: BackupVisitor,
 ): Promise<BackupContents> {
-  const source = pieces[Symbol.asyncIterator]();
+  const source = chunks[Symbol.asyncIterator]();
   try {
     return await readFile(new BackupBlocks(name, source), visitor);
   } finally {
@@ -146,11 +146,11 @@ async function readLongValue(blocks: BackupBlocks, first: Uint8Array, length: nu
 function bodyOf(
   blocks: BackupBlocks,
   { kind, body }: Block,
-  due: keyof typeof BlockKind,
+  expected: keyof typeof BlockKind,
   length: number = body.length,
 ): Uint8Array {
-  if (kind === BlockKind[due] && body.length === length) return body;
-  throw blocks.damage(`expected block '${due}', got a block of kind ${kind} with ${body.length} bytes`);
+  if (kind === BlockKind[expected] && body.length === length) return body;
+  throw blocks.damage(`expected block '${expected}', got a block of kind ${kind} with ${body.length} bytes`);
 }
 
 function parseHead(body: Uint8Array): BackupHead | null {

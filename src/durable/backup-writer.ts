@@ -35,7 +35,7 @@ export class BackupWriter {
    * The partition being written, or null. Holds its key count so far, and the file's hash and CRC from before the
    * partition started, which `dropPartition` restores.
    */
-  #open: { keys: number; readonly hash: Hash; readonly checksum: number } | null = null;
+  #current: { keys: number; readonly hash: Hash; readonly checksum: number } | null = null;
   #partitions = 0;
   #keys = 0;
 
@@ -50,7 +50,7 @@ export class BackupWriter {
     this.#emit(opening);
     const ttl = countsDowntime ? { ttlDowntime: 'count' } : {};
     const head = JSON.stringify({ cluster, partitions, prefix, begun: Math.floor(begunMs), version, ...ttl });
-    this.#block(BlockKind.head, new TextEncoder().encode(head));
+    this.#writeBlock(BlockKind.head, new TextEncoder().encode(head));
   }
 
   /**
@@ -58,20 +58,20 @@ export class BackupWriter {
    * at most once.
    */
   partition(partition: number, revision: Revision, unixMs: number): void {
-    assert(this.#open === null, 'backup: the previous partition must be ended before the next one starts');
-    this.#open = { keys: 0, hash: this.#hash.copy(), checksum: this.#checksum };
+    assert(this.#current === null, 'backup: the previous partition must be ended before the next one starts');
+    this.#current = { keys: 0, hash: this.#hash.copy(), checksum: this.#checksum };
     const body = new Uint8Array(PARTITION_BYTES);
     writeU16(body, 0, partition);
     writeU32(body, 2, revision.epoch);
     writeU32(body, 6, revision.operation);
     writeU48(body, 10, Math.floor(unixMs));
-    this.#block(BlockKind.partition, body);
+    this.#writeBlock(BlockKind.partition, body);
   }
 
   /** Adds a key to the current partition. `ttlMs` is the remaining TTL, or 0 if the key does not expire. */
   row(key: Uint8Array, value: Uint8Array, revision: Revision, ttlMs: number): void {
-    assert(this.#open !== null, 'backup: a partition must be started before rows are added');
-    this.#open.keys += 1;
+    assert(this.#current !== null, 'backup: a partition must be started before rows are added');
+    this.#current.keys += 1;
     if (this.#rowsLength + ROW_HEAD_BYTES + key.length + value.length > ROWS_BYTES) this.#flushRows();
     const rows = this.#rows;
     const at = this.#rowsLength;
@@ -88,19 +88,19 @@ export class BackupWriter {
     if (first.length === value.length) return;
     this.#flushRows();
     for (let from = first.length; from < value.length; from += BODY_BYTES_MAX) {
-      this.#block(BlockKind.more, value.subarray(from, from + BODY_BYTES_MAX));
+      this.#writeBlock(BlockKind.more, value.subarray(from, from + BODY_BYTES_MAX));
     }
   }
 
   endPartition(): void {
-    assert(this.#open !== null, 'backup: a partition must be started before it is ended');
+    assert(this.#current !== null, 'backup: a partition must be started before it is ended');
     this.#flushRows();
     const body = new Uint8Array(END_BYTES);
-    writeU48(body, 2, this.#open.keys);
-    this.#block(BlockKind.end, body);
+    writeU48(body, 2, this.#current.keys);
+    this.#writeBlock(BlockKind.end, body);
     this.#partitions += 1;
-    this.#keys += this.#open.keys;
-    this.#open = null;
+    this.#keys += this.#current.keys;
+    this.#current = null;
   }
 
   /**
@@ -108,28 +108,28 @@ export class BackupWriter {
    * that partition started.
    */
   dropPartition(): void {
-    if (this.#open === null) return;
-    this.#hash = this.#open.hash;
-    this.#checksum = this.#open.checksum;
+    if (this.#current === null) return;
+    this.#hash = this.#current.hash;
+    this.#checksum = this.#current.checksum;
     this.#rowsLength = 0;
-    this.#open = null;
+    this.#current = null;
   }
 
   finish(): void {
-    assert(this.#open === null, 'backup: the last partition must be ended before the file is finished');
+    assert(this.#current === null, 'backup: the last partition must be ended before the file is finished');
     const body = new Uint8Array(FINISH_BYTES);
     writeU16(body, 0, this.#partitions);
     writeU48(body, 4, this.#keys);
     body.set(this.#hash.copy().digest(), 10);
-    this.#block(BlockKind.finish, body);
+    this.#writeBlock(BlockKind.finish, body);
   }
 
   #flushRows(): void {
-    if (this.#rowsLength > 0) this.#block(BlockKind.rows, this.#rows.subarray(0, this.#rowsLength));
+    if (this.#rowsLength > 0) this.#writeBlock(BlockKind.rows, this.#rows.subarray(0, this.#rowsLength));
     this.#rowsLength = 0;
   }
 
-  #block(kind: number, body: Uint8Array): void {
+  #writeBlock(kind: number, body: Uint8Array): void {
     const end = BLOCK_HEAD_BYTES + body.length;
     const block = new Uint8Array(end + CHECKSUM_BYTES);
     block[0] = kind;

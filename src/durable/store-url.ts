@@ -26,6 +26,6 @@ export function redactStoreUrl(text: string): string {
   return parsePostgresUrl(text) === null ? withoutSecret(text) : redactPostgresUrl(text);
 }
 
-export function storeName(place: StorePlace): string {
-  return place.kind === 'local' ? `sqlite:${place.path}` : redactPostgresUrl(place.url);
+export function storeName(location: StorePlace): string {
+  return location.kind === 'local' ? `sqlite:${location.path}` : redactPostgresUrl(location.url);
 }

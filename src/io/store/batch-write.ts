@@ -29,7 +29,7 @@ export class BatchWrite {
   readonly #database: Database;
   readonly #parts: readonly BatchPart[];
   /** The index in `#parts` of the part whose rows are currently arriving. */
-  #at = -1;
+  #partIndex = -1;
   #comparison: Comparison | null = null;
   #changes: Changes = { removals: [], puts: [] };
   #bytes = 0;
@@ -49,21 +49,21 @@ export class BatchWrite {
     for (;;) {
       const page = await next();
       if (page === null) return false;
-      await this.#take(page.rows);
+      await this.#addRows(page.rows);
       if (page.isLast) break;
       if (this.#bytes >= FLUSH_BYTES || performance.now() - this.#flushedMs >= FLUSH_MS) await this.#flush();
     }
-    while (this.#at < this.#parts.length) await this.#nextPart();
-    while (!(await this.#database.finish(this.#changes, this.#marks()))) await this.#flush();
+    while (this.#partIndex < this.#parts.length) await this.#nextPart();
+    while (!(await this.#database.finish(this.#changes, this.#markRows()))) await this.#flush();
     return true;
   }
 
-  async #take(rows: Uint8Array): Promise<void> {
+  async #addRows(rows: Uint8Array): Promise<void> {
     this.#bytes += rows.length;
     for (const row = new RowReader(rows); row.next(); ) {
       const { partition } = row;
-      while ((this.#parts[this.#at + 1]?.partition ?? Infinity) <= partition) await this.#nextPart();
-      if (this.#parts[this.#at]?.partition !== partition) continue;
+      while ((this.#parts[this.#partIndex + 1]?.partition ?? Infinity) <= partition) await this.#nextPart();
+      if (this.#parts[this.#partIndex]?.partition !== partition) continue;
       if (!row.isRemoval) {
         if (!this.#comparison?.match(row)) this.#changes.puts.push(putOf(row));
       } else if (this.#comparison === null) this.#remove(rows.subarray(row.keyStart, row.keyEnd));
@@ -71,7 +71,10 @@ export class BatchWrite {
   }
 
   #remove(key: Uint8Array): void {
-    this.#changes.removals.push({ partition: (this.#parts[this.#at] as BatchPart).partition, key: indexKey(key) });
+    this.#changes.removals.push({
+      partition: (this.#parts[this.#partIndex] as BatchPart).partition,
+      key: indexKey(key),
+    });
   }
 
   async #nextPart(): Promise<void> {
@@ -80,8 +83,8 @@ export class BatchWrite {
       if (this.#changes.removals.length >= REMOVALS_MAX) await this.#flush();
     }
     this.#comparison = null;
-    this.#at += 1;
-    const part = this.#parts[this.#at];
+    this.#partIndex += 1;
+    const part = this.#parts[this.#partIndex];
     if (!part?.isWhole) return;
     const comparison = new Comparison();
     const scan = new CopyScan(this.#database, part.partition);
@@ -98,7 +101,7 @@ export class BatchWrite {
     this.#flushedMs = performance.now();
   }
 
-  #marks(): Row[] {
+  #markRows(): Row[] {
     return this.#parts.map(({ partition, to }) => {
       const refused = to.refused + this.refused.filter((row) => row.partition === partition).length;
       return markRow(partition, { ...to, refused });

@@ -24,7 +24,7 @@ export class CopyScan {
     try {
       for await (const rows of this.#database.scan(page.partition)) {
         for (const row of rows) {
-          if (this.#add(row, row[7] ?? (await this.#pieces(row)))) this.sound += 1;
+          if (this.#add(row, row[7] ?? (await this.#readChunkedValue(row)))) this.sound += 1;
           else this.damaged += 1;
           if (page.isFull) await take(page.take());
         }
@@ -40,16 +40,16 @@ export class CopyScan {
    * SQLite file can return any type.
    */
   #add([key, wholeKey, epoch, operation, deadlineMs, checksum, length]: KeyRow, value: Uint8Array): boolean {
-    const whole = wholeKey ?? key;
-    if (!(key instanceof Uint8Array && whole instanceof Uint8Array && value instanceof Uint8Array)) return false;
-    if (value.length !== length || (wholeKey !== null && Buffer.compare(indexKey(whole), key) !== 0)) return false;
-    this.#page.entry(whole, 0, whole.length, value, 0, length, epoch, operation, deadlineMs);
+    const fullKey = wholeKey ?? key;
+    if (!(key instanceof Uint8Array && fullKey instanceof Uint8Array && value instanceof Uint8Array)) return false;
+    if (value.length !== length || (wholeKey !== null && Buffer.compare(indexKey(fullKey), key) !== 0)) return false;
+    this.#page.entry(fullKey, 0, fullKey.length, value, 0, length, epoch, operation, deadlineMs);
     if (crc32(this.#page.last) === checksum) return true;
     this.#page.dropLast();
     return false;
   }
 
-  async #pieces([key, , , , , , length]: KeyRow): Promise<Uint8Array> {
+  async #readChunkedValue([key, , , , , , length]: KeyRow): Promise<Uint8Array> {
     const text = 'SELECT bytes FROM keyval_pieces WHERE partition = ? AND key = ? AND piece = ?';
     const pieces: Uint8Array[] = [];
     while (pieces.length * PIECE_BYTES < length) {

@@ -23,14 +23,14 @@ export interface NodeStore {
  * @throws KeyvalError KV_USAGE if the path or URL cannot be used.
  */
 export function nodeStore(
-  asked: Pick<StoreSettings, 'place' | 'adopt' | 'version'>,
+  options: Pick<StoreSettings, 'place' | 'adopt' | 'version'>,
   directory: string | null,
   log: Log,
 ): NodeStore {
   const warn: WarningHandler = (message, event) => log.write('warn', event, { message });
-  const place = checkedPlace(asked.place, 'write', warn);
+  const place = checkedPlace(options.place, 'write', warn);
   const rescueFolder = directory ?? (place.kind === 'local' ? dirname(place.path) : resolve());
-  const settings = { ...asked, place, rescueFolder, isReadOnly: false, limits: usualLimits };
+  const settings = { ...options, place, rescueFolder, isReadOnly: false, limits: usualLimits };
   const store = new StoreProxy(settings, warn);
   const progressFile = directory === null ? null : new DiskProgressFile(directory);
   return {

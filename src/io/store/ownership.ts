@@ -29,7 +29,7 @@ export function isOwnedBy(owner: Owner | null, { cluster, partitions }: StoreUse
  * up, so that a store on a full disk can still be loaded.
  */
 export async function takeOwnership(database: Database, user: StoreUser, adopt: string | null): Promise<void> {
-  await makeTables(database);
+  await createMissingTables(database);
   if (isOwnedBy(ownerOf((await database.query(SELECT_OWNER))[0]), user)) return;
   const { forUpdate } = database.dialect;
   const owner = ownerOf((await database.query(`${SELECT_OWNER} ${forUpdate}`))[0]);
@@ -46,7 +46,7 @@ export async function takeOwnership(database: Database, user: StoreUser, adopt: 
   await database.query(insert, STORE_FORMAT, user.cluster, user.partitions, member);
 }
 
-async function makeTables(database: Database): Promise<void> {
+async function createMissingTables(database: Database): Promise<void> {
   const present = await database.tables();
   if (present.includes('keyval_store')) await checkFormat(database);
   const missing = TABLES.filter((table) => !present.includes(table));
@@ -79,6 +79,6 @@ function checkCluster(owner: string, own: string, adopt: string | null): void {
   throw new StoreError('unfit', `the store belongs to cluster ${owner}, but this is cluster ${own}; ${advice}`);
 }
 
-function isRecoveryOf(former: string, later: string): boolean {
-  return areOfOneCluster(former, later) && recoveriesOf(later) > recoveriesOf(former);
+function isRecoveryOf(earlier: string, later: string): boolean {
+  return areOfOneCluster(earlier, later) && recoveriesOf(later) > recoveriesOf(earlier);
 }

@@ -15,20 +15,22 @@ import type { WarningHandler } from './messages.ts';
  * Validates a store location and returns it, with a SQLite path made absolute. Reports questionable settings to `warn`.
  * @throws KeyvalError KV_USAGE if the location cannot be used.
  */
-export function checkedPlace(asked: StorePlace, access: 'read' | 'write', warn: WarningHandler): StorePlace {
-  const place = asked.kind === 'local' ? { ...asked, path: resolve(asked.path) } : asked;
-  const fault =
-    place.kind === 'local' ? fileFault(place.path, access) : (packageFault() ?? settingsFault(place.url, warn));
-  if (fault !== null) throw new KeyvalError('KV_USAGE', `--store ${storeName(place)}: ${fault}`);
+export function checkedPlace(requested: StorePlace, access: 'read' | 'write', warn: WarningHandler): StorePlace {
+  const place = requested.kind === 'local' ? { ...requested, path: resolve(requested.path) } : requested;
+  const problem =
+    place.kind === 'local'
+      ? findFileProblem(place.path, access)
+      : (findPackageProblem() ?? findSettingsProblem(place.url, warn));
+  if (problem !== null) throw new KeyvalError('KV_USAGE', `--store ${storeName(place)}: ${problem}`);
   return place;
 }
 
-function fileFault(path: string, access: 'read' | 'write'): string | null {
+function findFileProblem(path: string, access: 'read' | 'write'): string | null {
   const folder = dirname(path);
   try {
-    const above = statSync(folder, { throwIfNoEntry: false });
-    if (above === undefined) return `the folder ${folder} does not exist; create it, or use a different path`;
-    if (!above.isDirectory()) return `${folder} is not a folder`;
+    const parent = statSync(folder, { throwIfNoEntry: false });
+    if (parent === undefined) return `the folder ${folder} does not exist; create it, or use a different path`;
+    if (!parent.isDirectory()) return `${folder} is not a folder`;
     const found = statSync(path, { throwIfNoEntry: false });
     if (found?.isFile() === false) return `${path} is ${found.isDirectory() ? 'a folder, ' : ''}not a file`;
     if (access === 'read') accessSync(path, constants.R_OK);
@@ -39,7 +41,7 @@ function fileFault(path: string, access: 'read' | 'write'): string | null {
   }
 }
 
-function settingsFault(url: string, warn: WarningHandler): string | null {
+function findSettingsProblem(url: string, warn: WarningHandler): string | null {
   try {
     for (const message of resolveSettings(url, process.env).warnings) warn(message, 'store settings need attention');
     return null;
@@ -48,7 +50,7 @@ function settingsFault(url: string, warn: WarningHandler): string | null {
   }
 }
 
-function packageFault(): string | null {
+function findPackageProblem(): string | null {
   try {
     // This indirect form stops bundlers from trying to resolve the optional `pg` package.
     process.getBuiltinModule('node:module').createRequire(programOf('store/worker')).resolve('pg');

@@ -30,7 +30,7 @@ export class PostgresLink {
   #client: pg.Client | null = null;
   #connecting: AbortController | null = null;
   /** The error that `send` throws while there is no connection. */
-  #loss: Error = new Error('not connected');
+  #disconnectReason: Error = new Error('not connected');
   /** The SET LOCAL statements that are appended to each BEGIN. */
   #settings = '';
 
@@ -42,7 +42,7 @@ export class PostgresLink {
   async #connect(): Promise<void> {
     this.#connecting = new AbortController();
     const client = await connect(this.#connectionSettings(), this.#limits.answerMs, this.#connecting.signal);
-    client.on('error', (error) => this.#client === client && this.#cut(error));
+    client.on('error', (error) => this.#client === client && this.#disconnect(error));
     this.#client = client;
     const wanted: Record<string, string | number> = {
       statement_timeout: this.#limits.statementMs,
@@ -79,31 +79,31 @@ export class PostgresLink {
    */
   async send(statements: readonly Statement[]): Promise<Row[][]> {
     const client = this.#client;
-    if (client === null) throw this.#loss;
+    if (client === null) throw this.#disconnectReason;
     const { answerMs, statementMs } = this.#limits;
     const errors: unknown[] = [];
     client.connection.stream.cork();
-    const answers = statements.map(([text, ...values]) => ({
+    const replies = statements.map(([text, ...values]) => ({
       limitMs: text.startsWith('BEGIN') ? answerMs : statementMs + answerMs,
       answer: client
-        .query({ text: numbered(text), values, rowMode: 'array' })
+        .query({ text: numberPlaceholders(text), values, rowMode: 'array' })
         .catch((error) => void errors.push(error)),
     }));
     client.connection.stream.uncork();
     const rows: Row[][] = [];
-    for (const { answer, limitMs } of answers) {
-      const timer = setTimeout(() => this.#cut(new Error(`no reply within ${limitMs} ms`)), limitMs);
-      rows.push((await answer)?.rows ?? []);
+    for (const { answer: reply, limitMs } of replies) {
+      const timer = setTimeout(() => this.#disconnect(new Error(`no reply within ${limitMs} ms`)), limitMs);
+      rows.push((await reply)?.rows ?? []);
       clearTimeout(timer);
     }
     if (errors.length > 0) throw errors[0];
     return rows;
   }
 
-  #cut(why: Error): void {
+  #disconnect(why: Error): void {
     const client = this.#client;
     this.#client = null;
-    this.#loss = why;
+    this.#disconnectReason = why;
     this.#connecting?.abort(why);
     client?.connection.stream.destroy(why);
   }
@@ -120,11 +120,11 @@ export class PostgresLink {
   /** Sends PostgreSQL's Terminate message and destroys the socket without waiting for the server. */
   close(): void {
     void this.#client?.end();
-    this.#cut(new Error('the connection was closed'));
+    this.#disconnect(new Error('the connection was closed'));
   }
 }
 
-function numbered(text: string): string {
+function numberPlaceholders(text: string): string {
   let count = 0;
   return text.replaceAll('?', () => `$${++count}`);
 }

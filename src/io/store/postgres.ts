@@ -29,12 +29,12 @@ const SCAN_BYTES = 4 * 1024 * 1024;
 const NODE_ROW_MS = 3_600_000;
 
 /** The SQLSTATE classes that a single bad row can cause: data exception, constraint violation and exceeded limit. */
-const OF_A_ROW = /^(?:22|23|54)/;
+const ROW_ERROR_STATES = /^(?:22|23|54)/;
 /**
  * The SQLSTATEs of conflicts between concurrent transactions: duplicate row, table or type, serialization failure, and
  * deadlock.
  */
-const RACES = ['23505', '42P07', '42710', '40001', '40P01'];
+const CONFLICT_STATES = ['23505', '42P07', '42710', '40001', '40P01'];
 
 const unnest = (types: string): string => `SELECT * FROM unnest(${types.replaceAll(/\w+/g, '?::$&[]')})`;
 const PUT = upsertOf('keyval_keys', KEY_COLUMNS, 2, unnest('int8, bytea, bytea, int8, int8, int8, int8, int8, bytea'));
@@ -67,7 +67,7 @@ export class Postgres implements Database {
   };
   readonly #link: PostgresLink;
   /** A separate connection for heartbeats, so that a long batch does not delay them. */
-  readonly #beatLink: PostgresLink;
+  readonly #heartbeatLink: PostgresLink;
   readonly #tables: PostgresTables;
   #hasPieces = true;
   #hasPruned = false;
@@ -78,7 +78,7 @@ export class Postgres implements Database {
     // of silently skipping verification.
     const settings = (): ConnectionSettings => (resolved ??= resolveSettings(url, process.env));
     this.#link = new PostgresLink(settings, limits);
-    this.#beatLink = new PostgresLink(settings, { ...limits, statementMs: limits.answerMs });
+    this.#heartbeatLink = new PostgresLink(settings, { ...limits, statementMs: limits.answerMs });
     this.#tables = new PostgresTables(isReadOnly, warn);
   }
 
@@ -108,21 +108,21 @@ export class Postgres implements Database {
    * current one.
    */
   async *scan(partition: number): AsyncGenerator<KeyRow[]> {
-    for (let coming = this.query(SCAN, partition, new Uint8Array(0), SCAN_ROWS); ; ) {
-      const rows = (await coming) as unknown as KeyRow[];
+    for (let nextChunk = this.query(SCAN, partition, new Uint8Array(0), SCAN_ROWS); ; ) {
+      const rows = (await nextChunk) as unknown as KeyRow[];
       const last = rows.at(-1);
       if (last === undefined) return;
       const from = Buffer.concat([last[0], Uint8Array.of(0)]);
-      coming = this.query(SCAN, partition, from, Math.min(SCAN_ROWS, 2 * rows.length));
+      nextChunk = this.query(SCAN, partition, from, Math.min(SCAN_ROWS, 2 * rows.length));
       // Avoid an unhandled rejection if the prefetch fails before it is awaited.
-      coming.catch(() => undefined);
+      nextChunk.catch(() => undefined);
       yield rows;
     }
   }
 
   async apply({ removals, puts }: Changes): Promise<RefusedRow[]> {
     const refused: RefusedRow[] = [];
-    if (removals.length > 0) await this.#link.send(this.#removing(removals));
+    if (removals.length > 0) await this.#link.send(this.#removeStatements(removals));
     await this.#put(puts, refused);
     return refused;
   }
@@ -132,13 +132,13 @@ export class Postgres implements Database {
    * them to `refused` (S13).
    */
   async #put(puts: readonly Put[], refused: RefusedRow[]): Promise<void> {
-    const reason = await this.#attempt([...this.#putting(puts), ['RELEASE SAVEPOINT attempt']], puts);
+    const reason = await this.#attempt([...this.#putStatements(puts), ['RELEASE SAVEPOINT attempt']], puts);
     if (reason === null) return;
     if (puts.length > 1) {
       await this.#put(puts.slice(0, puts.length >> 1), refused);
       return this.#put(puts.slice(puts.length >> 1), refused);
     }
-    await this.#link.send(this.#removing(puts));
+    await this.#link.send(this.#removeStatements(puts));
     const { partition, key, wholeKey, epoch, operation } = puts[0] as Put;
     refused.push({ partition, key: Uint8Array.from(wholeKey ?? key), epoch, operation, reason });
   }
@@ -152,7 +152,7 @@ export class Postgres implements Database {
       await this.#link.send([['SAVEPOINT attempt'], ...statements]);
       return null;
     } catch (cause) {
-      if (puts.length === 0 || !OF_A_ROW.test(stateOf(cause))) throw cause;
+      if (puts.length === 0 || !ROW_ERROR_STATES.test(stateOf(cause))) throw cause;
       // If the COMMIT itself failed, the savepoint no longer exists, so rethrow the original error.
       await this.query('ROLLBACK TO SAVEPOINT attempt; RELEASE SAVEPOINT attempt').catch(() => Promise.reject(cause));
       return `${(cause as Error).message} (SQLSTATE ${stateOf(cause)})`;
@@ -164,18 +164,21 @@ export class Postgres implements Database {
     // If an earlier statement fails, RELEASE fails too and the COMMIT in the same query string is skipped, so the
     // transaction stays open.
     const ending: Statement[] = [[MARK, ...columns], ['RELEASE SAVEPOINT attempt; COMMIT']];
-    return (await this.#attempt([...this.#removing(removals), ...this.#putting(puts), ...ending], puts)) === null;
+    return (
+      (await this.#attempt([...this.#removeStatements(removals), ...this.#putStatements(puts), ...ending], puts)) ===
+      null
+    );
   }
 
-  #removing(keys: readonly RowKey[]): Statement[] {
-    return keys.length === 0 ? [] : [deletion('keyval_keys', keys), ...this.#removingPieces(keys)];
+  #removeStatements(keys: readonly RowKey[]): Statement[] {
+    return keys.length === 0 ? [] : [deleteStatement('keyval_keys', keys), ...this.#removePieceStatements(keys)];
   }
 
-  #removingPieces(keys: readonly RowKey[]): Statement[] {
-    return this.#hasPieces ? [deletion('keyval_pieces', keys)] : [];
+  #removePieceStatements(keys: readonly RowKey[]): Statement[] {
+    return this.#hasPieces ? [deleteStatement('keyval_pieces', keys)] : [];
   }
 
-  #putting(puts: readonly Put[]): Statement[] {
+  #putStatements(puts: readonly Put[]): Statement[] {
     if (puts.length === 0) return [];
     const rows: Statement = [
       PUT,
@@ -194,7 +197,7 @@ export class Postgres implements Database {
       .flatMap(({ partition, key, value }) =>
         piecesOf(value).map((bytes, piece): Statement => [INSERT_PIECE, partition, key, piece, bytes]),
       );
-    return [...this.#removingPieces(puts), rows, ...pieces];
+    return [...this.#removePieceStatements(puts), rows, ...pieces];
   }
 
   /**
@@ -206,11 +209,11 @@ export class Postgres implements Database {
     if (serves && !this.#hasPruned) statements.push([PRUNE]);
     statements.push(['SELECT incarnation, address, beats FROM keyval_nodes ORDER BY incarnation'], ['COMMIT']);
     try {
-      const rows = (await this.#beatLink.begin('write', statements)).at(-2) as Row[];
+      const rows = (await this.#heartbeatLink.begin('write', statements)).at(-2) as Row[];
       this.#hasPruned ||= serves;
       return rows.map(([incarnation, address, beats]) => ({ incarnation, address, beats }) as NodeRow);
     } catch (cause) {
-      throw this.#beatLink.failed(cause);
+      throw this.#heartbeatLink.failed(cause);
     }
   }
 
@@ -219,12 +222,12 @@ export class Postgres implements Database {
   }
 
   isRace(cause: unknown): boolean {
-    return RACES.includes(stateOf(cause));
+    return CONFLICT_STATES.includes(stateOf(cause));
   }
 
   close(): void {
     this.#link.close();
-    this.#beatLink.close();
+    this.#heartbeatLink.close();
   }
 }
 
@@ -232,7 +235,7 @@ function isInPieces({ value }: Put): boolean {
   return value.length > PIECE_BYTES;
 }
 
-function deletion(table: string, keys: readonly RowKey[]): Statement {
+function deleteStatement(table: string, keys: readonly RowKey[]): Statement {
   const text = `DELETE FROM ${table} WHERE (partition, key) IN (${unnest('int8, bytea')})`;
   return [text, numberArray(keys, (row) => row.partition), bytesArray(keys, (row) => row.key)];
 }

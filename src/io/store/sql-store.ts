@@ -30,7 +30,7 @@ import { copyOf, type Owner, ownerOf, SELECT_COPIES, SELECT_OWNER } from './tabl
  * The maximum number of retries when opening the store. If several nodes create the tables concurrently, one succeeds
  * and the others retry.
  */
-const RACES_MAX = 5;
+const OPEN_RETRIES_MAX = 5;
 
 const CLAIM = `INSERT INTO keyval_partitions (partition, writer_epoch, writer)
   SELECT partition, epoch, ?::text FROM unnest(?::bigint[], ?::bigint[]) AS claims (partition, epoch)
@@ -68,7 +68,7 @@ export class SqlStore {
         this.#isChecked = true;
       } catch (cause) {
         const error = database.failed(cause);
-        if (races === RACES_MAX || !database.isRace(cause)) throw error;
+        if (races === OPEN_RETRIES_MAX || !database.isRace(cause)) throw error;
       }
     }
   }
@@ -91,8 +91,8 @@ export class SqlStore {
 
   #checkOwner(owner: Owner | null): void {
     if (this.#settings.isReadOnly || isOwnedBy(owner, this.user)) return;
-    const whose = owner === null ? 'no cluster' : `cluster ${owner.cluster}`;
-    throw new StoreError('passing', `the store was restored or taken over, and now belongs to ${whose}`);
+    const ownerName = owner === null ? 'no cluster' : `cluster ${owner.cluster}`;
+    throw new StoreError('passing', `the store was restored or taken over, and now belongs to ${ownerName}`);
   }
 
   async #owner(): Promise<Owner | null> {
@@ -137,16 +137,16 @@ export class SqlStore {
     return this.#call(async (database) => {
       const partitions = parts.map(({ partition }) => partition);
       const copies = await this.#lock(partitions);
-      const fits = (part: BatchPart): boolean => this.#fits(part, copies.get(part.partition));
-      const taken = parts.filter(fits);
+      const isAccepted = (part: BatchPart): boolean => this.#accepts(part, copies.get(part.partition));
+      const accepted = parts.filter(isAccepted);
       const rescued: Rescue[] = [];
-      for (const { partition, isWhole, rescueAbove } of taken) {
+      for (const { partition, isWhole, rescueAbove } of accepted) {
         if (isWhole) pushAll(rescued, await this.#rescue(copies.get(partition), rescueAbove));
       }
-      const write = new BatchWrite(database, taken);
-      if (taken.length > 0 && (await write.run(next))) {
+      const write = new BatchWrite(database, accepted);
+      if (accepted.length > 0 && (await write.run(next))) {
         return {
-          leftOut: parts.flatMap((part) => (fits(part) ? [] : part.partition)),
+          leftOut: parts.flatMap((part) => (isAccepted(part) ? [] : part.partition)),
           refused: write.refused,
           rescued,
         };
@@ -166,7 +166,7 @@ export class SqlStore {
    * Returns true if the stored copy is at the revision that the batch expects and, in a shared store, is claimed by
    * this node in the batch's epoch (S6).
    */
-  #fits({ from, writerEpoch }: BatchPart, copy: Copy | undefined): boolean {
+  #accepts({ from, writerEpoch }: BatchPart, copy: Copy | undefined): boolean {
     if (revisionText(copy?.mark ?? null) !== revisionText(from)) return false;
     return (
       this.#database.kind === 'local' || (copy?.writerEpoch === writerEpoch && copy.writer === this.user.incarnation)

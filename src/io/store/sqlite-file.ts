@@ -14,18 +14,18 @@ export class SqliteFile {
    * to the real file.
    */
   path: string;
-  readonly #patienceMs: number;
+  readonly #lockWaitMs: number;
   #lock: DatabaseSync | null = null;
-  #refusedSinceMs: number | null = null;
+  #blockedSinceMs: number | null = null;
   #inode: number | null = null;
 
   /**
    * @param lockWaitMs How long a lock held by another process counts as a transient failure. That process may have been
    *   killed and not have exited yet.
    */
-  constructor(path: string, patienceMs: number) {
+  constructor(path: string, lockWaitMs: number) {
     this.path = path;
-    this.#patienceMs = patienceMs;
+    this.#lockWaitMs = lockWaitMs;
   }
 
   /**
@@ -43,12 +43,12 @@ export class SqliteFile {
       throw new StoreError('passing', `${this.path}.lock cannot be locked (${outcome.why}); ${advice}`);
     }
     if (outcome.kind === 'held') {
-      this.#refusedSinceMs ??= performance.now();
-      const trouble = performance.now() - this.#refusedSinceMs < this.#patienceMs ? 'passing' : 'unfit';
+      this.#blockedSinceMs ??= performance.now();
+      const trouble = performance.now() - this.#blockedSinceMs < this.#lockWaitMs ? 'passing' : 'unfit';
       throw new StoreError(trouble, 'the file is locked by another node; each node needs its own file');
     }
     this.#lock = outcome.lock;
-    this.#refusedSinceMs = null;
+    this.#blockedSinceMs = null;
     this.#inode = statSync(this.path).ino;
   }
 

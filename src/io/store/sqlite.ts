@@ -29,7 +29,7 @@ import {
 const INLINE_BYTES_MAX = 8192;
 const SCAN_ROWS = 512;
 const CHECKPOINT_BYTES = 64 * 1024 * 1024;
-const WAL_BYTES_TOLD = 1024 * 1024 * 1024;
+const WAL_WARNING_BYTES = 1024 * 1024 * 1024;
 
 const PRAGMAS = `PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON; PRAGMA wal_autocheckpoint = 0;
   PRAGMA journal_size_limit = ${CHECKPOINT_BYTES}; PRAGMA cache_size = -16384; PRAGMA cell_size_check = ON`;
@@ -48,8 +48,8 @@ const Code = { busy: 5, readOnly: 8, io: 10, corrupt: 11, full: 13, cannotOpen: 
  * The error codes that a full disk or a quota causes: SQLITE_FULL and SQLITE_IOERR_WRITE, _NOMEM, _SHMOPEN and
  * _SHMSIZE. They do not mean that synced data is corrupt.
  */
-const LACKS_ROOM: readonly number[] = [Code.full, 778, 3082, 4618, 4874];
-const DAMAGE: readonly number[] = [Code.io, Code.corrupt, Code.noDatabase];
+const OUT_OF_SPACE_CODES: readonly number[] = [Code.full, 778, 3082, 4618, 4874];
+const CORRUPTION_CODES: readonly number[] = [Code.io, Code.corrupt, Code.noDatabase];
 const advice: Readonly<Record<number, string>> = {
   [Code.busy]: '; another program is writing to the file',
   [Code.readOnly]: '; this user must be able to write the file and its folder',
@@ -73,7 +73,7 @@ export class Sqlite implements Database {
   /** Detects concurrent changes while the file is open in SQLite's immutable mode. Null in any other mode. */
   #snapshot: SqliteSnapshot | null = null;
   #hasPieces = true;
-  #isWalTold = false;
+  #hasWarnedOfWal = false;
   /** Corruption that was detected between calls, during a checkpoint. The next transaction throws this error. */
   #damage: StoreError | null = null;
 
@@ -200,12 +200,12 @@ export class Sqlite implements Database {
       const bytes = this.#file.walBytes;
       if (bytes <= CHECKPOINT_BYTES || this.#connection?.isTransaction !== false) return;
       const [[, frames, moved] = []] = this.#all('PRAGMA wal_checkpoint(PASSIVE)');
-      const isHeldUp = frames !== moved && bytes >= WAL_BYTES_TOLD;
-      if (isHeldUp && !this.#isWalTold)
+      const isHeldUp = frames !== moved && bytes >= WAL_WARNING_BYTES;
+      if (isHeldUp && !this.#hasWarnedOfWal)
         this.#warn(
           `${this.#file.path}-wal has grown to ${bytes} bytes: stop the program that holds a read transaction open on the database`,
         );
-      this.#isWalTold = isHeldUp;
+      this.#hasWarnedOfWal = isHeldUp;
     } catch (cause) {
       const error = this.#errorOf(cause);
       if (error.trouble === 'damaged') this.#damage = error;
@@ -228,9 +228,9 @@ export class Sqlite implements Database {
     const { errcode, code, message } = cause as NodeJS.ErrnoException & { errcode?: number };
     if (code === 'ERR_OUT_OF_RANGE') return new StoreError('damaged', `the file is damaged: ${message}`);
     if (errcode === undefined) return new StoreError('passing', fileTrouble(this.#file.path, cause));
-    if (LACKS_ROOM.includes(errcode))
+    if (OUT_OF_SPACE_CODES.includes(errcode))
       return new StoreError('passing', `the file cannot be written (${message}); free some space on its disk`);
-    if (DAMAGE.includes(errcode & 0xff))
+    if (CORRUPTION_CODES.includes(errcode & 0xff))
       return new StoreError('damaged', `the file is damaged, or is not a keyval store (${message})`);
     return new StoreError('passing', `${message}${advice[errcode & 0xff] ?? ''}`);
   }

@@ -24,7 +24,7 @@ import { StoreThread } from './store-thread.ts';
  * The maximum number of pages that are encoded per acknowledged page. The limit lets the main thread serve requests
  * while the flow-control window fills.
  */
-const PAGES_AT_ONCE = 2;
+const PAGES_PER_ACK = 2;
 
 export class StoreProxy implements StorePort {
   readonly kind: StoreKind;
@@ -53,17 +53,17 @@ export class StoreProxy implements StorePort {
   }
 
   write(batch: Batch): Promise<BatchResult> {
-    let bytesOnTheWay = 0;
+    let bytesInFlight = 0;
     let hasMore = true;
     const next = (): Page | null => {
       const page = batch.next();
       hasMore = page?.isLast === false;
-      bytesOnTheWay += page?.rows.length ?? 0;
+      bytesInFlight += page?.rows.length ?? 0;
       return page;
     };
     return this.#thread.call({ kind: 'write', parts: batch.parts, page: next() }, (flow, reply) => {
-      if (flow.kind === 'taken') bytesOnTheWay -= flow.bytes;
-      for (let pages = 0; pages < PAGES_AT_ONCE && hasMore && bytesOnTheWay < WINDOW_BYTES; pages += 1)
+      if (flow.kind === 'taken') bytesInFlight -= flow.bytes;
+      for (let pages = 0; pages < PAGES_PER_ACK && hasMore && bytesInFlight < WINDOW_BYTES; pages += 1)
         reply({ kind: 'page', page: next() });
     });
   }

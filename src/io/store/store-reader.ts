@@ -29,9 +29,9 @@ const IDLE_MS = 600_000;
  * @throws KeyvalError KV_USAGE if the URL or path is invalid, or KV_STORE if the store cannot be read.
  */
 export async function openStoreReader(url: string, warn: (message: string) => void = () => {}): Promise<StoreReader> {
-  const asked = parseStoreUrl(url);
-  if (asked === null) throw new KeyvalError('KV_USAGE', `--store${STORE_MISTAKE}`);
-  const place = checkedPlace(asked, 'read', warn);
+  const requested = parseStoreUrl(url);
+  if (requested === null) throw new KeyvalError('KV_USAGE', `--store${STORE_MISTAKE}`);
+  const place = checkedPlace(requested, 'read', warn);
   const limits = { ...usualLimits, idleMs: IDLE_MS };
   const store = new StoreProxy({ place, limits, isReadOnly: true, adopt: null, rescueFolder: '', version: '' }, warn);
   try {

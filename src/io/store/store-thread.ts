@@ -30,7 +30,7 @@ export class StoreThread {
   readonly #warn: WarningHandler;
   readonly #pending: Map<number, Pending> = new Map();
   #worker: Worker | null = null;
-  #watch: NodeJS.Timeout | undefined;
+  #watchdog: NodeJS.Timeout | undefined;
   /**
    * How long the worker has been silent with calls pending. It is counted in timer ticks rather than by the clock, so
    * that a pause of the whole process is not blamed on the worker.
@@ -62,22 +62,22 @@ export class StoreThread {
 
   #start(): Worker {
     const worker = spawn(this.work);
-    const ended = (why: string): void => {
-      if (this.#worker === worker) this.#end(new StoreError('passing', `the store's worker thread ${why}`));
+    const onEnded = (why: string): void => {
+      if (this.#worker === worker) this.#terminate(new StoreError('passing', `the store's worker thread ${why}`));
     };
-    worker.on('message', (message: FromThread) => this.#worker === worker && this.#hear(message));
-    worker.on('error', (error) => ended(`failed: ${error instanceof Error ? error.message : error}`));
-    worker.on('exit', (code) => ended(`exited with code ${code}`));
+    worker.on('message', (message: FromThread) => this.#worker === worker && this.#onMessage(message));
+    worker.on('error', (error) => onEnded(`failed: ${error instanceof Error ? error.message : error}`));
+    worker.on('exit', (code) => onEnded(`exited with code ${code}`));
     this.#silentMs = 0;
-    this.#watch = setInterval(() => {
+    this.#watchdog = setInterval(() => {
       this.#silentMs = this.#pending.size === 0 ? 0 : this.#silentMs + ALIVE_MS;
       if (this.#silentMs >= this.work.settings.limits.silenceMs)
-        ended(`was blocked for ${this.#silentMs} ms; check the disk`);
+        onEnded(`was blocked for ${this.#silentMs} ms; check the disk`);
     }, ALIVE_MS).unref();
     return worker;
   }
 
-  #hear(message: FromThread): void {
+  #onMessage(message: FromThread): void {
     this.#silentMs = 0;
     if (message.kind === 'alive') return;
     if (message.kind === 'warning') return this.#warn(message.message, message.event);
@@ -88,7 +88,7 @@ export class StoreThread {
         return pending.onFlow?.(message, (flow) => this.#post({ ...flow, id }));
       } catch (error) {
         pending.reject(error);
-        return this.#end(new StoreError('passing', 'aborted because another store call failed'));
+        return this.#terminate(new StoreError('passing', 'aborted because another store call failed'));
       }
     }
     this.#pending.delete(id);
@@ -101,8 +101,8 @@ export class StoreThread {
    * Terminates the worker and rejects all pending calls with `error`. This also closes the worker's connections and
    * releases its transactions and locks.
    */
-  #end(error: StoreError): void {
-    clearInterval(this.#watch);
+  #terminate(error: StoreError): void {
+    clearInterval(this.#watchdog);
     this.#ended = this.#worker?.terminate() ?? this.#ended;
     this.#worker?.unref();
     this.#worker = null;
@@ -120,11 +120,11 @@ export class StoreThread {
   }
 
   async #close(): Promise<void> {
-    const { promise: late, resolve } = Promise.withResolvers<void>();
+    const { promise: timedOut, resolve } = Promise.withResolvers<void>();
     const timer = setTimeout(resolve, this.work.settings.limits.answerMs);
-    if (this.#worker !== null) await Promise.race([Promise.allSettled([this.call({ kind: 'close' })]), late]);
-    this.#end(new StoreError('passing', 'the store was closed'));
-    await Promise.race([this.#ended, late]);
+    if (this.#worker !== null) await Promise.race([Promise.allSettled([this.call({ kind: 'close' })]), timedOut]);
+    this.#terminate(new StoreError('passing', 'the store was closed'));
+    await Promise.race([this.#ended, timedOut]);
     clearTimeout(timer);
   }
 }

@@ -27,10 +27,10 @@ function post(message: FromThread): void {
 }
 
 /** Sends and receives the pages of rows of one call, with flow control. */
-class Pages {
+class PageChannel {
   readonly #id: number;
   readonly #arrived: (Page | null)[] = [];
-  #bytesOnTheWay = 0;
+  #bytesInFlight = 0;
   #wake: (() => void) | null = null;
 
   constructor(id: number) {
@@ -39,24 +39,24 @@ class Pages {
 
   hear(flow: Flow): void {
     if (flow.kind === 'page') this.#arrived.push(flow.page);
-    else this.#bytesOnTheWay -= flow.bytes;
+    else this.#bytesInFlight -= flow.bytes;
     this.#wake?.();
   }
 
   async next(): Promise<Page | null> {
-    while (this.#arrived.length === 0) await this.#news();
+    while (this.#arrived.length === 0) await this.#waitForMessage();
     const page = this.#arrived.shift() ?? null;
     if (page?.isLast === false) post({ id: this.#id, kind: 'taken', bytes: page.rows.length });
     return page;
   }
 
   async send(rows: Uint8Array): Promise<void> {
-    this.#bytesOnTheWay += rows.length;
+    this.#bytesInFlight += rows.length;
     post({ id: this.#id, kind: 'page', page: { rows, isLast: false } });
-    while (this.#bytesOnTheWay >= WINDOW_BYTES) await this.#news();
+    while (this.#bytesInFlight >= WINDOW_BYTES) await this.#waitForMessage();
   }
 
-  #news(): Promise<void> {
+  #waitForMessage(): Promise<void> {
     return new Promise((resolve) => {
       this.#wake = resolve;
     });
@@ -79,9 +79,9 @@ async function loadDatabase(): Promise<Sqlite | Postgres> {
 
 const database = await loadDatabase();
 const store = new SqlStore(database, settings, user);
-const calls = new Map<number, Pages>();
+const calls = new Map<number, PageChannel>();
 
-function perform(call: Call, pages: Pages): unknown {
+function perform(call: Call, pages: PageChannel): unknown {
   switch (call.kind) {
     case 'open':
       return store.open(call.user);
@@ -113,8 +113,8 @@ function perform(call: Call, pages: Pages): unknown {
  * Executes a call and posts its result or `StoreError` to the main thread. Any other error crashes the worker, and the
  * next call starts a new one.
  */
-async function answer(id: number, call: Call): Promise<void> {
-  const pages = new Pages(id);
+async function handleCall(id: number, call: Call): Promise<void> {
+  const pages = new PageChannel(id);
   calls.set(id, pages);
   try {
     post({ id, kind: 'done', result: await perform(call, pages) });
@@ -128,6 +128,6 @@ async function answer(id: number, call: Call): Promise<void> {
 
 port.on('message', (message: ToThread) => {
   if (message.kind === 'page' || message.kind === 'taken') calls.get(message.id)?.hear(message);
-  else void answer(message.id, message);
+  else void handleCall(message.id, message);
 });
 setInterval(() => calls.size > 0 && post({ kind: 'alive' }), ALIVE_MS);

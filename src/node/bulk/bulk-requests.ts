@@ -27,28 +27,28 @@ export const LOADS_MAX = 32;
 /** The maximum number of row writes started per event-loop turn, which takes about 100 microseconds. */
 const ROWS_PER_TURN_MAX = 32;
 /** The maximum number of consecutive rows started for one LOAD request before the next request is served. */
-const ROWS_IN_A_ROW_MAX = 8;
+const CONSECUTIVE_ROWS_MAX = 8;
 /**
  * The minimum number of rows charged to the event-loop turn's budget for each LOAD request served, because serving it
  * may have involved parsing text.
  */
-const ROWS_OF_A_PIECE = 8;
+const MIN_ROWS_CHARGED = 8;
 /**
  * The interval at which queued LOAD requests are checked for expired deadlines while the window of in-flight rows is
  * full.
  */
-const LOOK_MS = 50;
+const DEADLINE_CHECK_MS = 50;
 /** How long a stopping node waits for in-flight rows before it closes the in-process client. */
 const STOP_MS = 500;
 /**
  * How long a stopping node waits for the in-process client to close. LOAD requests that are still unfinished then fail.
  */
-const GOODBYE_MS = 1500;
+const CLOSE_MS = 1500;
 /**
  * The maximum share of a LOAD request's timeout that is reserved for the reply, so that the client learns which rows
  * were written.
  */
-const ANSWER_MS_MAX = 500;
+const REPLY_MARGIN_MS_MAX = 500;
 
 export class BulkRequests {
   readonly #context: NodeContext;
@@ -58,9 +58,9 @@ export class BulkRequests {
   readonly #window: RowWindow = new RowWindow();
   #writer: Promise<BulkWriter> | null = null;
   #opened: BulkWriter | null = null;
-  #underWay = 0;
+  #inFlight = 0;
   #scheduled = false;
-  #look: TimerHandle | null = null;
+  #deadlineTimer: TimerHandle | null = null;
   #whenIdle: (() => void) | null = null;
   readonly #turn: () => void;
 
@@ -78,21 +78,21 @@ export class BulkRequests {
 
   /** Handles a LOAD request whose body is `bytes[start, end)`. */
   load(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
-    const refusal = this.#refusal(from, bytes, start, end);
+    const refusal = this.#findRejection(from, bytes, start, end);
     if (refusal !== null) return replyFail(from, messageId, refusal[0], refusal[1]);
     const text = new Uint8Array(end - start - LOAD_LINES);
     text.set(bytes.subarray(start + LOAD_LINES, end));
     const { workers } = this.#context.ports;
-    const handed = workers.takes('parseRows', text.length);
-    if (!handed) workers.countInline();
+    const isOffloaded = workers.takes('parseRows', text.length);
+    if (!isOffloaded) workers.countInline();
     const untilMs = this.#context.touch() + timeForRows(readU32(bytes, start));
-    const load = new Load(from, messageId, untilMs, text.length, handed ? new Uint8Array(0) : text);
+    const load = new Load(from, messageId, untilMs, text.length, isOffloaded ? new Uint8Array(0) : text);
     this.#loads.add(load);
-    void this.#begin(load, handed ? text : null);
+    void this.#begin(load, isOffloaded ? text : null);
   }
 
   /** Returns the error with which a LOAD request must be rejected, or null if it is accepted. */
-  #refusal(from: Connection, bytes: Uint8Array, start: number, end: number): Refusal | null {
+  #findRejection(from: Connection, bytes: Uint8Array, start: number, end: number): Refusal | null {
     if (end - start < LOAD_LINES || bytes[start + LOAD_FLAGS] !== 0) {
       return ['KV_BAD_REQUEST', layoutText('LOAD')];
     }
@@ -121,7 +121,7 @@ export class BulkRequests {
       await this.#writer;
     } catch (error) {
       const known = error instanceof KeyvalError ? error : new KeyvalError('KV_INTERNAL', String(error));
-      return this.#refuse(load, known.code, known.message);
+      return this.#reject(load, known.code, known.message);
     }
     if (!this.#loads.has(load)) return;
     load.waiting = true;
@@ -130,10 +130,10 @@ export class BulkRequests {
   }
 
   /** Fails a LOAD request with an error reply instead of a per-row result. */
-  #refuse(load: Load, code: Code, message: string): void {
+  #reject(load: Load, code: Code, message: string): void {
     if (!this.#loads.delete(load)) return;
     if (!load.to.closed) replyFail(load.to, load.messageId, code, message);
-    this.#idle();
+    this.#notifyIfIdle();
   }
 
   async #open(): Promise<BulkWriter> {
@@ -149,8 +149,8 @@ export class BulkRequests {
   #schedule(): void {
     if (this.#scheduled || this.#ready.size === 0) return;
     const { timers } = this.#context.ports;
-    if (this.#underWay >= this.#window.size) {
-      this.#look ??= timers.after(LOOK_MS, () => this.#endLate());
+    if (this.#inFlight >= this.#window.size) {
+      this.#deadlineTimer ??= timers.after(DEADLINE_CHECK_MS, () => this.#failExpired());
       return;
     }
     this.#scheduled = true;
@@ -160,55 +160,55 @@ export class BulkRequests {
   /**
    * Fails the remaining rows of queued LOAD requests whose deadline has passed, even though no new row can be started.
    */
-  #endLate(): void {
-    this.#look = null;
+  #failExpired(): void {
+    this.#deadlineTimer = null;
     const nowMs = this.#context.touch();
-    for (let left = this.#ready.size; left > 0; left -= 1) this.#beginRows(this.#ready.shift() as Load, 0, nowMs);
+    for (let left = this.#ready.size; left > 0; left -= 1) this.#startRows(this.#ready.shift() as Load, 0, nowMs);
     this.#schedule();
   }
 
   #endOfTurn(): void {
     this.#scheduled = false;
     const nowMs = this.#context.touch();
-    let left = Math.min(ROWS_PER_TURN_MAX, this.#window.size - this.#underWay);
+    let left = Math.min(ROWS_PER_TURN_MAX, this.#window.size - this.#inFlight);
     while (left > 0 && this.#ready.size > 0) {
       const load = this.#ready.shift() as Load;
-      const begun = this.#beginRows(load, Math.min(left, ROWS_IN_A_ROW_MAX), nowMs);
-      left -= Math.max(begun, ROWS_OF_A_PIECE);
+      const started = this.#startRows(load, Math.min(left, CONSECUTIVE_ROWS_MAX), nowMs);
+      left -= Math.max(started, MIN_ROWS_CHARGED);
     }
     this.#schedule();
   }
 
   /**
-   * Starts writing up to `most` rows of a LOAD request, and requeues the request if it has more. Returns the number of
+   * Starts writing up to `rowsMax` rows of a LOAD request, and requeues the request if it has more. Returns the number of
    * rows started.
    */
-  #beginRows(load: Load, most: number, nowMs: number): number {
-    const end = this.#endOf(load, nowMs);
+  #startRows(load: Load, rowsMax: number, nowMs: number): number {
+    const end = this.#stopReason(load, nowMs);
     if (end !== null) {
       load.failRows(...end);
-      return this.#goOn(load, load.hasText, 0);
+      return this.#requeueOrFinish(load, load.hasText, 0);
     }
-    let begun = 0;
-    for (; begun < most; begun += 1) {
+    let started = 0;
+    for (; started < rowsMax; started += 1) {
       const row = load.next();
       if (row === null) break;
       this.#write(load, row, nowMs);
     }
-    return this.#goOn(load, begun === most || load.hasText, begun);
+    return this.#requeueOrFinish(load, started === rowsMax || load.hasText, started);
   }
 
-  #goOn(load: Load, hasMore: boolean, begun: number): number {
+  #requeueOrFinish(load: Load, hasMore: boolean, started: number): number {
     load.waiting = hasMore;
     if (hasMore) this.#ready.push(load);
-    else this.#checkEnd(load);
-    return begun;
+    else this.#replyIfDone(load);
+    return started;
   }
 
   /**
    * Returns the error that prevents further rows of the LOAD request from being started, or null if it may continue.
    */
-  #endOf(load: Load, nowMs: number): Refusal | null {
+  #stopReason(load: Load, nowMs: number): Refusal | null {
     if (this.#context.stopping) return STOPPING;
     return nowMs < load.untilMs ? null : ['KV_DEADLINE', 'the deadline passed before the row could be written'];
   }
@@ -220,35 +220,35 @@ export class BulkRequests {
     load.underWay += 1;
     const { user } = load.to;
     if (user && !user.may('write', key)) return load.failed(line, 'KV_FORBIDDEN', forbiddenText(user, 'write', key));
-    this.#underWay += 1;
+    this.#inFlight += 1;
     (this.#opened as BulkWriter).put(key, value, row.ttlMs, load.untilMs - nowMs).then(
       () => {
         load.written();
-        this.#rowEnded(load, nowMs);
+        this.#onRowDone(load, nowMs);
       },
       (error: unknown) => {
         load.failed(line, codeOf(error), error instanceof Error ? error.message : String(error));
-        this.#rowEnded(load, nowMs);
+        this.#onRowDone(load, nowMs);
       },
     );
   }
 
-  #rowEnded(load: Load, begunAtMs: number): void {
+  #onRowDone(load: Load, startedAtMs: number): void {
     const nowMs = this.#context.touch();
-    this.#window.ended(nowMs - begunAtMs, nowMs);
-    this.#underWay -= 1;
-    this.#checkEnd(load);
+    this.#window.ended(nowMs - startedAtMs, nowMs);
+    this.#inFlight -= 1;
+    this.#replyIfDone(load);
     this.#schedule();
   }
 
   /** Sends the result of a LOAD request if it has no queued or in-flight rows left. */
-  #checkEnd(load: Load): void {
+  #replyIfDone(load: Load): void {
     if (load.underWay > 0 || load.waiting || !this.#loads.delete(load)) return;
     if (!load.to.closed) writeLoaded(load.to.frames, LODD, load.messageId, load.result);
-    this.#idle();
+    this.#notifyIfIdle();
   }
 
-  #idle(): void {
+  #notifyIfIdle(): void {
     if (this.#loads.size === 0) this.#whenIdle?.();
   }
 
@@ -262,18 +262,18 @@ export class BulkRequests {
     if (writer === null) return;
     const idle = new Promise<void>((resolve) => {
       this.#whenIdle = resolve;
-      this.#idle();
+      this.#notifyIfIdle();
     });
     await Promise.race([idle, this.#context.pause(STOP_MS)]);
-    if (this.#opened === null) this.#refuseAll(...STOPPING);
+    if (this.#opened === null) this.#rejectAll(...STOPPING);
     const closed = writer.then((opened) => opened.close()).catch(() => undefined);
-    await Promise.race([Promise.all([idle, closed]), this.#context.pause(GOODBYE_MS)]);
-    this.#endLate();
-    this.#refuseAll('KV_AMBIGUOUS', 'this node stopped before the load finished; some of its rows may be stored');
+    await Promise.race([Promise.all([idle, closed]), this.#context.pause(CLOSE_MS)]);
+    this.#failExpired();
+    this.#rejectAll('KV_AMBIGUOUS', 'this node stopped before the load finished; some of its rows may be stored');
   }
 
-  #refuseAll(code: Code, message: string): void {
-    for (const load of [...this.#loads]) this.#refuse(load, code, message);
+  #rejectAll(code: Code, message: string): void {
+    for (const load of [...this.#loads]) this.#reject(load, code, message);
   }
 }
 
@@ -282,7 +282,7 @@ export class BulkRequests {
  * arrives in time.
  */
 function timeForRows(timeLeftMs: number): number {
-  return timeLeftMs - Math.min(ANSWER_MS_MAX, timeLeftMs / 8);
+  return timeLeftMs - Math.min(REPLY_MARGIN_MS_MAX, timeLeftMs / 8);
 }
 
 /**

@@ -100,46 +100,46 @@ export class Digests {
     }
     const epoch = readU32(bytes, start + codec.HASH_EPOCH);
     const operation = readU32(bytes, start + codec.HASH_OPERATION);
-    const distance = epoch === 0 && operation === 0 ? 0 : ahead(state, epoch, operation);
-    if (distance === 0) return this.#begin(state, to, messageId);
+    const distance = epoch === 0 && operation === 0 ? 0 : compareToApplied(state, epoch, operation);
+    if (distance === 0) return this.#start(state, to, messageId);
     if (distance < 0) return writePosition(state, to, messageId, codec.HashedState.passed);
     const waitMs = Math.min(WAIT_MS_MAX, readU32(bytes, start));
     const one: Waiting = { state, to, messageId, epoch, operation, timer: null };
     one.timer = this.#context.ports.timers.after(waitMs, () => {
-      this.#forget(one);
+      this.#removeWaiter(one);
       writePosition(state, to, messageId, codec.HashedState.notReached);
     });
     this.#waiting.add(one);
-    state.onApplied ??= (): void => this.#applied(state);
+    state.onApplied ??= (): void => this.#onApplied(state);
   }
 
   closed(connection: Connection): void {
-    for (const one of [...this.#waiting]) if (one.to === connection) this.#forget(one);
+    for (const one of [...this.#waiting]) if (one.to === connection) this.#removeWaiter(one);
   }
 
   /**
    * Called after a log entry has been applied. Starts the digests that were waiting for this revision, and replies to
    * requests whose revision has been passed.
    */
-  #applied(state: PartitionState): void {
+  #onApplied(state: PartitionState): void {
     for (const one of [...this.#waiting]) {
       if (one.state !== state) continue;
-      const distance = ahead(state, one.epoch, one.operation);
+      const distance = compareToApplied(state, one.epoch, one.operation);
       if (distance > 0) continue;
-      this.#forget(one);
-      if (distance === 0) this.#begin(state, one.to, one.messageId);
+      this.#removeWaiter(one);
+      if (distance === 0) this.#start(state, one.to, one.messageId);
       else writePosition(state, one.to, one.messageId, codec.HashedState.passed);
     }
   }
 
-  #forget(one: Waiting): void {
+  #removeWaiter(one: Waiting): void {
     one.timer?.cancel();
     this.#waiting.delete(one);
     for (const other of this.#waiting) if (other.state === one.state) return;
     one.state.onApplied = null;
   }
 
-  #begin(state: PartitionState, to: Connection, messageId: number): void {
+  #start(state: PartitionState, to: Connection, messageId: number): void {
     const { appliedEpoch, appliedOperation } = state;
     const reserve = (bytes: number): boolean => this.#context.memory.reserveForCopy(bytes);
     const snapshot = new TableSnapshot(state.keys, appliedEpoch, appliedOperation, reserve);
@@ -182,7 +182,7 @@ function answer({ digest, to, messageId }: Running, state: number): void {
  * Returns 1 if the given revision is ahead of the replica's applied revision, 0 if they are equal, and −1 if it is
  * older.
  */
-function ahead(state: PartitionState, epoch: number, operation: number): number {
+function compareToApplied(state: PartitionState, epoch: number, operation: number): number {
   const difference = epoch - state.appliedEpoch || operation - state.appliedOperation;
   return Math.sign(difference);
 }

@@ -108,7 +108,7 @@ export class Exports {
     };
     this.#open.set(one.number, one);
     this.#timer ??= this.#context.ports.timers.after(EXPORT_IDLE_MS / 4, () => this.#dropIdle());
-    if (gate === null) this.#page(one, messageId, rowsMax);
+    if (gate === null) this.#startPage(one, messageId, rowsMax);
     // Wait for the store (S11).
     else gate.deferRead(to, messageId, () => this.next(partition.id, one.number, to, messageId, rowsMax, 0));
   }
@@ -130,7 +130,7 @@ export class Exports {
     }
     one.usedAtMs = this.#context.nowMs;
     if (flags === codec.ExportFlag.keep) return writePage(one, messageId, NO_TEXT, 0, NO_CHECK, false);
-    this.#page(one, messageId, rowsMax);
+    this.#startPage(one, messageId, rowsMax);
   }
 
   closed(connection: Connection): void {
@@ -152,7 +152,7 @@ export class Exports {
     for (const one of [...this.#open.values()]) {
       if (one.busy || nowMs - one.usedAtMs <= EXPORT_IDLE_MS) continue;
       if (one.waiting === null) this.#drop(one);
-      else this.#lost(one, one.waiting.messageId, SnapshotState.noRoom);
+      else this.#abort(one, one.waiting.messageId, SnapshotState.noRoom);
     }
     this.#timer = this.#open.size === 0 ? null : ports.timers.after(EXPORT_IDLE_MS / 4, () => this.#dropIdle());
   }
@@ -173,11 +173,11 @@ export class Exports {
     for (const one of all.sort((a, b) => a.usedAtMs - b.usedAtMs)) {
       const { waiting } = one;
       one.waiting = null;
-      if (waiting !== null) this.#page(one, waiting.messageId, waiting.rowsMax);
+      if (waiting !== null) this.#startPage(one, waiting.messageId, waiting.rowsMax);
     }
   }
 
-  #page(one: Export, messageId: number, rowsMax: number): void {
+  #startPage(one: Export, messageId: number, rowsMax: number): void {
     if (this.#mustWait()) {
       one.waiting = { messageId, rowsMax };
       return;
@@ -186,7 +186,7 @@ export class Exports {
     sink.rowsMax = rowsMax;
     const state = snapshot.page(sink);
     connection.units += unitsOfSlots(snapshot.visits);
-    if (state !== SnapshotState.open && state !== SnapshotState.done) return this.#lost(one, messageId, state);
+    if (state !== SnapshotState.open && state !== SnapshotState.done) return this.#abort(one, messageId, state);
     const { rows: count } = sink.rows;
     const rows = sink.rows.take();
     one.busyBytes = rows.length;
@@ -198,14 +198,14 @@ export class Exports {
     one.busy = true;
     text.then(
       (bytes) => this.#send(one, messageId, bytes, count, last),
-      (error: unknown) => this.#failed(one, messageId, error),
+      (error: unknown) => this.#onError(one, messageId, error),
     );
   }
 
   #send(one: Export, messageId: number, text: Uint8Array, count: number, last: boolean): void {
     one.busyBytes = text.length;
     if (text.length > EXPORT_TEXT_BYTES_MAX) {
-      return this.#failed(
+      return this.#onError(
         one,
         messageId,
         new KeyvalError('KV_TOO_LARGE', `a line of ${text.length} bytes exceeds the size limit`),
@@ -216,7 +216,7 @@ export class Exports {
     one.busy = true;
     digest.then(
       (bytes) => this.#reply(one, messageId, text, count, last, bytes),
-      (error: unknown) => this.#failed(one, messageId, error),
+      (error: unknown) => this.#onError(one, messageId, error),
     );
   }
 
@@ -244,13 +244,13 @@ export class Exports {
   }
 
   /** Aborts an export whose snapshot was invalidated or that ran out of memory, and sends the error to the client. */
-  #lost(one: Export, messageId: number, state: number): void {
+  #abort(one: Export, messageId: number, state: number): void {
     this.#drop(one);
     const [code, text] = reasons[state] ?? (['KV_NOT_FOUND', 'its snapshot no longer exists'] as const);
     replyFail(one.connection, messageId, code, `partition ${one.partition.id}: the export was aborted: ${text}`);
   }
 
-  #failed(one: Export, messageId: number, error: unknown): void {
+  #onError(one: Export, messageId: number, error: unknown): void {
     this.#drop(one);
     const known = error instanceof KeyvalError ? error : null;
     const text = error instanceof Error ? error.message : String(error);

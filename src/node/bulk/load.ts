@@ -7,9 +7,9 @@ import type { LoadResult } from '../../protocol/load-codec.ts';
 import type { Connection } from '../connection/connection.ts';
 
 /** The amount of text that the main thread parses in one step, which takes about half a millisecond. */
-const PIECE_BYTES: number = 32 * 1024;
+const PARSE_STEP_BYTES: number = 32 * 1024;
 const NEWLINE = 0x0a;
-const NOTHING = new Uint8Array(0);
+const EMPTY = new Uint8Array(0);
 
 export class Load {
   readonly to: Connection;
@@ -25,7 +25,7 @@ export class Load {
   #text: Uint8Array;
   #textAt = 0;
   #nextLine = 1;
-  #rows: RowReader = new RowReader(NOTHING);
+  #rows: RowReader = new RowReader(EMPTY);
   #written = 0;
   #failed = 0;
   #abandoned = false;
@@ -50,7 +50,7 @@ export class Load {
     if (this.#abandoned) return;
     this.#rows = new RowReader(rows);
     this.#failed += failed;
-    for (const error of errors) this.#note(error);
+    for (const error of errors) this.#recordError(error);
   }
 
   /**
@@ -60,7 +60,7 @@ export class Load {
   next(): RowReader | null {
     if (this.#rows.next()) return this.#rows;
     if (!this.hasText) return null;
-    this.#parsePiece();
+    this.#parseStep();
     return this.#rows.next() ? this.#rows : null;
   }
 
@@ -68,12 +68,12 @@ export class Load {
     return this.#textAt < this.#text.length;
   }
 
-  #parsePiece(): void {
+  #parseStep(): void {
     const text = this.#text;
     const start = this.#textAt;
-    const newline = text.lastIndexOf(NEWLINE, start + PIECE_BYTES);
+    const newline = text.lastIndexOf(NEWLINE, start + PARSE_STEP_BYTES);
     const found = newline >= start ? newline : text.indexOf(NEWLINE, start);
-    const end = found < 0 || start + PIECE_BYTES >= text.length ? text.length : found + 1;
+    const end = found < 0 || start + PARSE_STEP_BYTES >= text.length ? text.length : found + 1;
     const parsed = parseRows(text.subarray(start, end), this.#nextLine, LOAD_FAILURES_MAX - this.#failures.length);
     this.#textAt = end;
     this.#nextLine += parsed.lines;
@@ -105,16 +105,16 @@ export class Load {
   /** Discards all rows that have not been started. Called when the client has disconnected. */
   abandon(): void {
     this.#abandoned = true;
-    this.#text = NOTHING;
-    this.#rows = new RowReader(NOTHING);
+    this.#text = EMPTY;
+    this.#rows = new RowReader(EMPTY);
   }
 
   #fail(line: number, code: Code, message: string): void {
     this.#failed += 1;
-    this.#note({ line, code, message });
+    this.#recordError({ line, code, message });
   }
 
-  #note(error: LineError): void {
+  #recordError(error: LineError): void {
     if (this.#failures.length < LOAD_FAILURES_MAX) this.#failures.push(error);
   }
 

@@ -9,7 +9,7 @@ import type { BulkWork } from './bulk-work.ts';
 import { slicedCopy, slicedSha256 } from './slices.ts';
 
 /** Inputs larger than this are copied or hashed over several event-loop turns rather than in one step. */
-const AT_ONCE_BYTES_MAX: number = 1024 * 1024;
+const SINGLE_STEP_BYTES_MAX: number = 1024 * 1024;
 
 export function poolWork(workers: WorkerPool, timers: Timers): BulkWork {
   return {
@@ -20,13 +20,13 @@ export function poolWork(workers: WorkerPool, timers: Timers): BulkWork {
     },
     sha256(bytes) {
       // A worker thread is given a copy, because the caller still needs its buffer.
-      const taken = workers.takes('sha256', bytes.length);
-      if (!taken) workers.countInline();
-      if (bytes.length > AT_ONCE_BYTES_MAX) {
-        if (!taken) return slicedSha256(bytes, timers);
+      const isOffloaded = workers.takes('sha256', bytes.length);
+      if (!isOffloaded) workers.countInline();
+      if (bytes.length > SINGLE_STEP_BYTES_MAX) {
+        if (!isOffloaded) return slicedSha256(bytes, timers);
         return slicedCopy(bytes, timers).then((copy) => workers.run('sha256', copy));
       }
-      return taken ? workers.run('sha256', new Uint8Array(bytes)) : runTask('sha256', bytes);
+      return isOffloaded ? workers.run('sha256', new Uint8Array(bytes)) : runTask('sha256', bytes);
     },
   };
 }

@@ -12,7 +12,7 @@
 
 export const WINDOW_MIN = 8;
 export const WINDOW_MAX = 256;
-const WINDOW_FIRST = 32;
+const WINDOW_INITIAL = 32;
 /** The queuing delay that bulk imports may add to other requests. */
 export const TARGET_MS = 2;
 /**
@@ -23,7 +23,7 @@ const SHORTEST_GROWTH = 0.005;
 const SHRINK_MIN = 0.5;
 
 export class RowWindow {
-  #size: number = WINDOW_FIRST;
+  #size: number = WINDOW_INITIAL;
   #shortestMs: number = Number.POSITIVE_INFINITY;
   #sumMs = 0;
   #count = 0;

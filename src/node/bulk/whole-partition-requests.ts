@@ -45,13 +45,13 @@ export class WholePartitionRequests {
     const partition = readU16(bytes, start + codec.EXPORT_PARTITION);
     const flags = bytes[start + codec.EXPORT_FLAGS] as number;
     if (partition >= partitionCount || flags > codec.ExportFlag.keep) return void malformed(from, messageId, 'XPRT');
-    if (this.#late(from, messageId, bytes, start)) return;
+    if (this.#rejectIfLate(from, messageId, bytes, start)) return;
     const primary = primaries[partition] ?? null;
-    if (primary === null) return this.#moved(from, messageId, partition);
+    if (primary === null) return this.#redirect(from, messageId, partition);
     const snapshot = readU32(bytes, start + codec.EXPORT_SNAPSHOT);
     const rowsMax = readU32(bytes, start + codec.EXPORT_ROWS_MAX) || Number.POSITIVE_INFINITY;
     if (snapshot === 0 && flags !== 0) return void malformed(from, messageId, 'XPRT');
-    if (!primary.serving || !primary.lease.holds) return notServing(from, messageId, primary.obstacle());
+    if (!primary.serving || !primary.lease.holds) return replyNotServing(from, messageId, primary.obstacle());
     if (snapshot === 0) return this.#exports.begin(primary, from, messageId, rowsMax, bytes.slice(prefixStart, end));
     this.#exports.next(partition, snapshot, from, messageId, rowsMax, flags);
   }
@@ -70,13 +70,13 @@ export class WholePartitionRequests {
     }
     if (ofKey && keyLength === 0) return void emptyKey(from, messageId);
     if (named >= partitionCount) return void malformed(from, messageId, 'HASH');
-    if (this.#late(from, messageId, bytes, start)) return;
+    if (this.#rejectIfLate(from, messageId, bytes, start)) return;
     const partition = ofKey ? hashSlot(bytes, keyStart, end) >>> this.#shift : named;
     const primary = primaries[partition] ?? null;
     const kept = (primary ?? (ofKey ? null : (backups[partition] ?? null)))?.kept ?? null;
-    if (kept === null) return this.#moved(from, messageId, partition);
+    if (kept === null) return this.#redirect(from, messageId, partition);
     if (!ofKey) {
-      if (primary !== null && !primary.serving) return notServing(from, messageId, primary.obstacle());
+      if (primary !== null && !primary.serving) return replyNotServing(from, messageId, primary.obstacle());
       this.#digests.partition(kept.state, from, messageId, bytes, start);
     } else if (primary !== null) this.#digests.value(primary, from, messageId, bytes, start);
   }
@@ -86,15 +86,15 @@ export class WholePartitionRequests {
     this.#digests.closed(connection);
   }
 
-  #moved(from: Connection, messageId: number, partition: number): void {
+  #redirect(from: Connection, messageId: number, partition: number): void {
     replyMoved(from, messageId, partition, this.#context.primaryOf(partition));
   }
 
-  #late(from: Connection, messageId: number, bytes: Uint8Array, start: number): boolean {
+  #rejectIfLate(from: Connection, messageId: number, bytes: Uint8Array, start: number): boolean {
     return refusedAsLate(this.#context.stopping, from, messageId, bytes, start);
   }
 }
 
-function notServing(to: Connection, messageId: number, obstacle: string): void {
-  replyFail(to, messageId, 'KV_NO_QUORUM', obstacle);
+function replyNotServing(to: Connection, messageId: number, reason: string): void {
+  replyFail(to, messageId, 'KV_NO_QUORUM', reason);
 }

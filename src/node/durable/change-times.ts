@@ -17,17 +17,17 @@ interface Sample {
 export class ChangeTimes {
   #samples: Sample[] = [];
   #position = 0;
-  #lookedMs: number;
+  #recordedAtMs: number;
 
   constructor(nowMs: number) {
-    this.#lookedMs = nowMs;
+    this.#recordedAtMs = nowMs;
   }
 
   /** Records the log position of the partition's latest change. Must be called on every tick. */
   look(lastChange: number, nowMs: number): void {
-    if (lastChange > this.#position) this.#samples.push({ position: lastChange, atMs: this.#lookedMs });
+    if (lastChange > this.#position) this.#samples.push({ position: lastChange, atMs: this.#recordedAtMs });
     this.#position = lastChange;
-    this.#lookedMs = nowMs;
+    this.#recordedAtMs = nowMs;
     if (this.#samples.length <= SAMPLES_MAX) return;
     this.#samples = this.#samples.flatMap((sample, index, all) => {
       if (index >= SAMPLES_MAX / 2) return [sample];

@@ -39,7 +39,7 @@ export function awaitedSource({ clusterMap, elected, replicas }: NodeContext, pa
   return clusterMap?.store?.partitions[partition]?.source ?? null;
 }
 
-function noRoomError(partition: number): StoreError {
+function outOfMemoryError(partition: number): StoreError {
   return new StoreError('passing', `partition ${partition} does not fit into memory; raise --max-memory`);
 }
 
@@ -57,7 +57,7 @@ export class CopyLoader {
   #loading: PartitionState | null = null;
   /** The completed loads that have not been logged yet. They are summarized in one log line when no load is pending. */
   #loaded: Loaded[] = [];
-  #beganMs = 0;
+  #startedMs = 0;
 
   constructor(context: NodeContext, session: StoreSession, partitions: Partitions, rescues: RescueFiles | null) {
     this.#rescues = rescues;
@@ -77,8 +77,8 @@ export class CopyLoader {
   }
 
   #isWanted(partition: number, epoch: number): boolean {
-    const isPresent = this.#partitions.entry(partition).epoch === epoch && this.#givenUp.get(partition) !== epoch;
-    return isPresent && !this.#context.stopping && awaitedSource(this.#context, partition) !== null;
+    const isCurrent = this.#partitions.entry(partition).epoch === epoch && this.#givenUp.get(partition) !== epoch;
+    return isCurrent && !this.#context.stopping && awaitedSource(this.#context, partition) !== null;
   }
 
   /** Returns a job that loads the next pending partition, or null if none can be loaded now. */
@@ -109,7 +109,7 @@ export class CopyLoader {
     const source = awaitedSource(this.#context, partition) as Source;
     const kept = this.#partitions.keep(partition);
     const state = kept.newState();
-    if (this.#loaded.length === 0) this.#beganMs = this.#context.nowMs;
+    if (this.#loaded.length === 0) this.#startedMs = this.#context.nowMs;
     this.#loading = state;
     try {
       const { mark, rescueFile } = await this.#read(partition, source, state);
@@ -172,7 +172,7 @@ export class CopyLoader {
   async #applyRescue(section: Section, state: PartitionState): Promise<boolean> {
     try {
       for await (const page of (this.#rescues as RescueFiles).read(section))
-        if (!this.#applyRows(page, state)) throw noRoomError(section.partition);
+        if (!this.#applyRows(page, state)) throw outOfMemoryError(section.partition);
       return true;
     } catch (error) {
       if (section.damage === null) throw error;
@@ -209,7 +209,7 @@ export class CopyLoader {
     const { mark, damage } = await session.store.read(partition, (bytes) => {
       fits &&= this.#applyRows(bytes, state);
     });
-    if (!fits) throw noRoomError(partition);
+    if (!fits) throw outOfMemoryError(partition);
     session.succeeded();
     if (damage !== null) {
       session.damaged.add(partition);
@@ -289,7 +289,7 @@ export class CopyLoader {
       rowsLost,
       rescueFiles: [...new Set(loaded.flatMap(({ rescueFile }) => rescueFile ?? []))],
       downtimeCountedMs: largestOf(loaded.map(({ downtimeMs }) => downtimeMs)),
-      tookMs: Math.round(nowMs - this.#beganMs),
+      tookMs: Math.round(nowMs - this.#startedMs),
     });
   }
 }

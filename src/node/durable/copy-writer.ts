@@ -24,10 +24,10 @@ const PRIMARY_DELAY_MS = 400;
 const BACKUP_DELAY_MS = 5000;
 /**
  * A partition counts as busy once its record of changed keys has this size, which is about forty keys. Busy partitions
- * are written in staggered time slots of `TURN_MS`, or two ticks.
+ * are written in staggered time slots of `TIME_SLOT_MS`, or two ticks.
  */
 const BUSY_NOTES_BYTES = 500;
-const TURN_MS = 200;
+const TIME_SLOT_MS = 200;
 /**
  * The delay, per store mode, after which the stored watermark is advanced over log entries that changed no key. This
  * makes all stored copies of a partition converge on the same watermark.
@@ -38,7 +38,7 @@ const MARK_DELAY_MS = { behind: 5000, through: 1000 } as const;
  * stay recent (S18).
  */
 const CLOCK_MARK_MS = { running: 10_000, stopping: 1000 } as const;
-const REFUSED_AGAIN_MS = 3_600_000;
+const RETRY_REJECTED_MS = 3_600_000;
 /** After failing for this long, the store is considered to be in an outage of unknown length (S4). */
 const OUTAGE_MS = 3000;
 /** The maximum number of rows rejected by the database that are logged per batch. */
@@ -55,7 +55,7 @@ export class CopyWriter {
   /** The partitions for which this node has committed a batch since it started. */
   readonly #written: Set<number> = new Set();
   /** The partitions whose last batch ran out of memory even though it contained no other partition. */
-  readonly #outgrown: Set<number> = new Set();
+  readonly #oversized: Set<number> = new Set();
   #isWriting = false;
 
   constructor(context: NodeContext, session: StoreSession) {
@@ -95,10 +95,10 @@ export class CopyWriter {
     const mark = session.markOf(id);
     if (mark === null || session.damage !== null || session.suspect.has(id)) return null;
     const isKnown = session.hasClaimed(id, entry.epoch) && mark.refused === refused.length;
-    return isKnown && this.#isOfHistory(mark, entry) ? mark : null;
+    return isKnown && this.#isInCurrentHistory(mark, entry) ? mark : null;
   }
 
-  #isOfHistory({ cluster, epoch }: Mark, entry: MapPartition): boolean {
+  #isInCurrentHistory({ cluster, epoch }: Mark, entry: MapPartition): boolean {
     return cluster === this.#clusterMap.settings.clusterId && epoch >= entry.firstEpoch && epoch <= entry.epoch;
   }
 
@@ -109,7 +109,7 @@ export class CopyWriter {
   needsComparison(partition: DurablePartition): boolean {
     const mark = this.markOf(partition);
     if (mark === null || mark.position < partition.notes.since) return true;
-    return mark.refused > 0 && this.#context.nowMs - partition.comparedAtMs >= REFUSED_AGAIN_MS;
+    return mark.refused > 0 && this.#context.nowMs - partition.comparedAtMs >= RETRY_REJECTED_MS;
   }
 
   /**
@@ -171,7 +171,7 @@ export class CopyWriter {
     const { id, entry, kept, settled } = partition;
     if (!this.isWriterOf(partition) || !this.#session.hasClaimed(id, entry.epoch)) return false;
     const mark = this.#session.markOf(id);
-    if (mark === null || !this.#isOfHistory(mark, entry)) return kept.applied >= settled;
+    if (mark === null || !this.#isInCurrentHistory(mark, entry)) return kept.applied >= settled;
     if (!this.#session.suspect.has(id)) return kept.applied >= mark.position;
     // The watermark of a suspect copy may be bogus, or another primary may have repaired the copy in the meantime.
     return kept.applied >= Math.max(settled, Math.min(mark.position, kept.log.next));
@@ -180,7 +180,7 @@ export class CopyWriter {
   #isDue(partition: DurablePartition, mark: Mark): boolean {
     const { kept, notes, primary } = partition;
     const { nowMs, stopping } = this.#context;
-    if (mark.position === kept.applied) return this.#hasOldClock(partition);
+    if (mark.position === kept.applied) return this.#needsClockRefresh(partition);
     if (mark.epoch < kept.state.appliedEpoch || stopping || this.#hasLeavingReplica(partition)) return true;
     const mode = this.#clusterMap.store?.mode ?? 'behind';
     // Write immediately before a hand-over. Otherwise the next primary's record of changed keys might start after the
@@ -193,13 +193,13 @@ export class CopyWriter {
     if (ageMs >= delayMs) return true;
     // Spread busy partitions evenly over the delay. Writing them all together would take the CPU away from requests for
     // too long.
-    const sinceTurnMs = (nowMs + (partition.id * delayMs) / this.#context.partitionCount) % delayMs;
+    const sinceSlotMs = (nowMs + (partition.id * delayMs) / this.#context.partitionCount) % delayMs;
     return (
-      notes.notedBytes >= BUSY_NOTES_BYTES && sinceTurnMs < Math.min(ageMs, nowMs - partition.writtenAtMs, TURN_MS)
+      notes.notedBytes >= BUSY_NOTES_BYTES && sinceSlotMs < Math.min(ageMs, nowMs - partition.writtenAtMs, TIME_SLOT_MS)
     );
   }
 
-  #hasOldClock({ kept, writtenAtMs }: DurablePartition): boolean {
+  #needsClockRefresh({ kept, writtenAtMs }: DurablePartition): boolean {
     if (kept.state.keys.earliestDeadlineMs() === Number.POSITIVE_INFINITY) return false;
     const { nowMs, stopping } = this.#context;
     if (stopping) return nowMs - writtenAtMs >= CLOCK_MARK_MS.stopping;
@@ -233,8 +233,8 @@ export class CopyWriter {
     const { memory, log } = this.#context;
     // A partition that ran out of memory on its own may exceed the store's memory reserve. The excess counts against
     // --max-memory, so client writes may be rejected until the batch finishes (S4).
-    const isOutgrown = partitions.some(({ id }) => this.#outgrown.has(id));
-    const reserve = isOutgrown ? Number.POSITIVE_INFINITY : memory.limits.storeReserve;
+    const isOversized = partitions.some(({ id }) => this.#oversized.has(id));
+    const reserve = isOversized ? Number.POSITIVE_INFINITY : memory.limits.storeReserve;
     const batch = new TableBatch((bytes) => memory.reserveForCopy(bytes, reserve));
     const stillRefused = partitions.map((partition) => this.#add(batch, partition));
     this.#isWriting = true;
@@ -245,7 +245,7 @@ export class CopyWriter {
     });
     if (batch.lacksRoom) {
       this.#planner.onOutOfMemory(partitions.length);
-      if (partitions.length === 1) this.#outgrown.add((partitions[0] as DurablePartition).id);
+      if (partitions.length === 1) this.#oversized.add((partitions[0] as DurablePartition).id);
       throw new StoreError(
         'passing',
         'not enough memory to retain the keys that changed while a batch was being stored; raise --max-memory',
@@ -257,7 +257,7 @@ export class CopyWriter {
     for (const [index, partition] of partitions.entries()) {
       if (result.leftOut.includes(partition.id)) continue;
       this.#written.add(partition.id);
-      this.#outgrown.delete(partition.id);
+      this.#oversized.delete(partition.id);
       const refused = result.refused.filter((row) => row.partition === partition.id);
       if (refused.length + partition.refused.length > 0)
         partition.refused = [...(stillRefused[index] ?? []), ...refused];
@@ -332,7 +332,7 @@ export class CopyWriter {
   #rescueAbove(partition: number): Revision | null {
     const mark = this.#session.markOf(partition);
     if (mark === null || mark.keys === 0) return null;
-    const { epoch, operation } = this.#takenOver(partition, mark);
+    const { epoch, operation } = this.#includedRevision(partition, mark);
     return compareRevisions(mark, { epoch, operation }) > 0 ? { epoch, operation } : null;
   }
 
@@ -340,7 +340,7 @@ export class CopyWriter {
    * Returns the revision up to which the partition's current history is known to include the writes of the stored copy
    * with the watermark `mark`.
    */
-  #takenOver(partition: number, mark: Mark): Revision {
+  #includedRevision(partition: number, mark: Mark): Revision {
     const { partitions, settings, store } = this.#clusterMap;
     if (mark.epoch >= (partitions[partition] as MapPartition).firstEpoch) {
       if (mark.cluster === settings.clusterId) return mark;

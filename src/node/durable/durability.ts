@@ -48,14 +48,14 @@ export class Durability implements OwnStoreHost {
   readonly #ages: StaleReads;
   readonly #transfer: Transfer;
   readonly #own: OwnStore | null;
-  readonly #choice: StoreChoice | null;
+  readonly #configuredStore: StoreChoice | null;
   readonly #settling: Settling;
   readonly #log: StoreLog;
   #duties: StoreDuties | null = null;
   readonly #partitions: Map<number, DurablePartition> = new Map();
-  #kept: DurablePartition[] | null = null;
+  #sorted: DurablePartition[] | null = null;
   /** Maps a partition to the stored log position that this node last reported to the partition's primary. */
-  readonly #marksTold: Map<number, number> = new Map();
+  readonly #reportedPositions: Map<number, number> = new Map();
   /** Maps a member's slot to the time at which that member last reported that it can write to the shared store. */
   readonly #reachableMs: Map<number, number> = new Map();
   #obstacles: ReadonlyMap<number, Obstacle> = new Map();
@@ -81,15 +81,16 @@ export class Durability implements OwnStoreHost {
     this.#ages = ages;
     this.#transfer = transfer;
     this.#own = store === undefined ? null : new OwnStore(context, store, partitions, this);
-    this.#choice = store === undefined ? null : { kind: store.kind, mode: context.settings.storeMode ?? 'behind' };
+    this.#configuredStore =
+      store === undefined ? null : { kind: store.kind, mode: context.settings.storeMode ?? 'behind' };
     this.#settling = new Settling(context, this.#send);
     this.#log = new StoreLog(context);
     this.orderlyStop = new OrderlyStop(context, this.#own, this, replicator, this.#send);
   }
 
   get kept(): readonly DurablePartition[] {
-    this.#kept ??= [...this.#partitions.values()].sort((one, other) => one.id - other.id);
-    return this.#kept;
+    this.#sorted ??= [...this.#partitions.values()].sort((one, other) => one.id - other.id);
+    return this.#sorted;
   }
 
   get bytes(): number {
@@ -119,7 +120,7 @@ export class Durability implements OwnStoreHost {
     const { clusterMap } = this.#context;
     if (clusterMap === null || clusterMap.settings.clusterVersion < RECOVERY_VERSION) return false;
     if (this.#isOfferDeferred || this.#own?.session.failure !== null) return false;
-    return !isSameChoice(this.#choice, clusterMap.store);
+    return !isSameChoice(this.#configuredStore, clusterMap.store);
   }
 
   get #isStandby(): boolean {
@@ -127,7 +128,7 @@ export class Durability implements OwnStoreHost {
     return clusterMap?.members[members.self]?.role === 'standby';
   }
 
-  get #used(): OwnStore | null {
+  get #activeStore(): OwnStore | null {
     return this.#own?.isInUse ? this.#own : null;
   }
 
@@ -145,7 +146,7 @@ export class Durability implements OwnStoreHost {
         kind: store?.kind ?? 'none',
         mode: store?.mode ?? null,
       });
-      for (const partition of this.kept) this.#end(partition);
+      for (const partition of this.kept) this.#removePartition(partition);
       for (const id of partitions.keys()) this.configured(id);
     }
     if (store !== before?.store) for (const partition of this.kept) this.#settling.settle(partition);
@@ -156,20 +157,20 @@ export class Durability implements OwnStoreHost {
     const kept = clusterMap?.store === undefined ? null : (replicas[id] ?? null);
     const known = this.#partitions.get(id);
     if (known?.kept === kept && known.firstEpoch === known.entry.firstEpoch) return;
-    if (known !== undefined) this.#end(known);
+    if (known !== undefined) this.#removePartition(known);
     if (kept === null) return;
     const partition = new DurablePartition(this.#context, kept, this.#ages);
     kept.gate = clusterMap?.store?.mode === 'through' ? partition : null;
     this.#partitions.set(id, partition);
-    this.#kept = null;
+    this.#sorted = null;
   }
 
-  #end({ id, kept }: DurablePartition): void {
+  #removePartition({ id, kept }: DurablePartition): void {
     this.epochEnded(id);
     kept.gate = null;
     kept.state.keys.notes = null;
     this.#partitions.delete(id);
-    this.#kept = null;
+    this.#sorted = null;
   }
 
   epochEnded(id: number): void {
@@ -195,7 +196,7 @@ export class Durability implements OwnStoreHost {
    */
   isStoring(id: number): boolean {
     const partition = this.#partitions.get(id);
-    const own = this.#used;
+    const own = this.#activeStore;
     if (partition === undefined || own === null || own.session.failure !== null) return false;
     return partition.held.size > 0 || (own.session.store.kind === 'shared' && own.writer.isBehind(partition));
   }
@@ -204,18 +205,18 @@ export class Durability implements OwnStoreHost {
 
   readonly #send: Send = (slot, message) => {
     const { members } = this.#context;
-    if (slot === members.self) this.#take(slot, message);
+    if (slot === members.self) this.#onMessage(slot, message);
     else sendMessage(members.peerOf(slot), message);
   };
 
   /** Handles a STOR frame from another node. Returns false if the frame is malformed. */
   frame(peer: Peer, body: Uint8Array): boolean {
     const message = decodeMessage(body);
-    if (message !== null && peer.isNamed) this.#take(peer.slot, message);
+    if (message !== null && peer.isNamed) this.#onMessage(peer.slot, message);
     return message !== null;
   }
 
-  #take(slot: number, message: StoreMessage): void {
+  #onMessage(slot: number, message: StoreMessage): void {
     const { clusterMap, members, nowMs } = this.#context;
     const member = clusterMap?.members[slot] ?? null;
     if (member === null) return;
@@ -258,15 +259,15 @@ export class Durability implements OwnStoreHost {
 
   /** Reports the watermarks in this node's store to the primaries of the partitions, which may include this node. */
   stored(): void {
-    const own = this.#used;
+    const own = this.#activeStore;
     if (own === null) return;
     const rows = new Map<number, MarkRow[]>();
     for (const partition of this.kept) {
       const { id, firstEpoch, entry } = partition;
       if (own.session.store.kind === 'shared' && partition.primary === null) continue;
       const { position = 0, epoch = 0, operation = 0 } = own.writer.markOf(partition) ?? {};
-      if (this.#marksTold.get(id) === position) continue;
-      this.#marksTold.set(id, position);
+      if (this.#reportedPositions.get(id) === position) continue;
+      this.#reportedPositions.set(id, position);
       if (!rows.has(entry.primary)) rows.set(entry.primary, []);
       rows.get(entry.primary)?.push([id, firstEpoch, position, epoch, operation]);
     }
@@ -283,7 +284,7 @@ export class Durability implements OwnStoreHost {
     if (!this.isThrough) return;
     const { kept } = this;
     const isLocal = this.#context.clusterMap?.store?.kind === 'local';
-    const own = this.#used?.session.isFree ? this.#used : null;
+    const own = this.#activeStore?.session.isFree ? this.#activeStore : null;
     let owes = false;
     for (let index = 0; index < kept.length; index += 1) {
       const partition = kept[index] as DurablePartition;
@@ -302,41 +303,41 @@ export class Durability implements OwnStoreHost {
     const isRound = this.#ticks % TICKS_PER_ROUND === 0;
     for (const { times, notes } of this.kept) times.look(notes.lastChange, nowMs);
     this.#own?.tick();
-    if (isRound) this.#round(clusterMap);
+    if (isRound) this.#runRound(clusterMap);
     if (clusterMap.store === undefined) return;
     this.#settling.tick(this.kept, clusterMap, this.#failure, isRound);
-    if (this.#used === null && !this.isThrough) this.#settling.outdateCopies(this.kept, clusterMap);
+    if (this.#activeStore === null && !this.isThrough) this.#settling.outdateCopies(this.kept, clusterMap);
     this.#forgetNotes();
   }
 
-  #round(clusterMap: ClusterMap): void {
+  #runRound(clusterMap: ClusterMap): void {
     const { control, nowMs } = this.#context;
     const facts = this.facts();
-    if (facts !== null) this.#log.look(facts, this.#trouble, this.#awaitsFirstStore);
+    if (facts !== null) this.#log.look(facts, this.#configurationProblem, this.#awaitsFirstStore);
     if (clusterMap.settings.clusterVersion < STORE_VERSION) return;
     this.#duties = control.isCommander ? (this.#duties ?? new StoreDuties(this.#context, this.#send)) : null;
     if (nowMs - this.#obstaclesAtMs > SAID_MS && this.#obstacles.size > 0) this.#obstacles = new Map();
-    this.#marksTold.clear();
+    this.#reportedPositions.clear();
     this.stored();
-    this.#tellCommander(clusterMap);
+    this.#reportToCommander(clusterMap);
     this.#duties?.tick(clusterMap);
     this.#own?.loader.tick();
-    if (clusterMap.store?.kind === 'shared') this.#followStore(clusterMap);
+    if (clusterMap.store?.kind === 'shared') this.#handOverIfUnreachable(clusterMap);
   }
 
-  #tellCommander(clusterMap: ClusterMap): void {
+  #reportToCommander(clusterMap: ClusterMap): void {
     const { control, replicas, settings } = this.#context;
     const own = this.#own;
     const commander = memberAt(clusterMap, control.commanderAddress ?? '')?.slot;
     if (commander === undefined || settings.isWitness) return;
-    const hasOffer = this.#isStandby || !isSameChoice(this.#choice, clusterMap.store);
+    const hasOffer = this.#isStandby || !isSameChoice(this.#configuredStore, clusterMap.store);
     if (hasOffer && (own === null || own.isInUse || own.session.knowsCopies)) {
       const isUnused = replicas.every((kept) => kept?.replica.isEmpty !== false);
       // Announce an adoption even if this node's store is empty, because the previous cluster's keys may all be in
       // other nodes' files (S29).
       const expectsCopies = own?.session.store.mayAdopt === true && clusterMap.store === undefined && isUnused;
       const adopts = expectsCopies || own?.adopts === true;
-      this.#send(commander, { kind: 'offer', choice: this.#choice, adopts, isUnused });
+      this.#send(commander, { kind: 'offer', choice: this.#configuredStore, adopts, isUnused });
     }
     const stops = this.orderlyStop.reports(clusterMap);
     if (stops !== null) this.#send(commander, { kind: 'stops', rows: stops });
@@ -349,9 +350,9 @@ export class Durability implements OwnStoreHost {
    * Tells primaries when this node can write to the shared store. If it has been unable to for too long, hands its own
    * primaries over to members that can (S12).
    */
-  #followStore(clusterMap: ClusterMap): void {
+  #handOverIfUnreachable(clusterMap: ClusterMap): void {
     const { members, nowMs } = this.#context;
-    const own = this.#used;
+    const own = this.#activeStore;
     const primaries = own?.isReachable ? new Set(this.kept.map(({ entry }) => entry.primary)) : [];
     for (const slot of primaries) if (slot !== members.self) this.#send(slot, { kind: 'reachable' });
     if (own !== null && own.outOfReachMs < STALL_MS) return;
@@ -368,7 +369,7 @@ export class Durability implements OwnStoreHost {
    * budget (S4, S5).
    */
   #forgetNotes(): void {
-    const own = this.#used;
+    const own = this.#activeStore;
     for (const partition of this.kept) {
       const { notes, settled, times } = partition;
       const stored = own?.session.store.kind === 'local' ? (own.writer.markOf(partition)?.position ?? 0) : settled;
@@ -390,17 +391,20 @@ export class Durability implements OwnStoreHost {
    * Describes a configuration problem that stops this node from using its store as intended, such as a mismatch with
    * the cluster's store. Null if there is none. Failed store calls are reported separately.
    */
-  get #trouble(): string | null {
+  get #configurationProblem(): string | null {
     const { clusterMap, settings } = this.#context;
-    if (settings.isWitness || isSameChoice(this.#choice, clusterMap?.store)) return this.#own?.rivalry ?? null;
-    const both = `this node has ${choiceText(this.#choice)}, but the cluster has ${choiceText(clusterMap?.store)}`;
-    if (this.#isStandby && clusterMap !== null && !canStore(clusterMap, this.#choice))
+    if (settings.isWitness || isSameChoice(this.#configuredStore, clusterMap?.store)) return this.#own?.rivalry ?? null;
+    const both = `this node has ${choiceText(this.#configuredStore)}, but the cluster has ${choiceText(clusterMap?.store)}`;
+    if (this.#isStandby && clusterMap !== null && !canStore(clusterMap, this.#configuredStore))
       return `${both}; this node is assigned no partitions until it is restarted with the cluster's kind of store`;
     return `${both}; the cluster switches once every data node runs with the same store settings and has opened its store`;
   }
 
   get #failure(): string | null {
-    return this.#own?.session.failure ?? (this.#used === null ? this.#trouble : this.#used.rivalry);
+    return (
+      this.#own?.session.failure ??
+      (this.#activeStore === null ? this.#configurationProblem : this.#activeStore.rivalry)
+    );
   }
 
   /**
@@ -419,20 +423,20 @@ export class Durability implements OwnStoreHost {
   startObstacle(): string | null {
     const { clusterMap, elected, members } = this.#context;
     if (clusterMap === null || members.self === NO_MEMBER) return null;
-    if (this.#isStandby && canStore(clusterMap, this.#choice))
+    if (this.#isStandby && canStore(clusterMap, this.#configuredStore))
       return 'this node is waiting for the commander to admit it as a data member';
     if (this.#own === null) return null;
     if (this.#awaitsFirstStore) return `the cluster's store is not active yet: ${this.#failure}`;
-    if (this.#awaitsStoreChange) return `the cluster is about to switch to ${choiceText(this.#choice)}`;
+    if (this.#awaitsStoreChange) return `the cluster is about to switch to ${choiceText(this.#configuredStore)}`;
     const own = [...elected].find((id) => this.awaitsStore(id));
     if (own !== undefined) return `partition ${own} is waiting for the store: ${this.#failure ?? 'it is being loaded'}`;
-    if (this.#hasLoadedAll) return this.#comparisonObstacle();
+    if (this.#hasLoadedAll) return this.#catchUpReason();
     // The cluster map may still name a primary whose node has since restarted, so also require a link to that member.
     const isServed = (id: number, primary: number): boolean =>
       primary === members.self || members.peerOf(primary) !== null || this.obstacleOf(id)?.needsOperator !== false;
     const next = clusterMap.partitions.findIndex(({ primary }, id) => !isServed(id, primary));
     this.#hasLoadedAll = next < 0;
-    return next < 0 ? this.#comparisonObstacle() : `partition ${next}: ${this.#failure ?? this.obstacleOf(next)?.why}`;
+    return next < 0 ? this.#catchUpReason() : `partition ${next}: ${this.#failure ?? this.obstacleOf(next)?.why}`;
   }
 
   /**
@@ -441,8 +445,8 @@ export class Durability implements OwnStoreHost {
    * for that (S12). A failing file does not make the node unready, because waiting would not help and the node can
    * serve from memory.
    */
-  #comparisonObstacle(): string | null {
-    const own = this.#used;
+  #catchUpReason(): string | null {
+    const own = this.#activeStore;
     if (!this.isThrough || own?.session.store.kind !== 'local' || own.session.failure !== null) return null;
     const count = this.kept.filter((partition) => own.writer.awaitsFirstComparison(partition)).length;
     return count === 0 ? null : `the store of this node is not up to date yet for ${count} partitions`;
@@ -460,7 +464,7 @@ export class Durability implements OwnStoreHost {
       const some = this.kept.filter(({ primary }) => (primary !== null) === isPrimary);
       return Math.round(
         largestOf(
-          some.map((partition) => this.#used?.writer.lagMs(partition) ?? 0),
+          some.map((partition) => this.#activeStore?.writer.lagMs(partition) ?? 0),
           0,
         ),
       );
@@ -468,14 +472,14 @@ export class Durability implements OwnStoreHost {
     const refused = this.kept.flatMap((partition) => partition.refused);
     return {
       name: own?.session.store.name ?? 'none',
-      mode: this.#used === null ? 'off' : (clusterMap?.store?.mode ?? 'off'),
+      mode: this.#activeStore === null ? 'off' : (clusterMap?.store?.mode ?? 'off'),
       lagMs: lagOf(true),
       backupLagMs: lagOf(false),
       batches: own?.writer.batches ?? 0,
       loading: own?.loader.pending.length ?? 0,
       refusedRows: refused.length,
       refusedKeys: refused.slice(0, KEYS_SHOWN_MAX).map(({ key }) => keyText(key)),
-      failure: own?.session.failure ?? this.#trouble,
+      failure: own?.session.failure ?? this.#configurationProblem,
     };
   }
 }

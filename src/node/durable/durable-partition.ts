@@ -57,11 +57,11 @@ export class DurablePartition {
    */
   comparingAt: number | null = null;
   #refused: readonly RefusedRow[] = [];
-  readonly #refusals: Map<number, string> = new Map();
+  readonly #rejectionTexts: Map<number, string> = new Map();
   readonly #context: NodeContext;
   readonly #ages: StaleReads;
   /** The last time at which this replica was known to be up to date, or null if it never was. */
-  #latestMs: number | null = null;
+  #upToDateAtMs: number | null = null;
 
   constructor(context: NodeContext, kept: PartitionReplica, ages: StaleReads) {
     this.#ages = ages;
@@ -117,8 +117,9 @@ export class DurablePartition {
   markTimes(): Pick<Mark, 'logMs' | 'unixMs'> {
     const ageMs = this.#ages.ageMs(this.id);
     const { nowMs } = this.#context;
-    if (ageMs !== AGE_UNKNOWN) this.#latestMs = nowMs - ageMs;
-    const agoMs = this.#latestMs === null ? this.logTimeMs() - this.kept.state.appliedTimeMs : nowMs - this.#latestMs;
+    if (ageMs !== AGE_UNKNOWN) this.#upToDateAtMs = nowMs - ageMs;
+    const agoMs =
+      this.#upToDateAtMs === null ? this.logTimeMs() - this.kept.state.appliedTimeMs : nowMs - this.#upToDateAtMs;
     return {
       logMs: Math.max(1, Math.floor(this.logTimeMs() - agoMs)),
       unixMs: Math.max(0, Math.floor(this.#context.ports.clock.unixMs() - agoMs)),
@@ -132,10 +133,10 @@ export class DurablePartition {
 
   set refused(rows: readonly RefusedRow[]) {
     this.#refused = rows;
-    this.#refusals.clear();
+    this.#rejectionTexts.clear();
     for (const { key, reason } of rows) {
       const text = `'${keyText(key)}' is in memory only, the store refuses its row: ${reason}`;
-      this.#refusals.set(keyHashOf(key, 0, key.length), text);
+      this.#rejectionTexts.set(keyHashOf(key, 0, key.length), text);
     }
   }
 
@@ -151,7 +152,7 @@ export class DurablePartition {
 
   settle(position: number): void {
     if (position > this.settled) this.settled = position;
-    this.held.release(this.settled, this.#refusals);
+    this.held.release(this.settled, this.#rejectionTexts);
   }
 
   // ---- Write-through mode: called by the request handlers before they reply (S11)

@@ -88,13 +88,13 @@ export class EpochMarks {
    * proposal is repeated periodically.
    */
   setChange(clusterMap: ClusterMap, nowMs: number): SetChange | null {
-    if (this.#proposed === null) this.#proposal = this.#betterSet(clusterMap, nowMs);
+    if (this.#proposed === null) this.#proposal = this.#desiredSetChange(clusterMap, nowMs);
     else if (nowMs - this.#proposedAtMs < PROPOSE_AGAIN_MS) return null;
     this.#proposedAtMs = nowMs;
     return this.#proposal;
   }
 
-  #betterSet(clusterMap: ClusterMap, nowMs: number): SetChange | null {
+  #desiredSetChange(clusterMap: ClusterMap, nowMs: number): SetChange | null {
     const { id, entry, stored, settled, times } = this.partition;
     const { epoch, barrier } = this.primary.primary;
     const lateMs = LATE_MS[clusterMap.store?.mode ?? 'behind'];

@@ -63,7 +63,7 @@ export class FinalFlush {
   }
 
   /** The store of this node, or null if the cluster does not use it. */
-  get #used(): OwnStore | null {
+  get #activeStore(): OwnStore | null {
     return this.#own?.isInUse && !this.#own.session.isUnfit ? this.#own : null;
   }
 
@@ -80,7 +80,7 @@ export class FinalFlush {
     const startedMs = context.touch();
     let progressMs = startedMs;
     let fewest = Number.POSITIVE_INFINITY;
-    const batchesBefore = this.#used?.writer.batches ?? 0;
+    const batchesBefore = this.#activeStore?.writer.batches ?? 0;
     for (;;) {
       const nowMs = context.touch();
       this.#own?.work();
@@ -89,7 +89,7 @@ export class FinalFlush {
       const writing = this.#partitions().filter((partition) => this.#isWriting(partition));
       const pending = unstored.length + writing.length + Number(this.#isInFirstBatches(batchesBefore));
       if (pending === 0) return;
-      const session = this.#used?.session;
+      const session = this.#activeStore?.session;
       if (pending < fewest || (writing.length > 0 && session?.isBusy && session.failure === null)) progressMs = nowMs;
       fewest = Math.min(fewest, pending);
       if (!this.#isWorthWaiting(unstored, nowMs - startedMs, nowMs - progressMs)) return;
@@ -103,12 +103,12 @@ export class FinalFlush {
    * watermark (S18), but the flush waits for them too.
    */
   #isInFirstBatches(batchesBefore: number): boolean {
-    const own = this.#used;
+    const own = this.#activeStore;
     return own?.session.isBusy === true && own.writer.batches < batchesBefore + 2;
   }
 
   #isWorthWaiting(unstored: readonly DurablePartition[], elapsedMs: number, idleMs: number): boolean {
-    const own = this.#used;
+    const own = this.#activeStore;
     // Replacing a lost file shows no progress until its first batch, which can take long on a busy machine.
     if (this.#partitions().some(({ id }) => own?.session.hasLost(id)) && elapsedMs < FAILING_MS_MAX) return true;
     if (own !== null && own.session.failure !== null) {
@@ -123,14 +123,14 @@ export class FinalFlush {
    * so the store is more reliable than its reports.
    */
   #readMarksAgain(): void {
-    const session = this.#used?.session;
+    const session = this.#activeStore?.session;
     if (session?.store.kind === 'shared' && session.isFree && this.#context.nowMs - session.readAtMs >= READ_MARKS_MS)
       session.readAtMs = Number.NEGATIVE_INFINITY;
   }
 
   /** Returns true if this node's store does not yet have the state that the replica had when the flush started. */
   #isWriting(partition: DurablePartition): boolean {
-    const writer = this.#used?.writer;
+    const writer = this.#activeStore?.writer;
     if (writer === undefined || !writer.isWriterOf(partition)) return false;
     const { applied = 0 } = this.#starts.get(partition) ?? {};
     if ((writer.markOf(partition)?.position ?? 0) < applied) return true;
@@ -148,7 +148,7 @@ export class FinalFlush {
     return this.#partitions().filter((partition) => {
       let required = this.lastWrite(partition);
       if (this.#continued.has(partition)) required = Math.min(required, this.#starts.get(partition)?.lastWrite ?? 0);
-      if (this.#used?.session.hasLost(partition.id)) {
+      if (this.#activeStore?.session.hasLost(partition.id)) {
         // The SQLite file was lost, so this node's store no longer has even the loaded state or the writes that were
         // stored before they were acknowledged.
         if (partition.kept.gate !== null)
@@ -173,7 +173,7 @@ export class FinalFlush {
 
   /** Returns a log position up to which the partition is known to be in this node's store. */
   basePosition(partition: DurablePartition): number {
-    const own = this.#used;
+    const own = this.#activeStore;
     if (own === null) return 0;
     const { session, writer } = own;
     if (session.store.kind === 'local') return writer.markOf(partition)?.position ?? 0;
@@ -191,7 +191,7 @@ export class FinalFlush {
    */
   #storedByOthers({ settled, stored }: DurablePartition): number {
     const { clusterMap, control } = this.#context;
-    if (clusterMap?.store?.kind === 'shared') return this.#used === null ? settled : 0;
+    if (clusterMap?.store?.kind === 'shared') return this.#activeStore === null ? settled : 0;
     return stored.durable.some((id) => id !== control.nodeId) ? settled : 0;
   }
 }

@@ -54,7 +54,7 @@ export class HeldReplies {
     const { frames } = to;
     const length = frames.length - at;
     if (length === 0) return;
-    if (this.#end + length > this.#frames.length) this.#makeRoom(length);
+    if (this.#end + length > this.#frames.length) this.#ensureCapacity(length);
     copyBytes(frames.buffer, at, frames.length, this.#frames, this.#end);
     this.#end += length;
     frames.length = at;
@@ -74,7 +74,7 @@ export class HeldReplies {
     this.#senders.push(send);
   }
 
-  #makeRoom(length: number): void {
+  #ensureCapacity(length: number): void {
     const kept = this.#frames.subarray(this.#start, this.#end);
     const needed = 2 * (kept.length + length);
     if (needed > this.#frames.length) this.#frames = new Uint8Array(needed + BUFFER_BYTES);

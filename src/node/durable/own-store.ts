@@ -29,13 +29,13 @@ const READ_SOON_MS = 500;
  * If a primary's claim on a stored partition keeps failing for this long, the cause is a second cluster rather than a
  * race with the next primary.
  */
-const REFUSED_MS = 10_000;
+const CLAIM_CONFLICT_MS = 10_000;
 /**
  * A node offers to take over from primaries that cannot reach the shared store only if its own store calls have not
  * failed for this long, and it has written within `RECENT_WRITE_MS` (S12).
  */
-const UNTROUBLED_MS = 30_000;
-const WROTE_MS = 2500;
+const FAILURE_FREE_MS = 30_000;
+const RECENT_WRITE_MS = 2500;
 
 type Job = () => Promise<void>;
 
@@ -95,12 +95,12 @@ export class OwnStore {
   work(): void {
     const { clusterMap, members } = this.#context;
     if (this.isStopped || !this.session.isFree || clusterMap === null || members.self === NO_MEMBER) return;
-    const job = this.#preparation(clusterMap) ?? (this.isInUse && this.session.knowsCopies ? this.#job() : null);
+    const job = this.#nextSetupJob(clusterMap) ?? (this.isInUse && this.session.knowsCopies ? this.#nextJob() : null);
     if (job !== null) void this.session.run(job);
     else if (this.session.knowsCopies && this.session.damage === null) this.session.succeeded();
   }
 
-  #preparation(clusterMap: ClusterMap): Job | null {
+  #nextSetupJob(clusterMap: ClusterMap): Job | null {
     const { session } = this;
     const { store } = session;
     if (session.damage !== null && store.kind === 'local' && this.#isAllInMemory(clusterMap))
@@ -113,7 +113,7 @@ export class OwnStore {
     const open = claims.filter(({ partition, epoch }) => !session.hasClaimed(partition, epoch));
     const fresh = open.filter(({ partition, epoch }) => this.#claimed.get(partition)?.epoch !== epoch);
     for (const { partition, epoch } of fresh) this.#claimed.set(partition, { epoch, sinceMs: nowMs });
-    const isSoon = open.length > 0 || this.#isLoadAhead(clusterMap);
+    const isSoon = open.length > 0 || this.#isLoadExpected(clusterMap);
     return fresh.length > 0 || nowMs - session.readAtMs >= (isSoon ? READ_SOON_MS : READ_MS)
       ? () => session.claim(claims)
       : null;
@@ -140,7 +140,7 @@ export class OwnStore {
     });
   }
 
-  #isLoadAhead({ partitions }: ClusterMap): boolean {
+  #isLoadExpected({ partitions }: ClusterMap): boolean {
     return partitions.some(({ primary }) => primary === NO_MEMBER) || this.loader.pending.length > 0;
   }
 
@@ -150,7 +150,7 @@ export class OwnStore {
     const { session } = this;
     const { self } = this.#context.members;
     // While the store is read-only, a claim would fail and the watermarks that a load needs would not be read.
-    const readsOnly = session.isReadOnly && this.#isLoadAhead(clusterMap);
+    const readsOnly = session.isReadOnly && this.#isLoadExpected(clusterMap);
     return clusterMap.partitions.flatMap(({ primary, epoch, firstEpoch }, partition) => {
       if (primary !== self) return [];
       const copy = session.copies.get(partition);
@@ -161,7 +161,7 @@ export class OwnStore {
     });
   }
 
-  #job(): Job | null {
+  #nextJob(): Job | null {
     const loading = this.loader.loading();
     if (this.session.damage !== null) return loading;
     const { clusterMap, control } = this.#context;
@@ -254,8 +254,8 @@ export class OwnStore {
     const { nowMs } = this.#context;
     return (
       this.#watch !== null &&
-      nowMs - this.#watch.wroteAtMs < WROTE_MS &&
-      nowMs - this.session.failedAtMs > UNTROUBLED_MS
+      nowMs - this.#watch.wroteAtMs < RECENT_WRITE_MS &&
+      nowMs - this.session.failedAtMs > FAILURE_FREE_MS
     );
   }
 
@@ -271,7 +271,7 @@ export class OwnStore {
       const isRefused =
         this.session.knowsCopies &&
         !this.session.hasClaimed(partition, epoch) &&
-        this.session.readAtMs - sinceMs > REFUSED_MS;
+        this.session.readAtMs - sinceMs > CLAIM_CONFLICT_MS;
       const primary = this.#context.primaries[partition];
       if (isRefused && primary?.epoch === epoch && primary.lease.holds)
         return `another node has claimed partition ${partition}: ${advice}`;

@@ -59,22 +59,23 @@ export class Settling {
     partitions: readonly DurablePartition[],
     clusterMap: ClusterMap,
     failure: string | null,
-    tellsAll: boolean,
+    resendsAll: boolean,
   ): void {
     const { control, nowMs } = this.#context;
     const isShared = clusterMap.store?.kind === 'shared';
     const epochs = partitions.flatMap((partition) => this.#marksOf(partition) ?? []);
-    for (const partition of partitions) if (partition.kept.gate !== null) this.#watch(partition, clusterMap, failure);
-    this.#tellSettled(epochs.filter(({ partition, told }) => tellsAll || told !== partition.settled));
+    for (const partition of partitions)
+      if (partition.kept.gate !== null) this.#checkStall(partition, clusterMap, failure);
+    this.#sendSettled(epochs.filter(({ partition, told }) => resendsAll || told !== partition.settled));
     const sets = isShared ? [] : epochs.flatMap((marks) => marks.setChange(clusterMap, nowMs) ?? []);
-    for (const changes of inCommands(sets)) control.propose({ kind: 'durable-sets', changes });
+    for (const changes of chunkChanges(sets)) control.propose({ kind: 'durable-sets', changes });
     // Propose the first floor immediately, so that the cluster map records that the shared store has data for the
     // partition (S14).
-    const isFirst = isShared && tellsAll && epochs.some(({ partition }) => partition.stored.floor.operation === 0);
+    const isFirst = isShared && resendsAll && epochs.some(({ partition }) => partition.stored.floor.operation === 0);
     if (!isFirst && nowMs - this.#floorsAtMs < FLOORS_MS) return;
     this.#floorsAtMs = nowMs;
     const floors = epochs.flatMap((marks) => marks.floorChange(isShared) ?? []);
-    for (const changes of inCommands(floors)) control.propose({ kind: 'floors', changes });
+    for (const changes of chunkChanges(floors)) control.propose({ kind: 'floors', changes });
   }
 
   /**
@@ -85,10 +86,10 @@ export class Settling {
   outdateCopies(partitions: readonly DurablePartition[], clusterMap: ClusterMap): void {
     const { control, nowMs } = this.#context;
     const floors = partitions.flatMap((partition) => this.#marksOf(partition)?.unstoredFloor(clusterMap, nowMs) ?? []);
-    for (const changes of inCommands(floors)) control.propose({ kind: 'floors', changes });
+    for (const changes of chunkChanges(floors)) control.propose({ kind: 'floors', changes });
   }
 
-  #watch(partition: DurablePartition, clusterMap: ClusterMap, failure: string | null): void {
+  #checkStall(partition: DurablePartition, clusterMap: ClusterMap, failure: string | null): void {
     const ageMs = partition.times.ageMs(partition.settled, this.#context.nowMs);
     partition.stall = null;
     if (ageMs < STALL_MS) return;
@@ -97,7 +98,7 @@ export class Settling {
     if (failure !== null || ageMs > HELD_MS_MAX) partition.held.fail(partition.stall);
   }
 
-  #tellSettled(epochs: readonly EpochMarks[]): void {
+  #sendSettled(epochs: readonly EpochMarks[]): void {
     const rows = new Map<number, SettledRow[]>();
     for (const marks of epochs) {
       const { id, firstEpoch, settled } = marks.partition;
@@ -111,6 +112,6 @@ export class Settling {
   }
 }
 
-function* inCommands<T>(changes: readonly T[]): Generator<T[]> {
+function* chunkChanges<T>(changes: readonly T[]): Generator<T[]> {
   for (let at = 0; at < changes.length; at += CHANGES_MAX) yield changes.slice(at, at + CHANGES_MAX);
 }

@@ -6,7 +6,7 @@ import { type NodeRow, type SharedStore, StoreError } from '../../durable/store-
 import type { NodeContext } from '../context.ts';
 import type { StoreSession } from './store-session.ts';
 
-const BEAT_MS = 1000;
+const HEARTBEAT_MS = 1000;
 /** Every node that serves from the shared store increments its heartbeat counter at least once within this time. */
 const QUIET_MS = 2500;
 
@@ -26,9 +26,9 @@ export class SharedWatch {
   #beats: Map<string, number> | null = null;
   #quietSinceMs = 0;
   /** The start time of the last successful poll of the heartbeat table. */
-  #lookedAtMs = 0;
-  #askedAtMs: number = Number.NEGATIVE_INFINITY;
-  #isAsking = false;
+  #polledAtMs = 0;
+  #sentAtMs: number = Number.NEGATIVE_INFINITY;
+  #isInFlight = false;
 
   constructor(context: NodeContext, store: SharedStore, session: StoreSession) {
     this.#session = session;
@@ -43,27 +43,27 @@ export class SharedWatch {
    */
   get mayTakeOver(): boolean {
     const { wasReadOnly, writableSinceMs } = this.#session;
-    return !wasReadOnly || (this.isAlone && this.#lookedAtMs - writableSinceMs >= QUIET_MS);
+    return !wasReadOnly || (this.isAlone && this.#polledAtMs - writableSinceMs >= QUIET_MS);
   }
 
   /** How long the current heartbeat has been in flight, or 0 if none is. */
   get unansweredMs(): number {
-    return this.#isAsking ? this.#context.nowMs - this.#askedAtMs : 0;
+    return this.#isInFlight ? this.#context.nowMs - this.#sentAtMs : 0;
   }
 
   async tick(serves: boolean): Promise<void> {
     const { nowMs } = this.#context;
-    if (this.#isAsking || nowMs - this.#askedAtMs < (this.isAlone ? BEAT_MS : BEAT_MS / 2)) return;
-    this.#isAsking = true;
-    this.#askedAtMs = nowMs;
+    if (this.#isInFlight || nowMs - this.#sentAtMs < (this.isAlone ? HEARTBEAT_MS : HEARTBEAT_MS / 2)) return;
+    this.#isInFlight = true;
+    this.#sentAtMs = nowMs;
     try {
-      this.#look((serves ? await this.#beat() : null) ?? (await this.#store.beat(false)));
+      this.#onHeartbeats((serves ? await this.#beat() : null) ?? (await this.#store.beat(false)));
     } catch (error) {
       if (!(error instanceof StoreError)) throw error;
       this.#beats = null;
       this.isAlone = false;
     }
-    this.#isAsking = false;
+    this.#isInFlight = false;
   }
 
   /**
@@ -73,7 +73,7 @@ export class SharedWatch {
   async #beat(): Promise<readonly NodeRow[] | null> {
     try {
       const rows = await this.#store.beat(true);
-      this.wroteAtMs = this.#askedAtMs;
+      this.wroteAtMs = this.#sentAtMs;
       this.#session.onWritten();
       return rows;
     } catch (error) {
@@ -83,8 +83,8 @@ export class SharedWatch {
     }
   }
 
-  #look(rows: readonly NodeRow[]): void {
-    this.#lookedAtMs = this.#askedAtMs;
+  #onHeartbeats(rows: readonly NodeRow[]): void {
+    this.#polledAtMs = this.#sentAtMs;
     const members = this.#context.clusterMap?.members.flatMap((one) => (one === null ? [] : [one.incarnation])) ?? [];
     const before = this.#beats;
     this.#beats = new Map(rows.map(({ incarnation, beats }) => [incarnation, beats]));
@@ -92,7 +92,7 @@ export class SharedWatch {
       before &&
       rows.find(({ incarnation, beats }) => before.get(incarnation) !== beats && !members.includes(incarnation));
     if (before === null || stranger) this.#quietSinceMs = this.#context.touch();
-    this.isAlone = this.#askedAtMs - this.#quietSinceMs >= QUIET_MS;
+    this.isAlone = this.#sentAtMs - this.#quietSinceMs >= QUIET_MS;
     this.stranger = this.isAlone ? null : (stranger?.address ?? this.stranger);
   }
 }

@@ -19,7 +19,7 @@ import type { Offer, Send } from './messages.ts';
 export const SAID_MS = 1500;
 const LOG_AGAIN_MS = 60_000;
 
-interface Said<T> {
+interface Timestamped<T> {
   readonly what: T;
   readonly atMs: number;
 }
@@ -32,15 +32,15 @@ export class StoreDuties {
   readonly #send: Send;
   readonly #startedMs: number;
   /** This map and the following ones hold each member's latest report, keyed by the member's incarnation. */
-  readonly #offers: Map<string, Said<Offer>> = new Map();
-  readonly #reports: Map<string, Said<ReadonlyMap<number, CopyReport>>> = new Map();
-  readonly #stops: Map<string, Said<StopReports>> = new Map();
-  readonly #rosters: Map<string, Said<readonly ReportedRoster[]>> = new Map();
+  readonly #offers: Map<string, Timestamped<Offer>> = new Map();
+  readonly #reports: Map<string, Timestamped<ReadonlyMap<number, CopyReport>>> = new Map();
+  readonly #stops: Map<string, Timestamped<StopReports>> = new Map();
+  readonly #rosters: Map<string, Timestamped<readonly ReportedRoster[]>> = new Map();
   /**
    * Maps each partition without a primary to its state (its epoch and whether it is lost), and to the time at which
    * that state was first seen.
    */
-  #seen: Map<number, Said<string>> = new Map();
+  #seen: Map<number, Timestamped<string>> = new Map();
   #loggedAtMs: number = Number.NEGATIVE_INFINITY;
 
   constructor(context: NodeContext, send: Send) {
@@ -71,13 +71,13 @@ export class StoreDuties {
    */
   tick(clusterMap: ClusterMap): void {
     const { nowMs, ports } = this.#context;
-    for (const said of [this.#offers, this.#reports, this.#stops, this.#rosters]) {
-      for (const [incarnation, { atMs }] of said) if (nowMs - atMs > SAID_MS) said.delete(incarnation);
+    for (const entries of [this.#offers, this.#reports, this.#stops, this.#rosters]) {
+      for (const [incarnation, { atMs }] of entries) if (nowMs - atMs > SAID_MS) entries.delete(incarnation);
     }
     const unixMs = Math.floor(ports.clock.unixMs());
     this.#admit(clusterMap);
-    if (this.#offers.size > 0 && !this.#agree(clusterMap, unixMs)) this.#deferOffers(clusterMap);
-    if (clusterMap.store !== undefined) this.#load(clusterMap, unixMs);
+    if (this.#offers.size > 0 && !this.#proposeAgreedStore(clusterMap, unixMs)) this.#deferOffers(clusterMap);
+    if (clusterMap.store !== undefined) this.#proposeLoads(clusterMap, unixMs);
   }
 
   /**
@@ -110,7 +110,7 @@ export class StoreDuties {
    * Proposes a switch to the store that all data members are configured with, and returns true if it made a proposal. A
    * member that is down blocks the switch until other members have taken over its partitions.
    */
-  #agree(clusterMap: ClusterMap, nowMs: number): boolean {
+  #proposeAgreedStore(clusterMap: ClusterMap, nowMs: number): boolean {
     const { control, settings } = this.#context;
     const members = dataMembers(clusterMap).filter(
       ({ health, slot }) => health !== 'down' || !isDrained(clusterMap, slot),
@@ -148,7 +148,7 @@ export class StoreDuties {
     return true;
   }
 
-  #load(clusterMap: ClusterMap, unixMs: number): void {
+  #proposeLoads(clusterMap: ClusterMap, unixMs: number): void {
     const { control, nowMs } = this.#context;
     const before = this.#seen;
     this.#seen = new Map();
@@ -173,10 +173,10 @@ export class StoreDuties {
     if (loads.length > 0) control.propose({ kind: 'load', changes: loads.slice(0, CHANGES_MAX), nowMs: unixMs });
     if (rows.length === 0) return;
     for (const member of clusterMap.members) if (member !== null) this.#send(member.slot, { kind: 'obstacles', rows });
-    const closed = rows.filter(({ needsOperator }) => needsOperator);
-    const [first] = closed;
+    const blocked = rows.filter(({ needsOperator }) => needsOperator);
+    const [first] = blocked;
     if (first)
-      this.#log('partitions are not loaded', { count: closed.length, partition: first.partition, why: first.why });
+      this.#log('partitions are not loaded', { count: blocked.length, partition: first.partition, why: first.why });
   }
 
   /**
@@ -187,8 +187,8 @@ export class StoreDuties {
     if (clusterMap.settings.clusterVersion < RECOVERY_VERSION) return null;
     const stops = new Map<number, StopReports>();
     for (const { slot, incarnation } of dataMembers(clusterMap)) {
-      const said = this.#stops.get(incarnation);
-      if (said !== undefined) stops.set(slot, said.what);
+      const entries = this.#stops.get(incarnation);
+      if (entries !== undefined) stops.set(slot, entries.what);
     }
     return stops;
   }

@@ -56,7 +56,7 @@ export class StoreSession {
   readonly #onIdle: () => void;
   readonly #backoff: Backoff;
   /** The watermarks of a batch whose outcome is unknown, by partition. The batch may have been committed. */
-  readonly #doubtful: Map<number, Mark> = new Map();
+  readonly #inDoubt: Map<number, Mark> = new Map();
   #openedFor = '';
   #pausedUntilMs = 0;
   #hasReadWhileStopping = false;
@@ -218,7 +218,7 @@ export class StoreSession {
   }
 
   async claim(claims: readonly Claim[]): Promise<void> {
-    const askedMs = this.#context.nowMs;
+    const requestedAtMs = this.#context.nowMs;
     const { stopping } = this.#context;
     const found = await this.store.claim(claims).finally(() => {
       this.#hasReadWhileStopping = stopping;
@@ -227,9 +227,9 @@ export class StoreSession {
     const copies = new Map(found.map((copy) => [copy.partition, copy]));
     const before = this.copies;
     this.copies = copies;
-    this.readAtMs = askedMs;
-    for (const copy of before.values()) this.#check(copy);
-    this.#doubtful.clear();
+    this.readAtMs = requestedAtMs;
+    for (const copy of before.values()) this.#checkForOutsideChange(copy);
+    this.#inDoubt.clear();
   }
 
   /**
@@ -237,27 +237,27 @@ export class StoreSession {
    * watermark that it did not write means that the database was restored or modified, so the stored copy becomes
    * suspect (S8).
    */
-  #check({ partition, writer, writerEpoch, mark }: Copy): void {
+  #checkForOutsideChange({ partition, writer, writerEpoch, mark }: Copy): void {
     const expected = revisionText(mark);
     const found = revisionText(this.markOf(partition));
     if (found === expected) return;
     this.damaged.delete(partition);
     const wasOwn = this.store.kind === 'local' || writer === this.incarnation;
     if (!wasOwn || !this.hasClaimed(partition, writerEpoch)) return;
-    if (found === revisionText(this.#doubtful.get(partition) ?? mark)) return;
+    if (found === revisionText(this.#inDoubt.get(partition) ?? mark)) return;
     this.suspect.add(partition);
     const text = 'store was restored or changed by others: the copy is written anew from memory';
     this.#context.log.write('error', text, { store: this.store.name, partition, expected, found });
   }
 
   async write(batch: Batch): Promise<BatchResult> {
-    for (const { partition, to } of batch.parts) this.#doubtful.set(partition, to);
+    for (const { partition, to } of batch.parts) this.#inDoubt.set(partition, to);
     const result = await this.store.write(batch).catch((error) => {
       this.writableSinceMs = Number.POSITIVE_INFINITY;
       throw error;
     });
     if (result.leftOut.length < batch.parts.length) this.onWritten();
-    this.#doubtful.clear();
+    this.#inDoubt.clear();
     for (const { partition, to, isWhole } of batch.parts) {
       if (result.leftOut.includes(partition)) continue;
       const refused = to.refused + result.refused.filter((row) => row.partition === partition).length;
@@ -268,7 +268,7 @@ export class StoreSession {
         ...this.copies.get(partition),
         mark: { ...to, refused },
       });
-      if (isWhole) this.#believe(partition);
+      if (isWhole) this.#markTrusted(partition);
     }
     if (result.leftOut.length > 0) this.readAtMs = Number.NEGATIVE_INFINITY;
     this.#logRescued(result.rescued);
@@ -278,10 +278,10 @@ export class StoreSession {
   async drop(store: LocalStore, ...[partition, rescueAbove]: Parameters<LocalStore['drop']>): Promise<void> {
     this.copies.delete(partition);
     this.#logRescued(await store.drop(partition, rescueAbove));
-    this.#believe(partition);
+    this.#markTrusted(partition);
   }
 
-  #believe(partition: number): void {
+  #markTrusted(partition: number): void {
     this.#lost.delete(partition);
     this.suspect.delete(partition);
     this.damaged.delete(partition);

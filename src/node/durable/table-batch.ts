@@ -10,7 +10,7 @@ import { SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
 
 const NO_REMOVALS: Uint8Array = new Uint8Array(0);
 
-interface Reading {
+interface PartCursor {
   readonly snapshot: TableSnapshot;
   readonly removals: Uint8Array;
   removalAt: number;
@@ -23,10 +23,10 @@ export class TableBatch implements Batch {
    * read.
    */
   lacksRoom = false;
-  readonly #readings: Reading[] = [];
+  readonly #cursors: PartCursor[] = [];
   readonly #rows: RowWriter = new RowWriter();
   readonly #reserve: (bytes: number) => boolean;
-  #at = 0;
+  #partIndex = 0;
 
   constructor(reserve: (bytes: number) => boolean) {
     this.#reserve = reserve;
@@ -46,31 +46,31 @@ export class TableBatch implements Batch {
       notes?.slotsAfter(position),
     );
     this.parts.push(part);
-    this.#readings.push({ snapshot, removals: notes?.removalsAfter(position) ?? NO_REMOVALS, removalAt: 0 });
+    this.#cursors.push({ snapshot, removals: notes?.removalsAfter(position) ?? NO_REMOVALS, removalAt: 0 });
   }
 
   next(): Page | null {
-    for (; this.#at < this.parts.length && !this.#rows.isFull; this.#at += 1) {
-      this.#rows.partition = (this.parts[this.#at] as BatchPart).partition;
-      const state = this.#read(this.#readings[this.#at] as Reading);
+    for (; this.#partIndex < this.parts.length && !this.#rows.isFull; this.#partIndex += 1) {
+      this.#rows.partition = (this.parts[this.#partIndex] as BatchPart).partition;
+      const state = this.#read(this.#cursors[this.#partIndex] as PartCursor);
       if (state === SnapshotState.open) break;
       this.lacksRoom = state === SnapshotState.noRoom;
       if (state !== SnapshotState.done) return null;
     }
-    return { rows: this.#rows.take(), isLast: this.#at === this.parts.length };
+    return { rows: this.#rows.take(), isLast: this.#partIndex === this.parts.length };
   }
 
-  #read(reading: Reading): number {
-    const { removals, snapshot } = reading;
-    while (reading.removalAt < removals.length) {
-      const at = reading.removalAt;
-      reading.removalAt = removalEnd(removals, at);
-      if (!this.#rows.removal(removals, at + REMOVAL_KEY, reading.removalAt)) return SnapshotState.open;
+  #read(cursor: PartCursor): number {
+    const { removals, snapshot } = cursor;
+    while (cursor.removalAt < removals.length) {
+      const at = cursor.removalAt;
+      cursor.removalAt = removalEnd(removals, at);
+      if (!this.#rows.removal(removals, at + REMOVAL_KEY, cursor.removalAt)) return SnapshotState.open;
     }
     return snapshot.page(this.#rows);
   }
 
   close(): void {
-    for (const { snapshot } of this.#readings) snapshot.close();
+    for (const { snapshot } of this.#cursors) snapshot.close();
   }
 }

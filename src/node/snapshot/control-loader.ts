@@ -48,9 +48,9 @@ export class ControlLoader {
   /** The loaded lock requests by request number. They are buffered until all have arrived. */
   readonly #requests: Map<number, LoadedRequest> = new Map();
   readonly #conversions: Map<number, LoadedConversion> = new Map();
-  readonly #formers: Map<number, LoadedConversion> = new Map();
+  readonly #previousModes: Map<number, LoadedConversion> = new Map();
   /** Lock requests and mode conversions in snapshot order, which is also their order in the lock queues. */
-  readonly #inLine: (LoadedRequest | LoadedConversion)[] = [];
+  readonly #queueOrder: (LoadedRequest | LoadedConversion)[] = [];
   readonly #held: number[] = [];
   readonly #waits: number[] = [];
   readonly #freeRequests: number[] = [];
@@ -106,7 +106,7 @@ export class ControlLoader {
   /** Validates the session slots and restores their free list. Called after the last session part. */
   sessionsDone(): void {
     const slots = [...this.#state.attachments].map(({ slot }) => slot);
-    expect(isNumbering(slots, this.#freeSlots), 'session slots are not contiguous');
+    expect(isContiguous(slots, this.#freeSlots), 'session slots are not contiguous');
     this.#state.attachments.restoreFreeSlots(this.#freeSlots);
   }
 
@@ -152,7 +152,7 @@ export class ControlLoader {
     const facts = { attachment, sequence, mode, flow };
     const request = { number, state, lock, facts, epoch, operation, sinceMs, delayMs, untilMs, label };
     this.#requests.set(number, request);
-    this.#inLine.push(request);
+    this.#queueOrder.push(request);
   }
 
   conversion(bytes: Uint8Array, start: number, end: number): void {
@@ -170,11 +170,11 @@ export class ControlLoader {
     expect(isOfLock, 'a lock conversion refers to a request that does not hold the lock');
     const [weaker, stronger] = isFormer ? [mode, request.facts.mode] : [request.facts.mode, mode];
     expect(isDownward(stronger, weaker), 'a lock conversion does not lead to a stronger mode');
-    const conversions = isFormer ? this.#formers : this.#conversions;
+    const conversions = isFormer ? this.#previousModes : this.#conversions;
     expect(!conversions.has(number), 'duplicate lock conversion');
     const loaded = { number, conversion: { mode, sequence, epoch, operation, sinceMs } };
     conversions.set(number, loaded);
-    if (!isFormer) this.#inLine.push(loaded);
+    if (!isFormer) this.#queueOrder.push(loaded);
   }
 
   held(bytes: Uint8Array, start: number, end: number): void {
@@ -197,19 +197,19 @@ export class ControlLoader {
     const { locks } = this.#state;
     const all = [...this.#requests.values()];
     expect(this.#lock === NONE || this.#modes.length > 0, 'a lock has no holder');
-    expect(isNumbering([...this.#requests.keys()], this.#freeRequests), 'lock request numbers are not contiguous');
+    expect(isContiguous([...this.#requests.keys()], this.#freeRequests), 'lock request numbers are not contiguous');
     const holding = all.filter(({ state }) => state === RequestState.granted).map(({ number }) => number);
     const waiting = all.filter(({ state }) => state === RequestState.waiting).map(({ number }) => number);
-    expect(isSame(this.#held, holding), 'the locks listed for sessions do not match the granted requests');
+    expect(hasSameNumbers(this.#held, holding), 'the locks listed for sessions do not match the granted requests');
     expect(
-      isSame(this.#waits, [...waiting, ...this.#conversions.keys()]),
+      hasSameNumbers(this.#waits, [...waiting, ...this.#conversions.keys()]),
       'the waits listed for sessions do not match the lock queues',
     );
-    for (const one of this.#inLine) {
+    for (const one of this.#queueOrder) {
       if ('conversion' in one) locks.restoreConversion(one.number, one.conversion);
       else this.#restore(one);
     }
-    for (const { number, conversion } of this.#formers.values()) locks.restoreFormer(number, conversion);
+    for (const { number, conversion } of this.#previousModes.values()) locks.restoreFormer(number, conversion);
     for (const request of this.#held) locks.restoreHeld(request);
     for (const request of this.#waits) locks.restoreWait(request);
     locks.requests.restoreFreed(this.#freeRequests);
@@ -229,7 +229,7 @@ export class ControlLoader {
 }
 
 /** Returns true if both lists contain the same numbers, without duplicates. */
-function isSame(listed: readonly number[], wanted: readonly number[]): boolean {
+function hasSameNumbers(listed: readonly number[], wanted: readonly number[]): boolean {
   const set = new Set(listed);
   return listed.length === wanted.length && set.size === listed.length && wanted.every((number) => set.has(number));
 }
@@ -241,7 +241,7 @@ function readList(bytes: Uint8Array, start: number, end: number, into: number[])
 }
 
 /** Returns true if `used` and `free` together contain each of the numbers 0, 1, …, n − 1 exactly once. */
-function isNumbering(used: readonly number[], free: readonly number[]): boolean {
+function isContiguous(used: readonly number[], free: readonly number[]): boolean {
   const seen = new Uint8Array(used.length + free.length);
   for (const numbers of [used, free]) {
     for (const number of numbers) {

@@ -83,8 +83,8 @@ export class LossLoader {
       sinceMs: reader.u48(),
       delayMs: reader.u32(),
     };
-    const session = sessionIn(reader);
-    const [name, label, by] = [textIn(reader), textIn(reader), textIn(reader)];
+    const session = readSessionId(reader);
+    const [name, label, by] = [readText(reader), readText(reader), readText(reader)];
     const key = reader.bytes(reader.left);
     expect(!reader.isShort && head.mode < LOCK_MODES, 'a lost-lock record is truncated or has an invalid mode');
     expect(head.cause > 0 && head.cause <= LOSS_CAUSES, `a lost-lock record has the invalid cause ${head.cause}`);
@@ -103,14 +103,14 @@ export class LossLoader {
   }
 }
 
-function sessionIn(reader: ByteReader): string {
+function readSessionId(reader: ByteReader): string {
   if (reader.u8() === 0) return '';
   let digits = '';
   for (let read = 0; read < SESSION_ID_BYTES; read += 4) digits += reader.u32().toString(16).padStart(8, '0');
   return digits;
 }
 
-function textIn(reader: ByteReader): string {
+function readText(reader: ByteReader): string {
   const text = decoder.decode(reader.bytes(reader.u16()));
   expect(text.length <= LOSS_TEXT_MAX, 'a text field of a lost-lock record is too long');
   return text;

@@ -33,16 +33,16 @@ export interface SnapshotHead {
 /** The minimum slice size. A smaller requested size is raised to this. */
 const SLICE_BYTES_MIN = 128;
 const TWO_TO_32 = 0x1_0000_0000;
-const NOTHING: Uint8Array = new Uint8Array(0);
+const EMPTY: Uint8Array = new Uint8Array(0);
 
 export class StateSnapshot implements EntrySink {
   readonly #table: TableSnapshot;
   /** The encoded header, sessions and locks. The bytes before `#preparedAt` have already been sent. */
-  #prepared: Uint8Array = NOTHING;
+  #prepared: Uint8Array = EMPTY;
   #preparedAt = 0;
   readonly #end: Uint8Array;
   /** The unsent remainder of a value that did not fit into the previous slice. */
-  #rest: Uint8Array = NOTHING;
+  #rest: Uint8Array = EMPTY;
   #slice: ByteWriter = new ByteWriter();
   #sliceEnd = 0;
   #sequence = 0;
@@ -61,7 +61,7 @@ export class StateSnapshot implements EntrySink {
       'snapshot: the header must match the applied revision',
     );
     const control = controlParts(state);
-    this.#prepared = joined(headPart(state, head), control);
+    this.#prepared = concat(headPart(state, head), control);
     this.#end = endPart(state);
     this.#table = new TableSnapshot(state.keys, appliedEpoch, appliedOperation, reserve);
   }
@@ -91,11 +91,11 @@ export class StateSnapshot implements EntrySink {
     if (this.failed) this.close();
     if (this.#ended) return null;
     this.#beginSlice(bytesMax);
-    this.#givePrepared();
+    this.#writePrepared();
     if (this.#preparedAt === this.#prepared.length) {
-      this.#prepared = NOTHING;
+      this.#prepared = EMPTY;
       this.#preparedAt = 0;
-      this.#giveKeys();
+      this.#writeKeys();
     }
     return this.failed ? null : this.#finishSlice();
   }
@@ -103,9 +103,9 @@ export class StateSnapshot implements EntrySink {
   /** Ends the snapshot, finished or not, and releases its memory. */
   close(): void {
     this.#table.close();
-    this.#prepared = NOTHING;
+    this.#prepared = EMPTY;
     this.#preparedAt = 0;
-    this.#rest = NOTHING;
+    this.#rest = EMPTY;
     this.#slice = new ByteWriter();
     this.#ended = true;
   }
@@ -127,26 +127,26 @@ export class StateSnapshot implements EntrySink {
     return slice;
   }
 
-  #room(): number {
+  #freeBytes(): number {
     return this.#sliceEnd - this.#slice.length;
   }
 
   /** Copies as many of the encoded header, session and lock parts into the slice as fit, and at least one. */
-  #givePrepared(): void {
+  #writePrepared(): void {
     const bytes = this.#prepared;
     const from = this.#preparedAt;
     let to = from;
     while (to < bytes.length) {
       const end = to + layout.PART_HEAD_BYTES + readU32(bytes, to + 1);
-      if (to > from && end - from > this.#room()) break;
+      if (to > from && end - from > this.#freeBytes()) break;
       to = end;
     }
     this.#slice.bytes(bytes, from, to);
     this.#preparedAt = to;
   }
 
-  #giveKeys(): void {
-    this.#giveRest();
+  #writeKeys(): void {
+    this.#writeRemainder();
     if (!this.#wantsMore()) return;
     if (this.#table.page(this) !== SnapshotState.done || this.#rest.length > 0) return;
     this.#slice.bytes(this.#end);
@@ -154,16 +154,16 @@ export class StateSnapshot implements EntrySink {
   }
 
   #wantsMore(): boolean {
-    return this.#rest.length === 0 && this.#room() > layout.PART_HEAD_BYTES + layout.ENTRY_BYTES;
+    return this.#rest.length === 0 && this.#freeBytes() > layout.PART_HEAD_BYTES + layout.ENTRY_BYTES;
   }
 
-  #giveRest(): void {
-    const room = this.#room() - layout.PART_HEAD_BYTES;
-    if (this.#rest.length === 0 || room <= 0) return;
-    const length = Math.min(room, this.#rest.length);
+  #writeRemainder(): void {
+    const freeBytes = this.#freeBytes() - layout.PART_HEAD_BYTES;
+    if (this.#rest.length === 0 || freeBytes <= 0) return;
+    const length = Math.min(freeBytes, this.#rest.length);
     beginPart(this.#slice, Part.more, length);
     this.#slice.bytes(this.#rest, 0, length);
-    this.#rest = length === this.#rest.length ? NOTHING : this.#rest.subarray(length);
+    this.#rest = length === this.#rest.length ? EMPTY : this.#rest.subarray(length);
   }
 
   // ---- EntrySink, called by the table snapshot
@@ -182,9 +182,9 @@ export class StateSnapshot implements EntrySink {
     const out = this.#slice;
     const keyLength = keyEnd - keyStart;
     const valueLength = valueEnd - valueStart;
-    const room = Math.max(0, this.#room() - layout.PART_HEAD_BYTES - layout.ENTRY_BYTES - keyLength);
-    const given = Math.min(room, valueLength);
-    beginPart(out, Part.entry, layout.ENTRY_BYTES + keyLength + given);
+    const freeBytes = Math.max(0, this.#freeBytes() - layout.PART_HEAD_BYTES - layout.ENTRY_BYTES - keyLength);
+    const writtenBytes = Math.min(freeBytes, valueLength);
+    beginPart(out, Part.entry, layout.ENTRY_BYTES + keyLength + writtenBytes);
     out.u16(keyLength);
     out.u32(valueLength);
     out.u32(epoch);
@@ -192,12 +192,14 @@ export class StateSnapshot implements EntrySink {
     out.u32(Math.floor(deadlineMs / TWO_TO_32));
     out.u32(deadlineMs % TWO_TO_32);
     out.bytes(key, keyStart, keyEnd);
-    out.bytes(value, valueStart, valueStart + given);
-    if (given < valueLength) {
+    out.bytes(value, valueStart, valueStart + writtenBytes);
+    if (writtenBytes < valueLength) {
       // A value stored inline in a block of the key table may be overwritten after this call, so it is copied. Large
       // values are immutable.
       const inBlock = valueFitsBlock(keyLength, valueLength);
-      this.#rest = inBlock ? value.slice(valueStart + given, valueEnd) : value.subarray(valueStart + given, valueEnd);
+      this.#rest = inBlock
+        ? value.slice(valueStart + writtenBytes, valueEnd)
+        : value.subarray(valueStart + writtenBytes, valueEnd);
     }
     return this.#wantsMore();
   }
@@ -237,7 +239,7 @@ function endPart({ attachments, locks, keys }: PartitionState): Uint8Array {
   return writer.finish();
 }
 
-function joined(a: Uint8Array, b: Uint8Array): Uint8Array {
+function concat(a: Uint8Array, b: Uint8Array): Uint8Array {
   const both = new Uint8Array(a.length + b.length);
   both.set(a);
   both.set(b, a.length);
