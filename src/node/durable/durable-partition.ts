@@ -24,7 +24,7 @@ import { HeldReplies, keyHashOf, READ } from './held-replies.ts';
  * wait are rejected.
  */
 const HELD_BYTES_MAX: number = 4 * 1024 * 1024;
-const FULL_TEXT = 'too many replies wait for the store';
+const FULL_TEXT = 'too many replies are waiting for the store; retry later';
 
 const utf8 = new TextDecoder();
 
@@ -135,7 +135,7 @@ export class DurablePartition {
     this.#refused = rows;
     this.#rejectionTexts.clear();
     for (const { key, reason } of rows) {
-      const text = `'${keyText(key)}' is in memory only, the store refuses its row: ${reason}`;
+      const text = `'${keyText(key)}' is in memory only, because the store rejected its row: ${reason}`;
       this.#rejectionTexts.set(keyHashOf(key, 0, key.length), text);
     }
   }
