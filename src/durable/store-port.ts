@@ -2,7 +2,7 @@
  * The interface between a node and its durable store (docs/design/store.md). `io/store/` implements it for SQLite and
  * PostgreSQL, and `testing/` simulates it.
  *
- * A store holds one *copy* of each partition: the rows of one committed state, plus a *mark*, the watermark that
+ * A store holds one *copy* of each partition: the rows of one committed state, plus a *watermark* (or *mark*) that
  * identifies this state.
  *
  * A node makes one call at a time, except that `beat` and `close` may overlap with another call. Every call eventually

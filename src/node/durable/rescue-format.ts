@@ -25,7 +25,7 @@ const FRAME_HEAD_BYTES = 8;
 /** The maximum size of a frame. A page of rows exceeds its target size by at most one value of up to 64 MiB. */
 const FRAME_BYTES_MAX: number = 65 * 1024 * 1024;
 
-/** What a rescue file contains for one partition. */
+/** Describes one partition's section of a rescue file. */
 export interface RescuePart {
   readonly partition: number;
   /** The epoch in which the partition's log started. Log positions are comparable only if this epoch is the same. */

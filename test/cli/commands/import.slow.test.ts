@@ -103,7 +103,7 @@ test.serial(
     const { code, stderr, stdout } = await run(t, ['-'], { input: cut });
     t.is(code, 1);
     t.regex(stdout, /^imported 2,999 rows .* 2 failed\n$/);
-    t.regex(stderr, /^row 3: KV_BAD_REQUEST: 'value' is a string in quotes\nrow 3001: .* the array has no closing ]/);
+    t.regex(stderr, /^row 3: KV_BAD_REQUEST: 'value' must be a string\nrow 3001: .* the array has no closing ]/);
     t.is(await storedAt('cut-2999'), '2999');
   },
 );

@@ -44,11 +44,11 @@ test.serial('S26: only absent keys are written, and those that differ are named'
 
 test.serial('S26: nothing of a cut file is written; of a pipe what came before', async (t) => {
   const input = fileOf([saved(0, [row('cut', 'v')])]).subarray(0, -1);
-  t.regex((await restore(t, input)).stderr, /^keyval: KV_STORE: \S+ is cut off/);
+  t.regex((await restore(t, input)).stderr, /^keyval: KV_STORE: \S+ is truncated/);
   t.is(await client.get('cut'), null);
   const { code, stderr } = await keyval(t, node.address, ['restore', '-'], { input });
   t.is(code, 1);
-  t.regex(stderr, /KV_STORE: standard input is cut off .*1 keys were already restored/);
+  t.regex(stderr, /KV_STORE: standard input is truncated .*1 keys were already restored/);
   t.is(await client.get('cut'), 'v');
 });
 

@@ -48,7 +48,7 @@ const UNSUPPORTED: readonly { name: PostgresParameter; unless?: RegExp; fatal?: 
 ];
 
 export interface Server {
-  /** What to connect to: a host name, an IP address, or the directory of a Unix socket. */
+  /** The connection target: a host name, an IP address, or the directory of a Unix socket. */
   readonly address: string;
   readonly port: number;
   /** The host name that the server's certificate must match. It differs from `address` if `hostaddr` is set. */

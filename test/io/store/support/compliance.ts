@@ -252,7 +252,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
   });
 
   test('a reader reads a store that is in use, and gets back what its callback throws', async (t, site) => {
-    await t.throwsAsync(openStoreReader(site.url), { message: /does not exist|no cluster has stored/ });
+    await t.throwsAsync(openStoreReader(site.url), { message: /does not exist|contains no keyval store/ });
     const store = await opened(t, site);
     await store.write(batchOf(step(0, [A])));
     const reader = await openStoreReader(site.url);
