@@ -150,7 +150,7 @@ test.serial('a restart of the cluster meanwhile is told, and nothing is gone on 
   t.is(code, 5);
   t.regex(
     stderr,
-    /^keyval: KV_RESTARTED: 127\.0\.0\.1:26851 was restarted while rows were being stored: .* from the start\n$/,
+    /^keyval: KV_RESTARTED: 127\.0\.0\.1:26851 was restarted while rows were being stored, so .* from the start\n$/,
   );
   const resumed = await keyval(t, second.address, ['import', '--resume', file]);
   t.is(resumed.code, 2);
