@@ -46,7 +46,7 @@ export function loadCommands(names: readonly string[] = commandNames): Promise<r
  * Maps command names from other key stores and from shells to the equivalent `keyval` command, for "did you mean"
  * hints.
  */
-const otherNames: ReadonlyMap<string, string> = new Map([
+const commandAliases: ReadonlyMap<string, string> = new Map([
   ['set', 'put'],
   ['delete', 'del'],
   ['remove', 'del'],
@@ -75,5 +75,5 @@ const otherNames: ReadonlyMap<string, string> = new Map([
 /** Returns the command that the user probably meant by the unknown command `word`, or null if nothing is similar. */
 export function commandMeant(word: string): string | null {
   const lowerCase = word.toLowerCase();
-  return otherNames.get(lowerCase) ?? nearest(lowerCase, commandNames);
+  return commandAliases.get(lowerCase) ?? nearest(lowerCase, commandNames);
 }

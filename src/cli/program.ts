@@ -32,7 +32,7 @@ Environment: ${[...variablesOf(clientOptionTable), CLIENT_FILE_VARIABLE].join(',
  */
 export async function program(argv: readonly string[]): Promise<number> {
   const { args, rest } = splitAtDashes(exactArguments(argv));
-  const chosen = await choose(args[0] === 'help' ? helpAsked(args.slice(1)) : args);
+  const chosen = await choose(args[0] === 'help' ? rewriteHelpCommand(args.slice(1)) : args);
   if (chosen === null) return ExitCode.ok;
   const { command, operands, raw } = chosen;
   const { values, printed } = await clientConfiguration(raw);
@@ -46,7 +46,7 @@ export async function program(argv: readonly string[]): Promise<number> {
  * Rewrites the arguments of `keyval help COMMAND` to `COMMAND --help`.
  * @throws KeyvalError KV_USAGE if the command does not exist.
  */
-function helpAsked(args: readonly string[]): readonly string[] {
+function rewriteHelpCommand(args: readonly string[]): readonly string[] {
   const [name] = args;
   if (name !== undefined && !name.startsWith('-') && !commandNames.includes(name)) throw unknownCommand(name);
   return [...args, '--help'];
@@ -69,7 +69,7 @@ async function choose(args: readonly string[]): Promise<Choice | null> {
   const choice = (command: Command, raw: RawValues): void => {
     chosen = { command, operands: raw._.slice(1), raw };
   };
-  const commands = await loadCommands(mayBeMeant(args));
+  const commands = await loadCommands(candidateCommandNames(args));
   const raw = await parse(args, commands, choice);
   if (chosen !== null || raw.help === true || raw.version === true) return chosen;
   const [word] = raw._;
@@ -81,7 +81,7 @@ async function choose(args: readonly string[]): Promise<Choice | null> {
  * Returns the names of the commands that must be loaded to parse `args`: every command name that appears in `args`,
  * even as an option value. Returns all names if none appears or if help is requested.
  */
-function mayBeMeant(args: readonly string[]): readonly string[] {
+function candidateCommandNames(args: readonly string[]): readonly string[] {
   const named = commandNames.filter((name) => args.includes(name));
   return named.length === 0 || args.includes('--help') || args.includes('-h') ? commandNames : named;
 }
@@ -130,14 +130,14 @@ function parserOf(
 }
 
 function usageOf(command: Command): string {
-  const details = command.details === undefined ? '' : `\n\n${paragraphs(command.details)}`;
+  const details = command.details === undefined ? '' : `\n\n${unwrapParagraphs(command.details)}`;
   return `Usage: ${NAME} ${synopsis(command, '[options]')}\n\n${command.summary}${details}`;
 }
 
 /**
  * Joins the lines of each paragraph, so that the help text is wrapped to the terminal's width and not as in the source.
  */
-function paragraphs(text: string): string {
+function unwrapParagraphs(text: string): string {
   return text.replaceAll(/(?<!\n)\n(?!\n)/g, ' ');
 }
 

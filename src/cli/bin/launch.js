@@ -19,10 +19,10 @@ const SOURCE_MAJOR_MIN = 24;
 export async function launch(name) {
   const source = new URL(`../${name}.ts`, import.meta.url);
   const isCheckout = existsSync(source);
-  if (!isSupported(process.versions.node, isCheckout)) return refuse(name, isCheckout);
+  if (!isSupported(process.versions.node, isCheckout)) return reportUnsupportedVersion(name, isCheckout);
   const missing = isCheckout ? null : missingBuild();
   if (missing !== null) return fail(missing);
-  keepCompiled();
+  enableCompileCache();
   await import(isCheckout ? source : new URL(`../../../.dist/cli/${name}.js`, import.meta.url));
 }
 
@@ -31,7 +31,7 @@ export async function launch(name) {
  * because its contents are executed. `NODE_COMPILE_CACHE` selects another directory, and `NODE_DISABLE_COMPILE_CACHE=1`
  * disables the cache.
  */
-function keepCompiled() {
+function enableCompileCache() {
   const folder = process.env.NODE_COMPILE_CACHE || cacheFolder();
   if (folder !== null) module.enableCompileCache(folder);
 }
@@ -55,7 +55,7 @@ function isSupported(version, isCheckout) {
   return major >= 24 || (major === 22 && minor >= 20);
 }
 
-function refuse(name, isCheckout) {
+function reportUnsupportedVersion(name, isCheckout) {
   const needed = isCheckout
     ? `${SOURCE_MAJOR_MIN} or newer to run from a checkout`
     : '22 (22.20 or later), or 24 or newer';

@@ -10,7 +10,7 @@ import { pause } from '../bulk/pace.ts';
 import { counted } from './text.ts';
 import { planTransfers } from './transfer-plan.ts';
 
-const LOOK_AGAIN_MS = 50;
+const POLL_INTERVAL_MS = 50;
 
 /** A transfer request, for either one partition or all partitions that have a given node as their primary. */
 export interface Transfer {
@@ -39,8 +39,8 @@ export async function handOver(admin: ClusterAdmin, { what, to }: Transfer, wait
   const { begun, refused } =
     'partition' in what
       ? { begun: [await admin.transfer(what.partition, to)], refused: [] }
-      : await beginAll(admin, what.allFrom, to);
-  const late = new Set(await lateOnes(admin, begun, waitMs));
+      : await startAllTransfers(admin, what.allFrom, to);
+  const late = new Set(await waitForTransfers(admin, begun, waitMs));
   const ended = begun.map((one): Outcome => {
     const isLate = late.has(one);
     return { ...one, moved: !isLate, reason: isLate ? 'the transfer did not finish in time' : null };
@@ -48,12 +48,12 @@ export async function handOver(admin: ClusterAdmin, { what, to }: Transfer, wait
   return [...ended, ...refused].sort((one, other) => one.partition - other.partition);
 }
 
-interface Beginning {
+interface StartedTransfers {
   readonly begun: readonly TransferAnswer[];
   readonly refused: readonly Outcome[];
 }
 
-async function beginAll(admin: ClusterAdmin, from: string, to: string | undefined): Promise<Beginning> {
+async function startAllTransfers(admin: ClusterAdmin, from: string, to: string | undefined): Promise<StartedTransfers> {
   const [{ members }, partitions] = await Promise.all([admin.members(), admin.partitions()]);
   const { moves, stuck } = planTransfers(members, partitions, from, to);
   const begun: TransferAnswer[] = [];
@@ -74,7 +74,7 @@ async function beginAll(admin: ClusterAdmin, from: string, to: string | undefine
  * Polls the cluster map until it shows every new primary or `waitMs` has passed. Returns the transfers that are still
  * unfinished.
  */
-async function lateOnes(
+async function waitForTransfers(
   admin: ClusterAdmin,
   begun: readonly TransferAnswer[],
   waitMs: number,
@@ -86,7 +86,7 @@ async function lateOnes(
     const primaries = new Map((await admin.partitions()).map(({ partition, primary }) => [partition, primary]));
     waiting = waiting.filter(({ partition, to }) => primaries.get(partition) !== to);
     if (waiting.length === 0 || systemClock.monotonicMs() > untilMs) return waiting;
-    await pause(LOOK_AGAIN_MS, signal);
+    await pause(POLL_INTERVAL_MS, signal);
   }
 }
 
@@ -97,7 +97,7 @@ export function handOversText(outcomes: readonly Outcome[]): string {
   const [first] = moved;
   if (outcomes.length === 1 && first !== undefined)
     return `partition ${first.partition} moved from ${first.from} to ${first.to}`;
-  const takers = [...Map.groupBy(moved, ({ to }) => to ?? '')].map(([to, list]) => `${list.length} to ${to}`);
-  const summary = `moved ${counted(moved.length, 'partition')}${takers.length === 0 ? '' : `: ${takers.join(', ')}`}`;
+  const targets = [...Map.groupBy(moved, ({ to }) => to ?? '')].map(([to, list]) => `${list.length} to ${to}`);
+  const summary = `moved ${counted(moved.length, 'partition')}${targets.length === 0 ? '' : `: ${targets.join(', ')}`}`;
   return [summary, ...rest].join('\n');
 }

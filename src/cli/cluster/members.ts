@@ -33,10 +33,10 @@ const HEADINGS = [
   'INCARNATION',
 ];
 /** The columns to drop, in this order, if the terminal is too narrow. */
-const YIELDING = ['INCARNATION', 'LEARNING', 'RAFT', 'ZONE'];
+const OPTIONAL_COLUMNS = ['INCARNATION', 'LEARNING', 'RAFT', 'ZONE'];
 
 export function membersText(members: readonly MemberFacts[]): string {
-  return fittedTable([HEADINGS, ...members.map(rowOf)], YIELDING);
+  return fittedTable([HEADINGS, ...members.map(rowOf)], OPTIONAL_COLUMNS);
 }
 
 function rowOf(member: MemberFacts): string[] {

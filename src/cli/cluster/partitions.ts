@@ -27,11 +27,11 @@ export const partitionsAction: Action = {
 
 const HEADINGS = ['PARTITION', 'STATE', 'EPOCH', 'VERSION', 'PRIMARY', 'IN SYNC', 'ELIGIBLE', 'TARGET'];
 /** The columns to drop, in this order, if the terminal is too narrow. */
-const YIELDING = ['ELIGIBLE', 'TARGET', 'VERSION', 'EPOCH'];
+const OPTIONAL_COLUMNS = ['ELIGIBLE', 'TARGET', 'VERSION', 'EPOCH'];
 
 export function partitionsText(partitions: readonly PartitionFacts[]): string {
   if (partitions.length === 0) return 'no partitions match';
-  return [fittedTable([HEADINGS, ...partitions.map(rowOf)], YIELDING), lostText(partitions)]
+  return [fittedTable([HEADINGS, ...partitions.map(rowOf)], OPTIONAL_COLUMNS), lostText(partitions)]
     .filter((text) => text !== '')
     .join('\n\n');
 }

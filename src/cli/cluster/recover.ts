@@ -21,8 +21,8 @@ export const recoverAction: Action = {
   async run({ client, values, format, operand }) {
     const admin = client.admin();
     const chosen = operand === '' ? longestLog(await admin.views()) : toMemberAddress(operand);
-    const isTrial = !values.flag('yes');
-    const { steps, obstacle, isBegun } = await admin.recover(chosen, isTrial);
+    const isDryRun = !values.flag('yes');
+    const { steps, obstacle, isBegun } = await admin.recover(chosen, isDryRun);
     const trial = `Nothing was changed. ${obstacle === null ? 'To proceed, add --yes.' : `Recovery is not possible now: ${obstacle}.`}`;
     const end = isBegun ? `${chosen} is now recovering the cluster.` : trial;
     await printReport(format, { node: chosen, steps, obstacle, isBegun }, [...steps, '', end].join('\n'));
@@ -36,10 +36,10 @@ export const recoverAction: Action = {
  * @throws KeyvalError KV_USAGE if no reachable node has cluster state on disk.
  */
 export function longestLog(views: readonly ClusterView[]): string {
-  const keepers = views.flatMap((view) =>
+  const candidates = views.flatMap((view) =>
     'answer' in view && view.answer.cluster !== null && view.answer.node.directory !== '' ? [view.answer.node] : [],
   );
-  const [first, ...rest] = keepers;
+  const [first, ...rest] = candidates;
   if (first === undefined) throw usage('no reachable node has cluster state on disk, so there is nothing to recover');
   return rest.reduce((best, one) => (isLonger(one, best) ? one : best), first).address;
 }

@@ -13,7 +13,7 @@ import type { Action, ActionContext } from './action.ts';
 import { toMemberAddress } from './member-address.ts';
 import { counted } from './text.ts';
 
-const LOOK_AGAIN_MS = 200;
+const POLL_INTERVAL_MS = 200;
 
 export const removeAction: Action = {
   name: 'remove',
@@ -53,7 +53,7 @@ async function remove({ client, values, format, operand }: ActionContext, option
   const address = toMemberAddress(operand);
   await admin.removeMember(address, options);
   if (options.stays) return await end(true, `${address} stays in the cluster`, 0);
-  const left = await leaving(admin, address, values.durationMs('timeout') ?? Number.POSITIVE_INFINITY);
+  const left = await waitForRemoval(admin, address, values.durationMs('timeout') ?? Number.POSITIVE_INFINITY);
   if (left === 0) return await end(true, `${address} was removed and can be stopped`, 0);
   const rest = `${counted(left, 'partition')} still ${left === 1 ? 'has' : 'have'} to be copied`;
   return await end(false, `${address} is being removed in the background: ${rest}`, left);
@@ -68,13 +68,13 @@ async function remove({ client, values, format, operand }: ActionContext, option
  * Waits up to `waitMs` for a node to be removed. Returns 0 if it was removed, and otherwise the number of partitions
  * that still have to be copied (at least 1).
  */
-async function leaving(admin: ClusterAdmin, address: string, waitMs: number): Promise<number> {
+async function waitForRemoval(admin: ClusterAdmin, address: string, waitMs: number): Promise<number> {
   const untilMs = systemClock.monotonicMs() + waitMs;
   const { signal } = new AbortController();
   for (;;) {
     const member: MemberFacts | undefined = (await admin.members()).members.find((one) => one.address === address);
     if (member?.leavesWith == null) return 0;
     if (systemClock.monotonicMs() > untilMs) return Math.max(1, member.leavesWith);
-    await pause(LOOK_AGAIN_MS, signal);
+    await pause(POLL_INTERVAL_MS, signal);
   }
 }

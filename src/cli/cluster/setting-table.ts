@@ -34,7 +34,7 @@ function oneOf<T extends string>(
 /**
  * Returns the `origin` function for a setting that is derived from the number of members unless an operator has set it.
  */
-function askedOrNot(name: string): ClusterSetting['origin'] {
+function explicitOrDerived(name: string): ClusterSetting['origin'] {
   return ({ asked = [] }) => (asked.includes(name) ? 'set explicitly' : 'derived from the number of members');
 }
 
@@ -48,7 +48,7 @@ export const clusterSettings: readonly ClusterSetting[] = [
       return /^[1-9]\d{0,2}$/.test(value) ? { min: Number(value) } : null;
     },
     shown: ({ min }) => `${min}`,
-    origin: askedOrNot('min'),
+    origin: explicitOrDerived('min'),
   },
   {
     name: 'on-loss',
@@ -56,7 +56,8 @@ export const clusterSettings: readonly ClusterSetting[] = [
     summary: 'what to do when a partition loses all replicas',
     change: oneOf(['stop', 'empty', 'load', 'auto'], (onLoss) => ({ onLoss })),
     shown: ({ onLoss }) => onLoss,
-    origin: (settings) => (settings.onLoss === 'load' ? 'a store is configured' : askedOrNot('on-loss')(settings)),
+    origin: (settings) =>
+      settings.onLoss === 'load' ? 'a store is configured' : explicitOrDerived('on-loss')(settings),
   },
   {
     name: 'replace-after',

@@ -32,7 +32,7 @@ export const statusAction: Action = {
       lines: nodes,
       text: statusText(views, found),
     });
-    const isWritable = cluster !== null && takesWrites(cluster) && partitions.serving === partitions.total;
+    const isWritable = cluster !== null && acceptsWrites(cluster) && partitions.serving === partitions.total;
     return commander !== '' && isWritable ? ExitCode.ok : ExitCode.noQuorum;
   },
 };
@@ -56,7 +56,7 @@ export function bestView(views: readonly ClusterView[]): StatusAnswer | null {
   );
 }
 
-function takesWrites({ partitions }: ClusterSummary): boolean {
+function acceptsWrites({ partitions }: ClusterSummary): boolean {
   return partitions.belowMin + partitions.withoutPrimary + partitions.lost === 0;
 }
 
@@ -78,7 +78,7 @@ export function statusText(views: readonly ClusterView[], found: ClusterStatus |
   const isBlocked = found !== null && serving !== null && serving < ok + incomplete;
   const paragraphs = [
     headline(best, isBlocked ? serving : null),
-    fittedTable([HEADINGS, ...views.map(rowOf)], YIELDING),
+    fittedTable([HEADINGS, ...views.map(rowOf)], OPTIONAL_COLUMNS),
     upgradeText(views),
     problemsText(views),
     isBlocked
@@ -105,7 +105,7 @@ function headline(best: StatusAnswer | null, serving: number | null): string {
     [members.leaving, 'leaving'],
     [members.witnesses, members.witnesses === 1 ? 'witness' : 'witnesses'],
   ]);
-  const amiss = nonZero([
+  const unhealthy = nonZero([
     [partitions.incomplete, 'under-replicated'],
     [partitions.belowMin, 'below min'],
     [partitions.withoutPrimary, 'without primary'],
@@ -115,10 +115,10 @@ function headline(best: StatusAnswer | null, serving: number | null): string {
     serving === null ? `${partitions.ok} ok` : `${serving} accept writes; ${partitions.ok} fully replicated`;
   const lines = [
     `cluster ${cluster.name} (${cluster.id}), created ${momentText(cluster.foundedAtMs)}, cluster map version ${cluster.bookVersion}`,
-    node.commander === '' ? LEADERLESS : `commander ${node.commander}`,
+    node.commander === '' ? NO_COMMANDER_ADVICE : `commander ${node.commander}`,
     `voters ${voters.join(', ')}`,
     `${counted(members.total, 'member')}: ${members.up} up${others === '' ? '' : `, ${others}`}`,
-    `${counted(partitions.total, 'partition')}: ${healthy}${amiss === '' ? '' : `, ${amiss}`} (${settings.replicas} copies, min ${settings.min})`,
+    `${counted(partitions.total, 'partition')}: ${healthy}${unhealthy === '' ? '' : `, ${unhealthy}`} (${settings.replicas} copies, min ${settings.min})`,
   ];
   if (partitions.copying) lines.push(`${counted(partitions.copying, 'copy', 'copies')} in progress`);
   if (settings.ttlDowntime === 'pause') lines.push('TTLs are paused while the cluster is down (ttl-downtime=pause)');
@@ -144,11 +144,11 @@ function upgradeText(views: readonly ClusterView[]): string {
   );
   if (newest <= clusterVersion) return '';
   const older = nodes.filter(({ protocolVersion = 1 }) => protocolVersion < newest).map(({ address }) => address);
-  const whom =
+  const condition =
     older.length === 0
       ? 'every member has reported its version'
       : `${older.join(', ')} ${older.length === 1 ? 'is' : 'are'} upgraded`;
-  const text = `an upgrade is in progress: the cluster uses protocol version ${clusterVersion} until ${whom}, then ${newest}`;
+  const text = `an upgrade is in progress: the cluster uses protocol version ${clusterVersion} until ${condition}, then ${newest}`;
   if (!cluster?.members.down) return text;
   const end =
     cluster.partitions.withoutPrimary > 0
@@ -161,11 +161,11 @@ function upgradeText(views: readonly ClusterView[]): string {
  * The warning for a cluster without a commander (Raft leader). Only a commander updates the cluster map, so nodes that
  * failed since then are still shown as up.
  */
-const LEADERLESS = `${NO_COMMANDER}. Restart them, or run keyval cluster recover if they are permanently lost\nlast known state:`;
+const NO_COMMANDER_ADVICE = `${NO_COMMANDER}. Restart them, or run keyval cluster recover if they are permanently lost\nlast known state:`;
 
 const HEADINGS = ['NODE', 'STATE', 'RAFT', 'TERM', 'LOG', 'MAP', 'COMMANDER', 'DIRECTORY'];
 /** The columns to drop, in this order, if the terminal is too narrow. */
-const YIELDING = ['DIRECTORY', 'LOG', 'TERM', 'MAP'];
+const OPTIONAL_COLUMNS = ['DIRECTORY', 'LOG', 'TERM', 'MAP'];
 
 function rowOf(view: ClusterView): string[] {
   if ('error' in view) return [view.endpoint, 'silent', ...HEADINGS.slice(2).map(() => '-')];

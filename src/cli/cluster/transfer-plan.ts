@@ -34,15 +34,15 @@ export function planTransfers(
   const stuck: { partition: number; reason: string }[] = [];
   for (const { partition, primary, inSync } of partitions) {
     if (primary !== from) continue;
-    const takers = inSync.filter((address) => address !== from && load.has(address) && (to ?? address) === address);
-    const taker = takers.reduce<string | null>((best, one) => lighter(load, best, one), null);
-    if (taker === null) {
+    const candidates = inSync.filter((address) => address !== from && load.has(address) && (to ?? address) === address);
+    const target = candidates.reduce<string | null>((best, one) => lessLoaded(load, best, one), null);
+    if (target === null) {
       const reason = to === undefined ? 'no other in-sync replica is up' : `${to} is down or is not an in-sync replica`;
       stuck.push({ partition, reason });
       continue;
     }
-    load.set(taker, (load.get(taker) as number) + 1);
-    moves.push({ partition, to: taker });
+    load.set(target, (load.get(target) as number) + 1);
+    moves.push({ partition, to: target });
   }
   return { moves, stuck };
 }
@@ -53,7 +53,7 @@ function checkMember(members: readonly MemberFacts[], address: string): void {
   throw usage(`${address} is not a member of the cluster; the members are ${known}`);
 }
 
-function lighter(load: ReadonlyMap<string, number>, best: string | null, one: string): string {
+function lessLoaded(load: ReadonlyMap<string, number>, best: string | null, one: string): string {
   if (best === null) return one;
   return (load.get(one) as number) < (load.get(best) as number) ? one : best;
 }

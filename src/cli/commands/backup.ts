@@ -48,7 +48,7 @@ Use keyval restore to load the backup. With --store, the cluster does not need t
 
 async function run(path: string, values: Values): Promise<number> {
   const url = values.text('store');
-  mustFitTogether(path, url, values);
+  validateArguments(path, url, values);
   const format = formatOf(values);
   const interruption = new Interruption();
   await using output = path === '-' ? new StreamOutput() : await FileOutput.open(path, values.flag('force'));
@@ -56,13 +56,13 @@ async function run(path: string, values: Values): Promise<number> {
   using progress = new Progress('backup', figures);
   const note = (line: string): void => progress.note(`keyval: ${line}`);
   const job = { output, prefix: values.text('prefix') ?? '', figures, interruption, note };
-  const isWhole = await (url === undefined ? fromCluster(job, values) : fromStore(url, job, values)).catch(
+  const isComplete = await (url === undefined ? fromCluster(job, values) : fromStore(url, job, values)).catch(
     (error: unknown) => {
       if (interruption.signal.aborted) return false;
       throw error;
     },
   );
-  if (!isWhole) {
+  if (!isComplete) {
     note('interrupted; no backup was created');
     return interruption.exitCode ?? ExitCode.error;
   }
@@ -76,7 +76,7 @@ async function run(path: string, values: Values): Promise<number> {
   return ExitCode.ok;
 }
 
-function mustFitTogether(path: string, url: string | undefined, values: Values): void {
+function validateArguments(path: string, url: string | undefined, values: Values): void {
   if (path === '') throw usage('FILE must not be empty; pass a file name, or - for standard output');
   if (path === '-' && process.stdout.isTTY)
     throw usage('cannot write a binary backup to a terminal; pass a file name or redirect standard output');

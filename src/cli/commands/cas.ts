@@ -35,13 +35,13 @@ export const cas: Command = {
     const result = await withClient(values, (client) => client.cas(key, expected, value, options));
     const document = { ...keyField(key), ok: result.ok, revision: `${result.revision}` };
     if (!result.ok && format !== 'table') await print(`${documentText(format, document)}\n`);
-    if (!result.ok) throw refused(operand, expected, result);
+    if (!result.ok) throw revisionMismatch(operand, expected, result);
     await printResult(format, document, `${result.revision}`);
     return ExitCode.ok;
   },
 };
 
-function refused(operand: string, expected: bigint, { revision }: SwapResult): KeyvalError {
+function revisionMismatch(operand: string, expected: bigint, { revision }: SwapResult): KeyvalError {
   const found = revision === 0n ? 'does not exist' : `has revision ${revision}`;
   const wanted = expected === 0n ? 'expected it not to exist' : `expected revision ${expected}`;
   return new KeyvalError('KV_CONFLICT', `the key ${quoted(operand)} ${found}; ${wanted}`, { revision });

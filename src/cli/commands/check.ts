@@ -76,7 +76,7 @@ function rowsOf({ partition, verdict, replicas }: PartitionCheck): string[][] {
 const REASON_HEADINGS = ['NOT COMPARED', 'FOR EXAMPLE', 'REASON'];
 
 /** Matches an error code that appears twice because the error message itself starts with the code. */
-const DOUBLED: RegExp = /KV_RESTARTED: (?=KV_RESTARTED: )/g;
+const REPEATED_ERROR_CODE: RegExp = /KV_RESTARTED: (?=KV_RESTARTED: )/g;
 
 /**
  * Returns one table row per distinct reason why partitions could not be compared. Grouping is needed because one failed
@@ -85,7 +85,10 @@ const DOUBLED: RegExp = /KV_RESTARTED: (?=KV_RESTARTED: )/g;
 function reasonRowsOf(checks: readonly PartitionCheck[]): string[][] {
   const groups = new Map<string, { readonly text: string; readonly example: number; count: number }>();
   for (const { partition, replicas, reason } of checks) {
-    const clauses = (reason ?? '').replaceAll(`partition ${partition}: `, '').replaceAll(DOUBLED, '').split('; ');
+    const clauses = (reason ?? '')
+      .replaceAll(`partition ${partition}: `, '')
+      .replaceAll(REPEATED_ERROR_CODE, '')
+      .split('; ');
     if (replicas.length > 1) clauses.push(`the other ${replicas.length} replicas are identical`);
     const key = [...clauses].sort().join(); // Each primary lists its backups in a different order.
     const group = groups.get(key);

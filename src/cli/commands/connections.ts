@@ -8,7 +8,7 @@ import { bytesText, fittedTable, spanText } from '../shared/table.ts';
 
 const HEADINGS = ['NODE', 'FROM', 'NAME', 'ROLE', 'AGE', 'FRAMES IN', 'BYTES IN', 'UNSENT', 'MEMORY', 'READ'];
 /** The columns to drop, in this order, if the terminal is too narrow. */
-const YIELDING = ['MEMORY', 'UNSENT', 'FROM', 'BYTES IN', 'FRAMES IN'];
+const OPTIONAL_COLUMNS = ['MEMORY', 'UNSENT', 'FROM', 'BYTES IN', 'FRAMES IN'];
 
 export const connections: Command = {
   name: 'connections',
@@ -24,7 +24,9 @@ export const connections: Command = {
   async run({ values }) {
     const format = formatOf(values);
     const found = await withClient(values, (client) => client.connections());
-    const lines = found.flatMap((node) => node.connections.map((facts) => ({ endpoint: node.endpoint, ...facts })));
+    const lines = found.flatMap((node) =>
+      node.connections.map((connection) => ({ endpoint: node.endpoint, ...connection })),
+    );
     await printResults(format, { document: { nodes: found }, lines, text: connectionsText(found) });
     return found.every(({ error }) => error === null) ? ExitCode.ok : ExitCode.error;
   },
@@ -33,24 +35,24 @@ export const connections: Command = {
 export function connectionsText(found: readonly NodeConnections[]): string {
   const hasTls = found.some((node) => node.connections.some(({ tls }) => tls));
   const rows = found.flatMap(({ endpoint, connections: list }) =>
-    list.map((facts) => [
+    list.map((connection) => [
       endpoint,
-      facts.from,
-      facts.name === '' ? '-' : facts.name,
-      facts.role,
-      spanText(facts.ageMs),
-      `${facts.framesIn}`,
-      bytesText(facts.bytesIn),
-      bytesText(facts.unsentBytes),
-      bytesText(facts.memoryBytes),
-      facts.paused ? 'paused' : 'open',
-      ...(hasTls ? [facts.tls ? 'yes' : 'no'] : []),
+      connection.from,
+      connection.name === '' ? '-' : connection.name,
+      connection.role,
+      spanText(connection.ageMs),
+      `${connection.framesIn}`,
+      bytesText(connection.bytesIn),
+      bytesText(connection.unsentBytes),
+      bytesText(connection.memoryBytes),
+      connection.paused ? 'paused' : 'open',
+      ...(hasTls ? [connection.tls ? 'yes' : 'no'] : []),
     ]),
   );
   const down = found.flatMap(({ endpoint, error }) =>
     error === null ? [] : [`${endpoint} is down: ${error.code}: ${error.message}`],
   );
-  return [fittedTable([hasTls ? [...HEADINGS, 'TLS'] : HEADINGS, ...rows], YIELDING), down.join('\n')]
+  return [fittedTable([hasTls ? [...HEADINGS, 'TLS'] : HEADINGS, ...rows], OPTIONAL_COLUMNS), down.join('\n')]
     .filter((paragraph) => paragraph !== '')
     .join('\n\n');
 }

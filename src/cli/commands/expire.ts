@@ -35,8 +35,8 @@ export const expire: Command = {
       throw usage(`TTL must be a positive duration (such as 250ms, 90s, 10m or 1h) or never, got '${span}'`);
     const ifRevision = values.revision('if-revision');
     const options = { ...(ifRevision === undefined ? {} : { ifRevision }), ...fenceOf(key, values) };
-    const isThere = await withClient(values, (client) => client.expire(key, ttlMs, options));
-    if (!isThere) throw new KeyvalError('KV_NOT_FOUND', `key not found: ${quoted(operand)}`);
+    const exists = await withClient(values, (client) => client.expire(key, ttlMs, options));
+    if (!exists) throw new KeyvalError('KV_NOT_FOUND', `key not found: ${quoted(operand)}`);
     const document = { ...keyField(key), ttlMs: span === NEVER ? null : ttlMs };
     await printResult(format, document, span === NEVER ? 'never expires' : `expires in ${span}`);
     return ExitCode.ok;

@@ -18,7 +18,7 @@ import { usage, type Values } from '../shared/values.ts';
 /** The default timeout for reading one page of keys. It is long because a page may contain a 64 MiB value. */
 const PAGE_TIMEOUT_MS = 30_000;
 
-const CONSEQUENCE =
+const RESTART_CONSEQUENCE =
   'while keys were being exported, so the output would mix data from before and after the restart; start the export again, with --force if it goes to a file';
 
 export const exportCommand: Command = {
@@ -78,29 +78,29 @@ async function run(client: BytesClient, file: string | null, values: Values): Pr
   const progress = new Progress('export', figures, file === null && process.stdout.isTTY ? NOTES_ONLY : undefined);
   const note = (line: string): void => progress.note(`keyval: ${line}`);
   const job = { client, target, prefix, pace, timeoutMs, retryForMs, figures, interruption, note };
-  let whole = false;
-  let lost = false;
+  let isComplete = false;
+  let wasRestarted = false;
   try {
-    whole = await cluster.during(() => new ExportRun(job).run(), interruption, CONSEQUENCE, null);
+    isComplete = await cluster.during(() => new ExportRun(job).run(), interruption, RESTART_CONSEQUENCE, null);
   } catch (error) {
-    lost = error instanceof KeyvalError && error.code === 'KV_RESTARTED';
+    wasRestarted = error instanceof KeyvalError && error.code === 'KV_RESTARTED';
     if (!(error instanceof ReaderGone)) throw error;
     note(`standard output was closed; ${figures.done} of ${figures.total} partitions were written`);
   } finally {
     progress[Symbol.dispose]();
-    await target.close(whole);
-    if (!whole && !lost && written !== null) note(goOnText(written, figures));
+    await target.close(isComplete);
+    if (!isComplete && !wasRestarted && written !== null) note(resumeHint(written, figures));
   }
-  if (!whole) return interruption.exitCode ?? ExitCode.error;
-  await unlessReaderGone(tell(format, file, figures, target.before.rows, progress));
+  if (!isComplete) return interruption.exitCode ?? ExitCode.error;
+  await unlessReaderGone(printSummary(format, file, figures, target.before.rows, progress));
   return ExitCode.ok;
 }
 
-function goOnText(file: string, { done, total }: Figures): string {
+function resumeHint(file: string, { done, total }: Figures): string {
   return `${done} of ${total} partitions are in ${partialOf(file)} (progress saved in ${noteOf(file)}); continue with: keyval export --resume ${file}`;
 }
 
-async function tell(
+async function printSummary(
   format: Format,
   file: string | null,
   { rows, total }: Figures,

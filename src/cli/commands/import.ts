@@ -29,10 +29,10 @@ const DEFAULT_CONCURRENCY = 6;
 const CONCURRENCY_MAX = 32;
 const DEFAULT_ERRORS_MAX = 100;
 
-const CONSEQUENCE =
+const RESTART_CONSEQUENCE =
   'while rows were being stored, so rows that were already imported may be lost; import the file again from the start';
 
-const CUT_SHORT = {
+const TRUNCATED_ARRAY_ERROR = {
   code: 'KV_BAD_REQUEST',
   message: 'the array has no closing ]; the file is truncated and its remaining rows are missing',
 } as const;
@@ -41,8 +41,8 @@ const CUT_SHORT = {
  * Matches errors about JSON fields that are typical of Consul, etcd or `keyval scan` output. Such an error gets a hint
  * about `--format`, because users would otherwise delete the field and import values that are still base64-encoded.
  */
-const FOREIGN_MEMBER = /^there is no member '(flags|header|kvs|create_revision|mod_revision|revision)'/i;
-const FOREIGN_MEMBER_HINT =
+const OTHER_FORMAT_FIELD = /^there is no member '(flags|header|kvs|create_revision|mod_revision|revision)'/i;
+const OTHER_FORMAT_HINT =
   'this row seems to be in another format, whose values may be base64; import it with --format consul, etcd or listing';
 
 export const importCommand: Command = {
@@ -94,9 +94,10 @@ async function run(path: string, values: Values): Promise<number> {
   const file = facts?.regular === true ? facts : null;
   if (values.flag('resume') && file === null) throw usage(`--resume needs a regular file, got ${path}`);
   const dryRun = values.flag('dry-run');
-  const trouble = (message: string): void =>
+  const onProgressError = (message: string): void =>
     progress.note(`keyval: ${message}; the import continues, but its progress is not saved for --resume`);
-  const notes = file === null || dryRun ? null : await ImportNotes.open(path, file, values.flag('resume'), trouble);
+  const notes =
+    file === null || dryRun ? null : await ImportNotes.open(path, file, values.flag('resume'), onProgressError);
   const before = notes?.note ?? { offset: 0, lines: 0, rows: 0, failed: 0 };
   const inputOptions = readInputOptions(values);
   // An import that was started as NDJSON is resumed as NDJSON, whatever the file looks like.
@@ -121,13 +122,13 @@ async function run(path: string, values: Values): Promise<number> {
   const concurrency = values.whole('concurrency', 1, CONCURRENCY_MAX) ?? DEFAULT_CONCURRENCY;
   const progress = new Progress(dryRun ? 'check' : 'import', figures);
   const { tell } = new LineErrors(values.whole('max-errors') ?? DEFAULT_ERRORS_MAX, figures, progress, source);
-  const begin = (load: (chunk: LineChunk) => Promise<ChunkOutcome>): Promise<boolean> =>
+  const runImport = (load: (chunk: LineChunk) => Promise<ChunkOutcome>): Promise<boolean> =>
     new ImportRun({ chunks, load, tell, notes, pace, concurrency, figures, interruption }).run();
-  let whole = false;
-  let lost = false;
+  let isComplete = false;
+  let cannotResume = false;
   try {
-    whole = await (dryRun
-      ? begin(async (chunk) => checkChunk(chunk))
+    isComplete = await (dryRun
+      ? runImport(async (chunk) => checkChunk(chunk))
       : withClient(values, async (client) => {
           const timeoutMs = values.durationMs('timeout') ?? CHUNK_TIMEOUT_MS;
           const retryForMs = values.durationMs('retry-for', 0) ?? DEFAULT_RETRY_FOR_MS;
@@ -137,22 +138,22 @@ async function run(path: string, values: Values): Promise<number> {
           await notes?.write();
           const options = { timeoutMs, retryForMs, signal: interruption.signal };
           const loader = concurrency === 1 ? new OrderedLoader(client, options) : new ChunkLoader(client, options);
-          const work = (): Promise<boolean> => begin((chunk) => loader.load(chunk));
-          return cluster.during(work, interruption, CONSEQUENCE, retryForMs);
+          const work = (): Promise<boolean> => runImport((chunk) => loader.load(chunk));
+          return cluster.during(work, interruption, RESTART_CONSEQUENCE, retryForMs);
         }));
   } catch (error) {
-    lost = error instanceof KeyvalError && (error.code === 'KV_RESTARTED' || error.code === 'KV_USAGE');
+    cannotResume = error instanceof KeyvalError && (error.code === 'KV_RESTARTED' || error.code === 'KV_USAGE');
     throw error;
   } finally {
     progress[Symbol.dispose]();
-    if (whole) await notes?.remove();
-    else if (notes?.isThere === true && !lost) progress.note(goOnText(path, notes, values));
+    if (isComplete) await notes?.remove();
+    else if (notes?.isThere === true && !cannotResume) progress.note(resumeHint(path, notes, values));
   }
-  if (whole && source.isCutShort) tell({ line: figures.rows + figures.failed + 1, ...CUT_SHORT });
+  if (isComplete && source.isCutShort) tell({ line: figures.rows + figures.failed + 1, ...TRUNCATED_ARRAY_ERROR });
   if (stream) process.stdin.destroy();
-  await unlessReaderGone(printSummary(values, source.format, dryRun, whole, figures, before, progress));
-  if (!whole && interruption.exitCode !== null) return interruption.exitCode;
-  return whole && figures.failed === 0 ? ExitCode.ok : ExitCode.error;
+  await unlessReaderGone(printSummary(values, source.format, dryRun, isComplete, figures, before, progress));
+  if (!isComplete && interruption.exitCode !== null) return interruption.exitCode;
+  return isComplete && figures.failed === 0 ? ExitCode.ok : ExitCode.error;
 }
 
 /** Reports invalid input lines, and stops the import when their number exceeds `--max-errors`. */
@@ -175,9 +176,9 @@ class LineErrors {
     this.#reported += 1;
     this.#figures.failed += 1;
     this.#progress.note(`${this.#source.locate(line)}: ${code}: ${message}`);
-    if (!this.#hasHinted && FOREIGN_MEMBER.test(message)) {
+    if (!this.#hasHinted && OTHER_FORMAT_FIELD.test(message)) {
       this.#hasHinted = true;
-      this.#progress.note(`keyval: ${FOREIGN_MEMBER_HINT}`);
+      this.#progress.note(`keyval: ${OTHER_FORMAT_HINT}`);
     }
     if (this.#reported <= this.#max) return true;
     this.#progress.note(`keyval: aborted after more than ${this.#max} invalid lines; raise --max-errors to allow more`);
@@ -185,7 +186,7 @@ class LineErrors {
   };
 }
 
-function goOnText(path: string, { note: { lines, conversion } }: ImportNotes, values: Values): string {
+function resumeHint(path: string, { note: { lines, conversion } }: ImportNotes, values: Values): string {
   const given = Object.keys(inputOptionTable).filter((name) => values.isGiven(name));
   const repeat = given.length === 0 ? '' : `, with the same --${given.join(', --')}`;
   const done = `${countText(lines)} ${conversion === undefined ? 'lines' : 'rows'}`;
@@ -196,7 +197,7 @@ async function printSummary(
   values: Values,
   format: InputFormat,
   dryRun: boolean,
-  whole: boolean,
+  isComplete: boolean,
   { rows, failed }: Figures,
   before: { readonly rows: number; readonly failed: number },
   { elapsedMs }: Progress,
@@ -204,8 +205,8 @@ async function printSummary(
   const verb = dryRun ? 'checked' : 'imported';
   const earlier = before.failed === 0 ? '' : ` (${countText(before.failed)} before)`;
   const failedText = `${countText(failed - before.failed)} failed${earlier}`;
-  const text = `${verb} ${summaryText(rows - before.rows, elapsedMs)}, ${failedText}${whole ? '' : ', not complete'}`;
+  const text = `${verb} ${summaryText(rows - before.rows, elapsedMs)}, ${failedText}${isComplete ? '' : ', not complete'}`;
   const seconds = elapsedMs / 1000;
   const rowsPerSecond = Math.round((rows - before.rows) / seconds);
-  await printResult(formatOf(values), { rows, failed, seconds, rowsPerSecond, complete: whole, format }, text);
+  await printResult(formatOf(values), { rows, failed, seconds, rowsPerSecond, complete: isComplete, format }, text);
 }

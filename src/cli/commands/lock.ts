@@ -28,7 +28,7 @@ export const lock: Command = {
   summary: 'run a command while holding a lock',
   details: [
     'The command receives the fencing token in KEYVAL_FENCE, and KEY as it was given in KEYVAL_LOCK_KEY. The job is the command and every process that it starts.',
-    `${andMore(FORWARDED)} are forwarded to the whole job. After a signal the lock is held until every process of the job has exited; --kill-after limits that time. While keyval waits for the lock, each of these signals except SIGWINCH ends the wait. If the command exits normally and there was no signal, the lock is released and background processes are left running.`,
+    `${joinWithAnd(FORWARDED)} are forwarded to the whole job. After a signal the lock is held until every process of the job has exited; --kill-after limits that time. While keyval waits for the lock, each of these signals except SIGWINCH ends the wait. If the command exits normally and there was no signal, the lock is released and background processes are left running.`,
     'If the lock is lost, the whole job is terminated within a second: first with SIGTERM, then with SIGKILL. If keyval itself is killed, a guard process starts and does the same. keyval cannot end the job while keyval is stopped with SIGSTOP, and it cannot signal processes of another user, so the job may then overlap with the next holder. To be safe in those cases, pass KEYVAL_FENCE with every write (keyval put --fence).',
     'As with flock(1), the command keeps the controlling terminal and the inherited file descriptors. Unlike flock(1), it does not inherit ignored signals or the soft limit on open files, because Node.js resets both at startup. keyval usually recognizes nohup and keeps SIGHUP ignored; to be certain, write: keyval lock KEY -- nohup COMMAND. On a system without /bin/sh, nohup is not inherited, the job outlives a killed keyval, and a command that a real-time signal kills is reported as exit code 0. On Windows only the command itself is terminated.',
     "The exit code is the command's own, or 128 + n if signal n killed it. It is 127 if the command was not found and 126 if it is not executable. It is --conflict-exit-code if the lock was not acquired within --wait or was lost. Other failures exit with 1 (no node is reachable), 2 (invalid options) or 5 (too few replicas).",
@@ -97,7 +97,7 @@ async function holdAndRun(
   const delayMs = values.durationMs('delay', 0, LOCK_DELAY_MS_MAX);
   const atLeastMs = values.durationMs('at-least', 0) ?? 0;
   const killAfterMs = values.durationMs('kill-after', 0);
-  const label = labelIn(values) ?? labelOf(command);
+  const label = parseLabel(values) ?? defaultLabel(command);
   const key = keyOf(operand, values);
   await using client = await openClient(values, {
     signal: signals.stopWaiting,
@@ -131,7 +131,7 @@ async function holdAndRun(
   const exitCode = await job.ended;
   held.signal.removeEventListener('abort', lost);
   held.assertHeld();
-  await keepUntil(heldFromMs + atLeastMs, held.signal, signals);
+  await holdUntil(heldFromMs + atLeastMs, held.signal, signals);
   // If the lock was lost after the command exited, there is nothing to release and the run still counts as successful.
   if (held.held) await held.release();
   return exitCode;
@@ -141,7 +141,7 @@ async function holdAndRun(
  * Keeps holding the lock until `untilMs` after the command has exited, for `--at-least`. A signal or the loss of the
  * lock ends the wait early without an error.
  */
-async function keepUntil(untilMs: number, lost: AbortSignal, signals: Catcher): Promise<void> {
+async function holdUntil(untilMs: number, lost: AbortSignal, signals: Catcher): Promise<void> {
   const leftMs = untilMs - systemClock.monotonicMs();
   if (leftMs <= 0) return;
   const over = Promise.withResolvers<void>();
@@ -161,7 +161,7 @@ async function keepUntil(untilMs: number, lost: AbortSignal, signals: Catcher): 
  * Returns the value of `--label`, or undefined if it was not passed.
  * @throws KeyvalError KV_USAGE if the label is too long.
  */
-function labelIn(values: Values): string | undefined {
+function parseLabel(values: Values): string | undefined {
   const label = values.text('label');
   const bytes = Buffer.byteLength(label ?? '');
   if (bytes <= LABEL_BYTES_MAX) return label;
@@ -172,7 +172,7 @@ function labelIn(values: Values): string | undefined {
  * Returns the default lock label, which is the base name of the program. Returns an empty string if that name is too
  * long for a label.
  */
-function labelOf([program = '']: readonly string[]): string {
+function defaultLabel([program = '']: readonly string[]): string {
   const name = basename(program);
   return Buffer.byteLength(name) <= LABEL_BYTES_MAX ? name : '';
 }
@@ -190,6 +190,6 @@ function isConflict(error: unknown): error is KeyvalError {
 }
 
 /** Joins words as in "a, b and c". */
-function andMore(words: readonly string[]): string {
+function joinWithAnd(words: readonly string[]): string {
   return `${words.slice(0, -1).join(', ')} and ${words.at(-1)}`;
 }

@@ -48,7 +48,7 @@ export const locks: Command = {
   async run({ operands: [name = lsAction.name, found], values }) {
     const operand = found ?? '';
     const action = chosenAction({ name: 'locks', actions, options }, name, operand, values);
-    if (action.takesOperand) needKey(action, found, values);
+    if (action.takesOperand) validateKey(action, found, values);
     const format = formatOf(values);
     return await withClient(values, (client) => action.run({ client, values, format, operand }));
   },
@@ -58,7 +58,7 @@ export const locks: Command = {
  * Validates the KEY operand before connecting to the cluster.
  * @throws KeyvalError KV_USAGE or KV_BAD_KEY if the key is missing or invalid.
  */
-function needKey({ name }: Action, operand: string | undefined, values: Values): void {
+function validateKey({ name }: Action, operand: string | undefined, values: Values): void {
   if (operand === undefined) throw usage(`missing KEY; usage: keyval locks ${name} KEY`);
   keyOf(operand, values);
 }

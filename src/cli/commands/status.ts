@@ -13,12 +13,12 @@ import { withClient } from '../shared/connection.ts';
 import { type Document, formatOf, printResults } from '../shared/output.ts';
 import { bytesText, fittedTable, spanText } from '../shared/table.ts';
 
-const VOLATILE = 'No durable store is configured (--store), so stopping all nodes loses the keys.';
+const NO_STORE_WARNING = 'No durable store is configured (--store), so stopping all nodes loses the keys.';
 /**
  * Nodes with a protocol version below RECOVERY_VERSION do not send snapshots while their memory use is above this
  * fraction of `--max-memory`.
  */
-const OLDER_RELEASE_COPIES_SHARE = 0.9;
+const LEGACY_SNAPSHOT_MEMORY_FRACTION = 0.9;
 
 export const status: Command = {
   name: 'status',
@@ -38,7 +38,7 @@ export const status: Command = {
     const best = bestView(views);
     const partitions = countPartitions(found);
     const keptIn = 'memory';
-    const document = { cluster: found.cluster, ...standing(best), nodes: found.nodes, partitions, keptIn };
+    const document = { cluster: found.cluster, ...faultToleranceFields(best), nodes: found.nodes, partitions, keptIn };
     if (values.flag('hot')) {
       const hot = hotRows(found).map((row) => ({ ...row }));
       const text = [hotText(hot), ...found.nodes.flatMap((node) => problemOf(node) ?? [])].join('\n');
@@ -55,12 +55,12 @@ export const status: Command = {
  * Returns the JSON fields for the commander (Raft leader) and for the number of node failures that the cluster
  * tolerates. A field is null if no node reports it.
  */
-function standing(best: StatusAnswer | null): Document {
+function faultToleranceFields(best: StatusAnswer | null): Document {
   const { canLose = null, goesOnWithout = null } = best?.cluster ?? {};
   return { commander: best?.node.commander || null, canLose, goesOnWithout };
 }
 
-function standingText(best: StatusAnswer | null): string {
+function faultToleranceText(best: StatusAnswer | null): string {
   if (best === null) return '';
   const { node, cluster } = best;
   if (cluster === null)
@@ -74,10 +74,10 @@ export function statusText(found: ClusterStatus, best: StatusAnswer | null = nul
   const up = upNodes(found).length;
   const count = `${found.nodes.length} ${found.nodes.length === 1 ? 'node' : 'nodes'}`;
   const first = `cluster ${found.cluster}: ${count}, ${up} up; ${serving} of ${total} partitions accept writes`;
-  const headline = `${first}${standingText(best)}`;
+  const headline = `${first}${faultToleranceText(best)}`;
   const problems = found.nodes.map(problemOf).filter((line) => line !== null);
   const workers = upNodes(found).map(workersOf);
-  const nodes = fittedTable([HEADINGS, ...found.nodes.map(rowOf)], YIELDING);
+  const nodes = fittedTable([HEADINGS, ...found.nodes.map(rowOf)], OPTIONAL_COLUMNS);
   const paragraphs = [
     headline,
     nodes,
@@ -85,7 +85,7 @@ export function statusText(found: ClusterStatus, best: StatusAnswer | null = nul
     upNodes(found).flatMap(gossipOf).join('\n'),
     problems.join('\n'),
     upNodes(found).flatMap(memoryWarningsOf).join('\n'),
-    upNodes(found).flatMap(storeOf).join('\n') || VOLATILE,
+    upNodes(found).flatMap(storeOf).join('\n') || NO_STORE_WARNING,
   ];
   return paragraphs.filter((paragraph) => paragraph !== '').join('\n\n');
 }
@@ -107,7 +107,7 @@ const HEADINGS = [
   'VERSION',
 ];
 /** The columns to drop, in this order, if the terminal is too narrow. */
-const YIELDING = [
+const OPTIONAL_COLUMNS = [
   'CONNECTIONS',
   'SESSIONS',
   'VERSION',
@@ -149,7 +149,7 @@ function memoryWarningsOf({ endpoint, memory, protocol }: UpNode): string[] {
   const lines: string[] = [];
   if (state === 'high') lines.push(`${uses}; writes are rejected at the limit`);
   if (state === 'full') lines.push(`${uses} and is full; delete keys or raise the limit`);
-  if (protocol < RECOVERY_VERSION && share > OLDER_RELEASE_COPIES_SHARE)
+  if (protocol < RECOVERY_VERSION && share > LEGACY_SNAPSHOT_MEMORY_FRACTION)
     lines.push(
       `${uses}; above 90 % its version cannot copy data to a restarted node, so delete keys before a rolling upgrade`,
     );
@@ -168,11 +168,11 @@ function workersOf({ endpoint, workers }: UpNode): string {
   if (workers === undefined) return `${endpoint}: runs an older version without worker threads`;
   const { threads, threadsMax, tasks, failed, refused, inline, queued, queueMs, runMs } = workers;
   if (threadsMax === 0) return `${endpoint}: no worker threads; ${inline} bulk tasks on the main thread`;
-  const troubles = [failed > 0 ? `, ${failed} failed` : '', refused > 0 ? `, ${refused} rejected` : ''].join('');
-  if (tasks === 0 && troubles === '') {
+  const failures = [failed > 0 ? `, ${failed} failed` : '', refused > 0 ? `, ${refused} rejected` : ''].join('');
+  if (tasks === 0 && failures === '') {
     return `${endpoint}: worker threads idle, at most ${threadsMax}; ${inline} bulk tasks on the main thread`;
   }
-  const counts = `${threads} of ${threadsMax} worker threads up; ${tasks} tasks${troubles}, ${inline} on the main thread`;
+  const counts = `${threads} of ${threadsMax} worker threads up; ${tasks} tasks${failures}, ${inline} on the main thread`;
   if (tasks === 0) return `${endpoint}: ${counts}`;
   return `${endpoint}: ${counts}; ${queued} queued; waited ${spreadText(queueMs)}; ran ${spreadText(runMs)}`;
 }

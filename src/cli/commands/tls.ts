@@ -13,7 +13,7 @@ import { table } from '../shared/table.ts';
 import { usage, type Values } from '../shared/values.ts';
 
 const actions = ['init', 'issue'];
-const DAYS = 730;
+const DEFAULT_VALIDITY_DAYS = 730;
 const DAY_MS = 86_400_000;
 /**
  * Host names that are added to every node certificate, so that `keyval` and curl can connect from the node's own
@@ -38,7 +38,7 @@ Copy ca.pem to every node and client. Do not copy ca.key to the nodes.`,
     nodes: valued('comma-separated hosts to issue node certificates for, as in --peers'),
     also: valued('extra host names for every node certificate, such as a load balancer or the NAME in --join dns:NAME'),
     clients: valued('comma-separated users to issue client certificates for'),
-    days: valued('validity period of the certificates in days', `${DAYS}`),
+    days: valued('validity period of the certificates in days', `${DEFAULT_VALIDITY_DAYS}`),
   },
   examples: [
     ['keyval tls init certs --nodes 10.0.0.1,10.0.0.2,10.0.0.3', 'create a CA and certificates for three nodes'],
@@ -48,7 +48,7 @@ Copy ca.pem to every node and client. Do not copy ca.key to the nodes.`,
     if (!actions.includes(action)) throw usage(`unknown action '${action}'; expected one of ${actions.join(', ')}`);
     const format = formatOf(values);
     const [nodes, also, clients] = [hostsOf(values, 'nodes'), hostsOf(values, 'also'), clientsOf(values)];
-    const days = values.whole('days', 1, AUTHORITY_DAYS) ?? DAYS;
+    const days = values.whole('days', 1, AUTHORITY_DAYS) ?? DEFAULT_VALIDITY_DAYS;
     if (nodes.length + clients.length === 0)
       throw usage('no certificates requested; pass --nodes HOSTS, --clients USERS or both');
     const authority = action === 'init' ? CertificateAuthority.create(folder) : CertificateAuthority.open(folder);

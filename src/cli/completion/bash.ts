@@ -45,7 +45,7 @@ function programScript({ name, options, commands }: CompletedProgram): string {
       *) if [[ -z $command ]]; then command=\${COMP_WORDS[at]}; else operands+=1; fi ;;
     esac
   done
-${behindDashes(commands)}
+${afterDashesScript(commands)}
   case "$command $before" in
 ${owned.flatMap(({ command, options: all }) => all.filter(takesValue).map((option) => valueCase(command, option))).join('\n')}
   esac
@@ -77,7 +77,7 @@ function optionWord({ name }: CompletedOption): string {
  * Returns the part of the script that handles the words after `--`. They are completed only for commands that run
  * another program.
  */
-function behindDashes(commands: readonly CompletedCommand[]): string {
+function afterDashesScript(commands: readonly CompletedCommand[]): string {
   const running = commands.filter((one) => one.takesCommand).map(({ name }) => name);
   const own = `    case "$command" in
       ${running.join('|')})

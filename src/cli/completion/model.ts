@@ -28,7 +28,7 @@ export interface CompletedProgram {
   readonly commands: readonly CompletedCommand[];
 }
 
-const everywhere: OptionTable = {
+const builtInOptions: OptionTable = {
   help: { type: 'boolean', describe: 'show help' },
   version: { type: 'boolean', describe: 'show the version' },
 };
@@ -38,7 +38,11 @@ export function completedProgram(
   options: OptionTable,
   commands: readonly Command[] = [],
 ): CompletedProgram {
-  return { name, options: completedOptions({ ...options, ...everywhere }), commands: commands.map(completedCommand) };
+  return {
+    name,
+    options: completedOptions({ ...options, ...builtInOptions }),
+    commands: commands.map(completedCommand),
+  };
 }
 
 function completedCommand({ name, summary, options, operands, choices = {}, takesCommand }: Command): CompletedCommand {

@@ -50,13 +50,13 @@ export async function configurationOf(sources: Sources): Promise<Configuration> 
   requireUtf8Options(raw);
   const problems: string[] = [];
   const file = await fileOf(sources);
-  const fromFlags = layer(
+  const fromFlags = parseSource(
     options,
-    (option) => written(option, raw),
+    (option) => commandLineValue(option, raw),
     ({ name }) => `--${name}`,
     problems,
   );
-  const fromEnvironment = layer(
+  const fromEnvironment = parseSource(
     options,
     ({ environment: variable }) => (variable === undefined ? undefined : environment[variable] || undefined),
     (option) => option.environment as string,
@@ -71,7 +71,7 @@ export async function configurationOf(sources: Sources): Promise<Configuration> 
     if (flag !== undefined) take(flag, { from: 'flag' });
     else if (variable !== undefined) take(variable, { from: 'environment', variable: option.environment as string });
     else if (member !== undefined) take(member, { from: 'file', path: file.path });
-    else found.set(name, { option, value: option.standard, source: { from: 'default' } });
+    else found.set(name, { option, value: option.defaultValue, source: { from: 'default' } });
   }
   return { found, problems };
 }
@@ -93,7 +93,7 @@ async function fileOf({
  * Parses and validates the options of one text-based source (the command line or the environment). Returns the valid
  * values by option name, and appends errors to `problems`.
  */
-function layer(
+function parseSource(
   options: readonly ConfigOption[],
   textOf: (option: ConfigOption) => string | boolean | undefined,
   nameOf: (option: ConfigOption) => string,
@@ -116,7 +116,7 @@ function layer(
  * Returns the raw command-line value of an option, or undefined if it was not passed. If the option is repeated, the
  * last value wins, except that lists are concatenated.
  */
-function written({ name, kind }: ConfigOption, raw: RawValues): string | boolean | undefined {
+function commandLineValue({ name, kind }: ConfigOption, raw: RawValues): string | boolean | undefined {
   const values = new Values(raw);
   if (!values.isGiven(name)) return undefined;
   if (kind.isFlag) return values.flag(name);

@@ -167,18 +167,18 @@ function entriesOf(found: unknown): unknown {
   return typeof found === 'string' ? splitEndpoints(found) : found;
 }
 
-export function whole(least: number, most: number): Kind {
-  const rule = `${least} to ${most}`;
-  return number(`an integer from ${rule}`, rule, (found) => found >= least && found <= most, {
+export function whole(min: number, max: number): Kind {
+  const rule = `${min} to ${max}`;
+  return number(`an integer from ${rule}`, rule, (found) => found >= min && found <= max, {
     type: 'integer',
-    minimum: least,
-    maximum: most,
+    minimum: min,
+    maximum: max,
   });
 }
 
-export function powerOfTwo(most: number): Kind {
-  const powers = Array.from({ length: Math.log2(most) + 1 }, (_, power) => 2 ** power);
-  const rule = `power of two from 1 to ${most}`;
+export function powerOfTwo(max: number): Kind {
+  const powers = Array.from({ length: Math.log2(max) + 1 }, (_, power) => 2 ** power);
+  const rule = `power of two from 1 to ${max}`;
   return number(`a ${rule}`, rule, (found) => powers.includes(found), { enum: powers });
 }
 
@@ -202,7 +202,7 @@ export function size(): Kind {
     words: 'a size in bytes (such as 512K, 64M or 1.5G)',
     rule: 'bytes, or 512K, 64M, 1.5G',
     read: bytesOf,
-    least: 0,
+    min: 0,
     units: '[KMGkmg]?',
   });
 }
@@ -211,12 +211,12 @@ export function size(): Kind {
  * Returns the option type for a duration, written as a number of milliseconds or as a string with a unit, such as
  * `1.5s`.
  */
-export function time(least: number): Kind {
+export function time(min: number): Kind {
   return quantity({
-    words: `a duration of at least ${least} ms (such as 250ms, 1.5s, 10m or 1h)`,
+    words: `a duration of at least ${min} ms (such as 250ms, 1.5s, 10m or 1h)`,
     rule: 'milliseconds, or 1.5s, 10m, 1h',
     read: durationMsOf,
-    least,
+    min,
     units: '(|ms|s|m|h)',
   });
 }
@@ -225,16 +225,16 @@ interface Quantity {
   readonly words: string;
   readonly rule: string;
   readonly read: (text: string) => number | null;
-  readonly least: number;
+  readonly min: number;
   /** A regular expression for the unit suffix, used in the JSON Schema. */
   readonly units: string;
 }
 
-function quantity({ words, rule, read, least, units }: Quantity): Kind {
+function quantity({ words, rule, read, min, units }: Quantity): Kind {
   const message = ` must be ${words}, got %`;
   const amount = (found: unknown): number => {
     const count = typeof found === 'string' ? read(found) : found;
-    return Number.isSafeInteger(count) && (count as number) >= least ? (count as number) : Number.NaN;
+    return Number.isSafeInteger(count) && (count as number) >= min ? (count as number) : Number.NaN;
   };
   return {
     ...plain,
@@ -246,7 +246,7 @@ function quantity({ words, rule, read, least, units }: Quantity): Kind {
     ),
     jsonSchema: {
       type: ['integer', 'string'],
-      minimum: least,
+      minimum: min,
       maximum: Number.MAX_SAFE_INTEGER,
       pattern: `^\\d+(\\.\\d+)?${units}$`,
     },

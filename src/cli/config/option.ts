@@ -12,9 +12,9 @@ export interface ConfigOption {
   /** A one-line description for the help text and the manual. */
   readonly describe: string;
   /** The default value, or null if there is no fixed default. */
-  readonly standard: Setting | null;
+  readonly defaultValue: Setting | null;
   /** A description of the default for the help text, if the value alone does not explain it. */
-  readonly standardText?: string;
+  readonly defaultText?: string;
   /**
    * The environment variable that sets the option. It must not collide with the variables that Kubernetes injects for a
    * service, so it must not end in `_PORT` or `_SERVICE_HOST`, for example.
@@ -23,9 +23,9 @@ export interface ConfigOption {
 }
 
 /** Returns the option's default as shown in the help text and the manual, or an empty string if there is none. */
-export function standardText({ standard, standardText: words }: ConfigOption): string {
+export function defaultText({ defaultValue, defaultText: words }: ConfigOption): string {
   if (words !== undefined) return words;
-  return standard === null || standard === false ? '' : String(standard);
+  return defaultValue === null || defaultValue === false ? '' : String(defaultValue);
 }
 
 /** Converts configuration options to yargs option definitions. */
@@ -36,8 +36,8 @@ export function yargsOptions(options: readonly ConfigOption[]): OptionTable {
 function yargsOption(option: ConfigOption): OptionTable[string] {
   const { kind } = option;
   if (kind.isFlag) return flag(option.describe);
-  const standard = standardText(option);
-  return valued(described(option), standard === '' ? undefined : standard, kind.completes);
+  const defaultValue = defaultText(option);
+  return valued(descriptionWithRule(option), defaultValue === '' ? undefined : defaultValue, kind.completes);
 }
 
 export function variablesOf(options: readonly ConfigOption[]): string[] {
@@ -45,15 +45,15 @@ export function variablesOf(options: readonly ConfigOption[]): string[] {
 }
 
 /** Returns the option's description followed by its allowed values. */
-function described({ describe, kind }: ConfigOption): string {
+function descriptionWithRule({ describe, kind }: ConfigOption): string {
   return kind.rule === '' || kind.isFlag ? describe : `${describe}: ${kind.rule}`;
 }
 
 /** Returns the option's row for the Markdown table in docs/reference/configuration.md. */
 export function manualRow(option: ConfigOption): string {
   const variable = option.environment === undefined ? '' : `\`${option.environment}\``;
-  const standard = standardText(option);
-  const shown = standard === '' ? 'none' : standard.includes(' ') ? standard : `\`${standard}\``;
-  const none = option.kind.isFlag && standard === '' ? 'off' : shown;
-  return `| \`${option.name}\` | ${variable} | ${none} | ${described(option)} |`;
+  const defaultValue = defaultText(option);
+  const shown = defaultValue === '' ? 'none' : defaultValue.includes(' ') ? defaultValue : `\`${defaultValue}\``;
+  const none = option.kind.isFlag && defaultValue === '' ? 'off' : shown;
+  return `| \`${option.name}\` | ${variable} | ${none} | ${descriptionWithRule(option)} |`;
 }

@@ -16,8 +16,8 @@ export type FileSchema = v.GenericSchema<unknown, Readonly<Record<string, Settin
  * other fields.
  */
 export function fileSchema(options: readonly ConfigOption[]): FileSchema {
-  const members = options.map(({ name, kind, standard }) => {
-    const schema = standard === null ? v.nullable(kind.schema) : kind.schema;
+  const members = options.map(({ name, kind, defaultValue }) => {
+    const schema = defaultValue === null ? v.nullable(kind.schema) : kind.schema;
     return [name, v.optional(schema)] as const;
   });
   return v.object(Object.fromEntries(members)) as unknown as FileSchema;
@@ -40,8 +40,8 @@ export function jsonSchemaOf(program: string, options: readonly ConfigOption[]):
   };
 }
 
-function memberSchema({ kind, describe, standard }: ConfigOption): JsonSchema {
-  if (standard !== null) return { description: describe, default: standard, ...kind.jsonSchema };
+function memberSchema({ kind, describe, defaultValue }: ConfigOption): JsonSchema {
+  if (defaultValue !== null) return { description: describe, default: defaultValue, ...kind.jsonSchema };
   const { type, ...rest } = kind.jsonSchema;
   const choices = rest.enum as readonly unknown[] | undefined;
   if (choices !== undefined) return { description: describe, default: null, ...rest, enum: [...choices, null] };

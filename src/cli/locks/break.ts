@@ -31,23 +31,23 @@ export const breakAction: Action = {
       await printReport(format, brokenDocument(result, nowMs), brokenText(result, operand, nowMs));
       return ExitCode.ok;
     }
-    const lock = await lockNow(client, key, operand);
-    const meant = token === undefined ? lock : onlyUnder(lock, token);
-    const trial = `${holdersText(meant)}\n\n${WARNING}\nNothing was changed. To break the lock, add --yes.`;
-    await printReport(format, { ...keyField(key), lock: lockDocument(meant), broken: null }, trial);
+    const lock = await fetchHeldLock(client, key, operand);
+    const affected = token === undefined ? lock : filterByToken(lock, token);
+    const trial = `${holdersText(affected)}\n\n${WARNING}\nNothing was changed. To break the lock, add --yes.`;
+    await printReport(format, { ...keyField(key), lock: lockDocument(affected), broken: null }, trial);
     return ExitCode.ok;
   },
 };
 
 type Client = Parameters<Action['run']>[0]['client'];
 
-async function lockNow(client: Client, key: Parameters<typeof keyField>[0], operand: string): Promise<LockInfo> {
+async function fetchHeldLock(client: Client, key: Parameters<typeof keyField>[0], operand: string): Promise<LockInfo> {
   const { lock } = await client.admin().lock(key);
   if (lock === null) throw new KeyvalError('KV_NOT_FOUND', `the lock on ${quoted(operand)} is not held`);
   return lock;
 }
 
-function onlyUnder(lock: LockInfo, token: bigint): LockInfo {
+function filterByToken(lock: LockInfo, token: bigint): LockInfo {
   const holders = lock.holders.filter((holder) => holder.token === token);
   if (holders.length === 0) throw new KeyvalError('KV_NOT_HELD', `the lock is not held with token ${token}`);
   return { ...lock, holders, holderCount: holders.length };

@@ -84,7 +84,7 @@ function cycleOf({ cycleNumbers }: WaitGraph, wait: Wait): number {
 
 const HEADINGS = ['WHO', 'WAITS FOR', 'LOCK', 'WANTED', 'HELD', 'SINCE', 'CYCLE'];
 /** The columns to drop, in this order, if the terminal is too narrow. */
-const YIELDING = ['CYCLE', 'HELD', 'WANTED'];
+const OPTIONAL_COLUMNS = ['CYCLE', 'HELD', 'WANTED'];
 
 export function graphText(graph: WaitGraph, isComplete = true): string {
   if (graph.waits.length === 0)
@@ -104,7 +104,9 @@ export function graphText(graph: WaitGraph, isComplete = true): string {
     ];
   });
   const cycles = graph.cycles.map((cycle, at) => `cycle ${at + 1}: ${cycleText(cycle, graph)}`);
-  return [fittedTable([HEADINGS, ...rows], YIELDING), ...(cycles.length === 0 ? [] : ['', ...cycles])].join('\n');
+  return [fittedTable([HEADINGS, ...rows], OPTIONAL_COLUMNS), ...(cycles.length === 0 ? [] : ['', ...cycles])].join(
+    '\n',
+  );
 }
 
 function ownerText({ name, flow }: Owner): string {

@@ -48,11 +48,11 @@ export const lsAction: Action = {
 
 const HEADINGS = ['KEY', 'MODE', 'HOLDER', 'TOKEN', 'HELD', 'LEASE LEFT', 'WAITERS', 'LABEL'];
 /** The columns to drop, in this order, if the terminal is too narrow. */
-const YIELDING = ['LEASE LEFT', 'MODE', 'TOKEN', 'LABEL'];
+const OPTIONAL_COLUMNS = ['LEASE LEFT', 'MODE', 'TOKEN', 'LABEL'];
 
 export function lsText(locks: readonly LockInfo[]): string {
   const rows = locks.flatMap(rowsOf);
-  return rows.length === 0 ? 'no lock is held' : fittedTable([HEADINGS, ...rows], YIELDING);
+  return rows.length === 0 ? 'no lock is held' : fittedTable([HEADINGS, ...rows], OPTIONAL_COLUMNS);
 }
 
 export function cutLines({ locks, matching }: LockList): string[] {

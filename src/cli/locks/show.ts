@@ -76,7 +76,7 @@ function nameOf({ key }: LockState): Pick<LockInfo, 'key' | 'keyBytes'> {
 }
 
 /** The columns to drop, in this order, if the terminal is too narrow. */
-const YIELDING = ['SESSION', 'FROM', 'FLOW', 'DELAY', 'LEASE', 'HOLDS TOKEN', 'LABEL'];
+const OPTIONAL_COLUMNS = ['SESSION', 'FROM', 'FLOW', 'DELAY', 'LEASE', 'HOLDS TOKEN', 'LABEL'];
 
 const HOLDER_HEADINGS = [
   'HOLDER',
@@ -95,7 +95,7 @@ const HOLDER_HEADINGS = [
 export function holdersText({ holders, holderCount }: LockInfo): string {
   const more = holderCount - holders.length;
   return [
-    fittedTable([HOLDER_HEADINGS, ...holders.map(holderRow)], YIELDING),
+    fittedTable([HOLDER_HEADINGS, ...holders.map(holderRow)], OPTIONAL_COLUMNS),
     ...(more > 0 ? [`and ${more} more`] : []),
   ].join('\n');
 }
@@ -123,7 +123,7 @@ function waitersText({ waiters, waiterCount }: LockInfo): string {
   if (waiterCount === 0) return 'no waiters';
   const more = waiterCount - waiters.length;
   return [
-    fittedTable([WAITER_HEADINGS, ...waiters.map(waiterRow)], YIELDING),
+    fittedTable([WAITER_HEADINGS, ...waiters.map(waiterRow)], OPTIONAL_COLUMNS),
     ...(more > 0 ? [`and ${more} more (${waiterCount} in total)`] : []),
   ].join('\n');
 }

@@ -56,7 +56,7 @@ export function waiterDocument({ holds, ...waiter }: LockWaiter): Document {
 
 export function lockDocument({ key, holders, waiters, ...lock }: LockInfo): Document {
   return {
-    ...keyFieldToHandOn(key),
+    ...reusableKeyField(key),
     ...lock,
     holders: holders.map(holderDocument),
     waiters: waiters.map(waiterDocument),
@@ -67,17 +67,17 @@ export function lockDocument({ key, holders, waiters, ...lock }: LockInfo): Docu
  * Returns the JSON field for a key, as `keyval scan` does. A key with control characters also gets `keyBase64`, because
  * it cannot be passed back reliably as a command-line argument.
  */
-function keyFieldToHandOn(key: Key): Document {
+function reusableKeyField(key: Key): Document {
   if (typeof key !== 'string' || !/\p{Cc}/u.test(key)) return keyField(key);
   return { ...keyField(key), keyBase64: Buffer.from(key).toString('base64') };
 }
 
 /** Converts the record of a lost lock to JSON. The `lostAt` timestamp is computed from the local time `nowMs`. */
 export function lossDocument({ token, ...loss }: PastLoss, nowMs: number): Document {
-  return { ...loss, token: `${token}`, lostAt: momentOf(loss, nowMs) };
+  return { ...loss, token: `${token}`, lostAt: lostAtText(loss, nowMs) };
 }
 
-function momentOf({ lostMs }: Pick<PastLoss, 'lostMs'>, nowMs: number): string {
+function lostAtText({ lostMs }: Pick<PastLoss, 'lostMs'>, nowMs: number): string {
   return new Date(nowMs - lostMs).toISOString().replace(/\.\d+Z$/, 'Z');
 }
 
@@ -87,11 +87,11 @@ export function lossText(loss: PastLoss, nowMs: number): string {
   const what = `${mode}, token ${token}${label === '' ? '' : `, ${shownText(label)}`}, held ${timeText(heldMs)}`;
   const who =
     loss.cause === 'delay-ended' ? `the holder was already lost (${what})` : `${shownText(name)} lost it (${what})`;
-  return `${timeText(lostMs)} ago, ${momentOf(loss, nowMs)}: ${who}: ${reasonOf(loss)}`;
+  return `${timeText(lostMs)} ago, ${lostAtText(loss, nowMs)}: ${who}: ${reasonOf(loss)}`;
 }
 
 function reasonOf({ cause, by, delayMs }: PastLoss): string {
-  const whose = by === '' ? 'an operator' : shownText(by);
+  const actor = by === '' ? 'an operator' : shownText(by);
   switch (cause) {
     case 'expired':
       return `its session lease expired${delayMs > 0 ? `; the key stayed locked for ${timeText(delayMs)}` : ''}`;
@@ -100,9 +100,9 @@ function reasonOf({ cause, by, delayMs }: PastLoss): string {
     case 'given-back':
       return 'the lease expired on the client before a renewal was acknowledged, so the client released the lock';
     case 'broken':
-      return `broken by ${whose}`;
+      return `broken by ${actor}`;
     case 'delay-ended':
-      return `the lock-delay was ended by ${whose}`;
+      return `the lock-delay was ended by ${actor}`;
     default:
       return cause;
   }

@@ -9,7 +9,7 @@ export const httpOptionTable: readonly NodeOption[] = [
     field: 'httpHosts',
     environment: 'KEYVAL_HTTP_HOSTS',
     kind: list('comma-separated host names'),
-    standard: null,
+    defaultValue: null,
     describe: 'additional names to accept in the Host header of plain HTTP requests',
   },
   {
@@ -17,7 +17,7 @@ export const httpOptionTable: readonly NodeOption[] = [
     field: 'httpOrigins',
     environment: 'KEYVAL_HTTP_ORIGINS',
     kind: list('comma-separated, such as https://app.example.com'),
-    standard: null,
+    defaultValue: null,
     describe: 'origins whose web pages may access the node from a browser',
   },
   {
@@ -25,7 +25,7 @@ export const httpOptionTable: readonly NodeOption[] = [
     field: 'httpPrefixDelete',
     environment: 'KEYVAL_HTTP_PREFIX_DELETE',
     kind: choice(prefixDeleteModes),
-    standard: 'path',
+    defaultValue: 'path',
     describe:
       'whether an HTTP DELETE with a trailing slash deletes a prefix (path) or also needs ?all or ?prefix= (explicit)',
   },

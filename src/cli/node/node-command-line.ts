@@ -48,13 +48,13 @@ export async function nodeCommandLine(
   if (surplus !== undefined) throw usage(`unexpected argument '${withoutSecret(surplus)}'; see ${NODE_PROGRAM} --help`);
   if (raw.help === true || raw.version === true) return ExitCode.ok;
   const values = new Values(raw);
-  if (values.flag('config-schema')) return printed(jsonText(jsonSchemaOf(NODE_PROGRAM, nodeOptionTable)));
+  if (values.flag('config-schema')) return printAndSucceed(jsonText(jsonSchemaOf(NODE_PROGRAM, nodeOptionTable)));
   const isCheck = values.flag('check-config');
   const configuration = await nodeConfiguration(raw, environment, { tryAddress: isCheck });
-  if (isCheck) return checked(configuration);
+  if (isCheck) return reportCheckResult(configuration);
   const { problems, options } = configuration;
-  if (problems.length > 0) throw usage(withCount(problems));
-  return values.flag('print-config') ? printed(printedConfiguration(configuration.found)) : options;
+  if (problems.length > 0) throw usage(firstProblemWithCount(problems));
+  return values.flag('print-config') ? printAndSucceed(printedConfiguration(configuration.found)) : options;
 }
 
 const EXAMPLES: readonly (readonly [line: string, what: string])[] = [
@@ -80,7 +80,7 @@ async function parse(args: readonly string[]): Promise<RawValues> {
   }
 }
 
-async function printed(text: string): Promise<number> {
+async function printAndSucceed(text: string): Promise<number> {
   await print(text);
   return ExitCode.ok;
 }
@@ -93,14 +93,14 @@ function jsonText(document: unknown): string {
  * Prints the result of `--check-config` and returns the exit code. A valid configuration gets a summary on standard
  * output. Warnings and errors go to standard error, one per line.
  */
-function checked({ problems, warnings, summary }: NodeConfiguration): Promise<number> {
+function reportCheckResult({ problems, warnings, summary }: NodeConfiguration): Promise<number> {
   for (const warning of warnings) printErrorLine(`${NODE_PROGRAM}: warning: ${warning}`);
-  if (problems.length === 0) return printed(`the configuration is valid: ${summary}\n`);
+  if (problems.length === 0) return printAndSucceed(`the configuration is valid: ${summary}\n`);
   for (const problem of problems) reportFailure(NODE_PROGRAM, usage(problem));
   return Promise.resolve(ExitCode.usage);
 }
 
-function withCount([first = '', ...more]: readonly string[]): string {
+function firstProblemWithCount([first = '', ...more]: readonly string[]): string {
   if (more.length === 0) return first;
   return `${first} (and ${more.length} more ${more.length === 1 ? 'error' : 'errors'}; --check-config lists them all)`;
 }

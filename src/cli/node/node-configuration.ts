@@ -61,17 +61,24 @@ export async function nodeConfiguration(
   const found = withoutInheritedStore(given);
   const secrets = await readSecrets(found);
   const options = { ...optionsOf(found), ...secrets.options };
-  const single = [...problems, ...secrets.problems, ...usersProblems(options.users), ...tooLittleMemory(found)];
+  const single = [...problems, ...secrets.problems, ...usersProblems(options.users), ...checkMemoryLimit(found)];
   // The combination of options can only be validated if each option is valid by itself.
-  const whole = problems.length > 0 ? { checked: null, problems: [] } : await checkTogether(options, found);
-  const foreign = whole.checked === null || !tryAddress ? [] : await foreignAddress(whole.checked.listen, found);
-  const store = checkStoreSettings(whole.checked, environment);
+  const combined = problems.length > 0 ? { checked: null, problems: [] } : await checkCombination(options, found);
+  const foreign =
+    combined.checked === null || !tryAddress ? [] : await checkListenAddress(combined.checked.listen, found);
+  const store = checkStoreSettings(combined.checked, environment);
   return {
     options,
-    found: whole.checked === null ? [...found.values()] : withDerived(found, whole.checked),
-    problems: [...single, ...whole.problems, ...foreign, ...store.problems, ...(await tlsProblems(whole.checked))],
+    found: combined.checked === null ? [...found.values()] : withDerived(found, combined.checked),
+    problems: [
+      ...single,
+      ...combined.problems,
+      ...foreign,
+      ...store.problems,
+      ...(await tlsProblems(combined.checked)),
+    ],
     warnings: store.warnings,
-    summary: whole.checked === null ? '' : summaryOf(whole.checked, found),
+    summary: combined.checked === null ? '' : summaryOf(combined.checked, found),
   };
 }
 
@@ -82,7 +89,7 @@ function withoutInheritedStore(found: FoundByName): FoundByName {
   for (const name of ['store', 'store-mode', 'store-adopt']) {
     const { option, source } = found.get(name) as Found;
     if (source.from === 'environment')
-      result.set(name, { option, value: option.standard, source: { from: 'default' } });
+      result.set(name, { option, value: option.defaultValue, source: { from: 'default' } });
   }
   return result;
 }
@@ -97,7 +104,7 @@ function optionsOf(found: FoundByName): NodeOptions {
 }
 
 /** A placeholder for a secret whose file cannot be read. It prevents a second error about a missing secret. */
-const UNREAD = Uint8Array.of(0);
+const UNREADABLE_SECRET = Uint8Array.of(0);
 
 /** Maps each secret field of NodeOptions to the option that names the file with that secret. */
 const SECRET_FILES = { secret: 'secret-file', acceptSecret: 'accept-secret-file', sessionKey: 'session-key-file' };
@@ -111,7 +118,7 @@ async function readSecrets(found: FoundByName): Promise<{ options: NodeOptions; 
     try {
       options[field] = await readSecretFile(file.value as string, placeText(file));
     } catch (error) {
-      options[field] = UNREAD;
+      options[field] = UNREADABLE_SECRET;
       problems.push(messageOf(error));
     }
   }
@@ -124,22 +131,22 @@ async function readSecrets(found: FoundByName): Promise<{ options: NodeOptions; 
  */
 const MEMORY_BYTES_MIN: number = 16 * 1024 * 1024;
 
-function tooLittleMemory(found: FoundByName): readonly string[] {
+function checkMemoryLimit(found: FoundByName): readonly string[] {
   const one = found.get('max-memory');
   const bytes = one?.value;
   if (one === undefined || typeof bytes !== 'number' || bytes === 0 || bytes >= MEMORY_BYTES_MIN) return [];
   return [`${placeText(one)} must be at least 16M, or 0 for no limit, got ${bytes}`];
 }
 
-interface Whole {
+interface CombinedCheck {
   readonly checked: CheckedNodeOptions | null;
   readonly problems: readonly string[];
 }
 
-async function checkTogether(options: NodeOptions, found: FoundByName): Promise<Whole> {
-  const first = await attempt(options);
+async function checkCombination(options: NodeOptions, found: FoundByName): Promise<CombinedCheck> {
+  const first = await tryCheckOptions(options);
   if (typeof first !== 'string') return { checked: first, problems: [] };
-  const second = await withoutPeers(options);
+  const second = await checkWithoutPeers(options);
   const all = second === null || second === first ? [first] : [first, second];
   return { checked: null, problems: all.map((problem) => withOrigins(problem, found)) };
 }
@@ -148,13 +155,13 @@ async function checkTogether(options: NodeOptions, found: FoundByName): Promise<
  * Validates the options again without the peers, to find an error in `--listen` that an error in `--peers` would hide.
  * Returns the error message, or null.
  */
-async function withoutPeers({ advertise: _, witness: _witness, ...options }: NodeOptions): Promise<string | null> {
+async function checkWithoutPeers({ advertise: _, witness: _witness, ...options }: NodeOptions): Promise<string | null> {
   if (options.listen === undefined) return null;
-  const result = await attempt({ ...options, peers: [] });
+  const result = await tryCheckOptions({ ...options, peers: [] });
   return typeof result === 'string' ? result : null;
 }
 
-async function attempt(options: NodeOptions): Promise<CheckedNodeOptions | string> {
+async function tryCheckOptions(options: NodeOptions): Promise<CheckedNodeOptions | string> {
   try {
     return checkNodeOptions(optionsOfProcess(await withOwnPeer(options)), version);
   } catch (error) {
@@ -176,7 +183,7 @@ function withOrigins(problem: string, found: FoundByName): string {
   return origins.length === 0 ? problem : `${problem} (${origins.join(', ')})`;
 }
 
-async function foreignAddress(listen: Address, found: FoundByName): Promise<readonly string[]> {
+async function checkListenAddress(listen: Address, found: FoundByName): Promise<readonly string[]> {
   if (await isOwnAddress(listen.host)) return [];
   return [withOrigins(`--listen ${formatAddress(listen)} is not an address of this machine`, found)];
 }
@@ -207,9 +214,9 @@ function summaryOf({ settings, listen, store }: CheckedNodeOptions, found: Found
   const { cluster, members, secret } = settings;
   const named = members.length === 1 ? 'one node' : `${members.length} nodes`;
   const count = members.length === 0 ? 'nodes discovered through --join' : named;
-  const guarded = secret === null ? 'no secret' : `secret from ${found.get('secret-file')?.value}`;
+  const secretText = secret === null ? 'no secret' : `secret from ${found.get('secret-file')?.value}`;
   const stored = store === null ? '' : `, store ${storeName(store.place)} (${settings.storeMode})`;
-  return `cluster ${cluster}, ${count}, this node listens on ${formatAddress(listen)}, ${guarded}${stored}`;
+  return `cluster ${cluster}, ${count}, this node listens on ${formatAddress(listen)}, ${secretText}${stored}`;
 }
 
 function messageOf(error: unknown): string {

@@ -39,7 +39,7 @@ export async function serve(options: NodeOptions, launcher: Launcher): Promise<n
 }
 
 /** The fields of the node's status that are logged at startup. */
-interface StartFacts {
+interface StartStatus {
   readonly cluster: string;
   readonly members: readonly string[];
   readonly partitions: { readonly total: number };
@@ -48,7 +48,7 @@ interface StartFacts {
 
 function logStart(node: RunningNode, options: NodeOptions): void {
   const { log, address } = node;
-  const { cluster, members, partitions, peers } = node.status() as unknown as StartFacts;
+  const { cluster, members, partitions, peers } = node.status() as unknown as StartStatus;
   log.write('info', 'started', {
     version,
     address,

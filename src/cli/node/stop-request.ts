@@ -24,10 +24,10 @@ export class StopRequest {
   }
 
   listen(): void {
-    for (const signal of heeded(SIGNALS)) process.on(signal, () => this.#caught(signal));
+    for (const signal of heeded(SIGNALS)) process.on(signal, () => this.#onSignal(signal));
   }
 
-  #caught(signal: NodeJS.Signals): void {
+  #onSignal(signal: NodeJS.Signals): void {
     if (this.#signalled) process.exit(signalExitCode(signal));
     this.#signalled = true;
     this.ask(signal);

@@ -13,7 +13,7 @@ export const tlsOptionTable: readonly (ConfigOption & { field: keyof NodeTlsOpti
     field: 'tlsCert',
     environment: 'KEYVAL_TLS_CERT',
     kind: path(),
-    standard: null,
+    defaultValue: null,
     describe: "PEM file with this node's certificate; enables TLS",
   },
   {
@@ -21,7 +21,7 @@ export const tlsOptionTable: readonly (ConfigOption & { field: keyof NodeTlsOpti
     field: 'tlsKey',
     environment: 'KEYVAL_TLS_KEY',
     kind: path(),
-    standard: null,
+    defaultValue: null,
     describe: 'PEM file with the private key for --tls-cert',
   },
   {
@@ -29,8 +29,8 @@ export const tlsOptionTable: readonly (ConfigOption & { field: keyof NodeTlsOpti
     field: 'tlsCa',
     environment: 'KEYVAL_TLS_CA',
     kind: path(),
-    standard: null,
-    standardText: 'the public CAs for nodes, none for clients',
+    defaultValue: null,
+    defaultText: 'the public CAs for nodes, none for clients',
     describe: 'PEM file with the CA certificates for verifying nodes and clients',
   },
   {
@@ -38,8 +38,8 @@ export const tlsOptionTable: readonly (ConfigOption & { field: keyof NodeTlsOpti
     field: 'tls',
     environment: 'KEYVAL_TLS',
     kind: choice(tlsModes),
-    standard: null,
-    standardText: 'require if --tls-cert is set',
+    defaultValue: null,
+    defaultText: 'require if --tls-cert is set',
     describe: 'whether clients and other nodes must use TLS',
   },
 ];

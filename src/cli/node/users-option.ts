@@ -10,7 +10,7 @@ export const usersOption: NodeOption = {
   field: 'users',
   environment: 'KEYVAL_USERS',
   kind: path(),
-  standard: null,
+  defaultValue: null,
   describe: 'file with users and their permissions, reloaded when it changes; requires a secret',
 };
 

@@ -36,13 +36,13 @@ export async function clientConfiguration(
   const fileVariable = CLIENT_FILE_VARIABLE;
   const { found, problems } = await configurationOf({ options: clientOptionTable, raw, environment, fileVariable });
   if (problems.length > 0) throw usage(problems.join('; '));
-  return { values: new Values(raw, elsewhere(found.values())), printed: printedConfiguration(found.values()) };
+  return { values: new Values(raw, fallbackValues(found.values())), printed: printedConfiguration(found.values()) };
 }
 
 /** Returns the settings that came from the environment or the configuration file, formatted as command-line values. */
-function elsewhere(found: Iterable<Found>): Record<string, string> {
-  const said = [...found].filter(({ source: { from } }) => from === 'environment' || from === 'file');
-  return Object.fromEntries(said.map(({ option, value }) => [option.name, textOf(value as Setting)]));
+function fallbackValues(found: Iterable<Found>): Record<string, string> {
+  const configured = [...found].filter(({ source: { from } }) => from === 'environment' || from === 'file');
+  return Object.fromEntries(configured.map(({ option, value }) => [option.name, textOf(value as Setting)]));
 }
 
 function textOf(value: Setting): string {

@@ -8,7 +8,7 @@ import type { ConfigOption } from '../config/option.ts';
 import type { Values } from './values.ts';
 
 function file(name: string, environment: string, describe: string): ConfigOption {
-  return { name, environment, kind: path(), standard: null, describe };
+  return { name, environment, kind: path(), defaultValue: null, describe };
 }
 
 export const clientTlsOptions: readonly ConfigOption[] = [

@@ -24,8 +24,8 @@ export type OptionTable = Readonly<Record<string, CommandOption>>;
 const LINE_LENGTH_MAX = 110;
 
 /** Defines an option that takes a value. `defaultText` describes its default in `--help`. */
-export function valued(describe: string, standard?: string, completes: Completes = 'nothing'): CommandOption {
-  const shown = standard === undefined ? {} : { defaultDescription: standard };
+export function valued(describe: string, defaultText?: string, completes: Completes = 'nothing'): CommandOption {
+  const shown = defaultText === undefined ? {} : { defaultDescription: defaultText };
   return { type: 'string', requiresArg: true, describe, completes, ...shown };
 }
 

@@ -19,7 +19,7 @@ export class Failure extends Error {
 /** Prints an error to standard error and returns the exit code for it. `program` is `keyval` or `keyval-node`. */
 export function reportFailure(program: string, failure: unknown): number {
   if (failure instanceof ReaderGone) return ExitCode.ok;
-  const { error, exitCode } = failure instanceof Failure ? failure : known(failure);
+  const { error, exitCode } = failure instanceof Failure ? failure : classifyFailure(failure);
   printErrorLine(`${program}: ${error.code}: ${error.message}`);
   return exitCode;
 }
@@ -27,7 +27,7 @@ export function reportFailure(program: string, failure: unknown): number {
 /**
  * Returns the error to report and its exit code. Anything other than a KeyvalError is a bug and becomes KV_INTERNAL.
  */
-function known(failure: unknown): { error: KeyvalError; exitCode: number } {
+function classifyFailure(failure: unknown): { error: KeyvalError; exitCode: number } {
   const error = failure instanceof KeyvalError ? failure : bugOf(failure);
   return { error, exitCode: error.exitCode };
 }

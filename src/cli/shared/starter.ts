@@ -13,11 +13,11 @@ let isHangUpIgnored = false;
  */
 export function followStarter(): void {
   const parents = npmParents();
-  const leave = watchParents(parents, () => process.kill(process.pid, 'SIGTERM'));
+  const stopWatching = watchParents(parents, () => process.kill(process.pid, 'SIGTERM'));
   isHangUpIgnored = outlivesHangUp(parents);
   // Without a handler, Node.js would exit on SIGHUP. The same hang-up also kills npm, so the handler stops watching the
   // parents.
-  if (isHangUpIgnored) process.on('SIGHUP', leave);
+  if (isHangUpIgnored) process.on('SIGHUP', stopWatching);
 }
 
 /** Returns true if this process was started under `nohup`. */

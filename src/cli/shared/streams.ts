@@ -58,12 +58,12 @@ export function printRaw(data: string | Uint8Array): Promise<void> {
   return new Promise((resolve, reject) => {
     process.stdout.write(data, (error) => {
       if (error === null || error === undefined) resolve();
-      else reject(unwritable(error));
+      else reject(toWriteError(error));
     });
   });
 }
 
-function unwritable(error: NodeJS.ErrnoException): Error {
+function toWriteError(error: NodeJS.ErrnoException): Error {
   if (error.code === 'EPIPE' || error.code === 'ERR_STREAM_DESTROYED') return new ReaderGone();
   return new KeyvalError('KV_CLOSED', `cannot write to standard output: ${error.message}`, { cause: error });
 }

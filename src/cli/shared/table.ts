@@ -22,21 +22,23 @@ export function table(cells: readonly (readonly string[])[]): string {
  */
 export function fittedTable(
   rows: readonly (readonly string[])[],
-  yielding: readonly string[],
+  optionalColumns: readonly string[],
   width: number = terminalWidth(),
 ): string {
-  let kept = rows;
-  let text = table(kept);
-  const gone: string[] = [];
-  for (const heading of yielding) {
+  let visibleRows = rows;
+  let text = table(visibleRows);
+  const dropped: string[] = [];
+  for (const heading of optionalColumns) {
     if (widthOf(text) <= width) break;
-    const column = kept[0]?.indexOf(heading) ?? -1;
+    const column = visibleRows[0]?.indexOf(heading) ?? -1;
     if (column < 0) continue;
-    kept = kept.map((row) => row.filter((_, at) => at !== column));
-    text = table(kept);
-    gone.push(heading);
+    visibleRows = visibleRows.map((row) => row.filter((_, at) => at !== column));
+    text = table(visibleRows);
+    dropped.push(heading);
   }
-  return gone.length === 0 ? text : `${text}\n(terminal too narrow for ${gone.join(', ')}; see \`--output json\`)`;
+  return dropped.length === 0
+    ? text
+    : `${text}\n(terminal too narrow for ${dropped.join(', ')}; see \`--output json\`)`;
 }
 
 function widthOf(text: string): number {

@@ -19,14 +19,14 @@ export const userOptions: readonly ConfigOption[] = [
     // The client library validates the name. An error from the option parser would quote the value, which leaks the
     // password if someone passes NAME:PASSWORD.
     kind: text(USER_NAME_RULE, /./),
-    standard: null,
+    defaultValue: null,
     describe: 'user to log in as',
   },
   {
     name: 'password-file',
     environment: 'KEYVAL_PASSWORD_FILE',
     kind: path(),
-    standard: null,
+    defaultValue: null,
     describe: `file that contains the user's password; overrides ${PASSWORD_VARIABLE}`,
   },
 ];
@@ -48,7 +48,7 @@ export async function readPasswordFile(file: string): Promise<string> {
 }
 
 /**
- * Decodes a password from the contents of a file or standard input, without the trailing newline that editors and
+ * Decodes a password from the contents of a file or defaultValue input, without the trailing newline that editors and
  * shells add.
  * @throws KeyvalError KV_USAGE if the password is not a single line of UTF-8.
  */

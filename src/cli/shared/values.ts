@@ -13,15 +13,15 @@ export interface RawValues {
 
 export class Values {
   readonly #raw: RawValues;
-  readonly #elsewhere: Readonly<Record<string, unknown>>;
+  readonly #fallbacks: Readonly<Record<string, unknown>>;
 
   /**
    * `fallbacks` holds the values from the environment and the configuration file. They apply to options that are not on
    * the command line.
    */
-  constructor(raw: RawValues, elsewhere: Readonly<Record<string, unknown>> = {}) {
+  constructor(raw: RawValues, fallbacks: Readonly<Record<string, unknown>> = {}) {
     this.#raw = raw;
-    this.#elsewhere = elsewhere;
+    this.#fallbacks = fallbacks;
   }
 
   /**
@@ -43,7 +43,7 @@ export class Values {
 
   /** Returns the entries of a comma-separated option. If the option was repeated, the lists are concatenated. */
   list(name: string): string[] | undefined {
-    const value = this.#raw[name] ?? this.#elsewhere[name];
+    const value = this.#raw[name] ?? this.#fallbacks[name];
     if (value === undefined) return undefined;
     return String(value).split(',');
   }
@@ -57,12 +57,12 @@ export class Values {
   }
 
   /** Parses an option as a non-negative integer from `min` to `max`. */
-  whole(name: string, least = 0, most: number = Number.MAX_SAFE_INTEGER): number | undefined {
+  whole(name: string, min = 0, max: number = Number.MAX_SAFE_INTEGER): number | undefined {
     const text = this.text(name);
     if (text === undefined) return undefined;
     const number = /^\d+$/.test(text) ? Number(text) : Number.NaN;
-    if (number >= least && number <= most) return number;
-    const range = most === Number.MAX_SAFE_INTEGER ? ` of at least ${least}` : ` from ${least} to ${most}`;
+    if (number >= min && number <= max) return number;
+    const range = max === Number.MAX_SAFE_INTEGER ? ` of at least ${min}` : ` from ${min} to ${max}`;
     throw usage(`--${name} must be an integer${range}, got '${text}'`);
   }
 
@@ -84,12 +84,12 @@ export class Values {
    * Parses a duration such as `250`, `250ms`, `1.5s`, `10m` or `1h` and returns milliseconds. The result must be from
    * `min` to `max`.
    */
-  durationMs(name: string, least = 1, most: number = Number.MAX_SAFE_INTEGER): number | undefined {
+  durationMs(name: string, min = 1, max: number = Number.MAX_SAFE_INTEGER): number | undefined {
     const text = this.text(name);
     if (text === undefined) return undefined;
     const found = durationMsOf(text);
-    if (found !== null && found >= least && found <= most) return found;
-    const range = most === Number.MAX_SAFE_INTEGER ? `of at least ${least} ms` : `from ${least} to ${most} ms`;
+    if (found !== null && found >= min && found <= max) return found;
+    const range = max === Number.MAX_SAFE_INTEGER ? `of at least ${min} ms` : `from ${min} to ${max} ms`;
     throw usage(`--${name} must be a duration ${range} (such as 250ms, 1.5s, 10m or 1h), got '${text}'`);
   }
 
@@ -103,16 +103,16 @@ export class Values {
   }
 
   #last(name: string): unknown {
-    const value = this.#raw[name] ?? this.#elsewhere[name];
+    const value = this.#raw[name] ?? this.#fallbacks[name];
     return Array.isArray(value) ? value.at(-1) : value;
   }
 }
 
-/** Parses a key revision in decimal digits. `name` identifies the argument in the error message. */
-export function revisionOf(what: string, text: string): bigint {
+/** Parses a key revision in decimal digits. `label` identifies the argument in the error message. */
+export function revisionOf(label: string, text: string): bigint {
   if (/^\d{1,20}$/.test(text)) return BigInt(text);
   throw usage(
-    `${what} must be a revision as printed by \`get --output json\`, or 0 for a key that does not exist, got '${text}'`,
+    `${label} must be a revision as printed by \`get --output json\`, or 0 for a key that does not exist, got '${text}'`,
   );
 }
 

@@ -24,10 +24,10 @@ async function newPassword(values: Values): Promise<string> {
   // Only the command-line flag counts. A password file set in the environment or the configuration file holds the
   // caller's own password.
   if (values.isGiven('password-file')) return await readPasswordFile(values.text('password-file') as string);
-  return process.stdin.isTTY ? await typedTwice() : passwordIn(await readInput(4 * PASSWORD_BYTES_MAX));
+  return process.stdin.isTTY ? await promptTwice() : passwordIn(await readInput(4 * PASSWORD_BYTES_MAX));
 }
 
-async function typedTwice(): Promise<string> {
+async function promptTwice(): Promise<string> {
   // The readline interface has no output stream, so the typed password is not echoed.
   using reader = createInterface({ input: process.stdin, terminal: true, historySize: 0 });
   const lines = reader[Symbol.asyncIterator]();

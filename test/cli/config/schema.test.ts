@@ -68,8 +68,8 @@ for (const [program, options] of [
         const { success } = v.safeParse(fileSchema(options), { [option.name]: value });
         t.is(allows(schema, value), success, JSON.stringify(value));
       }
-      t.true(allows(schema, option.standard), 'its own default');
-      t.is(schema.default, option.standard);
+      t.true(allows(schema, option.defaultValue), 'its own default');
+      t.is(schema.default, option.defaultValue);
     });
   }
 

@@ -128,7 +128,7 @@ function same(value: Setting): readonly [Setting, Setting] {
   return [value, value];
 }
 
-for (const { name, environment: variable, standard } of nodeOptionTable) {
+for (const { name, environment: variable, defaultValue } of nodeOptionTable) {
   test(`${name}: command line over environment over file over default`, async (t) => {
     const [[flag, ofFlag], [text, ofText], [member, ofMember]] = samples[name] as [
       readonly [unknown, Setting],
@@ -142,7 +142,7 @@ for (const { name, environment: variable, standard } of nodeOptionTable) {
     t.deepEqual(of(await configured({ config }), name), [ofMember, 'file']);
     const [value, source] = of(await configured({ config: configFile(t, {}) }), name);
     t.is(source, 'default');
-    if (standard !== null) t.deepEqual(value, standard);
+    if (defaultValue !== null) t.deepEqual(value, defaultValue);
   });
 }
 
