@@ -145,7 +145,7 @@ test('keyval: its own variable for the file, and every mistake in one line', asy
   t.is(values.text('cluster'), undefined, 'the file of the nodes is not its own');
   const wrong = configFile(t, { endpoint: 'a', timeout: 0, output: 'xml' });
   const message = [
-    `${wrong}:1:13: unknown member "endpoint"; did you mean "endpoints"?`,
+    `${wrong}:1:13: unknown option "endpoint"; did you mean "endpoints"?`,
     `${wrong}:1:27: timeout must be a duration of at least 1 ms (such as 250ms, 1.5s, 10m or 1h), got 0`,
     `${wrong}:1:38: output must be one of table, json, ndjson, got "xml"`,
   ].join('; ');

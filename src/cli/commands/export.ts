@@ -30,7 +30,7 @@ export const exportCommand: Command = {
 values are base64-encoded in key64 and value64. Each partition is exported as a consistent snapshot without blocking writes.
 
 Output goes to FILE.partial until it is complete. FILE.progress records how far an interrupted export got, and --resume
-continues from there. If so many nodes restart during the export that keys may be lost, it fails with KV_RESTARTED. The
+continues from there. If enough nodes restart during the export to risk losing keys, it fails with KV_RESTARTED. The
 exit code is 0 only if every key was written.`,
   options: {
     prefix: valued('include only keys that start with this prefix'),

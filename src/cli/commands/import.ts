@@ -60,7 +60,7 @@ The other formats are listing (keyval scan --output json or ndjson, and GET /kv/
 Every format except ndjson is limited to ${CONVERTED_BYTES_MAX / 1024 / 1024} MiB and validated first: if it is malformed or ambiguous, nothing is stored. Standard error lists any input that was skipped.
 
 
-FILE.import-progress records how far an interrupted import got, and --resume continues from there. If so many nodes restart that rows may be lost, the import ends with KV_RESTARTED. The exit code is 0 only if every row is stored.`,
+FILE.import-progress records how far an interrupted import got, and --resume continues from there. If enough nodes restart to risk losing rows, the import fails with KV_RESTARTED. The exit code is 0 only if every row is stored.`,
   options: {
     ...inputOptionTable,
     rate: valued('maximum number of rows per second'),

@@ -1,6 +1,6 @@
 /**
- * A configuration file: a JSON object with the options' names as members. All its mistakes are found, and each names
- * file, line, column and member.
+ * Reads and validates a configuration file, which is a JSON object keyed by option name. All errors are collected, each
+ * with its file, line, column and option.
  */
 import { dirname } from 'node:path';
 import * as v from 'valibot';
@@ -14,12 +14,15 @@ import { fileSchema, unknownMembers } from './schema.ts';
 import { shownJson } from './shown.ts';
 
 export interface FileSettings {
-  /** What it says and may say; paths are absolute. */
+  /** The valid settings by option name. Paths have been made absolute. */
   readonly settings: ReadonlyMap<string, Setting>;
   readonly problems: readonly string[];
 }
 
-/** `what` names how the file was given. */
+/**
+ * Reads and validates the configuration file at `path`. Errors are returned in `problems`. `what` is the flag or
+ * environment variable that named the file, for error messages.
+ */
 export async function readConfigFile(
   path: string,
   what: string,
@@ -33,7 +36,7 @@ export async function readConfigFile(
   }
 }
 
-/** `path` is where `text` was read. */
+/** Validates the contents of a configuration file. `path` is used in error messages and to resolve relative paths. */
 export function checkConfigText(text: string, path: string, options: readonly ConfigOption[]): FileSettings {
   try {
     return checkDocument(new JsonDocument(text), path, options);
@@ -49,7 +52,7 @@ function checkDocument(document: JsonDocument, path: string, options: readonly C
     const where = at(path, document.positionOf([]));
     return {
       settings: new Map(),
-      problems: [`${where}: a configuration is an object, {"option": value, …}, not ${shownJson(value)}`],
+      problems: [`${where}: the configuration must be a JSON object, got ${shownJson(value)}`],
     };
   }
   const { output, issues = [] } = v.safeParse(fileSchema(options), value);
@@ -75,7 +78,7 @@ function pathOf(issue: v.BaseIssue<unknown>): JsonPath {
   return issue.path?.map(({ key }) => key as string | number) ?? [];
 }
 
-/** `peers[1]: "x" is no address; …` */
+/** Formats a validation issue with the name of its option, as in `peers[1]: "x" is not a valid address; …`. */
 function issueText(issue: v.BaseIssue<unknown>): string {
   const [name = '', ...steps] = pathOf(issue);
   const member = `${name}${steps.map((step) => `[${step}]`).join('')}`;
@@ -85,11 +88,11 @@ function issueText(issue: v.BaseIssue<unknown>): string {
 function unknownText(name: string, options: readonly ConfigOption[]): string {
   const names = options.map((option) => option.name);
   const near = nearest(name.replaceAll('_', '-'), names) ?? nearest(kebab(name), names);
-  const hint = near === null ? `; there are ${names.join(', ')}` : `; did you mean ${JSON.stringify(near)}?`;
-  return `unknown member ${shownJson(name)}${hint}`;
+  const hint = near === null ? `; expected one of ${names.join(', ')}` : `; did you mean ${JSON.stringify(near)}?`;
+  return `unknown option ${shownJson(name)}${hint}`;
 }
 
-/** `maxMemory` → `max-memory`. */
+/** Converts camelCase to kebab-case, such as `maxMemory` to `max-memory`. */
 function kebab(name: string): string {
   return name.replaceAll(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
 }

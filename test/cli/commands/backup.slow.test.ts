@@ -47,7 +47,7 @@ test.serial('all kinds of keys come back, in another number of partitions, and a
   await source.put(binary, new Uint8Array(0), { ttlMs: 3_600_000 });
   await source.put('large', Buffer.alloc(3_000_000, binary));
   const file = join(folderFor(t), 'all.kvb');
-  t.regex((await keyval(t, from.address, ['backup', file])).stdout, /^backed up 1,002 keys of 4 partitions/);
+  t.regex((await keyval(t, from.address, ['backup', file])).stdout, /^backed up 1,002 keys from 4 partitions/);
   t.is(statSync(file).mode & 0o777, 0o600);
   t.regex((await keyval(t, from.address, ['backup', file])).stderr, /KV_USAGE: .* already exists; use --force/);
   // Both clusters may have been founded in the same second.
@@ -109,7 +109,7 @@ test.serial('a store is read while its node runs, and without it', async (t) => 
   const node = await nodeFor(t, { port: PORT, data: join(folder, 'state'), store, storeMode: 'through' });
   await fill(node.address);
   const args = ['backup', '--force', '--store', store, file];
-  t.regex((await keyval(t, node.address, args)).stdout, /^backed up 1,000 keys of 4 partitions/);
+  t.regex((await keyval(t, node.address, args)).stdout, /^backed up 1,000 keys from 4 partitions/);
   await node.close();
   t.like(await keyval(t, node.address, args), { code: 0, stderr: '' });
   writeFileSync(join(folder, 'keys.db'), 'no database'.repeat(100));

@@ -44,7 +44,7 @@ test.serial('to standard output and to a file it is the same', async (t) => {
   const file = join(folderFor(t), 'all.ndjson');
   const { stdout, stderr, code } = await run(t, []);
   t.is(code, 0);
-  t.regex(stderr, /^exported 3,000 rows in .* of 16 partitions\n$/);
+  t.regex(stderr, /^exported 3,000 rows in .* from 16 partitions\n$/);
   const lines = sortedLines(stdout);
   t.is(lines.length, KEYS);
   t.true(lines.includes('{"key64":"/wo=","value64":"AIA="}'));
@@ -81,7 +81,7 @@ test.serial('killed in the middle, it goes on behind what is whole', async (t) =
   t.false(existsSync(file));
   const { code, stdout } = await run(t, ['--resume', file]);
   t.is(code, 0);
-  t.regex(stdout, /of 16 partitions, 3000 in /);
+  t.regex(stdout, /from 16 partitions, 3000 in /);
   const keys = sortedLines(readFileSync(file, 'utf8'));
   t.is(keys.length, KEYS);
   t.is(new Set(keys).size, KEYS);

@@ -306,11 +306,11 @@ const mistakes: readonly (readonly [unknown, string])[] = [
   [{ insecure: 'yes' }, 'FILE:1:13: insecure must be true or false, got "yes"'],
   [{ 'log-level': 'loud' }, 'FILE:1:14: log-level must be one of silent, fatal, error, warn, info, debug, got "loud"'],
   [{ 'secret-file': '' }, 'FILE:1:16: secret-file must be a file path, got ""'],
-  [{ repliacs: 3 }, 'FILE:1:13: unknown member "repliacs"; did you mean "replicas"?'],
-  [{ maxMemory: 3 }, 'FILE:1:14: unknown member "maxMemory"; did you mean "max-memory"?'],
-  [{ log_level: 'info' }, 'FILE:1:14: unknown member "log_level"; did you mean "log-level"?'],
-  [[], 'FILE:1:1: a configuration is an object, {"option": value, …}, not []'],
-  ['"x"', 'FILE:1:1: a configuration is an object, {"option": value, …}, not "x"'],
+  [{ repliacs: 3 }, 'FILE:1:13: unknown option "repliacs"; did you mean "replicas"?'],
+  [{ maxMemory: 3 }, 'FILE:1:14: unknown option "maxMemory"; did you mean "max-memory"?'],
+  [{ log_level: 'info' }, 'FILE:1:14: unknown option "log_level"; did you mean "log-level"?'],
+  [[], 'FILE:1:1: the configuration must be a JSON object, got []'],
+  ['"x"', 'FILE:1:1: the configuration must be a JSON object, got "x"'],
   ['{\n  "port": 1,\n}', 'FILE:3:1: JSON does not allow a trailing comma'],
   [Uint8Array.of(0x7b, 0xff), '--config: FILE is not UTF-8'],
   [' '.repeat(65_537), '--config: FILE has more than 65536 bytes'],
@@ -327,7 +327,10 @@ test('an unknown member that resembles nothing: all that there are', async (t) =
   for (const name of ['toString', '__proto__', 'constructor', 'xyz']) {
     const [problem = '', ...more] = await problemsOf(t, `{"${name}": 1}`);
     t.deepEqual(more, []);
-    t.true(problem.startsWith(`FILE:1:${name.length + 6}: unknown member "${name}"; there are peers, join`), problem);
+    t.true(
+      problem.startsWith(`FILE:1:${name.length + 6}: unknown option "${name}"; expected one of peers, join`),
+      problem,
+    );
   }
 });
 
