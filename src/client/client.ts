@@ -578,8 +578,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
    * ```
    */
   flow<T>(body: () => T): T {
-    if (typeof body !== 'function')
-      throw new KeyvalError('KV_USAGE', `flow needs a function to run, not ${shown(body)}`);
+    if (typeof body !== 'function') throw new KeyvalError('KV_USAGE', `flow requires a function, got ${shown(body)}`);
     return this.#flows.run(body);
   }
 
@@ -699,10 +698,13 @@ type Body<L, T> = (lock: L) => Promise<T> | T;
 
 function noBody(second: unknown, third: unknown): KeyvalError {
   if (typeof second === 'function')
-    return new KeyvalError('KV_USAGE', 'withLock takes the options before the function to run');
+    return new KeyvalError(
+      'KV_USAGE',
+      'withLock expects the options before the callback: withLock(key, options, callback)',
+    );
   const given = third ?? (second instanceof Promise ? second : undefined);
-  const instead = given === undefined ? '' : `, not ${shown(given)}`;
-  return new KeyvalError('KV_USAGE', `withLock needs a function to run, behind the options${instead}`);
+  const instead = given === undefined ? '' : `, got ${shown(given)}`;
+  return new KeyvalError('KV_USAGE', `withLock requires a function as its last argument${instead}`);
 }
 
 function isKey(wanted: Key | readonly Key[]): wanted is Key {

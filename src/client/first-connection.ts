@@ -42,8 +42,8 @@ export async function firstConnection<V>(
 }
 
 function unreachable<V>(client: Client<V>): KeyvalError {
-  const reasons = client.dispatcher.links.map((link) => link.lastError?.message ?? `${link.endpoint}: no answer`);
+  const reasons = client.dispatcher.links.map((link) => link.lastError?.message ?? `${link.endpoint}: no reply`);
   // If an HTTP server has replied, its error message already contains the appropriate advice.
   const advice = reasons.some((reason) => /HTTP server|WebSocket/.test(reason)) ? '' : '. Start one with: keyval-node';
-  return new KeyvalError('KV_UNREACHABLE', `no node answers: ${reasons.join('; ')}${advice}`);
+  return new KeyvalError('KV_UNREACHABLE', `no node is reachable: ${reasons.join('; ')}${advice}`);
 }

@@ -296,7 +296,10 @@ export class ClusterAdmin {
       const answer = await this.#ask<SettingsAnswer>(this.#anyLink(), request);
       if (answer.isDone) return answer;
       if (ports.clock.monotonicMs() > deadlineMs) {
-        throw new KeyvalError('KV_AMBIGUOUS', `${what} proposed; the cluster does not show it yet`);
+        throw new KeyvalError(
+          'KV_AMBIGUOUS',
+          `${what} proposed, but the cluster did not confirm the change before the deadline`,
+        );
       }
       await new Promise<void>((resolve) => ports.timers.after(SETTLE_MS, resolve));
     }

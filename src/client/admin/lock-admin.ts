@@ -163,7 +163,7 @@ export class LockAdmin {
     mustFit(locksTable, options);
     const { prefix, limit = LIMIT_USUAL } = options;
     if (!Number.isInteger(limit) || limit < 1 || limit > LOCKS_LISTED_MAX)
-      throw new KeyvalError('KV_USAGE', `limit is a whole number from 1 to ${LOCKS_LISTED_MAX}, not ${limit}`);
+      throw new KeyvalError('KV_USAGE', `limit must be an integer from 1 to ${LOCKS_LISTED_MAX}, got ${limit}`);
     const all = await this.#survey(limit, prefix === undefined ? {} : { prefix: nameOf(prefix) });
     const locks = [...all.locks].sort(inOrder).slice(0, limit);
     return { ...all, locks, truncated: all.truncated || all.matching > locks.length };
@@ -276,14 +276,14 @@ export class LockAdmin {
    */
   async #tokensOf(key: Key): Promise<string[]> {
     const { lock } = await this.state(key);
-    if (lock === null) throw new KeyvalError('KV_NOT_FOUND', `nobody holds the lock of ${shown(key)}`);
+    if (lock === null) throw new KeyvalError('KV_NOT_FOUND', `the lock on ${shown(key)} is not held`);
     return [...new Set(lock.holders.map(({ token }) => `${token}`))].slice(0, BROKEN_TOKENS_MAX);
   }
 
   async #askPrimary<T>(key: Key, request: LockRequest): Promise<T> {
     const { router } = this.#host.dispatcher;
     const bytes = bytesOf(key);
-    if (bytes.length === 0) throw new KeyvalError('KV_BAD_KEY', 'a key has at least one byte');
+    if (bytes.length === 0) throw new KeyvalError('KV_BAD_KEY', 'the key is empty; a key must have at least one byte');
     const partition = router.known ? hashSlot(bytes, 0, bytes.length) >>> partitionShift(router.partitions) : 0;
     return this.#ask<T>(request, partition);
   }
@@ -300,7 +300,7 @@ export class LockAdmin {
     try {
       return JSON.parse(decoder.decode(answer)) as T;
     } catch (cause) {
-      throw new KeyvalError('KV_BAD_FRAME', 'a node answers CLUS with what is no JSON', { cause });
+      throw new KeyvalError('KV_BAD_FRAME', 'the reply of a node to CLUS is not valid JSON', { cause });
     }
   }
 }
@@ -323,7 +323,7 @@ function understood<T>(read: () => T): T {
 }
 
 function protocolError(cause?: unknown): KeyvalError {
-  return new KeyvalError('KV_BAD_FRAME', 'a node answers a question about locks with what is no answer', { cause });
+  return new KeyvalError('KV_BAD_FRAME', 'a node sent a malformed reply to a lock query', { cause });
 }
 
 /**

@@ -29,11 +29,11 @@ export function obstacleSeen(node: SeenNode, all: readonly SeenNode[]): string |
   if (led.length > 0) {
     const verb = led.length === 1 ? 'sees' : 'see';
     return (
-      `${namesOf(led)} ${verb} a commander, ${led[0]?.commander}: the cluster goes on without ${node.address}; ` +
-      'mend the network between them'
+      `${namesOf(led)} ${verb} a commander, ${led[0]?.commander}: the cluster is running without ${node.address}; ` +
+      'repair the network between them'
     );
   }
-  return `${namesOf(others)} ${others.length === 1 ? 'answers' : 'answer'}; stop every other member of the cluster for good first`;
+  return `${namesOf(others)} ${others.length === 1 ? 'is' : 'are'} still reachable; permanently stop every other member of the cluster first`;
 }
 
 function namesOf(nodes: readonly SeenNode[]): string {

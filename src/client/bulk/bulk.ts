@@ -37,16 +37,16 @@ export class BulkLoader {
     listen: (operation: Operation) => boolean,
   ): Promise<LoadResult> {
     if (typeof chunk === 'string' && !chunk.isWellFormed())
-      throw new KeyvalError('KV_USAGE', 'the rows have half a surrogate pair, which UTF-8 cannot write');
+      throw new KeyvalError('KV_USAGE', 'the rows contain a lone surrogate, which UTF-8 cannot encode');
     const lines = typeof chunk === 'string' ? encoder.encode(chunk) : chunk;
     if (!(lines instanceof Uint8Array)) {
       throw new KeyvalError(
         'KV_USAGE',
-        'load takes NDJSON, as a string or as bytes; JSON.stringify each row on a line',
+        'load takes NDJSON as a string or as bytes; write each row on its own line with JSON.stringify',
       );
     }
     if (lines.length > LOAD_BYTES_MAX) {
-      const text = `a chunk of ${lines.length} bytes; at most ${LOAD_BYTES_MAX} are loaded at once: cut it between two lines, and put a row that is longer by itself`;
+      const text = `the chunk has ${lines.length} bytes, but the maximum is ${LOAD_BYTES_MAX}; split it between lines, and write any larger row with put`;
       throw new KeyvalError('KV_TOO_LARGE', text);
     }
     return decodeLoaded(await this.#send(encodeLoad(LATER_MS, lines), deadlineMs, listen));

@@ -50,7 +50,7 @@ const ATTEMPTS = 8;
 const AHEAD_MIN = 16;
 /** A node that has not replied within this time is skipped for the remaining partitions. */
 const SILENT_MS = 1000;
-const TOO_FAST = 'writes go on too fast to catch all replicas at one operation';
+const TOO_FAST = 'the write rate is too high to compare all replicas at the same revision';
 
 type Answer = { readonly link: NodeLink } & (
   | { readonly kind: 'digest'; readonly digest: ReplicaDigest }
@@ -86,7 +86,7 @@ export class PartitionChecker {
     let answers: readonly Answer[] = [];
     for (let attempt = 0; attempt < ATTEMPTS && (attempt === 0 || this.#leftMs > 0); attempt += 1) {
       const primary = this.#primary;
-      if (primary === null) return this.#unknown([], 'the partition has no primary at present');
+      if (primary === null) return this.#unknown([], 'the partition currently has no primary');
       const began = target === 0n ? await this.#askOne(primary, 0n) : null;
       if (began?.kind === 'none' && primary !== this.#primary) continue;
       if (began !== null && began.kind !== 'digest') return this.#withoutPrimary(began);
@@ -116,7 +116,7 @@ export class PartitionChecker {
       if (one.kind !== 'digest' || one.digest.revision === at) return one;
       const error = new KeyvalError(
         'KV_NO_QUORUM',
-        'it holds less than another backup, and the primary cannot send the rest',
+        'this replica lags behind another backup, and the primary cannot send the missing writes',
       );
       return { link: one.link, kind: 'failed', error };
     });
@@ -187,7 +187,7 @@ function reasonOf(answers: readonly Answer[]): string | null {
   return reasons.length === 0 ? null : reasons.join('; ');
 }
 
-const NOTHING_TEXT = 'this replica holds nothing yet, or was restarted';
+const NOTHING_TEXT = 'this replica has no data yet, or was restarted';
 
 /**
  * Returns a message that lists the replicas that did not reach the target revision in time, or null if lag was not the
@@ -197,7 +197,7 @@ function behindText(answers: readonly Answer[]): string | null {
   if (answers.some((answer) => answer.kind === 'digest' && answer.digest.state === 'passed')) return null;
   const late = answers.filter((answer) => answer.kind === 'digest' && answer.digest.state === 'notReached');
   if (late.length === 0) return null;
-  return `${late.map(({ link }) => link.endpoint).join(', ')} did not come to the operation in time`;
+  return `${late.map(({ link }) => link.endpoint).join(', ')} did not reach the requested revision in time`;
 }
 
 /** Checks all partitions, several concurrently, and yields the results in partition order. */

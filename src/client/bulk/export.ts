@@ -63,7 +63,7 @@ export async function* exportPartition(
   mustFit(exportPartitionTable, options);
   const { known, partitions } = dispatcher.router;
   if (!Number.isInteger(partition) || partition < 0 || (known && partition >= partitions))
-    throw new KeyvalError('KV_USAGE', `there are partitions 0 to ${partitions - 1}, not ${partition}`);
+    throw new KeyvalError('KV_USAGE', `partition must be from 0 to ${partitions - 1}, got ${partition}`);
   const check = createHash('sha256');
   let snapshot = 0;
   let begun = 0n;
@@ -150,10 +150,10 @@ function forget(dispatcher: Dispatcher, partition: number, snapshot: number, dea
  * after a failover the new primary can mistake the ID for one of its own exports.
  */
 function another(partition: number): KeyvalError {
-  const text = `partition ${partition} has another primary than when the export began: begin again`;
+  const text = `the primary of partition ${partition} changed during the export; restart the export`;
   return new KeyvalError('KV_NOT_FOUND', text);
 }
 
 function torn(partition: number): KeyvalError {
-  return new KeyvalError('KV_INTERNAL', `partition ${partition}: the text exported is not what the node sent`);
+  return new KeyvalError('KV_INTERNAL', `partition ${partition}: the exported data does not match the node's checksum`);
 }

@@ -70,11 +70,14 @@ const reader = new TextReader();
 export const stringCodec: Codec<string> = {
   encode: (value) => {
     if (typeof value !== 'string')
-      throw new KeyvalError('KV_USAGE', `a value is a string here, not ${describe(value)}`);
+      throw new KeyvalError(
+        'KV_USAGE',
+        `value must be a string, got ${describe(value)}; use codec 'json' for other types`,
+      );
     const short = encodeShort(value);
     if (short !== null) return short;
     if (!value.isWellFormed())
-      throw new KeyvalError('KV_USAGE', 'the value has half a surrogate pair, which UTF-8 cannot write');
+      throw new KeyvalError('KV_USAGE', 'the value contains a lone surrogate, which UTF-8 cannot encode');
     return encoder.encode(value);
   },
   decode: (bytes, start, end) => reader.read(bytes, start, end),
@@ -83,7 +86,7 @@ export const stringCodec: Codec<string> = {
 export const bufferCodec: Codec<Uint8Array> = {
   encode: (value) => {
     if (!(value instanceof Uint8Array))
-      throw new KeyvalError('KV_USAGE', `a value is a Buffer here, not ${describe(value)}`);
+      throw new KeyvalError('KV_USAGE', `value must be a Buffer or Uint8Array, got ${describe(value)}`);
     return value;
   },
   decode: (bytes, start, end) => Buffer.from(bytes.subarray(start, end)),
@@ -92,7 +95,7 @@ export const bufferCodec: Codec<Uint8Array> = {
 export const jsonCodec: Codec<unknown> = {
   encode: (value) => {
     const text = jsonOf(value); // JSON.stringify escapes lone surrogates, so they survive the round trip.
-    if (text === undefined) throw new KeyvalError('KV_USAGE', `JSON has no form for ${describe(value)}`);
+    if (text === undefined) throw new KeyvalError('KV_USAGE', `JSON cannot represent ${describe(value)}`);
     return encodeShort(text) ?? encoder.encode(text);
   },
   decode: (bytes, start, end) => {
@@ -110,9 +113,9 @@ function jsonOf(value: unknown): string | undefined {
   } catch (cause) {
     const [why = ''] = (cause instanceof Error ? cause.message : String(cause)).split('\n');
     const text = why.includes('BigInt')
-      ? 'a bigint, as tokens and revisions are; store it as text'
+      ? 'a bigint, such as a token or revision; convert it to a string'
       : `the value: ${why}`;
-    throw new KeyvalError('KV_USAGE', `JSON has no form for ${text}`, { cause });
+    throw new KeyvalError('KV_USAGE', `JSON cannot represent ${text}`, { cause });
   }
 }
 
@@ -120,7 +123,7 @@ function jsonOf(value: unknown): string | undefined {
 export function undecodable(cause: unknown): KeyvalError {
   if (cause instanceof KeyvalError) return cause;
   const text = cause instanceof Error ? cause.message : String(cause);
-  return new KeyvalError('KV_USAGE', `the stored value does not fit the codec: ${text}`, { cause });
+  return new KeyvalError('KV_USAGE', `the codec cannot decode the stored value: ${text}`, { cause });
 }
 
 function describe(value: unknown): string {

@@ -11,7 +11,7 @@ import type { Operation } from '../requests/operation.ts';
  */
 export function requireRevision(operation: Operation, revision: bigint): void {
   if (typeof revision !== 'bigint' || BigInt.asUintN(64, revision) !== revision) {
-    throw new KeyvalError('KV_USAGE', `a revision is a 64-bit bigint, not ${shown(revision)}`);
+    throw new KeyvalError('KV_USAGE', `revision must be an unsigned 64-bit bigint, got ${shown(revision)}`);
   }
   operation.flags |= WriteFlag.ifRevision;
   operation.epoch = Number(revision >> 32n);

@@ -48,26 +48,26 @@ const ZONE = /%25(?=\w+\])/;
  */
 export function parseEndpoints(given: Endpoint | readonly Endpoint[]): Endpoints {
   const texts = (Array.isArray(given) ? given : [given]).flatMap((one) => splitEndpoints(textOf(one)));
-  if (texts.length === 0) throw usage('no endpoint is given; write host, host:port or [v6]:port');
+  if (texts.length === 0) throw usage('no endpoint was given; use host, host:port or [v6]:port');
   const logins: Login[] = [];
   const isWebSocket = texts.some(isWebSocketEndpoint);
   const addresses = texts.map((text) => {
     if (isWebSocket) return webSocketUrlIn(text, logins);
     const [, scheme, user, rest = ''] = ENDPOINT.exec(text) ?? [];
     if (scheme === undefined && /^\w+:\//.test(user ?? ''))
-      throw usage('a URL begins with keyval://, keyvals://, ws:// or wss://');
+      throw usage('a URL must start with keyval://, keyvals://, ws:// or wss://');
     if (/^https?:\/\//i.test(rest))
-      throw usage('an HTTP URL is no endpoint; write ws:// or wss:// to connect through an HTTP proxy');
+      throw usage('an HTTP URL is not a valid endpoint; use ws:// or wss:// to connect through an HTTP proxy');
     if (user !== undefined) logins.push(loginIn(user));
     const host = scheme === undefined ? rest : rest.replace(ZONE, '%');
     const address = parseAddress(host);
     if (address !== null && address.port > 0) return formatAddress(address);
     // Redact text that may be a credential whose @ is missing: anything after a leading colon, and a non-numeric port.
     const told = scheme === undefined ? rest : rest.replace(/(?<=^[^:[]+:)(?!\d{1,5}$).*/s, '…');
-    throw usage(`'${told.replace(/^:.*/s, '')}' is no endpoint; write host, host:port or [v6]:port`);
+    throw usage(`'${told.replace(/^:.*/s, '')}' is not a valid endpoint; use host, host:port or [v6]:port`);
   });
   if (new Set(logins.map((login) => JSON.stringify(login))).size > 1)
-    throw usage('the endpoints name different secrets or users; a client has one');
+    throw usage('the endpoints contain different secrets or users; use the same credentials for all of them');
   return { addresses: [...new Set(addresses)], secret: undefined, ...logins[0] };
 }
 
@@ -100,7 +100,7 @@ function textOf(endpoint: unknown): string {
   const { href } = (endpoint ?? {}) as Partial<URL>;
   if (typeof href === 'string') return href;
   if (isOptionsObject(endpoint)) return hostAndPortText(endpoint);
-  throw usage(`endpoints are a string, a URL, { host, port } or a list of them, not ${shown(endpoint)}`);
+  throw usage(`endpoints must be a string, a URL, { host, port } or a list of them, got ${shown(endpoint)}`);
 }
 
 /** Returns true for an object that can hold options: not a list, a `URL`, a promise or another built-in object. */
@@ -110,7 +110,7 @@ export function isOptionsObject(value: unknown): value is object {
 
 function hostAndPortText({ host, port, ...others }: HostAndPort): string {
   const [other] = Object.keys(others);
-  if (other !== undefined) throw usage(`an endpoint in a list has only host and port, but this one has '${other}'`);
+  if (other !== undefined) throw usage(`an endpoint in a list accepts only host and port, got '${other}'`);
   if (host === undefined && port === undefined) throw usage('an endpoint in a list needs a host or a port');
   const name = host ?? DEFAULT_HOST;
   // The default port is 0 here, so a non-zero port in the result must have been part of `host`.

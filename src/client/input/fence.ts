@@ -35,15 +35,15 @@ export function guard(operation: Operation, fence: Fence | undefined): void {
 
 /** Returns an error message if `fence` is invalid, or null if it is valid. */
 function faultOf(fence: Fence): string | null {
-  if (fence === null) return 'fence is null: tryLock gives that when somebody else holds the lock';
-  if (typeof fence !== 'object') return `fence is a lock, or its { key, token }, not ${shown(fence)}`;
+  if (fence === null) return 'fence is null; check the result of tryLock, which returns null if the lock is busy';
+  if (typeof fence !== 'object') return `fence must be a lock or { key, token }, got ${shown(fence)}`;
   if ('then' in fence) return 'fence is a promise: await the lock first';
-  if (Array.isArray(fence) || 'locks' in fence) return 'fence is one lock, not several: pass one of its locks';
+  if (Array.isArray(fence) || 'locks' in fence) return 'fence must be a single lock, got several; pass one of them';
   const { token } = fence;
   if (typeof token === 'string')
-    return `the token of a fence is a bigint, not the string '${token}': make it one with BigInt(token)`;
+    return `fence.token must be a bigint, got the string '${token}'; convert it with BigInt(token)`;
   if (typeof token !== 'bigint' || BigInt.asUintN(64, token) !== token || token === 0n)
-    return `the token of a fence is a 64-bit bigint above 0, not ${shown(token)}`;
+    return `fence.token must be a positive 64-bit bigint, got ${shown(token)}`;
   return null;
 }
 
@@ -54,7 +54,7 @@ function faultOf(fence: Fence): string | null {
 export function fenceElsewhere(key: Key, fence: Fence): KeyvalError {
   const text =
     typeof key === 'string' && typeof fence.key === 'string'
-      ? `the lock '${fence.key}' cannot guard '${key}', which lies in another partition; write under '${taggedLike(key, fence.key)}', for instance`
+      ? `the lock '${fence.key}' cannot guard '${key}', which is in another partition; use a key with the lock's tag, such as '${taggedLike(key, fence.key)}'`
       : 'the lock cannot guard a key in another partition; give both keys the same {tag}';
   return new KeyvalError('KV_FENCE_PARTITION', text);
 }

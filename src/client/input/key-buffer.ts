@@ -63,21 +63,21 @@ export class KeyBuffer {
  */
 export function requireWellFormed(key: string): void {
   if (!key.isWellFormed())
-    throw new KeyvalError('KV_BAD_KEY', 'the key has half a surrogate pair, which UTF-8 cannot write');
+    throw new KeyvalError('KV_BAD_KEY', 'the key contains a lone surrogate, which UTF-8 cannot encode');
 }
 
 export function emptyKey(): KeyvalError {
-  return new KeyvalError('KV_BAD_KEY', 'the key is empty; a key has 1 to 65,535 bytes');
+  return new KeyvalError('KV_BAD_KEY', 'the key is empty; a key must have 1 to 65,535 bytes');
 }
 
 function tooLong(): KeyvalError {
-  return new KeyvalError('KV_BAD_KEY', 'the key is too long; a key has 1 to 65,535 bytes');
+  return new KeyvalError('KV_BAD_KEY', 'the key is too long; a key must have 1 to 65,535 bytes');
 }
 
 /** Creates the error for a key argument that is neither a string nor a Uint8Array. */
 export function noKey(given: unknown): KeyvalError {
   const advice = Array.isArray(given) ? '; for several keys use getMany, deleteMany or batch' : '';
-  return new KeyvalError('KV_USAGE', `a key is a string or a Uint8Array, not ${shown(given)}${advice}`);
+  return new KeyvalError('KV_USAGE', `key must be a string or a Uint8Array, got ${shown(given)}${advice}`);
 }
 
 /**

@@ -54,8 +54,12 @@ export function modeName(mode: number): FullLockModeName {
  */
 export function modeOf(name: LockModeName): number {
   if (typeof name === 'string' && Object.hasOwn(modes, name)) return modes[name];
-  if (name === null) throw new KeyvalError('KV_USAGE', "mode is null: the lock mode of that name is the string 'null'");
-  throw new KeyvalError('KV_USAGE', `there is no lock mode ${shown(name)}; use ${MODE_NAMES.join(', ')}`);
+  if (name === null)
+    throw new KeyvalError(
+      'KV_USAGE',
+      "mode must be a string, got null; for the null lock mode, pass the string 'null'",
+    );
+  throw new KeyvalError('KV_USAGE', `unknown lock mode ${shown(name)}; use ${MODE_NAMES.join(', ')}`);
 }
 
 /** The options of `Lock.convert`. They also apply when a lock is acquired. */
@@ -154,8 +158,8 @@ interface Defaults {
  */
 export function waitSettings(options: ConvertOptions, defaults: Defaults): WaitSettings {
   const { waitMs = Number.POSITIVE_INFINITY, timeoutMs = defaults.timeoutMs, fetch = true, signal } = options;
-  if (!(waitMs >= 0)) throw new KeyvalError('KV_USAGE', `waitMs must be 0 or more, not ${waitMs}`);
-  if (!(timeoutMs > 0)) throw new KeyvalError('KV_USAGE', `timeoutMs must be above 0, not ${timeoutMs}`);
+  if (!(waitMs >= 0)) throw new KeyvalError('KV_USAGE', `waitMs must be 0 or more, got ${waitMs}`);
+  if (!(timeoutMs > 0)) throw new KeyvalError('KV_USAGE', `timeoutMs must be above 0, got ${timeoutMs}`);
   return { waitMs, timeoutMs, fetch, signal };
 }
 
@@ -166,9 +170,9 @@ export function waitSettings(options: ConvertOptions, defaults: Defaults): WaitS
 export function lockSettings(options: LockOptions, defaults: Defaults): LockSettings {
   const { mode = 'exclusive', leaseMs = defaults.leaseMs, renew = true, delayMs = 0, label = '' } = options;
   if (!Number.isInteger(delayMs) || delayMs < 0 || delayMs > LOCK_DELAY_MS_MAX)
-    throw new KeyvalError('KV_USAGE', `delayMs is a whole number from 0 to ${LOCK_DELAY_MS_MAX}, not ${delayMs}`);
+    throw new KeyvalError('KV_USAGE', `delayMs must be an integer from 0 to ${LOCK_DELAY_MS_MAX}, got ${delayMs}`);
   if (typeof label !== 'string' || Buffer.byteLength(label) > LABEL_BYTES_MAX)
-    throw new KeyvalError('KV_USAGE', `label is a text of at most ${LABEL_BYTES_MAX} bytes`);
+    throw new KeyvalError('KV_USAGE', `label must be a string of at most ${LABEL_BYTES_MAX} bytes`);
   return {
     ...waitSettings(options, defaults),
     mode: modeOf(mode),
@@ -189,6 +193,6 @@ export function mustBeLease(leaseMs: number): number {
   const limit = leaseMs > LEASE_MS_MAX ? "; the nodes' --max-lease may set a lower limit" : '';
   throw new KeyvalError(
     'KV_USAGE',
-    `leaseMs is a whole number from ${LEASE_MS_MIN} to ${LEASE_MS_MAX}, not ${leaseMs}${limit}`,
+    `leaseMs must be an integer from ${LEASE_MS_MIN} to ${LEASE_MS_MAX}, got ${leaseMs}${limit}`,
   );
 }

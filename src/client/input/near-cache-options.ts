@@ -29,7 +29,7 @@ export function nearCacheOf(given: boolean | NearCacheOptions = false): NearCach
   mustFit(table, options);
   const { keys = 10_000, maxAgeMs = Number.POSITIVE_INFINITY } = options;
   if (!Number.isInteger(keys) || keys < 1 || keys > KEYS_MAX)
-    throw new KeyvalError('KV_USAGE', `nearCache.keys is a whole number from 1 to ${KEYS_MAX}, not ${keys}`);
-  if (!(maxAgeMs >= 1)) throw new KeyvalError('KV_USAGE', `nearCache.maxAgeMs is 1 or more, not ${maxAgeMs}`);
+    throw new KeyvalError('KV_USAGE', `nearCache.keys must be an integer from 1 to ${KEYS_MAX}, got ${keys}`);
+  if (!(maxAgeMs >= 1)) throw new KeyvalError('KV_USAGE', `nearCache.maxAgeMs must be 1 or more, got ${maxAgeMs}`);
   return { keys, maxAgeMs: Math.floor(maxAgeMs) };
 }

@@ -217,7 +217,7 @@ function codecOf<V>(codec: ConnectOptions<V>['codec']): Codec<V> {
   const named = { string: stringCodec, buffer: bufferCodec, json: jsonCodec };
   const name = codec ?? 'string';
   if (!Object.hasOwn(named, name))
-    throw new KeyvalError('KV_USAGE', `there is no codec '${name}'; use string, buffer or json`);
+    throw new KeyvalError('KV_USAGE', `unknown codec '${name}'; use string, buffer or json`);
   return named[name] as Codec<unknown> as Codec<V>;
 }
 
@@ -236,13 +236,13 @@ export function readFlagsOf(reads: ReadMode | undefined, otherwise: number): num
     case 'cached':
       return CACHED_READ;
     default:
-      throw new KeyvalError('KV_USAGE', `there are no reads '${reads}'; use strict, lease, cached or stale`);
+      throw new KeyvalError('KV_USAGE', `unknown read mode '${reads}'; use strict, lease, cached or stale`);
   }
 }
 
 function renewalOf(renewal: RenewalMode): RenewalMode {
   if (renewal === 'thread' || renewal === 'main') return renewal;
-  throw new KeyvalError('KV_USAGE', `there is no renewal '${renewal}'; use thread or main`);
+  throw new KeyvalError('KV_USAGE', `unknown renewal mode '${renewal}'; use thread or main`);
 }
 
 function usualHangBudget(leaseMs: number): number {
@@ -260,12 +260,12 @@ export function withLease<V>(settings: ClientSettings<V>, leaseMs: number): Clie
 
 function hangBudgetOf(budgetMs: number): number {
   if (typeof budgetMs === 'number' && budgetMs >= HANG_BUDGET_MS_MIN) return budgetMs;
-  throw new KeyvalError('KV_USAGE', `hangBudgetMs is ${HANG_BUDGET_MS_MIN} or more, not ${budgetMs}`);
+  throw new KeyvalError('KV_USAGE', `hangBudgetMs must be ${HANG_BUDGET_MS_MIN} or more, got ${budgetMs}`);
 }
 
 function positive(name: string, value: number): number {
   if (typeof value !== 'number' || !(value > 0))
-    throw new KeyvalError('KV_USAGE', `${name} must be above 0, not ${value}`);
+    throw new KeyvalError('KV_USAGE', `${name} must be above 0, got ${value}`);
   return value;
 }
 

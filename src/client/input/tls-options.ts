@@ -47,10 +47,10 @@ const table: OptionTable<TlsOptions> = new OptionTable('connect: tls', {
 export function tlsSettingsOf(given: boolean | TlsOptions | undefined, isAsked: boolean): TlsSettings | null {
   const tls = given === undefined ? isAsked : given;
   if (tls === false && isAsked)
-    throw usage('wss:// or keyvals:// asks for TLS, and tls is false; leave out one of the two');
+    throw usage('wss:// and keyvals:// require TLS, but tls is false; change the URL or remove the option');
   if (tls === false) return null;
   const options = tls === true ? {} : tls;
-  if (typeof options !== 'object') throw usage('connect: tls is true, false or an object such as { caFile }');
+  if (typeof options !== 'object') throw usage('connect: tls must be true, false or an object such as { caFile }');
   const fault = table.fault(options) ?? pairFault(options);
   if (fault !== null) throw usage(fault);
   return { ...partsOf(options), allowsPlain: false };
@@ -68,8 +68,8 @@ function partsOf(options: TlsOptions): Pick<TlsSettings, 'texts' | 'files'> {
     const [pem, path] = [options[part], options[`${part}File`]];
     texts[part] = pem instanceof Uint8Array ? new TextDecoder().decode(pem) : pem;
     if (path === undefined) continue;
-    if (pem !== undefined) throw usage(`tls.${part} and tls.${part}File: give one of the two`);
-    if (path.includes('-----BEGIN')) throw usage(`--tls-${part} (tls.${part}File) is the path of a file, not its text`);
+    if (pem !== undefined) throw usage(`tls.${part} and tls.${part}File are mutually exclusive; pass only one`);
+    if (path.includes('-----BEGIN')) throw usage(`--tls-${part} (tls.${part}File) must be a file path, got PEM data`);
     files[part] = resolve(path);
   }
   return { texts, files };

@@ -19,13 +19,14 @@ export interface UserLogin {
  */
 export function userLoginOf(name: string | undefined, given: unknown): UserLogin | null {
   if (name === undefined && given === undefined) return null;
-  if (name === undefined) throw usage('a password is given without a user; name one with --user (or the option user)');
+  if (name === undefined)
+    throw usage('a password was given without a user; specify the user with --user (or the option user)');
   if (given === undefined) {
     throw usage(
-      'the user has no password; give it with --password-file (or the option password), or write keyval://NAME:PASSWORD@host. A secret has a colon before it: keyval://:SECRET@host',
+      'a user was given without a password; pass it with --password-file (or the option password), or use keyval://NAME:PASSWORD@host. For a cluster secret, put a colon first: keyval://:SECRET@host',
     );
   }
-  if (!USER_NAME_FORM.test(name)) throw usage(`the name of a user is ${USER_NAME_RULE}`);
+  if (!USER_NAME_FORM.test(name)) throw usage(`a user name must be ${USER_NAME_RULE}`);
   return { name, password: passwordBytes(mustBePassword(given)), stretched: new Map() };
 }
 
@@ -37,7 +38,7 @@ export function mustBePassword(given: unknown): string {
   if (typeof given === 'string' && !given.isWellFormed())
     throw usage('the password contains a lone surrogate, which UTF-8 cannot encode');
   if (typeof given === 'string' && given !== '' && passwordBytes(given).length <= PASSWORD_BYTES_MAX) return given;
-  throw usage(`a password is a string of 1 to ${PASSWORD_BYTES_MAX} bytes`);
+  throw usage(`the password must be a string of 1 to ${PASSWORD_BYTES_MAX} bytes`);
 }
 
 function usage(message: string): KeyvalError {

@@ -15,7 +15,7 @@ const SPAN_MS_MAX: number = 2 ** 47;
 export function encodeValue<V>(codec: Codec<V>, value: V, key: Key): Uint8Array {
   const bytes = encoded(codec, value, key);
   if (bytes.length <= VALUE_BYTES_MAX) return bytes;
-  throw new KeyvalError('KV_TOO_LARGE', `the value has ${bytes.length} bytes; the largest has ${VALUE_BYTES_MAX}`);
+  throw new KeyvalError('KV_TOO_LARGE', `the value has ${bytes.length} bytes; the maximum is ${VALUE_BYTES_MAX}`);
 }
 
 function encoded<V>(codec: Codec<V>, value: V, key: Key): Uint8Array {
@@ -32,9 +32,10 @@ function encoded<V>(codec: Codec<V>, value: V, key: Key): Uint8Array {
  */
 export function encodeSummand(by: bigint | number): Uint8Array {
   if (typeof by !== 'bigint' && !Number.isSafeInteger(by))
-    throw new KeyvalError('KV_USAGE', `incr adds whole numbers, not ${shown(by)}`);
+    throw new KeyvalError('KV_USAGE', `incr requires an integer amount, got ${shown(by)}`);
   const summand = BigInt(by);
-  if (BigInt.asIntN(64, summand) !== summand) throw new KeyvalError('KV_USAGE', `${by} does not fit 64 bits`);
+  if (BigInt.asIntN(64, summand) !== summand)
+    throw new KeyvalError('KV_USAGE', `${by} does not fit in a signed 64-bit integer`);
   const bytes = new Uint8Array(8);
   new DataView(bytes.buffer).setBigInt64(0, summand);
   return bytes;
@@ -47,6 +48,6 @@ export function encodeSummand(by: bigint | number): Uint8Array {
 export function spanOf(ttlMs: number | undefined): number {
   if (ttlMs === undefined || ttlMs === Number.POSITIVE_INFINITY) return 0;
   if (!(ttlMs > 0) || ttlMs > SPAN_MS_MAX)
-    throw new KeyvalError('KV_USAGE', `ttlMs must be above 0 and at most 2^47, or Infinity, not ${shown(ttlMs)}`);
+    throw new KeyvalError('KV_USAGE', `ttlMs must be above 0 and at most 2^47, or Infinity, got ${shown(ttlMs)}`);
   return Math.ceil(ttlMs);
 }

@@ -84,7 +84,10 @@ export class Conversions {
     const settings = waitSettings(options, { timeoutMs, leaseMs: this.#dispatcher.session.leaseMs });
     mustNotHaveFired(settings.signal);
     if (this.#underWay.has(held))
-      throw new KeyvalError('KV_USAGE', `the lock on ${held.name} is being converted already; wait for that`);
+      throw new KeyvalError(
+        'KV_USAGE',
+        `the lock on ${held.name} is already being converted; wait for that conversion to finish`,
+      );
     this.#underWay.add(held);
     try {
       if (held.unsettled !== null) await this.#settledBefore(held, held.unsettled, settings);
@@ -105,7 +108,7 @@ export class Conversions {
    */
   async #settledBefore(held: HeldLock, unsettled: Promise<void>, settings: WaitSettings): Promise<void> {
     const { timeoutMs: ms, signal } = settings;
-    const text = `the conversion of the lock on ${held.name} before this one has not been answered yet`;
+    const text = `the previous conversion of the lock on ${held.name} has not been acknowledged yet`;
     const late = (): KeyvalError => new KeyvalError('KV_DEADLINE', text);
     await within(unsettled, { timers: this.#timeouts, ms, late, signal });
     mustBeHeld(held);
@@ -117,7 +120,7 @@ export class Conversions {
     if (held.handles > 1)
       throw new KeyvalError(
         'KV_USAGE',
-        `this flow took the lock on ${held.name} ${held.handles} times; release the others`,
+        `this flow acquired the lock on ${held.name} ${held.handles} times; release the other handles before downgrading it`,
       );
     if (isDownward(held.mode, mode)) {
       await this.#downward(held, mode, settings);
@@ -148,7 +151,7 @@ export class Conversions {
       .finally(() => held.signal.removeEventListener('abort', lost));
     try {
       const late = (): KeyvalError =>
-        ambiguous(operation, 'no answer came before the deadline; it is repeated until one comes');
+        ambiguous(operation, 'no reply arrived before the deadline; the client keeps retrying the downgrade');
       await within(answered, { timers: this.#timeouts, ms, late, signal });
     } catch (error) {
       if (!operation.done) this.#settleLater(held, answered);
@@ -259,7 +262,7 @@ function mustBeHeld(held: HeldLock): void {
 }
 
 function letGo({ name }: HeldLock): KeyvalError {
-  return new KeyvalError('KV_ABORTED', `the lock on ${name} was let go of`);
+  return new KeyvalError('KV_ABORTED', `the lock on ${name} was released during the conversion`);
 }
 
 /** Returns true if the node definitely rejected the conversion, so that there is nothing to cancel. */

@@ -71,7 +71,7 @@ export class DetachedLock {
       wait.signal.throwIfAborted();
       const grant = { attachment, token: await this.#waitInLine(attachment, wait) };
       if (!(await this.renew(grant)))
-        throw new KeyvalError('KV_NO_SESSION', 'the lock was lost as soon as it was granted; ask for a longer lease');
+        throw new KeyvalError('KV_NO_SESSION', 'the lock was lost as soon as it was granted; request a longer lease');
       wait.signal.throwIfAborted();
       return grant;
     } catch (error) {
@@ -79,7 +79,7 @@ export class DetachedLock {
       const hasLeft = await this.#repeat((deadlineMs) => this.#leave(deadlineMs)).catch(() => false);
       const mayHold = !hasLeft && (this.renewedAtMs > 0 || wait.signal.aborted);
       if (mayHold) {
-        const text = `the lock may be taken until its lease ends: ${(error as Error).message}`;
+        const text = `the lock may stay held until its lease expires: ${(error as Error).message}`;
         throw naming(new KeyvalError('KV_AMBIGUOUS', text, { cause: error }), this.#key);
       }
       throw error instanceof KeyvalError ? naming(error, this.#key) : error;
@@ -189,7 +189,7 @@ export class DetachedLock {
         return null;
       });
       if (result !== null) return result;
-      if (isLate()) throw new KeyvalError('KV_NO_QUORUM', `partition ${this.#partition} is not served at present`);
+      if (isLate()) throw new KeyvalError('KV_NO_QUORUM', `partition ${this.#partition} is currently unavailable`);
       await new Promise<void>((resolve) => this.#dispatcher.ports.timers.after(pauseMs, resolve));
     }
   }

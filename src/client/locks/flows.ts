@@ -221,6 +221,6 @@ function isThenable(value: unknown): boolean {
 function selfDeadlock({ name, mode }: HeldLock, wanted: number): KeyvalError {
   return new KeyvalError(
     'KV_DEADLOCK',
-    `this flow holds ${name} in mode ${modeName(mode)} and would wait for itself to have it in mode ${modeName(wanted)}; call convert() of the lock it holds`,
+    `this flow holds ${name} in mode ${modeName(mode)} and would wait for itself to acquire it in mode ${modeName(wanted)}; call convert() on the held lock instead`,
   );
 }

@@ -137,7 +137,7 @@ export class HeldLock<O extends LockOwner = LockOwner> {
    * moved on.
    */
   staysLocked(cause: LossCause, reason: string, failure: KeyvalError): void {
-    const text = `the lock on ${this.name} was released, and that has failed: ${reason}`;
+    const text = `releasing the lock on ${this.name} failed: ${reason}`;
     this.#tell(this.#lost(cause, new KeyvalError('KV_LOCK_LOST', text, { cause: failure })));
   }
 

@@ -193,7 +193,7 @@ function inOrder(keys: readonly Key[]): Key[] {
     if (index > 0 && placed[index - 1]?.bytes.equals(bytes))
       throw new KeyvalError(
         'KV_USAGE',
-        `lock: the key ${typeof key === 'string' ? `'${key}' ` : ''}stands in the list twice`,
+        `lock: the key ${typeof key === 'string' ? `'${key}' ` : ''}appears in the list twice`,
       );
   });
   return placed.map(({ key }) => key);

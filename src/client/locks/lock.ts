@@ -188,7 +188,7 @@ export class Lock<V = string> implements AsyncDisposable {
   get #fetched(): LockContent<V> {
     if (this.#content instanceof KeyvalError) throw this.#content;
     if (this.#content !== null) return this.#content;
-    const text = `the lock on ${this.#held.name} has no value here (fetch: false, or it could not be read); use lock.get()`;
+    const text = `the value of the lock on ${this.#held.name} was not fetched (fetch: false, or the read failed); use lock.get()`;
     throw new KeyvalError('KV_USAGE', text);
   }
 
@@ -215,7 +215,7 @@ export class Lock<V = string> implements AsyncDisposable {
   assertHeld(): void {
     if (this.held) return;
     this.throwIfLost();
-    const how = this.#held.state === 'storing' ? 'is being released' : 'was released before';
+    const how = this.#held.state === 'storing' ? 'is being released' : 'was already released';
     throw new KeyvalError('KV_NOT_HELD', `the lock on ${this.#held.name} ${how}`);
   }
 
@@ -279,7 +279,7 @@ export class Lock<V = string> implements AsyncDisposable {
   #assertWrites(what: string): void {
     this.assertHeld();
     if (!mayWrite(this.#held.mode)) {
-      const text = `${what}: the lock on ${this.#held.name} is held in mode ${this.mode}, which only reads; convert it first`;
+      const text = `${what}: the lock on ${this.#held.name} is held in mode ${this.mode}, which is read-only; convert it first`;
       throw new KeyvalError('KV_USAGE', text);
     }
   }
@@ -362,9 +362,10 @@ export class Lock<V = string> implements AsyncDisposable {
   on(event: 'wanted', listener: (wanted: LockWanted) => void): this;
   on(event: 'lost' | 'wanted', listener: ((loss: LockLoss) => void) & ((wanted: LockWanted) => void)): this {
     if (typeof listener !== 'function')
-      throw new KeyvalError('KV_USAGE', `a listener is a function, not ${shown(listener)}`);
+      throw new KeyvalError('KV_USAGE', `listener must be a function, got ${shown(listener)}`);
     if (event === 'wanted') return this.#onWanted(listener);
-    if (event !== 'lost') throw new KeyvalError('KV_USAGE', `a lock tells 'lost' and 'wanted', not '${String(event)}'`);
+    if (event !== 'lost')
+      throw new KeyvalError('KV_USAGE', `unknown lock event '${String(event)}'; use 'lost' or 'wanted'`);
     const held = this.#held;
     if (held.loss !== null) listener(held.loss);
     else
@@ -410,7 +411,7 @@ export class Lock<V = string> implements AsyncDisposable {
     const held = this.#held;
     if (!this.held) {
       const how = this.#released || held.state === 'released' ? 'released' : held.state;
-      throw new KeyvalError('KV_NOT_HELD', `the lock on ${held.name} is not held any more: it was ${how} before`);
+      throw new KeyvalError('KV_NOT_HELD', `the lock on ${held.name} is no longer held (state: ${how})`);
     }
     if ('value' in options) {
       this.#storing = this.#store(options.value as V, options.ttlMs);

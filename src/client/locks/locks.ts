@@ -252,8 +252,8 @@ export class Locks<V> implements LockHost<V> {
    */
   #runOut(partition: number): void {
     if (this.#dispatcher.session.at(partition).isForgotten)
-      return this.#dispatcher.attachmentLost(partition, 'its node no longer knows the session');
-    this.#giveBack(partition, 'lease', 'the lease ran out without a renewal');
+      return this.#dispatcher.attachmentLost(partition, 'the session no longer exists on its node');
+    this.#giveBack(partition, 'lease', 'the lease expired without a renewal');
   }
 
   #giveBack(partition: number, cause: LossCause, reason: string): void {
@@ -270,7 +270,7 @@ export class Locks<V> implements LockHost<V> {
 
   /** Handles the expiry of a lock that was acquired with `renew: false`: marks it as lost and releases it. */
   #giveUp(held: HeldLock): void {
-    held.lose('lease', 'its lease ran out, and it was taken without renewal (renew: false)');
+    held.lose('lease', 'its lease expired, and it was acquired with renew: false');
     this.#releaseLost(held);
   }
 
@@ -282,7 +282,7 @@ export class Locks<V> implements LockHost<V> {
     if (held.untilMs === Number.POSITIVE_INFINITY)
       throw new KeyvalError(
         'KV_USAGE',
-        'extend: the lock is renewed by itself; take it with renew: false to extend it',
+        'extend: the lock is renewed automatically; acquire it with renew: false to extend it',
       );
     const previousMs = held.untilMs;
     held.untilMs = this.#nowMs + mustBeLease(ms);
@@ -297,7 +297,7 @@ export class Locks<V> implements LockHost<V> {
   endHung(): boolean {
     const hungMs = this.#renewal?.hungMs ?? 0;
     if (hungMs === 0) return false;
-    const reason = `the main thread stood still for ${hungMs} ms, longer than hangBudgetMs (${this.#renewal?.hangBudgetMs}); do long work in parts or in a worker thread, or raise hangBudgetMs`;
+    const reason = `the main thread was blocked for ${hungMs} ms, longer than hangBudgetMs (${this.#renewal?.hangBudgetMs}); split up long work, move it to a worker thread, or raise hangBudgetMs`;
     for (const partition of this.#held.partitions()) this.#giveBack(partition, 'hang', reason);
     return true;
   }
@@ -369,7 +369,7 @@ export class Locks<V> implements LockHost<V> {
     this.#requests.isHeld(held).then((isHeld) => {
       if (!isHeld && held.state === 'storing') held.isDoubted = true;
       if (isHeld || held.state !== 'held' || held.token !== token || held.endConversion !== null) return;
-      held.lose('broken', 'an operator has taken it away; its node says that nobody holds it under this token');
+      held.lose('broken', 'an operator broke it; its node reports that it is no longer held with this token');
       this.#drop(held);
       // The query may have come too early, so release the lock in case the node does hold it.
       void this.#releases.silent(held);
@@ -452,7 +452,7 @@ export class Locks<V> implements LockHost<V> {
   }
 
   #within(ms: number, committed: Promise<void>): Promise<void> {
-    const late = (): KeyvalError => new KeyvalError('KV_AMBIGUOUS', `the release was not answered for ${ms} ms`);
+    const late = (): KeyvalError => new KeyvalError('KV_AMBIGUOUS', `the release was not acknowledged within ${ms} ms`);
     const { session, ports } = this.#dispatcher;
     return within(committed, { timers: session.pauses.timeouts(ports), ms, late });
   }
@@ -495,12 +495,12 @@ export class Locks<V> implements LockHost<V> {
 }
 
 function tooLate({ name }: HeldLock, leaseMs: number): KeyvalError {
-  const text = `the lock on ${name} was granted when its lease of ${leaseMs} ms had run out; if the way to its node and back takes long, ask for a longer one (leaseMs)`;
+  const text = `the lock on ${name} was granted after its lease of ${leaseMs} ms had expired; if the round trip to its node is slow, increase leaseMs`;
   return new KeyvalError('KV_LOCK_LOST', text);
 }
 
 function notRenewed({ name }: HeldLock): KeyvalError {
-  const text = `this flow holds the lock on ${name} with renew: false, and asks for it again to be renewed; say renew: false here, too, or leave it out where the lock was taken`;
+  const text = `this flow holds the lock on ${name} with renew: false and cannot re-enter it with automatic renewal; pass renew: false to both calls or to neither`;
   return new KeyvalError('KV_USAGE', text);
 }
 

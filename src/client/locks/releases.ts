@@ -123,18 +123,21 @@ export class Releases {
     if (this.#dispatcher.closed)
       return [
         'closed',
-        'the client was closed before a node had answered its release; it may stay locked until the lease ends',
+        'the client was closed before a node acknowledged the release; the key may stay locked until the lease expires',
       ];
     if (!this.#isPresent(held))
       return [
         'session',
-        'the session ended before a node had answered its release; until then it may have stayed locked',
+        'the session ended before a node acknowledged the release; the key may have stayed locked until then',
       ];
     if (code === 'KV_NOT_HELD')
       return [
         'broken',
-        'an operator had taken it away when it was released; its node says that nobody holds it under this token',
+        'an operator broke it before the release; its node reports that it is no longer held with this token',
       ];
-    return ['release', `its release failed (${code}: ${message}); it may stay locked until the session ends`];
+    return [
+      'release',
+      `the node returned an error (${code}: ${message}); the key may stay locked until the session ends`,
+    ];
   }
 }

@@ -182,7 +182,7 @@ export class KeepAlive {
           if (this.#found.get(partition) === link) this.#found.delete(partition);
           session.confirm(partition, sentAtMs, nowMs);
         } else if (kept === null || !this.#isLost(partition, link, kept)) this.#askAgain(partition, link);
-        else this.#dispatcher.attachmentLost(partition, `${link.endpoint} no longer knows the session`);
+        else this.#dispatcher.attachmentLost(partition, `the session no longer exists on ${link.endpoint}`);
       }
     });
   }

@@ -56,7 +56,7 @@ export class RenewalThread implements RenewalHost {
     });
     worker.on('message', ({ client }: RenewalNews) => this.#clients.get(client)?.breakSuspected());
     worker.on('error', (error) => this.#failed(worker, error));
-    worker.on('exit', (code) => this.#failed(worker, `it ended with ${code}`));
+    worker.on('exit', (code) => this.#failed(worker, `it exited with code ${code}`));
     worker.unref(); // This must come last, because adding a `message` listener would ref the worker again.
     return worker;
   }
@@ -70,7 +70,7 @@ export class RenewalThread implements RenewalHost {
     this.#worker = null;
     void worker?.terminate();
     const why = cause instanceof Error ? cause.message : String(cause);
-    const text = `the thread that renews locks has failed (${why}): while the main thread is busy nobody does now`;
+    const text = `the thread that renews locks has failed (${why}); locks are no longer renewed while the main thread is busy`;
     const clients = [...this.#clients.values()];
     this.#clients.clear();
     for (const { failed } of clients) failed(new KeyvalError('KV_INTERNAL', text, { cause }));
