@@ -7,7 +7,7 @@ import { tracingChannel } from 'node:diagnostics_channel';
 const calls = tracingChannel('keyval:call');
 
 /** The traced methods whose first argument is a key or a list of keys. */
-const KEYED = [
+const KEYED_METHODS = [
   'get',
   'getEntry',
   'getMany',
@@ -24,11 +24,11 @@ const KEYED = [
   'tryLock',
   'withLock',
 ];
-const OTHERS = ['batch', 'load'];
+const UNKEYED_METHODS = ['batch', 'load'];
 
 export function publishCalls(client: object, cluster: string): void {
   if (!calls.hasSubscribers) return;
-  for (const name of [...KEYED, ...OTHERS]) {
+  for (const name of [...KEYED_METHODS, ...UNKEYED_METHODS]) {
     const method = Reflect.get(client, name) as (...args: unknown[]) => Promise<unknown>;
     // The attribute names follow the OpenTelemetry conventions for database clients. The key is published separately
     // because it may be too sensitive to record in a trace.
@@ -37,7 +37,7 @@ export function publishCalls(client: object, cluster: string): void {
       'db.namespace': cluster,
       'db.operation.name': name,
     });
-    const isKeyed = KEYED.includes(name);
+    const isKeyed = KEYED_METHODS.includes(name);
     const value = (...args: unknown[]): unknown =>
       calls.tracePromise(method, { name, attributes, key: isKeyed ? args[0] : null }, client, ...args);
     Object.defineProperty(client, name, { value, configurable: true, writable: true });

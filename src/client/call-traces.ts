@@ -10,27 +10,27 @@ import { Lock } from './locks/lock.ts';
 import { LockGroup } from './locks/lock-group.ts';
 
 /** The stack trace that was captured when a call was made. */
-interface Place {
+interface CallSite {
   readonly stack: string;
 }
 
 type Method = (...args: unknown[]) => unknown;
 
 /** The errors that already include a call site. It is never added twice, so nested traced calls report only one. */
-const placed: WeakSet<KeyvalError> = new WeakSet();
+const annotatedErrors: WeakSet<KeyvalError> = new WeakSet();
 /** The objects whose methods are already wrapped for tracing. */
-const followed: WeakSet<object> = new WeakSet();
+const tracedObjects: WeakSet<object> = new WeakSet();
 
 /** Returns a promise like `promise` whose KeyvalError rejection includes the stack of the caller of `callee`. */
 export function tracedTo<T>(callee: Method, promise: Promise<T>): Promise<T> {
-  return follow(promise, placeOf(callee)) as Promise<T>;
+  return traceResult(promise, captureCallSite(callee)) as Promise<T>;
 }
 
 /** Captures the current stack, starting at the caller of `callee`. */
-function placeOf(callee: Method): Place {
-  const place = {} as Place;
-  Error.captureStackTrace(place, callee);
-  return place;
+function captureCallSite(callee: Method): CallSite {
+  const callSite = {} as CallSite;
+  Error.captureStackTrace(callSite, callee);
+  return callSite;
 }
 
 /**
@@ -38,13 +38,13 @@ function placeOf(callee: Method): Place {
  * that these methods return are wrapped too.
  */
 export function traceCalls(object: object): void {
-  if (followed.has(object)) return;
-  followed.add(object);
+  if (tracedObjects.has(object)) return;
+  tracedObjects.add(object);
   for (const name of methodsOf(object)) {
     const method = Reflect.get(object, name) as Method;
     const traced: Method = (...args) => {
-      const place = placeOf(traced);
-      return follow(method.apply(object, args.map(handOver)), place);
+      const callSite = captureCallSite(traced);
+      return traceResult(method.apply(object, args.map(wrapCallback)), callSite);
     };
     Object.defineProperty(object, name, { value: traced, configurable: true, writable: true });
   }
@@ -69,17 +69,17 @@ function methodsOf(object: object): Set<string> {
 /**
  * Wraps a callback argument, such as the body of `withLock`, so that calls on the lock that it receives are traced too.
  */
-function handOver(argument: unknown): unknown {
+function wrapCallback(argument: unknown): unknown {
   if (typeof argument !== 'function') return argument;
-  return (...given: unknown[]) => argument(...given.map((one) => follow(one, null)));
+  return (...given: unknown[]) => argument(...given.map((one) => traceResult(one, null)));
 }
 
-function follow(result: unknown, place: Place | null): unknown {
-  if (result instanceof Promise && place !== null) {
+function traceResult(result: unknown, callSite: CallSite | null): unknown {
+  if (result instanceof Promise && callSite !== null) {
     return result.then(
-      (value) => follow(value, null),
+      (value) => traceResult(value, null),
       (error: unknown) => {
-        throw withPlace(error, place);
+        throw withCallSite(error, callSite);
       },
     );
   }
@@ -97,11 +97,11 @@ function hasMethods(result: unknown): result is object {
  * Returns a copy of `error` with the call site prepended to its stack. It must be a copy because many calls can fail
  * with the same error object.
  */
-function withPlace(error: unknown, { stack }: Place): unknown {
-  if (!(error instanceof KeyvalError) || placed.has(error)) return error;
+function withCallSite(error: unknown, { stack }: CallSite): unknown {
+  if (!(error instanceof KeyvalError) || annotatedErrors.has(error)) return error;
   const copy = Object.assign(new KeyvalError(error.code, error.message, { cause: error.cause }), error);
   const frames = [stack, error.stack ?? ''].map((text) => text.slice(text.search(/\n +at /)));
   copy.stack = `${error.name}: ${error.message}${frames.join('')}`;
-  placed.add(copy);
+  annotatedErrors.add(copy);
   return copy;
 }

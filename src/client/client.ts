@@ -58,7 +58,7 @@ import { type ScannedEntry, type ScanOptions, scan } from './requests/scan.ts';
 import { clientVine } from './vine/client-vine.ts';
 
 /** How long `close` waits for the nodes to acknowledge the end of the session. */
-const GOODBYE_MS = 1000;
+const CLOSE_TIMEOUT_MS = 1000;
 
 /**
  * A client of a keyval cluster. Create one with {@link connect} and share it across your program. It keeps a connection
@@ -76,7 +76,7 @@ const GOODBYE_MS = 1000;
  * ```
  */
 export class Client<V = string> extends KeyRequests<V> implements AsyncDisposable {
-  #usualLock: LockSettings;
+  #defaultLockSettings: LockSettings;
   #settings: ClientSettings<V>;
   readonly #codec: Codec<V>;
   readonly #ports: ClientPorts;
@@ -95,7 +95,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   readonly #sessions: LeaseSessions<Client<V>>;
   readonly #renewal: Renewal | null;
   /** Removes the process exit listener. Null until the first lock request installs that listener. */
-  #deaf: (() => void) | null = null;
+  #removeExitListener: (() => void) | null = null;
   #vine: SharedVine<true> | null = null;
   #closing: Promise<void> | null = null;
 
@@ -108,7 +108,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   ) {
     super(settings, ports.clock);
     this.#settings = settings;
-    this.#usualLock = lockSettings(NO_OPTIONS, settings);
+    this.#defaultLockSettings = lockSettings(NO_OPTIONS, settings);
     this.#codec = settings.codec;
     this.#ports = ports;
     this.#cache = cache;
@@ -119,7 +119,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
       settings.leaseMs,
       settings.codec as Codec<unknown>,
       {
-        linkChanged: (link, state, error) => this.#linkChanged(link, state, error),
+        linkChanged: (link, state, error) => this.#onLinkChanged(link, state, error),
         attached: (partition) => this.#keepAlive.attached(partition),
         leaseLowered: () => this.#onLeaseLowered(),
         attachmentLost: (partition, reason) => this.#locks.lost(partition, 'session', reason),
@@ -135,12 +135,12 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     this.#dispatcher.session.isLeaseFlexible = settings.isLeaseFlexible;
     this.#bulk = new BulkLoader(this.#dispatcher);
     this.#flows = flows;
-    this.#renewal = this.#renewalBy(ports.renewal);
+    this.#renewal = this.#createRenewal(ports.renewal);
     this.#locks = new Locks<V>(this.#dispatcher, this, settings.codec, flows, this.#renewal);
     this.#sessions = new LeaseSessions<Client<V>>(this, ports.timers, (leaseMs) => this.#openSession(leaseMs));
     this.#keepAlive = new KeepAlive(this.#dispatcher);
     // A `status` listener keeps the process alive, just as pending requests and held locks do.
-    watchListeners(this, 'status', (isHeard) => this.#keepAlive.keepProcess(isHeard));
+    watchListeners(this, 'status', (hasListeners) => this.#keepAlive.keepProcess(hasListeners));
     publishCalls(this, settings.cluster);
     if (settings.traceCalls) traceCalls(this);
   }
@@ -159,7 +159,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   #onLeaseLowered(): void {
     if (this.sessionLeaseMs === this.#settings.leaseMs) return;
     this.#settings = withLease(this.#settings, this.sessionLeaseMs);
-    this.#usualLock = lockSettings(NO_OPTIONS, this.#settings);
+    this.#defaultLockSettings = lockSettings(NO_OPTIONS, this.#settings);
     this.#keepAlive.reschedule();
     this.#renewal?.onLeaseLowered(this.#settings.hangBudgetMs);
   }
@@ -174,7 +174,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     return this.#locks.size > 0 || this.#dispatcher.hasRequests;
   }
 
-  #renewalBy(host: ClientPorts['renewal']): Renewal | null {
+  #createRenewal(host: ClientPorts['renewal']): Renewal | null {
     const { renewal, endpoints, hangBudgetMs } = this.#settings;
     if (renewal === 'main' || host === undefined) return null;
     return new Renewal({
@@ -194,7 +194,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
       process.emitWarning(printable(error.message), { type: 'KeyvalWarning', code: error.code });
   }
 
-  #linkChanged(link: NodeLink, state: StatusEvent['state'], error: KeyvalError | null): void {
+  #onLinkChanged(link: NodeLink, state: StatusEvent['state'], error: KeyvalError | null): void {
     const { endpoint, relayedBy } = link;
     const relay = state === 'connected' && relayedBy !== null ? { relayedBy } : {};
     this.emit('status', { endpoint, state, ...(error === null ? {} : { error }), ...relay });
@@ -227,7 +227,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
 
   /** @internal */
   protected override submit(operation: Operation, signal: AbortSignal | undefined): void {
-    if (operation.fence !== null) this.#mustStand(operation.fence);
+    if (operation.fence !== null) this.#checkFence(operation.fence);
     if (operation.isCached && this.#closing === null && !signal?.aborted && this.#cache.begin(operation)) return;
     if (signal !== undefined && !listen(this.#dispatcher, operation, signal)) return;
     this.#dispatcher.submit(operation);
@@ -244,7 +244,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
    * Checks the lock of a fenced write before the write is sent.
    * @throws KeyvalError KV_FENCED if another session of this client held the lock and has lost or released it.
    */
-  #mustStand(fence: Fence): void {
+  #checkFence(fence: Fence): void {
     const held = heldUnder(fence, this.#sessions);
     // If a main-thread hang has cost this session its locks, their releases must be sent before the write.
     this.#locks.endHung();
@@ -406,13 +406,13 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     try {
       mustFit(lockTable, options);
       const turn = this.#flows.ask();
-      return turn === null ? this.#take(wanted, options, null) : this.#takeIn(turn, wanted, options);
+      return turn === null ? this.#take(wanted, options, null) : this.#takeInFlow(turn, wanted, options);
     } catch (error) {
       return Promise.reject(error);
     }
   }
 
-  async #takeIn(turn: Turn, wanted: Key | readonly Key[], options: LockOptions): Promise<Lock<V> | LockGroup<V>> {
+  async #takeInFlow(turn: Turn, wanted: Key | readonly Key[], options: LockOptions): Promise<Lock<V> | LockGroup<V>> {
     try {
       return await this.#take(wanted, options, turn.flow);
     } finally {
@@ -421,7 +421,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   }
 
   #take(wanted: Key | readonly Key[], options: LockOptions, flow: Flow | null): Promise<Lock<V> | LockGroup<V>> {
-    const settings = options === NO_OPTIONS ? this.#usualLock : lockSettings(options, this.#settings);
+    const settings = options === NO_OPTIONS ? this.#defaultLockSettings : lockSettings(options, this.#settings);
     const { leaseMs } = settings;
     if (leaseMs === this.#settings.leaseMs) return this.#acquire(wanted, settings, flow);
     return this.#sessions.use(leaseMs, (session) => session.#acquire(wanted, settings, flow));
@@ -429,7 +429,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
 
   /** Acquires the locks in this client's main session. */
   #acquire(wanted: Key | readonly Key[], settings: LockSettings, flow: Flow | null): Promise<Lock<V> | LockGroup<V>> {
-    this.#listenToEnd();
+    this.#installExitListener();
     if (isKey(wanted)) {
       mustNotHaveFired(settings.signal);
       return this.#locks.acquire(wanted, settings, flow);
@@ -447,19 +447,20 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
    * Installs the process exit listener that releases locks. This happens before the lock is granted, because a queued
    * request may have been granted by the time the process exits.
    */
-  #listenToEnd(): void {
+  #installExitListener(): void {
     const { releaseOnExit } = this.#settings;
-    if (releaseOnExit === false || this.#deaf !== null || this.#closing !== null) return;
-    this.#deaf = this.#ports.programEnd?.listen(() => this.#leaveAtOnce(), releaseOnExit === true) ?? null;
+    if (releaseOnExit === false || this.#removeExitListener !== null || this.#closing !== null) return;
+    this.#removeExitListener =
+      this.#ports.programEnd?.listen(() => this.#onProcessExit(), releaseOnExit === true) ?? null;
   }
 
   /**
    * Flushes the queued requests and the end-of-session message synchronously, because the process is exiting and cannot
    * wait for replies. No lock loss is reported, since a listener could change how the process exits.
    */
-  #leaveAtOnce(): void {
+  #onProcessExit(): void {
     this.#locks.abandon();
-    void this.#keepAlive.leave(GOODBYE_MS, () => undefined);
+    void this.#keepAlive.leave(CLOSE_TIMEOUT_MS, () => undefined);
     this.#ports.turn.end();
   }
 
@@ -547,7 +548,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     third?: Body<never, T>,
   ): Promise<T> {
     const [options = {}, body] = typeof second === 'function' && third === undefined ? [{}, second] : [second, third];
-    if (typeof body !== 'function') throw noBody(second, third);
+    if (typeof body !== 'function') throw missingBodyError(second, third);
     mustFit(withLockTable, options as LockOptions);
     const turn = this.#flows.ask() ?? this.#flows.begin();
     try {
@@ -678,10 +679,10 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     await this.#sessions.close();
     // Mark the locks as lost first, because other clients can acquire them as soon as the session ends.
     this.#locks.close();
-    const leaving = this.#keepAlive.leave(GOODBYE_MS, (partitions) => this.#locks.hasLeft(partitions));
+    const leaving = this.#keepAlive.leave(CLOSE_TIMEOUT_MS, (partitions) => this.#locks.hasLeft(partitions));
     await Promise.all([leaving, this.#renewal?.close()]);
-    this.#deaf?.();
-    await this.#dispatcher.close(GOODBYE_MS);
+    this.#removeExitListener?.();
+    await this.#dispatcher.close(CLOSE_TIMEOUT_MS);
     if (this.#ownsCache) this.#cache.clear();
   }
 
@@ -696,7 +697,7 @@ const NO_OPTIONS: LockOptions = {};
 
 type Body<L, T> = (lock: L) => Promise<T> | T;
 
-function noBody(second: unknown, third: unknown): KeyvalError {
+function missingBodyError(second: unknown, third: unknown): KeyvalError {
   if (typeof second === 'function')
     return new KeyvalError(
       'KV_USAGE',

@@ -30,7 +30,7 @@ export interface ClientEvents {
 }
 
 /** Calls `notify` with whether `event` has any listeners, each time that may have changed. */
-export function watchListeners(emitter: EventEmitter, event: string, notify: (isHeard: boolean) => void): void {
+export function watchListeners(emitter: EventEmitter, event: string, notify: (hasListeners: boolean) => void): void {
   emitter.on('newListener', (added) => {
     if (added === event) notify(true);
   });

@@ -19,29 +19,29 @@ export async function firstConnection<V>(
     const refused = new Set<string>();
     const settle = (outcome: KeyvalError | null): void => {
       timer.cancel();
-      client.off('status', heard);
-      signal?.removeEventListener('abort', aborted);
+      client.off('status', onStatus);
+      signal?.removeEventListener('abort', onAbort);
       resolve(outcome);
     };
-    const heard = (event: StatusEvent): void => {
+    const onStatus = (event: StatusEvent): void => {
       if (event.state === 'connected') return settle(null);
       if (event.state !== 'refused') return;
       refused.add(event.endpoint);
       if (dispatcher.links.every((link) => refused.has(link.endpoint))) settle(event.error ?? null);
     };
-    const aborted = (): void =>
+    const onAbort = (): void =>
       settle(new KeyvalError('KV_ABORTED', 'connecting was aborted', { cause: signal?.reason }));
-    const timer = dispatcher.ports.timers.after(timeoutMs, () => settle(unreachable(client)));
-    client.on('status', heard);
-    signal?.addEventListener('abort', aborted);
-    if (signal?.aborted) aborted();
+    const timer = dispatcher.ports.timers.after(timeoutMs, () => settle(unreachableError(client)));
+    client.on('status', onStatus);
+    signal?.addEventListener('abort', onAbort);
+    if (signal?.aborted) onAbort();
   });
   if (error === null) return;
   await client.close();
   throw error;
 }
 
-function unreachable<V>(client: Client<V>): KeyvalError {
+function unreachableError<V>(client: Client<V>): KeyvalError {
   const reasons = client.dispatcher.links.map((link) => link.lastError?.message ?? `${link.endpoint}: no reply`);
   // If an HTTP server has replied, its error message already contains the appropriate advice.
   const advice = reasons.some((reason) => /HTTP server|WebSocket/.test(reason)) ? '' : '. Start one with: keyval-node';

@@ -37,7 +37,7 @@ export type ClusterView =
   | { readonly endpoint: string; readonly answer: StatusAnswer }
   | { readonly endpoint: string; readonly error: KeyvalError };
 
-interface Answered<T> {
+interface NodeReply<T> {
   readonly answer: T;
   readonly by: NodeLink;
 }
@@ -104,7 +104,7 @@ const storeLoadTable: OptionTable<StoreLoadOptions> = new OptionTable('loadFromS
  * The interval for polling whether a change was applied. A change takes about this long to reach every member's cluster
  * map.
  */
-const SETTLE_MS = 50;
+const POLL_MS = 50;
 
 /**
  * Inspects and manages the members, partitions, settings and locks of a cluster. Get an instance from `Client.admin()`.
@@ -154,7 +154,7 @@ export class ClusterAdmin {
     const { endpoint } = link;
     try {
       if (!link.up && link.lastError !== null) throw link.lastError;
-      return { endpoint, answer: await this.#ask<StatusAnswer>(link, { command: 'status' }) };
+      return { endpoint, answer: await this.#request<StatusAnswer>(link, { command: 'status' }) };
     } catch (error) {
       if (!(error instanceof KeyvalError) || error.code === 'KV_ABORTED') throw error;
       return { endpoint, error };
@@ -171,7 +171,7 @@ export class ClusterAdmin {
    * ```
    */
   async members(): Promise<MembersAnswer> {
-    return (await this.#askAny<MembersAnswer>(this.#anyLink(), { command: 'members' })).answer;
+    return (await this.#requestAny<MembersAnswer>(this.#anyLink(), { command: 'members' })).answer;
   }
 
   /**
@@ -187,7 +187,7 @@ export class ClusterAdmin {
     let link = this.#anyLink();
     const found: PartitionFacts[] = [];
     for (let from: number | null = 0; from !== null; ) {
-      const { answer, by }: Answered<PartitionsAnswer> = await this.#askAny(link, {
+      const { answer, by }: NodeReply<PartitionsAnswer> = await this.#requestAny(link, {
         command: 'partitions',
         from,
         ...options,
@@ -213,7 +213,7 @@ export class ClusterAdmin {
   transfer(partition: number, to?: string): Promise<TransferAnswer> {
     const { router } = this.#dispatcher;
     const primary = router.known ? router.linkOf(partition) : null;
-    return this.#ask(primary ?? this.#anyLink(), {
+    return this.#request(primary ?? this.#anyLink(), {
       command: 'transfer',
       partition,
       ...(to === undefined ? {} : { to }),
@@ -231,7 +231,7 @@ export class ClusterAdmin {
    */
   async changeSettings(change: SettingsChange): Promise<void> {
     mustFit(settingsTable, change);
-    const { ttlDowntime } = await this.#agree({ command: 'settings', ...change }, 'the settings were');
+    const { ttlDowntime } = await this.#proposeAndWait({ command: 'settings', ...change }, 'the settings were');
     if (ttlDowntime !== change.ttlDowntime) {
       throw new KeyvalError('KV_VERSION', 'ttl-downtime requires cluster version 5; upgrade all nodes first');
     }
@@ -253,7 +253,7 @@ export class ClusterAdmin {
     const { members } = await this.members();
     const incarnation = members.find((member) => member.address === address)?.incarnation;
     const removal: RemovalChange = { address, ...(incarnation === undefined ? {} : { incarnation }), ...options };
-    await this.#agree({ command: 'remove', ...removal }, 'the removal was');
+    await this.#proposeAndWait({ command: 'remove', ...removal }, 'the removal was');
   }
 
   /**
@@ -268,7 +268,7 @@ export class ClusterAdmin {
    */
   async loadFromStore(options: StoreLoadOptions = {}): Promise<void> {
     mustFit(storeLoadTable, options);
-    await this.#agree({ command: 'load', acceptsLoss: options.acceptsLoss ?? false }, 'the load was');
+    await this.#proposeAndWait({ command: 'load', acceptsLoss: options.acceptsLoss ?? false }, 'the load was');
   }
 
   /**
@@ -278,22 +278,22 @@ export class ClusterAdmin {
    */
   async raiseEpochs(above: number): Promise<number> {
     const command = 'raise-epochs';
-    const first = await this.#askAny<EpochsAnswer>(this.#anyLink(), { command, above, isAboveClock: true });
+    const first = await this.#requestAny<EpochsAnswer>(this.#anyLink(), { command, above, isAboveClock: true });
     const { epoch } = first.answer;
     const request = { command, above: epoch - 1, isAboveClock: false } as const;
     const what = 'the new epoch was';
     const node = this.at(first.by.endpoint);
-    await node.#agree(request, what);
+    await node.#proposeAndWait(request, what);
     const primaries = new Set((await node.partitions()).flatMap(({ primary }) => primary ?? []));
-    await Promise.all([...primaries].map((address) => this.at(address).#agree(request, what)));
+    await Promise.all([...primaries].map((address) => this.at(address).#proposeAndWait(request, what)));
     return epoch;
   }
 
-  async #agree(request: ClusterRequest, what: string): Promise<SettingsAnswer> {
+  async #proposeAndWait(request: ClusterRequest, what: string): Promise<SettingsAnswer> {
     const { ports } = this.#dispatcher;
     const { deadlineMs } = this.#bounds();
     for (;;) {
-      const answer = await this.#ask<SettingsAnswer>(this.#anyLink(), request);
+      const answer = await this.#request<SettingsAnswer>(this.#anyLink(), request);
       if (answer.isDone) return answer;
       if (ports.clock.monotonicMs() > deadlineMs) {
         throw new KeyvalError(
@@ -301,7 +301,7 @@ export class ClusterAdmin {
           `${what} proposed, but the cluster did not confirm the change before the deadline`,
         );
       }
-      await new Promise<void>((resolve) => ports.timers.after(SETTLE_MS, resolve));
+      await new Promise<void>((resolve) => ports.timers.after(POLL_MS, resolve));
     }
   }
 
@@ -321,7 +321,10 @@ export class ClusterAdmin {
     const link = this.#links.find((one) => one.endpoint === endpoint);
     if (link === undefined) throw new KeyvalError('KV_USAGE', `${endpoint} is not a node of the cluster`);
     const obstacle = await this.#obstacleToRecovery(link);
-    const answer = await this.#ask<RecoveryAnswer>(link, { command: 'reform', isTrial: isTrial || obstacle !== null });
+    const answer = await this.#request<RecoveryAnswer>(link, {
+      command: 'reform',
+      isTrial: isTrial || obstacle !== null,
+    });
     if (obstacle === null) return answer;
     if (isTrial) return { ...answer, obstacle };
     throw new KeyvalError('KV_NO_QUORUM', `the cluster cannot be recovered by force: ${obstacle}`);
@@ -334,13 +337,13 @@ export class ClusterAdmin {
 
   async #obstacleToRecovery(link: NodeLink): Promise<string | null> {
     const links = [...new Set([link, ...this.#dispatcher.links])];
-    const [node, ...others] = await Promise.all(links.map((one) => this.#seen(one)));
+    const [node, ...others] = await Promise.all(links.map((one) => this.#describeNode(one)));
     if (node instanceof KeyvalError) throw node;
     return obstacleSeen(node as SeenNode, others.filter((one) => !(one instanceof KeyvalError)) as SeenNode[]);
   }
 
   /** Returns a node's address, cluster ID and commander, or the error if the node does not reply. */
-  async #seen(link: NodeLink): Promise<SeenNode | KeyvalError> {
+  async #describeNode(link: NodeLink): Promise<SeenNode | KeyvalError> {
     const view = await this.#viewOf(link);
     if ('answer' in view) {
       const { node, cluster } = view.answer;
@@ -434,12 +437,13 @@ export class ClusterAdmin {
    * Sends a read-only request to `first`, and also to all other nodes if `first` is slow to reply. Returns the first
    * successful reply. Only an error from `first` fails the call.
    */
-  async #askAny<T>(first: NodeLink, request: ClusterRequest): Promise<Answered<T>> {
+  async #requestAny<T>(first: NodeLink, request: ClusterRequest): Promise<NodeReply<T>> {
     const over = new AbortController();
     const { deadlineMs, signal } = this.#bounds();
     const bounds = { deadlineMs, signal: either(signal, over.signal) };
-    const { promise, resolve, reject } = Promise.withResolvers<Answered<T>>();
-    const ask = async (by: NodeLink): Promise<void> => resolve({ by, answer: await this.#ask<T>(by, request, bounds) });
+    const { promise, resolve, reject } = Promise.withResolvers<NodeReply<T>>();
+    const ask = async (by: NodeLink): Promise<void> =>
+      resolve({ by, answer: await this.#request<T>(by, request, bounds) });
     ask(first).catch(reject);
     const timer = this.#dispatcher.ports.timers.after(ASK_OTHERS_MS, () => {
       if (this.#chosen === undefined) void Promise.allSettled(this.#links.filter((link) => link !== first).map(ask));
@@ -452,7 +456,7 @@ export class ClusterAdmin {
     }
   }
 
-  async #ask<T>(link: NodeLink, request: ClusterRequest, bounds?: Bounds): Promise<T> {
+  async #request<T>(link: NodeLink, request: ClusterRequest, bounds?: Bounds): Promise<T> {
     return requestCluster<T>(this.#dispatcher, link, request, bounds ?? this.#bounds());
   }
 }

@@ -121,7 +121,7 @@ export interface NodeConnections {
 const utf8 = new TextDecoder();
 const NOTHING: Uint8Array = new Uint8Array(0);
 
-function ask(
+function request(
   dispatcher: Dispatcher,
   link: NodeLink,
   opcode: number,
@@ -150,7 +150,7 @@ export function pingNodes(dispatcher: Dispatcher, bounds: Bounds, endpoint?: str
   return Promise.all(
     links.map(async (link) => {
       const sent = clock.monotonicMs();
-      await ask(dispatcher, link, PING, bounds);
+      await request(dispatcher, link, PING, bounds);
       return { node: link.endpoint, roundTripMs: clock.monotonicMs() - sent };
     }),
   );
@@ -165,7 +165,7 @@ async function nodeStatus(dispatcher: Dispatcher, link: NodeLink, bounds: Bounds
   const { endpoint } = link;
   try {
     if (!link.up && link.lastError !== null) throw link.lastError;
-    const facts = JSON.parse(utf8.decode(await ask(dispatcher, link, STAT, bounds))) as NodeFacts;
+    const facts = JSON.parse(utf8.decode(await request(dispatcher, link, STAT, bounds))) as NodeFacts;
     return { endpoint, state: 'up', ...facts };
   } catch (error) {
     return { endpoint, state: 'down', error: failureOf(error) };
@@ -181,7 +181,7 @@ async function connectionsOf(dispatcher: Dispatcher, link: NodeLink, bounds: Bou
   try {
     if (!link.up && link.lastError !== null) throw link.lastError;
     const body = new Uint8Array([StatusOf.connections]);
-    const text = utf8.decode(await ask(dispatcher, link, STAT, bounds, body));
+    const text = utf8.decode(await request(dispatcher, link, STAT, bounds, body));
     return { endpoint, connections: JSON.parse(text) as ConnectionFacts[], error: null };
   } catch (error) {
     return { endpoint, connections: [], error: failureOf(error) };

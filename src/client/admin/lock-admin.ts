@@ -136,7 +136,7 @@ export interface LockAdminHost {
   bounds(): Bounds;
 }
 
-const LIMIT_USUAL = 100;
+const DEFAULT_LIMIT = 100;
 const START: LocksCursor = { partition: 0, slot: 0 };
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
@@ -145,7 +145,7 @@ const strict = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 /**
  * The maximum number of attempts to list one node's locks. A listing must restart when a partition changes its primary.
  */
-const SURVEYS_MAX = 4;
+const LISTING_ATTEMPTS_MAX = 4;
 
 export class LockAdmin {
   readonly #host: LockAdminHost;
@@ -161,17 +161,17 @@ export class LockAdmin {
    */
   async list(options: LocksOptions): Promise<LockList> {
     mustFit(locksTable, options);
-    const { prefix, limit = LIMIT_USUAL } = options;
+    const { prefix, limit = DEFAULT_LIMIT } = options;
     if (!Number.isInteger(limit) || limit < 1 || limit > LOCKS_LISTED_MAX)
       throw new KeyvalError('KV_USAGE', `limit must be an integer from 1 to ${LOCKS_LISTED_MAX}, got ${limit}`);
-    const all = await this.#survey(limit, prefix === undefined ? {} : { prefix: nameOf(prefix) });
-    const locks = [...all.locks].sort(inOrder).slice(0, limit);
+    const all = await this.#listAll(limit, prefix === undefined ? {} : { prefix: nameOf(prefix) });
+    const locks = [...all.locks].sort(compareLocks).slice(0, limit);
     return { ...all, locks, truncated: all.truncated || all.matching > locks.length };
   }
 
   /** Returns the locks that have waiters, each with all its holders and waiters. */
   async waited(): Promise<LockList> {
-    const all = await this.#survey(LOCKS_LISTED_MAX, { waited: true });
+    const all = await this.#listAll(LOCKS_LISTED_MAX, { waited: true });
     return { ...all, truncated: all.truncated || all.locks.some(isCut) };
   }
 
@@ -185,10 +185,10 @@ export class LockAdmin {
     for (const lock of listed) {
       const { partition } = lock;
       try {
-        const isWanted = understood(() => isCut(lock)) && !failed.has(partition);
+        const isWanted = parseReply(() => isCut(lock)) && !failed.has(partition);
         locks.push(isWanted ? await completed(lock, (page) => this.#page(lock, page)) : lock);
       } catch (error) {
-        if (!isOfNode(error)) throw error;
+        if (!isNodeError(error)) throw error;
         failed.add(partition);
         locks.push(lock);
       }
@@ -198,28 +198,28 @@ export class LockAdmin {
 
   async #page(lock: LockFacts, page: LockPageRequest): Promise<LockPage | undefined> {
     const name = 'key' in lock ? { key: lock.key } : { key64: lock.key64 };
-    return (await this.#ask<{ page?: LockPage } | null>({ command: 'lock', name, page }, lock.partition))?.page;
+    return (await this.#request<{ page?: LockPage } | null>({ command: 'lock', name, page }, lock.partition))?.page;
   }
 
-  async #survey(limit: number, what: { prefix?: KeyName; waited?: boolean }): Promise<LockList> {
+  async #listAll(limit: number, what: { prefix?: KeyName; waited?: boolean }): Promise<LockList> {
     const errors: { endpoint: string; error: KeyvalError }[] = [];
     const answers = await Promise.all(
       this.#host.links.map(async (link) => {
         try {
           if (!link.up && link.lastError !== null) throw link.lastError;
-          return await this.#surveyOf(link, limit, what);
+          return await this.#listNode(link, limit, what);
         } catch (error) {
-          if (!isOfNode(error)) throw error;
+          if (!isNodeError(error)) throw error;
           errors.push({ endpoint: link.endpoint, error });
           return [];
         }
       }),
     );
-    const { locks: listed, matching, partitions } = understood(() => together(answers));
+    const { locks: listed, matching, partitions } = parseReply(() => together(answers));
     const locks = what.waited ? await this.#complete(listed) : listed;
     const silentPartitions = Math.max(0, this.#host.dispatcher.router.partitions - partitions);
     return {
-      locks: understood(() => locks.map(lockIn)),
+      locks: parseReply(() => locks.map(decodeLock)),
       matching,
       truncated: silentPartitions > 0,
       silentPartitions,
@@ -227,32 +227,33 @@ export class LockAdmin {
     };
   }
 
-  async #surveyOf(link: NodeLink, limit: number, what: { prefix?: KeyName; waited?: boolean }): Promise<LocksAnswer[]> {
-    const pieces: LocksAnswer[] = [];
-    let surveys = 1;
+  async #listNode(link: NodeLink, limit: number, what: { prefix?: KeyName; waited?: boolean }): Promise<LocksAnswer[]> {
+    const pages: LocksAnswer[] = [];
+    let attempts = 1;
     for (let from: LocksCursor | null = START; from !== null; ) {
       try {
-        const answer: LocksAnswer = await this.#ask({ command: 'locks', from, limit, ...what }, NO_PARTITION, link);
-        if (answer.next !== null && !isBehind(answer.next, from)) throw protocolError();
-        pieces.push(answer);
+        const answer: LocksAnswer = await this.#request({ command: 'locks', from, limit, ...what }, NO_PARTITION, link);
+        if (answer.next !== null && !isAfter(answer.next, from)) throw protocolError();
+        pages.push(answer);
         from = answer.next;
       } catch (error) {
-        if (!(error instanceof KeyvalError) || error.code !== 'KV_NOT_FOUND' || surveys === SURVEYS_MAX) throw error;
-        surveys += 1;
-        pieces.length = 0;
+        if (!(error instanceof KeyvalError) || error.code !== 'KV_NOT_FOUND' || attempts === LISTING_ATTEMPTS_MAX)
+          throw error;
+        attempts += 1;
+        pages.length = 0;
         from = START;
       }
     }
-    return pieces;
+    return pages;
   }
 
   async state(key: Key): Promise<LockState> {
-    const answer = await this.#askPrimary<LockAnswer>(key, { command: 'lock', name: nameOf(key) });
-    return understood(() => ({
+    const answer = await this.#requestPrimary<LockAnswer>(key, { command: 'lock', name: nameOf(key) });
+    return parseReply(() => ({
       key,
       partition: answer.partition,
-      lock: answer.lock === null ? null : lockIn(answer.lock),
-      losses: answer.losses.map(lossIn),
+      lock: answer.lock === null ? null : decodeLock(answer.lock),
+      losses: answer.losses.map(decodeLoss),
       lossesKnownMs: answer.lossesKnownMs,
     }));
   }
@@ -266,8 +267,8 @@ export class LockAdmin {
     const { token } = options;
     const tokens = token === undefined ? await this.#tokensOf(key) : [`${token}`];
     const request: LockRequest = { command: 'break-lock', name: nameOf(key), tokens };
-    const { broken, lock } = await this.#askPrimary<BrokenAnswer>(key, request);
-    return understood(() => ({ key, broken: broken.map(lossIn), lock: lock === null ? null : lockIn(lock) }));
+    const { broken, lock } = await this.#requestPrimary<BrokenAnswer>(key, request);
+    return parseReply(() => ({ key, broken: broken.map(decodeLoss), lock: lock === null ? null : decodeLock(lock) }));
   }
 
   /**
@@ -280,15 +281,15 @@ export class LockAdmin {
     return [...new Set(lock.holders.map(({ token }) => `${token}`))].slice(0, BROKEN_TOKENS_MAX);
   }
 
-  async #askPrimary<T>(key: Key, request: LockRequest): Promise<T> {
+  async #requestPrimary<T>(key: Key, request: LockRequest): Promise<T> {
     const { router } = this.#host.dispatcher;
     const bytes = bytesOf(key);
     if (bytes.length === 0) throw new KeyvalError('KV_BAD_KEY', 'the key is empty; a key must have at least one byte');
     const partition = router.known ? hashSlot(bytes, 0, bytes.length) >>> partitionShift(router.partitions) : 0;
-    return this.#ask<T>(request, partition);
+    return this.#request<T>(request, partition);
   }
 
-  async #ask<T>(request: LockRequest, partition: number, link?: NodeLink): Promise<T> {
+  async #request<T>(request: LockRequest, partition: number, link?: NodeLink): Promise<T> {
     const answer = await requestBody(this.#host.dispatcher, {
       opcode: CLUS,
       body: encoder.encode(JSON.stringify(request)),
@@ -306,7 +307,7 @@ export class LockAdmin {
 }
 
 /** Whether `error` concerns one node, so that a listing can continue without that node. */
-function isOfNode(error: unknown): error is KeyvalError {
+function isNodeError(error: unknown): error is KeyvalError {
   return error instanceof KeyvalError && error.code !== 'KV_ABORTED' && error.code !== 'KV_FORBIDDEN';
 }
 
@@ -314,7 +315,7 @@ function isOfNode(error: unknown): error is KeyvalError {
  * Runs a function that parses a node's reply, and returns its result.
  * @throws KeyvalError KV_BAD_FRAME if the function throws, which means that the reply is malformed.
  */
-function understood<T>(read: () => T): T {
+function parseReply<T>(read: () => T): T {
   try {
     return read();
   } catch (cause) {
@@ -330,11 +331,11 @@ function protocolError(cause?: unknown): KeyvalError {
  * Returns true if the cursor `next` comes after `from`. A cursor that does not advance would make the listing loop
  * forever.
  */
-function isBehind(next: LocksCursor, from: LocksCursor): boolean {
+function isAfter(next: LocksCursor, from: LocksCursor): boolean {
   return next.partition > from.partition || (next.partition === from.partition && next.slot > from.slot);
 }
 
-function inOrder(one: LockInfo, other: LockInfo): number {
+function compareLocks(one: LockInfo, other: LockInfo): number {
   return other.waiterCount - one.waiterCount || heldMs(other) - heldMs(one);
 }
 
@@ -363,14 +364,14 @@ function shown(key: Key): string {
   return typeof key === 'string' ? `'${key}'` : 'the key';
 }
 
-function keyIn(name: KeyName): Key {
+function decodeKey(name: KeyName): Key {
   return 'key' in name ? name.key : new Uint8Array(Buffer.from(name.key64, 'base64'));
 }
 
-function lockIn(facts: LockFacts): LockInfo {
+function decodeLock(facts: LockFacts): LockInfo {
   const { partition, keyBytes, holders, holderCount, waiters, waiterCount } = facts;
   return {
-    key: keyIn(facts),
+    key: decodeKey(facts),
     partition,
     keyBytes,
     holders: holders.map((one) => ({ ...one, mode: modeName(one.mode), token: BigInt(one.token) })),
@@ -384,6 +385,6 @@ function lockIn(facts: LockFacts): LockInfo {
   };
 }
 
-function lossIn(facts: LossFacts): PastLoss {
+function decodeLoss(facts: LossFacts): PastLoss {
   return { ...facts, mode: modeName(facts.mode), token: BigInt(facts.token) };
 }

@@ -17,9 +17,9 @@ export function together(answers: readonly (readonly LocksAnswer[])[]): LocksTog
   const counted = new Set<number>();
   let matching = 0;
   let partitions = 0;
-  for (const pieces of answers) {
+  for (const pages of answers) {
     const own = new Set<number>();
-    for (const { locks: listed, walked, ...piece } of pieces) {
+    for (const { locks: listed, walked, ...piece } of pages) {
       const shown = listed.filter(({ partition }) => !counted.has(partition));
       for (const lock of shown) locks.push(lock);
       if (walked === undefined) {
@@ -29,9 +29,9 @@ export function together(answers: readonly (readonly LocksAnswer[])[]): LocksTog
         partitions += piece.partitions;
         continue;
       }
-      for (const [partition, inIt] of walked) {
+      for (const [partition, count] of walked) {
         if (counted.has(partition)) continue;
-        matching += inIt;
+        matching += count;
         if (!own.has(partition)) partitions += 1;
         own.add(partition);
       }

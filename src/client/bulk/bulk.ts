@@ -15,7 +15,7 @@ export type { LoadFailure, LoadResult } from '../../protocol/load-codec.ts';
 
 const encoder = new TextEncoder();
 /** A placeholder for the request's remaining time. RequestEncoder fills in the real value when the request is sent. */
-const LATER_MS = 0;
+const TIME_PLACEHOLDER_MS = 0;
 
 export class BulkLoader {
   readonly #dispatcher: Dispatcher;
@@ -49,12 +49,12 @@ export class BulkLoader {
       const text = `the chunk has ${lines.length} bytes, but the maximum is ${LOAD_BYTES_MAX}; split it between lines, and write any larger row with put`;
       throw new KeyvalError('KV_TOO_LARGE', text);
     }
-    return decodeLoaded(await this.#send(encodeLoad(LATER_MS, lines), deadlineMs, listen));
+    return decodeLoaded(await this.#send(encodeLoad(TIME_PLACEHOLDER_MS, lines), deadlineMs, listen));
   }
 
   #send(body: Uint8Array, deadlineMs: number, listen: (operation: Operation) => boolean): Promise<Uint8Array> {
     return new Promise((resolve, reject) => {
-      const failed = (error: KeyvalError): void => reject(verdict(operation, error));
+      const failed = (error: KeyvalError): void => reject(classifyFailure(operation, error));
       const operation = new Operation(LOAD, '', null, deadlineMs, resolve as (answer: unknown) => void, failed);
       operation.body = body;
       operation.link = this.#nextLink();
@@ -76,7 +76,7 @@ export class BulkLoader {
 /**
  * Converts a connection failure to KV_AMBIGUOUS if the chunk was already sent, because some rows may have been written.
  */
-function verdict(operation: Operation, error: KeyvalError): KeyvalError {
+function classifyFailure(operation: Operation, error: KeyvalError): KeyvalError {
   if (operation.attempts === 0 || error.code !== 'KV_UNREACHABLE') return error;
   const text = `some rows of the chunk may have been written: ${error.message}; loading it again writes the same rows once more`;
   return new KeyvalError('KV_AMBIGUOUS', text, { cause: error });

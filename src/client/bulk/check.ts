@@ -52,7 +52,7 @@ const AHEAD_MIN = 16;
 const SILENT_MS = 1000;
 const TOO_FAST = 'the write rate is too high to compare all replicas at the same revision';
 
-type Answer = { readonly link: NodeLink } & (
+type Reply = { readonly link: NodeLink } & (
   | { readonly kind: 'digest'; readonly digest: ReplicaDigest }
   | { readonly kind: 'none' }
   | { readonly kind: 'failed'; readonly error: KeyvalError }
@@ -83,15 +83,15 @@ export class PartitionChecker {
   async check(): Promise<PartitionCheck> {
     let ahead = AHEAD_MIN;
     let target = 0n;
-    let answers: readonly Answer[] = [];
+    let answers: readonly Reply[] = [];
     for (let attempt = 0; attempt < ATTEMPTS && (attempt === 0 || this.#leftMs > 0); attempt += 1) {
       const primary = this.#primary;
       if (primary === null) return this.#unknown([], 'the partition currently has no primary');
-      const began = target === 0n ? await this.#askOne(primary, 0n) : null;
+      const began = target === 0n ? await this.#queryReplica(primary, 0n) : null;
       if (began?.kind === 'none' && primary !== this.#primary) continue;
       if (began !== null && began.kind !== 'digest') return this.#withoutPrimary(began);
       const at = began?.digest.revision ?? target;
-      answers = [...(began === null ? [] : [began]), ...(await this.#ask(at, began === null))];
+      answers = [...(began === null ? [] : [began]), ...(await this.#queryReplicas(at, began === null))];
       const digests = answers.flatMap((answer) => (answer.kind === 'digest' ? [answer.digest] : []));
       if (digests.every(({ state }) => state === 'digest')) return this.#compare(answers, at);
       const furthest = digests.reduce((most, { revision }) => (revision > most ? revision : most), 0n);
@@ -102,17 +102,17 @@ export class PartitionChecker {
         target = furthest + BigInt(ahead);
       }
     }
-    return this.#unknown(answers, behindText(answers) ?? TOO_FAST);
+    return this.#unknown(answers, describeLag(answers) ?? TOO_FAST);
   }
 
   /** Compares the backups at their current revision. The primary is not serving, so no writes are changing them. */
-  async #withoutPrimary(primary: Answer): Promise<PartitionCheck> {
-    const backups = await this.#ask(0n, false);
+  async #withoutPrimary(primary: Reply): Promise<PartitionCheck> {
+    const backups = await this.#queryReplicas(0n, false);
     const at = backups.reduce(
       (most, one) => (one.kind === 'digest' && most < one.digest.revision ? one.digest.revision : most),
       0n,
     );
-    const answers = backups.map((one): Answer => {
+    const answers = backups.map((one): Reply => {
       if (one.kind !== 'digest' || one.digest.revision === at) return one;
       const error = new KeyvalError(
         'KV_NO_QUORUM',
@@ -131,15 +131,15 @@ export class PartitionChecker {
     return this.#dispatcher.router.linkOf(this.#partition);
   }
 
-  #ask(revision: bigint, withPrimary: boolean): Promise<Answer[]> {
+  #queryReplicas(revision: bigint, withPrimary: boolean): Promise<Reply[]> {
     const primary = this.#primary;
     const links = this.#dispatcher.router.links.filter((link) =>
       link === primary ? withPrimary : this.#scope.includes(link.endpoint, this.#partition),
     );
-    return Promise.all(links.map((link) => this.#askOne(link, revision)));
+    return Promise.all(links.map((link) => this.#queryReplica(link, revision)));
   }
 
-  async #askOne(link: NodeLink, revision: bigint): Promise<Answer> {
+  async #queryReplica(link: NodeLink, revision: bigint): Promise<Reply> {
     const leftMs = this.#leftMs;
     try {
       const known = this.#silent.get(link) ?? (link.up ? null : link.lastError);
@@ -156,7 +156,7 @@ export class PartitionChecker {
     }
   }
 
-  #compare(answers: readonly Answer[], revision: bigint): PartitionCheck {
+  #compare(answers: readonly Reply[], revision: bigint): PartitionCheck {
     const replicas = this.#replicas(answers);
     const [first] = replicas;
     const same = replicas.every(({ digest, keys }) => digest === first?.digest && keys === first.keys);
@@ -165,12 +165,12 @@ export class PartitionChecker {
     return { partition: this.#partition, verdict, revision, replicas, reason: reasonOf(answers) };
   }
 
-  #unknown(answers: readonly Answer[], why: string | null = null): PartitionCheck {
+  #unknown(answers: readonly Reply[], why: string | null = null): PartitionCheck {
     const reason = reasonOf(answers) ?? why;
     return { partition: this.#partition, verdict: 'unknown', revision: 0n, replicas: [], reason };
   }
 
-  #replicas(answers: readonly Answer[]): CheckedReplica[] {
+  #replicas(answers: readonly Reply[]): CheckedReplica[] {
     const primary = this.#primary;
     return answers.flatMap((answer) => {
       if (answer.kind !== 'digest') return [];
@@ -180,7 +180,7 @@ export class PartitionChecker {
   }
 }
 
-function reasonOf(answers: readonly Answer[]): string | null {
+function reasonOf(answers: readonly Reply[]): string | null {
   const reasons = answers.flatMap((answer) =>
     answer.kind === 'failed' ? [`${answer.link.endpoint}: ${answer.error.code}: ${answer.error.message}`] : [],
   );
@@ -193,7 +193,7 @@ const NOTHING_TEXT = 'this replica has no data yet, or was restarted';
  * Returns a message that lists the replicas that did not reach the target revision in time, or null if lag was not the
  * cause.
  */
-function behindText(answers: readonly Answer[]): string | null {
+function describeLag(answers: readonly Reply[]): string | null {
   if (answers.some((answer) => answer.kind === 'digest' && answer.digest.state === 'passed')) return null;
   const late = answers.filter((answer) => answer.kind === 'digest' && answer.digest.state === 'notReached');
   if (late.length === 0) return null;
@@ -214,7 +214,7 @@ export async function* checkReplicas(dispatcher: Dispatcher, boundsOf: () => Bou
     running.push(check);
     next += 1;
   };
-  while (next < CHECKS_AT_ONCE && next < partitions) begin();
+  while (next < CONCURRENT_CHECKS && next < partitions) begin();
   for (let first = running.shift(); first !== undefined; first = running.shift()) {
     yield await first;
     begin();
@@ -224,4 +224,4 @@ export async function* checkReplicas(dispatcher: Dispatcher, boundsOf: () => Bou
 /**
  * The number of partitions that are checked concurrently. Each check has at most one digest request in flight per node.
  */
-const CHECKS_AT_ONCE = 8;
+const CONCURRENT_CHECKS = 8;

@@ -66,7 +66,7 @@ export async function* exportPartition(
     throw new KeyvalError('KV_USAGE', `partition must be from 0 to ${partitions - 1}, got ${partition}`);
   const check = createHash('sha256');
   let snapshot = 0;
-  let begun = 0n;
+  let firstRevision = 0n;
   dispatcher.openExports += 1;
   try {
     for (let last = false; !last; ) {
@@ -75,17 +75,18 @@ export async function* exportPartition(
       }
       const { head, text } = await requestPage(dispatcher, partition, snapshot, 0, options, deadlineOf(options));
       const revision = readBigU64(head, codec.EXPORTED_EPOCH);
-      if (snapshot === 0) begun = revision;
-      else if (revision !== begun) {
+      if (snapshot === 0) firstRevision = revision;
+      else if (revision !== firstRevision) {
         snapshot = 0; // On this node the snapshot ID belongs to another export, which must not be closed.
-        throw another(partition);
+        throw primaryChangedError(partition);
       }
       snapshot = readU32(head, codec.EXPORTED_SNAPSHOT);
       check.update(createHash('sha256').update(text).digest());
       last = ((head[codec.EXPORTED_FLAGS] as number) & codec.ExportedFlag.last) !== 0;
       if (last) {
         snapshot = 0;
-        if (!bytesEqual(check.digest(), 0, head, codec.EXPORTED_CHECK, codec.CHECK_BYTES)) throw torn(partition);
+        if (!bytesEqual(check.digest(), 0, head, codec.EXPORTED_CHECK, codec.CHECK_BYTES))
+          throw checksumError(partition);
       }
       const keeper = last ? null : keeperOf(dispatcher, partition, snapshot, deadlineOf);
       try {
@@ -98,7 +99,7 @@ export async function* exportPartition(
     dispatcher.openExports -= 1;
     // If the caller stopped early, free the snapshot now. Should this request fail, the node discards it after a
     // timeout.
-    if (snapshot !== 0) forget(dispatcher, partition, snapshot, deadlineOf(options));
+    if (snapshot !== 0) closeExport(dispatcher, partition, snapshot, deadlineOf(options));
   }
 }
 
@@ -141,7 +142,7 @@ function requestPage(
   return requestBody(dispatcher, { opcode: XPRT, body, partition, deadlineMs, shape: Shape.page });
 }
 
-function forget(dispatcher: Dispatcher, partition: number, snapshot: number, deadlineMs: number): void {
+function closeExport(dispatcher: Dispatcher, partition: number, snapshot: number, deadlineMs: number): void {
   requestPage(dispatcher, partition, snapshot, codec.ExportFlag.close, {}, deadlineMs).catch(() => undefined);
 }
 
@@ -149,11 +150,11 @@ function forget(dispatcher: Dispatcher, partition: number, snapshot: number, dea
  * Creates the error for a page that belongs to a different snapshot. Older nodes all number their exports from 1, so
  * after a failover the new primary can mistake the ID for one of its own exports.
  */
-function another(partition: number): KeyvalError {
+function primaryChangedError(partition: number): KeyvalError {
   const text = `the primary of partition ${partition} changed during the export; restart the export`;
   return new KeyvalError('KV_NOT_FOUND', text);
 }
 
-function torn(partition: number): KeyvalError {
+function checksumError(partition: number): KeyvalError {
   return new KeyvalError('KV_INTERNAL', `partition ${partition}: the exported data does not match the node's checksum`);
 }

@@ -21,12 +21,12 @@ import { NearCache } from './near-cache.ts';
 import { RecentMap } from './recent-map.ts';
 
 /** How long the client uses the primary's list of nodes that hold a copy of a hot key. */
-const NAMED_MS = 1000;
-const NAMED_KEYS_MAX = 4096;
-const NAMED_BYTES_MAX: number = 4 * 1024 * 1024;
-const WRITE_MARKS = 4096;
+const HOLDERS_TTL_MS = 1000;
+const HOLDERS_KEYS_MAX = 4096;
+const HOLDERS_BYTES_MAX: number = 4 * 1024 * 1024;
+const WRITE_BUCKETS = 4096;
 
-interface Named {
+interface CopyHolders {
   members: readonly number[];
   /**
    * The header of the primary's reply (COPY) that listed the nodes. Copies with an older stamp than this header are
@@ -41,7 +41,7 @@ export interface CachedRead extends Asked {
   readonly name: string;
   /** The number of writes that this client had completed when the read started. */
   readonly writes: number;
-  readonly named: Named | null;
+  readonly named: CopyHolders | null;
   /** The index of the cluster member to query first, or -1 for the primary. */
   readonly member: number;
 }
@@ -49,7 +49,7 @@ export interface CachedRead extends Asked {
 export class CachedReads {
   readonly #ports: ClientPorts;
   readonly #near: NearCache | null;
-  readonly #named: RecentMap<Named> = new RecentMap(NAMED_KEYS_MAX, NAMED_BYTES_MAX);
+  readonly #holders: RecentMap<CopyHolders> = new RecentMap(HOLDERS_KEYS_MAX, HOLDERS_BYTES_MAX);
   #writes = 0;
   /** The value of the write counter when the whole cache was last invalidated. */
   #cleared = 0;
@@ -69,22 +69,22 @@ export class CachedReads {
    * returns false.
    */
   begin(operation: Operation): boolean {
-    const name = nameOf(operation.key);
+    const name = cacheKeyOf(operation.key);
     if (name === null) return false;
     if (this.#near?.answer(name, operation)) return true;
     const { clock, random } = this.#ports;
-    this.#written ??= new Float64Array(WRITE_MARKS);
+    this.#written ??= new Float64Array(WRITE_BUCKETS);
     const keeps = this.#near?.wants(name) === true;
     if (keeps) operation.flags |= CacheFlag.keeps;
     const askedMs = clock.monotonicMs();
-    const named = this.#namedAt(name, askedMs);
+    const named = this.#holdersAt(name, askedMs);
     const member = named?.members[random.u32() % named.members.length] ?? -1;
     operation.cached = { name, askedMs, askedUnixMs: keeps ? clock.unixMs() : 0, writes: this.#writes, named, member };
     return false;
   }
 
-  #namedAt(name: string, nowMs: number): Named | null {
-    const named = this.#named.get(name);
+  #holdersAt(name: string, nowMs: number): CopyHolders | null {
+    const named = this.#holders.get(name);
     return named !== undefined && nowMs < named.untilMs ? named : null;
   }
 
@@ -96,15 +96,15 @@ export class CachedReads {
     const { name, named, askedMs } = read;
     const isOfHolder = ((bytes[start + GOT_FLAGS] as number) & GotFlag.stale) !== 0;
     if (isOfHolder) return named !== null && !isStampedBefore(bytes, start, named.head);
-    if (this.#namedAt(name, askedMs) !== null) return true;
-    if (Math.max(this.#cleared, this.#written?.[markOf(name)] as number) > read.writes) return true;
+    if (this.#holdersAt(name, askedMs) !== null) return true;
+    if (Math.max(this.#cleared, this.#written?.[bucketOf(name)] as number) > read.writes) return true;
     const body = bytes.subarray(start, end);
     if (this.#near !== null) this.#near.keep(name, body, read);
     else {
       const members = Array.from({ length: body[COPY_COUNT] as number }, (_, at) =>
         readU16(body, COPY_MEMBERS + 2 * at),
       );
-      this.#named.set(name, { members, head: body.slice(0, COPY_MEMBERS), untilMs: askedMs + NAMED_MS });
+      this.#holders.set(name, { members, head: body.slice(0, COPY_MEMBERS), untilMs: askedMs + HOLDERS_TTL_MS });
     }
     return true;
   }
@@ -123,16 +123,16 @@ export class CachedReads {
     // Stop using a node that had no copy or did not reply. A node whose copy was merely outdated stays in the list.
     if (cached?.named && operation.attempts > 1 && operation.isCached)
       cached.named.members = cached.named.members.filter((member) => member !== cached.member);
-    if (operation.row.mutates) this.#wrote(operation, this.#written);
+    if (operation.row.mutates) this.#invalidate(operation, this.#written);
   }
 
-  #wrote({ opcode, key }: Operation, written: Float64Array): void {
+  #invalidate({ opcode, key }: Operation, written: Float64Array): void {
     if (opcode === LOAD) return this.clear();
     this.#writes += 1;
-    const name = nameOf(key);
+    const name = cacheKeyOf(key);
     if (name === null) return;
-    written[markOf(name)] = this.#writes;
-    this.#named.delete(name);
+    written[bucketOf(name)] = this.#writes;
+    this.#holders.delete(name);
     this.#near?.delete(name);
   }
 
@@ -141,7 +141,7 @@ export class CachedReads {
     if (this.#written === null) return;
     this.#writes += 1;
     this.#cleared = this.#writes;
-    this.#named.clear();
+    this.#holders.clear();
     this.#near?.clear();
   }
 }
@@ -152,12 +152,12 @@ const PLAIN = /^[ -~]*$/;
  * Returns the cache key, which is the same for a string and its UTF-8 bytes. Returns null for an invalid key, which is
  * rejected later.
  */
-function nameOf(key: Key): string | null {
+function cacheKeyOf(key: Key): string | null {
   if (typeof key !== 'string') return key instanceof Uint8Array ? keyText(key) : null;
   if (PLAIN.test(key)) return key;
   return key.isWellFormed() ? keyText(key) : null;
 }
 
-function markOf(name: string): number {
-  return finish(absorbText(0, name)) & (WRITE_MARKS - 1);
+function bucketOf(name: string): number {
+  return finish(absorbText(0, name)) & (WRITE_BUCKETS - 1);
 }

@@ -22,14 +22,14 @@ export class HitPacer {
   settle(resolve: Settle, result: unknown, nowMs: number): void {
     if (this.#hits === 0) {
       this.#firstHitMs = nowMs;
-      this.#timers.atTurnEnd(this.#turned);
+      this.#timers.atTurnEnd(this.#onTurnEnd);
     }
     this.#hits += 1;
     if (this.#hits <= TURN_HITS_MAX && nowMs - this.#firstHitMs <= TURN_MS_MAX) resolve(result);
     else this.#waiting.push([resolve, result]);
   }
 
-  readonly #turned = (): void => {
+  readonly #onTurnEnd = (): void => {
     this.#hits = 0;
     for (const [resolve, result] of this.#waiting.splice(0)) resolve(result);
   };

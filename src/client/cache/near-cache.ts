@@ -19,7 +19,7 @@ import { RecentMap } from './recent-map.ts';
 const COPIES_BYTES_MAX: number = 60 * 1024 * 1024;
 const COUNTED_BYTES_MAX: number = 4 * 1024 * 1024;
 /** A key is cached starting with its Nth read, so that keys that are read only once do not evict others (P4). */
-const ASKING_READ = 3;
+const READS_BEFORE_CACHING = 3;
 
 export class NearCache {
   readonly #copies: RecentMap<LentCopy>;
@@ -61,7 +61,7 @@ export class NearCache {
     const counted = this.#counted.get(name) ?? { reads: 0 };
     if (counted.reads === 0) this.#counted.set(name, counted);
     counted.reads += 1;
-    return counted.reads >= ASKING_READ;
+    return counted.reads >= READS_BEFORE_CACHING;
   }
 
   /** Caches the primary's reply (COPY) to a read, unless the primary did not permit caching it. */

@@ -27,27 +27,27 @@ const encoder = new TextEncoder();
  * The size of the shared buffer into which short strings are encoded back to back. Allocating a buffer for each value
  * would cost more than the rest of a put.
  */
-const COMMON_BYTES: number = 64 * 1024;
+const SHARED_BUFFER_BYTES: number = 64 * 1024;
 const SHORT_TEXT_MAX = 1024;
-let common = new Uint8Array(COMMON_BYTES);
-let commonUsed = 0;
+let sharedBuffer = new Uint8Array(SHARED_BUFFER_BYTES);
+let sharedBufferUsed = 0;
 
 /** Encodes a short ASCII string into the shared buffer. Returns null if the string is too long or is not ASCII. */
 function encodeShort(text: string): Uint8Array | null {
   const { length } = text;
   if (length > SHORT_TEXT_MAX) return null;
-  if (commonUsed + length > COMMON_BYTES) {
-    common = new Uint8Array(COMMON_BYTES);
-    commonUsed = 0;
+  if (sharedBufferUsed + length > SHARED_BUFFER_BYTES) {
+    sharedBuffer = new Uint8Array(SHARED_BUFFER_BYTES);
+    sharedBufferUsed = 0;
   }
-  const bytes = common;
-  const start = commonUsed;
+  const bytes = sharedBuffer;
+  const start = sharedBufferUsed;
   for (let at = 0; at < length; at += 1) {
     const code = text.charCodeAt(at);
     if (code > 127) return null;
     bytes[start + at] = code;
   }
-  commonUsed = start + length;
+  sharedBufferUsed = start + length;
   return new Uint8Array(bytes.buffer, start, length);
 }
 

@@ -52,19 +52,19 @@ export function parseEndpoints(given: Endpoint | readonly Endpoint[]): Endpoints
   const logins: Login[] = [];
   const isWebSocket = texts.some(isWebSocketEndpoint);
   const addresses = texts.map((text) => {
-    if (isWebSocket) return webSocketUrlIn(text, logins);
+    if (isWebSocket) return parseWebSocketUrl(text, logins);
     const [, scheme, user, rest = ''] = ENDPOINT.exec(text) ?? [];
     if (scheme === undefined && /^\w+:\//.test(user ?? ''))
       throw usage('a URL must start with keyval://, keyvals://, ws:// or wss://');
     if (/^https?:\/\//i.test(rest))
       throw usage('an HTTP URL is not a valid endpoint; use ws:// or wss:// to connect through an HTTP proxy');
-    if (user !== undefined) logins.push(loginIn(user));
+    if (user !== undefined) logins.push(parseLogin(user));
     const host = scheme === undefined ? rest : rest.replace(ZONE, '%');
     const address = parseAddress(host);
     if (address !== null && address.port > 0) return formatAddress(address);
     // Redact text that may be a credential whose @ is missing: anything after a leading colon, and a non-numeric port.
-    const told = scheme === undefined ? rest : rest.replace(/(?<=^[^:[]+:)(?!\d{1,5}$).*/s, '…');
-    throw usage(`'${told.replace(/^:.*/s, '')}' is not a valid endpoint; use host, host:port or [v6]:port`);
+    const redacted = scheme === undefined ? rest : rest.replace(/(?<=^[^:[]+:)(?!\d{1,5}$).*/s, '…');
+    throw usage(`'${redacted.replace(/^:.*/s, '')}' is not a valid endpoint; use host, host:port or [v6]:port`);
   });
   if (new Set(logins.map((login) => JSON.stringify(login))).size > 1)
     throw usage('the endpoints contain different secrets or users; use the same credentials for all of them');
@@ -72,14 +72,14 @@ export function parseEndpoints(given: Endpoint | readonly Endpoint[]): Endpoints
 }
 
 /** Returns the URL in `text` without its credentials, which are added to `logins`. Errors omit `text`: it may hold a password. */
-function webSocketUrlIn(text: string, logins: Login[]): string {
+function parseWebSocketUrl(text: string, logins: Login[]): string {
   const [, scheme, user, rest] = WEB_SOCKET_ENDPOINT.exec(text) ?? [];
   // The second host of `wss://a,b` must not become a TCP endpoint.
   if (scheme === undefined) throw usage('if one endpoint is a WebSocket URL, each must start with ws:// or wss://');
   // Without this check, the text after an @ in the URL's path would be parsed as the host.
   if (user !== undefined && /[/?]/.test(user))
     throw usage('a WebSocket URL is ambiguous; write / and ? in a password as %2F and %3F, and @ in the path as %40');
-  if (user !== undefined) logins.push(loginIn(user));
+  if (user !== undefined) logins.push(parseLogin(user));
   const address = parseEndpoint(scheme + rest);
   if (address?.webSocketUrl !== undefined && address.port > 0) return address.webSocketUrl;
   throw usage(`a WebSocket URL is invalid; write ${scheme}host, ${scheme}host:port or ${scheme}host:port/path`);
@@ -126,7 +126,7 @@ function hostAndPortText({ host, port, ...others }: HostAndPort): string {
 }
 
 /** Parses the credentials before the @ of a URL: `user`, `user:password` or `:secret`. */
-function loginIn(text: string): Login {
+function parseLogin(text: string): Login {
   const colon = text.indexOf(':');
   if (colon < 0) return { user: unescaped(text) };
   const password = unescaped(text.slice(colon + 1));

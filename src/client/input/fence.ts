@@ -27,14 +27,14 @@ export interface Fence {
  */
 export function guard(operation: Operation, fence: Fence | undefined): void {
   if (fence === undefined) return;
-  const fault = faultOf(fence);
+  const fault = fenceProblem(fence);
   if (fault !== null) throw new KeyvalError('KV_USAGE', fault);
   operation.fence = fence;
   operation.flags |= WriteFlag.fenced;
 }
 
 /** Returns an error message if `fence` is invalid, or null if it is valid. */
-function faultOf(fence: Fence): string | null {
+function fenceProblem(fence: Fence): string | null {
   if (fence === null) return 'fence is null; check the result of tryLock, which returns null if the lock is busy';
   if (typeof fence !== 'object') return `fence must be a lock or { key, token }, got ${shown(fence)}`;
   if ('then' in fence) return 'fence is a promise: await the lock first';
@@ -54,13 +54,13 @@ function faultOf(fence: Fence): string | null {
 export function fenceElsewhere(key: Key, fence: Fence): KeyvalError {
   const text =
     typeof key === 'string' && typeof fence.key === 'string'
-      ? `the lock '${fence.key}' cannot guard '${key}', which is in another partition; use a key with the lock's tag, such as '${taggedLike(key, fence.key)}'`
+      ? `the lock '${fence.key}' cannot guard '${key}', which is in another partition; use a key with the lock's tag, such as '${withLockTag(key, fence.key)}'`
       : 'the lock cannot guard a key in another partition; give both keys the same {tag}';
   return new KeyvalError('KV_FENCE_PARTITION', text);
 }
 
 /** Returns `key` prefixed with the lock's hash tag, which places the key in the lock's partition. */
-function taggedLike(key: string, lock: string): string {
+function withLockTag(key: string, lock: string): string {
   const tag = /\{([^}]+)\}/.exec(lock)?.[1] ?? lock;
   return `{${tag}}${key.replace(/\{[^}]*\}/, '')}`;
 }

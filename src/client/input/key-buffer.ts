@@ -32,7 +32,7 @@ export class KeyBuffer {
 
   #setText(key: string): number {
     const { length } = key;
-    if (length > KEY_BYTES_MAX) throw tooLong();
+    if (length > KEY_BYTES_MAX) throw keyTooLongError();
     const { bytes } = this;
     for (let at = 0; at < length; at += 1) {
       const code = key.charCodeAt(at);
@@ -45,12 +45,12 @@ export class KeyBuffer {
   #setUnicode(key: string): number {
     requireWellFormed(key);
     const { read, written } = encoder.encodeInto(key, this.bytes);
-    if (read < key.length || written > KEY_BYTES_MAX) throw tooLong();
+    if (read < key.length || written > KEY_BYTES_MAX) throw keyTooLongError();
     return written;
   }
 
   #setBytes(key: Uint8Array): number {
-    if (key.length > KEY_BYTES_MAX) throw tooLong();
+    if (key.length > KEY_BYTES_MAX) throw keyTooLongError();
     this.bytes.set(key);
     return key.length;
   }
@@ -70,7 +70,7 @@ export function emptyKey(): KeyvalError {
   return new KeyvalError('KV_BAD_KEY', 'the key is empty; a key must have 1 to 65,535 bytes');
 }
 
-function tooLong(): KeyvalError {
+function keyTooLongError(): KeyvalError {
   return new KeyvalError('KV_BAD_KEY', 'the key is too long; a key must have 1 to 65,535 bytes');
 }
 

@@ -197,7 +197,7 @@ export function clientSettings<V>(
     leaseMs,
     isLeaseFlexible: options.leaseMs === undefined,
     renewal: renewalOf(options.renewal ?? 'thread'),
-    hangBudgetMs: hangBudgetOf(options.hangBudgetMs ?? usualHangBudget(leaseMs)),
+    hangBudgetMs: hangBudgetOf(options.hangBudgetMs ?? defaultHangBudget(leaseMs)),
     releaseOnExit: options.releaseOnExit ?? 'exit',
     readFlags: readFlagsOf(options.reads, nearCache === null ? ReadsFlag.byNode : CACHED_READ),
     nearCache,
@@ -245,7 +245,7 @@ function renewalOf(renewal: RenewalMode): RenewalMode {
   throw new KeyvalError('KV_USAGE', `unknown renewal mode '${renewal}'; use thread or main`);
 }
 
-function usualHangBudget(leaseMs: number): number {
+function defaultHangBudget(leaseMs: number): number {
   return Math.max(leaseMs / 2, HANG_BUDGET_MS_MIN);
 }
 
@@ -254,8 +254,8 @@ function usualHangBudget(leaseMs: number): number {
  * lease.
  */
 export function withLease<V>(settings: ClientSettings<V>, leaseMs: number): ClientSettings<V> {
-  const isUsual = settings.hangBudgetMs === usualHangBudget(settings.leaseMs);
-  return { ...settings, leaseMs, hangBudgetMs: isUsual ? usualHangBudget(leaseMs) : settings.hangBudgetMs };
+  const isDefault = settings.hangBudgetMs === defaultHangBudget(settings.leaseMs);
+  return { ...settings, leaseMs, hangBudgetMs: isDefault ? defaultHangBudget(leaseMs) : settings.hangBudgetMs };
 }
 
 function hangBudgetOf(budgetMs: number): number {

@@ -10,10 +10,10 @@ import { type InspectOptions, inspect } from 'node:util';
  */
 export function showAs<T extends object>(
   type: { readonly name: string; readonly prototype: T },
-  facts: (shown: T) => object,
+  getProperties: (shown: T) => object,
 ): void {
   const custom = function (this: T, _depth: number, options: InspectOptions): string {
-    return `${type.name} ${inspect(facts(this), options)}`;
+    return `${type.name} ${inspect(getProperties(this), options)}`;
   };
   Object.defineProperty(type.prototype, inspect.custom, { value: custom });
 }

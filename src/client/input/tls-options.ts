@@ -40,13 +40,13 @@ const table: OptionTable<TlsOptions> = new OptionTable('connect: tls', {
 });
 
 /**
- * Returns the TLS settings, or null if TLS is off. `isAsked` is true if an endpoint starts with `keyvals://` or
+ * Returns the TLS settings, or null if TLS is off. `hasTlsScheme` is true if an endpoint starts with `keyvals://` or
  * `wss://`.
  * @throws KeyvalError KV_USAGE if the option is invalid or contradicts the URL scheme.
  */
-export function tlsSettingsOf(given: boolean | TlsOptions | undefined, isAsked: boolean): TlsSettings | null {
-  const tls = given === undefined ? isAsked : given;
-  if (tls === false && isAsked)
+export function tlsSettingsOf(given: boolean | TlsOptions | undefined, hasTlsScheme: boolean): TlsSettings | null {
+  const tls = given === undefined ? hasTlsScheme : given;
+  if (tls === false && hasTlsScheme)
     throw usage('wss:// and keyvals:// require TLS, but tls is false; change the URL or remove the option');
   if (tls === false) return null;
   const options = tls === true ? {} : tls;

@@ -6,7 +6,7 @@ import type { Codec } from './codecs.ts';
 import type { Key } from './key-buffer.ts';
 import { naming } from './naming.ts';
 
-const SPAN_MS_MAX: number = 2 ** 47;
+const TTL_MS_MAX: number = 2 ** 47;
 
 /**
  * Encodes a value with the codec. Errors from the codec are propagated.
@@ -47,7 +47,7 @@ export function encodeSummand(by: bigint | number): Uint8Array {
  */
 export function spanOf(ttlMs: number | undefined): number {
   if (ttlMs === undefined || ttlMs === Number.POSITIVE_INFINITY) return 0;
-  if (!(ttlMs > 0) || ttlMs > SPAN_MS_MAX)
+  if (!(ttlMs > 0) || ttlMs > TTL_MS_MAX)
     throw new KeyvalError('KV_USAGE', `ttlMs must be above 0 and at most 2^47, or Infinity, got ${shown(ttlMs)}`);
   return Math.ceil(ttlMs);
 }

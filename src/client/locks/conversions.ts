@@ -54,9 +54,9 @@ export class Conversions {
   readonly #requests: LockRequests;
   readonly #keys: Keys;
   readonly #held: HeldLocks;
-  readonly #settled: (held: HeldLock) => void;
+  readonly #onSettled: (held: HeldLock) => void;
   /** The locks that have an upgrade or downgrade in progress. */
-  readonly #underWay: Set<HeldLock> = new Set();
+  readonly #inProgress: Set<HeldLock> = new Set();
 
   /** `settled` is called when the node finishes a conversion whose caller has already stopped waiting. */
   constructor(
@@ -70,7 +70,7 @@ export class Conversions {
     this.#requests = requests;
     this.#keys = keys;
     this.#held = held;
-    this.#settled = settled;
+    this.#onSettled = settled;
   }
 
   /**
@@ -83,17 +83,17 @@ export class Conversions {
     const { timeoutMs } = this.#keys;
     const settings = waitSettings(options, { timeoutMs, leaseMs: this.#dispatcher.session.leaseMs });
     mustNotHaveFired(settings.signal);
-    if (this.#underWay.has(held))
+    if (this.#inProgress.has(held))
       throw new KeyvalError(
         'KV_USAGE',
         `the lock on ${held.name} is already being converted; wait for that conversion to finish`,
       );
-    this.#underWay.add(held);
+    this.#inProgress.add(held);
     try {
-      if (held.unsettled !== null) await this.#settledBefore(held, held.unsettled, settings);
+      if (held.unsettled !== null) await this.#waitForPrevious(held, held.unsettled, settings);
       return await this.#convert(held, mode, settings);
     } finally {
-      this.#underWay.delete(held);
+      this.#inProgress.delete(held);
     }
   }
 
@@ -106,36 +106,36 @@ export class Conversions {
    * @throws KeyvalError KV_DEADLINE after `timeoutMs`; KV_ABORTED if the wait is aborted or the lock is released;
    *   KV_LOCK_LOST.
    */
-  async #settledBefore(held: HeldLock, unsettled: Promise<void>, settings: WaitSettings): Promise<void> {
+  async #waitForPrevious(held: HeldLock, unsettled: Promise<void>, settings: WaitSettings): Promise<void> {
     const { timeoutMs: ms, signal } = settings;
     const text = `the previous conversion of the lock on ${held.name} has not been acknowledged yet`;
     const late = (): KeyvalError => new KeyvalError('KV_DEADLINE', text);
     await within(unsettled, { timers: this.#timeouts, ms, late, signal });
-    mustBeHeld(held);
+    assertStillHeld(held);
   }
 
   async #convert(held: HeldLock, mode: number, settings: WaitSettings): Promise<Content | KeyvalError | null> {
     if (mode === held.mode) return null;
-    if (isDownward(mode, held.mode)) return this.#upward(held, mode, settings);
+    if (isDownward(mode, held.mode)) return this.#upgrade(held, mode, settings);
     if (held.handles > 1)
       throw new KeyvalError(
         'KV_USAGE',
         `this flow acquired the lock on ${held.name} ${held.handles} times; release the other handles before downgrading it`,
       );
     if (isDownward(held.mode, mode)) {
-      await this.#downward(held, mode, settings);
+      await this.#downgrade(held, mode, settings);
       return null;
     }
     // The node may admit holders that are compatible with the new mode before this client receives the grant, so first
     // give up the rights that only the previous mode had.
-    await this.#downward(held, LockMode.concurrentRead, settings);
-    mustBeHeld(held);
-    return this.#upward(held, mode, settings);
+    await this.#downgrade(held, LockMode.concurrentRead, settings);
+    assertStillHeld(held);
+    return this.#upgrade(held, mode, settings);
   }
 
   /** Downgrades a lock. A downgrade cannot be cancelled: like a release, it is retried until a node replies. */
-  async #downward(held: HeldLock, mode: number, { timeoutMs: ms, signal }: WaitSettings): Promise<void> {
-    const { mode: former } = held;
+  async #downgrade(held: HeldLock, mode: number, { timeoutMs: ms, signal }: WaitSettings): Promise<void> {
+    const { mode: previous } = held;
     held.mode = mode;
     const { operation, granted } = this.#requests.weaken(held, mode);
     const lost = (): void => this.#requests.giveUp(operation, held.signal.reason);
@@ -144,7 +144,7 @@ export class Conversions {
       .then(
         () => undefined,
         (error: KeyvalError) => {
-          if (error.outcome === 'not-done') held.mode = former; // The node rejected the downgrade.
+          if (error.outcome === 'not-done') held.mode = previous; // The node rejected the downgrade.
           throw error;
         },
       )
@@ -164,13 +164,13 @@ export class Conversions {
     const settled = (): void => {
       held.unsettled = null;
       held.endConversion = null;
-      this.#settled(held);
+      this.#onSettled(held);
     };
     held.unsettled = answered.then(settled, settled);
   }
 
-  async #upward(held: HeldLock, mode: number, settings: WaitSettings): Promise<Content | KeyvalError | null> {
-    const { grant } = await this.#granted(held, mode, settings);
+  async #upgrade(held: HeldLock, mode: number, settings: WaitSettings): Promise<Content | KeyvalError | null> {
+    const { grant } = await this.#awaitUpgrade(held, mode, settings);
     return settings.fetch && grant.content === null ? this.#read(held, settings, grant.awaitsStore) : grant.content;
   }
 
@@ -189,11 +189,11 @@ export class Conversions {
       .catch((error) => (isUnstored(error, awaitsStore) ? error : UNREAD));
     const isHeld = held.state === 'held' && held.owner.leaseHolds(held);
     held.signal.throwIfAborted();
-    if (!isHeld) throw letGo(held);
+    if (!isHeld) throw releasedError(held);
     return content;
   }
 
-  async #granted(held: HeldLock, mode: number, settings: WaitSettings): Promise<Granted> {
+  async #awaitUpgrade(held: HeldLock, mode: number, settings: WaitSettings): Promise<Granted> {
     const { operation, granted } = this.#requests.convert(held, mode, settings);
     let cancelled: Promise<void> | null = null;
     const cancel = (): Promise<void> => {
@@ -202,20 +202,20 @@ export class Conversions {
     };
     let ended: Promise<void> | null = null;
     held.endConversion = (): Promise<void> => {
-      this.#requests.giveUp(operation, letGo(held));
-      ended ??= this.#endedWithin(cancel());
+      this.#requests.giveUp(operation, releasedError(held));
+      ended ??= this.#waitAtMostOneLease(cancel());
       return ended;
     };
     const lost = (): void => void held.endConversion?.();
     held.signal.addEventListener('abort', lost, { once: true });
     try {
       const grant = await granted;
-      if (cancelled !== null || held.state !== 'held') throw letGo(held);
-      this.#become(held, mode, grant);
+      if (cancelled !== null || held.state !== 'held') throw releasedError(held);
+      this.#applyUpgrade(held, mode, grant);
       held.endConversion = null;
       return grant;
     } catch (error) {
-      if (isSettled(error, operation)) held.endConversion = null;
+      if (isDefiniteRejection(error, operation)) held.endConversion = null;
       else this.#settleLater(held, cancel());
       held.signal.throwIfAborted();
       throw error;
@@ -228,7 +228,7 @@ export class Conversions {
    * Resolves when the node has confirmed the cancellation of an upgrade, or after one lease, so that a release cannot
    * block forever.
    */
-  #endedWithin(cancelled: Promise<void>): Promise<void> {
+  #waitAtMostOneLease(cancelled: Promise<void>): Promise<void> {
     const { ports, session } = this.#dispatcher;
     return new Promise((resolve) => {
       const late = ports.timers.after(session.leaseMs, resolve);
@@ -243,7 +243,7 @@ export class Conversions {
    * Records a granted upgrade. If the node held the lock in a stronger mode than the client assumed, the node treats
    * the request as a downgrade, and the token and the grant's sequence number stay the same.
    */
-  #become(held: HeldLock, mode: number, { grant, operation }: Granted): void {
+  #applyUpgrade(held: HeldLock, mode: number, { grant, operation }: Granted): void {
     held.mode = mode;
     if (grant.token === held.token) return;
     this.#held.setToken(held, grant.token);
@@ -256,18 +256,18 @@ export class Conversions {
  * cover the new grant.
  * @throws KeyvalError KV_LOCK_LOST if the lock was lost; KV_ABORTED if it was released.
  */
-function mustBeHeld(held: HeldLock): void {
+function assertStillHeld(held: HeldLock): void {
   held.signal.throwIfAborted();
-  if (held.state !== 'held') throw letGo(held);
+  if (held.state !== 'held') throw releasedError(held);
 }
 
-function letGo({ name }: HeldLock): KeyvalError {
+function releasedError({ name }: HeldLock): KeyvalError {
   return new KeyvalError('KV_ABORTED', `the lock on ${name} was released during the conversion`);
 }
 
 /** Returns true if the node definitely rejected the conversion, so that there is nothing to cancel. */
-function isSettled(error: unknown, { unknown }: Operation): boolean {
-  return error instanceof KeyvalError && REFUSALS.has(error.code) && !unknown;
+function isDefiniteRejection(error: unknown, { unknown }: Operation): boolean {
+  return error instanceof KeyvalError && REJECTION_CODES.has(error.code) && !unknown;
 }
 
-const REFUSALS: ReadonlySet<Code> = new Set(['KV_LOCK_BUSY', 'KV_DEADLOCK', 'KV_NOT_HELD', 'KV_NO_SESSION']);
+const REJECTION_CODES: ReadonlySet<Code> = new Set(['KV_LOCK_BUSY', 'KV_DEADLOCK', 'KV_NOT_HELD', 'KV_NO_SESSION']);

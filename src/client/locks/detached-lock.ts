@@ -66,17 +66,19 @@ export class DetachedLock {
    */
   async acquire(wait: DetachedWait): Promise<DetachedGrant> {
     const body = attachBody(this.#session, this.#partition, wait.leaseMs, new TextEncoder().encode(wait.name));
-    const attachment = await this.#repeat((deadlineMs) => this.#ask<bigint>(op.ATCH, body, deadlineMs, Shape.revision));
+    const attachment = await this.#retry((deadlineMs) =>
+      this.#request<bigint>(op.ATCH, body, deadlineMs, Shape.revision),
+    );
     try {
       wait.signal.throwIfAborted();
-      const grant = { attachment, token: await this.#waitInLine(attachment, wait) };
+      const grant = { attachment, token: await this.#waitForGrant(attachment, wait) };
       if (!(await this.renew(grant)))
         throw new KeyvalError('KV_NO_SESSION', 'the lock was lost as soon as it was granted; request a longer lease');
       wait.signal.throwIfAborted();
       return grant;
     } catch (error) {
       // If closing the session also fails, the session ends when its lease expires.
-      const hasLeft = await this.#repeat((deadlineMs) => this.#leave(deadlineMs)).catch(() => false);
+      const hasLeft = await this.#retry((deadlineMs) => this.#closeSession(deadlineMs)).catch(() => false);
       const mayHold = !hasLeft && (this.renewedAtMs > 0 || wait.signal.aborted);
       if (mayHold) {
         const text = `the lock may stay held until its lease expires: ${(error as Error).message}`;
@@ -89,17 +91,17 @@ export class DetachedLock {
   /**
    * Queues the lock request and resolves with the fencing token. It keeps renewing the session while the request waits.
    */
-  async #waitInLine(attachment: bigint, { leaseMs, waitMs, signal }: DetachedWait): Promise<bigint> {
+  async #waitForGrant(attachment: bigint, { leaseMs, waitMs, signal }: DetachedWait): Promise<bigint> {
     const dispatcher = this.#dispatcher;
     const { promise, resolve, reject } = Promise.withResolvers<unknown>();
     const operation = new Operation(op.LCKK, '', null, this.#nowMs + TIMEOUT_MS, resolve, reject);
     operation.partition = this.#partition;
-    operation.body = this.#write({ attachment, token: 0n }, Math.ceil(waitMs), 0);
+    operation.body = this.#encodeWrite({ attachment, token: 0n }, Math.ceil(waitMs), 0);
     operation.timeoutMs = TIMEOUT_MS;
     operation.queuedUntilMs = operation.deadlineMs + waitMs;
     const keep = (): void => {
       timer = dispatcher.ports.timers.after(leaseMs / 4, keep);
-      this.#keep(this.#nowMs + leaseMs).catch(() => undefined);
+      this.#renewSession(this.#nowMs + leaseMs).catch(() => undefined);
     };
     let timer = dispatcher.ports.timers.after(leaseMs / 4, keep);
     const giveUp = (): void => dispatcher.giveUp(operation, signal.reason as KeyvalError);
@@ -116,7 +118,7 @@ export class DetachedLock {
   /** Renews the lock's lease. Returns false if the session has ended or an operator has broken the lock (L14). */
   async renew(grant: DetachedGrant): Promise<boolean> {
     this.renewedAtMs = this.#nowMs;
-    return this.#repeat(async (deadlineMs) => (await this.#keep(deadlineMs)) && this.#isHeld(grant, deadlineMs));
+    return this.#retry(async (deadlineMs) => (await this.#renewSession(deadlineMs)) && this.#isHeld(grant, deadlineMs));
   }
 
   /**
@@ -125,8 +127,8 @@ export class DetachedLock {
    */
   async release(grant: DetachedGrant): Promise<boolean> {
     if (!(await this.renew(grant))) return false;
-    return this.#repeat(async (deadlineMs) => {
-      await this.#leave(deadlineMs);
+    return this.#retry(async (deadlineMs) => {
+      await this.#closeSession(deadlineMs);
       return (await this.#isHeld(grant, deadlineMs)) ? null : true;
     }).catch((cause: Error) => {
       throw new KeyvalError('KV_AMBIGUOUS', `the lock may or may not be released: ${cause.message}`, { cause });
@@ -136,21 +138,21 @@ export class DetachedLock {
   /**
    * Renews the session and returns whether it still exists, or null if the queried node does not serve the partition.
    */
-  async #keep(deadlineMs: number): Promise<boolean | null> {
-    const kept = keptIn(await this.#ask(op.KEEP, keepBody(this.#session, [this.#partition]), deadlineMs));
+  async #renewSession(deadlineMs: number): Promise<boolean | null> {
+    const kept = keptIn(await this.#request(op.KEEP, keepBody(this.#session, [this.#partition]), deadlineMs));
     return kept.elsewhere.size > 0 ? null : kept.renewed.size > 0;
   }
 
-  async #leave(deadlineMs: number): Promise<true | null> {
-    const kept = keptIn(await this.#ask(op.CLOS, keepBody(this.#session, [this.#partition]), deadlineMs));
+  async #closeSession(deadlineMs: number): Promise<true | null> {
+    const kept = keptIn(await this.#request(op.CLOS, keepBody(this.#session, [this.#partition]), deadlineMs));
     return kept.renewed.size > 0 || null;
   }
 
   async #isHeld(grant: DetachedGrant, deadlineMs: number): Promise<boolean> {
-    const body = this.#write(grant, layout.WantSpan.ask, 4);
+    const body = this.#encodeWrite(grant, layout.WantSpan.ask, 4);
     writeU32(body, body.length - 4, SEQUENCE);
     try {
-      await this.#ask(op.WANT, body, deadlineMs, Shape.nothing);
+      await this.#request(op.WANT, body, deadlineMs, Shape.nothing);
       return true;
     } catch (error) {
       const { code } = error as KeyvalError;
@@ -159,7 +161,7 @@ export class DetachedLock {
     }
   }
 
-  #write({ attachment, token }: DetachedGrant, span: number, payloadBytes: number): Uint8Array {
+  #encodeWrite({ attachment, token }: DetachedGrant, span: number, payloadBytes: number): Uint8Array {
     const body = Buffer.alloc(layout.WRITE_KEY + this.#key.length + payloadBytes);
     writeU32(body, 0, TIMEOUT_MS);
     body.writeBigUInt64BE(attachment, layout.WRITE_ATTACH_EPOCH);
@@ -172,7 +174,12 @@ export class DetachedLock {
     return body;
   }
 
-  #ask<T = Uint8Array>(opcode: number, body: Uint8Array, deadlineMs: number, shape: number = Shape.raw): Promise<T> {
+  #request<T = Uint8Array>(
+    opcode: number,
+    body: Uint8Array,
+    deadlineMs: number,
+    shape: number = Shape.raw,
+  ): Promise<T> {
     return requestBody<T>(this.#dispatcher, { opcode, body, partition: this.#partition, deadlineMs, shape });
   }
 
@@ -180,7 +187,7 @@ export class DetachedLock {
    * Retries `step` with exponential backoff until it returns a non-null result or the timeout expires. The dispatcher
    * does not retry session requests itself.
    */
-  async #repeat<T>(step: (deadlineMs: number) => Promise<T | null>): Promise<T> {
+  async #retry<T>(step: (deadlineMs: number) => Promise<T | null>): Promise<T> {
     const deadlineMs = this.#nowMs + TIMEOUT_MS;
     for (let pauseMs = 1; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MS_MAX)) {
       const isLate = (): boolean => this.#nowMs + pauseMs >= deadlineMs;

@@ -17,7 +17,7 @@ import { modeName } from '../input/lock-options.ts';
 import type { HeldLock } from './held-lock.ts';
 
 /** The highest flow number. A flow number and one flag bit must fit in 32 bits on the wire. */
-const NUMBERS = 2 ** 31 - 1;
+const FLOW_NUMBER_MAX = 2 ** 31 - 1;
 
 export class Flow {
   readonly number: number;
@@ -121,8 +121,8 @@ const bodies = new AsyncLocalStorage<Body>();
  * Runs an event callback outside of any flow. The event may come from a socket or timer that was created inside a
  * `withLock` body, and listeners must not inherit that body's locks.
  */
-export function outside(tell: () => void): void {
-  bodies.exit(tell);
+export function outside(callback: () => void): void {
+  bodies.exit(callback);
 }
 
 export class Flows {
@@ -137,8 +137,8 @@ export class Flows {
     random.fill(this.owner);
   }
 
-  #new(): Flow {
-    this.#last = (this.#last % NUMBERS) + 1;
+  #newFlow(): Flow {
+    this.#last = (this.#last % FLOW_NUMBER_MAX) + 1;
     return new Flow(this.#last);
   }
 
@@ -149,7 +149,7 @@ export class Flows {
   ask(): Turn | null {
     const body = Body.present;
     if (body === null) return null;
-    const slot = body.slots.get(this) ?? { flow: this.#new(), isBusy: false };
+    const slot = body.slots.get(this) ?? { flow: this.#newFlow(), isBusy: false };
     if (slot.isBusy) return this.begin();
     body.slots.set(this, slot);
     slot.isBusy = true;
@@ -161,7 +161,7 @@ export class Flows {
         slot.isBusy = false;
         // Unawaited work from the body continues as this flow. The caller now runs concurrently with it and needs a new
         // flow.
-        if (turn.below?.isBusy || (turn.below ?? slot).flow !== flow) slot.flow = this.#new();
+        if (turn.below?.isBusy || (turn.below ?? slot).flow !== flow) slot.flow = this.#newFlow();
       },
     };
     return turn;
@@ -169,7 +169,7 @@ export class Flows {
 
   /** Starts a new flow and returns the claim on it. */
   begin(): Turn {
-    return { flow: this.#new(), below: null, end: () => undefined };
+    return { flow: this.#newFlow(), below: null, end: () => undefined };
   }
 
   /** Creates the context for a `withLock` body that runs under the locks that the claimed flow has acquired. */

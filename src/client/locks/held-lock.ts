@@ -70,8 +70,8 @@ export class HeldLock<O extends LockOwner = LockOwner> {
   /** The lock's index in the `Bag` of its partition's held locks, or -1 if it is not in the bag. */
   place = -1;
   // These fields are created lazily, because most locks never get a listener.
-  #wanted: Set<(wanted: LockWanted) => void> | null = null;
-  #losing: Set<(loss: LockLoss) => void> | null = null;
+  #wantedListeners: Set<(wanted: LockWanted) => void> | null = null;
+  #lostListeners: Set<(loss: LockLoss) => void> | null = null;
   #abort: AbortController | null = null;
   #keyText: string | null = null;
 
@@ -102,18 +102,18 @@ export class HeldLock<O extends LockOwner = LockOwner> {
   }
 
   get isWatched(): boolean {
-    return this.#wanted !== null;
+    return this.#wantedListeners !== null;
   }
 
   get wanted(): Set<(wanted: LockWanted) => void> {
-    this.#wanted ??= new Set();
-    return this.#wanted;
+    this.#wantedListeners ??= new Set();
+    return this.#wantedListeners;
   }
 
   /** The listeners that are called once when the lock is lost. */
   get losing(): Set<(loss: LockLoss) => void> {
-    this.#losing ??= new Set();
-    return this.#losing;
+    this.#lostListeners ??= new Set();
+    return this.#lostListeners;
   }
 
   get flows(): Flows {
@@ -127,9 +127,12 @@ export class HeldLock<O extends LockOwner = LockOwner> {
   lose(cause: LossCause, reason: string): void {
     if (this.state !== 'held' && this.state !== 'storing') return;
     this.state = 'lost';
-    const loss = this.#lost(cause, new KeyvalError('KV_LOCK_LOST', `the lock on ${this.name} is lost: ${reason}`));
+    const loss = this.#recordLoss(
+      cause,
+      new KeyvalError('KV_LOCK_LOST', `the lock on ${this.name} is lost: ${reason}`),
+    );
     outside(() => this.#abort?.abort(loss.error));
-    this.#tell(loss);
+    this.#notifyLost(loss);
   }
 
   /**
@@ -138,14 +141,14 @@ export class HeldLock<O extends LockOwner = LockOwner> {
    */
   staysLocked(cause: LossCause, reason: string, failure: KeyvalError): void {
     const text = `releasing the lock on ${this.name} failed: ${reason}`;
-    this.#tell(this.#lost(cause, new KeyvalError('KV_LOCK_LOST', text, { cause: failure })));
+    this.#notifyLost(this.#recordLoss(cause, new KeyvalError('KV_LOCK_LOST', text, { cause: failure })));
   }
 
-  #tell(loss: LockLoss): void {
-    if (this.#losing !== null) tellAll(this.#losing, loss);
+  #notifyLost(loss: LockLoss): void {
+    if (this.#lostListeners !== null) tellAll(this.#lostListeners, loss);
   }
 
-  #lost(cause: LossCause, error: KeyvalError): LockLoss {
+  #recordLoss(cause: LossCause, error: KeyvalError): LockLoss {
     const loss: LockLoss = { key: this.key, token: this.token, cause, error };
     this.loss = loss;
     outside(() => publishLoss(loss));

@@ -5,10 +5,10 @@
 import { KeyvalError } from '../../errors.ts';
 import { outside } from './flows.ts';
 
-export function tellAll<T>(listeners: Iterable<(news: T) => void>, news: T): void {
+export function tellAll<T>(listeners: Iterable<(event: T) => void>, event: T): void {
   for (const listener of [...listeners]) {
     try {
-      outside(() => listener(news));
+      outside(() => listener(event));
     } catch (error) {
       queueMicrotask(() => {
         throw error instanceof Error ? error : new KeyvalError('KV_USAGE', String(error));

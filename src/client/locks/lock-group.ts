@@ -44,10 +44,10 @@ export class LockGroup<V = string> implements AsyncDisposable {
   constructor(locks: readonly Lock<V>[]) {
     this.locks = locks;
     this.#hosts = new Set(locks.map(({ host }) => host));
-    for (const lock of locks) this.#follow(lock);
+    for (const lock of locks) this.#observe(lock);
   }
 
-  #follow(lock: Lock<V>): void {
+  #observe(lock: Lock<V>): void {
     const { signal } = lock;
     if (signal.aborted) this.#loss.abort(signal.reason);
     const unsubscribe = onAbort(signal, () => this.#loss.abort(signal.reason));
@@ -150,7 +150,7 @@ export async function lockAll<V>(
   if (signal?.aborted) stop.abort(signal.reason);
   else if (signal !== undefined) subscriptions.push(onAbort(signal, () => stop.abort(signal.reason)));
   try {
-    for (const key of inOrder(keys)) {
+    for (const key of sortForLocking(keys)) {
       const lock = await take(key, stop.signal);
       taken.set(key, lock);
       lock.assertHeld();
@@ -177,7 +177,7 @@ export async function lockAll<V>(
  * because a higher slot never maps to a lower partition.
  * @throws KeyvalError KV_USAGE if the list is empty or contains a key twice.
  */
-function inOrder(keys: readonly Key[]): Key[] {
+function sortForLocking(keys: readonly Key[]): Key[] {
   if (keys.length === 0) throw new KeyvalError('KV_USAGE', 'lock: the list of keys is empty');
   const buffer = new KeyBuffer();
   const placed = keys.map((key) => {

@@ -36,7 +36,7 @@ export interface Asking {
  * The parameters of a lock acquisition, retained so that it can be retried while the partition temporarily grants no
  * locks.
  */
-interface Wanted {
+interface LockAttempt {
   readonly key: Key;
   readonly settings: LockSettings;
   readonly payload: Uint8Array | null;
@@ -52,7 +52,7 @@ const PAUSE_MS_MAX = 200;
 /** A node ends expired waits at its next 100 ms tick. The client allows this long for that reply, even with a shorter `timeoutMs`. */
 const WAIT_END_MS = 500;
 /** The wait settings of a downgrade, which never has to wait for other holders. */
-const AT_ONCE: WaitSettings = { waitMs: 0, timeoutMs: 0, fetch: false, signal: undefined };
+const NO_WAIT: WaitSettings = { waitMs: 0, timeoutMs: 0, fetch: false, signal: undefined };
 
 export class LockRequests {
   readonly #dispatcher: Dispatcher;
@@ -78,13 +78,13 @@ export class LockRequests {
     return new Promise((resolve, reject) => this.#begin(wanted, nowMs, settings.waitMs, resolve, reject));
   }
 
-  #begin(wanted: Wanted, nowMs: number, waitMs: number, resolve: (granted: Granted) => void, reject: Fail): void {
+  #begin(wanted: LockAttempt, nowMs: number, waitMs: number, resolve: (granted: Granted) => void, reject: Fail): void {
     const { key, settings, payload, untilMs } = wanted;
     const fail = (error: KeyvalError): void => {
       this.#waiting.delete(operation);
-      if (!isRefusal(error) || operation.unknown) void this.cancel(operation);
+      if (!isDefiniteRejection(error) || operation.unknown) void this.cancel(operation);
       const ask = (leftMs: number): void => this.#begin(wanted, this.#nowMs, leftMs, resolve, reject);
-      this.#askLater(error, untilMs, settings.signal, ask, reject);
+      this.#retryLater(error, untilMs, settings.signal, ask, reject);
     };
     const granted = (grant: unknown): void => {
       this.#waiting.delete(operation);
@@ -93,14 +93,14 @@ export class LockRequests {
     const operation = new Operation(op.LCKK, key, payload, nowMs + settings.timeoutMs, granted, fail);
     operation.minLeaseMs = settings.minLeaseMs;
     this.#waiting.add(operation);
-    this.#ask(operation, settings, waitMs, nowMs);
+    this.#submit(operation, settings, waitMs, nowMs);
   }
 
   /**
    * Schedules a retry if the partition temporarily grants no locks, as after a full restart, so that the caller waits
    * as for a busy lock (R9). Any other error, or the end of the caller's wait time, rejects the request.
    */
-  #askLater(
+  #retryLater(
     error: KeyvalError,
     untilMs: number,
     signal: AbortSignal | undefined,
@@ -127,7 +127,7 @@ export class LockRequests {
 
   /** Requests a downgrade of a held lock to a weaker mode. The request is retried until a node replies. */
   weaken(held: HeldLock, mode: number): Asking {
-    return this.#convert(held, mode, Number.POSITIVE_INFINITY, AT_ONCE);
+    return this.#convert(held, mode, Number.POSITIVE_INFINITY, NO_WAIT);
   }
 
   #convert(held: HeldLock, mode: number, deadlineMs: number, settings: WaitSettings): Asking {
@@ -135,12 +135,12 @@ export class LockRequests {
     const take = (grant: unknown): void => resolve({ grant: grant as Grant, operation });
     const payload = conversionPayload(mode, held.sequence);
     const operation = new Operation(op.LCKK, held.key, payload, deadlineMs, take, reject);
-    nameToken(operation, held.token);
-    this.#ask(operation, settings, settings.waitMs, this.#nowMs);
+    setToken(operation, held.token);
+    this.#submit(operation, settings, settings.waitMs, this.#nowMs);
     return { operation, granted };
   }
 
-  #ask(operation: Operation, { timeoutMs, fetch, signal }: WaitSettings, waitMs: number, nowMs: number): void {
+  #submit(operation: Operation, { timeoutMs, fetch, signal }: WaitSettings, waitMs: number, nowMs: number): void {
     if (fetch) operation.flags |= WriteFlag.wantsValue;
     operation.span = Math.min(Math.ceil(waitMs), WAIT_FOREVER);
     operation.timeoutMs = timeoutMs;
@@ -204,7 +204,7 @@ export class LockRequests {
     if (storeWaitMs !== undefined) operation.storeWaitUntilMs = this.#nowMs + storeWaitMs;
     operation.flags = flags;
     operation.span = span;
-    nameToken(operation, held.token);
+    setToken(operation, held.token);
     if (held.mode !== LockMode.exclusive) {
       operation.flags |= WriteFlag.namesGrant;
       operation.grantSequence = held.sequence;
@@ -215,7 +215,7 @@ export class LockRequests {
   /** Subscribes to notifications that this lock is blocking another request. */
   watch(held: HeldLock): void {
     const ignore = (): void => undefined;
-    this.#want(held, WantSpan.watch, ignore, ignore);
+    this.#sendWant(held, WantSpan.watch, ignore, ignore);
   }
 
   /**
@@ -224,7 +224,7 @@ export class LockRequests {
    */
   isHeld(held: HeldLock): Promise<boolean> {
     return new Promise((resolve) => {
-      this.#want(
+      this.#sendWant(
         held,
         WantSpan.ask,
         () => resolve(true),
@@ -233,7 +233,7 @@ export class LockRequests {
     });
   }
 
-  #want({ key, token, sequence, partition }: HeldLock, span: number, resolve: () => void, reject: Fail): void {
+  #sendWant({ key, token, sequence, partition }: HeldLock, span: number, resolve: () => void, reject: Fail): void {
     if (this.#dispatcher.closed) return;
     const { epoch, operation } = this.#dispatcher.session.at(partition);
     const want = new Operation(op.WANT, key, sequenceBytes(sequence), Number.POSITIVE_INFINITY, resolve, reject);
@@ -241,7 +241,7 @@ export class LockRequests {
     want.attachOperation = operation;
     want.span = span;
     want.shape = Shape.nothing;
-    nameToken(want, token);
+    setToken(want, token);
     this.#dispatcher.submit(want);
   }
 }
@@ -249,7 +249,7 @@ export class LockRequests {
 /**
  * Returns true if the node rejected the lock request and retains no state for it, so that no cancellation is needed.
  */
-function isRefusal(error: KeyvalError): boolean {
+function isDefiniteRejection(error: KeyvalError): boolean {
   return error.code === 'KV_LOCK_BUSY' || error.code === 'KV_DEADLOCK' || tooEarlyMs(error) !== null;
 }
 
@@ -260,7 +260,7 @@ function sequenceBytes(sequence: number): Uint8Array {
   return bytes;
 }
 
-function nameToken(operation: Operation, token: bigint): void {
+function setToken(operation: Operation, token: bigint): void {
   operation.epoch = highU32(token);
   operation.operation = lowU32(token);
 }

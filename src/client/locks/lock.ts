@@ -257,7 +257,7 @@ export class Lock<V = string> implements AsyncDisposable {
    */
   async put(value: V, options?: Omit<PutOptions, 'fence'>): Promise<bigint> {
     mustFit(tables.lockPut, options);
-    this.#assertWrites('put');
+    this.#assertWritable('put');
     return this.#host.put(this.key, value, { ...options, fence: this });
   }
 
@@ -272,11 +272,11 @@ export class Lock<V = string> implements AsyncDisposable {
    */
   async delete(options?: Omit<DeleteOptions, 'fence'>): Promise<boolean> {
     mustFit(tables.lockRemove, options);
-    this.#assertWrites('delete');
+    this.#assertWritable('delete');
     return this.#host.delete(this.key, { ...options, fence: this });
   }
 
-  #assertWrites(what: string): void {
+  #assertWritable(what: string): void {
     this.assertHeld();
     if (!mayWrite(this.#held.mode)) {
       const text = `${what}: the lock on ${this.#held.name} is held in mode ${this.mode}, which is read-only; convert it first`;
@@ -418,10 +418,10 @@ export class Lock<V = string> implements AsyncDisposable {
       return this.#storing;
     }
     if (options.ttlMs !== undefined) throw new KeyvalError('KV_USAGE', 'release: ttlMs needs a value');
-    return this.#letGo(options);
+    return this.#releaseHandle(options);
   }
 
-  #letGo(options: ReleaseOptions<V>): Promise<void> | undefined {
+  #releaseHandle(options: ReleaseOptions<V>): Promise<void> | undefined {
     const held = this.#held;
     this.#onRelease?.(true);
     this.#released = true;
@@ -434,7 +434,7 @@ export class Lock<V = string> implements AsyncDisposable {
 
   async #store(value: V, ttlMs: number | undefined): Promise<void> {
     const held = this.#held;
-    this.#assertWrites('release');
+    this.#assertWritable('release');
     if (held.handles > 1) {
       await this.put(value, ttlMs === undefined ? {} : { ttlMs });
       return this.release();
@@ -454,7 +454,7 @@ export class Lock<V = string> implements AsyncDisposable {
   /** Releases the lock at the end of an `await using` block. Does nothing if the lock was already released or lost. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#storing?.catch(() => undefined); // If a release that stores a value fails, the lock may still be held.
-    if (this.held) await this.#letGo({});
+    if (this.held) await this.#releaseHandle({});
   }
 }
 

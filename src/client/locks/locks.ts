@@ -62,7 +62,7 @@ export class Locks<V> implements LockHost<V> {
    * Counts the events that suggest that an operator may have broken locks. If it changes while a lock request is in
    * flight, the granted lock is verified with the node.
    */
-  #doubts = 0;
+  #breakSuspicions = 0;
   #leaseTimer: TimerHandle | null = null;
   #wakesAtMs = 0;
 
@@ -73,7 +73,9 @@ export class Locks<V> implements LockHost<V> {
     this.flows = flows;
     this.#renewal = renewal;
     this.#requests = new LockRequests(dispatcher);
-    this.#conversions = new Conversions(dispatcher, this.#requests, keys, this.#held, (held) => this.#settled(held));
+    this.#conversions = new Conversions(dispatcher, this.#requests, keys, this.#held, (held) =>
+      this.#onConversionSettled(held),
+    );
     this.#releases = new Releases(dispatcher, this.#requests);
     this.#wanted = new WantedLocks(this.#requests);
   }
@@ -100,21 +102,21 @@ export class Locks<V> implements LockHost<V> {
    *   KV_LOCK_LOST, among others.
    */
   async acquire(key: Key, settings: LockSettings, flow: Flow | null): Promise<Lock<V>> {
-    if (this.#isClosing) throw closed();
+    if (this.#isClosing) throw closedError();
     const again = this.flows.again(key, settings.mode);
-    if (again?.owner.leaseHolds(again)) return (again.owner as Locks<V>).#again(again, settings);
-    const doubts = this.#doubts;
+    if (again?.owner.leaseHolds(again)) return (again.owner as Locks<V>).#reenter(again, settings);
+    const suspicions = this.#breakSuspicions;
     const { grant, operation } = await this.#requests.acquire(key, settings, flow?.tag ?? 0);
-    if (this.#isClosing) throw closed(); // Closing the session releases the lock.
-    this.#mustBePresent(operation);
+    if (this.#isClosing) throw closedError(); // Closing the session releases the lock.
+    this.#assertAttached(operation);
     const held = new HeldLock(this, operation, flow, grant.token, settings.mode);
     held.delayMs = settings.delayMs;
     held.leaseMs = Math.min(settings.leaseMs, this.#dispatcher.session.leaseMs);
     // The lock's lifetime starts at the grant, not when the request was queued.
     if (!settings.renew) held.untilMs = this.#nowMs + held.leaseMs;
     this.#register(held);
-    if (doubts !== this.#doubts) this.#ask(held);
-    if (settings.fetch && grant.content === null) return this.#fetched(held, settings, grant.awaitsStore);
+    if (suspicions !== this.#breakSuspicions) this.#verifyHeld(held);
+    if (settings.fetch && grant.content === null) return this.#fetchValue(held, settings, grant.awaitsStore);
     return new Lock(this, held, grant.content === null ? null : this.#decoded(grant.content));
   }
 
@@ -123,10 +125,10 @@ export class Locks<V> implements LockHost<V> {
    * @throws KeyvalError KV_USAGE if the caller requests automatic renewal but the lock was acquired with `renew:
    *   false`.
    */
-  async #again(held: HeldLock, settings: LockSettings): Promise<Lock<V>> {
-    if (settings.renew && held.untilMs !== Number.POSITIVE_INFINITY) throw notRenewed(held);
+  async #reenter(held: HeldLock, settings: LockSettings): Promise<Lock<V>> {
+    if (settings.renew && held.untilMs !== Number.POSITIVE_INFINITY) throw renewMismatchError(held);
     held.handles += 1;
-    return settings.fetch ? this.#fetched(held, settings, false) : new Lock(this, held, null);
+    return settings.fetch ? this.#fetchValue(held, settings, false) : new Lock(this, held, null);
   }
 
   /**
@@ -134,7 +136,7 @@ export class Locks<V> implements LockHost<V> {
    * expire or not yet in the durable store, and a re-entry has no grant. If the store is unavailable, the lock is
    * returned without the value (S11).
    */
-  async #fetched(held: HeldLock, { timeoutMs, signal }: LockSettings, awaitsStore: boolean): Promise<Lock<V>> {
+  async #fetchValue(held: HeldLock, { timeoutMs, signal }: LockSettings, awaitsStore: boolean): Promise<Lock<V>> {
     const lock = new Lock(this, held, null);
     try {
       const content = await this.#keys.contentOf(
@@ -161,7 +163,7 @@ export class Locks<V> implements LockHost<V> {
    * with it (L3).
    * @throws KeyvalError KV_LOCK_LOST
    */
-  #mustBePresent({ partition, attachEpoch, attachOperation }: Operation): void {
+  #assertAttached({ partition, attachEpoch, attachOperation }: Operation): void {
     if (this.#dispatcher.session.at(partition).is(attachEpoch, attachOperation)) return;
     throw new KeyvalError('KV_LOCK_LOST', 'the session had ended when the lock was granted');
   }
@@ -176,7 +178,7 @@ export class Locks<V> implements LockHost<V> {
     const leaseUntilMs = this.#leaseUntilMs(held);
     if (leaseUntilMs <= this.#nowMs) {
       void this.#releases.silent(held);
-      throw tooLate(held, this.#dispatcher.session.leaseMs);
+      throw lateGrantError(held, this.#dispatcher.session.leaseMs);
     }
     this.#held.add(held);
     if (held.untilMs !== Number.POSITIVE_INFINITY) this.#expiries.add(held);
@@ -211,8 +213,8 @@ export class Locks<V> implements LockHost<V> {
   leaseHolds(held: HeldLock): boolean {
     if (this.endHung()) return false;
     const now = this.#nowMs;
-    if (now >= this.leaseUntilMs(held.partition)) this.#runOut(held.partition);
-    else if (now >= held.untilMs) this.#giveUp(held);
+    if (now >= this.leaseUntilMs(held.partition)) this.#onLeaseExpired(held.partition);
+    else if (now >= held.untilMs) this.#expireLock(held);
     else return true;
     return false;
   }
@@ -241,22 +243,23 @@ export class Locks<V> implements LockHost<V> {
   checkLeases(): void {
     if (this.endHung()) return;
     const nowMs = this.#nowMs;
-    for (const partition of this.#held.partitions()) if (nowMs >= this.leaseUntilMs(partition)) this.#runOut(partition);
+    for (const partition of this.#held.partitions())
+      if (nowMs >= this.leaseUntilMs(partition)) this.#onLeaseExpired(partition);
     for (let held = this.#expiries.takeExpired(nowMs); held !== null; held = this.#expiries.takeExpired(nowMs))
-      this.#giveUp(held);
+      this.#expireLock(held);
   }
 
   /**
    * Handles the local expiry of the lease in a partition. The node may still consider the session alive, so the client
    * releases the locks explicitly to spare other clients the wait for the session's expiry.
    */
-  #runOut(partition: number): void {
+  #onLeaseExpired(partition: number): void {
     if (this.#dispatcher.session.at(partition).isForgotten)
       return this.#dispatcher.attachmentLost(partition, 'the session no longer exists on its node');
-    this.#giveBack(partition, 'lease', 'the lease expired without a renewal');
+    this.#loseAndRelease(partition, 'lease', 'the lease expired without a renewal');
   }
 
-  #giveBack(partition: number, cause: LossCause, reason: string): void {
+  #loseAndRelease(partition: number, cause: LossCause, reason: string): void {
     const locks = this.#held.at(partition);
     this.#lose(partition, cause, reason);
     for (const held of locks) this.#releaseLost(held);
@@ -269,7 +272,7 @@ export class Locks<V> implements LockHost<V> {
   }
 
   /** Handles the expiry of a lock that was acquired with `renew: false`: marks it as lost and releases it. */
-  #giveUp(held: HeldLock): void {
+  #expireLock(held: HeldLock): void {
     held.lose('lease', 'its lease expired, and it was acquired with renew: false');
     this.#releaseLost(held);
   }
@@ -298,7 +301,7 @@ export class Locks<V> implements LockHost<V> {
     const hungMs = this.#renewal?.hungMs ?? 0;
     if (hungMs === 0) return false;
     const reason = `the main thread was blocked for ${hungMs} ms, longer than hangBudgetMs (${this.#renewal?.hangBudgetMs}); split up long work, move it to a worker thread, or raise hangBudgetMs`;
-    for (const partition of this.#held.partitions()) this.#giveBack(partition, 'hang', reason);
+    for (const partition of this.#held.partitions()) this.#loseAndRelease(partition, 'hang', reason);
     return true;
   }
 
@@ -349,8 +352,8 @@ export class Locks<V> implements LockHost<V> {
    * the client may have missed the notification of such a break (L14).
    */
   doubt(partitions: Iterable<number>): void {
-    this.#doubts += 1;
-    for (const partition of partitions) for (const held of this.#held.at(partition)) this.#ask(held);
+    this.#breakSuspicions += 1;
+    for (const partition of partitions) for (const held of this.#held.at(partition)) this.#verifyHeld(held);
   }
 
   /** Verifies every held lock with its primary, in case an operator has broken it. */
@@ -362,7 +365,7 @@ export class Locks<V> implements LockHost<V> {
    * Queries the primary whether the lock is still held, and marks it as broken if not. The check is deferred during an
    * upgrade, when the current token is unknown, and during a release that stores a value.
    */
-  #ask(held: HeldLock): void {
+  #verifyHeld(held: HeldLock): void {
     if (held.state === 'storing') held.isDoubted = true;
     if (this.#isClosing || held.state !== 'held' || held.endConversion !== null) return;
     const { token } = held;
@@ -385,17 +388,17 @@ export class Locks<V> implements LockHost<V> {
     mode: LockModeName,
     options: ConvertOptions,
   ): Promise<LockContent<V> | KeyvalError | null | undefined> {
-    const doubts = this.#doubts;
+    const suspicions = this.#breakSuspicions;
     try {
       const content = await this.#conversions.convert(held, mode, options);
       if (held.state === 'held') this.#wanted.again(held);
       if (content === UNREAD) return undefined;
       return content === null || content instanceof KeyvalError ? content : this.#decoded(content);
     } catch (error) {
-      if (!(error instanceof KeyvalError && error.code === 'KV_USAGE')) this.#doubts += 1;
+      if (!(error instanceof KeyvalError && error.code === 'KV_USAGE')) this.#breakSuspicions += 1;
       throw error;
     } finally {
-      if (doubts !== this.#doubts) this.#ask(held);
+      if (suspicions !== this.#breakSuspicions) this.#verifyHeld(held);
     }
   }
 
@@ -403,9 +406,9 @@ export class Locks<V> implements LockHost<V> {
    * Re-subscribes to `wanted` notifications and verifies the lock after the node has finished a cancelled or timed-out
    * conversion.
    */
-  #settled(held: HeldLock): void {
+  #onConversionSettled(held: HeldLock): void {
     this.#wanted.again(held);
-    this.#ask(held);
+    this.#verifyHeld(held);
   }
 
   /**
@@ -416,10 +419,10 @@ export class Locks<V> implements LockHost<V> {
    */
   release(held: HeldLock, { confirm = false }: { readonly confirm?: boolean }): Promise<void> | undefined {
     this.#drop(held);
-    return confirm ? this.#confirmed(held) : this.#releases.plain(held);
+    return confirm ? this.#releaseConfirmed(held) : this.#releases.plain(held);
   }
 
-  async #confirmed(held: HeldLock): Promise<void> {
+  async #releaseConfirmed(held: HeldLock): Promise<void> {
     const { done } = await this.#releases.send(held);
     return this.#within(this.#dispatcher.session.leaseMs, done);
   }
@@ -445,7 +448,7 @@ export class Locks<V> implements LockHost<V> {
         stored.catch(() => this.#releases.silent(held));
       } else if (held.state === 'storing') {
         held.state = 'held';
-        if (held.isDoubted) this.#ask(held);
+        if (held.isDoubted) this.#verifyHeld(held);
       }
       throw error;
     }
@@ -463,7 +466,7 @@ export class Locks<V> implements LockHost<V> {
    */
   endWaits(): void {
     this.#isClosing = true;
-    this.#requests.giveUpAll(closed());
+    this.#requests.giveUpAll(closedError());
   }
 
   /** Records that these partitions have acknowledged the end of the session. */
@@ -494,16 +497,16 @@ export class Locks<V> implements LockHost<V> {
   }
 }
 
-function tooLate({ name }: HeldLock, leaseMs: number): KeyvalError {
+function lateGrantError({ name }: HeldLock, leaseMs: number): KeyvalError {
   const text = `the lock on ${name} was granted after its lease of ${leaseMs} ms had expired; if the round trip to its node is slow, increase leaseMs`;
   return new KeyvalError('KV_LOCK_LOST', text);
 }
 
-function notRenewed({ name }: HeldLock): KeyvalError {
+function renewMismatchError({ name }: HeldLock): KeyvalError {
   const text = `this flow holds the lock on ${name} with renew: false and cannot re-enter it with automatic renewal; pass renew: false to both calls or to neither`;
   return new KeyvalError('KV_USAGE', text);
 }
 
-function closed(): KeyvalError {
+function closedError(): KeyvalError {
   return new KeyvalError('KV_CLOSED', CLOSED_TEXT);
 }

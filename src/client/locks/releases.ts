@@ -21,7 +21,7 @@ export class Releases {
   readonly #dispatcher: Dispatcher;
   readonly #requests: LockRequests;
   /** The partitions that have acknowledged the end of the session, which released all of its locks there. */
-  readonly #left: Set<number> = new Set();
+  readonly #closedPartitions: Set<number> = new Set();
 
   constructor(dispatcher: Dispatcher, requests: LockRequests) {
     this.#dispatcher = dispatcher;
@@ -33,7 +33,7 @@ export class Releases {
    */
   async send(held: HeldLock, flags = 0): Promise<Sent> {
     if (held.endConversion !== null) await held.endConversion();
-    return { done: this.#done(held, flags, held.unsettled, null) };
+    return { done: this.#releaseWithRetries(held, flags, held.unsettled, null) };
   }
 
   /**
@@ -43,17 +43,18 @@ export class Releases {
   plain(held: HeldLock): Promise<void> | undefined {
     if (held.endConversion !== null) return this.#afterConversion(held);
     const { unsettled } = held;
-    const again = (error: KeyvalError): void => this.#followed(held, this.#done(held, 0, unsettled, error));
+    const again = (error: KeyvalError): void =>
+      this.#reportIfFails(held, this.#releaseWithRetries(held, 0, unsettled, error));
     this.#requests.release(held, null, 0, 0, nothing, again);
     return undefined;
   }
 
   async #afterConversion(held: HeldLock): Promise<void> {
-    this.#followed(held, (await this.send(held)).done);
+    this.#reportIfFails(held, (await this.send(held)).done);
   }
 
-  #followed(held: HeldLock, done: Promise<void>): void {
-    done.catch((error: KeyvalError) => this.#failed(held, error));
+  #reportIfFails(held: HeldLock, done: Promise<void>): void {
+    done.catch((error: KeyvalError) => this.#onFailed(held, error));
   }
 
   /**
@@ -73,23 +74,23 @@ export class Releases {
    *   cancellation, so the token did not match.
    * - KV_AMBIGUOUS, once. The first attempt may have succeeded, so KV_NOT_HELD on the retry counts as success.
    */
-  async #done(
+  async #releaseWithRetries(
     held: HeldLock,
     flags: number,
     unsettled: Promise<void> | null,
     failure: KeyvalError | null,
   ): Promise<void> {
-    let isDone = false;
+    let mayBeReleased = false;
     let undone = unsettled;
     let error = failure ?? (await this.#attempt(held, flags));
     while (error !== null) {
       const { code } = error;
-      const mayAsk = code === 'KV_AMBIGUOUS' && !isDone && !this.#dispatcher.closed && this.#isPresent(held);
+      const mayRetry = code === 'KV_AMBIGUOUS' && !mayBeReleased && !this.#dispatcher.closed && this.#isAttached(held);
       if (code === 'KV_NOT_HELD' && undone !== null) {
         await undone;
         undone = null;
-      } else if (code === 'KV_NOT_HELD' && isDone) return;
-      else if (mayAsk) isDone = true;
+      } else if (code === 'KV_NOT_HELD' && mayBeReleased) return;
+      else if (mayRetry) mayBeReleased = true;
       else throw error;
       error = await this.#attempt(held, flags);
     }
@@ -101,7 +102,7 @@ export class Releases {
   }
 
   /** Returns true if the session is still attached to the lock's partition as it was when the lock was granted. */
-  #isPresent({ partition, attachEpoch, attachOperation }: HeldLock): boolean {
+  #isAttached({ partition, attachEpoch, attachOperation }: HeldLock): boolean {
     return this.#dispatcher.session.at(partition).is(attachEpoch, attachOperation);
   }
 
@@ -110,22 +111,22 @@ export class Releases {
    * count as failed.
    */
   hasLeft(partitions: ReadonlySet<number>): void {
-    for (const partition of partitions) this.#left.add(partition);
+    for (const partition of partitions) this.#closedPartitions.add(partition);
   }
 
-  #failed(held: HeldLock, error: KeyvalError): void {
-    if (this.#left.has(held.partition)) return;
-    const [cause, reason] = this.#why(held, error);
+  #onFailed(held: HeldLock, error: KeyvalError): void {
+    if (this.#closedPartitions.has(held.partition)) return;
+    const [cause, reason] = this.#describeFailure(held, error);
     held.staysLocked(cause, reason, error);
   }
 
-  #why(held: HeldLock, { code, message }: KeyvalError): [cause: LossCause, reason: string] {
+  #describeFailure(held: HeldLock, { code, message }: KeyvalError): [cause: LossCause, reason: string] {
     if (this.#dispatcher.closed)
       return [
         'closed',
         'the client was closed before a node acknowledged the release; the key may stay locked until the lease expires',
       ];
-    if (!this.#isPresent(held))
+    if (!this.#isAttached(held))
       return [
         'session',
         'the session ended before a node acknowledged the release; the key may have stayed locked until then',

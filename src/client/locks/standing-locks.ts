@@ -31,8 +31,8 @@ export function heldUnder(
  */
 export function mustStand(held: HeldLock, sender: HeldLock['owner']): void {
   const { owner, name } = held;
-  const stands = owner.leaseHolds(held) && (held.state === 'held' || held.state === 'storing');
-  if (stands || owner === sender) return;
+  const isHeld = owner.leaseHolds(held) && (held.state === 'held' || held.state === 'storing');
+  if (isHeld || owner === sender) return;
   const how = held.loss === null ? `the lock on ${name} was already released` : held.loss.error.message;
   throw new KeyvalError('KV_FENCED', `the write was not sent: ${how}`, { cause: held.loss?.error });
 }

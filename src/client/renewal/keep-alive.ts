@@ -23,9 +23,9 @@ import { ask, type Kept, LOOKS_PER_LEASE } from './keep.ts';
 /** The client reconnects to a node that has pending requests and has been silent for one lease plus this time. */
 const SILENCE_MS = 5000;
 /** The fraction of a lease after which it is due for renewal: one third, minus half the interval between two checks. */
-const DUE = 7 / 24;
+const DUE_FRACTION = 7 / 24;
 /** The interval between renewal attempts at a new primary that is not serving yet. */
-const FOUND_RETRY_MS = 100;
+const URGENT_RETRY_MS = 100;
 /**
  * The timeout of the ping that probes a connection after a process pause. It is long enough for a dead connection to be
  * detected and replaced.
@@ -39,8 +39,8 @@ export class KeepAlive {
    * The partitions that need an immediate renewal, such as after a failover. Each maps to the connection on which its
    * renewal is in flight, or to null.
    */
-  readonly #found: Map<number, NodeLink | null> = new Map();
-  #foundTimer: TimerHandle | null = null;
+  readonly #urgent: Map<number, NodeLink | null> = new Map();
+  #urgentTimer: TimerHandle | null = null;
   #isLeaving = false;
   #keepsProcess = false;
 
@@ -48,11 +48,11 @@ export class KeepAlive {
     const { session, ports } = dispatcher;
     this.#dispatcher = dispatcher;
     session.verify = (partition): void => {
-      if (!this.#found.has(partition)) this.renewSoon([partition]);
+      if (!this.#urgent.has(partition)) this.renewSoon([partition]);
     };
     session.pauses.onLongPause(() => this.#onLongPause());
     ports.turn.onEnd(this.#beforeFlush);
-    this.#later();
+    this.#scheduleCheck();
   }
 
   /**
@@ -81,11 +81,11 @@ export class KeepAlive {
     }
   }
 
-  #later(): void {
+  #scheduleCheck(): void {
     const { ports, session } = this.#dispatcher;
     this.#timer = ports.timers.after(session.leaseMs / LOOKS_PER_LEASE, () => {
-      this.#later();
-      this.#look();
+      this.#scheduleCheck();
+      this.#checkLeases();
     });
     this.#timer.keepProcess?.(this.#keepsProcess);
   }
@@ -94,7 +94,7 @@ export class KeepAlive {
   reschedule(): void {
     if (this.#isLeaving) return;
     this.#timer?.cancel();
-    this.#later();
+    this.#scheduleCheck();
   }
 
   /** Sets whether the renewal timer keeps the process alive while the client is idle. */
@@ -103,7 +103,7 @@ export class KeepAlive {
     if (!this.#isLeaving) this.#timer?.keepProcess?.(keep);
   }
 
-  #look(): void {
+  #checkLeases(): void {
     const { router, session, ports } = this.#dispatcher;
     const nowMs = session.pauses.observe(ports.clock);
     const attached = session.attached();
@@ -118,7 +118,7 @@ export class KeepAlive {
 
   #isDue(partition: number, nowMs: number): boolean {
     const { session } = this.#dispatcher;
-    return session.at(partition).leaseUntilMs - nowMs <= session.leaseMs * (1 - DUE);
+    return session.at(partition).leaseUntilMs - nowMs <= session.leaseMs * (1 - DUE_FRACTION);
   }
 
   /**
@@ -139,27 +139,27 @@ export class KeepAlive {
   renewSoon(partitions: readonly number[]): void {
     if (this.#isLeaving) return;
     const attached = new Set(this.#dispatcher.session.attached());
-    for (const partition of partitions) if (attached.has(partition)) this.#found.set(partition, null);
-    this.#renewFound();
+    for (const partition of partitions) if (attached.has(partition)) this.#urgent.set(partition, null);
+    this.#renewUrgent();
   }
 
-  #renewFound(): void {
+  #renewUrgent(): void {
     const { router, session, ports } = this.#dispatcher;
-    this.#foundTimer?.cancel();
-    this.#foundTimer = null;
+    this.#urgentTimer?.cancel();
+    this.#urgentTimer = null;
     const unasked = new Map<NodeLink, number[]>();
-    for (const [partition, asked] of this.#found) {
+    for (const [partition, asked] of this.#urgent) {
       const link = router.linkOf(partition);
-      if (!session.at(partition).attached) this.#found.delete(partition);
+      if (!session.at(partition).attached) this.#urgent.delete(partition);
       else if (link?.up && link !== asked) unasked.set(link, [...(unasked.get(link) ?? []), partition]);
     }
     for (const [link, partitions] of unasked) {
-      for (const partition of partitions) this.#found.set(partition, link);
+      for (const partition of partitions) this.#urgent.set(partition, link);
       this.#renew(link, partitions);
     }
-    if (this.#found.size === 0 || this.#isLeaving) return;
-    this.#foundTimer = ports.timers.after(FOUND_RETRY_MS, () => this.#renewFound());
-    this.#foundTimer.keepProcess?.(false);
+    if (this.#urgent.size === 0 || this.#isLeaving) return;
+    this.#urgentTimer = ports.timers.after(URGENT_RETRY_MS, () => this.#renewUrgent());
+    this.#urgentTimer.keepProcess?.(false);
   }
 
   #renew(link: NodeLink, partitions: readonly number[]): void {
@@ -179,9 +179,9 @@ export class KeepAlive {
         if (!attachment.is(epoch, operation)) continue;
         if (kept?.renewed.has(partition) === true) {
           attachment.renewed(sentAtMs + session.leaseMs);
-          if (this.#found.get(partition) === link) this.#found.delete(partition);
+          if (this.#urgent.get(partition) === link) this.#urgent.delete(partition);
           session.confirm(partition, sentAtMs, nowMs);
-        } else if (kept === null || !this.#isLost(partition, link, kept)) this.#askAgain(partition, link);
+        } else if (kept === null || !this.#isLost(partition, link, kept)) this.#markForRetry(partition, link);
         else this.#dispatcher.attachmentLost(partition, `the session no longer exists on ${link.endpoint}`);
       }
     });
@@ -191,8 +191,8 @@ export class KeepAlive {
     return !elsewhere.has(partition) && this.#dispatcher.router.linkOf(partition) === link;
   }
 
-  #askAgain(partition: number, link: NodeLink): void {
-    if (this.#found.get(partition) === link) this.#found.set(partition, null);
+  #markForRetry(partition: number, link: NodeLink): void {
+    if (this.#urgent.get(partition) === link) this.#urgent.set(partition, null);
   }
 
   /**
@@ -203,7 +203,7 @@ export class KeepAlive {
   async leave(timeoutMs: number, left: (partitions: ReadonlySet<number>) => void): Promise<void> {
     this.#isLeaving = true;
     this.#timer?.cancel();
-    this.#foundTimer?.cancel();
+    this.#urgentTimer?.cancel();
     const { router, session, ports } = this.#dispatcher;
     ports.turn.removeHook(this.#beforeFlush);
     // Check for a process pause now. Detecting it later would hold back queued writes, and the end-of-session message

@@ -37,12 +37,12 @@ export interface KeepRequest {
 export function ask(
   dispatcher: Dispatcher,
   { opcode, link, partitions, timeoutMs }: KeepRequest,
-  answered: (kept: Kept | null) => void,
+  onReply: (kept: Kept | null) => void,
 ): void {
   const { ports, session } = dispatcher;
   const deadline = ports.clock.monotonicMs() + timeoutMs;
-  const read = (answer: unknown): void => answered(keptIn(answer as Uint8Array));
-  const request = new Operation(opcode, '', null, deadline, read, () => answered(null));
+  const read = (answer: unknown): void => onReply(keptIn(answer as Uint8Array));
+  const request = new Operation(opcode, '', null, deadline, read, () => onReply(null));
   request.body = keepBody(session.id, partitions);
   request.link = link;
   request.shape = Shape.raw;
@@ -64,12 +64,12 @@ export function keepBody(session: Uint8Array, partitions: readonly number[]): Ui
  * not serve.
  */
 export function keptIn(body: Uint8Array): Kept {
-  const [renewed, end] = listIn(body, 0);
-  const [elsewhere] = listIn(body, end);
+  const [renewed, end] = decodeList(body, 0);
+  const [elsewhere] = decodeList(body, end);
   return { renewed, elsewhere };
 }
 
-function listIn(body: Uint8Array, at: number): [list: Set<number>, end: number] {
+function decodeList(body: Uint8Array, at: number): [list: Set<number>, end: number] {
   const list = new Set<number>();
   const count = at + 2 > body.length ? 0 : readU16(body, at);
   const end = at + 2 + count * 2;

@@ -20,7 +20,7 @@ const FORGOTTEN = 1n;
  * A safety margin that is subtracted from shared lease expiries, because the two threads' clocks are not aligned
  * exactly.
  */
-const READING_MS = 1;
+const CLOCK_MARGIN_MS = 1;
 
 export type LeaseCells = BigInt64Array<SharedArrayBuffer>;
 
@@ -48,15 +48,15 @@ export class LeaseBoard {
    * this.
    */
   begin(partition: number, untilMs: number): void {
-    this.#renew(partition, this.#shared(untilMs));
+    this.#restamp(partition, this.#toSharedTime(untilMs));
   }
 
   /** Records that the session is no longer attached to the partition. Only the main thread may call this. */
   end(partition: number): void {
-    this.#renew(partition, NONE);
+    this.#restamp(partition, NONE);
   }
 
-  #renew(partition: number, until: bigint): void {
+  #restamp(partition: number, until: bigint): void {
     const stamp = (this.stamp(partition) + 1n) & STAMP_MASK;
     Atomics.store(this.cells, partition, (stamp << UNTIL_BITS) | until);
   }
@@ -68,8 +68,8 @@ export class LeaseBoard {
 
   /** Extends the lease to `untilMs`, unless the attachment that `stamp` identifies has ended. */
   renew(partition: number, stamp: bigint, untilMs: number): void {
-    const until = this.#shared(untilMs);
-    this.#change(partition, stamp, (present) => (until > present ? until : present));
+    const until = this.#toSharedTime(untilMs);
+    this.#change(partition, stamp, (current) => (until > current ? until : current));
   }
 
   /**
@@ -78,8 +78,8 @@ export class LeaseBoard {
    */
   affirm(partition: number, untilMs: number): void {
     const stamp = this.stamp(partition);
-    const until = this.#shared(untilMs);
-    this.#change(partition, stamp, (present) => (until > present ? until : present), FORGOTTEN);
+    const until = this.#toSharedTime(untilMs);
+    this.#change(partition, stamp, (current) => (until > current ? until : current), FORGOTTEN);
   }
 
   /** Records that the primary no longer has the attachment that `stamp` identifies. */
@@ -91,12 +91,12 @@ export class LeaseBoard {
    * Atomically replaces a lease expiry with the result of `next`. Does nothing if the stamp differs or the expiry is
    * below `least`, which by default protects the sentinel values.
    */
-  #change(partition: number, stamp: bigint, next: (present: bigint) => bigint, least: bigint = FORGOTTEN + 1n): void {
+  #change(partition: number, stamp: bigint, next: (current: bigint) => bigint, least: bigint = FORGOTTEN + 1n): void {
     for (;;) {
       const cell = Atomics.load(this.cells, partition);
-      const present = cell & UNTIL_MASK;
-      if (cell >> UNTIL_BITS !== stamp || present < least) return;
-      const changed = (stamp << UNTIL_BITS) | next(present);
+      const current = cell & UNTIL_MASK;
+      if (cell >> UNTIL_BITS !== stamp || current < least) return;
+      const changed = (stamp << UNTIL_BITS) | next(current);
       if (Atomics.compareExchange(this.cells, partition, cell, changed) === cell) return;
     }
   }
@@ -124,8 +124,8 @@ export class LeaseBoard {
     return ending;
   }
 
-  #shared(untilMs: number): bigint {
-    const shared = BigInt(Math.floor(untilMs + this.#originMs) - READING_MS);
+  #toSharedTime(untilMs: number): bigint {
+    const shared = BigInt(Math.floor(untilMs + this.#originMs) - CLOCK_MARGIN_MS);
     return shared <= FORGOTTEN ? FORGOTTEN + 1n : shared & UNTIL_MASK;
   }
 }

@@ -11,22 +11,22 @@ import type { LeaseBoard } from './lease-board.ts';
 import type { Pulse } from './pulse.ts';
 
 /** The fraction of a lease after which the renewal thread takes over. The main thread normally renews at 4/12. */
-const LATE = 5 / 12;
-const LOOKS_PER_BUDGET = 10;
-const LOOK_MS_MIN = 20;
-const LOOK_MS_MAX = 500;
+const LATE_FRACTION = 5 / 12;
+const CHECKS_PER_BUDGET = 10;
+const CHECK_MS_MIN = 20;
+const CHECK_MS_MAX = 500;
 /**
  * A gap between two checks counts as at most this many check intervals, because a longer gap means that the whole
  * process was paused.
  */
-const GAP_LOOKS = 3;
+const GAP_CHECKS_MAX = 3;
 /**
  * The minimum timeout of a renewal; for long leases, the timeout is a third of the lease. If the node stays silent for
  * that long, the thread reconnects.
  */
 const SILENCE_MS = 2000;
 
-interface Question {
+interface PendingRenewal {
   readonly link: NodeLink;
   readonly sentAtMs: number;
 }
@@ -40,39 +40,39 @@ export interface RenewerParts {
 
 export class Renewer {
   readonly #parts: RenewerParts;
-  readonly #lookMs: number;
-  #lookedMs: number;
+  readonly #checkMs: number;
+  #checkedAtMs: number;
   /** The latest unacknowledged renewal request for each partition. */
-  readonly #asked: Map<number, Question> = new Map();
+  readonly #pending: Map<number, PendingRenewal> = new Map();
   #isClosed = false;
 
   constructor(parts: RenewerParts) {
     this.#parts = parts;
     const { dispatcher, hangBudgetMs } = parts;
-    this.#lookMs = lookMsOf(dispatcher.session.leaseMs, hangBudgetMs);
-    this.#lookedMs = dispatcher.ports.clock.monotonicMs();
-    this.#lookLater();
+    this.#checkMs = lookMsOf(dispatcher.session.leaseMs, hangBudgetMs);
+    this.#checkedAtMs = dispatcher.ports.clock.monotonicMs();
+    this.#scheduleCheck();
   }
 
-  #lookLater(): void {
+  #scheduleCheck(): void {
     if (this.#isClosed) return;
-    this.#parts.dispatcher.ports.timers.after(this.#lookMs, () => {
-      this.#lookLater();
-      this.#look();
+    this.#parts.dispatcher.ports.timers.after(this.#checkMs, () => {
+      this.#scheduleCheck();
+      this.#checkLeases();
     });
   }
 
-  #look(): void {
+  #checkLeases(): void {
     const { dispatcher, board, pulse, hangBudgetMs } = this.#parts;
     const { ports, router, session } = dispatcher;
     const nowMs = ports.clock.monotonicMs();
-    pulse.ran(Math.min(nowMs - this.#lookedMs, GAP_LOOKS * this.#lookMs));
-    this.#lookedMs = nowMs;
+    pulse.ran(Math.min(nowMs - this.#checkedAtMs, GAP_CHECKS_MAX * this.#checkMs));
+    this.#checkedAtMs = nowMs;
     if (pulse.stalledMs > hangBudgetMs) return;
-    const late = board.endingBefore(nowMs + session.leaseMs * (1 - LATE));
+    const late = board.endingBefore(nowMs + session.leaseMs * (1 - LATE_FRACTION));
     if (late.length === 0) return;
     for (const link of router.links) {
-      const due = router.ownedBy(link, late).filter((partition) => !this.#isAsked(partition, link, nowMs));
+      const due = router.ownedBy(link, late).filter((partition) => !this.#isPending(partition, link, nowMs));
       if (link.up && due.length > 0) this.#renew(due, { link, sentAtMs: nowMs });
     }
   }
@@ -81,22 +81,22 @@ export class Renewer {
    * Returns true if a renewal for the partition was sent on this connection recently. An older request is repeated,
    * because its reply may be lost.
    */
-  #isAsked(partition: number, link: NodeLink, nowMs: number): boolean {
-    const asked = this.#asked.get(partition);
+  #isPending(partition: number, link: NodeLink, nowMs: number): boolean {
+    const asked = this.#pending.get(partition);
     const { leaseMs } = this.#parts.dispatcher.session;
     return asked !== undefined && asked.link === link && nowMs - asked.sentAtMs < leaseMs / LOOKS_PER_LEASE;
   }
 
-  #renew(partitions: readonly number[], question: Question): void {
-    const { link, sentAtMs } = question;
+  #renew(partitions: readonly number[], pending: PendingRenewal): void {
+    const { link, sentAtMs } = pending;
     const { dispatcher, board } = this.#parts;
     const { leaseMs } = dispatcher.session;
     const asked = partitions.map((partition) => ({ partition, stamp: board.stamp(partition) }));
-    for (const partition of partitions) this.#asked.set(partition, question);
+    for (const partition of partitions) this.#pending.set(partition, pending);
     const timeoutMs = Math.max(leaseMs / 3, SILENCE_MS);
     ask(dispatcher, { opcode: KEEP, link, partitions, timeoutMs }, (kept) => {
       for (const { partition, stamp } of asked) {
-        if (this.#asked.get(partition) === question) this.#asked.delete(partition);
+        if (this.#pending.get(partition) === pending) this.#pending.delete(partition);
         if (kept?.renewed.has(partition)) board.renew(partition, stamp, sentAtMs + leaseMs);
         else if (kept !== null && this.#isForgotten(partition, link, kept)) board.forget(partition, stamp);
       }
@@ -123,6 +123,6 @@ export class Renewer {
  * promptly.
  */
 export function lookMsOf(leaseMs: number, hangBudgetMs: number): number {
-  const wantedMs = Math.min(leaseMs / LOOKS_PER_LEASE, hangBudgetMs / LOOKS_PER_BUDGET);
-  return Math.min(LOOK_MS_MAX, Math.max(LOOK_MS_MIN, wantedMs));
+  const wantedMs = Math.min(leaseMs / LOOKS_PER_LEASE, hangBudgetMs / CHECKS_PER_BUDGET);
+  return Math.min(CHECK_MS_MAX, Math.max(CHECK_MS_MIN, wantedMs));
 }

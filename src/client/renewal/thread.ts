@@ -39,9 +39,9 @@ export class RenewalThread implements RenewalHost {
     this.#clients.set(client, { failed, breakSuspected });
     try {
       this.#worker ??= this.#start();
-      this.#order({ client, work });
+      this.#post({ client, work });
     } catch (error) {
-      this.#failed(this.#worker, error);
+      this.#onFailure(this.#worker, error);
     }
     return () => this.#end(client);
   }
@@ -55,17 +55,17 @@ export class RenewalThread implements RenewalHost {
       resourceLimits: { maxOldGenerationSizeMb: HEAP_MEBIBYTES_MAX },
     });
     worker.on('message', ({ client }: RenewalNews) => this.#clients.get(client)?.breakSuspected());
-    worker.on('error', (error) => this.#failed(worker, error));
-    worker.on('exit', (code) => this.#failed(worker, `it exited with code ${code}`));
+    worker.on('error', (error) => this.#onFailure(worker, error));
+    worker.on('exit', (code) => this.#onFailure(worker, `it exited with code ${code}`));
     worker.unref(); // This must come last, because adding a `message` listener would ref the worker again.
     return worker;
   }
 
-  #order(order: RenewalOrder): void {
+  #post(order: RenewalOrder): void {
     this.#worker?.postMessage(order);
   }
 
-  #failed(worker: Worker | null, cause: unknown): void {
+  #onFailure(worker: Worker | null, cause: unknown): void {
     if (worker !== this.#worker) return;
     this.#worker = null;
     void worker?.terminate();
@@ -78,7 +78,7 @@ export class RenewalThread implements RenewalHost {
 
   async #end(client: number): Promise<void> {
     if (!this.#clients.delete(client)) return;
-    if (this.#clients.size > 0) return this.#order({ client, work: null });
+    if (this.#clients.size > 0) return this.#post({ client, work: null });
     const worker = this.#worker;
     this.#worker = null;
     await worker?.terminate();

@@ -26,7 +26,7 @@ const ports: ClientPorts = {
 };
 const renewers = new Map<number, Renewer>();
 
-function renewerOf(
+function createRenewer(
   client: number,
   { endpoints, login, session, leaseMs, hangBudgetMs, leases, pulse }: RenewalWork,
 ): Renewer {
@@ -44,10 +44,10 @@ function renewerOf(
   return new Renewer({ dispatcher, board: new LeaseBoard(leases, originMs), pulse: new Pulse(pulse), hangBudgetMs });
 }
 
-function take({ client, work }: RenewalOrder): void {
-  if (work !== null) return void renewers.set(client, renewerOf(client, work));
+function onCommand({ client, work }: RenewalOrder): void {
+  if (work !== null) return void renewers.set(client, createRenewer(client, work));
   void renewers.get(client)?.close();
   renewers.delete(client);
 }
 
-parentPort?.on('message', take);
+parentPort?.on('message', onCommand);
