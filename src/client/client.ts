@@ -164,7 +164,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     this.#renewal?.onLeaseLowered(this.#settings.hangBudgetMs);
   }
 
-  /** @internal */
+  /** @internal The current lease of this session, in milliseconds. */
   get sessionLeaseMs(): number {
     return this.#dispatcher.session.leaseMs;
   }
@@ -225,7 +225,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     return { deadlineMs, signal: options?.signal };
   }
 
-  /** @internal */
+  /** @internal Serves a request from the near cache if possible, and otherwise passes it to the dispatcher. */
   protected override submit(operation: Operation, signal: AbortSignal | undefined): void {
     if (operation.fence !== null) this.#checkFence(operation.fence);
     if (operation.isCached && this.#closing === null && !signal?.aborted && this.#cache.begin(operation)) return;
@@ -233,7 +233,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     this.#dispatcher.submit(operation);
   }
 
-  /** @internal */
+  /** @internal Returns the total time for which this process was detected to be paused, in milliseconds. */
   protected override pausedMs(): number {
     const { pauses } = this.#dispatcher.session;
     pauses.observe(this.#ports.clock);
@@ -251,7 +251,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     if (held !== null) mustStand(held, this.#locks);
   }
 
-  /** @internal */
+  /** @internal Returns the lock that this session holds with the fence's key and token, or null if there is none. */
   heldUnder(fence: Fence): HeldLock | null {
     return this.#locks.heldUnder(fence);
   }

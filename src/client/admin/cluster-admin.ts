@@ -122,7 +122,7 @@ export class ClusterAdmin {
   readonly #bounds: () => Bounds;
   #chosen: NodeLink | undefined;
 
-  /** @internal */
+  /** @internal Applications get an instance from `Client.admin`. */
   constructor(dispatcher: Dispatcher, bounds: () => Bounds) {
     this.#dispatcher = dispatcher;
     this.#bounds = bounds;

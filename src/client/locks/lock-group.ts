@@ -40,7 +40,7 @@ export class LockGroup<V = string> implements AsyncDisposable {
   #byKey: Map<string, Lock<V>> | null = null;
   #isPartlyReleased = false;
 
-  /** @internal */
+  /** @internal Applications get lock groups by passing several keys to `Client.lock`. */
   constructor(locks: readonly Lock<V>[]) {
     this.locks = locks;
     this.#hosts = new Set(locks.map(({ host }) => host));

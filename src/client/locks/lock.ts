@@ -104,14 +104,14 @@ export class Lock<V = string> implements AsyncDisposable {
    */
   #content: LockContent<V> | KeyvalError | null;
 
-  /** @internal */
+  /** @internal Applications get locks from `Client.lock`. */
   constructor(host: LockHost<V>, held: HeldLock, content: LockContent<V> | KeyvalError | null) {
     this.#host = host;
     this.#held = held;
     this.#content = content;
   }
 
-  /** @internal */
+  /** @internal The state that all handles of this lock share. */
   get grant(): HeldLock {
     return this.#held;
   }
@@ -121,7 +121,7 @@ export class Lock<V = string> implements AsyncDisposable {
     return !this.#released && this.#held.keyText === name ? this.#held : null;
   }
 
-  /** @internal */
+  /** @internal The session that holds the lock. */
   get host(): LockHost<V> {
     return this.#host;
   }
