@@ -98,7 +98,10 @@ const mistakes: readonly (readonly [readonly string[], string])[] = [
   [['get', 'k', '--output', 'xml'], "--output must be one of table, json, ndjson, got 'xml'"],
   [['get', 'k', '--raw', '--output', 'json'], '--raw cannot be combined with --output json or ndjson'],
   [['put', 'k', 'v', '--if-absent', '--if-revision', '1'], '--if-absent cannot be combined with --if-revision'],
-  [['get', 'k', '--endpoints', '127.0.0.256'], "'127.0.0.256' is no endpoint; write host, host:port or [v6]:port"],
+  [
+    ['get', 'k', '--endpoints', '127.0.0.256'],
+    "'127.0.0.256' is not a valid endpoint; use host, host:port or [v6]:port",
+  ],
 ];
 for (const [args, message] of mistakes) {
   test(`${args.join(' ')}: ${message}`, async (t) => {

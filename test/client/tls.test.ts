@@ -77,17 +77,17 @@ test('mistakes in the option are named, and show no key', async (t) => {
   const { address } = await readyNode(t, options);
   const key = readFileSync(options.tlsKey, 'utf8');
   const mistakes: readonly (readonly [unknown, RegExp])[] = [
-    [false, /keyvals:\/\/ asks for TLS/],
-    [key, /tls is true, false or an object/],
+    [false, /keyvals:\/\/ require TLS/],
+    [key, /tls must be true, false or an object/],
     [null, /options must be an object/],
     [{ rejectUnauthorized: false }, /unknown option 'rejectUnauthorized'/],
     [{ ca: caFile }, /tls\.ca contains no PEM certificate/],
     [{ ca: '' }, /tls\.ca contains no PEM certificate/],
-    [{ ca: '', caFile }, /one of the two/],
+    [{ ca: '', caFile }, /mutually exclusive/],
     [{ caFile: `${caFile}-not` }, /does not exist/],
     [{ key }, /needs both/],
     [{ certFile: caFile, key }, /tls\.key is not the key of/],
-    [{ certFile: caFile, keyFile: key }, /not its text/],
+    [{ certFile: caFile, keyFile: key }, /got PEM data/],
   ];
   for (const [tls, message] of mistakes) {
     const error = await t.throwsAsync(client(`keyvals://${address}`, tls as never), { code: 'KV_USAGE', message });

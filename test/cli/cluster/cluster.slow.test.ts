@@ -209,7 +209,7 @@ test('forced recovery: the node with the longest log, on trial first', async (t)
   const alone = (node: MapNode): void => {
     for (const one of all) one.clusterMap = one === node ? clusterMap : null;
   };
-  const answers = `${first.address}, ${all[2].address} answer; stop every other member of the cluster for good first`;
+  const answers = `${first.address}, ${all[2].address} are still reachable; permanently stop every other member of the cluster first`;
   t.like(await admin.recover(chosen, true), { obstacle: answers, isBegun: false });
   const refused = await keyval(t, addresses.join(), ['cluster', 'reform', chosen, '--yes']);
   t.deepEqual(

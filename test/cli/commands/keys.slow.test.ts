@@ -220,10 +220,10 @@ test.serial('incr adds, and refuses what is no integer with 4', async (t) => {
 
 test.serial('bad keys: 2', async (t) => {
   const text = 'KV_BAD_KEY: the key is';
-  t.deepEqual(await run(t, ['get', '']), failure(2, `${text} empty; a key has 1 to 65,535 bytes`));
+  t.deepEqual(await run(t, ['get', '']), failure(2, `${text} empty; a key must have 1 to 65,535 bytes`));
   t.deepEqual(
     await run(t, ['put', 'k'.repeat(65_536), 'v']),
-    failure(2, `${text} too long; a key has 1 to 65,535 bytes (key '${'k'.repeat(64)}…')`),
+    failure(2, `${text} too long; a key must have 1 to 65,535 bytes (key '${'k'.repeat(64)}…')`),
   );
   t.is((await run(t, ['put', 'k'.repeat(65_535), 'v'])).code, 0);
 });

@@ -81,15 +81,15 @@ test.serial('nobody holds it, nothing is known: 3', async (t) => {
   t.deepEqual([shown.code, why.code, broken.code], [3, 3, 3]);
   t.regex(shown.stdout, /^lock nobody, partition \d+: not held\n$/);
   t.regex(why.stdout, /^no loss is recorded for nobody; the loss history of partition \d+ covers the last /);
-  t.is(broken.stderr, "keyval: KV_NOT_FOUND: nobody holds the lock of 'nobody'\n");
+  t.is(broken.stderr, "keyval: KV_NOT_FOUND: the lock on 'nobody' is not held\n");
 });
 
 test.serial('mistyped: 2', async (t) => {
   const cases: readonly [readonly string[], RegExp][] = [
     [['sho', 'k'], /unknown action 'sho'; did you mean show\?/],
     [['show'], /missing KEY; usage: keyval locks show KEY/],
-    [['show', ''], /KV_BAD_KEY: the key is empty; a key has 1 to 65,535 bytes/],
-    [['break', '', '--yes'], /KV_BAD_KEY: the key is empty; a key has 1 to 65,535 bytes/],
+    [['show', ''], /KV_BAD_KEY: the key is empty; a key must have 1 to 65,535 bytes/],
+    [['break', '', '--yes'], /KV_BAD_KEY: the key is empty; a key must have 1 to 65,535 bytes/],
     [['ls', '--json'], /unknown option --json; did you mean --output json\?/],
     [['graph', '--dot', '--output', 'json'], /KV_USAGE: --dot cannot be combined with --output/],
     [['ls', 'k'], /unexpected argument 'k'; usage: keyval locks ls \[--prefix P\] \[--limit N\]/],
@@ -124,7 +124,7 @@ test.serial(
     const { code, stderr } = await run.ended;
     t.true(performance.now() - brokenAt < 1500, 'a second, and what it takes to notice');
     t.is(code, 41);
-    t.regex(stderr, /KV_LOCK_LOST: the lock on 'hung' is lost: an operator has taken it away/);
+    t.regex(stderr, /KV_LOCK_LOST: the lock on 'hung' is lost: an operator broke it/);
     const { code: done, stdout } = await broken;
     t.is(done, 0);
     t.regex(

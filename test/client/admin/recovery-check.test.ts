@@ -12,11 +12,15 @@ const [A, B, C] = ['a:1', 'b:1', 'c:1'].map((address) => ({ address, clusterId: 
 
 test('whoever answers and is of the cluster stands in the way, and a commander most of all', (t) => {
   t.is(obstacleSeen(A, [A]), null);
-  t.is(obstacleSeen(A, [B]), 'b:1 answers; stop every other member of the cluster for good first');
-  t.regex(obstacleSeen(A, [A, B, C]) ?? '', /^b:1, c:1 answer; stop/);
+  t.is(obstacleSeen(A, [B]), 'b:1 is still reachable; permanently stop every other member of the cluster first');
+  t.regex(obstacleSeen(A, [A, B, C]) ?? '', /^b:1, c:1 are still reachable; permanently stop/);
   const led = { ...C, commander: 'c:1' };
-  t.regex(obstacleSeen(A, [B, led]) ?? '', /^c:1 sees a commander, c:1: the cluster goes on without a:1; mend/);
-  t.regex(obstacleSeen(A, [{ ...B, clusterId: '0e0f~1-4f2a90c3' }]) ?? '', /^b:1 answers/, 'another history of it');
+  t.regex(obstacleSeen(A, [B, led]) ?? '', /^c:1 sees a commander, c:1: the cluster is running without a:1; repair/);
+  t.regex(
+    obstacleSeen(A, [{ ...B, clusterId: '0e0f~1-4f2a90c3' }]) ?? '',
+    /^b:1 is still reachable/,
+    'another history of it',
+  );
   t.is(obstacleSeen(A, [{ ...B, clusterId: '' }]), null, 'an empty node');
   t.is(obstacleSeen(A, [{ ...led, clusterId: '0e10' }]), null, 'another cluster');
   t.is(obstacleSeen({ ...A, clusterId: '' }, [B]), null, 'the node itself says that there is nothing to recover');

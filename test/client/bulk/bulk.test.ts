@@ -13,7 +13,7 @@ test('load takes text or bytes and nothing else', async (t) => {
     const error = await t.throwsAsync<KeyvalError>(kv.load(wrong(chunk)), { instanceOf: KeyvalError });
     t.is(error?.code, 'KV_USAGE');
   }
-  await t.throwsAsync(kv.load('{"key":"a","value":"\ud83d"}'), { code: 'KV_USAGE', message: /half a surrogate pair/ });
+  await t.throwsAsync(kv.load('{"key":"a","value":"\ud83d"}'), { code: 'KV_USAGE', message: /a lone surrogate/ });
   t.deepEqual(await kv.load('{"key":"a","value":"b"}'), { rows: 1, failed: 0, failures: [] });
 });
 

@@ -192,7 +192,7 @@ scenario('what fails without a copy fails with one', {}, async (t, c) => {
   await t.throwsAsync(client.get(7 as never), { code: 'KV_USAGE' });
   await c.client.put('a', 'no JSON');
   await c.sleep(20);
-  await t.throwsAsync(client.get('a'), { code: 'KV_USAGE', message: /does not fit the codec/ });
+  await t.throwsAsync(client.get('a'), { code: 'KV_USAGE', message: /cannot decode the stored value/ });
   await client.close();
   await t.throwsAsync(client.get('\ufffd'), { code: 'KV_CLOSED' });
 });

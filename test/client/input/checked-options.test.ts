@@ -81,8 +81,11 @@ test('connect refuses what it does not know', async (t) => {
     "connect: unknown option 'leaseMz'; did you mean leaseMs?",
   );
   t.is(await refusal(() => from(node.address, null)), 'connect: options must be an object, got null');
-  t.is(await refusal(() => from(null)), 'endpoints are a string, a URL, { host, port } or a list of them, not null');
-  t.is(await refusal(() => from([5])), 'endpoints are a string, a URL, { host, port } or a list of them, not 5');
+  t.is(
+    await refusal(() => from(null)),
+    'endpoints must be a string, a URL, { host, port } or a list of them, got null',
+  );
+  t.is(await refusal(() => from([5])), 'endpoints must be a string, a URL, { host, port } or a list of them, got 5');
 });
 
 test('what the options of a lock may not be', async (t) => {
@@ -117,7 +120,7 @@ test('a lock and a group of locks refuse what they do not know, and are held as 
       "lock.put: unknown option 'fence'; valid options: timeoutMs, signal, ifRevision, ttlMs, ifAbsent",
     ],
     [() => one.delete({ ifRevison: 5n }), "lock.delete: unknown option 'ifRevison'; did you mean ifRevision?"],
-    [() => one.on('lost'), 'a listener is a function, not undefined'],
+    [() => one.on('lost'), 'listener must be a function, got undefined'],
   ] as const)
     t.is(await refusal(run), fault);
   t.true(lock.held && group.held);
@@ -149,7 +152,7 @@ test('each part of a batch is checked', async (t) => {
       "batch, put: unknown option 'ifRevision'; valid options: put, value, ttlMs, fence",
       "batch, delete: unknown option 'ifRevision'; valid options: delete, fence",
       "batch, incr: unknown option 'of'; valid options: incr, by, ttlMs, fence",
-      "incr adds whole numbers, not 'x'",
+      "incr requires an integer amount, got 'x'",
       "batch, get: unknown option 'reads'; valid options: get",
       'a batch has objects with get, put, delete, incr or expire, not null',
       'a batch has get, put, delete, incr and expire, not gte',
@@ -161,21 +164,21 @@ test('each part of a batch is checked', async (t) => {
 
 test('functions that are missing, or stand in the wrong place', async (t) => {
   const client = kv as Untyped;
-  t.is(await refusal(() => client.flow()), 'flow needs a function to run, not undefined');
-  const needed = 'withLock needs a function to run, behind the options';
+  t.is(await refusal(() => client.flow()), 'flow requires a function, got undefined');
+  const needed = 'withLock requires a function as its last argument';
   t.is(await refusal(() => client.withLock('k')), needed);
   t.is(await refusal(() => client.withLock('k', { mode: 'read' })), needed);
-  t.is(await refusal(() => client.withLock('k', Promise.resolve())), `${needed}, not a Promise`);
-  t.is(await refusal(() => client.withLock('k', {}, 'job')), `${needed}, not 'job'`);
+  t.is(await refusal(() => client.withLock('k', Promise.resolve())), `${needed}, got a Promise`);
+  t.is(await refusal(() => client.withLock('k', {}, 'job')), `${needed}, got 'job'`);
   const swapped = (): unknown => client.withLock('k', () => 1, { mode: 'read' });
-  t.is(await refusal(swapped), 'withLock takes the options before the function to run');
+  t.is(await refusal(swapped), 'withLock expects the options before the callback: withLock(key, options, callback)');
   t.is(await client.withLock('k', undefined, () => 1), 1);
 });
 
 test('keys, prefixes and tokens of another type', async (t) => {
   const client = kv as Untyped;
   const admin = kv.admin() as Untyped;
-  const noKey = 'a key is a string or a Uint8Array, not 5';
+  const noKey = 'key must be a string or a Uint8Array, got 5';
   for (const run of [
     () => client.get(5),
     () => client.lock(5),
@@ -190,7 +193,7 @@ test('keys, prefixes and tokens of another type', async (t) => {
   await using _ = await kv.lock('kept');
   t.is(await refusal(() => admin.breakLock('kept', 5n)), 'breakLock: options must be an object, got 5n');
   t.is(await refusal(() => admin.breakLock('kept', { token: '5' })), "breakLock: token must be a bigint, got '5'");
-  t.is(await refusal(() => client.incr('n', { fence: {} })), 'incr adds whole numbers, not an object');
+  t.is(await refusal(() => client.incr('n', { fence: {} })), 'incr requires an integer amount, got an object');
 });
 
 test('a value too large for a page of a scan is read with its options', async (t) => {

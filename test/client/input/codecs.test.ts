@@ -37,31 +37,31 @@ test('JSON values come back as they were', (t) => {
 test('a codec refuses what it has no form for, and says what that is', (t) => {
   t.is(
     refusal(() => stringCodec.encode(5 as never)),
-    'KV_USAGE: a value is a string here, not number',
+    "KV_USAGE: value must be a string, got number; use codec 'json' for other types",
   );
   t.is(
     refusal(() => stringCodec.encode(null as never)),
-    'KV_USAGE: a value is a string here, not null',
+    "KV_USAGE: value must be a string, got null; use codec 'json' for other types",
   );
   t.is(
     refusal(() => stringCodec.encode(new Map() as never)),
-    'KV_USAGE: a value is a string here, not Map',
+    "KV_USAGE: value must be a string, got Map; use codec 'json' for other types",
   );
   t.is(
     refusal(() => bufferCodec.encode('text' as never)),
-    'KV_USAGE: a value is a Buffer here, not string',
+    'KV_USAGE: value must be a Buffer or Uint8Array, got string',
   );
   t.is(
     refusal(() => bufferCodec.encode(Object.create(null))),
-    'KV_USAGE: a value is a Buffer here, not an object',
+    'KV_USAGE: value must be a Buffer or Uint8Array, got an object',
   );
   t.is(
     refusal(() => jsonCodec.encode(undefined)),
-    'KV_USAGE: JSON has no form for undefined',
+    'KV_USAGE: JSON cannot represent undefined',
   );
   t.is(
     refusal(() => jsonCodec.encode(() => 1)),
-    'KV_USAGE: JSON has no form for function',
+    'KV_USAGE: JSON cannot represent function',
   );
 });
 
@@ -69,7 +69,7 @@ test('half a surrogate pair is refused in a string; JSON writes it as an escape,
   for (const half of ['\ud83d', 'cut \ud83d', '\udc4d.', '\\\ud83d']) {
     t.is(
       refusal(() => stringCodec.encode(half)),
-      'KV_USAGE: the value has half a surrogate pair, which UTF-8 cannot write',
+      'KV_USAGE: the value contains a lone surrogate, which UTF-8 cannot encode',
     );
     for (const value of [half, { in: [half] }, { [half]: 1 }]) t.deepEqual(through(jsonCodec, value), value);
   }
@@ -84,15 +84,15 @@ test('JSON: what cannot be written or read is an error of keyval, with its cause
   circle.push(circle);
   t.is(
     refusal(() => jsonCodec.encode({ by: 5n })),
-    'KV_USAGE: JSON has no form for a bigint, as tokens and revisions are; store it as text',
+    'KV_USAGE: JSON cannot represent a bigint, such as a token or revision; convert it to a string',
   );
   t.is(
     refusal(() => jsonCodec.encode(circle)),
-    'KV_USAGE: JSON has no form for the value: Converting circular structure to JSON',
+    'KV_USAGE: JSON cannot represent the value: Converting circular structure to JSON',
   );
   t.regex(
     refusal(() => jsonCodec.decode(Buffer.from('{no'), 0, 3)),
-    /^KV_USAGE: the stored value does not fit the codec: /,
+    /^KV_USAGE: the codec cannot decode the stored value: /,
   );
   t.true(t.throws(() => jsonCodec.encode(5n)).cause instanceof TypeError);
 });

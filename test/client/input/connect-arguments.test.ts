@@ -49,10 +49,10 @@ test('options may accompany host and port, and the second argument overrides the
 
 test('an invalid target is rejected and never falls back to a default', (t) => {
   for (const [target, message] of [
-    ['', /'' is no endpoint/],
-    [null, /not null$/],
-    [6234, /not 6234$/],
-    [Promise.resolve('a'), /not a Promise$/],
+    ['', /'' is not a valid endpoint/],
+    [null, /got null$/],
+    [6234, /got 6234$/],
+    [Promise.resolve('a'), /got a Promise$/],
     [{ url: 'keyval://a' }, /unknown option 'url'; pass the endpoints first/],
     [{ hostname: 'a' }, /unknown option 'hostname'/],
     [{ host: '' }, /host must be a host name/],
@@ -60,7 +60,7 @@ test('an invalid target is rejected and never falls back to a default', (t) => {
     [{ host: 'keyval://:swordfish@a' }, /^(?!.*swordfish).*host must be a host name/],
     [{ port: Number.NaN }, /port must be an integer from 1 to 65535, got NaN$/],
     [{ port: 65_536 }, /port must be an integer/],
-    [[{ host: 'a', tls: true }], /has only host and port, but this one has 'tls'$/],
+    [[{ host: 'a', tls: true }], /accepts only host and port, got 'tls'$/],
     [[{}], /needs a host or a port$/],
   ] as const) {
     t.regex(
@@ -70,7 +70,7 @@ test('an invalid target is rejected and never falls back to a default', (t) => {
   }
   t.regex(
     refusal(() => settingsOf(undefined, {}, 'a b')),
-    /^KV_USAGE: KEYVAL_ENDPOINTS: 'a b' is no endpoint/,
+    /^KV_USAGE: KEYVAL_ENDPOINTS: 'a b' is not a valid endpoint/,
   );
   t.regex(
     refusal(() => settingsOf({ host: 'a' }, 7)),

@@ -55,25 +55,25 @@ test('a secret in the URL, written out or with percent signs', (t) => {
 });
 
 test('a bad one is refused, and the message says which', (t) => {
-  t.throws(() => parseEndpoints('https://kv.example.com'), { message: /write ws:\/\/ or wss:/ });
+  t.throws(() => parseEndpoints('https://kv.example.com'), { message: /use ws:\/\/ or wss:/ });
   for (const bad of ['', '127.0.0.256', 'a b', 'a:70000', 'a:0', '[::1', 'ftp://a', 'a:x', '1.2.3', '-a']) {
     t.is(
       refusal(() => parseEndpoints(['ok', bad])),
-      `KV_USAGE: '${bad}' is no endpoint; write host, host:port or [v6]:port`,
+      `KV_USAGE: '${bad}' is not a valid endpoint; use host, host:port or [v6]:port`,
     );
   }
   for (const empty of ['keyval://a,,b', 'keyval://'])
     t.regex(
       refusal(() => parseEndpoints(empty)),
-      /^KV_USAGE: '' is no endpoint/,
+      /^KV_USAGE: '' is not a valid endpoint/,
     );
   t.is(
     refusal(() => parseEndpoints([])),
-    'KV_USAGE: no endpoint is given; write host, host:port or [v6]:port',
+    'KV_USAGE: no endpoint was given; use host, host:port or [v6]:port',
   );
   t.is(
     refusal(() => parseEndpoints(undefined as never)),
-    'KV_USAGE: endpoints are a string, a URL, { host, port } or a list of them, not undefined',
+    'KV_USAGE: endpoints must be a string, a URL, { host, port } or a list of them, got undefined',
   );
 });
 

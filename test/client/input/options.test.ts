@@ -70,7 +70,7 @@ test('what is given is taken', (t) => {
 });
 
 test('every refusal names the option and what it may be', (t) => {
-  const range = 'KV_USAGE: leaseMs is a whole number from 100 to 60000, not';
+  const range = 'KV_USAGE: leaseMs must be an integer from 100 to 60000, got';
   for (const leaseMs of [99, 100.5, Number.NaN])
     t.is(
       refusal(() => settings({ leaseMs })),
@@ -83,24 +83,24 @@ test('every refusal names the option and what it may be', (t) => {
   for (const hangBudgetMs of [99, 0, -1, Number.NaN])
     t.is(
       refusal(() => settings({ hangBudgetMs })),
-      `KV_USAGE: hangBudgetMs is 100 or more, not ${hangBudgetMs}`,
+      `KV_USAGE: hangBudgetMs must be 100 or more, got ${hangBudgetMs}`,
     );
   for (const name of ['timeoutMs', 'connectTimeoutMs']) {
     for (const value of [0, -1, Number.NaN]) {
       t.is(
         refusal(() => settings({ [name]: value })),
-        `KV_USAGE: ${name} must be above 0, not ${value}`,
+        `KV_USAGE: ${name} must be above 0, got ${value}`,
       );
     }
   }
   t.is(
     refusal(() => settings({ renewal: 'off' })),
-    "KV_USAGE: there is no renewal 'off'; use thread or main",
+    "KV_USAGE: unknown renewal mode 'off'; use thread or main",
   );
   for (const codec of ['xml', 'toString'])
     t.is(
       refusal(() => settings({ codec })),
-      `KV_USAGE: there is no codec '${codec}'; use string, buffer or json`,
+      `KV_USAGE: unknown codec '${codec}'; use string, buffer or json`,
     );
   t.regex(
     refusal(() => settings({ secret: '' })),
@@ -114,22 +114,22 @@ test('every refusal names the option and what it may be', (t) => {
 
 test('values of another kind, which would come to light in a callback of a socket or not at all', (t) => {
   for (const [name, value, rule] of [
-    ['name', 5, 'a string, not 5'],
-    ['cluster', 5, 'a string, not 5'],
-    ['secret', 5, 'a string or a Uint8Array, not 5'],
-    ['codec', null, 'string, buffer, json, or an object with encode() and decode(), not null'],
-    ['codec', { encode: () => null }, 'string, buffer, json, or an object with encode() and decode(), not an object'],
-    ['timeoutMs', '5', "a number, not '5'"],
-    ['connectTimeoutMs', null, 'a number, not null'],
-    ['leaseMs', '1000', "a number, not '1000'"],
-    ['hangBudgetMs', 500n, 'a number, not 500n'],
-    ['renewal', true, 'a string, not true'],
-    ['reads', 5, 'a string, not 5'],
-    ['signal', 5, 'an AbortSignal, not 5'],
+    ['name', 5, 'a string, got 5'],
+    ['cluster', 5, 'a string, got 5'],
+    ['secret', 5, 'a string or a Uint8Array, got 5'],
+    ['codec', null, 'string, buffer, json, or an object with encode() and decode(), got null'],
+    ['codec', { encode: () => null }, 'string, buffer, json, or an object with encode() and decode(), got an object'],
+    ['timeoutMs', '5', "a number, got '5'"],
+    ['connectTimeoutMs', null, 'a number, got null'],
+    ['leaseMs', '1000', "a number, got '1000'"],
+    ['hangBudgetMs', 500n, 'a number, got 500n'],
+    ['renewal', true, 'a string, got true'],
+    ['reads', 5, 'a string, got 5'],
+    ['signal', 5, 'an AbortSignal, got 5'],
   ] as const)
     t.is(
       refusal(() => settings({ [name]: value })),
-      `KV_USAGE: connect: ${name} is ${rule}`,
+      `KV_USAGE: connect: ${name} must be ${rule}`,
     );
 });
 

@@ -322,7 +322,7 @@ test('one conversion at a time, downward too, and a release waits for none such'
   const converting = lock.convert('read');
   await world.rest();
   for (const mode of ['read', 'exclusive', 'null'] as const)
-    await t.throwsAsync(lock.convert(mode), { code: 'KV_USAGE', message: /is being converted already/ });
+    await t.throwsAsync(lock.convert(mode), { code: 'KV_USAGE', message: /is already being converted/ });
   await granted(world, TOKEN);
   await converting;
   const again = lock.convert('null');
@@ -370,7 +370,10 @@ test('upward whose value cannot be had has taken place all the same', async (t) 
 test('upward whose lock is gone when its value has been read', async (t) => {
   const { world, lock } = await holder();
   await Promise.all([lock.convert('read'), world.rest().then(() => granted(world, TOKEN))]);
-  const converting = t.throwsAsync(lock.convert('exclusive'), { code: 'KV_ABORTED', message: /was let go of/ });
+  const converting = t.throwsAsync(lock.convert('exclusive'), {
+    code: 'KV_ABORTED',
+    message: /was released during the conversion/,
+  });
   await world.rest();
   await granted(world, TOKEN + 1n, APART);
   const read = only(world);

@@ -99,7 +99,7 @@ class Holder {
 test('L6: what is not held any more was taken away', async (t) => {
   const holder = await Holder.of(t, 'taken');
   await holder.fails(await holder.release(), 'KV_NOT_HELD');
-  holder.isTold(t, 'broken', /the lock on 'taken' was released, and that has failed: an operator had taken it away/);
+  holder.isTold(t, 'broken', /releasing the lock on 'taken' failed: an operator broke it before the release/);
   t.like(holder.told[0]?.error.cause, { code: 'KV_NOT_HELD' });
 });
 
@@ -117,7 +117,7 @@ test('L6: a release that was sent, and not answered before the session ended', a
   await holder.release();
   await holder.comesBack();
   await holder.fails(await holder.only(), 'KV_NO_SESSION');
-  holder.isTold(t, 'session', /the session ended before a node had answered its release/);
+  holder.isTold(t, 'session', /the session ended before a node acknowledged the release/);
 });
 
 test('L6: a release that could not be sent before the session ended', async (t) => {
@@ -132,7 +132,7 @@ test('L6: a release that could not be sent before the session ended', async (t) 
   t.is(attach.opcode, 'ATCH');
   await holder.world.end(A).done(attach, ATTACHMENT + 9n);
   await holder.fails(await holder.only(), 'KV_NOT_HELD');
-  holder.isTold(t, 'session', /the session ended before a node had answered its release/);
+  holder.isTold(t, 'session', /the session ended before a node acknowledged the release/);
 });
 
 test('L6, R22: a release that was executed, and whose answer was lost, is answered under its sequence', async (t) => {
@@ -156,13 +156,17 @@ test('L6: where the node does not know what became of it, it is asked again', as
   await other.fails(await other.release(), 'KV_AMBIGUOUS');
   await other.world.rest();
   await other.fails(await other.only(), 'KV_AMBIGUOUS');
-  other.isTold(t, 'release', /its release failed \(KV_AMBIGUOUS: .*it may stay locked until the session ends/);
+  other.isTold(
+    t,
+    'release',
+    /the node returned an error \(KV_AMBIGUOUS: .*the key may stay locked until the session ends/,
+  );
 });
 
 test('L6: a release that its node refuses for good', async (t) => {
   const holder = await Holder.of(t, 'refused');
   await holder.fails(await holder.release(), 'KV_INTERNAL');
-  holder.isTold(t, 'release', /its release failed \(KV_INTERNAL: /);
+  holder.isTold(t, 'release', /the node returned an error \(KV_INTERNAL: /);
 });
 
 /** Let go of while it is converted upward, with no answer for a lease. Gives CNCL and the release. */
@@ -222,7 +226,7 @@ test('L6: not held when the conversion in doubt has been undone either', async (
   await holder.fails(release, 'KV_NOT_HELD');
   await holder.world.end(A).done(cancel, TOKEN + 1n);
   await holder.fails(await holder.only(), 'KV_NOT_HELD');
-  holder.isTold(t, 'broken', /an operator had taken it away/);
+  holder.isTold(t, 'broken', /an operator broke it before the release/);
 });
 
 test('L6: the good-bye that a node has heard lets go of what it had not answered', async (t) => {
@@ -236,7 +240,7 @@ test('L6: closed with a release that no node has answered, and no good-bye eithe
   const holder = await Holder.of(t, 'no good-bye');
   await holder.release();
   await holder.close(false);
-  holder.isTold(t, 'closed', /the client was closed before a node had answered its release/);
+  holder.isTold(t, 'closed', /the client was closed before a node acknowledged the release/);
 });
 
 test('L6: what is lost, and given back, is told once', async (t) => {

@@ -80,7 +80,7 @@ test('a lock in another partition cannot guard: the error says under which name 
   const error = await t.throwsAsync(kv.put('total', '1', { fence: lock }), { code: 'KV_FENCE_PARTITION' });
   t.is(
     error?.message,
-    "the lock 'orders' cannot guard 'total', which lies in another partition; write under '{orders}total', for instance",
+    "the lock 'orders' cannot guard 'total', which is in another partition; use a key with the lock's tag, such as '{orders}total'",
   );
   await kv.put('{orders}total', '1', { fence: lock });
   await t.throwsAsync(kv.put(Buffer.from('bytes'), '1', { fence: lock }), { code: 'KV_FENCE_PARTITION' });
@@ -92,12 +92,12 @@ test('a fence that cannot be', async (t) => {
   await using group = await kv.lock(['{g}a', '{g}b']);
   const [lock] = group.locks;
   for (const [fence, message] of [
-    [null, 'fence is null: tryLock gives that when somebody else holds the lock'],
-    [group, 'fence is one lock, not several: pass one of its locks'],
-    [group.locks, 'fence is one lock, not several: pass one of its locks'],
+    [null, 'fence is null; check the result of tryLock, which returns null if the lock is busy'],
+    [group, 'fence must be a single lock, got several; pass one of them'],
+    [group.locks, 'fence must be a single lock, got several; pass one of them'],
     [Promise.resolve(lock), 'fence is a promise: await the lock first'],
-    [lock?.token, `fence is a lock, or its { key, token }, not ${lock?.token}n`],
-    [{ key: 'k', token: '5' }, "the token of a fence is a bigint, not the string '5': make it one with BigInt(token)"],
+    [lock?.token, `fence must be a lock or { key, token }, got ${lock?.token}n`],
+    [{ key: 'k', token: '5' }, "fence.token must be a bigint, got the string '5'; convert it with BigInt(token)"],
   ] as const)
     await t.throwsAsync(kv.put('k', 'v', { fence: fence as never }), { code: 'KV_USAGE', message });
   await t.throwsAsync(kv.put('k', 'v', { fence: { key: '', token: 1n } }), { code: 'KV_BAD_KEY' });

@@ -115,7 +115,7 @@ test('L4: what is not renewed is not taken again by who counts on its renewal, a
         {
           code: 'KV_USAGE',
           message:
-            "this flow holds the lock on 'not renewed' with renew: false, and asks for it again to be renewed; say renew: false here, too, or leave it out where the lock was taken",
+            "this flow holds the lock on 'not renewed' with renew: false and cannot re-enter it with automatic renewal; pass renew: false to both calls or to neither",
         },
       );
     await t.throwsAsync(kv.lock(['not renewed', 'another']), { code: 'KV_USAGE' });

@@ -58,9 +58,7 @@ test('without renewal a lock ends with its lease, unless it is extended', async 
   await renew();
   t.true(lock.held);
   await world.pass(100);
-  t.deepEqual(losses, [
-    "lease: the lock on 'k' is lost: its lease ran out, and it was taken without renewal (renew: false)",
-  ]);
+  t.deepEqual(losses, ["lease: the lock on 'k' is lost: its lease expired, and it was acquired with renew: false"]);
   t.false(lock.held);
   t.throws(() => lock.extend(), { code: 'KV_LOCK_LOST' });
   t.true(

@@ -57,14 +57,14 @@ function isTold(t: ExecutionContext, { lock, told, published }: Holder, cause: s
 test('lease: no renewal was acknowledged in time', async (t) => {
   const held = await holder(t, 'lease');
   await held.world.pass(LEASE_MS + 1);
-  isTold(t, held, 'lease', /the lease ran out without a renewal/);
+  isTold(t, held, 'lease', /the lease expired without a renewal/);
 });
 
 test('session: the node has ended it', async (t) => {
   const held = await holder(t, 'session');
   await held.world.pass(LEASE_MS / 3);
   await held.world.end(A).kept(held.world.end(A).only(), [], []);
-  isTold(t, held, 'session', /no longer knows the session/);
+  isTold(t, held, 'session', /the session no longer exists on/);
 });
 
 test('closed: the client was closed', async (t) => {
@@ -88,13 +88,13 @@ test('who lets go of a lock when its lease has run out is told that it is lost, 
   for (const letGo of [(lock: Lock) => lock.release(), (lock: Lock) => lock.release({ confirm: true })]) {
     const held = await holder(t, 'late');
     standStill(held.world, LEASE_MS + 1);
-    await t.throwsAsync(letGo(held.lock), { code: 'KV_NOT_HELD', message: /it was lost before/ });
-    isTold(t, held, 'lease', /the lease ran out without a renewal/);
+    await t.throwsAsync(letGo(held.lock), { code: 'KV_NOT_HELD', message: /is no longer held \(state: lost\)/ });
+    isTold(t, held, 'lease', /the lease expired without a renewal/);
   }
   const held = await holder(t, 'late, too');
   standStill(held.world, LEASE_MS + 1);
   await held.lock[Symbol.asyncDispose]();
-  isTold(t, held, 'lease', /the lease ran out without a renewal/);
+  isTold(t, held, 'lease', /the lease expired without a renewal/);
 });
 
 test('the signal of a group tells of this very moment, though no timer has come round yet', async (t) => {

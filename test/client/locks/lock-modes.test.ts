@@ -38,7 +38,7 @@ test('L7: modes go together as in the table of VMS', async (t) => {
 });
 
 test('the mode null is named by a string: JavaScript has a null of its own, which is none', async (t) => {
-  const message = "mode is null: the lock mode of that name is the string 'null'";
+  const message = "mode must be a string, got null; for the null lock mode, pass the string 'null'";
   await t.throwsAsync(kv.lock('no mode', { mode: null as never }), { code: 'KV_USAGE', message });
   await using lock = await kv.lock('no mode', { mode: 'null' });
   await t.throwsAsync(lock.convert(null as never), { code: 'KV_USAGE', message });

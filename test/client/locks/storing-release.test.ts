@@ -125,7 +125,7 @@ test('L8: while it is being released a lock says so', async (t) => {
   await world.rest();
   await world.end(A).done(world.end(A).only(), 99n);
   await again;
-  await t.throwsAsync(async () => lock.assertHeld(), { code: 'KV_NOT_HELD', message: /was released before/ });
+  await t.throwsAsync(async () => lock.assertHeld(), { code: 'KV_NOT_HELD', message: /was already released/ });
 });
 
 test('L8: what is left while it is being released, and then cannot be stored, is let go of', async (t) => {

@@ -68,7 +68,7 @@ test('busy for longer than its budget: given up although the lease would hold, a
   const waiting = other.lock('hung');
   const { cause, text } = await holding.tells('lost');
   t.is(cause, 'hang');
-  t.regex(text, /the main thread stood still for \d+ ms, longer than hangBudgetMs \(500\).*worker thread/);
+  t.regex(text, /the main thread was blocked for \d+ ms, longer than hangBudgetMs \(500\).*worker thread/);
   t.deepEqual(await holding.tells('back'), { event: 'back', wrote: 'KV_FENCED', held: false, aborted: true });
   await using next = await waiting;
   t.true(next.held, 'whoever waits gets it, long before the lease would end');

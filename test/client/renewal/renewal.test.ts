@@ -144,7 +144,7 @@ test('hang: who asks is told at once, and the lock is given back ahead of whatev
   );
   t.false(lock.held);
   t.true(lock.signal.aborted);
-  t.regex(losses[0]?.error.message ?? '', /the main thread stood still for 1001 ms, longer than hangBudgetMs \(1000\)/);
+  t.regex(losses[0]?.error.message ?? '', /the main thread was blocked for 1001 ms, longer than hangBudgetMs \(1000\)/);
   await world.rest();
   const asked = world.end(A).asked();
   t.deepEqual(
@@ -276,13 +276,13 @@ async function apart(): Promise<{ world: ClientWorld; thread: ScriptedThread; lo
 }
 
 const overrun: Readonly<Record<string, [run: (thread: ScriptedThread, world: ClientWorld) => void, text: RegExp]>> = {
-  hang: [(thread) => thread.pulse.ran(BUDGET_MS + 1), /the main thread stood still for 1001 ms/],
+  hang: [(thread) => thread.pulse.ran(BUDGET_MS + 1), /the main thread was blocked for 1001 ms/],
   lease: [
     (_, { time }) => {
       const nowMs = time.monotonicMs() + LEASE_MS;
       time.monotonicMs = () => nowMs;
     },
-    /the lease ran out without a renewal/,
+    /the lease expired without a renewal/,
   ],
 };
 
@@ -314,6 +314,6 @@ test('L9: a fence that another session has let go of', async (t) => {
   const { world, lock, main } = await apart();
   await lock.release();
   const late = world.client.put('key', 'late', { fence: lock });
-  await t.throwsAsync(late, { code: 'KV_FENCED', message: /was released before/ });
+  await t.throwsAsync(late, { code: 'KV_FENCED', message: /was already released/ });
   t.deepEqual(main.asked(), []);
 });

@@ -78,7 +78,7 @@ for (const [how, filename] of [
     t.is(error.code, 'KV_INTERNAL');
     t.regex(
       error.message,
-      /^the thread that renews locks has failed \(.+\): while the main thread is busy nobody does/,
+      /^the thread that renews locks has failed \(.+\); locks are no longer renewed while the main thread is busy/,
     );
     await pause(2500);
     t.true(lock.held, 'over several leases');

@@ -194,7 +194,7 @@ test('a check of a partition without a primary says so', async (t) => {
   const world = await ClientWorld.connected(table);
   await world.end(A).push({ version: 2, primaries: [0xffff] });
   const { first } = await world.startCheck();
-  t.like((await first).value, { verdict: 'unknown', reason: 'the partition has no primary at present' });
+  t.like((await first).value, { verdict: 'unknown', reason: 'the partition currently has no primary' });
 });
 
 test('a check begins again at the primary that it is sent to', async (t) => {

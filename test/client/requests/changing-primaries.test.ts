@@ -145,7 +145,7 @@ test('an export that another primary goes on with, with another state, fails', a
   await world.end(A).say(op.XPRD, world.end(A).only().messageId, ...xprd(1));
   t.is((await first).value?.rows, 1);
   await world.end(C).push(primaryB);
-  const second = t.throwsAsync(pages.next(), { code: 'KV_NOT_FOUND', message: /partition 0 .* begin again/ });
+  const second = t.throwsAsync(pages.next(), { code: 'KV_NOT_FOUND', message: /partition 0 .* restart the export/ });
   await world.rest();
   await world.end(B).say(op.XPRD, world.end(B).only().messageId, ...xprd(2));
   await second;

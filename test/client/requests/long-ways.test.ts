@@ -68,6 +68,6 @@ test('a way that takes as long as the lease: the lock is refused, and the error 
   const { message } = (await refused) as Error;
   t.is(
     message,
-    "the lock on 'job' was granted when its lease of 100 ms had run out; if the way to its node and back takes long, ask for a longer one (leaseMs)",
+    "the lock on 'job' was granted after its lease of 100 ms had expired; if the round trip to its node is slow, increase leaseMs",
   );
 });

@@ -46,7 +46,7 @@ test('a scan goes on behind a value that does not fit the codec', async (t) => {
     const error = found[key] as KeyvalError;
     t.true(error instanceof KeyvalError);
     t.is(error.code, 'KV_USAGE');
-    t.regex(error.message, new RegExp(`^the stored value does not fit the codec: .*'${key}'`));
+    t.regex(error.message, new RegExp(`^the codec cannot decode the stored value: .*'${key}'`));
   }
   const keys = [];
   for await (const { key } of json.scan({ prefix: 'scan:' })) keys.push(key);
@@ -69,7 +69,7 @@ test('the same with a codec of the caller, whose error is the cause', async (t) 
 });
 
 test('a token in a value: the write fails and names the key, the lock stays', async (t) => {
-  const refused = { code: 'KV_USAGE', message: /^JSON has no form for a bigint.*'job'/ };
+  const refused = { code: 'KV_USAGE', message: /^JSON cannot represent a bigint.*'job'/ };
   const lock = await json.lock('job');
   await t.throwsAsync(json.put('job', { by: lock.token }), refused);
   await t.throwsAsync(lock.release({ value: { by: lock.token } }), refused);

@@ -27,7 +27,7 @@ for (const [line, message] of [
   ['--value-bytes 65M', /--value-bytes is from 1 to 67108864/],
   ['--seconds 0', /--seconds is a number above 0/],
   ['--mix get', /--mix: 'get' needs a weight/],
-  ['--endpoints 1.2.3', /'1.2.3' is no endpoint/],
+  ['--endpoints 1.2.3', /'1.2.3' is not a valid endpoint/],
   ['--history h --value-bytes 8', /--history needs values that differ/],
 ] as const) {
   test(`refuses ${line}`, async (t) => {
