@@ -146,7 +146,7 @@ needs('postgres')('PostgreSQL refuses a row, goes away, and comes back without i
     await kv.put('a', '1');
     await queryPostgres(store, "ALTER TABLE keyval_keys ADD CHECK (value <> 'bad')");
     await Promise.all([
-      t.throwsAsync(kv.put('b', 'bad'), { code: 'KV_AMBIGUOUS', message: /refuses its row/ }),
+      t.throwsAsync(kv.put('b', 'bad'), { code: 'KV_AMBIGUOUS', message: /rejected its row/ }),
       kv.put('c', '3'),
     ]);
     t.like(storeOf(node), { refusedRows: 1, refusedKeys: ['b'] });

@@ -135,7 +135,7 @@ export class DurablePartition {
     this.#refused = rows;
     this.#rejectionTexts.clear();
     for (const { key, reason } of rows) {
-      const text = `'${keyText(key)}' is in memory only, because the store refuses its row: ${reason}`;
+      const text = `'${keyText(key)}' is in memory only, because the store rejected its row: ${reason}`;
       this.#rejectionTexts.set(keyHashOf(key, 0, key.length), text);
     }
   }
