@@ -157,11 +157,11 @@ test('wrong options and calls out of order are named', async (t) => {
   for (const [options, message] of [
     [{ secert: 'x' }, /did you mean secret/],
     [{ secret: '\n' }, /secret is empty/],
-    [{ name: '' }, /name is/],
-    [{ cluster: 'a b' }, /cluster is/],
+    [{ name: '' }, /name must be/],
+    [{ cluster: 'a b' }, /cluster must be/],
     [{ advertise: '0.0.0.0' }, /advertise/],
     [{ dnsServers: ['ns.test'] }, /dnsServers/],
-    [{ logLevel: 'loud' }, /logLevel is/],
+    [{ logLevel: 'loud' }, /logLevel must be/],
     [8000, /options must be an object/],
   ] as const) {
     t.throws(() => Vine(options as never), { code: 'KV_USAGE', message });
