@@ -1,13 +1,14 @@
 /**
- * Buffers that writers borrow while they have something to send, so that an idle connection holds none and busy ones use
- * the same few, which stay in the processor's cache. By size, powers of two; a bounded number of each is kept.
+ * A pool of send buffers. A connection borrows a buffer only while it has data to send, so idle connections hold no
+ * memory and busy connections reuse a few buffers that stay in the CPU cache. Buffer sizes are powers of two, and the
+ * pool retains a bounded number of each size.
  */
 import { assert } from '../base/assert.ts';
 
-/** Smallest and largest buffer kept; larger ones are left to the garbage collector. */
+/** The sizes of the smallest and the largest pooled buffer. Larger buffers are left to the garbage collector. */
 export const POOLED_BYTES_MIN: number = 16 * 1024;
 const POOLED_BYTES_MAX: number = 1024 * 1024;
-/** Kept of each size, at most. */
+/** The maximum total bytes of free buffers that the pool retains for each buffer size. */
 const KEPT_BYTES_MAX: number = 1024 * 1024;
 
 const SMALLEST_SHIFT: number = Math.log2(POOLED_BYTES_MIN);
@@ -18,14 +19,14 @@ function sizeClass(bytes: number): number {
   return 31 - Math.clz32(bytes) - SMALLEST_SHIFT;
 }
 
-/** A buffer of at least `bytes`, its length a power of two. What is in it is left over from others. */
+/** Returns a buffer of at least `bytes` bytes whose length is a power of two. The buffer may contain old data. */
 export function takeBuffer(bytes: number): Uint8Array {
   let size = POOLED_BYTES_MIN;
   while (size < bytes) size *= 2;
   return kept[sizeClass(size)]?.pop() ?? new Uint8Array(size);
 }
 
-/** Gives a buffer of `takeBuffer` back; nobody may use it any longer. */
+/** Returns a buffer from `takeBuffer` to the pool. The caller must not use the buffer afterwards. */
 export function giveBuffer(buffer: Uint8Array): void {
   const { length } = buffer;
   assert(length >= POOLED_BYTES_MIN && (length & (length - 1)) === 0, 'buffer pool: it came from here');

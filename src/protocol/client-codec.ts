@@ -1,32 +1,38 @@
 /**
- * Bodies of requests and replies between a client and a node. The layout stands above each encoder; docs/reference/protocol.md has
- * them all. Requests are read in place by the node through the offsets exported here: nothing is built per message.
+ * Layouts and encoders for the bodies of requests and replies between a client and a node. docs/reference/protocol.md
+ * specifies them in full. The node reads requests in place using the offsets exported here, so it allocates nothing per
+ * message.
  */
 import { copyBytes, writeU16, writeU32 } from '../base/bytes.ts';
 import type { FrameWriter } from './frame-writer.ts';
 
-/*
- * GETK   timeLeftMs u32 | flags u8 | keyLength u16 | key
+/**
+ * The body of GETK, the request that reads a key:
  *
- * How fresh the answer must be stands in bits 4 and 5 of the flags of GETK and SCAN.
+ *   timeLeftMs u32 | flags u8 | keyLength u16 | key
+ *
+ * Bits 4 and 5 of the flags of GETK and SCAN select the read consistency.
  */
 export const ReadsFlag = {
   mask: 0x30,
-  /** As the node was told to serve reads. */
+  /** Use the read consistency that the node is configured with. */
   byNode: 0x00,
-  /** A round to the other replicas first: trusts no clock (R10). */
+  /**
+   * The primary confirms with the other replicas that it is still primary before it replies. This relies on no clock
+   * (R10).
+   */
   strict: 0x10,
-  /** The primary under its leases (R12). */
+  /** The primary replies from its own state while it holds a valid lease from the other replicas (R12). */
   lease: 0x20,
-  /** What any replica holds (R13). */
+  /** Any replica may reply, possibly with an outdated value (R13). */
   stale: 0x30,
 } as const;
 
-/** Further flags of a GETK that says `lease`. */
+/** Additional flags for a GETK request whose read consistency is `lease`. */
 export const CacheFlag = {
-  /** A copy may answer (P1). */
+  /** The reply may come from a cached copy of the key instead of the primary (P1). */
   cached: 0x04,
-  /** With `cached`: the caller asks for a copy of its own. */
+  /** Together with `cached`, requests a copy of the key for the client's near cache. */
   keeps: 0x08,
 } as const;
 export const CACHED_READ: number = ReadsFlag.lease | CacheFlag.cached;
@@ -35,15 +41,20 @@ export function isCachedRead(flags: number): boolean {
   return (flags & (ReadsFlag.mask | CacheFlag.cached)) === CACHED_READ;
 }
 
-/** Bits 6 and 7 of the flags of GETK: of which values only the length is wanted. Nodes before version 4 send them all the same. */
+/**
+ * Bits 6 and 7 of the GETK flags, which request only the length of large values or of any value. Nodes older than
+ * protocol version 4 ignore these bits and send the value.
+ */
 export const OmitFlag = { mask: 0xc0, large: 0x40, any: 0x80 } as const;
 
 export const READ_FLAGS = 4;
 export const READ_KEY_LENGTH = 5;
 export const READ_KEY = 7;
 
-/*
- * ATCH   timeLeftMs u32 | partition u16 | session 16 bytes | leaseMs u32 | nameLength u8 | name
+/**
+ * The body of ATCH, the request that attaches a session to a partition:
+ *
+ *   timeLeftMs u32 | partition u16 | session 16 bytes | leaseMs u32 | nameLength u8 | name
  */
 export const ATTACH_PARTITION = 4;
 export const ATTACH_SESSION = 6;
@@ -52,17 +63,23 @@ export const ATTACH_NAME_LENGTH = 26;
 export const ATTACH_NAME = 27;
 export const SESSION_BYTES = 16;
 
-/*
- * KEEP, CLOS   session 16 bytes | count u16 | partition u16 × count
- * KEPT         count u16 | partition u16 × count | elsewhere: count u16 | partition u16 × count
- *              `elsewhere`: this node does not serve them as primary and says nothing of the session there
+/**
+ * The bodies of KEEP (renew a session), CLOS (close a session) and their reply, KEPT:
+ *
+ *   KEEP, CLOS   session 16 bytes | count u16 | partition u16 × count
+ *   KEPT         count u16 | partition u16 × count | count u16 | partition u16 × count
+ *
+ * The first list in KEPT has the partitions in which the request succeeded. The second has the partitions that this
+ * node does not serve as primary, for which it cannot report the session's state.
  */
 export const KEEP_SESSION = 0;
 export const KEEP_COUNT = 16;
 export const KEEP_PARTITIONS = 18;
 
-/*
- * SCAN   timeLeftMs u32 | flags u8 | partition u16 | cursor u32 | entriesMax u32 | prefixLength u16 | prefix
+/**
+ * The body of SCAN, the request for one page of a partition's keys:
+ *
+ *   timeLeftMs u32 | flags u8 | partition u16 | cursor u32 | entriesMax u32 | prefixLength u16 | prefix
  */
 export const SCAN_FLAGS = 4;
 export const SCAN_PARTITION = 5;
@@ -72,98 +89,128 @@ export const SCAN_PREFIX_LENGTH = 15;
 export const SCAN_PREFIX = 17;
 export const ScanFlag = { values: 1 } as const;
 
-/** What STAT asks for: its body, one byte; without a body the node itself. */
+/**
+ * The values of the one-byte body of a STAT request, which selects the status to return. An empty body means `node`.
+ */
 export const StatusOf = { node: 0, connections: 1 } as const;
 
-/*
- * STGE   upload u32 | total u32 | offset u32 | bytes …      the last piece is answered by STGD
+/**
+ * The body of STGE, which uploads one chunk of a large value. The node acknowledges the last chunk with STGD.
+ *
+ *   upload u32 | total u32 | offset u32 | bytes …
  */
 export const UPLOAD_NUMBER = 0;
 export const UPLOAD_TOTAL = 4;
 export const UPLOAD_OFFSET = 8;
 export const UPLOAD_BYTES = 12;
 
-/*
- * GOTK   flags u8 | revision u64 | ttlMs u48 (0 none) | value …
- *        with `fragmented`: total u32 instead of the value, which follows in FRAG frames of the same message id
- *        with `apart`: total u32 instead of the value, and nothing follows
- *        with `stale`: age u32 before the value or the total: so many milliseconds ago, at most, this was the latest
- * FRAG   offset u32 | bytes …
+/**
+ * The bodies of GOTK, the reply to a read, and of FRAG, which carries one chunk of a large value:
+ *
+ *   GOTK   flags u8 | revision u64 | ttlMs u48 (0 if there is no TTL) | value …
+ *   FRAG   offset u32 | bytes …
+ *
+ * With the `fragmented` flag, the value is replaced by its length (u32) and follows in FRAG frames with the same
+ * message id. With `apart`, the value is replaced by its length and is not sent. With `stale`, the value or length is
+ * preceded by an upper bound on its staleness in milliseconds (u32).
  */
 export const GOT_FLAGS = 0;
 export const GOT_EPOCH = 1;
 export const GOT_OPERATION = 5;
 export const GOT_TTL = 9;
 export const GOT_VALUE = 15;
-/** `apart`: with a grant or after an `OmitFlag`, there is a value, and it is to be asked for. */
+/**
+ * The flags of a GOTK reply. `apart` means that the key has a value which the client must fetch separately. It occurs
+ * in a lock grant and in the reply to a read with an `OmitFlag`.
+ */
 export const GotFlag = { value: 1, fragmented: 2, stale: 4, apart: 8 } as const;
 export const GOT_AGE: number = GOT_VALUE;
 export const GOT_STALE_VALUE = 19;
-/** An age that nobody can bound. */
+/** The age reported for a stale read when the replica has no upper bound on its staleness. */
 export const AGE_UNKNOWN = 0xffff_ffff;
 export const FRAG_OFFSET = 0;
 export const FRAG_BYTES = 4;
 
-/*
- * DONE   outcome u8 | revision u64 | payload …       payload of INCR: the sum, i64
+/**
+ * The body of DONE, the reply to a write. For INCR, the payload is the new value (i64).
+ *
+ *   outcome u8 | revision u64 | payload …
  */
 export const DONE_OUTCOME = 0;
 export const DONE_EPOCH = 1;
 export const DONE_OPERATION = 5;
 export const DONE_PAYLOAD = 9;
 export const DoneOutcome = {
-  /** It took effect; the revision is its own (TTLK: that of the key; DELK, TTLK: 0 when there was none). */
+  /**
+   * The write took effect, and the reply has the write's revision. For TTLK it has the key's unchanged revision. For
+   * DELK and TTLK the revision is 0 if the key did not exist.
+   */
   applied: 1,
-  /** The condition did not hold; the revision is the key's present one, 0 when absent. */
+  /** The write's condition failed. The reply has the key's current revision, or 0 if the key does not exist. */
   refused: 0,
 } as const;
 
-/*
- * LKDK   token u64; with `wantsValue` also flags u8 | revision u64 | ttlMs u48 | value …      as in GOTK
- * WAIT   (empty) the request is queued; LKDK or FAIL follows under the same message id
+/**
+ * The replies to a lock request. LKDK grants the lock. WAIT reports that the request is queued, and LKDK or FAIL
+ * follows later with the same message id.
+ *
+ *   LKDK   token u64; with `wantsValue`, also flags u8 | revision u64 | ttlMs u48 | value … as in GOTK
+ *   WAIT   (empty)
  */
 export const LOCKED_EPOCH = 0;
 export const LOCKED_OPERATION = 4;
-/** Here the fields of GOTK begin. */
+/** The offset in a lock grant of the key's value and metadata, which are laid out like a GOTK body. */
 export const LOCKED_GOT = 8;
 
-/*
- * WNTD   partition u16 | token u64 | mode u8 | sequence u32        unasked, with message id 0: somebody waits for that lock in
- * that mode
+/**
+ * The body of WNTD, which notifies a lock holder that another request is waiting for the lock in `mode`. The node
+ * pushes it with message id 0.
+ *
+ *   partition u16 | token u64 | mode u8 | sequence u32
  */
 export const WANTED_PARTITION = 0;
 export const WANTED_TOKEN = 2;
 export const WANTED_MODE = 10;
 export const WANTED_SEQUENCE = 11;
 
-/*
- * LOST   partition u16 | token u64 | cause u8       unasked, with message id 0: that lock was taken away
+/**
+ * The body of LOST, which notifies a lock holder that its lock was revoked. The node pushes it with message id 0.
+ *
+ *   partition u16 | token u64 | cause u8
  */
 export const LOST_PARTITION = 0;
 export const LOST_TOKEN = 2;
 export const LOST_CAUSE = 10;
 export const LOST_BYTES = 11;
-/** An operator has broken the lock. */
+/** The causes in a LOST notification. `broken` means that an operator forcibly released the lock. */
 export const LostCause = { broken: 1 } as const;
 
-/*
- * MOVD   partition u16 | member u16 (its primary, 0xffff: not known) | flags u8
- * FAIL   code u16 | text …
+/**
+ * The bodies of MOVD, which redirects a request to the partition's primary, and of FAIL, the error reply:
+ *
+ *   MOVD   partition u16 | member u16 (the primary, or 0xffff if unknown) | flags u8
+ *   FAIL   code u16 | text …
  */
 export const MOVED_PARTITION = 0;
 export const MOVED_MEMBER = 2;
 export const MOVED_FLAGS = 4;
 export const MovedFlag = {
-  /** The request may have been appended: nobody knows its outcome yet. To be sent again under the same sequence (R16, R22). */
+  /**
+   * The request may have been appended to the log, so its outcome is unknown. The client must retry it with the same
+   * sequence number (R16, R22).
+   */
   unknown: 1,
 } as const;
 export const FAIL_CODE = 0;
 export const FAIL_TEXT = 2;
 
-/*
- * SCND   partition u16 | revision u64 | cursor u32 (0: the partition is done) | count u32 | entry × count
- *        entry: keyLength u16 | valueLength u32 | revision u64 | ttlMs u48 | key | value
- *        valueLength 2^32−1: not included (not asked for, or larger than a page)
+/**
+ * The body of SCND, one page of a scan:
+ *
+ *   partition u16 | revision u64 | cursor u32 (0 on the partition's last page) | count u32 | entry × count
+ *   entry: keyLength u16 | valueLength u32 | revision u64 | ttlMs u48 | key | value
+ *
+ * A `valueLength` of 2^32 − 1 means that the value is omitted, because it was not requested or is too large.
  */
 export const SCANNED_PARTITION = 0;
 export const SCANNED_EPOCH = 2;
@@ -192,7 +239,7 @@ export function writeGet(
   writer.end();
 }
 
-/** The revision-and-outcome reply of writes. `sum` only for INCR. */
+/** Starts a DONE reply with a write's outcome and revision. The caller appends any payload and ends the frame. */
 export function writeDone(
   writer: FrameWriter,
   opcode: number,
@@ -202,7 +249,7 @@ export function writeDone(
   operation: number,
 ): void {
   writer.begin(opcode, messageId);
-  const { buffer, length: at } = writer; // `begin` has reserved more than this
+  const { buffer, length: at } = writer; // `begin` has reserved enough space for these fields.
   buffer[at + DONE_OUTCOME] = outcome;
   writeU32(buffer, at + DONE_EPOCH, epoch);
   writeU32(buffer, at + DONE_OPERATION, operation);

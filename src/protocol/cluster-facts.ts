@@ -1,9 +1,15 @@
-/** Questions of operators about the cluster and their answers (CLUS, CLUD): JSON on the wire; fields may be added. */
+/**
+ * The types of cluster administration requests (CLUS) and their replies (CLUD). They are sent as JSON, and later
+ * versions may add fields.
+ */
 
 export type ClusterRequest =
   | { readonly command: 'status' }
   | { readonly command: 'members' }
-  /** From partition `from` on, as many as one answer holds; `of`: only those that the node at this address keeps. */
+  /**
+   * Lists partitions, starting at number `from`, as many as fit in one reply. `of` selects the partitions hosted by the
+   * node at that address, and `lost` selects those that have lost all replicas.
+   */
   | {
       readonly command: 'partitions';
       readonly from: number;
@@ -12,96 +18,137 @@ export type ClusterRequest =
       /** The most partitions to return. Nodes before version 5 ignore it. */
       readonly limit?: number;
     }
-  /** Moves the primary; without `to` the node chooses. */
+  /** Transfers a partition to another primary. If `to` is omitted, the node chooses the new primary. */
   | { readonly command: 'transfer'; readonly partition: number; readonly to?: string }
-  /** Changes what the cluster has agreed on; `auto`: as the membership has it. Asked again until it is so. */
+  /** Changes cluster-wide settings. The client repeats the request until the reply reports `isDone`. */
   | ({ readonly command: 'settings' } & SettingsChange)
-  /** Removes a member, or takes that back. Asked again until it is so. */
+  /** Removes a member or cancels its removal. The client repeats the request until the reply reports `isDone`. */
   | ({ readonly command: 'remove' } & RemovalChange)
-  /** Has the partitions without a primary loaded from the store. Asked again until the cluster has taken note of it. */
+  /**
+   * Loads the partitions that have no primary from the durable store. The client repeats the request until the cluster
+   * has recorded it.
+   */
   | { readonly command: 'load'; readonly acceptsLoss: boolean }
   /** Raises the epoch of every partition before a restore. Repeated until the reply says that it is done. */
   | ({ readonly command: 'raise-epochs' } & EpochsChange)
-  /** Makes the node that is asked the only voter. On trial: says what that would mean, and does nothing. */
+  /**
+   * Forces a recovery by making the receiving node the only Raft voter. With `isTrial`, the node only describes the
+   * consequences and changes nothing.
+   */
   | { readonly command: 'reform'; readonly isTrial: boolean };
 
+/** A request to raise the epoch of every partition. */
 export interface EpochsChange {
-  /** Every partition is to have a higher epoch than this. */
+  /** The value that the epoch of every partition must exceed. */
   readonly above: number;
-  /** The epochs are also to exceed the current Unix second on the node that receives the request. */
+  /** If true, the epochs must also exceed the current Unix time, in seconds, of the node that receives the request. */
   readonly isAboveClock: boolean;
 }
 
+/** The reply to a request to raise the partitions' epochs. */
 export interface EpochsAnswer {
-  /** This node's cluster map shows `epoch` or a higher one for every partition. Otherwise the node has proposed it. */
+  /**
+   * True if the node's cluster map shows at least `epoch` for every partition. False if the change is only proposed so
+   * far.
+   */
   readonly isDone: boolean;
+  /** The epoch that every partition is being raised to. */
   readonly epoch: number;
 }
 
-/** What is not named stays. */
+/**
+ * A change to the cluster-wide settings. Omitted fields are left unchanged, and `auto` restores a setting's default.
+ */
 export interface SettingsChange {
-  /** Copies of each key, as far as there are members to keep them. */
+  /** The number of replicas of each key. A cluster with fewer data members has one replica on each. */
   readonly replicas?: number;
-  /** Least copies that must hold a write. */
+  /** The minimum number of in-sync replicas that a partition needs to accept writes. */
   readonly min?: number | 'auto';
-  /** What becomes of partitions whose every copy is gone. */
+  /**
+   * The policy for a partition that has lost all replicas: stay unavailable, restart empty, or load from the durable
+   * store.
+   */
   readonly onLoss?: 'stop' | 'empty' | 'load' | 'auto';
-  /** One primary for all that the same nodes keep, or as many for each node. */
+  /**
+   * The placement of primaries. `together` uses one primary for all partitions that are hosted by the same nodes, and
+   * `spread` balances primaries evenly across the nodes.
+   */
   readonly primaries?: 'together' | 'spread';
-  /** Milliseconds that a member may be away before others take over what it kept. */
+  /** How long a member may be down, in milliseconds, before its replicas are moved to other members. */
   readonly replaceAfterMs?: number | 'auto';
   /** Whether TTLs keep running (`count`) or are paused while the cluster is down and its keys exist only in the store. */
   readonly ttlDowntime?: 'count' | 'pause';
 }
 
-/** A member that is to go: what it keeps goes to others first. */
+/** A request to remove a member from the cluster. The member's replicas are first moved to other members. */
 export interface RemovalChange {
+  /** The address of the member to remove. */
   readonly address: string;
-  /** Its incarnation when this was asked first: it may be gone by now, or back. */
+  /**
+   * The member's incarnation at the time of the first request. A repeated request needs it because the member may have
+   * been removed or restarted since.
+   */
   readonly incarnation?: string;
-  /** Address of the member that is to take over what it keeps. */
+  /** The address of the member that should take over the removed member's replicas. */
   readonly to?: string;
-  /** It is down for good: it goes at once. */
+  /** If true, the member is permanently down and is removed immediately, without waiting for its replicas to move. */
   readonly isLost?: boolean;
-  /** Also where it alone holds something: that is lost then. */
+  /** If true, the member is removed even if it has the only replica of a partition, whose data is then lost. */
   readonly mayLose?: boolean;
-  /** It is to stay after all. */
+  /** If true, cancels a removal that is in progress. */
   readonly stays?: boolean;
 }
 
-/** What the answering node is in the cluster. */
+/** The cluster membership and Raft state of the node that replied. */
 export interface NodeInCluster {
+  /** The node's advertised address. */
   readonly address: string;
-  /** bootstrap: there is no cluster yet. joining: it has not taken this node in yet. */
+  /**
+   * The node's membership state. It is `founding` while no cluster has been bootstrapped yet, and `joining` while a
+   * cluster exists but has not admitted the node.
+   */
   readonly state: 'founding' | 'joining' | 'member' | 'failed';
-  /** What it waits for; '' nothing. */
+  /** A description of what the node is waiting for, or '' if it is not waiting. */
   readonly waitsFor: string;
-  /** Its part in Raft. */
+  /** The node's Raft role. */
   readonly role: string;
+  /** The node's current Raft term. */
   readonly term: number;
-  /** Its log: the last entry and that entry's term, committed up to. */
+  /** The index of the last entry in the node's Raft log. */
   readonly lastIndex: number;
+  /** The term of the last entry in the node's Raft log. */
   readonly lastTerm: number;
+  /** The node's Raft commit index. */
   readonly commit: number;
-  /** Address of the commander as it knows it; '' none. */
+  /** The address of the commander (the Raft leader), or '' if the node knows of none. */
   readonly commander: string;
+  /** The version of the cluster map that the node has applied. */
   readonly bookVersion: number;
-  /** Its state directory; '' none. */
+  /** The path of the node's state directory, or '' if it has none. */
   readonly directory: string;
-  /** Newest that it speaks. A node of version 1 does not say it. */
+  /** The newest protocol version that the node supports. Nodes at version 1 omit this field. */
   readonly protocolVersion?: number;
 }
 
-/** lost: every copy is gone. incomplete: it takes writes, with fewer copies than wanted. */
+/**
+ * The health of a partition. An `incomplete` partition accepts writes but has fewer replicas than configured. A
+ * `below-min` partition has too few in-sync replicas to accept writes. A `lost` partition has no replicas left.
+ */
 export type PartitionState = 'ok' | 'incomplete' | 'below-min' | 'no-primary' | 'lost';
 
+/** The health and settings of a cluster, according to one node's cluster map. */
 export interface ClusterSummary {
+  /** The cluster's unique id, generated when it was bootstrapped. */
   readonly id: string;
+  /** The cluster's configured name. */
   readonly name: string;
+  /** The Unix time in milliseconds at which the cluster was bootstrapped. */
   readonly foundedAtMs: number;
+  /** The version of the cluster map that this summary describes. */
   readonly bookVersion: number;
-  /** Addresses of those whose majority keeps the cluster map. */
+  /** The addresses of the Raft voters. A change to the cluster map needs a majority of them. */
   readonly voters: readonly string[];
+  /** The number of members in total, by health, and with the witness role. */
   readonly members: {
     readonly total: number;
     readonly up: number;
@@ -109,7 +156,7 @@ export interface ClusterSummary {
     readonly leaving: number;
     readonly witnesses: number;
   };
-  /** Each partition counts once. */
+  /** The number of partitions in each `PartitionState`. Every partition is counted in exactly one state. */
   readonly partitions: {
     readonly total: number;
     readonly ok: number;
@@ -117,111 +164,165 @@ export interface ClusterSummary {
     readonly belowMin: number;
     readonly withoutPrimary: number;
     readonly lost: number;
-    /** Copies that are being made at present. Older nodes do not say it. */
+    /** The number of new replicas that are still catching up. Older nodes omit this field. */
     readonly copying?: number;
   };
+  /** The cluster-wide settings that are in effect. */
   readonly settings: {
+    /** The configured number of replicas of each key. */
     readonly replicas: number;
+    /** The minimum number of in-sync replicas that a partition needs to accept writes. */
     readonly min: number;
+    /** The longest session lease that a client may request. */
     readonly maxLeaseMs: number;
+    /** The policy for a partition that has lost all replicas: `stop`, `empty` or `load`. */
     readonly onLoss: string;
-    /** Version 1 does not say it: `spread`. */
+    /**
+     * The placement of primaries: `together` or `spread`. Nodes at version 1 omit this field and always use `spread`.
+     */
     readonly primaries?: string;
-    /** Older nodes do not say it. */
+    /** How long a member may be down, in milliseconds, before its replicas are moved. Older nodes omit this field. */
     readonly replaceAfterMs?: number;
     /** `count` or `pause`. Nodes older than version 5 omit it, and pause TTLs. */
     readonly ttlDowntime?: string;
-    /** What somebody has asked for, rather than what follows from the membership: `min`, `on-loss`. */
+    /** The settings that an operator has set explicitly, out of `min`, `on-loss` and `replace-after`. */
     readonly asked?: readonly string[];
   };
-  /** A protocol version that every member speaks. Version 1 does not say it. */
+  /** The protocol version in use, which every member supports. Nodes at version 1 omit this field. */
   readonly clusterVersion?: number;
-  /** So many nodes, whichever they are, can go without anything committed being lost. */
+  /** The number of arbitrary nodes that can fail without the loss of any committed write. */
   readonly canLose: number;
-  /** So many can go at once and every partition takes writes again. */
+  /** The number of nodes that can fail at the same time while every partition remains writable after failover. */
   readonly goesOnWithout: number;
-  /** Of several zones those without which the voters have no majority. Older nodes do not say it. */
+  /**
+   * The zones whose failure would leave Raft without a majority. The list is empty unless the cluster spans several
+   * zones. Older nodes omit this field.
+   */
   readonly criticalZones?: readonly string[];
 }
 
+/** The reply to a request for the cluster's status. */
 export interface StatusAnswer {
+  /** The state of the node that replied. */
   readonly node: NodeInCluster;
-  /** Null: the node knows of no cluster. */
+  /** The summary of the cluster, or null if the node does not belong to a cluster yet. */
   readonly cluster: ClusterSummary | null;
 }
 
+/** The status of one cluster member. */
 export interface MemberFacts {
+  /** The member's index in the cluster map. */
   readonly slot: number;
+  /** The member's advertised address. */
   readonly address: string;
-  /** '' none. */
+  /** The member's availability zone, or '' if it has none. */
   readonly zone: string;
-  /** A standby member hosts no partitions, because it does not have the cluster's store. */
+  /**
+   * The member's role. Only `data` members host partitions. A `witness` only votes in Raft, and a `standby` lacks the
+   * cluster's durable store.
+   */
   readonly role: 'data' | 'witness' | 'standby';
+  /** The member's health according to the cluster map. `leaving` means that it is shutting down gracefully. */
   readonly health: 'up' | 'down' | 'leaving';
+  /** The id of the member's current process run, which changes with every restart. */
   readonly incarnation: string;
+  /** True if the member is the commander (the Raft leader). */
   readonly isCommander: boolean;
+  /** True if the member votes in Raft. */
   readonly isVoter: boolean;
-  /** Partitions it is primary of, is in sync with, and is to catch up with. */
+  /** The number of partitions for which the member is the primary. */
   readonly primaries: number;
+  /** The number of partitions for which the member is in sync, including those for which it is the primary. */
   readonly replicas: number;
+  /** The number of partitions that are assigned to the member and that it is still catching up on. */
   readonly learning: number;
-  /** Version of the cluster map in which it came: the smaller, the longer it lives. */
+  /** The version of the cluster map in which the member joined. A lower version means an older member. */
   readonly joinedAt: number;
-  /** An operator removes it: so many partitions have still to go to others; null: it stays. Older nodes do not say it. */
+  /**
+   * The number of partitions that must still move to other members before this member's removal completes, or null if
+   * it is not being removed. Older nodes omit this field.
+   */
   readonly leavesWith?: number | null;
 }
 
+/** The reply to a request for the list of members. */
 export interface MembersAnswer {
+  /** The version of the cluster map that the list was read from. */
   readonly bookVersion: number;
-  /** The longest-lived first. */
+  /** The members in the order in which they joined, oldest first. */
   readonly members: readonly MemberFacts[];
 }
 
+/** The status of one partition. */
 export interface PartitionFacts {
+  /** The partition's number. */
   readonly partition: number;
+  /** The partition's health. */
   readonly state: PartitionState;
+  /** The version of the partition's entry in the cluster map. */
   readonly version: number;
+  /** The partition's epoch, which increases with each new primary. */
   readonly epoch: number;
-  /** Addresses; null: no primary at present. */
+  /** The address of the primary, or null if the partition currently has none. */
   readonly primary: string | null;
+  /** The addresses of the in-sync replicas, which must acknowledge every write. */
   readonly inSync: readonly string[];
+  /** The addresses of replicas that left the in-sync set but still have every committed write. */
   readonly eligible: readonly string[];
+  /** The addresses of the members that should host the partition, with the preferred primary first. */
   readonly target: readonly string[];
-  /** Since when every copy is gone, and who kept them last; null: not so. */
+  /**
+   * The Unix time in milliseconds at which the last replica was lost, and the addresses of the members that last hosted
+   * the partition. Null if the partition is not lost.
+   */
   readonly lost: { readonly sinceMs: number; readonly keepers: readonly string[] } | null;
 }
 
+/** One page of the list of partitions. */
 export interface PartitionsAnswer {
+  /** The version of the cluster map that the page was read from. */
   readonly bookVersion: number;
+  /** The partitions on this page, in ascending order. */
   readonly partitions: readonly PartitionFacts[];
-  /** Where to go on; null: that was all. */
+  /** The `from` value that requests the next page, or null if this is the last page. */
   readonly next: number | null;
   /** Present if the node has no commander, so that its cluster map does not reflect recent failures. */
   readonly stale?: true;
 }
 
+/** The reply to a request to transfer a partition to another primary. */
 export interface TransferAnswer {
+  /** The number of the partition that is being transferred. */
   readonly partition: number;
-  /** Addresses. The hand-over has begun; it is over when the cluster map names the other primary. */
+  /**
+   * The address of the current primary. The transfer has only started, and is complete when the cluster map shows `to`
+   * as the primary.
+   */
   readonly from: string;
+  /** The address of the new primary. */
   readonly to: string;
 }
 
-/** For settings and removals alike. */
+/** The reply to a settings change or a member removal. */
 export interface SettingsAnswer {
-  /** The cluster map says so; otherwise it is proposed, and shows when it is asked for again. */
+  /**
+   * True if the cluster map contains the change. False if it is only proposed so far; repeat the request to check
+   * again.
+   */
   readonly isDone: boolean;
   /** Repeats the `ttlDowntime` of the request. A node older than version 5 ignores that field and omits this one. */
   readonly ttlDowntime?: string;
 }
 
-/** The former name of `RecoveryAnswer`. */
+/** An alias of `RecoveryAnswer`, retained for compatibility. */
 export type ReformAnswer = RecoveryAnswer;
 
+/** The reply to a request for a forced recovery. */
 export interface RecoveryAnswer {
-  /** What it means, a sentence each. */
+  /** The consequences of the forced recovery, one sentence each. */
   readonly steps: readonly string[];
-  /** Why it could not begin now; null: nothing stands in its way. */
+  /** The reason why the recovery cannot start now, or null if it can. */
   readonly obstacle: string | null;
+  /** True if the recovery has started. */
   readonly isBegun: boolean;
 }

@@ -1,14 +1,17 @@
-/** What the id of a cluster tells: `0e0f101112131415`, and `0e0f101112131415~1-4f2a90c3` once it was recovered by force. */
+/**
+ * Parses cluster ids. An id looks like `0e0f101112131415`. A forced recovery adds a suffix with the number of
+ * recoveries and a unique tag, as in `0e0f101112131415~1-4f2a90c3`.
+ */
 
-/** Between the id of the first cluster and what tells its forced recoveries apart. */
+/** The separator between the original cluster id and the suffix that a forced recovery adds. */
 export const RECOVERY_MARK = '~';
 
-/** Whether one of the two was recovered from the other, or both from a third. */
+/** Returns whether two cluster ids descend from the same original cluster, ignoring any forced recoveries. */
 export function areOfOneCluster(one: string, other: string): boolean {
   return one.split(RECOVERY_MARK)[0] === other.split(RECOVERY_MARK)[0];
 }
 
-/** How often it was recovered by force. */
+/** Returns the number of forced recoveries that the cluster has been through. */
 export function recoveriesOf(clusterId: string): number {
   return Number.parseInt(clusterId.split(RECOVERY_MARK)[1] ?? '0', 10);
 }

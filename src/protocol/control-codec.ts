@@ -1,23 +1,27 @@
 /**
- * Frames of the control plane beside those of Raft (raft-codec.ts). Numbers big-endian; text8: length u8, UTF-8 bytes.
+ * Encodes and decodes the frames with which nodes bootstrap a cluster, join it and propose changes. Raft's own frames
+ * are in raft-codec.ts. Numbers are big-endian, and text8 is a u8 length followed by UTF-8 bytes. A founder is one of a
+ * cluster's initial members.
  *
- * FNDQ   bootstrap set                             promise to found exactly this cluster, or none
- * FNDA   cluster 8 bytes | status u8 | why, the rest        0: promised, durably; 1: not, the text says why
- * FNDC   cluster 8 bytes | recovery text8                   I belong to this cluster; '~…' after a forced recovery
- * JOIN   founder                                            take me in: into your cluster, or into the one to be founded
- * GONE   cluster map, the rest                              an operator has removed you, as this cluster map says
- * PROP   command, the rest (cluster/cluster-map-codec.ts)   for the leader; nobody answers
+ * ```
+ * FNDQ   bootstrap set                            requests a promise to bootstrap this cluster and no other
+ * FNDA   cluster 8 bytes | status u8 | reason …   replies to FNDQ: 0 durably promised, 1 rejected
+ * FNDC   cluster 8 bytes | recovery text8         announces the sender's cluster; the recovery suffix is optional
+ * JOIN   founder                                  requests admission to the receiver's current or future cluster
+ * GONE   cluster map …                            shows that an operator has removed the receiver
+ * PROP   command …                                proposes a command to the Raft leader; has no reply
  *
  * bootstrap set
- *        cluster 8 bytes | attempt u32 | founded at u48 (Unix seconds) | name text8 | partitions u16 | replicas u8 |
- *        min u8 | longest lease u48 (ms) | flags u8 (1: no former cluster, 2: lost partitions begin anew,
- *        4: somebody has asked for that or the contrary) |
- *        count u16 | founder × count
+ *        cluster 8 bytes | attempt u32 | bootstrap time u48 (Unix seconds) | name text8 | partitions u16 |
+ *        replicas u8 | min u8 | maximum lease u48 (ms) | flags u8 | count u16 | founder × count
+ *        flags: 1 no previous cluster existed, 2 lost partitions restart empty, 4 on-loss was set explicitly
  * founder
- *        address text8 | node u48 | incarnation 8 bytes | zone text8 | flags u8 (1: witness, 2: keeps no state,
- *        4: has a vote, or wants one, 8: somebody has asked for its min; 16 × (newest protocol version − 1))
+ *        address text8 | node u48 | incarnation 8 bytes | zone text8 | flags u8
+ *        flags: 1 witness, 2 no state directory, 4 may vote, 8 min was set explicitly,
+ *        16 × (newest protocol version − 1)
+ * ```
  *
- * The promise in a state directory has the layout of FNDQ, too.
+ * cluster/cluster-map-codec.ts encodes commands. A promise is saved in the state directory in the layout of FNDQ.
  */
 import { ByteReader } from '../base/byte-reader.ts';
 import { hexOf } from '../base/bytes.ts';
@@ -28,7 +32,10 @@ import { NAME_BYTES_MAX } from './limits.ts';
 import * as op from './opcode.ts';
 
 export const CLUSTER_ID_BYTES = 8;
-/** Smallest founder: empty texts. A count that the body has no room for is refused before anything is allocated. */
+/**
+ * The encoded size of an initial member whose strings are empty. The decoder uses it to reject an impossible member
+ * count before allocating.
+ */
 const FOUNDER_BYTES_MIN = 17;
 
 export interface BootstrapSettings {
@@ -38,38 +45,38 @@ export interface BootstrapSettings {
   readonly min: number;
   readonly maxLeaseMs: number;
   readonly onLoss: 'stop' | 'empty';
-  /** Somebody has asked for `onLoss`; it is not just what is usual. */
+  /** True if `onLoss` was set explicitly and is not just the default. */
   readonly isOnLossAsked: boolean;
-  /** There was no cluster before this one: locks are granted at once. */
+  /** True if no previous cluster existed, so the cluster can grant locks without waiting for old leases to expire. */
   readonly isNew: boolean;
 }
 
 export interface Founder {
   readonly address: string;
   readonly nodeId: number;
-  /** 16 hexadecimal digits. */
+  /** The id of the node's current process run, as 16 hexadecimal digits. */
   readonly incarnation: string;
   readonly zone: string;
   readonly role: 'data' | 'witness';
-  /** It has no state directory: another incarnation of it is another node. */
+  /** True if the node has no state directory, so that it counts as a different node after a restart. */
   readonly isVolatile: boolean;
-  /** It keeps its state, or was told to do without (--new): it may found, and it may vote. */
+  /** True if the node may bootstrap a cluster and vote in Raft. This requires a state directory or `--new`. */
   readonly mayVote: boolean;
-  /** It was started with `--min`. */
+  /** True if the node was started with an explicit `--min`. */
   readonly isMinAsked: boolean;
-  /** Newest that it speaks: 1 to 16. */
+  /** The newest protocol version that the node supports, from 1 to 16. */
   readonly protocolVersion: number;
 }
 
-/** What a founder promises to found, and with whom. */
+/** A proposal for a new cluster: its id, its settings and its initial members. */
 export interface BootstrapSet {
-  /** 16 hexadecimal digits, drawn anew for each attempt. */
+  /** The id of the proposed cluster: 16 hexadecimal digits, generated randomly for each attempt. */
   readonly clusterId: string;
-  /** Counts the sets that one asker has made: of two, the higher is the later. */
+  /** The proposer's attempt counter. Of two proposals from the same node, the one with the higher value is newer. */
   readonly attempt: number;
   readonly foundedAtSeconds: number;
   readonly settings: BootstrapSettings;
-  /** Sorted by address; the first is the one who asks. */
+  /** The initial members, sorted by address. The first member is the proposer. */
   readonly founders: readonly Founder[];
 }
 
@@ -79,7 +86,7 @@ export interface BootstrapAnswer {
   readonly why: string;
 }
 
-/** What the encoders write into: a frame under way, or plain bytes. */
+/** The output of an encoder: either a frame that is being written or a plain byte buffer. */
 export interface Fields {
   u8(value: number): void;
   u16(value: number): void;
@@ -136,12 +143,12 @@ export function encodeFounder(fields: Fields, { address, nodeId, incarnation, zo
   fields.u8(witness | isVolatile | (traits.mayVote ? FLAG_MAY_VOTE : 0) | asked | version);
 }
 
-/** Null: these bytes are no bootstrap set. */
+/** Decodes a proposal for a new cluster. Returns null if the bytes are malformed. */
 export function decodeBootstrapSet(bytes: Uint8Array, start = 0, end: number = bytes.length): BootstrapSet | null {
   return whole(bytes, start, end, readBootstrapSet);
 }
 
-/** Null: its count cannot be. */
+/** Reads a proposal for a new cluster. Returns null if its member count is too large for the remaining bytes. */
 export function readBootstrapSet(reader: ByteReader): BootstrapSet | null {
   const clusterId = readHex(reader, CLUSTER_ID_BYTES);
   const attempt = reader.u32();
@@ -180,7 +187,7 @@ export function readFounder(reader: ByteReader): Founder {
   return { address, nodeId, incarnation, zone, role, isVolatile, mayVote, isMinAsked, protocolVersion };
 }
 
-/** Null: these bytes are no founder. */
+/** Decodes the description of an initial member. Returns null if the bytes are malformed. */
 export function decodeFounder(bytes: Uint8Array, start: number, end: number): Founder | null {
   return whole(bytes, start, end, readFounder);
 }
@@ -231,13 +238,16 @@ const opcodes: readonly (readonly [Message['type'], number])[] = [
   ['read-reply', op.RRDA],
 ];
 
-/** The opcode of each type of message of Raft, and back. */
+/** Maps each Raft message type to its opcode. `raftTypes` is the reverse map. */
 export const raftOpcodes: ReadonlyMap<Message['type'], number> = new Map(opcodes);
 export const raftTypes: ReadonlyMap<number, Message['type']> = new Map(opcodes.map(([type, opcode]) => [opcode, type]));
 
 // ── fields ──
 
-/** What `read` makes of exactly these bytes; null: they are cut short, too long, or no UTF-8. */
+/**
+ * Decodes `bytes[start, end)` with `read`. Returns null if the input is truncated, has trailing bytes or contains
+ * invalid UTF-8.
+ */
 export function whole<T>(
   bytes: Uint8Array,
   start: number,
@@ -249,7 +259,7 @@ export function whole<T>(
     const found = read(reader);
     return reader.isComplete ? found : null;
   } catch (cause) {
-    if (cause instanceof TypeError) return null; // what a fatal TextDecoder throws
+    if (cause instanceof TypeError) return null; // TextDecoder throws a TypeError for invalid UTF-8.
     throw cause;
   }
 }
@@ -260,7 +270,7 @@ export function readText(reader: ByteReader): string {
 
 const textBytes: Uint8Array = new Uint8Array(NAME_BYTES_MAX);
 
-/** A text too long for its length byte is cut behind its last whole character. */
+/** Writes a string with a one-byte length. A string that is too long is truncated at a character boundary. */
 export function writeText(fields: Fields, text: string): void {
   const { written } = encoder.encodeInto(text, textBytes);
   fields.u8(written);
@@ -275,7 +285,10 @@ export function writeHex(fields: Fields, hex: string): void {
   for (let at = 0; at < hex.length; at += 2) fields.u8(16 * hexDigit(hex, at) + hexDigit(hex, at + 1));
 }
 
-/** The low four bits of a letter's character code are 9 less than its value, in both cases. */
+/**
+ * Returns the value of the hex digit at index `at`. For upper- and lower-case letters, the low four bits of the
+ * character code are 9 less than the value.
+ */
 function hexDigit(hex: string, at: number): number {
   const code = hex.charCodeAt(at);
   return (code & 0xf) + (code > 0x39 ? 9 : 0);

@@ -1,14 +1,18 @@
 /**
- * Frames by which deadlocks are found (L10). The message id is the number of the round. Numbers big-endian; text8: length u8,
- * UTF-8 bytes.
+ * Encodes and decodes the frames that nodes exchange to detect deadlocks (L10). The message id is the number of the
+ * search round. Numbers are big-endian, and text8 is a u8 length followed by UTF-8 bytes.
  *
- * DLKQ   after u32                                          which of your locks are waited for, longer than that (ms)?
- * DLKA   lock …                                             these
- *        lock:  partition u16 | key text8 | grants u16 | waits u16 | grant … | wait …
- *        grant: token u64 | mode u8 | session 16 bytes | flow u32
- *        wait:  attachment u64 | sequence u32 | mode u8 | flags u8 (1: a conversion) | token u64 (of what it converts, or 0) |
- *               session 16 bytes | flow u32 | waits u32 (ms) | name text8
- * DLKV   partition u16 | attachment u64 | sequence u32 | cycle, the rest      that wait is to end; the cycle as in FAIL
+ * DLKQ requests the locks that have been waited for longer than `after` milliseconds, and DLKA reports them. DLKV
+ * instructs a primary to abort one wait in order to break a cycle.
+ *
+ *   DLKQ   after u32
+ *   DLKA   lock …
+ *          lock:  partition u16 | key text8 | grants u16 | waits u16 | grant … | wait …
+ *          grant: token u64 | mode u8 | session 16 bytes | flow u32
+ *          wait:  attachment u64 | sequence u32 | mode u8 | flags u8 (1: a mode conversion) |
+ *                 token u64 (of the converted grant, or 0) | session 16 bytes | flow u32 | waited u32 (ms) |
+ *                 name text8
+ *   DLKV   partition u16 | attachment u64 | sequence u32 | cycle … (JSON, as in FAIL)
  */
 import type { ByteReader } from '../base/byte-reader.ts';
 import { bytesEqual, hexOf } from '../base/bytes.ts';
@@ -23,15 +27,15 @@ export const DEADLOCK_AFTER = 0;
 export const DEADLOCK_ASKED_BYTES = 4;
 
 const GRANT_BYTES = 29;
-/** With an empty name. */
+/** The encoded size of a wait whose client name is empty. */
 const WAIT_BYTES_MIN = 47;
 const FLAG_CONVERTS = 1;
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-/** A wait that is to end, and why. */
+/** The victim of a deadlock: the lock wait to abort, and the cycle that it is part of. */
 export interface Condemned {
   readonly partition: number;
-  /** Attachment. */
+  /** Together with `operation`, the revision at which the waiting session attached to the partition. */
   readonly epoch: number;
   readonly operation: number;
   readonly sequence: number;
@@ -72,7 +76,7 @@ function encodeWait(fields: Fields, wait: ReportedWait): void {
   writeText(fields, wait.name);
 }
 
-/** Null: these bytes are no report. */
+/** Decodes a primary's report of its contended locks. Returns null if the body is malformed. */
 export function decodeReport(bytes: Uint8Array, start: number, end: number): ReportedLock[] | null {
   return whole(bytes, start, end, (reader) => {
     const locks: ReportedLock[] = [];
@@ -86,7 +90,9 @@ export function decodeReport(bytes: Uint8Array, start: number, end: number): Rep
   });
 }
 
-/** Decodes a field that usually has the same value as in the previous entry, and then returns the same string. */
+/**
+ * Decodes a string field that usually repeats from one entry to the next, and reuses the previous string if it does.
+ */
 class RepeatedText {
   readonly #decode: (bytes: Uint8Array) => string;
   #bytes: Uint8Array = new Uint8Array(0);
@@ -168,7 +174,7 @@ export function encodeCondemned(fields: Fields, { partition, epoch, operation, s
   fields.bytes(text, 0, text.length);
 }
 
-/** Null: these bytes are none. */
+/** Decodes the request to abort a deadlocked wait. Returns null if the body is malformed. */
 export function decodeCondemned(bytes: Uint8Array, start: number, end: number): Condemned | null {
   return whole(bytes, start, end, (reader) => {
     const partition = reader.u16();

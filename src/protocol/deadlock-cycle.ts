@@ -1,28 +1,28 @@
 /**
- * The circle of waits that a KV_DEADLOCK is about: for people as a sentence, for programs as JSON. FAIL carries both: the
- * sentence, a byte 0, the JSON. A reader that does not look for the second part still has the first.
+ * Formats and parses the cycle of lock waits in a KV_DEADLOCK error. The error text on the wire has a human-readable
+ * message, a zero byte and the cycle as JSON. A client that ignores the JSON can still show the message.
  */
 import type { DeadlockStep } from '../errors.ts';
 
-/** More are not shown. */
+/** The maximum number of waits of a deadlock cycle that an error includes. */
 export const CYCLE_STEPS_MAX = 16;
-/** Characters of a key or a name. */
+/** The maximum number of characters of a key or client name in a message. */
 const SHOWN_MAX = 100;
-/** Longest JSON that is read. */
+/** The maximum size of a JSON-encoded cycle that the decoder accepts. */
 const JSON_BYTES_MAX: number = 64 * 1024;
-/** Between the sentence and the JSON. */
+/** The separator between the message and the JSON. */
 const MARK = '\0';
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-/** A key or a name as people are shown it: cut, and on one line. */
+/** Prepares a key or client name for display: replaces control characters and truncates long text. */
 export function shown(text: string): string {
   const plain = text.replaceAll(/\p{Cc}/gu, '\ufffd');
   return plain.length <= SHOWN_MAX ? plain : `${plain.slice(0, SHOWN_MAX - 1).replace(/[\ud800-\udbff]$/, '')}…`;
 }
 
-/** In words, beginning with the client that gets the error. */
+/** Returns the error message for a deadlock cycle, starting with the client that receives the error. */
 export function describeCycle(cycle: readonly DeadlockStep[]): string {
   const waits = cycle.map(({ name, flow, key, mode, waitsMs, isBehind }, index) => {
     const next = cycle[(index + 1) % cycle.length] as DeadlockStep;
@@ -37,7 +37,7 @@ export function encodeCycle(cycle: readonly DeadlockStep[]): Uint8Array {
   return encoder.encode(JSON.stringify(cycle.slice(0, CYCLE_STEPS_MAX)));
 }
 
-/** Null: these bytes are no cycle. */
+/** Parses a JSON-encoded deadlock cycle. Returns null if the input is invalid or too large. */
 export function decodeCycle(bytes: Uint8Array): DeadlockStep[] | null {
   if (bytes.length > JSON_BYTES_MAX) return null;
   try {
@@ -63,12 +63,15 @@ function stepOf(value: unknown): DeadlockStep | null {
   return { session, name: shown(name), flow, key: shown(key), mode, waitsMs, isBehind };
 }
 
-/** The text of FAIL. */
+/** Returns the wire text of a KV_DEADLOCK error: the message, a zero byte and the cycle as JSON. */
 export function failText(cycle: readonly DeadlockStep[]): string {
   return `${describeCycle(cycle)}${MARK}${new TextDecoder().decode(encodeCycle(cycle))}`;
 }
 
-/** What `failText` was made of; without a cycle: undefined. */
+/**
+ * Splits the wire text of a KV_DEADLOCK error into its message and its cycle. The cycle is undefined if it is missing
+ * or invalid.
+ */
 export function splitFailText(text: string): { message: string; cycle: DeadlockStep[] | undefined } {
   const at = text.indexOf(MARK);
   if (at < 0) return { message: text, cycle: undefined };

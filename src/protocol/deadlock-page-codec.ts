@@ -1,9 +1,12 @@
 /**
- * The frames of a paged deadlock search (L16), from protocol version 5. The message ID is the number of the round.
+ * Encodes and decodes the frames of a paginated deadlock search (L16), available from protocol version 5. DLKS requests
+ * a page and DLKP returns it. The message id is the number of the search round.
  *
- * DLKS   kind u8 | after u32 (ms) | owners, for kind 1      0: report the holders; 1: the waits of these owners; 2: next page
- * DLKP   flags u8 | owners, or locks as in DLKA             1: last page; 2: partial; 4: continues a lock; 8: has owners
- *        owners: format u8 | 0: buckets, u32 each; 1: a bitmap of all buckets
+ *   DLKS   kind u8 | after u32 (ms) | owners (only for kind 1)
+ *          kind: 0 report the lock holders, 1 report the waits of these owners, 2 send the next page
+ *   DLKP   flags u8 | owners, or locks as in DLKA
+ *          flags: 1 last page, 2 partial report, 4 continues the previous page's lock, 8 contains owners
+ *   owners format u8 | a list of u32 hash buckets (format 0), or a bitmap of all buckets (format 1)
  */
 import { readU32 } from '../base/bytes.ts';
 import { OWNER_BITMAP_BYTES, OWNER_BUCKETS, OwnerFilter } from '../base/owner-filter.ts';
@@ -20,7 +23,7 @@ const BUCKET_BYTES = 4;
 export interface SearchRequest {
   readonly kind: number;
   readonly afterMs: number;
-  /** Null unless the kind is `waits`. */
+  /** The lock owners whose waits are requested. Null unless the kind is `waits`. */
   readonly owners: OwnerFilter | null;
 }
 

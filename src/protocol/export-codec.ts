@@ -1,11 +1,13 @@
 /**
- * Bodies of what reads a partition as a whole: export in pages of NDJSON, and digests. The layout stands above each
- * group of offsets; docs/reference/protocol.md has them in words.
+ * Layouts of the requests and replies that export a partition as pages of NDJSON and that compute digests.
+ * docs/reference/protocol.md specifies them in full.
  */
 
-/*
- * XPRT   timeLeftMs u32 | flags u8 | partition u16 | snapshot u32 (0: open one)
- *        rowsMax u32 (0: as many as there is room for) | prefixLength u16 | prefix
+/**
+ * The body of XPRT, the request for one page of an export:
+ *
+ *   timeLeftMs u32 | flags u8 | partition u16 | snapshot u32 (0 opens a new snapshot) |
+ *   rowsMax u32 (0 for as many rows as fit) | prefixLength u16 | prefix
  */
 export const EXPORT_FLAGS = 4;
 export const EXPORT_PARTITION = 5;
@@ -14,15 +16,19 @@ export const EXPORT_ROWS_MAX = 11;
 export const EXPORT_PREFIX_LENGTH = 15;
 export const EXPORT_PREFIX = 17;
 export const ExportFlag = {
-  /** The rest is not wanted: the snapshot is forgotten. */
+  /** Ends the export early and releases its snapshot. */
   close: 1,
-  /** No page is wanted yet, and the snapshot is to stay. */
+  /** Keeps the export's snapshot open without requesting a page. */
   keep: 2,
 } as const;
 
-/*
- * XPRD   flags u8 | revision u64 | partition u16 | snapshot u32 | length u32 | rows u32 | check 32 bytes | text …
- *        `fragmented` and `length` stand where GOTK has them: with it the text follows in FRAG frames
+/**
+ * The body of XPRD, one page of an export:
+ *
+ *   flags u8 | revision u64 | partition u16 | snapshot u32 | length u32 | rows u32 | check 32 bytes | text …
+ *
+ * With the `fragmented` flag, the text follows in FRAG frames. That flag and `length` have the same positions as in a
+ * GOTK reply.
  */
 export const EXPORTED_FLAGS = 0;
 export const EXPORTED_EPOCH = 1;
@@ -35,8 +41,10 @@ export const EXPORTED_TEXT = 55;
 export const CHECK_BYTES = 32;
 export const ExportedFlag = { last: 1, fragmented: 2 } as const;
 
-/*
- * HASH   timeLeftMs u32 | kind u8 | partition u16 | revision u64 | keyLength u16 | key
+/**
+ * The body of HASH, the request for the digest of a value or a partition:
+ *
+ *   timeLeftMs u32 | kind u8 | partition u16 | revision u64 | keyLength u16 | key
  */
 export const HASH_KIND = 4;
 export const HASH_PARTITION = 5;
@@ -45,14 +53,16 @@ export const HASH_OPERATION = 11;
 export const HASH_KEY_LENGTH = 15;
 export const HASH_KEY = 17;
 export const HashKind = {
-  /** SHA-256 of the value of the key. */
+  /** Requests the SHA-256 hash of the key's value. */
   value: 0,
-  /** Content digest of a partition, at the revision named; 0: as it is now. */
+  /** Requests the digest of a partition's contents at the given revision, or at the current revision if that is 0. */
   partition: 1,
 } as const;
 
-/*
- * HSHD   state u8 | revision u64 | count u48 (bytes of the value, keys of the partition) | digest …
+/**
+ * The body of HSHD, the reply with a digest. `count` is the value's length in bytes or the partition's number of keys.
+ *
+ *   state u8 | revision u64 | count u48 | digest …
  */
 export const HASHED_STATE = 0;
 export const HASHED_EPOCH = 1;
@@ -62,8 +72,8 @@ export const HashedState = {
   /** The key does not exist. */
   absent: 0,
   digest: 1,
-  /** The replica is beyond the revision named: it is at `revision`. */
+  /** The replica is already past the requested revision. The reply contains its current revision. */
   passed: 2,
-  /** The replica did not come to the revision named in time: it is at `revision`. */
+  /** The replica did not reach the requested revision in time. The reply contains its current revision. */
   notReached: 3,
 } as const;

@@ -1,64 +1,67 @@
 /**
- * Bytes in, frames out; no socket, no object per frame.
+ * Splits a byte stream into frames, without doing I/O and without allocating per frame.
  *
- *     ┌────────────┬─────────────────┬────────────────┬──────────┐
- *     │ length u32 │ opcode 4 letters│ message id u32 │ body …   │   big-endian; length counts all that follows it
- *     └────────────┴─────────────────┴────────────────┴──────────┘
+ *   ┌────────────┬──────────────────┬────────────────┬────────┐
+ *   │ length u32 │ opcode 4 letters │ message id u32 │ body … │
+ *   └────────────┴──────────────────┴────────────────┴────────┘
  *
- * A frame that lies whole in a chunk is read where it lies. One that is cut is gathered in `#carry`, which grows with
- * the bytes that really arrive: announcing a large frame costs the receiver nothing. The length is checked as soon as
- * its four bytes are there.
+ * Numbers are big-endian, and the length counts all bytes that follow it. A frame that is contained in one chunk is
+ * read in place. A frame that spans chunks is assembled in `#carry`, which grows only as data arrives, so a peer cannot
+ * consume memory by merely announcing a large frame. The length is validated as soon as its four bytes have arrived.
  */
 import { FRAME_HEADER_BYTES, FRAME_LENGTH_MAX, FRAME_LENGTH_MIN } from './limits.ts';
 
 export const DecodeStatus = { needMore: 0, frame: 1, badLength: 2 } as const;
 
 const CARRY_BYTES_MIN = 1024;
-/** A larger carry buffer is given back after its frame. */
+/** The largest reassembly buffer that is reused. A larger one is released after its frame has been handled. */
 const CARRY_KEPT_BYTES_MAX = 256 * 1024;
 const LENGTH_BYTES = 4;
 const NOTHING: Uint8Array = new Uint8Array(0);
 
 export class FrameDecoder {
-  /** Largest length field accepted now; the login raises it. */
+  /** The largest frame length that is currently accepted. It is raised after a successful login. */
   lengthMax: number;
 
-  // The present frame, valid until the next call of `next` or `push`.
+  // These fields describe the current frame. They are valid until the next call to `next` or `push`.
   opcode = 0;
   messageId = 0;
-  /** The body is `buffer[bodyStart, bodyEnd)`. */
+  /** The buffer that holds the current frame's body, at `buffer[bodyStart, bodyEnd)`. */
   buffer: Uint8Array = NOTHING;
   bodyStart = 0;
   bodyEnd = 0;
-  /** The length field that was refused, with `badLength`. */
+  /** The rejected frame length, after `next` has returned `DecodeStatus.badLength`. */
   badLength = 0;
 
   #chunk: Uint8Array = NOTHING;
   #at = 0;
   #carry: Uint8Array = NOTHING;
-  #carried = 0; // bytes of one cut frame at the start of #carry
-  #ownsChunk = false; // #chunk is a copy of its own
+  #carried = 0; // The number of bytes of an incomplete frame in #carry.
+  #ownsChunk = false; // True if #chunk is the decoder's private copy.
 
   constructor(lengthMax: number = FRAME_LENGTH_MAX) {
     this.lengthMax = lengthMax;
   }
 
-  /** Bytes of a cut frame held back. */
+  /** The number of buffered bytes that belong to an incomplete frame. */
   get heldBytes(): number {
     return this.#carried;
   }
 
-  /** Bytes of the present chunk that `next` has not looked at. */
+  /** The number of bytes in the current chunk that `next` has not consumed yet. */
   get restBytes(): number {
     return this.#chunk.length - this.#at;
   }
 
-  /** Memory it holds, used or not. */
+  /** The total size of the decoder's own buffers, including unused capacity. */
   get memoryBytes(): number {
     return this.#carry.length + (this.#ownsChunk ? this.#chunk.length : 0);
   }
 
-  /** Hands in the next bytes. All frames of the chunk before it must have been taken with `next`, or kept. */
+  /**
+   * Supplies the next chunk of input. The caller must first consume the previous chunk with `next`, or save its
+   * remainder with `keepRest`.
+   */
   push(chunk: Uint8Array): void {
     if (this.#ownsChunk && this.#at < this.#chunk.length) return this.#append(chunk);
     this.#chunk = chunk;
@@ -75,7 +78,10 @@ export class FrameDecoder {
     this.#at = 0;
   }
 
-  /** The chunk will not be there any longer when `next` goes on: copies what is left of it, once. */
+  /**
+   * Copies the unread part of the current chunk, so that the caller can reuse the chunk's memory and resume decoding
+   * later.
+   */
   keepRest(): void {
     if (this.#ownsChunk) return;
     this.#chunk = this.#chunk.slice(this.#at);
@@ -84,8 +90,8 @@ export class FrameDecoder {
   }
 
   /**
-   * The present frame's body is a row of whole frames, as the caller has made sure: `next` goes on with them, and then
-   * with what follows the frame.
+   * Treats the current frame as a batch: `next` returns the frames inside its body and then continues after it. The
+   * caller must have checked that the body consists of complete frames.
    */
   enter(): void {
     if (this.buffer === this.#chunk) {
@@ -101,7 +107,10 @@ export class FrameDecoder {
     this.#ownsChunk = true;
   }
 
-  /** Moves to the next whole frame. After `badLength` the stream cannot be followed any further. */
+  /**
+   * Advances to the next complete frame and returns a `DecodeStatus`. After `badLength`, the rest of the stream cannot
+   * be decoded.
+   */
   next(): number {
     if (this.#carried > 0) return this.#nextCarried();
     const chunk = this.#chunk;
@@ -129,7 +138,7 @@ export class FrameDecoder {
     return DecodeStatus.badLength;
   }
 
-  /** Completes the cut frame from the present chunk. */
+  /** Continues assembling an incomplete frame with bytes from the current chunk. */
   #nextCarried(): number {
     if (!this.#fill(LENGTH_BYTES)) return this.#letGo();
     const length = lengthAt(this.#carry, 0);
@@ -140,7 +149,10 @@ export class FrameDecoder {
     return DecodeStatus.frame;
   }
 
-  /** Takes bytes of the chunk until `wanted` are carried; false when the chunk ends before. */
+  /**
+   * Copies bytes from the current chunk until the reassembly buffer holds `wanted` bytes. Returns false if the chunk
+   * ends first.
+   */
   #fill(wanted: number): boolean {
     const missing = wanted - this.#carried;
     if (missing <= 0) return true;
@@ -156,7 +168,7 @@ export class FrameDecoder {
     return this.#letGo();
   }
 
-  /** An idle connection holds on to nothing that has been handled. */
+  /** Drops the references to consumed input, so that an idle connection does not retain it, and returns `needMore`. */
   #letGo(): number {
     this.buffer = NOTHING;
     this.#chunk = NOTHING;

@@ -1,8 +1,9 @@
 /**
- * Frames in, bytes out: encodes the frames of one turn one after another into one buffer, which then leaves in one
- * write. `begin`, the fields, `end`; the length is patched in by `end`. No object per frame.
+ * Encodes outgoing frames without allocating per frame. All frames of one event-loop turn go into one buffer, which is
+ * sent with a single write. To encode a frame, call `begin`, write its fields, and call `end`, which fills in the
+ * length.
  *
- * The buffer is borrowed while there is something in it; while the kernel still has one, the next frames go into
+ * The writer borrows its buffer from a pool only while it has data. While one buffer is being sent, new frames go into
  * another.
  */
 import { copyBytes, writeU16, writeU32, writeU48 } from '../base/bytes.ts';
@@ -11,40 +12,40 @@ import type { Flushable, Turn } from '../base/turn.ts';
 import { giveBuffer, takeBuffer } from './buffer-pool.ts';
 
 const NONE: Uint8Array = new Uint8Array(0);
-/** What is written at once, at most; the next follows when it has been taken. */
+/** The maximum number of bytes per socket write. The next slice is written after the previous one has drained. */
 const SLICE_BYTES: number = 256 * 1024;
-/** No buffer larger than this is borrowed before it is needed. */
+/** The largest buffer size that is allocated in advance, based on the size of the previous flush. */
 const BYTES_EXPECTED_MAX: number = 256 * 1024;
 
 export class FrameWriter {
-  /** Encoded and not yet handed to the channel: `buffer[0, length)`. */
+  /** Holds the encoded frames that have not been written to the channel yet, in `buffer[0, length)`. */
   buffer: Uint8Array = NONE;
   length = 0;
   #frameAt = 0;
-  /** Is shown the whole frames `bytes[0, length)` just before they leave. */
+  /** Called with the encoded frames, `bytes[0, length)`, just before they are sent. */
   onFlush: ((bytes: Uint8Array, length: number) => void) | null = null;
-  /** What the last turn needed: the next is likely to need as much. */
+  /** The size of the previous flush, used as the initial size of the next buffer. */
   #bytesExpected = 0;
   #sending: Uint8Array | null = null;
   #sendingBytes = 0;
-  #sentBefore = 0; // bytes of #sending that it has taken
-  #handedOver = 0; // bytes of #sending that the channel has been given
+  #sentBefore = 0; // The number of bytes of #sending that have drained.
+  #handedOver = 0; // The number of bytes of #sending that were passed to the channel.
   #marked = false;
   readonly #turn: Turn;
   readonly #owner: Flushable;
 
-  /** `owner.flush()` is called at the end of each turn in which a frame was begun. */
+  /** Creates a writer that calls `owner.flush()` at the end of each event-loop turn in which a frame was started. */
   constructor(turn: Turn, owner: Flushable) {
     this.#turn = turn;
     this.#owner = owner;
   }
 
-  /** Memory it holds, used or not. */
+  /** The total size of the writer's buffers, including unused capacity. */
   get memoryBytes(): number {
     return this.buffer.length + (this.#sending === null ? 0 : this.#sending.length);
   }
 
-  /** Bytes encoded or on their way, not yet taken by the kernel. */
+  /** The number of encoded bytes that the kernel has not accepted yet. */
   get queuedBytes(): number {
     return this.length + this.#sendingBytes - this.#sentBefore;
   }
@@ -66,17 +67,17 @@ export class FrameWriter {
     writeU32(this.buffer, this.#frameAt, this.length - this.#frameAt - 4);
   }
 
-  /** Takes back the frame begun last. */
+  /** Discards the most recently started frame. */
   abandon(): void {
     this.length = this.#frameAt;
   }
 
-  /** Bytes of the frame begun last, so far, header included. */
+  /** The current size of the most recently started frame, including its header. */
   get frameBytes(): number {
     return this.length - this.#frameAt;
   }
 
-  /** Makes room for `bytes` more. The fixed-size fields below do so themselves. */
+  /** Ensures that the buffer has capacity for `bytes` more bytes. The field methods below call this themselves. */
   reserve(bytes: number): void {
     if (this.length + bytes > this.buffer.length) this.#grow(bytes);
   }
@@ -119,7 +120,7 @@ export class FrameWriter {
     this.length += end - start;
   }
 
-  /** Hands everything encoded to the channel, unless the channel still holds the other buffer. */
+  /** Writes all encoded frames to the channel. Does nothing while the previous buffer is still being sent. */
   flush(channel: Channel): void {
     this.#marked = false;
     if (this.length === 0 || this.#sending !== null) return;
@@ -134,11 +135,11 @@ export class FrameWriter {
     this.#sendingBytes = bytes;
     if (bytes > SLICE_BYTES) this.#sendSlices(channel);
     else this.#handedOver = bytes;
-    // A channel in memory may have brought more meanwhile.
+    // An in-memory channel delivers synchronously, so more frames may have been encoded during the write.
     if (this.#sending === null && this.length > 0) this.flush(channel);
   }
 
-  /** Slice by slice, so that a slow reader is seen to read them. */
+  /** Sends a large buffer in slices, so that each drain event shows that a slow reader is making progress. */
   #sendSlices(channel: Channel): void {
     const full = this.#sending as Uint8Array;
     while (this.#handedOver < this.#sendingBytes) {
@@ -158,12 +159,12 @@ export class FrameWriter {
     this.#sentBefore = 0;
   }
 
-  /** True while the channel holds a buffer. */
+  /** True while the channel is still sending a flushed buffer. */
   get sending(): boolean {
     return this.#sending !== null;
   }
 
-  /** The channel has taken what it was given. */
+  /** Continues sending after the channel has drained. */
   drained(channel: Channel): void {
     if (this.#sending !== null) this.#sendSlices(channel);
   }

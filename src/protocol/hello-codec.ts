@@ -1,27 +1,28 @@
 /**
- * The login. The caller speaks first:
+ * Encodes and decodes the login handshake and the routing table. The side that connects sends the first frame:
  *
- *     HELO ─►                        who I am, which versions I speak
- *          ◄─ CHAL nonce             only where a secret is set
- *     PROV proof ─►
- *          ◄─ WLCM proof, table      or FAIL with a code, then the connection closes
+ *   HELO ─►                       the caller's identity and supported protocol versions
+ *        ◄─ CHAL nonce            only if the node requires authentication
+ *   PROV proof ─►
+ *        ◄─ WLCM proof, table     or FAIL with an error code, after which the connection closes
  *
- * Each side proves itself to the other (login-proofs.ts), and nothing that is said can be replayed.
+ * Both sides authenticate each other (login-proofs.ts), and the nonces prevent replay. In the layouts, text8 is a u8
+ * length followed by UTF-8 bytes.
  *
- * HELO   versionOldest u16 | version u16 | role u8 | flags u8 | nonce 16 bytes | cluster text8 | name text8 |
- *        with role client: owner 8 bytes, with which the ids of its sessions begin (may be left out); with the flag: user text8
- *        | from version 5, each with its flag: target text8 | onBehalfOf text8
- *        with role peer: incarnation 8 bytes | address text8 | partitions u16 | replicas u8 | count u16 |
- *        address text8 × count | nodeId u48 | clusterId text8 ('' none yet)
- * CHAL   nonce 16 bytes | between nodes that speak version 2: version u16 | to a user: salt 16 bytes
- * PROV   proof 32 bytes | between nodes that speak version 2: address text8 (of the node that is called)
- * WLCM   version u16 | incarnation 8 bytes | proof 32 bytes (zeros without secret) | table |
- *        nodeId u48 | clusterId text8 ('' none yet) | address text8 (of the node itself) |
- *        from version 5: commander text8 ('' none known) | maxLeaseMs u32 (0 none known) |
- *        on a relayed connection, whatever the version: those two fields, and relayedBy text8
- * table  version u32 | partitions u16 | self u16 | count u16 | address text8 × count | primary u16 × partitions
- *        (an empty address is a place without a member; 0xffff as self or primary: none)
- *        (text8: length u8, UTF-8 bytes)
+ *   HELO   versionOldest u16 | version u16 | role u8 | flags u8 | nonce 16 bytes | cluster text8 | name text8 |
+ *          from a client: owner 8 bytes (optional; the prefix of its session ids) | then, each only with its flag:
+ *            user text8 | target text8 (from version 5) | onBehalfOf text8 (from version 5)
+ *          from a node: incarnation 8 bytes | address text8 | partitions u16 | replicas u8 | count u16 |
+ *            address text8 × count | nodeId u48 | clusterId text8 ('' if none yet)
+ *   CHAL   nonce 16 bytes | between nodes from version 2: version u16 | for a password login: salt 16 bytes
+ *   PROV   proof 32 bytes | between nodes from version 2: address text8 (of the called node)
+ *   WLCM   version u16 | incarnation 8 bytes | proof 32 bytes (zeros without a secret) | table |
+ *          nodeId u48 | clusterId text8 ('' if none yet) | address text8 (of the sender) |
+ *          from version 5: commander text8 ('' if unknown) | maxLeaseMs u32 (0 if unknown) |
+ *          on a relayed connection, in any version: those two fields and relayedBy text8
+ *   table  version u32 | partitions u16 | self u16 | count u16 | address text8 × count | primary u16 × partitions
+ *
+ * In the table, an empty address is an unused member slot, and 0xffff as `self` or `primary` means no member.
  */
 
 import { readU16, readU32, readU48 } from '../base/bytes.ts';
@@ -30,31 +31,34 @@ import { KeyvalError } from '../errors.ts';
 import type { FrameWriter } from './frame-writer.ts';
 import { NAME_BYTES_MAX } from './limits.ts';
 
-/** On a liveness link comes nothing but STLL. */
+/**
+ * The kinds of connection that a login can open. A `liveness` link carries only reports of a stalled main thread
+ * (STLL).
+ */
 export const Role = { client: 0, control: 1, bulk: 2, liveness: 3 } as const;
 export const HelloFlag = {
-  /** The sender finds primaries itself: answer MOVD instead of forwarding. */
+  /** The client routes requests to primaries itself, so the node redirects (MOVD) instead of forwarding. */
   routes: 1,
-  /** A client logs in as the user named behind its owner. */
+  /** The client logs in as a user, whose name follows the `owner` field. */
   user: 2,
-  /** The client names the member that it wants. Another node relays the connection there. */
+  /** The client specifies the member that it wants to reach. Any other node relays the connection to that member. */
   target: 4,
-  /** A node relays a client, and names that client's user. */
+  /** The sender is a node that relays a client's connection. The HELO includes that client's user name. */
   relayed: 8,
 } as const;
-/** In place of a user's name: the client certificate says who it is. */
+/** The user name that a client sends in order to be identified by its TLS certificate. */
 export const BY_CERTIFICATE = '';
 
 export const NONCE_BYTES = 16;
 export const PROOF_BYTES = 32;
-/** Where there is no secret. */
+/** The all-zero proof that is sent when no secret is configured. */
 export const NO_PROOF: Uint8Array = new Uint8Array(PROOF_BYTES);
-/** Where the proof stands in WLCM. */
+/** The offset of the proof in the body of the login reply (WLCM). */
 export const WELCOME_PROOF = 10;
-/** From this version on the proof of a node names the one that it calls. */
+/** The first protocol version in which a node's login proof includes the address of the node that it connects to. */
 export const NAMING_VERSION = 2;
 export const INCARNATION_BYTES = 8;
-/** The ids of all sessions of a client begin alike. */
+/** The length of the owner id, the prefix that all session ids of one client share. */
 export const OWNER_BYTES = 8;
 
 export interface Hello {
@@ -65,23 +69,23 @@ export interface Hello {
   readonly nonce: Uint8Array;
   readonly cluster: string;
   readonly name: string;
-  /** With role client: whose sessions it will speak of; null: it does not say. */
+  /** The prefix of a client's session ids. Null if the caller is a node or did not send a prefix. */
   readonly owner: Uint8Array | null;
-  /** With role client and an owner: as whom it logs in; absent: by the secret. */
+  /** The user that a client logs in as. Absent if it logs in with the cluster secret. Requires `owner`. */
   readonly user?: string;
-  /** With role client and an owner: the advertised address of the member that the client wants to reach. */
+  /** The advertised address of the member that a client wants to reach. Requires `owner`. */
   readonly target?: string;
-  /** From a relaying node: the user that it has authenticated, or '' for a client without a user. */
+  /** The user that a relaying node has authenticated, or '' if the relayed client has no user. */
   readonly onBehalfOf?: string;
-  /** With any role but client. */
+  /** The identity of the calling node, or null if the caller is a client. */
   readonly peer: PeerHello | null;
 }
 
 export interface PeerHello {
   readonly incarnation: Uint8Array;
-  /** Kept in the state directory. */
+  /** The node's permanent id, which is saved in its state directory. */
   readonly nodeId: number;
-  /** The cluster it belongs to; '': none yet. */
+  /** The id of the node's cluster, or '' if it does not belong to one yet. */
   readonly clusterId: string;
   readonly address: string;
   readonly partitions: number;
@@ -92,29 +96,29 @@ export interface PeerHello {
 
 export interface Challenge {
   readonly nonce: Uint8Array;
-  /** That both nodes speak; 1: nothing but the nonce is said. */
+  /** The newest protocol version that both nodes support. At version 1, only the nonce is sent. */
   readonly version: number;
 }
 
 export interface Proof {
   readonly proof: Uint8Array;
-  /** Of the node that is called; '': it is not named. */
+  /** The address of the node that the caller intends to reach, or '' if the proof includes no address. */
   readonly called: string;
 }
 
-/** Stands for a member where there is none. */
+/** The member index that means "no member". */
 export const NO_MEMBER = 0xffff;
 
-/** Who is primary of what, as a client needs it. */
+/** The table that a client uses to find the primary of each partition. */
 export interface RoutingTable {
-  /** Of the cluster map; 0: there is no cluster map yet. */
+  /** The version of the cluster map that the table was built from, or 0 if there is no cluster map yet. */
   readonly version: number;
   readonly partitions: number;
-  /** Index in `members` of the node that sent this; NO_MEMBER: it is none. */
+  /** The index in `members` of the node that sent the table, or NO_MEMBER if that node is not a member. */
   readonly self: number;
-  /** Addresses; an empty one is a place that nobody has. */
+  /** The addresses of the members. An empty string marks an unused slot. */
   readonly members: readonly string[];
-  /** By partition: index in `members`; NO_MEMBER: it has no primary at present. */
+  /** For each partition, the index of its primary in `members`, or NO_MEMBER if it currently has none. */
   readonly primaries: Uint16Array;
 }
 
@@ -170,7 +174,10 @@ function encodePeer(writer: FrameWriter, peer: PeerHello): void {
   writeText(writer, peer.clusterId);
 }
 
-/** @throws KeyvalError KV_BAD_REQUEST when the body does not have the layout above. */
+/**
+ * Decodes the first frame of a login (HELO).
+ * @throws KeyvalError KV_BAD_REQUEST if the body is malformed.
+ */
 export function decodeHello(bytes: Uint8Array): Hello {
   const reader = new BodyReader(bytes, 'HELO');
   const versionOldest = reader.u16();
@@ -183,7 +190,7 @@ export function decodeHello(bytes: Uint8Array): Hello {
   const peer = role === Role.client ? null : decodePeer(reader);
   const owner = peer !== null || reader.isAtEnd ? null : reader.bytes(OWNER_BYTES);
   const hello = { versionOldest, version, role, flags, nonce, cluster, name, owner, peer };
-  // Callers below version 5 were free to set the flags that had no meaning yet.
+  // Callers older than version 5 were allowed to set flags that were undefined then, so those flags are ignored.
   const known = owner === null ? 0 : flags & (version >= RECOVERY_VERSION ? 0xff : HelloFlag.user);
   const texts = OPTIONAL_TEXTS.flatMap(([field, flag]) => ((known & flag) === 0 ? [] : [[field, reader.text()]]));
   return { ...hello, ...Object.fromEntries(texts) };
@@ -206,7 +213,10 @@ export function encodeChallenge(writer: FrameWriter, { nonce, version }: Challen
   if (version >= NAMING_VERSION) writer.u16(version);
 }
 
-/** @throws KeyvalError KV_BAD_REQUEST, KV_BAD_FRAME: nothing may stand behind it, for proofs are told apart by its length */
+/**
+ * Decodes a login challenge. Trailing bytes are rejected, because the challenge's length selects the kind of proof.
+ * @throws KeyvalError KV_BAD_REQUEST or KV_BAD_FRAME if the body is malformed.
+ */
 export function decodeChallenge(bytes: Uint8Array): Challenge {
   const reader = new BodyReader(bytes, 'CHAL');
   const nonce = reader.bytes(NONCE_BYTES);
@@ -221,7 +231,7 @@ export function encodeProof(writer: FrameWriter, { proof, called }: Proof): void
   if (called !== '') writeText(writer, called);
 }
 
-/** Null when it does not have its layout: an address that is there is not empty. */
+/** Decodes a login proof. Returns null if the body is malformed, which includes an address of length 0. */
 export function decodeProof(bytes: Uint8Array): Proof | null {
   const proof = bytes.slice(0, PROOF_BYTES);
   if (bytes.length === PROOF_BYTES) return { proof, called: '' };
@@ -248,7 +258,10 @@ export function encodeWelcome(writer: FrameWriter, welcome: Welcome): void {
   if (welcome.maxLeaseMs !== undefined) writer.u32(welcome.maxLeaseMs);
 }
 
-/** `mayBeRelayed`: the HELO named a target. @throws KeyvalError KV_BAD_REQUEST */
+/**
+ * Decodes the reply to a successful login (WLCM). Pass `mayBeRelayed` if the login request specified a target member.
+ * @throws KeyvalError KV_BAD_REQUEST if the body is malformed.
+ */
 export function decodeWelcome(bytes: Uint8Array, mayBeRelayed = false): Welcome {
   const reader = new BodyReader(bytes, 'WLCM');
   const welcome = {
@@ -268,7 +281,7 @@ export function decodeWelcome(bytes: Uint8Array, mayBeRelayed = false): Welcome 
   return { ...welcome, ...(isOld ? {} : additions), ...relay };
 }
 
-/** A node tells all its clients the same table: it is encoded once. */
+/** Caches encoded routing tables, because a node sends the same table to all its clients. */
 const encodedTables: WeakMap<RoutingTable, Uint8Array> = new WeakMap();
 
 export function encodeTable(writer: FrameWriter, table: RoutingTable): void {
@@ -284,7 +297,10 @@ export function encodeTable(writer: FrameWriter, table: RoutingTable): void {
   encodedTables.set(table, writer.buffer.slice(from, writer.length));
 }
 
-/** @throws KeyvalError KV_BAD_REQUEST */
+/**
+ * Decodes a routing table.
+ * @throws KeyvalError KV_BAD_REQUEST if the body is malformed.
+ */
 export function decodeTable(bytes: Uint8Array): RoutingTable {
   return readTable(new BodyReader(bytes, 'TABL'));
 }
@@ -299,7 +315,7 @@ function readTable(reader: BodyReader): RoutingTable {
   return { version, partitions, self, members, primaries };
 }
 
-/** A text too long for its length byte is cut behind its last whole character. */
+/** Writes a string with a one-byte length. A string that is too long is truncated at a character boundary. */
 function writeText(writer: FrameWriter, text: string): void {
   const bytes = new Uint8Array(NAME_BYTES_MAX);
   const { written } = encoder.encodeInto(text, bytes);
@@ -312,7 +328,10 @@ function writeTexts(writer: FrameWriter, texts: readonly string[]): void {
   for (const text of texts) writeText(writer, text);
 }
 
-/** Reads one body front to back; reading past its end is KV_BAD_REQUEST. For the control plane: it allocates. */
+/**
+ * Reads the fields of a frame body in order, and throws KV_BAD_REQUEST if the body is truncated. It allocates, so do
+ * not use it on hot paths.
+ */
 export class BodyReader {
   readonly #bytes: Uint8Array;
   readonly #what: string;
@@ -331,7 +350,7 @@ export class BodyReader {
     return at;
   }
 
-  /** What later versions have added is not there. */
+  /** True if the entire body has been read. Decoders use this to detect optional fields that older versions omit. */
   get isAtEnd(): boolean {
     return this.#at === this.#bytes.length;
   }

@@ -1,6 +1,6 @@
 /**
- * A node rejects an ATCH whose lease is outside the cluster's limits. Released nodes report the limit only in the text of that
- * rejection, so the text is part of the protocol.
+ * Formats and parses the error for a session lease that is outside the cluster's limits. Released nodes report the
+ * limit only in this message, so its wording is part of the protocol.
  */
 import type { KeyvalError } from '../errors.ts';
 import { LEASE_MS_MIN } from './limits.ts';

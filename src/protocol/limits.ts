@@ -1,59 +1,74 @@
-/** Limits of the wire, one place. A peer that passes one is answered or dropped before anything is allocated. */
+/**
+ * The limits of the wire protocol. A peer that exceeds a limit gets an error or is disconnected before any memory is
+ * allocated for its request.
+ */
 
 /**
- * Version of the protocol this code speaks, and the oldest it still understands. It counts what nodes must share as well:
- * frames, entries of partitions, commands and layout of the cluster map (settings.clusterVersion).
+ * The newest and the oldest protocol version that this code supports. The version covers everything that nodes must
+ * agree on: frames, partition log entries, and the commands and layout of the cluster map (`settings.clusterVersion`).
  */
 export const PROTOCOL_VERSION = 5;
 export const PROTOCOL_VERSION_OLDEST = 1;
 
-/** Bytes before the body: length u32, opcode u32, message id u32. */
+/** The size of the frame header: length u32, opcode u32 and message id u32. */
 export const FRAME_HEADER_BYTES = 12;
-/** What the length field of an empty frame says: it counts opcode and message id. */
+/** The length field of a frame with an empty body, which counts only the opcode and the message id. */
 export const FRAME_LENGTH_MIN = 8;
-/** Largest length field; below 2^24, so the first byte of a binary peer is 0x00 and tells it from other protocols. */
+/**
+ * The maximum frame length. It is below 2^24, so every frame starts with 0x00, which distinguishes the binary protocol
+ * from other protocols on the same port.
+ */
 export const FRAME_LENGTH_MAX: number = (1 << 24) - 1;
-/** Largest length field that a node takes from a client: a batch, a chunk of rows to load. */
+/** The maximum frame length that a node accepts from a client. It allows for batches and import chunks. */
 export const CLIENT_FRAME_LENGTH_MAX: number = (1 << 21) - 1;
-/** Largest length field before the login is done. */
+/** The maximum frame length that is accepted before the login has completed. */
 export const LOGIN_FRAME_LENGTH_MAX = 4096;
-/** A connection that has not logged in after this is closed. */
+/** The time after which a node closes a connection that has not logged in. */
 export const LOGIN_TIMEOUT_MS = 5000;
 
 export const KEY_BYTES_MAX = 65_535;
 export const VALUE_BYTES_MAX: number = 64 * 1024 * 1024;
-/** A larger value travels as fragments and is uploaded: small frames pass between its pieces. */
+/**
+ * The largest value that is sent in a single frame. Larger values are split into chunks so that they do not block small
+ * frames.
+ */
 export const INLINE_VALUE_BYTES_MAX: number = 64 * 1024;
-/** Payload of one fragment. */
+/** The payload size of one chunk of a large value. */
 export const FRAGMENT_BYTES: number = 64 * 1024;
-/** Bytes of one page of a scan, about; a page holds at least one entry. */
+/** The approximate maximum size of one page of a scan. A single large entry may exceed it. */
 export const SCAN_PAGE_BYTES_MAX: number = 256 * 1024;
 export const SCAN_PAGE_ENTRIES_MAX = 10_000;
-/** Bytes of keys and values in one page of an export, about; a page holds at least one row. */
+/** The approximate maximum size of the keys and values in one page of an export. A single large row may exceed it. */
 export const EXPORT_PAGE_BYTES_MAX: number = 256 * 1024;
-/** Text of a page in one frame; a longer one travels as fragments. */
+/** The maximum size of an export page that is sent in a single frame. Larger pages are split into chunks. */
 export const EXPORT_FRAME_TEXT_BYTES_MAX: number = 1024 * 1024;
-/** Text of a page at all: the longest line has a value of 64 MiB and a key whose every byte takes six. */
+/**
+ * The maximum total size of an export page. It allows for the longest row: a 64 MiB value and a key in which JSON
+ * escaping turns every byte into six.
+ */
 export const EXPORT_TEXT_BYTES_MAX: number = 512 * 1024 * 1024;
-/** Exports open at a node at the same time; one that nobody asks for a page for so long is forgotten. */
+/** The maximum number of open exports per node. An export is closed if no page is requested for `EXPORT_IDLE_MS`. */
 export const EXPORTS_MAX = 8;
 export const EXPORT_IDLE_MS = 30_000;
-/** Digests of partitions under way at a node at the same time. */
+/** The maximum number of partition digests that a node computes concurrently. */
 export const DIGESTS_MAX = 32;
-/** Slots of a partition that one page of a scan looks at: a page that finds nothing ends, too. */
+/** The maximum number of key table slots examined for one page of a scan. This bounds the work when few keys match. */
 export const SCAN_PAGE_SLOTS_MAX = 32_768;
-/** Text of one LOAD. */
+/** The maximum size of the NDJSON text in one import request (LOAD). */
 export const LOAD_BYTES_MAX: number = 1024 * 1024;
-/** Lines whose failure one LODD tells; further ones are only counted. */
+/** The maximum number of failed lines that an import reply describes. Further failures are only counted. */
 export const LOAD_FAILURES_MAX = 100;
-/** Frames in one batch container. */
+/** The maximum number of frames in one batch. */
 export const BATCH_FRAMES_MAX = 1000;
 
-/** Session leases, as asked for by clients. */
+/** The shortest and the longest session lease that a client may request. */
 export const LEASE_MS_MIN = 100;
 export const LEASE_MS_MAX = 60_000;
 export const NAME_BYTES_MAX = 255;
-/** L13: how long a key stays locked after its lock was lost, at most: an hour. */
+/** The maximum lock-delay (one hour), which is how long a key stays locked after its holder has lost the lock (L13). */
 export const LOCK_DELAY_MS_MAX = 3_600_000;
-/** Writes of one session that one partition answers out of order: for no more are outcomes kept, and one that is further ahead is refused. */
+/**
+ * The size of the window of unacknowledged writes for one session and partition. The partition retains this many
+ * outcomes for retries, and rejects a write whose sequence number is beyond the window.
+ */
 export const UNANSWERED_WRITES_MAX = 4096;

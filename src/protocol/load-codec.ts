@@ -1,17 +1,24 @@
-/** Bodies of LOAD, a chunk of rows as NDJSON, and LODD, what became of them. The node reads a LOAD in place. */
+/**
+ * Encodes and decodes bulk imports. A LOAD request carries a chunk of NDJSON rows, and the LODD reply reports how many
+ * were written. The node reads the request in place.
+ */
 import { readU16, readU32, writeU32 } from '../base/bytes.ts';
 import { type Code, codeOfWire, codes, KeyvalError } from '../errors.ts';
 import type { FrameWriter } from './frame-writer.ts';
 
-/*
- * LOAD   timeLeftMs u32 | flags u8 (0) | whole lines of NDJSON …
+/**
+ * The body of LOAD, the request that imports a chunk of rows:
+ *
+ *   timeLeftMs u32 | flags u8 (0) | complete lines of NDJSON …
  */
 export const LOAD_FLAGS = 4;
 export const LOAD_LINES = 5;
 
-/*
- * LODD   rows u32 (written) | failed u32 (lines that were not) | count u16 | failure × count
- *        failure: line u32 (from 1) | code u16 | textLength u16 | text
+/**
+ * The body of LODD, the reply to an import request:
+ *
+ *   rows u32 (lines written) | failed u32 (lines not written) | count u16 | failure × count
+ *   failure: line u32 (1-based) | code u16 | textLength u16 | text
  */
 export const LOADED_ROWS = 0;
 export const LOADED_FAILED = 4;
@@ -21,24 +28,24 @@ const FAILURE_CODE = 4;
 const FAILURE_TEXT_LENGTH = 6;
 const FAILURE_TEXT = 8;
 
-/** Bytes of the text of one failure; a longer one is cut. */
+/** The maximum size of the error message for one failed line. Longer messages are truncated. */
 export const FAILURE_TEXT_BYTES_MAX = 1000;
 
-/** Why a line of a chunk was not written. */
+/** The reason why one line of an import chunk was not written. */
 export interface LoadFailure {
-  /** In the chunk, from 1. */
+  /** The line number within the chunk, starting at 1. */
   readonly line: number;
   readonly code: Code;
   readonly message: string;
 }
 
-/** What became of a chunk. */
+/** The result of importing one chunk of rows. */
 export interface LoadResult {
-  /** Lines that were written. */
+  /** The number of lines that were written. */
   readonly rows: number;
-  /** Lines that were not. */
+  /** The number of lines that were not written. */
   readonly failed: number;
-  /** The first of those, by line; at most 100. */
+  /** The details of up to the first 100 failed lines, in line order. */
   readonly failures: readonly LoadFailure[];
 }
 
@@ -68,7 +75,7 @@ export function writeLoaded(writer: FrameWriter, opcode: number, messageId: numb
   writer.end();
 }
 
-/** As much of the text as fits `most` bytes without cutting a character. */
+/** Returns the length of the longest prefix of UTF-8 `text` that fits in `most` bytes without splitting a character. */
 function wholeCharacters(text: Uint8Array, most: number): number {
   if (text.length <= most) return text.length;
   let length = most;
@@ -76,7 +83,10 @@ function wholeCharacters(text: Uint8Array, most: number): number {
   return length;
 }
 
-/** @throws KeyvalError KV_BAD_FRAME when fewer failures are there than it says */
+/**
+ * Decodes the reply to an import request.
+ * @throws KeyvalError KV_BAD_FRAME if the list of failures is truncated.
+ */
 export function decodeLoaded(body: Uint8Array): LoadResult {
   const failures: LoadFailure[] = [];
   const count = readU16(body, LOADED_COUNT);

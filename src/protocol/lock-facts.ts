@@ -1,158 +1,218 @@
 /**
- * What operators ask about locks, as requests of CLUS, and what nodes answer (L14): JSON on the wire; fields may be added.
- * Tokens are decimal text, sessions the beginning of theirs, hexadecimal; times are how long ago, in milliseconds: nobody's clock
- * is compared.
+ * The types of the administration requests (CLUS) that inspect and break locks, and of their replies (L14). They are
+ * sent as JSON, and later versions may add fields. Fencing tokens are decimal strings, and sessions are hexadecimal
+ * prefixes of their ids. Times are durations in milliseconds, so that no clocks need to be compared.
  */
 
-/** A key: as text, or its bytes in base64 where they are no UTF-8. */
+/** A key, given as a string or, if it is not valid UTF-8, as base64. */
 export type KeyName = { readonly key: string } | { readonly key64: string };
 
-/** Where a listing goes on: a place in a partition. Inside of one it means something only to the epoch that gave it. */
+/**
+ * The position at which a listing of locks continues. A position within a partition is valid only in the epoch that
+ * produced it.
+ */
 export interface LocksCursor {
+  /** The number of the partition in which the listing continues. */
   readonly partition: number;
+  /** The slot in the partition's lock table at which the listing continues. */
   readonly slot: number;
-  /** Of that epoch. Nodes of the first release leave it out. */
+  /** The partition's epoch when the cursor was produced. Nodes of the first release omit this field. */
   readonly epoch?: number;
 }
 
 export type LockRequest =
-  /** The locks of the partitions that the node is primary of, as many as it looks at for one answer. */
+  /** Lists one page of the locks in the partitions for which the node is primary. */
   | {
       readonly command: 'locks';
       readonly from: LocksCursor;
-      /** At most so many of those looked at: those that most wait for, then those held longest. */
+      /** The maximum number of locks to return. Locks with the most waiters come first, then those held longest. */
       readonly limit: number;
-      /** Only keys that begin with it. */
+      /** Selects only the locks whose key starts with this prefix. */
       readonly prefix?: KeyName;
-      /** Only those that somebody waits for, in no order, each with up to NAMED_PER_LOCK_MAX holders and waiters. */
+      /**
+       * Selects only the locks that have waiters. They are returned unsorted, each with up to NAMED_PER_LOCK_MAX
+       * holders and waiters.
+       */
       readonly waited?: boolean;
     }
-  /** With `page`, the reply is `{ page }`. A node below protocol version 5 ignores the field. */
+  /** Inspects one lock. With `page`, the reply is `{ page }`. Nodes older than protocol version 5 ignore that field. */
   | { readonly command: 'lock'; readonly name: KeyName; readonly page?: LockPageRequest }
-  /** Takes the lock away from its holders under these tokens. */
+  /** Forcibly releases the lock for the holders that have these fencing tokens. */
   | { readonly command: 'break-lock'; readonly name: KeyName; readonly tokens: readonly string[] };
 
+/** A request for one page of a lock's holders or waiters. */
 export interface LockPageRequest {
   readonly list: 'holders' | 'waiters';
-  /** The `next` of the previous page. */
+  /** The `next` cursor of the previous page. Omit it to request the first page. */
   readonly from?: string;
 }
 
+/** One page of a lock's holders or waiters. */
 export interface LockPage {
   /** HolderFacts or WaiterFacts, in the order of the list. */
   readonly entries: readonly OwnerFacts[];
-  /** The page starts at the head of the list. If `from` was given, it is no longer valid: discard the previous pages. */
+  /**
+   * True if the page starts at the head of the list. If the request had a `from` cursor, that cursor was no longer
+   * valid, and the caller must discard the previous pages.
+   */
   readonly isFirst: boolean;
-  /** Null on the last page. */
+  /** The cursor for the next page, or null on the last page. */
   readonly next: string | null;
 }
 
-/** Grants that one request may break. */
+/** The maximum number of fencing tokens in one request to break a lock. */
 export const BROKEN_TOKENS_MAX = 100;
-/** Holders and waiters of one lock that an answer names; of all it tells how many there are. */
+/**
+ * The maximum number of holders and of waiters that a reply lists for one lock. The counts in the reply include all.
+ */
 export const NAMED_PER_LOCK_MAX = 100;
-/** The same in a listing. */
+/** The maximum number of holders shown for each lock in a listing of many locks. */
 export const HOLDERS_LISTED_MAX = 4;
-/** Locks in one answer. */
+/** The maximum number of locks in one reply. */
 export const LOCKS_LISTED_MAX = 1000;
-/** Of a longer key a listing has its beginning. */
+/** The maximum key length in a listing of locks. Longer keys are truncated. */
 export const KEY_LISTED_BYTES_MAX = 1024;
 
-/** Digits of a session that are told: enough to tell sessions apart, and not enough to act as one. */
+/**
+ * The number of hex digits of a session id that are shown: enough to distinguish sessions, but not to impersonate one.
+ */
 export const SESSION_SHOWN_DIGITS = 16;
 
-/** Who holds a lock or waits for it. */
+/** Describes a client that holds a lock or is waiting for it. */
 export interface OwnerFacts {
-  /** Its beginning, hexadecimal. Empty: nobody, see `abandonedForMs`. */
+  /**
+   * The hexadecimal prefix of the session id. Empty if the session has ended and only its lock-delay remains (see
+   * `abandonedForMs`).
+   */
   readonly session: string;
-  /** Host and process. */
+  /** The client's name, which identifies its host and process. */
   readonly name: string;
-  /** Address of the connection that it was heard over last, as its primary knows it; null: none at present. */
+  /**
+   * The remote address of the client's latest connection to the primary, or null if there is no open, direct
+   * connection.
+   */
   readonly from: string | null;
-  /** What does one thing after another in it; 0: not told. */
+  /**
+   * The id of the flow (a sequential task within the session) that made the request, or 0 if the client did not specify
+   * one.
+   */
   readonly flow: number;
-  /** By number: lock-mode.ts. */
+  /** The lock mode, from 0 (null) to 5 (exclusive). See lock-mode.ts. */
   readonly mode: number;
+  /** The label that the client gave its lock request, or '' if it gave none. */
   readonly label: string;
 }
 
+/** Describes a holder of a lock. */
 export interface HolderFacts extends OwnerFacts {
+  /** The holder's fencing token, as a decimal string. */
   readonly token: string;
+  /** How long the lock has been held. */
   readonly heldMs: number;
-  /** Lease of the session, and what is left of it, as the primary counts; null: nobody's. */
+  /** The duration of the session's lease, or null if the session has ended. */
   readonly leaseMs: number | null;
+  /** The remaining time of the session's lease according to the primary, or null if the session has ended. */
   readonly leaseLeftMs: number | null;
-  /** Lock-delay that it asked for. */
+  /** The lock-delay that the holder requested: how long the key stays locked if the holder's lease expires. */
   readonly delayMs: number;
-  /** The holder was lost: it is free after this many milliseconds; null: it is held. */
+  /** The remaining lock-delay if the holder has lost the lock, or null if the lock is still held. */
   readonly abandonedForMs: number | null;
 }
 
+/** Describes a request that is waiting for a lock. */
 export interface WaiterFacts extends OwnerFacts {
+  /** How long the request has been waiting. */
   readonly waitedMs: number;
-  /** Token under which it holds the lock already, and waits for another mode; null: it holds nothing yet. */
+  /** The waiter's fencing token if it already holds the lock and is converting to another mode. Null otherwise. */
   readonly holds: string | null;
 }
 
+/** Describes one lock, with its holders and waiters. */
 export type LockFacts = KeyName & {
+  /** The number of the partition that contains the lock. */
   readonly partition: number;
-  /** Bytes of the key: more than `KEY_LISTED_BYTES_MAX`, and a listing has its beginning only. */
+  /** The full length of the key. A listing truncates keys that are longer than `KEY_LISTED_BYTES_MAX`. */
   readonly keyBytes: number;
+  /** The holders of the lock. The list may be truncated. */
   readonly holders: readonly HolderFacts[];
+  /** The total number of holders, including any that `holders` omits. */
   readonly holderCount: number;
-  /** Conversions first, then the queue, each in order. */
+  /** The waiting requests in the order in which they will be served: mode conversions first, then new requests. */
   readonly waiters: readonly WaiterFacts[];
+  /** The total number of waiters, including any that `waiters` omits. */
   readonly waiterCount: number;
 };
 
+/** One page of a node's listing of locks. */
 export interface LocksAnswer {
+  /** The locks that matched the request, up to its `limit`. */
   readonly locks: readonly LockFacts[];
-  /** Locks looked at that are as was asked, those left out by `limit` among them. */
+  /** The number of examined locks that matched the request, including those omitted because of `limit`. */
   readonly matching: number;
-  /** Partitions that were answered for, to the end. */
+  /** The number of partitions that were scanned to the end for this reply. */
   readonly partitions: number;
-  /** Those that were looked at, each with how many of `matching` are in it. Nodes of the first release leave it out. */
+  /**
+   * The partitions that were examined, each with its number of matching locks. Nodes of the first release omit this
+   * field.
+   */
   readonly walked?: readonly (readonly [partition: number, matching: number])[];
-  /** Null: that was all. */
+  /** The cursor for the next page, or null on the last page. */
   readonly next: LocksCursor | null;
 }
 
 /**
- * `expired`: the session was not heard of for a lease. `closed`: it was closed while it held the lock. `given-back`: the lease
- * had run out at the client. `broken`: an operator took it away. `delay-ended`: an operator ended the lock-delay of one lost.
+ * The reason why a holder lost a lock:
+ *
+ *   expired       the session was not renewed within its lease
+ *   closed        the session was closed while it held the lock
+ *   given-back    the client found that its lease had expired, and released the lock
+ *   broken        an operator forcibly released the lock
+ *   delay-ended   an operator ended the lock-delay of a lock that was already lost
  */
 export type LossFactsCause = 'expired' | 'closed' | 'given-back' | 'broken' | 'delay-ended';
 
+/** Describes one occasion on which a holder lost a lock. */
 export interface LossFacts {
+  /** The reason why the holder lost the lock. */
   readonly cause: LossFactsCause;
+  /** The number of milliseconds since the lock was lost. */
   readonly lostMs: number;
+  /** The hexadecimal prefix of the holder's session id. */
   readonly session: string;
+  /** The holder's client name. */
   readonly name: string;
+  /** The holder's fencing token, as a decimal string. */
   readonly token: string;
+  /** The mode in which the lock was held, from 0 (null) to 5 (exclusive). */
   readonly mode: number;
+  /** The id of the sequential task within the session that held the lock, or 0 if unspecified. */
   readonly flow: number;
+  /** The label that the holder gave its lock request, or '' if it gave none. */
   readonly label: string;
-  /** How long it had been held. */
+  /** How long the lock had been held when it was lost. */
   readonly heldMs: number;
-  /** How long the key stayed locked afterwards. */
+  /** The lock-delay: how long the key stayed locked after the loss. */
   readonly delayMs: number;
-  /** Name of the connection that asked for it; empty: nobody asked. */
+  /** The name of the client that broke the lock or ended its lock-delay, or '' if the loss had another cause. */
   readonly by: string;
 }
 
+/** The reply to a request that inspects one lock. */
 export interface LockAnswer {
-  /** Null: nobody holds it. */
+  /** The current state of the lock, or null if it is not held. */
   readonly lock: LockFacts | null;
+  /** The number of the partition that contains the lock's key. */
   readonly partition: number;
-  /** The last ones of this key, newest first. */
+  /** The most recent occasions on which a holder lost this lock, newest first. */
   readonly losses: readonly LossFacts[];
-  /** For so long every loss in the partition is known. */
+  /** How far back the partition's history of lost locks is complete, in milliseconds. */
   readonly lossesKnownMs: number;
 }
 
+/** The reply to a request that forcibly releases a lock. */
 export interface BrokenAnswer {
-  /** What was taken away. */
+  /** The grants that were forcibly released. */
   readonly broken: readonly LossFacts[];
-  /** Afterwards; null: nobody holds it. */
+  /** The state of the lock after it was broken, or null if it is no longer held. */
   readonly lock: LockFacts | null;
 }

@@ -1,7 +1,10 @@
 /**
- * The proofs of the login: HMAC-SHA256 with the secret as key, over what both sides have said. Between two nodes that speak
- * version 2 the challenge names the node that is called, and its proof covers all of WLCM: so nobody who hands on what it
- * hears can pass for one of them at a third.
+ * Computes the proofs for a login with the cluster secret. Each proof is an HMAC-SHA256 of the handshake, keyed with
+ * the secret.
+ *
+ * Between nodes at protocol version 2 or later, the caller's proof includes the address of the node that it connects
+ * to, and that node's proof covers its entire reply (WLCM). An attacker therefore cannot relay a handshake to a third
+ * node to impersonate either side.
  */
 import type { Crypto } from '../base/ports.ts';
 import { NONCE_BYTES, PROOF_BYTES, WELCOME_PROOF } from './hello-codec.ts';
@@ -13,22 +16,25 @@ const NODE_CALLER: Uint8Array = encoder.encode('node caller');
 const NODE_CALLEE: Uint8Array = encoder.encode('node callee');
 
 export interface Said {
-  /** The body of HELO. */
+  /** The body of the caller's first frame (HELO). */
   readonly hello: Uint8Array;
-  /** That of CHAL. */
+  /** The body of the node's challenge (CHAL). */
   readonly challenge: Uint8Array;
-  /** Address of the node that is called, where the challenge asks for it. */
+  /** The address of the node that the caller connects to, if the challenge requires it. */
   readonly called: string;
 }
 
 export function callerProof(crypto: Crypto, secret: Uint8Array, { hello, challenge, called }: Said): Uint8Array {
   if (isPlain(challenge)) return crypto.hmac(secret, [CALLER, hello, challenge]);
   const address = encoder.encode(called);
-  // What may have any length stands last: no two logins make the same bytes.
+  // The variable-length HELO comes last, so that two different handshakes never produce the same HMAC input.
   return crypto.hmac(secret, [NODE_CALLER, challenge, Uint8Array.of(address.length), address, hello]);
 }
 
-/** `welcome`: the body of WLCM, whatever stands in the place of the proof. */
+/**
+ * Computes the proof that a node returns to the caller. `welcome` is the body of its reply, whose proof field is
+ * ignored.
+ */
 export function calleeProof(crypto: Crypto, secret: Uint8Array, said: Said, welcome: Uint8Array): Uint8Array {
   if (isPlain(said.challenge)) return crypto.hmac(secret, [CALLEE, said.hello, said.challenge]);
   const before = welcome.subarray(0, WELCOME_PROOF);
@@ -36,7 +42,9 @@ export function calleeProof(crypto: Crypto, secret: Uint8Array, said: Said, welc
   return crypto.hmac(secret, [NODE_CALLEE, callerProof(crypto, secret, said), before, behind]);
 }
 
-/** Nobody is to be named. */
+/**
+ * Returns whether the challenge is a bare nonce, in which case the proof does not include the called node's address.
+ */
 export function isPlain(challenge: Uint8Array): boolean {
   return challenge.length === NONCE_BYTES;
 }

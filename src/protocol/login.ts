@@ -1,6 +1,6 @@
 /**
- * The login as two state machines without I/O: `Caller` for the side that connects, `Callee` for the node. Layouts and the
- * order of frames stand in hello-codec.ts, what the two prove to each other in login-proofs.ts.
+ * Implements the login handshake as two state machines without I/O: `Caller` for the side that connects and `Callee`
+ * for the node that accepts. hello-codec.ts describes the frames, and login-proofs.ts describes the authentication.
  */
 
 import { readU16 } from '../base/bytes.ts';
@@ -34,9 +34,12 @@ import { calleeProof, callerProof, isPlain, type Said } from './login-proofs.ts'
 import { CHAL, FAIL, HELO, opcodeName, PROV, WLCM } from './opcode.ts';
 
 export type HelloFields = Omit<Hello, 'versionOldest' | 'version' | 'nonce'> & {
-  /** Newest that the caller speaks; default: the newest there is. */
+  /** The newest protocol version that the caller offers. Defaults to PROTOCOL_VERSION. */
   readonly version?: number;
-  /** Of a node: the cluster version, below which no member is; default: 1. It is not sent. */
+  /**
+   * For a node, the cluster version, which is the oldest protocol version that it accepts from a peer. It defaults to 1
+   * and is not sent.
+   */
   readonly clusterVersion?: number;
 };
 
@@ -49,7 +52,7 @@ export class Caller {
   #helloBody: Uint8Array = NO_PROOF;
   #said: Said | null = null;
 
-  /** `callee`: the address of the node that is meant, as that calls itself. Clients do not know it. */
+  /** `callee` is the advertised address of the node to log in to. Clients leave it empty. */
   constructor(fields: HelloFields, secret: Uint8Array | null, crypto: Crypto, random: Random, callee = '') {
     const { clusterVersion = 1, version = PROTOCOL_VERSION, ...hello } = fields;
     const nonce = new Uint8Array(NONCE_BYTES);
@@ -61,12 +64,12 @@ export class Caller {
     this.#hello = { ...hello, version, versionOldest: PROTOCOL_VERSION_OLDEST, nonce };
   }
 
-  /** As it was sent. */
+  /** The body of the HELO frame, exactly as it was sent. */
   get helloBody(): Uint8Array {
     return this.#helloBody;
   }
 
-  /** Speaks first. */
+  /** Starts the login by sending HELO. */
   start(writer: FrameWriter): void {
     writer.begin(HELO, 0);
     const from = writer.length;
@@ -76,8 +79,10 @@ export class Caller {
   }
 
   /**
-   * Handles one frame of the node. Gives the welcome when the login is done, null when more is to come.
-   * @throws KeyvalError what the node refused with, KV_UNAUTHORIZED when it cannot prove itself, KV_BAD_FRAME
+   * Handles one login frame from the node. Returns the node's welcome if the login is complete, or null if more frames
+   * are expected.
+   * @throws KeyvalError with the node's error if it rejected the login, KV_UNAUTHORIZED if the node fails to
+   *   authenticate itself, or KV_BAD_FRAME for an unexpected frame.
    */
   received(frame: FrameDecoder, writer: FrameWriter): Welcome | null {
     const body = frame.buffer.slice(frame.bodyStart, frame.bodyEnd);
@@ -108,7 +113,8 @@ export class Caller {
   }
 
   /**
-   * A proof that names nobody lets in everybody who hands it on, at each node that takes it. None is given where all are newer.
+   * Rejects a malformed or downgraded challenge. A version 1 proof includes no address, so an attacker could relay it
+   * to another node. A node therefore never sends such a proof once the cluster version is higher.
    */
   #checkChallenge(challenge: Uint8Array): void {
     if (this.#hello.peer !== null) {
@@ -129,32 +135,41 @@ export class Caller {
   }
 }
 
-/** @throws KeyvalError KV_VERSION when a node is older than any member of the cluster can be */
+/**
+ * Checks that a peer supports the protocol version that the cluster uses.
+ * @throws KeyvalError KV_VERSION if the peer is too old.
+ */
 export function checkPeerVersion(address: string, version: number, clusterVersion: number): void {
   if (version >= clusterVersion) return;
   const text = `${address} speaks protocol version ${version}, and the cluster has gone over to ${clusterVersion}; upgrade it`;
   throw new KeyvalError('KV_VERSION', text);
 }
 
-/** @throws KeyvalError KV_BAD_FRAME when requests cannot be routed by it */
+/**
+ * Validates a routing table.
+ * @throws KeyvalError KV_BAD_FRAME if its partition count or a member index is invalid.
+ */
 export function checkTable({ partitions, self, members, primaries }: RoutingTable): void {
   const isPlace = (one: number): boolean => one < members.length || one === NO_MEMBER;
   const routes = isPartitionCount(partitions) && isPlace(self) && primaries.every(isPlace);
   if (!routes) throw new KeyvalError('KV_BAD_FRAME', 'the node sent a table by which nothing can be routed');
 }
 
-/** The node's side of the proof. Without a secret everybody is let in. */
+/** The node's side of the login handshake. If the node has no secret, it accepts every caller. */
 export class Callee {
-  /** True once the caller has proven the second secret instead of the node's own. */
+  /** True if the caller authenticated with the additional secret that is accepted during a rotation. */
   usedAcceptSecret = false;
   readonly #crypto: Crypto;
-  /** As this node was given it, and once the caller has proven it, as that was. */
+  /** The node's secret. After a successful proof, it is the exact secret that the caller used. */
   #secret: Uint8Array | null;
   readonly #acceptSecret: Uint8Array | undefined;
   readonly #random: Random;
   #said: Said | null = null;
 
-  /** The caller may prove `acceptSecret` instead of `secret`. The node then proves the same one in return. */
+  /**
+   * The caller may authenticate with `acceptSecret` instead of `secret`. The node then uses that secret for its own
+   * proof.
+   */
   constructor(secret: Uint8Array | null, crypto: Crypto, random: Random, acceptSecret?: Uint8Array) {
     this.#acceptSecret = acceptSecret;
     this.#crypto = crypto;
@@ -162,7 +177,10 @@ export class Callee {
     this.#random = random;
   }
 
-  /** Takes the HELO body. `version`: between nodes that both speak. True: no proof is needed. False: a challenge was sent. */
+  /**
+   * Handles the caller's HELO. Returns true if no authentication is required, or false after sending a challenge. For a
+   * login between nodes, `version` is the newest protocol version that both support.
+   */
   hello(body: Uint8Array, version: number, writer: FrameWriter): boolean {
     if (this.#secret === null) return true;
     const nonce = new Uint8Array(NONCE_BYTES);
@@ -176,7 +194,9 @@ export class Callee {
   }
 
   /**
-   * Gives the address of the node that is meant, to be compared; '': none had to be named. @throws KeyvalError KV_UNAUTHORIZED
+   * Verifies the caller's proof. Returns the address that the caller meant to reach, for comparison with this node's
+   * address, or '' if the proof includes none.
+   * @throws KeyvalError KV_UNAUTHORIZED if the proof is wrong.
    */
   proof(body: Uint8Array): string {
     const given = decodeProof(body);
@@ -195,7 +215,10 @@ export class Callee {
     return this.usedAcceptSecret;
   }
 
-  /** Continues the login with the spelling of `known` that produces `proof`. Returns false if there is none. */
+  /**
+   * Tries each accepted spelling of the secret `known`, and continues the login with the one that produces `proof`.
+   * Returns false if none does.
+   */
   #selectSpelling(known: Uint8Array, proof: Uint8Array, said: Said): boolean {
     for (const secret of secretSpellings(known)) {
       if (!this.#crypto.equal(proof, callerProof(this.#crypto, secret, said))) continue;
@@ -206,7 +229,8 @@ export class Callee {
   }
 
   /**
-   * Ends the login, with the node's own proof: it names this node, even where another was meant. Without a secret it is zeros.
+   * Completes the login by sending WLCM with the node's own proof. The proof covers this node's address, even if the
+   * caller meant to reach another node. Without a secret, the proof is all zeros.
    */
   welcome(welcome: Omit<Welcome, 'proof'>, writer: FrameWriter): void {
     writer.begin(WLCM, 0);
@@ -227,7 +251,7 @@ export function wrongSecret(): KeyvalError {
 
 const utf8 = new TextDecoder();
 
-/** The error in a FAIL body. */
+/** Decodes the body of an error reply (FAIL). */
 export function decodeFail(body: Uint8Array): KeyvalError {
   if (body.length < FAIL_TEXT) return new KeyvalError('KV_BAD_FRAME', 'FAIL is cut short');
   const code = codeOfWire(readU16(body, FAIL_CODE));

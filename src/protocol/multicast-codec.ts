@@ -1,12 +1,12 @@
 /**
- * Datagrams by which nodes find each other in a network (node/peers/multicast-search.ts).
+ * Encodes and decodes the datagrams for multicast node discovery (node/peers/multicast-search.ts).
  *
- * question  "KVWHO" | nonce 16 bytes | cluster text8 | zeros | proof 32 bytes: 512 bytes in all
- * answer    "KVIAM" | nonce 16 bytes | cluster text8 | address text8 | proof 32 bytes
+ *   query   "KVWHO" | nonce 16 bytes | cluster text8 | zeros | proof 32 bytes      padded to 512 bytes
+ *   reply   "KVIAM" | nonce 16 bytes | cluster text8 | address text8 | proof 32 bytes
  *
- * The nonce of an answer is that of its question, the address that of the node that answers. The proof is HMAC-SHA256 with the
- * secret over all that stands before it; zeros where there is none. As a cluster's name has 64 characters at most, no answer is as
- * long as its question.
+ * A reply repeats the query's nonce and adds the sender's address. The proof is an HMAC-SHA256 of all preceding bytes,
+ * keyed with the cluster secret, or zeros if there is no secret. A cluster name has at most 64 characters, so a reply
+ * is always shorter than its query and cannot amplify traffic.
  */
 import { ByteWriter } from '../base/byte-writer.ts';
 import type { Crypto } from '../base/ports.ts';
@@ -24,7 +24,7 @@ const ANSWER: Uint8Array = encoder.encode('KVIAM');
 export interface Datagram {
   readonly nonce: Uint8Array;
   readonly cluster: string;
-  /** Of the node that answers; null: this is a question. */
+  /** The address of the replying node, or null if the datagram is a query. */
   readonly address: string | null;
 }
 
@@ -43,7 +43,10 @@ export function encodeDatagram(
   return writer.finish();
 }
 
-/** Null: it is none, or not from somebody who has the same secret, or none as this node. */
+/**
+ * Decodes a discovery datagram. Returns null if it is malformed or if its sender does not use the same secret as this
+ * node.
+ */
 export function decodeDatagram(bytes: Uint8Array, secret: Uint8Array | null, crypto: Crypto): Datagram | null {
   if (bytes.length > QUESTION_BYTES || bytes.length < QUESTION.length + PROOF_BYTES) return null;
   const end = bytes.length - PROOF_BYTES;

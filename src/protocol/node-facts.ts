@@ -1,111 +1,149 @@
-/** Parts of what a node says of itself (STAT, STAD) that both sides name: JSON on the wire; fields may be added. */
+/**
+ * The types in a node's status reply (STAT, STAD) that both the node and the client use. They are sent as JSON, and
+ * later versions may add fields.
+ */
 
-/** Milliseconds: middle, 99th percentile, maximum. */
+/** The median, 99th percentile and maximum of a set of durations, in milliseconds. */
 export interface SpreadMs {
   readonly p50: number;
   readonly p99: number;
   readonly max: number;
 }
 
-/** What the worker threads of a node have done since its start. */
+/** Statistics of a node's worker threads since the node started. */
 export interface WorkerFacts {
-  /** Threads that run now, and at most. */
+  /** The number of worker threads that are running. */
   readonly threads: number;
+  /** The maximum number of worker threads. */
   readonly threadsMax: number;
-  /** Tasks that a thread has ended, and those of them that failed. */
+  /** The number of tasks that worker threads have finished, including failed tasks. */
   readonly tasks: number;
+  /** The number of tasks that failed on a worker thread. */
   readonly failed: number;
-  /** Tasks done on the main thread, because they are small or there are no threads. */
+  /** The number of tasks that ran on the main thread, because they were small or no worker threads were available. */
   readonly inline: number;
-  /** Tasks that wait for a thread, and those refused because too many did. */
+  /** The number of tasks that are waiting for a worker thread. */
   readonly queued: number;
+  /** The number of tasks that were rejected because the queue was full. */
   readonly refused: number;
-  /** How long tasks waited for a thread, and how long they ran in it. */
+  /** How long tasks waited for a worker thread. */
   readonly queueMs: SpreadMs;
+  /** How long tasks ran on a worker thread. */
   readonly runMs: SpreadMs;
 }
 
-/** `high`: at least 85 % of --max-memory is in use. `full`: at least 99 %, and writes to the node's partitions are rejected. */
+/**
+ * A node's memory pressure. It is `high` from 85 % of --max-memory and `full` from 99 %, at which point writes to the
+ * node's partitions are rejected.
+ */
 export type MemoryState = 'ok' | 'high' | 'full';
 
-/** The memory of a node. Nodes of older releases send only the first three fields. */
+/** The memory usage of a node. Nodes of older releases send only the first three fields. */
 export interface MemoryFacts {
+  /** The memory that counts against --max-memory. */
   readonly usedBytes: number;
-  /** --max-memory; 0 means no limit. */
+  /** The value of --max-memory, or 0 if there is no limit. */
   readonly maxBytes: number;
+  /** The resident set size of the node's process. */
   readonly residentBytes: number;
+  /** How close the node is to its memory limit. */
   readonly state?: MemoryState;
-  /** Requests that the node has answered with KV_OUT_OF_MEMORY since it started. */
+  /** The number of requests that the node has rejected with KV_OUT_OF_MEMORY since it started. */
   readonly rejectedRequests?: number;
-  /** Partitions that the node is assigned and that do not fit. */
+  /** The number of partitions that are assigned to the node but do not fit in its memory. */
   readonly partitionsWithoutMemory?: number;
 }
 
-/** A node's part in the gossip. */
+/** The status of a node's gossip service. */
 export interface GossipFacts {
-  /** False: it gossips over TCP alone. */
+  /** True if the node gossips over UDP, and false if it uses only TCP. */
   readonly udp: boolean;
-  /** Those that it takes for alive, itself included. */
+  /** The number of members that the node considers alive or suspect, including itself. */
   readonly members: number;
+  /** The number of keys in the gossiped map. */
   readonly keys: number;
+  /** The size of the gossiped map. */
   readonly bytes: number;
+  /** The number of gossip datagrams that the node has sent. */
   readonly datagramsSent: number;
+  /** The number of bytes of gossip that the node has sent. */
   readonly bytesSent: number;
-  /** Datagrams and connections: garbage, replays, other clusters. */
+  /** The number of datagrams and connections that were rejected as malformed, replayed or from another cluster. */
   readonly refused: number;
+  /** The number of state exchanges with other members. */
   readonly exchanges: number;
+  /** The number of times that the node suspected a member of having failed. */
   readonly suspicions: number;
 }
 
-/** One connection of a node. */
+/** The status of one connection to a node. */
 export interface ConnectionFacts {
+  /** The connection's id, which is unique within the node. */
   readonly id: number;
-  /** Address of the other side. */
+  /** The remote address. */
   readonly from: string;
+  /** The name that the remote peer gave when it logged in. */
   readonly name: string;
-  /** A `stranger` has not logged in yet. */
+  /** The kind of remote peer. `stranger` means that it has not logged in yet. */
   readonly role: 'client' | 'node' | 'stranger';
+  /** How long the connection has been open. */
   readonly ageMs: number;
+  /** The number of frames received on the connection. */
   readonly framesIn: number;
+  /** The number of bytes received on the connection. */
   readonly bytesIn: number;
-  /** Replies not yet taken by the other side. */
+  /** The size of the replies that are still waiting to be sent. */
   readonly unsentBytes: number;
-  /** Memory held for it: buffers, frames not yet whole, replies, values in pieces. */
+  /** The memory that the connection uses for buffers, incomplete frames, unsent replies and chunked values. */
   readonly memoryBytes: number;
-  /** It is not read at present: replies pile up, or it waits for its turn. */
+  /**
+   * True if the node has paused reading from the connection, because of backpressure or to give other connections their
+   * share.
+   */
   readonly paused: boolean;
-  /** It is encrypted. Older nodes do not say. */
+  /** True if the connection uses TLS. Older nodes omit this field. */
   readonly tls?: boolean;
 }
 
-/** A node's durable store. */
+/** The status of a node's durable store. */
 export interface StoreFacts {
-  /** As `--store` names it, without a password; `none`: the cluster has a store, and this node has not. */
+  /**
+   * The value of `--store` without its password, or `none` if the cluster has a durable store and this node does not.
+   */
   readonly name: string;
-  /** off: the cluster does not use it, or not yet. */
+  /**
+   * The write mode: `behind` (write-behind), `through` (write-through), or `off` if the cluster is not using the store.
+   */
   readonly mode: 'behind' | 'through' | 'off';
-  /** Age of the oldest change that is not stored: of the partitions that the node is primary of, and of those that it follows. */
+  /** The age of the oldest change that has not been persisted, over the partitions for which the node is primary. */
   readonly lagMs: number;
+  /** The age of the oldest change that has not been persisted, over the partitions for which the node is a backup. */
   readonly backupLagMs: number;
-  /** Written since the node started. */
+  /** The number of batches written to the store since the node started. */
   readonly batches: number;
-  /** Partitions that it has still to load. */
+  /** The number of partitions that the node still has to load from the store. */
   readonly loading: number;
-  /** Keys that are in memory only because the database refuses their rows, and the first few of them. */
+  /** The number of keys that exist only in memory because the database rejects their rows. */
   readonly refusedRows: number;
+  /** The first few of the keys whose rows the database rejects. */
   readonly refusedKeys: readonly string[];
-  /** What is wrong; null: nothing. */
+  /** A description of the store's current failure, or null if it is healthy. */
   readonly failure: string | null;
 }
 
-/** A popular key at one node. */
+/** The status of one hot key on one node. */
 export interface HotKeyFacts {
-  /** For people: cut when it is long, and without control characters. */
+  /** The key, formatted for display: truncated if it is long, and without control characters. */
   readonly key: string;
+  /** Whether this node is the key's primary or holds a cached copy. */
   readonly role: 'primary' | 'copy';
-  /** What this node served in the last second. The primary estimates it, and says 0 below a tenth of --hot-reads. */
+  /**
+   * The number of reads of the key that this node served in the last second. A primary estimates the number, and
+   * reports 0 below a tenth of --hot-reads.
+   */
   readonly readsPerSecond: number;
-  /** Other nodes and near caches that this node has lent it to. */
+  /** The number of other nodes that hold a cached copy of the key from this node. */
   readonly nodes: number;
+  /** The number of clients whose near caches hold a copy of the key from this node. */
   readonly clients: number;
 }

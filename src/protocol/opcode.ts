@@ -1,6 +1,6 @@
 /**
- * Opcodes: four ASCII letters as a big-endian integer, so that a capture of the wire can be read by eye. GETK, GOTK,
- * PUTK, DELK, LCKK, LKDK and ULKK are the names of the first notes.
+ * The opcodes of the binary protocol. Each is four ASCII letters read as a big-endian integer, so that opcodes are
+ * legible in a packet capture.
  */
 
 // Login
@@ -9,7 +9,7 @@ export const CHAL = 0x4348414c;
 export const PROV = 0x50524f56;
 export const WLCM = 0x574c434d;
 
-// Requests of clients. Nodes also send STGE and DROP to each other.
+// Client requests. Nodes also send STGE and DROP to each other.
 export * from './request-opcodes.ts';
 
 // Replies
@@ -33,7 +33,7 @@ export const CLUD = 0x434c5544;
 export const MOVD = 0x4d4f5644;
 export const FAIL = 0x4641494c;
 
-// Between nodes
+// Replication and heartbeats between nodes
 export const APND = 0x41504e44;
 export const ACKN = 0x41434b4e;
 export const BEAT = 0x42454154;
@@ -59,7 +59,7 @@ export const JOIN = 0x4a4f494e;
 export const GONE = 0x474f4e45;
 export const PROP = 0x50524f50;
 
-// Confirming reads, snapshots of partitions, leases given back
+// Read confirmation, partition snapshots, hand-overs and lease releases
 export const CONF = 0x434f4e46;
 export const CNFD = 0x434e4644;
 export const SNAP = 0x534e4150;
@@ -68,10 +68,10 @@ export const REPT = 0x52455054;
 export const WISH = 0x57495348;
 export const LRLS = 0x4c524c53;
 
-// Requests handed on
+// Request forwarding
 export const OWNR = 0x4f574e52;
 
-// Deadlocks
+// Deadlock detection
 export const DLKQ = 0x444c4b51;
 export const DLKA = 0x444c4b41;
 export const DLKV = 0x444c4b56;
@@ -81,15 +81,15 @@ export const DLKP = 0x444c4b50;
 // The durable store
 export const STOR = 0x53544f52;
 
-// Copies of popular keys; COPY also goes to clients
+// Cached copies of hot keys. COPY is also sent to clients.
 export const LEND = 0x4c454e44;
 export const BORW = 0x424f5257;
 export const COPY = 0x434f5059;
 
-// On a liveness link
+// Reports of a stalled main thread, sent on the liveness link
 export const STLL = 0x53544c4c;
 
-/** The four letters of an opcode, or its hexadecimal form when they cannot be printed. */
+/** Returns the four letters of an opcode, or its hexadecimal form if it does not consist of capital letters. */
 export function opcodeName(opcode: number): string {
   const letters = String.fromCharCode(opcode >>> 24, (opcode >>> 16) & 255, (opcode >>> 8) & 255, opcode & 255);
   return /^[A-Z]{4}$/.test(letters) ? letters : `0x${(opcode >>> 0).toString(16).padStart(8, '0')}`;

@@ -2,21 +2,21 @@
 
 /** The permission that a user needs to send a request. Clients that log in with the cluster secret have all permissions. */
 export type Permission =
-  /** The permission of that name for the request's key or prefix. */
+  /** Requires the permission of the same name (`read`, `write` or `lock`) for the request's key or prefix. */
   | 'read'
   | 'write'
   | 'lock'
-  /** Both `read` and `write` for the key. */
+  /** Requires both `read` and `write` for the key. */
   | 'read-write'
-  /** `write` for the key if the request has the `store` flag, and none otherwise. */
+  /** Requires `write` for the key if the request has the `store` flag, and no permission otherwise. */
   | 'write-if-storing'
-  /** `write` for at least one key. The request has no single key, so its handler checks the keys later. */
+  /** Requires `write` for at least one key. The request has no single key, so its handler checks the keys later. */
   | 'write-any-key'
-  /** No permission, but the session id at `keyOffset` must belong to the connection. */
+  /** Requires no permission, but the session id at `keyOffset` must belong to the connection. */
   | 'own-session'
-  /** `write` to set a gossiped key and `read` for any other gossip command that names a key. */
+  /** Requires `write` to set a gossiped key and `read` for any other gossip command that names a key. */
   | 'gossip'
-  /** `admin` to list connections, and none for the node's own status. */
+  /** Requires `admin` to list connections, and no permission for the node's own status. */
   | 'status'
   | 'none';
 
@@ -44,7 +44,7 @@ export interface OperationSpec {
   readonly minVersionWithSpan: number;
   /** The opcode of the successful reply, or null if the request has no reply of its own. */
   readonly reply: number | null;
-  /** The minimum length of that reply's body. */
+  /** The minimum length of the body of a successful reply. */
   readonly replyBytesMin: number;
   readonly metric: (typeof METRIC_KINDS)[number];
   /** Whether it matters to the caller if the request took effect. If so, a lost reply can end in KV_AMBIGUOUS (R24). */

@@ -1,6 +1,7 @@
 /**
- * The login by password, after SCRAM (RFC 5802) with scrypt: the client proves that it knows the password, the node that it has
- * the password's hash. Neither crosses the link, the hash alone logs nobody in, and the costly step is the client's.
+ * Computes the proofs for a password login, modelled on SCRAM (RFC 5802) with scrypt. The client proves that it knows
+ * the password, and the node proves that it has the password's hash. Neither is transmitted, a stolen hash is not
+ * enough to log in, and the client performs the expensive scrypt step.
  */
 import type { Crypto } from '../base/ports.ts';
 
@@ -9,14 +10,14 @@ export const PASSWORD_BYTES_MAX = 1024;
 export const USER_NAME_FORM: RegExp = /^[A-Za-z0-9_][A-Za-z0-9._@-]{0,63}$/;
 export const USER_NAME_RULE = '1 to 64 letters, digits, underscores and, behind the first, dots, dashes or @';
 
-/** What a node keeps of a password. */
+/** The values that a node stores to verify a password. */
 export interface PasswordHash {
   readonly salt: Uint8Array;
   readonly storedKey: Uint8Array;
   readonly nodeKey: Uint8Array;
 }
 
-/** The bodies of the two frames that the proofs cover. */
+/** The bodies of the two handshake frames that the proofs cover. */
 export type Transcript = readonly [hello: Uint8Array, challenge: Uint8Array];
 
 const utf8 = new TextEncoder();
@@ -24,12 +25,14 @@ const CLIENT_KEY: Uint8Array = utf8.encode('client key');
 const STORED_KEY: Uint8Array = utf8.encode('stored key');
 const NODE_KEY: Uint8Array = utf8.encode('node key');
 
-/** The same bytes, however a keyboard composes accents. */
+/** Encodes a password as NFC-normalized UTF-8, so that accented characters match regardless of how they were typed. */
 export function passwordBytes(password: string): Uint8Array {
   return utf8.encode(password.normalize('NFC'));
 }
 
-/** `stretched`: scrypt of the password with that salt. */
+/**
+ * Derives the values that a node stores for a password. `stretched` is the scrypt output for the password and `salt`.
+ */
 export function hashOf(crypto: Crypto, stretched: Uint8Array, salt: Uint8Array): PasswordHash {
   const storedKey = storedKeyOf(crypto, crypto.hmac(stretched, [CLIENT_KEY]));
   return { salt, storedKey, nodeKey: crypto.hmac(stretched, [NODE_KEY]) };

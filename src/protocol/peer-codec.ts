@@ -1,31 +1,50 @@
 /**
- * Frames between nodes, beside the requests that one forwards to another.
+ * Layouts of the frames that nodes exchange for replication, heartbeats and leases.
  *
- * APND   incarnation 8 bytes (the sender's) | record …      a batch: everything one turn appended for this follower
- *        record: length u32 | partition u16 | configuration u32 | epoch u32 | operation u32 | commit u32 |
- *                kind u8 | timeMs u48 | body …
- *        length counts what follows it. `configuration` is the sender's epoch (R2), `epoch` that of the
- *        entry. `commit` is the operation of the epoch's epoch up to which everything is committed, 0: nothing yet.
- *        Kind 0 carries no entry, only the commit point (`operation` is the last one sent).
- * ACKN   incarnation 8 bytes (the sender's) | record …
- *        record: partition u16 | status u8 | configuration u32 | epoch u32 | operation u32
- *        status 0: everything through (epoch, operation) is held; 1: this is my last entry that may be yours, send from
- *        behind it (R15); 2: `configuration` is over, I have seen a higher one (R2)
- * BEAT   incarnation 8 bytes | flags u8 | version u32 | sent u48 | echo u48
- *        every 100 ms; a node that is silent for 600 ms is down. `sent` is the sender's clock in microseconds; `echo` the
- *        last `sent` that it has received, and with it the sender grants its lease, counted from then (R12), as one who
- *        has applied the cluster map through `version`. echo 0: it grants nothing.
- * DROP   (empty) the message id is the number of an uploaded value to forget
- * CONF   partition u16 | epoch u32                  has anybody passed this epoch? The message id is the round's (R10)
- * CNFD   partition u16 | epoch u32                  no. There is no other answer
- * LRLS   partition u16 | epoch u32                  the sender answers no more reads under `epoch` or below (R17)
- * REPT   partition u16 | epoch u32 | count u8 | slot u16 × count     a primary cannot reach those members (R18)
- * WISH   partition u16 | epoch u32 | slot u16       the commander asks a primary to hand the partition over to that member
- * SNAP   partition u16 | configuration u32 | number u32 | slice …    a piece of a snapshot (R21), on the bulk link
- * SNPD   partition u16 | configuration u32 | number u32 | status u8  it has come: 0 more is wanted, 1 it is installed, 2 begin
- * anew
- * STLL   incarnation 8 bytes | nodeId u48 | stalledMs u32  on a liveness link, from another thread: the main thread of that
- *        incarnation has not come round for so long. Believed for 300 ms; it says so again while that lasts
+ * APND carries all log entries that one event-loop turn appended for a follower. `length` counts the bytes after it.
+ * `configuration` is the sender's epoch (R2) and `epoch` is the entry's. `commit` is the last committed operation of
+ * that epoch, or 0 if there is none. A record of kind 0 carries only the commit point, and its `operation` is the last
+ * one sent.
+ *
+ *   APND   incarnation 8 bytes (the sender's) | record …
+ *          record: length u32 | partition u16 | configuration u32 | epoch u32 | operation u32 | commit u32 |
+ *                  kind u8 | timeMs u48 | body …
+ *
+ * ACKN acknowledges entries. Status 0 means that the follower has everything through (epoch, operation). Status 1 means
+ * that the logs may differ after that entry, so the primary must resend from there (R15). Status 2 means that the
+ * follower has seen a newer epoch than `configuration` (R2).
+ *
+ *   ACKN   incarnation 8 bytes (the sender's) | record …
+ *          record: partition u16 | status u8 | configuration u32 | epoch u32 | operation u32
+ *
+ * BEAT is the heartbeat, sent every 100 ms; a node that is silent for 600 ms is considered down. `sent` is the sender's
+ * clock in microseconds. `echo` repeats the last `sent` that the sender received, and grants the receiver a lease
+ * counted from that time (R12). An `echo` of 0 grants nothing. `version` is the version of the cluster map that the
+ * sender has applied.
+ *
+ *   BEAT   incarnation 8 bytes | flags u8 | version u32 | sent u48 | echo u48
+ *
+ * The remaining frames are:
+ *
+ *   DROP   (empty)
+ *          Discards the uploaded value whose number is the message id.
+ *   CONF   partition u16 | epoch u32
+ *          Requests confirmation that no newer epoch exists. The message id is the round number (R10).
+ *   CNFD   partition u16 | epoch u32
+ *          Confirms that the sender has seen no newer epoch. There is no negative reply.
+ *   LRLS   partition u16 | epoch u32
+ *          Releases the sender's leases: it serves no more reads in this or an earlier epoch (R17).
+ *   REPT   partition u16 | epoch u32 | count u8 | slot u16 × count
+ *          Reports the members that a primary cannot reach (R18).
+ *   WISH   partition u16 | epoch u32 | slot u16
+ *          The commander's request that a primary hand the partition over to that member.
+ *   SNAP   partition u16 | configuration u32 | number u32 | slice …
+ *          One chunk of a snapshot, sent on the bulk link (R21).
+ *   SNPD   partition u16 | configuration u32 | number u32 | status u8
+ *          Acknowledges a chunk: 0 send more, 1 snapshot installed, 2 start over, 3 out of memory.
+ *   STLL   incarnation 8 bytes | nodeId u48 | stalledMs u32
+ *          Reports how long the sender's main thread has been blocked. Another thread sends it on the liveness
+ *          link. A report is valid for 300 ms and is repeated while the stall lasts.
  */
 import { readI32, readU32, readU48 } from '../base/bytes.ts';
 import type { FrameWriter } from './frame-writer.ts';
@@ -59,13 +78,18 @@ export const BEAT_SENT: number = INCARNATION_BYTES + 5;
 export const BEAT_ECHO: number = INCARNATION_BYTES + 11;
 export const BEAT_BYTES: number = INCARNATION_BYTES + 17;
 export const BeatFlag = {
-  /** The sender has reached its memory limit: its primaries must not append what needs memory. */
+  /**
+   * The sender has reached its memory limit, so the primaries that replicate to it must reject writes that need memory.
+   */
   memoryFull: 1,
-  /** At `sent` nobody else could be primary of the partitions that the receiver follows in sync from the sender (R13). */
+  /**
+   * The sender guarantees that, when it sent the heartbeat, no other node could be primary of the partitions that it
+   * replicates in sync to the receiver. The receiver uses this to bound the age of stale reads (R13).
+   */
   vouches: 2,
 } as const;
 
-/** CONF, CNFD, LRLS, REPT, WISH begin alike. */
+/** The offsets of the partition and epoch fields with which the CONF, CNFD, LRLS, REPT and WISH frames start. */
 export const NAMED_PARTITION = 0;
 export const NAMED_EPOCH = 2;
 export const NAMED_REST = 6;
@@ -74,7 +98,9 @@ export const SNAP_PARTITION = 0;
 export const SNAP_CONFIGURATION = 2;
 export const SNAP_NUMBER = 6;
 export const SNAP_SLICE = 10;
-/** `noMemory` is sent from cluster version 5 on; before that, `again` is sent in its place. */
+/**
+ * The status codes that acknowledge a snapshot chunk. Before cluster version 5, `again` is sent instead of `noMemory`.
+ */
 export const SnapStatus = { more: 0, installed: 1, again: 2, noMemory: 3 } as const;
 export const SNAPPED_STATUS = 10;
 export const SNAPPED_BYTES = 11;
@@ -90,7 +116,7 @@ export interface Stall {
   readonly stalledMs: number;
 }
 
-/** A whole STLL. */
+/** Writes a complete STLL frame, which reports that this node's main thread is stalled. */
 export function writeStall(writer: FrameWriter, { incarnation, nodeId, stalledMs }: Stall): void {
   writer.begin(STLL, 0);
   writer.bytes(incarnation, 0, INCARNATION_BYTES);
@@ -99,7 +125,7 @@ export function writeStall(writer: FrameWriter, { incarnation, nodeId, stalledMs
   writer.end();
 }
 
-/** The body of STLL at `start`; null: it is cut short. */
+/** Decodes a report of a stalled main thread (STLL). Returns null if the body is truncated. */
 export function readStall(bytes: Uint8Array, start: number, end: number): Stall | null {
   if (end - start < STALL_BYTES) return null;
   return {
@@ -109,7 +135,7 @@ export function readStall(bytes: Uint8Array, start: number, end: number): Stall 
   };
 }
 
-/** Whether the body at `at` begins with this incarnation. */
+/** Returns whether the 8 bytes at `bytes[at]` equal `incarnation`. */
 export function sameIncarnation(bytes: Uint8Array, at: number, incarnation: Uint8Array): boolean {
   return readI32(bytes, at) === readI32(incarnation, 0) && readI32(bytes, at + 4) === readI32(incarnation, 4);
 }

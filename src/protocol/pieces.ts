@@ -1,13 +1,16 @@
 /**
- * A large value as a row of frames, each head and piece written under the send mutex (STGE towards a node, FRAG towards a
- * client). Small frames pass in between.
+ * Sends a large value as a series of chunks: STGE frames to a node, or FRAG frames to a client. Each chunk is written
+ * with its header under the connection's send mutex, and small frames can be sent between chunks.
  */
 import { writeU32 } from '../base/bytes.ts';
 import { FRAGMENT_BYTES, FRAME_HEADER_BYTES } from './limits.ts';
 import { FRAG, STGE } from './opcode.ts';
 import type { WriterQueue } from './writer-queue.ts';
 
-/** STGE frames. Resolves when all have left, the connection has closed, or `givenUp` says that nobody wants them. */
+/**
+ * Uploads a large value to a node in chunks. Resolves when all chunks are sent, the connection closes, or `isCancelled`
+ * returns true.
+ */
 export function sendUpload(
   queue: WriterQueue,
   messageId: number,
@@ -18,12 +21,12 @@ export function sendUpload(
   return queue.row(() => sendPieces(queue, STGE, messageId, value, [upload, value.length], givenUp));
 }
 
-/** FRAG frames. The value is never written to meanwhile. */
+/** Sends a large value to a client in chunks. The caller must not modify the value until the promise resolves. */
 export function sendFragments(queue: WriterQueue, messageId: number, value: Uint8Array): Promise<void> {
   return queue.row(() => sendPieces(queue, FRAG, messageId, value, [], () => false));
 }
 
-/** One STGE frame of a value that is not at hand whole. False: the connection has closed. */
+/** Uploads one chunk of a value that is being streamed. Resolves to false if the connection has closed. */
 export function sendUploadPiece(
   queue: WriterQueue,
   upload: number,
@@ -34,7 +37,7 @@ export function sendUploadPiece(
   return queue.sendPieces([headOf(STGE, upload, [upload, total, offset], piece), piece]);
 }
 
-/** Each body is the words given, the piece's offset, the piece. */
+/** Sends `value` in chunks. The body of each frame consists of the u32 `words`, the chunk's offset and the chunk. */
 async function sendPieces(
   queue: WriterQueue,
   opcode: number,

@@ -1,25 +1,24 @@
 /**
- * Messages of Raft on the wire, between voters and learners. Numbers big-endian; a frame's body begins with
+ * Encodes and decodes Raft messages. The frame's opcode gives the message type, and numbers are big-endian. Every body
+ * starts with
  *
- *     from u48 | to u48 | term u48
+ *   from u48 | to u48 | term u48
  *
- * and goes on, by type, with
+ * and continues according to its type:
  *
- *     pre-vote         lastIndex u48 | lastTerm u48
- *     vote             lastIndex u48 | lastTerm u48 | flags u8 (1: asked for by the leader)
- *     pre-vote-reply   granted u8
- *     vote-reply       granted u8
- *     append           previousIndex u48 | previousTerm u48 | commit u48 | count u32 | entry …
- *                      entry: term u48 | kind u8 | length u32 | data; indexes follow on previousIndex
- *     append-reply     rejected u8 | index u48 | hintIndex u48 | hintTerm u48
- *     heartbeat        commit u48 | round u48
- *     heartbeat-reply  round u48
- *     snapshot         index u48 | term u48 | voters u8 | id u48 … | learners u8 | id u48 … | length u32 | data
- *     time-out-now
- *     read-request     id u48
- *     read-reply       id u48 | index u48
- *
- * The type is the frame's opcode; what is not needed is not sent.
+ *   pre-vote         lastIndex u48 | lastTerm u48
+ *   vote             lastIndex u48 | lastTerm u48 | flags u8 (1: leadership transfer)
+ *   pre-vote-reply   granted u8
+ *   vote-reply       granted u8
+ *   append           previousIndex u48 | previousTerm u48 | commit u48 | count u32 | entry …
+ *                    entry: term u48 | kind u8 | length u32 | data; indexes continue from previousIndex
+ *   append-reply     rejected u8 | index u48 | hintIndex u48 | hintTerm u48
+ *   heartbeat        commit u48 | round u48
+ *   heartbeat-reply  round u48
+ *   snapshot         index u48 | term u48 | voters u8 | id u48 … | learners u8 | id u48 … | length u32 | data
+ *   time-out-now
+ *   read-request     id u48
+ *   read-reply       id u48 | index u48
  */
 
 import { ByteReader } from '../base/byte-reader.ts';
@@ -28,7 +27,7 @@ import type { Append, Entry, EntryKind, Message, Snapshot } from '../raft/messag
 
 export type RaftMessageType = Message['type'];
 
-/** What the encoder writes into: a frame under way, or plain bytes. */
+/** The output of the encoder: either a frame that is being written or a plain byte buffer. */
 export interface Fields {
   u8(value: number): void;
   u32(value: number): void;
@@ -38,7 +37,10 @@ export interface Fields {
 
 const TRANSFER_FLAG = 1;
 const ENTRY_KIND_MAX = 2;
-/** Bytes of an entry without data: a count that the body has no room for is refused before anything is allocated. */
+/**
+ * The encoded size of a Raft entry without data. The decoder uses it to reject an impossible entry count before
+ * allocating.
+ */
 const ENTRY_BYTES_MIN = 11;
 
 export function encodeRaftMessage(fields: Fields, message: Message): void {
@@ -106,7 +108,10 @@ function encodeData(fields: Fields, data: Uint8Array): void {
   fields.bytes(data, 0, data.length);
 }
 
-/** @throws KeyvalError KV_BAD_REQUEST when the body does not have the layout of `type` */
+/**
+ * Decodes the body of a Raft message of the given type.
+ * @throws KeyvalError KV_BAD_REQUEST if the body is malformed.
+ */
 export function decodeRaftMessage(type: RaftMessageType, body: Uint8Array): Message {
   const reader = new ByteReader(body);
   const between = { from: reader.u48(), to: reader.u48(), term: reader.u48() };

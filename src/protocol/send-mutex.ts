@@ -1,6 +1,6 @@
 /**
- * A mutex on sending, as in the first notes: a sender that writes one frame in several writes holds it from the frame's first
- * byte to its last, so that no other frame lands in between. Waiters are served in order.
+ * A FIFO mutex for sending on a connection. A sender that needs several writes for one frame holds the mutex
+ * throughout, so that no other frame is interleaved with it.
  */
 export class SendMutex {
   #held = false;
@@ -19,7 +19,7 @@ export class SendMutex {
     return new Promise((resolve) => this.#waiting.push(resolve));
   }
 
-  /** Hands the mutex to the next in line. */
+  /** Releases the mutex and passes it to the next waiter, if there is one. */
   release(): void {
     const next = this.#waiting.shift();
     if (next === undefined) this.#held = false;

@@ -1,4 +1,7 @@
-/** VINE and VIND: a client uses the gossiped map of a node. Command and key stand before the JSON, where rights are checked. */
+/**
+ * Encodes the requests (VINE) and replies (VIND) with which a client accesses vine, a node's gossip-replicated map. The
+ * command and key precede the JSON arguments, so that the node can check permissions without parsing JSON.
+ */
 import { readU16, writeU16 } from '../base/bytes.ts';
 
 export const VineCommand = { hello: 0, get: 1, set: 2, changes: 3, members: 4 } as const;
@@ -6,30 +9,35 @@ export const VineCommand = { hello: 0, get: 1, set: 2, changes: 3, members: 4 } 
 export const VINE_COMMAND = 0;
 export const VINE_KEY_LENGTH = 1;
 export const VINE_KEY = 3;
-/** Room for the largest value in base64. */
+/** The maximum size of a request body. It allows for the largest value encoded as base64. */
 export const VINE_BODY_BYTES_MAX: number = 96 * 1024;
 export const VINE_WAIT_MS_MAX = 10_000;
 
-/** The first three order the writes of a key (V12), the last two name one (V14). */
+/**
+ * Identifies a write to the gossip map. The first three elements order the writes to a key (V12), and the last two
+ * identify the write uniquely (V14).
+ */
 export type WireStamp = readonly [timeMs: number, counter: number, writer: number, number: number];
 
 export interface WireChange {
   readonly key: string;
-  /** Base64; null: deleted. */
+  /** The value in base64, or null if the key was deleted. */
   readonly value: string | null;
   readonly origin: string;
   readonly stamp: WireStamp;
 }
 
 export interface VineArguments {
-  /** By the node's clock: a request that it reads later is not served. */
+  /** The request's deadline on the node's monotonic clock. The node does not serve the request after that time. */
   readonly untilMs?: number;
   readonly quorum?: { readonly n: number; readonly needed: number; readonly timeoutMs: number };
-  /** Of `get`: answer only with this write or what came after it, which may be a deletion. */
+  /** For `get`, requires the reply to reflect this write or a later one, which may be a deletion. */
   readonly since?: WireStamp;
-  /** Of `set`. */
+  /** For `set`, the value in base64, or null to delete the key. */
   readonly value?: string | null;
-  /** Of `changes`: as the last page gave them. With another feed than the node's, the cursor counts as 0. */
+  /**
+   * For `changes`, the feed id from the previous page. If it does not match the node's feed, `cursor` is treated as 0.
+   */
   readonly feed?: string;
   readonly cursor?: number;
   readonly waitMs?: number;
@@ -37,16 +45,16 @@ export interface VineArguments {
 }
 
 export interface VineReply {
-  /** The node's monotonic clock. */
+  /** The current time on the node's monotonic clock. */
   readonly nowMs: number;
-  /** Why the node has not served the request; another node, or another attempt, may. */
+  /** The reason why the node declined the request. A retry, possibly on another node, may succeed. */
   readonly declined?: string;
 }
 
 export interface ChangePage {
   readonly feed: string;
   readonly cursor: number;
-  /** Deletions up to this cursor are forgotten. */
+  /** The cursor up to which the feed has discarded its records of deletions. */
   readonly floor: number;
   readonly hasMore: boolean;
   readonly changes: readonly WireChange[];
@@ -60,7 +68,7 @@ export function encodeVine(command: number, key: string, args: VineArguments): U
   return bytes;
 }
 
-/** −1: the body is cut. */
+/** Returns the offset at which the key of a VINE request ends, or −1 if the body is truncated. */
 export function vineKeyEnd(bytes: Uint8Array, start: number, end: number): number {
   if (start + VINE_KEY > end) return -1;
   const keyEnd = start + VINE_KEY + readU16(bytes, start + VINE_KEY_LENGTH);
@@ -75,7 +83,7 @@ export function toBase64(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('base64');
 }
 
-/** In memory of its own: a value that is kept must not pin Node's pool of buffers. */
+/** Decodes base64 into a new array, so that a long-lived value does not pin Node's shared buffer pool. */
 export function fromBase64(text: string): Uint8Array {
   return new Uint8Array(Buffer.from(text, 'base64'));
 }

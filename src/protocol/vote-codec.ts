@@ -1,12 +1,13 @@
 /**
- * The vote of a node on which cluster to found, where `--expect` counts the founders (node/control/bootstrap-vote.ts). It is
- * kept in the state directory until there is a cluster, and told to the others.
+ * Encodes and decodes the Paxos votes with which nodes agree on a new cluster under `--expect`
+ * (node/control/bootstrap-vote.ts). Until a cluster exists, each node saves its vote in its state directory and sends
+ * it to the other nodes.
  *
- * FNDV   expected u8 | flags u8 (1: this is decided) | founder (the sender) | settings | vote
- * vote   "KVBALLOT" | promised ballot | flags u8 (1: a set was accepted) | its ballot | bootstrap set
- * ballot round u32 | node u48
+ *   FNDV   expected u8 | flags u8 (1: decided) | founder (the sender) | settings | vote
+ *   vote   "KVBALLOT" | promised ballot | flags u8 (1: a proposal was accepted) | accepted ballot | bootstrap set
+ *   ballot round u32 | node u48
  *
- * Founder, settings and bootstrap set as in FNDQ (control-codec.ts).
+ * control-codec.ts describes the layouts of founder, settings and bootstrap set.
  */
 import type { ByteReader } from '../base/byte-reader.ts';
 import {
@@ -23,10 +24,10 @@ import {
   writeSettings,
 } from './control-codec.ts';
 
-/** Of two the one with the higher round is the later; in one round, that of the higher node. */
+/** A Paxos ballot number. Ballots are ordered by round and then by node id. */
 export interface Ballot {
   readonly round: number;
-  /** Who may propose a set in it. */
+  /** The id of the node that may make a proposal in this ballot. */
   readonly nodeId: number;
 }
 
@@ -36,23 +37,26 @@ export interface Accepted {
 }
 
 export interface Vote {
-  /** In earlier ones this node accepts nothing any more. */
+  /** The highest ballot that this node has promised. It rejects proposals from lower ballots. */
   readonly promised: Ballot;
   readonly accepted: Accepted | null;
 }
 
-/** What a node without a cluster tells the others. */
+/** The message that a node sends to the other nodes while they vote on bootstrapping a cluster. */
 export interface Told {
-  /** As `--expect` says. */
+  /** The number of initial members, from the sender's `--expect`. */
   readonly expected: number;
-  /** Enough have accepted its set: that is the cluster. */
+  /** True if a quorum has accepted the proposal in `vote`, which makes that proposal the cluster. */
   readonly isDecided: boolean;
   readonly self: Founder;
   readonly settings: BootstrapSettings;
   readonly vote: Vote;
 }
 
-/** No cluster id is drawn like this one: a promise to found one begins with its id. */
+/**
+ * The magic prefix of a saved vote. It distinguishes a vote from a saved promise, which starts with a random cluster
+ * id.
+ */
 const MARK: Uint8Array = new TextEncoder().encode('KVBALLOT');
 const FLAG = 1;
 
@@ -73,7 +77,7 @@ export function encodeTold(fields: Fields, { expected, isDecided, self, settings
   encodeVote(fields, vote);
 }
 
-/** Null: these bytes are no vote. */
+/** Decodes a saved bootstrap vote. Returns null if the bytes are not a valid vote. */
 export function decodeVote(bytes: Uint8Array): Vote | null {
   return whole(bytes, 0, bytes.length, readVote);
 }

@@ -1,23 +1,24 @@
 /**
- * A write of a client: where its fields lie, what its flags mean, what may stand behind its key. Every write has one fixed
- * part, so that routing, deduplication and the replicated log treat all alike:
+ * Encodes and validates write requests. PUTK, CASK, DELK, INCR, TTLK, LCKK, ULKK, CNCL and WANT share one layout, so
+ * that routing, deduplication and replication can treat them alike:
  *
- * PUTK CASK DELK INCR TTLK LCKK ULKK CNCL WANT
  *   timeLeftMs u32
- *   attachment: epoch u32, operation u32     the committed entry by which the session attached to the partition (R22)
- *   sequence u32 | mark u32                  of this request; lowest sequence still unanswered
+ *   attachment u64         the revision at which the session attached to the partition (R22)
+ *   sequence u32           the request's sequence number
+ *   lowestUnanswered u32   the lowest sequence number for which the client has no reply yet
  *   flags u8
- *   span u48                                 PUTK CASK TTLK, ULKK that stores, INCR that makes the key: time to live in ms,
- *                                            0 none; LCKK: longest wait in ms, 0 none
- *   revision: epoch u32, operation u32       the condition (PUTK CASK DELK TTLK) or the fencing token (ULKK, WANT, LCKK that
- *   converts)
+ *   span u48               a duration in ms, or 0 for none. It is the TTL for PUTK, CASK, TTLK, a ULKK that
+ *                          stores a value and an INCR that creates the key. It is the maximum wait for LCKK.
+ *   revision u64           the expected revision (PUTK, CASK, DELK, TTLK) or the fencing token (ULKK, WANT,
+ *                          and an LCKK that converts a lock)
  *   keyLength u16 | key
- *   payload                                  see `Payload`
- *   fence                                    with `fenced`, PUTK CASK DELK INCR TTLK
- *   sequence of the grant u32                with `namesGrant`, ULKK
+ *   payload                see `Payload`
+ *   fence                  only with `fenced` (PUTK, CASK, DELK, INCR, TTLK)
+ *   grant sequence u32     only with `namesGrant` (ULKK)
  *
- * The log keeps it from the attachment on, as it came (replication/entry-layout.ts). So `start` is, here and wherever fields
- * are read, the place of the time left, which of an entry is no longer there.
+ * Each u64 is an epoch u32 followed by an operation number u32. The log stores the request verbatim, except for
+ * `timeLeftMs` (replication/entry-layout.ts). `start` is always the offset of `timeLeftMs`, or of where that field
+ * would be in a log entry.
  */
 import { copyBytes, readI32, readU16, readU32, writeU16, writeU32, writeU48 } from '../base/bytes.ts';
 import { LOCK_MODES, LockMode } from '../base/lock-mode.ts';
@@ -35,41 +36,44 @@ export const WRITE_KEY_LENGTH = 35;
 export const WRITE_KEY = 37;
 
 export const WriteFlag = {
-  /** Only if the key has the named revision; revision 0 means absent. */
+  /** Applies the write only if the key has the given revision. Revision 0 requires that the key does not exist. */
   ifRevision: 1,
-  /** The payload is an upload number u32 and a length u32: the value was sent before in STGE frames. */
+  /** The value was uploaded earlier in STGE frames. The payload is the upload's number (u32) and length (u32). */
   uploaded: 2,
-  /** The write counts only under a lock, which stands behind the payload. */
+  /** Applies the write only while a given lock is held. The lock's key and fencing token follow the payload. */
   fenced: 4,
-  /** LCKK: the value of the key is to come with the grant. */
+  /** For a lock request, includes the key's value in the grant. */
   wantsValue: 8,
-  /** ULKK: the payload is a value that is stored with the release. */
+  /** For a lock release, writes the payload to the key atomically with the release. */
   store: 16,
-  /** ULKK: the last four bytes are the sequence of the request that was granted: one of several under one token. */
+  /**
+   * For a lock release, the last four bytes are the sequence number of the granted request. This selects one of several
+   * grants that share a fencing token.
+   */
   namesGrant: 32,
-  /** ULKK: the lease had run out at its holder: a loss, not a release. */
+  /** For a lock release, reports that the holder's lease had expired, so the release is recorded as a lost lock. */
   givenBack: 64,
   /** No other attempt of this request can still arrive, so the primary may reject it without a log entry (R24). */
   onlyAttempt: 128,
 } as const;
 
-/** Span of a TTLK that leaves the time to live as it is: it only looks whether the key is there. */
+/** The special TTL that makes a TTLK request leave the key's TTL unchanged and only check that the key exists. */
 export const SPAN_AS_IT_IS: number = 2 ** 48 - 1;
 
-/** What the span of a WANT says. */
+/** The values of the span field in a WANT request, which watches or checks a held lock. */
 export const WantSpan = {
-  /** Tell who waits, from now on. */
+  /** Subscribes the holder to notifications about requests that wait for its lock. */
   watch: 0,
-  /** Only say whether it is held. */
+  /** Only checks whether the lock is still held. */
   ask: 1,
 } as const;
 
-/** Longest wait that means "for ever". */
+/** The maximum wait that makes a lock request wait indefinitely. */
 export const WAIT_FOREVER: number = 2 ** 48 - 1;
 
 // ---- writing
 
-/** What a client gives of a write beside its key. */
+/** The fixed-size fields of a write request. */
 export interface Write {
   readonly opcode: number;
   readonly messageId: number;
@@ -82,7 +86,7 @@ export interface Write {
   readonly operation: number;
 }
 
-/** Encodes a write up to its key; the payload follows with the writer's own fields, then `end()`. */
+/** Encodes a write request up to and including its key. The caller then writes the payload and calls `writer.end()`. */
 export function beginWrite(
   writer: FrameWriter,
   write: Write,
@@ -110,23 +114,23 @@ export function beginWrite(
 
 // ---- checking
 
-/** What stands behind the key. */
+/** The kinds of payload that can follow the key in a write request. */
 export const Payload = {
-  /** DELK, TTLK */
+  /** No payload (DELK, TTLK). */
   none: 0,
-  /** PUTK, CASK: the value; with `uploaded` upload number u32 | length u32 */
+  /** The value, or with the `uploaded` flag the upload's number (u32) and length (u32). Used by PUTK and CASK. */
   value: 1,
-  /** INCR: i64 */
+  /** The amount to add, as an i64 (INCR). */
   summand: 2,
-  /** LCKK: nothing, or as below */
+  /** Empty for a plain exclusive lock, and otherwise the lock options described at `LOCK_MODE` (LCKK). */
   lock: 3,
-  /** ULKK: nothing; with `store` as `value` */
+  /** Empty, or with the `store` flag the same as `value` (ULKK). */
   release: 4,
-  /** CNCL, WANT: u32, of the wait, of the grant */
+  /** The u32 sequence number of the wait to cancel (CNCL) or of the grant to watch (WANT). */
   sequence: 5,
 } as const;
 
-/** By payload: its bytes, where it is no value. */
+/** The fixed size of each kind of `Payload`, excluding any value. */
 const PAYLOAD_BYTES: readonly number[] = [0, 0, 8, 0, 0, 4];
 const UPLOAD_REFERENCE_BYTES = 8;
 const GRANT_SEQUENCE_BYTES = 4;
@@ -141,12 +145,12 @@ export function clearOnlyAttempt(bytes: Uint8Array, start: number): void {
   bytes[start + WRITE_FLAGS] = (bytes[start + WRITE_FLAGS] as number) & ~WriteFlag.onlyAttempt;
 }
 
-/** Where the key ends that a write names. */
+/** Returns the offset at which the key of a write request ends. */
 export function keyEndOf(bytes: Uint8Array, start: number): number {
   return start + WRITE_KEY + readU16(bytes, start + WRITE_KEY_LENGTH);
 }
 
-/** Whether it brings a value with it, of any length. */
+/** Returns whether a write request carries an inline value, which may be empty. */
 export function hasValue(payload: number, bytes: Uint8Array, start: number): boolean {
   const { uploaded, store } = WriteFlag;
   if (payload === Payload.value) return !hasFlag(bytes, start, uploaded);
@@ -154,9 +158,9 @@ export function hasValue(payload: number, bytes: Uint8Array, start: number): boo
 }
 
 /**
- * Whether `bytes[start, end)` is laid out as a write with that payload: −1, it is not; else how many bytes the payload has beyond
- * those that it must have. With a value these are its length. Anything else must have none where a client asks; entries of peers
- * are taken with them.
+ * Validates the layout of the write request in `bytes[start, end)`. Returns −1 if it is malformed, and otherwise the
+ * number of payload bytes beyond the required ones. For a write with an inline value, that is the value's length. Other
+ * writes must have no extra bytes when they come from a client, but replicated entries may have some.
  */
 export function payloadExcess(payload: number, bytes: Uint8Array, start: number, end: number): number {
   if (end - start < WRITE_KEY) return -1;
@@ -173,13 +177,14 @@ function bytesNeeded(payload: number, flags: number): number {
   const reference = (flags & uploaded) === 0 ? 0 : UPLOAD_REFERENCE_BYTES;
   if (payload === Payload.value) return reference;
   if (payload !== Payload.release) return PAYLOAD_BYTES[payload] as number;
-  if ((flags & (store | uploaded)) === uploaded) return Number.POSITIVE_INFINITY; // a value, and not stored
+  // An uploaded value is invalid without the `store` flag.
+  if ((flags & (store | uploaded)) === uploaded) return Number.POSITIVE_INFINITY;
   return reference + ((flags & namesGrant) === 0 ? 0 : GRANT_SEQUENCE_BYTES);
 }
 
-// ---- a value that was uploaded before
+// ---- uploaded values
 
-/** Number of the upload that a write names, of which the layout was checked. */
+/** Returns the number of the upload that a write request refers to. The request must have been validated. */
 export function uploadIn(bytes: Uint8Array, start: number): number {
   return readU32(bytes, keyEndOf(bytes, start));
 }
@@ -188,9 +193,12 @@ export function renameUpload(bytes: Uint8Array, start: number, upload: number): 
   writeU32(bytes, keyEndOf(bytes, start), upload);
 }
 
-// ---- a release
+// ---- lock releases
 
-/** The sequence of the grant that a release names, which ends at `end`; the rest ends where it begins. */
+/**
+ * Returns the sequence number of the grant to release, from the last four bytes of a release request that ends at
+ * `end`.
+ */
 export function grantSequence(bytes: Uint8Array, end: number): number {
   return readI32(bytes, end - GRANT_SEQUENCE_BYTES);
 }
@@ -199,22 +207,27 @@ export function grantSequenceStart(end: number): number {
   return end - GRANT_SEQUENCE_BYTES;
 }
 
-/*
- * ---- a fence: the write counts only while a lock is held under a token (L9)
+/**
+ * A fenced write takes effect only while a lock is held with a given fencing token (L9). The fence is at the end of the
+ * request:
  *
  *   lock key | token: epoch u32, operation u32 | lockKeyLength u16
  *
- * Without a lock key it is the lock of the key that is written. Both are in one partition, so that each replica can tell.
+ * An empty lock key means the lock on the key being written. The lock and the key must be in the same partition, so
+ * that every replica can check the fence.
  */
 
-/** Bytes of the fence that ends at `end` and begins no sooner than `from`; −1: there is none that fits. */
+/**
+ * Returns the length of the fence (lock key and fencing token) that ends at `end`, or −1 if it would start before
+ * `from`.
+ */
 export function fenceLength(bytes: Uint8Array, from: number, end: number): number {
   if (end - from < FENCE_TAIL_BYTES) return -1;
   const length = FENCE_TAIL_BYTES + readU16(bytes, end - 2);
   return length <= end - from ? length : -1;
 }
 
-/** Where the lock key of a fence ends; it begins where the fence does. */
+/** Returns the offset at which the lock key ends in a fenced write that ends at `end`. */
 export function lockKeyEnd(end: number): number {
   return end - FENCE_TAIL_BYTES;
 }
@@ -227,7 +240,7 @@ export function fenceOperation(bytes: Uint8Array, end: number): number {
   return readI32(bytes, end - 6);
 }
 
-/** What follows the lock key. */
+/** Encodes the last part of a fenced write: the fencing token and the length of the lock key. */
 export function fenceTail(token: bigint, lockKeyLength: number): Uint8Array {
   const tail = new Uint8Array(FENCE_TAIL_BYTES);
   writeU32(tail, 0, Number((token >> 32n) & 0xffff_ffffn));
@@ -236,11 +249,13 @@ export function fenceTail(token: bigint, lockKeyLength: number): Uint8Array {
   return tail;
 }
 
-/*
- * ---- what LCKK says of the lock behind its key, when it is not simply exclusive
+/**
+ * The payload of a lock request (LCKK). It is omitted for a plain exclusive lock.
  *
- *   mode u8 | flow u32 | delayMs u32 | label …         a request; `flow`: its number × 2, + 1 if it holds another lock
- *   mode u8 | sequence u32                             with a token: the grant that is to be converted
+ *   new request   mode u8 | flow u32 | delayMs u32 | label …
+ *   conversion    mode u8 | sequence u32 (of the grant to convert)
+ *
+ * `flow` identifies the requesting task for deadlock detection: its number × 2, plus 1 if it holds another lock.
  */
 export const LOCK_MODE = 0;
 export const LOCK_FLOW = 1;
@@ -268,22 +283,24 @@ export function conversionPayload(mode: number, sequence: number): Uint8Array {
   return payload;
 }
 
-/** Whether an LCKK names a token: it asks for another mode. */
+/**
+ * Returns whether a lock request includes a fencing token, which means that it converts a held lock to another mode.
+ */
 export function converts(bytes: Uint8Array, start: number): boolean {
   return readI32(bytes, start + WRITE_OPERATION) !== 0;
 }
 
-/** The mode that an LCKK asks for whose key ends at `keyEnd`. */
+/** Returns the mode that a lock request asks for. A request without a payload asks for an exclusive lock. */
 export function modeAsked(bytes: Uint8Array, keyEnd: number, end: number): number {
   return keyEnd === end ? LockMode.exclusive : (bytes[keyEnd + LOCK_MODE] as number);
 }
 
-/** The lock-delay that such a request asks for, in milliseconds. */
+/** Returns the lock-delay that a lock request specifies, in milliseconds, or 0 if it specifies none. */
 export function delayAsked(bytes: Uint8Array, start: number, keyEnd: number, end: number): number {
   return keyEnd === end || converts(bytes, start) ? 0 : readU32(bytes, keyEnd + LOCK_DELAY);
 }
 
-/** Whether `bytes[start, end)` is what may stand behind the key. */
+/** Returns whether `bytes[start, end)` is a valid payload for a lock request. */
 function isLockPayload(bytes: Uint8Array, start: number, end: number, isConversion: boolean): boolean {
   const length = end - start;
   if (length === 0) return !isConversion;

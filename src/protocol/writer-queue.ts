@@ -1,7 +1,7 @@
 /**
- * What one connection has to send, in order. Small frames are encoded into `frames` and leave in one write at the end
- * of the turn. A frame made of several pieces (a fragment of a large value) goes through `sendPieces` under the send
- * mutex; small frames pass between two such frames, never inside one.
+ * The outgoing queue of one connection. Small frames are encoded into `frames` and sent with one write at the end of
+ * the event-loop turn. A chunk of a large value needs several writes, so `sendPieces` sends it under the send mutex.
+ * Small frames can be sent between two such chunks, but never inside one.
  */
 import type { Channel } from '../base/ports.ts';
 import type { Flushable, Turn } from '../base/turn.ts';
@@ -14,11 +14,14 @@ export class WriterQueue implements Flushable {
   readonly #channel: Channel;
   #closed = false;
   #pieceBytes = 0;
-  #waitingBytes = 0; // of frames in pieces that wait for the mutex
+  #waitingBytes = 0; // The size of the frames that are waiting for the mutex.
   #pieceSent: (() => void) | null = null;
   #rows = 0;
   readonly #whenEmpty: (() => void)[] = [];
-  /** Told when a row has ended, and when the channel has taken at once all that was flushed: no `drained` follows then. */
+  /**
+   * Called when a large value has been sent, and when the channel accepts a flush immediately, in which case no
+   * `drained` call follows.
+   */
   onTaken: (() => void) | null = null;
 
   constructor(channel: Channel, turn: Turn) {
@@ -26,17 +29,17 @@ export class WriterQueue implements Flushable {
     this.frames = new FrameWriter(turn, this);
   }
 
-  /** Bytes waiting here or in the channel. */
+  /** The number of unsent bytes in this queue and in the channel. */
   get queuedBytes(): number {
     return this.frames.queuedBytes + this.#pieceBytes + this.#waitingBytes;
   }
 
-  /** Memory held for it, used or not. */
+  /** The memory that the queue holds, including unused buffer capacity. */
   get memoryBytes(): number {
     return this.frames.memoryBytes + this.#pieceBytes + this.#waitingBytes;
   }
 
-  /** Rows of frames in pieces under way: large values. */
+  /** The number of large values that are currently being sent in chunks. */
   get rows(): number {
     return this.#rows;
   }
@@ -45,16 +48,16 @@ export class WriterQueue implements Flushable {
     return this.#closed;
   }
 
-  /** End of turn: everything encoded leaves, unless a frame in pieces is on its way. */
+  /** Sends all encoded frames at the end of an event-loop turn, unless a chunk of a large value is being written. */
   flush(): void {
-    // A client that holds the mutex flushes when it lets go.
+    // The holder of the mutex flushes when it releases the mutex.
     if (this.#closed || this.mutex.held) return;
     this.frames.flush(this.#channel);
     this.#settleEmpty();
     if (!this.frames.sending) this.onTaken?.();
   }
 
-  /** Runs `send`, which sends several frames in pieces, one behind the other: the queue is not empty before the last. */
+  /** Runs `send`, which sends a large value in chunks. The queue does not count as empty until `send` has finished. */
   async row(send: () => Promise<void>): Promise<void> {
     this.#rows += 1;
     try {
@@ -66,7 +69,10 @@ export class WriterQueue implements Flushable {
     }
   }
 
-  /** Sends one frame given in pieces. Resolves when the channel has taken all of them; false when it closed before. */
+  /**
+   * Sends one frame that consists of several buffers. Resolves to true when the channel has accepted them all, or to
+   * false if it closed first.
+   */
   async sendPieces(pieces: readonly Uint8Array[]): Promise<boolean> {
     const bytes = pieces.reduce((sum, piece) => sum + piece.length, 0);
     this.#waitingBytes += bytes;
@@ -83,8 +89,8 @@ export class WriterQueue implements Flushable {
   }
 
   /**
-   * Everything encoded before this frame goes first; what is encoded while that leaves comes after it, so that a
-   * steady flow of small frames cannot hold up a large value for ever.
+   * Sends the small frames that are already encoded, and resolves to false if the channel closes. Frames that are
+   * encoded in the meantime are left for later, so that a steady stream of small frames cannot starve a large value.
    */
   async #emptyFrames(): Promise<boolean> {
     while (this.frames.sending && !this.#closed) await this.#channelDrained();
@@ -108,7 +114,7 @@ export class WriterQueue implements Flushable {
     });
   }
 
-  /** To be called by the channel's handler. */
+  /** Resumes sending. Call it when the channel has drained. */
   drained(): void {
     this.frames.drained(this.#channel);
     const resume = this.#pieceSent;
@@ -117,7 +123,7 @@ export class WriterQueue implements Flushable {
     else resume();
   }
 
-  /** To be called when the channel is gone: a waiting sender goes on and finds it closed. */
+  /** Marks the queue as closed and wakes any waiting sender. Call it when the channel has closed. */
   close(): void {
     this.#closed = true;
     const resume = this.#pieceSent;
