@@ -1,6 +1,6 @@
 /**
- * Who may come in: the users in force, and the checks of their credentials. A name that does not exist goes through the same
- * steps as one that does, against a made-up hash that no password fits.
+ * Holds a node's current users and authenticates logins. An unknown user name goes through the same steps as a known
+ * one, against a dummy hash that no password matches, so that a login does not reveal which users exist.
  */
 import { hexOf } from '../../base/bytes.ts';
 import type { Clock, Crypto } from '../../base/ports.ts';
@@ -33,25 +33,30 @@ export type Credentials =
 interface Account {
   readonly user: User;
   readonly hash: PasswordHash | null;
-  /** Hash and certificate name as the file has them: the account ends when they change. */
+  /** The password hash and certificate name from the users file. If either changes, existing logins are revoked. */
   readonly login: string;
-  /** Keyed digest of the password once it was found right, so that it is hashed once. */
+  /** A keyed digest of the password after its first successful check, so that later logins skip the expensive hash. */
   knownDigest: Uint8Array;
 }
 
-/** Whoever knows the cluster's secret. No user can have its name. */
+/**
+ * The identity of clients that log in with the cluster secret. It has all permissions, and its name is not a valid user
+ * name.
+ */
 export const SUPERUSER: User = new User('(secret)', { read: [''], write: [''], lock: [''], admin: [''] });
 
 const utf8 = new TextEncoder();
 
 export class Access {
-  /** There is neither a secret nor are there users: everybody may do everything. */
+  /** True if the node has neither a secret nor users, so that every client has all permissions. */
   readonly isOpen: boolean;
   /** Whether the node was given a users file. */
   hasUsers = false;
-  /** Told of the users that have lost a right or their login. */
+  /** Called after a reload with the users that lost a permission or whose login was revoked. */
   onCurtailed: ((users: ReadonlySet<User>) => void) | null = null;
-  /** Called when a client has logged in with the second secret. `from` is `host:port`. */
+  /**
+   * Called when a client logs in with the additional secret that is accepted during a rotation. `from` is `host:port`.
+   */
   onAcceptedSecret: ((from: string, client: string) => void) | null = null;
   readonly #secret: Uint8Array;
   readonly #acceptSecret: Uint8Array | null;
@@ -59,7 +64,7 @@ export class Access {
   readonly #crypto: Crypto;
   readonly #guesses: Guesses;
   readonly #queue: HashQueue = new HashQueue();
-  /** Passwords being hashed: connections that bring the same one meanwhile share the result. */
+  /** The password checks in progress. Concurrent logins with the same source and credentials share one check. */
   readonly #checks: Map<string, Promise<User>> = new Map();
   #accounts: ReadonlyMap<string, Account> = new Map();
   #byCertificate: ReadonlyMap<string, User> = new Map();
@@ -124,7 +129,12 @@ export class Access {
     if (curtailed.size > 0) this.onCurtailed?.(curtailed);
   }
 
-  /** For credentials that come as they are. `from`: `host:port`. @throws KeyvalError KV_UNAUTHORIZED, KV_OVERLOADED */
+  /**
+   * Authenticates credentials that were sent directly, without a challenge, and returns the user. `from` is the
+   * client's `host:port`.
+   * @throws KeyvalError KV_UNAUTHORIZED if the credentials are wrong, or KV_OVERLOADED if logins are being
+   *   rate-limited.
+   */
   async authenticate(credentials: Credentials, from: string): Promise<User> {
     if (this.isOpen) return SUPERUSER;
     if ('certificateName' in credentials) return this.byCertificate(credentials.certificateName);
@@ -132,7 +142,10 @@ export class Access {
     return await this.#byPassword(credentials.name, credentials.password, sourceOf(from));
   }
 
-  /** `name`: of a verified client certificate. @throws KeyvalError KV_UNAUTHORIZED */
+  /**
+   * Returns the user for the name in a verified client certificate.
+   * @throws KeyvalError KV_UNAUTHORIZED if `name` is null or no user has that certificate.
+   */
   byCertificate(name: string | null): User {
     const user = name === null ? undefined : this.#byCertificate.get(name);
     if (user !== undefined) return user;
@@ -140,7 +153,10 @@ export class Access {
     throw new KeyvalError('KV_UNAUTHORIZED', `${why}; give a user and a password, or the secret`);
   }
 
-  /** Returns a user that another node has authenticated. @throws KeyvalError KV_UNAUTHORIZED */
+  /**
+   * Returns a user that another node has already authenticated.
+   * @throws KeyvalError KV_UNAUTHORIZED if this node has no such user.
+   */
   byName(name: string): User {
     const user = this.#accounts.get(name)?.user;
     if (user !== undefined) return user;
@@ -151,7 +167,10 @@ export class Access {
     return this.#hashOf(name).salt;
   }
 
-  /** The login over frames; gives the node's own proof, too. @throws KeyvalError KV_UNAUTHORIZED, KV_OVERLOADED */
+  /**
+   * Verifies a challenge-response password login. Returns the user and the node's own proof.
+   * @throws KeyvalError KV_UNAUTHORIZED if the proof is wrong, or KV_OVERLOADED if logins are being rate-limited.
+   */
   byProof(name: string, said: Transcript, proof: Uint8Array, from: string): { user: User; proof: Uint8Array } {
     if (!USER_NAME_FORM.test(name)) throw wrongLogin();
     const refund = this.#guesses.charge(sourceOf(from), name);
@@ -211,7 +230,10 @@ export class Access {
     return account.user;
   }
 
-  /** Made-up salts come from the seed: from the secret they would let any stranger try guesses against that. */
+  /**
+   * Returns a user's password hash, or a dummy hash if there is none. Dummy salts are derived from the users file's
+   * seed, because deriving them from the cluster secret would allow offline guessing of the secret.
+   */
   #hashOf(name: string): PasswordHash {
     const salt = this.#crypto.hmac(this.#seed, [utf8.encode(name)]).slice(0, SALT_BYTES);
     return this.#accounts.get(name)?.hash ?? { salt, storedKey: NO_PROOF, nodeKey: NO_PROOF };

@@ -1,11 +1,14 @@
-/** The circle of a deadlock may pass through locks that a user has no right to see: their keys and waiters are left out. */
+/**
+ * Redacts deadlock errors. A deadlock cycle may include locks that the user has no permission to see, so their keys and
+ * waiters are hidden.
+ */
 import { failText, splitFailText } from '../../protocol/deadlock-cycle.ts';
 import type { User } from './user.ts';
 
 const HIDDEN = { key: '(hidden)', name: 'somebody', session: '0'.repeat(32) } as const;
 const utf8 = new TextEncoder();
 
-/** The text of a KV_DEADLOCK as `user` may read it. */
+/** Returns the text of a KV_DEADLOCK error without the details of locks that `user` may not see. */
 export function deadlockTextFor(user: User, text: string): string {
   const { cycle } = splitFailText(text);
   if (cycle === undefined) return text;

@@ -1,20 +1,25 @@
 /**
- * Limits wrong passwords by where they come from, never by the name alone: a stranger cannot lock a user out elsewhere. One
- * budget is for a name at a source, a larger one for all names there. The latter spares the users that have logged in from
- * that source, so that a stranger behind their proxy does not lock them all out.
+ * Rate-limits failed password logins by source address. There is no limit per user name alone, so an attacker cannot
+ * lock a user out from other addresses.
+ *
+ * Each source has one token bucket per user name and a larger one for all names. Users that have logged in from a
+ * source before are exempt from the larger bucket, so an attacker behind the same proxy cannot lock them all out.
  */
 import type { Clock } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 
 export const GUESSES_PER_NAME = 10;
 export const GUESSES_PER_SOURCE = 50;
-/** After this time a budget has room for one more guess. */
+/** The time after which the rate limits allow one more failed login, per user name and per source address. */
 export const NAME_REFILL_MS = 2000;
 export const SOURCE_REFILL_MS = 500;
-/** Of each table; the entry that was used longest ago makes room. */
+/** The maximum number of entries in each rate-limiting table. The least recently used entry is evicted. */
 const ENTRIES_MAX = 10_000;
 
-/** The host of `host:port`; of IPv6 the first 64 bits, since one machine has all addresses below them. */
+/**
+ * Returns the host part of `host:port` for rate limiting. An IPv6 address is reduced to its /64 prefix, because one
+ * machine can use all addresses in it.
+ */
 export function sourceOf(from: string): string {
   const host = from
     .replace(/:\d+$/, '')
@@ -36,14 +41,14 @@ export class Guesses {
     this.#clock = clock;
   }
 
-  /** Whether the user has logged in from there before. */
+  /** Returns whether the user has logged in successfully from this source address before. */
   isFamiliar(source: string, name: string): boolean {
     return this.#familiar.has(`${source} ${name}`);
   }
 
   /**
-   * Counts an attempt as wrong before it is looked at. Call what this gives when it turns out right.
-   * @throws KeyvalError KV_OVERLOADED
+   * Counts a login attempt as failed before it is verified. Returns a function that refunds the attempt if it succeeds.
+   * @throws KeyvalError KV_OVERLOADED if the rate limit is exceeded.
    */
   charge(source: string, name: string): () => void {
     const nowMs = this.#clock.monotonicMs();
@@ -62,7 +67,7 @@ export class Guesses {
   }
 }
 
-/** Token buckets, each kept as the time at which it is full again. */
+/** A set of token buckets, each stored as the time at which it will be full again. */
 export class Budgets {
   readonly #fullAtMs: Map<string, number> = new Map();
   readonly #size: number;

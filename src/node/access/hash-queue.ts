@@ -1,6 +1,7 @@
 /**
- * Passwords that came in the clear wait here to be hashed: one at a time, since the threads that do it also write the node's
- * files. Sources take turns, so that a login waits for one password of each other source at most.
+ * Queues plaintext passwords for hashing. Only one is hashed at a time, because the same thread pool writes the node's
+ * files. Source addresses are served round-robin, so the next login from a source waits for at most one hash from each
+ * other source.
  */
 import { KeyvalError } from '../../errors.ts';
 
@@ -16,7 +17,11 @@ export class HashQueue {
   readonly #all: Line = emptyLine();
   readonly #bySource: Map<string, Line> = new Map();
 
-  /** `isFamiliar`: it is taken even when strangers have filled the queue. @throws KeyvalError KV_OVERLOADED */
+  /**
+   * Runs `hash` when it reaches the front of the queue. With `isFamiliar`, meaning that the user has logged in from
+   * this source before, it is queued even if the queue is full.
+   * @throws KeyvalError KV_OVERLOADED if the queue is full.
+   */
   async run<T>(source: string, isFamiliar: boolean, hash: () => Promise<T>): Promise<T> {
     const own = this.#bySource.get(source) ?? emptyLine();
     if (!isFamiliar && (own.length >= WAITING_PER_SOURCE_MAX || this.#all.length >= WAITING_MAX)) {

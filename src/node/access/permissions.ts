@@ -14,7 +14,7 @@ const RIGHT_BITS: Readonly<Record<Right, number>> = { read: 1, write: 2, lock: 4
 interface Entry {
   /** The UTF-8 bytes of the prefix, one per character. This takes far less memory than a typed array. */
   readonly bytes: string;
-  /** A combination of `RIGHT_BITS`. */
+  /** The rights granted for this prefix, as a combination of `RIGHT_BITS`. */
   rights: number;
   /** Another entry with the same hash. */
   readonly next: Entry | undefined;

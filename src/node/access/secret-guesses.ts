@@ -1,7 +1,8 @@
 /**
- * Limits wrong proofs of the secret by where they come from. An address has three budgets, so that a guesser, or a program with
- * an outdated secret, does not use up that of the nodes and clients beside it. Callers are told apart by the random id in
- * their HELO, which no stranger is told.
+ * Rate-limits failed logins with the cluster secret by source address. Each address has separate budgets for known,
+ * previously failed and new callers, so an attacker or a client with an outdated secret cannot lock out others at the
+ * same address. Callers are distinguished by the random id in their login request, which is never revealed to
+ * unauthenticated clients.
  */
 import { hexOf } from '../../base/bytes.ts';
 import type { Clock } from '../../base/ports.ts';
@@ -12,7 +13,10 @@ import { Budgets, GUESSES_PER_SOURCE, remember, SOURCE_REFILL_MS, sourceOf, tooM
 export class SecretGuesses {
   readonly #clock: Clock;
   readonly #budgets: Budgets = new Budgets(GUESSES_PER_SOURCE, SOURCE_REFILL_MS);
-  /** Apart, so that guessers cannot push the proven callers out. */
+  /**
+   * The callers that have authenticated successfully. They have their own table so that failed attempts cannot evict
+   * them.
+   */
   readonly #proven: Map<string, true> = new Map();
   readonly #failed: Map<string, true> = new Map();
 
@@ -21,8 +25,9 @@ export class SecretGuesses {
   }
 
   /**
-   * Runs `verify`, which throws for a wrong proof, if the caller's budget has room. `from`: `host:port`; `clusterId`: this node's.
-   * @throws KeyvalError KV_OVERLOADED, KV_UNAUTHORIZED
+   * Runs `verify`, which must throw for a wrong proof, unless the caller is rate-limited. `from` is the caller's
+   * `host:port`, and `clusterId` is this node's cluster id.
+   * @throws KeyvalError KV_UNAUTHORIZED if the secret is wrong, or KV_OVERLOADED if the rate limit is exceeded.
    */
   attempt<T>(from: string, { owner, peer }: Hello, clusterId: string, verify: () => T): T {
     const source = sourceOf(from);
@@ -31,7 +36,8 @@ export class SecretGuesses {
     const standing = this.#standingOf(caller, clusterId !== '' && peer?.clusterId === clusterId);
     const budget = `${source} ${standing}`;
     const nowMs = this.#clock.monotonicMs();
-    // A caller has one secret for as long as it has its id: one that has failed keeps hearing what to mend.
+    // A caller never changes its secret without changing its id, so a caller that failed before still gets the more
+    // useful "wrong secret" error.
     if (this.#budgets.isSpent(budget, nowMs)) throw standing === 'failed' ? wrongSecret() : tooManyGuesses();
     try {
       const result = verify();

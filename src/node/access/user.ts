@@ -1,11 +1,11 @@
-/** A user that has logged in, and its rights by key prefix. What is not granted is denied; no right includes another. */
+/** An authenticated user and its rights by key prefix. Anything not granted is denied, and no right implies another. */
 import { finish, StepCounter } from '../../base/steps.ts';
 import { shown } from '../../protocol/deadlock-cycle.ts';
 import { type Grants, Permissions, type Right } from './permissions.ts';
 
 export { type Grants, RIGHTS, type Right } from './permissions.ts';
 
-/** The prefix of every key. A right for it is one for the whole cluster. */
+/** The empty prefix, which matches every key. A right for this prefix applies to the entire cluster. */
 export const ALL_KEYS: Uint8Array = new Uint8Array(0);
 
 const NO_PERMISSIONS = new Permissions();
@@ -13,9 +13,12 @@ const decoder = new TextDecoder();
 
 export class User {
   readonly name: string;
-  /** False once the user was removed, or its password or certificate name was changed: it may do nothing then. */
+  /**
+   * False once the user has been removed or its password or certificate name has changed. An invalid user has no
+   * rights.
+   */
   isValid = true;
-  /** Replaced when the users file is reloaded. */
+  /** The user's current rights, which are replaced when the users file is reloaded. */
   permissions: Permissions;
 
   constructor(name: string, grants?: Grants) {
@@ -23,7 +26,7 @@ export class User {
     this.permissions = grants === undefined ? NO_PERMISSIONS : finish(Permissions.build(grants, new StepCounter()));
   }
 
-  /** Whether the right holds for a key, and so for all keys that begin with it. */
+  /** Returns whether the user has `right` for a key. The result also applies to all keys that start with that key. */
   may(right: Right, keyOrPrefix: Uint8Array, start = 0, end: number = keyOrPrefix.length): boolean {
     return this.permissions.allows(right, keyOrPrefix, start, end);
   }
@@ -32,7 +35,7 @@ export class User {
     return this.permissions.allowsAnywhere(right);
   }
 
-  /** Whether it may know who holds these locks and who waits for them. */
+  /** Returns whether the user may see the holders and waiters of the locks with this key or prefix. */
   maySeeLocks(keyOrPrefix: Uint8Array): boolean {
     return this.may('lock', keyOrPrefix) || this.may('admin', keyOrPrefix);
   }
@@ -43,7 +46,7 @@ export class User {
   }
 }
 
-/** The text of KV_FORBIDDEN. */
+/** Returns the KV_FORBIDDEN message for a user that lacks `right` for a key or prefix. */
 export function forbiddenText({ name }: User, right: Right, keyOrPrefix: Uint8Array): string {
   const what = keyOrPrefix.length === 0 ? 'all keys (the prefix "")' : `'${shown(decoder.decode(keyOrPrefix))}'`;
   return `user '${name}' lacks the right '${right}' for ${what}; rights are granted in the nodes' --users file`;

@@ -1,6 +1,6 @@
 /**
- * What a users file holds (docs/operations/users.md). A mistake is told by its place and never by its value, which may be a password
- * that somebody has written there.
+ * Parses and validates the users file (docs/operations/users.md). Errors give the position of an invalid value but
+ * never quote it, because it may be a password that was pasted by mistake.
  */
 import * as v from 'valibot';
 import { finish, StepCounter, type Steps } from '../../base/steps.ts';
@@ -13,12 +13,12 @@ import { type Grants, RIGHTS } from './permissions.ts';
 export interface UserEntry extends Grants {
   readonly name: string;
   readonly passwordHash?: string;
-  /** Name of the client certificates that log in as this user. */
+  /** The name in the TLS client certificates that log in as this user. */
   readonly certificate?: string;
 }
 
 export interface UsersDocument {
-  /** Random text from which salts are made up for names that do not exist. */
+  /** A random string from which dummy salts are derived for user names that do not exist. */
   readonly seed?: string;
   readonly users: readonly UserEntry[];
 }
@@ -58,7 +58,10 @@ interface Problem {
   readonly what: string;
 }
 
-/** `path` names the file in errors. @throws KeyvalError KV_USAGE with line and column of the first mistake */
+/**
+ * Parses the contents of a users file. `path` is used only in error messages.
+ * @throws KeyvalError KV_USAGE with the line and column of the first error.
+ */
 export function parseUsers(source: string, path: string): UsersDocument {
   return finish(parseUsersInSteps(source, path));
 }

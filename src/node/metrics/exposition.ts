@@ -1,10 +1,13 @@
-/** Prometheus' text format, version 0.0.4. Names, labels and help are the program's own words, so nothing is escaped. */
+/**
+ * Writes metrics in the Prometheus text format, version 0.0.4. Names, labels and help texts never come from user input,
+ * so they are not escaped.
+ */
 
-/** One series, or several that differ in one label. */
+/** The value of a single series, or the values of several series that differ in one label. */
 type Values = number | boolean | readonly [label: string, byValue: Readonly<Record<string, number>>];
 
 export interface Observed {
-  /** Not added up; one more than there are bounds. */
+  /** The non-cumulative count of each histogram bucket, followed by the count above the last bound. */
   readonly counts: Iterable<number>;
   readonly sum: number;
 }

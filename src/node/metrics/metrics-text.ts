@@ -1,4 +1,4 @@
-/** What `/metrics` answers: always the same series, whatever the node holds and whoever uses it. */
+/** Builds the response to `/metrics`. The set of series is fixed and does not depend on the node's keys or clients. */
 
 import { type Code, codes } from '../../errors.ts';
 import { METRIC_KINDS } from '../../protocol/operation-row.ts';
@@ -8,7 +8,7 @@ import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { Exposition } from './exposition.ts';
 import { BUCKETS_MS } from './request-stats.ts';
 
-/** Errors with a series of their own. */
+/** The error codes that have their own series. All other codes are counted as `other`. */
 const CODES: readonly Code[] = [
   'KV_NO_QUORUM',
   'KV_AMBIGUOUS',
@@ -38,7 +38,7 @@ export function metricsText(node: Node): string {
   return out.text;
 }
 
-/** Over the partitions that the node is primary of. */
+/** Sums `of` over the partitions for which the node is primary. */
 function sum({ context }: Node, of: (partition: PartitionPrimary) => number | boolean): number {
   return context.primaries.reduce((total, partition) => total + (partition === null ? 0 : Number(of(partition))), 0);
 }
@@ -188,7 +188,7 @@ function ofReplication(out: Exposition, node: Node): void {
   );
 }
 
-/** As this node's cluster map has it; all 0 before there is one. */
+/** Writes the cluster-wide metrics from this node's cluster map. The counts are 0 until the node has a cluster map. */
 function ofCluster(out: Exposition, { context }: Node): void {
   const { clusterMap, control } = context;
   const { status } = control;

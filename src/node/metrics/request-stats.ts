@@ -1,7 +1,7 @@
 /**
- * Counts and times the requests of clients, from the moment that their bytes are read until the reply is handed to the socket.
- * Replies are recognised in the buffer that leaves, so no part that answers has to know of this. Requests under way stand in a
- * table of fixed size; one whose place is taken by a later one is counted and not timed.
+ * Counts client requests and measures their latency, from when a request is read until its reply is written to the
+ * socket. Replies are detected by scanning the outgoing buffer, so request handlers need no instrumentation. In-flight
+ * requests are tracked in a fixed-size hash table. A request that is evicted by a collision is counted but not timed.
  */
 
 import { readI32, readU16, readU32 } from '../../base/bytes.ts';
@@ -11,33 +11,36 @@ import * as op from '../../protocol/opcode.ts';
 import { METRIC_KINDS, type OperationRow } from '../../protocol/operation-row.ts';
 import type { Connection } from '../connection/connection.ts';
 
-/** The first so many kinds are timed. */
+/** The number of leading entries of `METRIC_KINDS` (read, write and lock) whose latency is measured. */
 export const TIMED_KINDS = 3;
-/** Upper bounds; one more bucket takes the rest. */
+/** The upper bounds of the latency histogram's buckets. One more bucket counts everything above the last bound. */
 export const BUCKETS_MS: readonly number[] = [0.25, 1, 2.5, 5, 10, 25, 100, 250, 1000, 5000];
 
-/** Statuses of HTTP that tell of trouble. */
+/** The HTTP status codes that are counted as errors. */
 const HTTP_ERRORS = [400, 401, 403, 413, 429, 503, 504];
 
 const PLACES = 8192;
-/** Odd, so that the requests of different connections lie apart. */
+/** An odd hash multiplier that spreads the requests of different connections across the table. */
 const SPREAD = 5063;
 const WIRE_CODES = 64;
 
 export class RequestStats {
-  /** By kind. */
+  /** The number of requests of each kind, indexed like `METRIC_KINDS`. */
   readonly requests: Float64Array = new Float64Array(METRIC_KINDS.length);
   readonly sumsMs: Float64Array = new Float64Array(TIMED_KINDS);
   readonly buckets: readonly Float64Array[] = Array.from(
     { length: TIMED_KINDS },
     () => new Float64Array(BUCKETS_MS.length + 1),
   );
-  /** By the number of the error on the wire. */
+  /** The number of error replies, indexed by numeric error code. */
   readonly errors: Float64Array = new Float64Array(WIRE_CODES);
-  /** By status. */
+  /** The number of HTTP error responses for each status code. */
   readonly httpErrors: Map<number, number> = new Map(HTTP_ERRORS.map((status) => [status, 0]));
   readonly #clock: Clock;
-  /** Four numbers a place: connection (0: free), message id, kind, when it came. */
+  /**
+   * The hash table of in-flight requests. Each slot has four numbers: connection id (0 if free), message id, kind and
+   * arrival time.
+   */
   readonly #open: Float64Array = new Float64Array(4 * PLACES);
 
   constructor(clock: Clock) {
@@ -56,7 +59,7 @@ export class RequestStats {
     this.#open[at + 3] = from.heardAtMs;
   }
 
-  /** A read inside the node that took no frames, and no time to speak of. */
+  /** Counts a read that was served synchronously inside the node, and records it in the lowest latency bucket. */
   readAtOnce(): void {
     const kind = kindOf('read');
     count(this.requests, kind);
@@ -100,7 +103,7 @@ function count(counts: Float64Array, at: number): void {
   counts[at] = (counts[at] as number) + 1;
 }
 
-/** It answers no request, whatever its message id. */
+/** Returns whether an opcode is a server push, which is never the reply to a request regardless of its message id. */
 function isPushed(opcode: number): boolean {
   return opcode === op.TABL || opcode === op.LOST || opcode === op.WNTD;
 }

@@ -1,21 +1,27 @@
-/** 64-bit decimal integers as text: what INCR reads and writes. The same on every replica. */
+/**
+ * Parses and formats the signed 64-bit decimal integers that INCR operates on. The results are identical on every
+ * replica.
+ */
 
 const INT64_MIN: bigint = -(2n ** 63n);
 const INT64_MAX: bigint = 2n ** 63n - 1n;
-/** `-9223372036854775808` */
+/** The length of the longest 64-bit integer, `-9223372036854775808`. */
 export const DECIMAL_BYTES_MAX = 20;
 
 const MINUS = 45;
 const ZERO = 48;
 
-/** The integer written in `bytes[start, end)`, or null: no sign but a leading minus, no space, no leading zeros. */
+/**
+ * Parses the 64-bit decimal integer in `bytes[start, end)`. Returns null if it is out of range or contains a plus sign,
+ * spaces, leading zeros or other characters.
+ */
 export function parseDecimal(bytes: Uint8Array, start: number, end: number): bigint | null {
   const length = end - start;
   if (length < 1 || length > DECIMAL_BYTES_MAX) return null;
   const negative = bytes[start] === MINUS;
   const first = negative ? start + 1 : start;
   if (first === end || (bytes[first] === ZERO && (negative || end - first > 1))) return null;
-  let high = 0; // all digits but the last nine
+  let high = 0; // `high` collects all digits except the last nine.
   let low = 0;
   for (let at = first; at < end; at += 1) {
     const digit = (bytes[at] as number) - ZERO;
@@ -32,7 +38,7 @@ export function isInt64(value: bigint): boolean {
   return value >= INT64_MIN && value <= INT64_MAX;
 }
 
-/** Writes `value` as text at the start of `target`; gives the number of bytes. */
+/** Writes `value` in decimal at the start of `target`, and returns the number of bytes written. */
 export function writeDecimal(target: Uint8Array, value: bigint): number {
   const text = value.toString();
   for (let index = 0; index < text.length; index += 1) target[index] = text.charCodeAt(index);

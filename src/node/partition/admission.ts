@@ -1,4 +1,6 @@
-/** Bounds of one partition: what a primary refuses before it appends anything (R7, L12). */
+/**
+ * Admission control for a partition: the limits that a primary checks before it appends a write to the log (R7, L12).
+ */
 
 import { readU16, readU48 } from '../../base/bytes.ts';
 import { bytesNeeded, type KeyTable } from '../../keyspace/key-table.ts';
@@ -9,18 +11,22 @@ import { writesKey } from '../../protocol/operations.ts';
 import { keyEndOf, SPAN_AS_IT_IS, WRITE_KEY, WRITE_KEY_LENGTH, WRITE_SPAN } from '../../protocol/write.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 
-/** Entries appended and not yet committed; one more is refused with KV_OVERLOADED. */
+/** The maximum number of uncommitted log entries per partition. Further writes are rejected with KV_OVERLOADED. */
 export const PENDING_ENTRIES_MAX = 65_536;
-/** Bytes of entries that some backup lacks; above, writers are refused with KV_OVERLOADED. */
+/**
+ * The maximum size of the log entries that are retained for backups. Above it, writes are rejected with KV_OVERLOADED.
+ */
 export const PENDING_BYTES_MAX: number = 32 * 1024 * 1024;
-/** Above so much that is appended on all partitions together and not yet committed, a node is congested. */
+/**
+ * The number and the size of uncommitted entries, summed over all partitions, above which a node counts as congested.
+ */
 export const CONGESTED_ENTRIES = 256;
 export const CONGESTED_BYTES: number = 4 * 1024 * 1024;
-/** Waits for locks of one session, and of all. */
+/** The maximum number of queued lock requests in a partition, per session and in total. */
 export const WAITS_PER_SESSION_MAX = 16_384;
 export const WAITS_MAX = 131_072;
 
-/** Too much is appended and not yet held by all. */
+/** Returns whether a partition's replication backlog is too large to accept more writes. */
 export function isBackedUp(log: ReplicationLog, applied: number): boolean {
   return log.next - applied >= PENDING_ENTRIES_MAX || log.usedBytes > PENDING_BYTES_MAX;
 }
@@ -28,12 +34,16 @@ export function isBackedUp(log: ReplicationLog, applied: number): boolean {
 interface Appending {
   readonly writable: boolean;
   readonly applied: number;
-  /** Entries under way that no client has asked for. */
+  /** The number of uncommitted log entries that expire keys. */
   readonly expiring: number;
   readonly log: ReplicationLog;
 }
 
-/** What waits for a backup that is away does not count: it may be long. Nor do keys that expire: nobody is to wait for them. */
+/**
+ * Returns whether the node's primaries have too many uncommitted client writes in total. Unwritable partitions are
+ * ignored, because they may wait a long time for a backup. Entries that expire keys are not counted, so that expiry
+ * does not slow down clients.
+ */
 export function isCongested(partitions: readonly (Appending | null)[]): boolean {
   let entries = 0;
   let bytes = 0;

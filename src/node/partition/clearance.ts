@@ -1,21 +1,24 @@
 /**
- * What time brings to an end at the partitions that a node is primary of is cleared away beside the requests of clients: in
- * each turn of the event loop a bounded number of entries, partitions in rotation, and the rest in the turns that follow.
- * However much falls due at once, nobody's request waits for longer than one turn's share.
+ * Schedules the background removal of expired keys and of the locks of ended sessions on a node's primaries. Each
+ * event-loop turn removes a bounded number, shared round-robin between the partitions. A mass expiry therefore delays a
+ * client request by at most one turn's share of the work.
  */
 
 import { FixedQueue } from '../../base/fixed-queue.ts';
 import type { NodeContext } from '../context.ts';
 
-/** Keys and locks removed in one turn, for all partitions: with what applying that takes, about a millisecond. */
+/**
+ * The number of keys and locks removed per event-loop turn, over all partitions. Removing them takes about a
+ * millisecond.
+ */
 export const CLEARED_PER_TURN = 256;
-/** Least that a partition gets when it is its turn. */
+/** The minimum number of removals that a partition is allowed each time it is served. */
 const SHARE_MIN = 16;
 
 export interface Clearing {
-  /** It waits for its share. */
+  /** True while the partition is queued for background cleanup. */
   clearing: boolean;
-  /** Gives up about `most` keys or locks that are due; gives how many. */
+  /** Removes up to about `most` expired keys and locks of ended sessions. Returns the number removed. */
   clearDue(most: number): number;
 }
 
@@ -30,7 +33,7 @@ export class Clearance {
     this.#turn = (): void => this.#clear();
   }
 
-  /** `partition` has something to clear away. */
+  /** Queues a partition that has expired keys or ended sessions to clean up, unless it is already queued. */
   wait(partition: Clearing): void {
     if (partition.clearing) return;
     partition.clearing = true;
@@ -42,7 +45,8 @@ export class Clearance {
 
   #clear(): void {
     this.#scheduled = false;
-    // A stopping node lets nothing expire, because its final flush would never end (S30). The deadlines are stored with the keys.
+    // A stopping node expires no keys, or its final flush to the durable store would never finish (S30). The expiry
+    // times are persisted with the keys.
     if (this.#context.stopping) return;
     this.#context.touch();
     let left = CLEARED_PER_TURN;
@@ -52,7 +56,7 @@ export class Clearance {
       partition.clearing = false;
       const cleared = partition.clearDue(share);
       left -= cleared;
-      if (cleared >= share) this.wait(partition); // there may be more
+      if (cleared >= share) this.wait(partition); // The partition may have more to remove.
     }
     if (this.#waiting.size === 0 || this.#scheduled) return;
     this.#scheduled = true;

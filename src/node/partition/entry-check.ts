@@ -1,6 +1,6 @@
 /**
- * Whether an entry that a peer has sent has its layout. It is checked before the entry is taken into the log: later, when
- * it has committed, it must be possible to apply it.
+ * Validates the layout of log entries that a backup receives from the primary. An entry is checked before it is
+ * appended, because it cannot be rejected once it has been committed.
  */
 
 import { readU16 } from '../../base/bytes.ts';
@@ -13,7 +13,10 @@ import { ENTRY_HEAD_BYTES } from '../../replication/replication-log.ts';
 
 const REVISION_BYTES = 8;
 
-/** The entry is `bytes[start, end)`, from its kind on; its head is there. */
+/**
+ * Returns whether the log entry in `bytes[start, end)` is well formed. The caller must have checked that its header is
+ * complete.
+ */
 export function isEntry(bytes: Uint8Array, start: number, end: number): boolean {
   const body = start + ENTRY_HEAD_BYTES;
   const length = end - body;
@@ -35,7 +38,10 @@ export function isEntry(bytes: Uint8Array, start: number, end: number): boolean 
   }
 }
 
-/** What stands beyond its layout does no harm: the node that took the request in may have known what it is for. */
+/**
+ * Returns whether a log entry is a well-formed client write. Extra trailing bytes are allowed, because a primary of a
+ * newer version may have accepted fields that this node does not know.
+ */
 function isWrite(bytes: Uint8Array, start: number, end: number): boolean {
   const payload = operationOfEntry(bytes[start] as number)?.payload ?? null;
   return payload !== null && payloadExcess(payload, bytes, start + layout.ENTRY_REQUEST, end) >= 0;
@@ -49,7 +55,9 @@ function hasKey(keyLength: number, length: number): boolean {
   return keyLength > 0 && layout.EXPIRE_KEY + keyLength <= length;
 }
 
-/** Number of the uploaded value that a put, or a release that stores, names; it has its layout; −1: none. */
+/**
+ * Returns the number of the uploaded large value that a well-formed log entry refers to, or −1 if it refers to none.
+ */
 export function uploadNamedBy(bytes: Uint8Array, start: number): number {
   if (((operationOfEntry(bytes[start] as number)?.flags ?? 0) & WriteFlag.uploaded) === 0) return -1;
   const request = start + layout.ENTRY_REQUEST;

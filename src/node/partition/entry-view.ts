@@ -1,4 +1,6 @@
-/** The entry that a partition's state applies at the moment: where it lies, and the fields that several kinds share. */
+/**
+ * A reusable view of the log entry that a partition is applying, with accessors for the fields that entry kinds share.
+ */
 import { readI32, readU32, readU48 } from '../../base/bytes.ts';
 import * as write from '../../protocol/write.ts';
 import { ENTRY_REQUEST } from '../../replication/entry-layout.ts';
@@ -6,9 +8,9 @@ import { ENTRY_HEAD_BYTES, type ReplicationLog } from '../../replication/replica
 
 export class EntryView {
   data: Uint8Array = new Uint8Array(0);
-  /** Where its body begins. */
+  /** The offset in `data` at which the entry's body starts. */
   body = 0;
-  /** Where it ends; what has been read from its end is taken off. */
+  /** The offset in `data` at which the entry ends. It moves back as trailing fields, such as a fence, are consumed. */
   end = 0;
   epoch = 0;
   operation = 0;
@@ -23,9 +25,9 @@ export class EntryView {
     this.timeMs = log.timeMs(position);
   }
 
-  // ---- of a client's write
+  // ---- fields of a client write
 
-  /** Where its request would begin: see entry-layout.ts. */
+  /** The base offset in `data` for reading the fields of the client's request (see entry-layout.ts). */
   get request(): number {
     return this.body - ENTRY_HEAD_BYTES + ENTRY_REQUEST;
   }
@@ -54,7 +56,7 @@ export class EntryView {
     return readU48(this.data, this.request + write.WRITE_SPAN);
   }
 
-  /** The revision that it names. */
+  /** The epoch part of the request's expected revision or fencing token. */
   get namedEpoch(): number {
     return readU32(this.data, this.request + write.WRITE_EPOCH);
   }

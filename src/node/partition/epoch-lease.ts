@@ -1,22 +1,23 @@
 /**
- * The lease under which a primary answers reads by itself (R12): granted by every other member of its electorate, each
- * counted from when the renewal was asked for. It is looked at after each read of the state and before any answer leaves,
- * with a clock read then (leased-answers.ts): a process that has slept never answers from the past.
+ * The lease that lets a primary serve reads without contacting other replicas (R12). Every other replica that could be
+ * elected primary must grant it, and each grant counts from when the primary requested it. The lease is checked against
+ * the clock after the state is read and before the reply is sent (leased-answers.ts), so a process that was paused
+ * never returns stale data.
  */
 import type { NodeContext } from '../context.ts';
 
 export class EpochLease {
   readonly #context: NodeContext;
-  /** Slots that must grant. */
+  /** The slots of the members that must grant the lease. */
   #grantors: readonly number[] = [];
-  /** Holds at least until then: grants only move ends away. */
+  /** A cached lower bound on the lease's expiry time. It stays valid because new grants only extend the lease. */
   #untilMs = 0;
 
   constructor(context: NodeContext) {
     this.#context = context;
   }
 
-  /** Others have to grant it from now on. */
+  /** Sets the members that must grant the primary's lease from now on. */
   needs(slots: readonly number[]): void {
     this.#grantors = slots;
     this.#untilMs = 0;
@@ -26,7 +27,7 @@ export class EpochLease {
     return this.#grantors;
   }
 
-  /** What was granted counts no more. */
+  /** Discards the cached expiry time, so that the next check recomputes it from the members' grants. */
   void(): void {
     this.#untilMs = 0;
   }
@@ -36,17 +37,21 @@ export class EpochLease {
     return now < this.#untilMs || now < this.#lookAgain();
   }
 
-  /** Until when it holds, if it does at `nowMs`; otherwise what was looked up last. */
+  /**
+   * Returns the lease's expiry time. The cached value is used if it is later than `nowMs`, and is recomputed otherwise.
+   */
   untilAsOf(nowMs: number): number {
     return nowMs < this.#untilMs ? this.#untilMs : this.#lookAgain();
   }
 
-  /** When it ends, or has ended: own monotonic milliseconds. */
+  /** The time at which the lease expires or expired, in milliseconds on this node's monotonic clock. */
   get untilMs(): number {
     return this.#lookAgain();
   }
 
-  /** Since when it has been held without a gap, if it is held. */
+  /**
+   * The time since which the lease has been held without interruption. It is meaningful only while the lease is held.
+   */
   get fromMs(): number {
     let from = Number.NEGATIVE_INFINITY;
     for (const slot of this.#grantors) from = Math.max(from, this.#context.members.leaseFromMs(slot));

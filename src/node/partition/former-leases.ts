@@ -1,23 +1,29 @@
 /**
- * Who might still answer reads of a partition under a lease that this node has granted (R12): a new primary waits until the
- * grants to its predecessors have run out, unless they have said that they answer no more (R17), or are dead for certain.
+ * Tracks the leases that this node granted to previous primaries, which may still be serving reads under them (R12).
+ * Before this node serves a partition as the new primary, it waits for those leases to expire, unless the previous
+ * primary has released them (R17) or is known to have restarted.
  */
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import type { NodeContext } from '../context.ts';
 
 export class FormerLeases {
   readonly #context: NodeContext;
-  /** By partition: until then a predecessor may answer, monotonic milliseconds; and the epoch it had. */
+  /**
+   * For each partition, the monotonic time until which a previous primary may serve reads, and that primary's epoch.
+   */
   readonly #untilMs: number[] = [];
   readonly #epochs: number[] = [];
-  /** By partition: highest epoch whose primary has released its leases. */
+  /** For each partition, the highest epoch whose primary has released its leases. */
   readonly #released: number[] = [];
 
   constructor(context: NodeContext) {
     this.#context = context;
   }
 
-  /** The entry of `partition` has changed from `old`; null: what was before is not known. */
+  /**
+   * Records the lease of the previous primary when a partition's entry in the cluster map changes. `old` is the
+   * previous entry, or null if it is unknown.
+   */
   changed(
     partition: number,
     entry: MapPartition,
@@ -31,7 +37,7 @@ export class FormerLeases {
     if (old.primary === NO_MEMBER || old.primary === this.#context.members.self) return;
     const member = before.members[old.primary] ?? null;
     const now = clusterMap.members[old.primary] ?? null;
-    // The same directory in another incarnation: the process that was primary has ended.
+    // The same node id with a new incarnation proves that the previous primary's process has exited.
     const isDead = member !== null && now !== null && member.id === now.id && member.incarnation !== now.incarnation;
     if (!isDead) this.#wait(partition, this.#context.members.grantedUntilMs(old.primary), old.epoch);
   }

@@ -25,7 +25,7 @@ import { BUSY_TEXT } from '../connection/texts.ts';
 import type { EpochLease } from './epoch-lease.ts';
 import type { PartitionState } from './partition-state.ts';
 
-/** Their outcome depends on more than the revision of the key. */
+/** The flags of writes that cannot use the fast path, because their outcome depends on more than the key's revision. */
 const MORE_THAN_REVISION: number = WriteFlag.uploaded | WriteFlag.fenced;
 
 export interface SettledPartition {
@@ -33,7 +33,9 @@ export interface SettledPartition {
   readonly lease: EpochLease;
 }
 
-/** True when the request was answered; `bytes[start, end)` is its body. */
+/**
+ * Rejects the request in `bytes[start, end)` without a log entry if it is certain to fail. Returns true if it did so.
+ */
 export function refusedAtOnce(
   { state, lease }: SettledPartition,
   kind: number,

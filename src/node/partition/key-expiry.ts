@@ -1,6 +1,7 @@
 /**
- * Keys that are due at the primary (R23): their expiry is appended like any write, and only its commit removes them. Many may be
- * under way at once, so that they go as fast as they come, whatever a round to the backups takes.
+ * Expires keys on a partition's primary (R23). Each expiry is appended to the log like a write, and the key is removed
+ * only when that entry commits. Many expiries can be in flight at once, so their throughput does not depend on
+ * replication latency.
  */
 import { writeU16, writeU32 } from '../../base/bytes.ts';
 import { FixedQueue } from '../../base/fixed-queue.ts';
@@ -9,20 +10,22 @@ import { EntryKind } from '../../replication/entry-kind.ts';
 import { EXPIRE_KEY, EXPIRE_KEY_LENGTH } from '../../replication/entry-layout.ts';
 import type { Primary } from '../../replication/primary.ts';
 
-/** Expiries under way of one partition, besides those that requests wait for. */
+/**
+ * The maximum number of uncommitted background expiries per partition. Expiries that a request triggers may exceed it.
+ */
 export const UNDER_WAY_MAX = 1024;
-/** Keys may be long: the log has room for others still. */
+/** The maximum total size of the keys expired in one batch, so that long keys do not crowd writes out of the log. */
 const BYTES_AT_ONCE_MAX: number = 64 * 1024;
 
-/** Used by one call at a time. */
+/** A scratch array for the slots of expired keys, shared by all partitions. */
 const due: Int32Array = new Int32Array(UNDER_WAY_MAX);
 
 export class KeyExpiry {
   readonly #keys: KeyTable;
   readonly #primary: Primary;
-  /** Slots whose expiry is appended and not yet applied, with its position. */
+  /** Maps the slot of each key whose expiry is in flight to the log position of that expiry. */
   readonly #pending: Map<number, number> = new Map();
-  /** The same slots in the order of their positions. */
+  /** The slots of the keys whose expiry is in flight, in log order. */
   readonly #slots: FixedQueue<number> = new FixedQueue();
   #body: Uint8Array = new Uint8Array(EXPIRE_KEY);
 
@@ -31,22 +34,25 @@ export class KeyExpiry {
     this.#primary = primary;
   }
 
-  /** Entries appended and not yet applied. */
+  /** The number of expiry entries that are appended but not yet applied. */
   get underWay(): number {
     return this.#pending.size;
   }
 
-  /** Position of the expiry of `slot` that is under way, or −1. */
+  /** Returns the log position of the in-flight expiry for the key in `slot`, or −1 if there is none. */
   pending(slot: number): number {
     return this.#pending.get(slot) ?? -1;
   }
 
-  /** Whether there are keys due at `dueMs`, and room for a good part of those that may be under way. */
+  /** Returns whether any key has expired by `dueMs` and at most half the maximum number of expiries are in flight. */
   hasMore(dueMs: number): boolean {
     return this.#pending.size <= UNDER_WAY_MAX / 2 && this.#keys.earliestDeadlineMs() <= dueMs;
   }
 
-  /** Appends the expiries of keys due at `dueMs`, the earliest first, at most `most`; gives how many. */
+  /**
+   * Appends expiry entries for up to `most` keys that have expired by `dueMs`, earliest first. Returns the number
+   * appended.
+   */
   appendDue(dueMs: number, nowMs: number, most: number): number {
     if (!this.hasMore(dueMs)) return 0;
     const count = this.#keys.dueSlots(dueMs, due, this.#pending.size + most);
@@ -63,7 +69,10 @@ export class KeyExpiry {
     return appended;
   }
 
-  /** Appends the expiry of `slot`, which is due and not under way. */
+  /**
+   * Appends an expiry entry for the key in `slot` and returns its log position. The key's TTL must have ended, and no
+   * expiry for it may be in flight.
+   */
   append(slot: number, nowMs: number): number {
     const keys = this.#keys;
     const keyLength = keys.keyLength(slot);
@@ -80,7 +89,7 @@ export class KeyExpiry {
     return position;
   }
 
-  /** The entry at `position` was applied: the oldest that is under way, or one of a former epoch. */
+  /** Records that the expiry entry at `position` was applied. An entry from a previous epoch is ignored. */
   applied(position: number): void {
     const slot = this.#slots.peek();
     if (slot === null || this.#pending.get(slot) !== position) return;

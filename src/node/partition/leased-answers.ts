@@ -1,8 +1,9 @@
 /**
- * Answers that rest on a primary's lease (R12). Reading the clock costs as much as the look-up of a key, so it is read once
- * for all of them: at the end of the turn, behind the last read of the state and before the first answer leaves. Had the
- * process slept meanwhile, so long that a lease may have run out, none of them leaves: those connections are closed, and
- * the caller asks again. Where little of the lease is left, the clock is read for the answer itself instead.
+ * Checks the primary's lease for read replies in batches (R12). Reading the clock costs as much as a key lookup, so it
+ * is read once per event-loop turn, after the last read of the state and before any reply is sent.
+ *
+ * If the process was paused for so long that a lease may have expired, none of the replies is sent. Their connections
+ * are closed instead, and the clients retry. When a lease is about to expire, the clock is read for each reply.
  */
 
 import type { ReplyTarget } from '../connection/reply.ts';
@@ -10,15 +11,18 @@ import type { NodeContext } from '../context.ts';
 import type { Leases } from '../peers/leases.ts';
 import type { EpochLease } from './epoch-lease.ts';
 
-/** A turn may well take so long on a busy machine: with less of the lease left nothing is put off to its end. */
+/**
+ * The minimum remaining lease for which the lease check is deferred to the end of the event-loop turn. A turn can take
+ * this long on a busy machine.
+ */
 const LEFT_MS = 250;
 
 export class LeasedAnswers {
   readonly #context: NodeContext;
   readonly #leases: Pick<Leases, 'checkClocks'>;
-  /** Who is to get some at the end of this turn. */
+  /** The connections with read replies that are waiting for the lease check at the end of this event-loop turn. */
   readonly #targets: ReplyTarget[] = [];
-  /** The first of their leases to run out. */
+  /** The earliest expiry time among the leases that the pending replies depend on. */
   #untilMs: number = Number.POSITIVE_INFINITY;
 
   constructor(context: NodeContext, leases: Pick<Leases, 'checkClocks'>) {
@@ -26,9 +30,13 @@ export class LeasedAnswers {
     this.#leases = leases;
   }
 
-  /** Whether an answer under `lease` may be written to `to` now, to leave if the lease still holds at the end of the turn. */
+  /**
+   * Returns whether a read reply that depends on `lease` may be written to `to`. The reply may still be discarded if
+   * the lease expires before the end of the event-loop turn.
+   */
   may(lease: EpochLease, to: ReplyTarget): boolean {
-    // What others forward shares their link: it is not worth closing, so the clock is read for each of these.
+    // Forwarded requests share a link between nodes, which is too costly to close, so their lease is checked
+    // immediately.
     if (to.peer >= 0) return this.mayNow(lease);
     const { nowMs } = this.#context;
     const untilMs = lease.untilAsOf(nowMs);
@@ -41,18 +49,24 @@ export class LeasedAnswers {
     return true;
   }
 
-  /** Whether an answer under `lease` may leave now, however late: what is read before anything else happens was true then. */
+  /**
+   * Checks `lease` against the clock immediately. If it is valid, state that is read right afterwards may be sent at
+   * any later time.
+   */
   mayNow(lease: EpochLease): boolean {
     this.#leases.checkClocks();
     return lease.holds;
   }
 
-  /** No lease counts any more: what was to leave in this turn does not. */
+  /** Invalidates all leases for this event-loop turn, so that the pending read replies are discarded. */
   void(): void {
     if (this.#targets.length > 0) this.#untilMs = Number.NEGATIVE_INFINITY;
   }
 
-  /** Behind everything that is answered in this turn, and before anything leaves. */
+  /**
+   * Closes the connections with pending read replies if a lease has expired. Call it at the end of each event-loop
+   * turn, after all replies are encoded and before any is sent.
+   */
   endOfTurn(): void {
     const targets = this.#targets;
     if (targets.length === 0) return;

@@ -1,12 +1,15 @@
-/** A primary's log is kept as far back as a follower may have to be sent it, large values included. */
+/**
+ * Trims a primary's log. Entries, and the large values that they refer to, are retained only while a follower may still
+ * need them.
+ */
 import type { Follower } from '../../replication/follower.ts';
 import type { PartitionPrimary } from './partition-primary.ts';
 import type { PrimaryHost } from './primary-host.ts';
 
-/** Applied large values kept for followers that are to be sent them. */
+/** The maximum total size of already applied large values that a partition retains for lagging followers. */
 const LARGE_KEPT_BYTES: number = 64 * 1024 * 1024;
 
-/** What every follower holds that may still be helped from the log, and what is applied here, needs no resending. */
+/** Drops the log entries that are applied locally and that no follower still needs to catch up from the log. */
 export function dropAcknowledged(partition: PartitionPrimary, host: PrimaryHost): void {
   const { kept, log } = partition;
   if (partition.holders.size > 0) dropLarge(partition, host);
@@ -14,13 +17,16 @@ export function dropAcknowledged(partition: PartitionPrimary, host: PrimaryHost)
   if (position > log.first) kept.replica.dropBefore(position);
 }
 
-/** Entries whose large values are no longer at hand cannot be sent again. */
+/**
+ * Releases applied large values that no follower needs or that exceed the size limit. The log is trimmed past their
+ * entries, which can no longer be resent.
+ */
 function dropLarge(partition: PartitionPrimary, host: PrimaryHost): void {
   const { kept } = partition;
   const from = firstNeeded(partition, host);
   for (const [position, holders] of partition.holders) {
     if (position >= kept.applied) continue;
-    if (position >= from && kept.takenBytes <= LARGE_KEPT_BYTES) continue; // some follower is to be sent it yet
+    if (position >= from && kept.takenBytes <= LARGE_KEPT_BYTES) continue; // A follower still needs this value.
     const upload = position >= kept.log.first ? kept.uploadAt(position) : -1;
     partition.holders.delete(position);
     host.largeWrites.gone(upload, holders);
@@ -29,7 +35,7 @@ function dropLarge(partition: PartitionPrimary, host: PrimaryHost): void {
   }
 }
 
-/** The first position that some follower lacks, as far as they are waited for. */
+/** Returns the first log position that is still needed by a follower that the primary waits for. */
 function firstNeeded(partition: PartitionPrimary, host: PrimaryHost): number {
   const { followers } = partition.primary;
   let from = partition.log.next;

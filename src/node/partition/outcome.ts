@@ -1,4 +1,6 @@
-/** The reply that tells what came of an entry, or of the record kept of one (R22). */
+/**
+ * Encodes the reply to a write from its outcome, which was either just applied or recorded earlier for retries (R22).
+ */
 
 import { DoneOutcome } from '../../protocol/client-codec.ts';
 import { WriteKind } from '../../protocol/operations.ts';

@@ -1,7 +1,7 @@
 /**
- * Requests set aside until their partition can answer them: reads that found a key due, until its expiry is applied (R23);
- * reads until the primary holds its lease (R12); locks until the lease bound has been raised (L15); anything until a partition
- * that is about to serve does.
+ * Holds ("parks") requests that a partition cannot serve yet, and retries them later. A request may wait for the expiry
+ * of its key to commit (R23), for the primary to obtain its lease (R12), for the cluster map to allow a longer lock
+ * lease (L15), or for a new primary to start serving.
  */
 
 import { readU32, writeU32 } from '../../base/bytes.ts';
@@ -13,38 +13,41 @@ import { Until } from './primary-host.ts';
 
 export interface ParkedRequest {
   readonly partition: number;
-  /** Position to be applied, or as in `Until`. */
+  /** The log position that must be applied before the request is retried, or a negative `Until` condition. */
   readonly until: number;
-  /** The primary at whom it was parked; null: it had not begun yet. */
+  /** The primary at the time the request was parked, or null if this node had not started serving the partition yet. */
   readonly at: PartitionPrimary | null;
   readonly to: ReplyTarget;
-  /** Whose sessions it speaks of: on a link between nodes others have spoken since. */
+  /**
+   * The session id prefix of the client that sent the request. It is saved because a link between nodes carries the
+   * requests of many clients.
+   */
   readonly owner: string;
   readonly messageId: number;
   readonly opcode: number;
   readonly body: Uint8Array;
-  /** Monotonic milliseconds after which nobody waits for it. */
+  /** The request's deadline, in milliseconds on the monotonic clock. */
   readonly untilMs: number;
 }
 
-/** Handles a request as if it had just come. */
+/** Handles a deferred request as if it had just arrived. */
 export type HandleAgain = (to: ReplyTarget, opcode: number, messageId: number, body: Uint8Array) => void;
 
-/** More are refused with KV_OVERLOADED. */
+/** The maximum number of parked requests. Further requests are rejected with KV_OVERLOADED. */
 const PARKED_MAX = 10_000;
 export const WAITING_BYTES_MAX: number = 32 * 1024 * 1024;
-/** What one that waits costs beside its body. */
+/** The estimated memory overhead of a waiting request, in addition to its body. */
 export const WAITING_BYTES = 200;
 
-/** The time left that a request brings: the first word of its body, milliseconds. */
+/** Returns a request's timeout in milliseconds, which is the first field of its body. */
 export function timeLeftOf(body: Uint8Array): number {
   return readU32(body, 0);
 }
 
 export class ParkedRequests {
-  /** Requests that waited for a lease so far. */
+  /** The total number of requests that have had to wait for the primary's lease. */
   leaseWaits = 0;
-  /** What those that wait hold. */
+  /** The estimated memory used by the parked requests. */
   bytes = 0;
   readonly #context: NodeContext;
   readonly #handleAgain: HandleAgain;
@@ -75,12 +78,15 @@ export class ParkedRequests {
     this.bytes += request.body.length + WAITING_BYTES;
   }
 
-  /** Makes the next `retry` handle the requests that wait for a lease bound. */
+  /** Makes the next `retry` process the lock requests that wait for the cluster map to allow a longer lease. */
   leaseBoundsChanged(): void {
     this.#haveBoundsChanged = this.#parked.length > 0;
   }
 
-  /** Handles again whatever need not wait any longer; it may be set aside again. */
+  /**
+   * Retries the parked requests whose condition is met, and fails those whose deadline has passed. A retried request
+   * may be parked again.
+   */
   retry(): void {
     const parked = this.#parked;
     const { nowMs } = this.#context;
@@ -114,7 +120,10 @@ export class ParkedRequests {
     return until === Until.leased ? primary.serving && !primary.lease.holds : primary.applied <= until;
   }
 
-  /** In the name of the session that sent it; what has come since, or is about to come, speaks of others' sessions, perhaps. */
+  /**
+   * Retries a request on behalf of the client that sent it. The connection's current owner is restored afterwards,
+   * because a link between nodes may be forwarding for another client by now.
+   */
   #again({ to, owner, opcode, messageId, body, untilMs }: ParkedRequest, nowMs: number): void {
     writeU32(body, 0, toTimeLeft(untilMs - nowMs));
     const { owner: present } = to;

@@ -1,6 +1,6 @@
 /**
- * A partition at one that follows its primary, in sync or to become so: takes the log, applies what is committed, says
- * what it holds.
+ * The backup role for one partition, whether the replica is in sync or still catching up. It appends the primary's log
+ * entries, applies those that are committed, and tracks what to acknowledge.
  */
 import { readI32, readU32, readU48 } from '../../base/bytes.ts';
 import * as codec from '../../protocol/peer-codec.ts';
@@ -12,21 +12,23 @@ import type { PartitionReplica } from './partition-replica.ts';
 
 export class PartitionBackup {
   readonly id: number;
-  /** Epoch of the cluster map's entry by which it follows. */
+  /** The epoch of the primary that this backup follows, according to the cluster map. */
   readonly epoch: number;
-  /** Slot of the primary. */
+  /** The primary's member slot in the cluster map. */
   readonly primaryMember: number;
   readonly kept: PartitionReplica;
   readonly backup: Backup;
-  /** What to tell the primary at the end of this turn. */
+  /** The status to acknowledge to the primary at the end of this event-loop turn. */
   ackStatus: number = AcceptStatus.held;
-  /** Listed for the end of this turn. */
+  /** True if an acknowledgement is scheduled for the end of this event-loop turn. */
   dirty = false;
-  /** The primary has said something in this configuration: it knows where this log ends. */
+  /**
+   * True once the primary has sent a record since the last `announce`, which shows that it knows where this log ends.
+   */
   heard = false;
-  /** When it was told last where this log ends, monotonic milliseconds. */
+  /** The monotonic time at which this backup last reported the end of its log to the primary. */
   announcedAtMs: number = Number.NEGATIVE_INFINITY;
-  /** It has another role now, or follows somebody else. */
+  /** True once this node has taken another role for the partition or follows another primary. */
   ended = false;
 
   constructor(kept: PartitionReplica, epoch: number, primaryMember: number) {
@@ -38,7 +40,7 @@ export class PartitionBackup {
     kept.replica.promise(epoch);
   }
 
-  /** Tells the primary where the log ends, so that it goes on from there. */
+  /** Prepares an acknowledgement that reports where this backup's log ends, so that the primary resumes from there. */
   announce(nowMs: number): void {
     this.announcedAtMs = nowMs;
     this.heard = false;
@@ -47,19 +49,20 @@ export class PartitionBackup {
   }
 
   /**
-   * Before `record`, for the record at `at`: false when it cannot be what a primary sends. A new entry may name a value
-   * in pieces, which is taken out of `uploads` now, so that nothing can befall it until the entry is applied.
+   * Validates the replication record at `at` before it is passed to `record`. Returns false if a correct primary could
+   * not have sent it. If a new entry refers to an uploaded large value, the value is moved out of `uploads` so that it
+   * cannot be discarded before the entry is applied.
    */
   canTake(bytes: Uint8Array, at: number, uploads: Uploads): boolean {
     const epoch = readU32(bytes, at + codec.RECORD_EPOCH);
     const operation = readI32(bytes, at + codec.RECORD_OPERATION);
     const upload = uploadNamedBy(bytes, at + codec.RECORD_KIND);
-    if (upload < 0 && this.backup.isNext(epoch, operation)) return true; // nearly all of them
+    if (upload < 0 && this.backup.isNext(epoch, operation)) return true; // This is the common case.
     const place = this.backup.placeOf(epoch, operation, bytes, at + codec.RECORD_KIND);
     if (this.backup.cutsCommitted(place)) return false;
     if (upload < 0 || place < 0) return true;
     if (this.kept.hasNamed(upload)) {
-      uploads.drop(upload); // it has come again
+      uploads.drop(upload); // The value is a duplicate.
       return true;
     }
     const value = uploads.take(upload);
@@ -68,7 +71,9 @@ export class PartitionBackup {
     return true;
   }
 
-  /** One record of an APND frame, at `bytes[at, end)`, taken at `nowMs`. True when it calls for an acknowledgement. */
+  /**
+   * Processes the replication record in `bytes[at, end)`, received at `nowMs`. Returns true if it must be acknowledged.
+   */
   record(bytes: Uint8Array, at: number, end: number, nowMs: number): boolean {
     const { backup } = this;
     this.heard = true;

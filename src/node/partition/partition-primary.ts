@@ -1,7 +1,10 @@
 /**
- * A partition at its primary, for one epoch: takes requests, appends what changes something, and answers when it is
- * committed (R5, R7, R11, R22, R23). No object is made per request; what waits longer (a read of a key that is due, a
- * wait for a lock) is kept aside. When the cluster map names another primary it is closed, and waiting clients are told (R16).
+ * The primary role for one partition during one epoch. It accepts requests, appends writes to the log and replies when
+ * they are committed (R5, R7, R11, R22, R23).
+ *
+ * Ordinary requests allocate no objects. Requests that wait longer, such as lock waits and reads of an expiring key,
+ * are tracked separately. When the cluster map assigns another primary, this role ends and waiting clients are
+ * redirected (R16).
  */
 
 import { readI32 } from '../../base/bytes.ts';
@@ -49,9 +52,9 @@ import { SessionEnds } from './session-ends.ts';
 
 export interface PrimaryEpoch {
   readonly epoch: number;
-  /** Wall clock, for a partition that has no entry yet. */
+  /** The current Unix time. It initializes the log's clock if the partition has no entries yet. */
   readonly unixMs: number;
-  /** Largest operation number; for tests. */
+  /** Overrides the maximum number of operations in an epoch, for tests. */
   readonly operationsMax?: number;
 }
 
@@ -63,37 +66,40 @@ export class PartitionPrimary {
   readonly reads: PartitionReads;
   readonly locks: PrimaryLocks;
   readonly sessionEnds: SessionEnds;
-  /** Listed for the end of this turn. */
+  /** True if the partition is scheduled for replication at the end of this event-loop turn. */
   dirty = false;
-  /** Commit point that the followers have been told. */
+  /** The commit point that was last sent to the followers. */
   commitTold = 0;
-  /** Of the cluster map's entry that it was configured by. */
+  /** The version of the partition's entry in the cluster map that this primary was last configured with. */
   version = 0;
-  /** The epoch is over. */
+  /** True once this primary's epoch has ended. */
   ended = false;
-  /** Why no writes are taken although they could be: it is being handed over. */
+  /** The reason why writes are suspended during a hand-over to another primary, or null if they are not suspended. */
   closedFor: string | null = null;
-  /** This node has heard no commander for too long: nothing is served (R9). */
+  /** True if this node has been without a commander for so long that it must stop serving requests (R9). */
   lacksCommander = false;
-  /** No lock is granted before this moment, monotonic: holders of a former incarnation may believe in theirs (R9). */
+  /**
+   * The monotonic time before which no lock is granted, because clients may still hold leases from before a restart or
+   * data loss (R9).
+   */
   locksFromMs = 0;
-  /** By position of an entry that names a large value: members that have the value. */
+  /** Maps the log position of each entry with a large value to the members that have received that value. */
   readonly holders: Map<number, Set<number>> = new Map();
-  /** It waits for its share of what is cleared away in a turn. */
+  /** True while the partition is queued for the background cleanup of expired keys and ended sessions. */
   clearing = false;
   readonly #context: NodeContext;
   readonly #host: PrimaryHost;
-  #epochStartMs = 0; // monotonic
+  #epochStartMs = 0; // This is a monotonic time.
   #epochStartLogMs = 0;
   #applying = false;
   #expiriesApplied = false;
-  /** Log time up to which keys are cleared away that are due; each tick moves it on. */
+  /** The log time up to which expired keys are being removed. Each tick advances it. */
   #clearedUntilMs = 0;
   readonly #retries: Retries;
   readonly #expiry: KeyExpiry;
   readonly #sessions: PartitionSessions;
 
-  /** Begins the epoch; `configure` names the followers. */
+  /** Starts a new epoch as primary. The caller then adds the followers. */
   constructor(kept: PartitionReplica, primaryEpoch: PrimaryEpoch, context: NodeContext, host: PrimaryHost) {
     this.id = kept.id;
     this.kept = kept;
@@ -105,7 +111,7 @@ export class PartitionPrimary {
     for (let position = kept.log.first; position < kept.log.next; position += 1) {
       if (kept.uploadAt(position) < 0) continue;
       if (position >= kept.applied) this.holders.set(position, new Set());
-      else replica.dropBefore(position + 1); // its value went with the former epoch: it cannot be sent any more
+      else replica.dropBefore(position + 1); // The large value was released earlier, so this entry cannot be resent.
     }
     this.primary = new Primary(replica, primaryEpoch.epoch, this.#epochStartLogMs, primaryEpoch.operationsMax);
     this.lease = new EpochLease(context);
@@ -126,7 +132,7 @@ export class PartitionPrimary {
     return this.kept.replica.log;
   }
 
-  /** Every entry before this position is applied. */
+  /** The log position of the first entry that has not been applied yet. */
   get applied(): number {
     return this.kept.applied;
   }
@@ -142,8 +148,8 @@ export class PartitionPrimary {
   // ---- epoch and time
 
   /**
-   * R23: log time goes on where the last entry left it, with the monotonic time that has passed since that was taken in:
-   * no wall clock is trusted, except by a partition that has no entry yet.
+   * Initializes the log's clock for this epoch. It continues from the last entry's timestamp plus the monotonic time
+   * since that entry was received. The wall clock is used only if the partition has no entries yet (R23).
    */
   #beginTime(unixMs: number): void {
     const { replica } = this.kept;
@@ -151,49 +157,63 @@ export class PartitionPrimary {
     this.#epochStartLogMs = replica.lastTimeMs === 0 ? Math.floor(unixMs) : replica.logTimeAt(this.#epochStartMs);
   }
 
-  /** Log time: the epoch's start plus the primary's monotonic time since; never before the last entry (R23). */
+  /**
+   * Returns the current time on the log's clock: its value at the start of the epoch plus the monotonic time since. The
+   * result is never earlier than the last entry's timestamp (R23).
+   */
   logTimeMs(): number {
     const now = Math.floor(this.#epochStartLogMs + this.#context.nowMs - this.#epochStartMs);
     const { lastTimeMs } = this.kept.replica;
     return now > lastTimeMs ? now : lastTimeMs;
   }
 
-  /** Something was appended: it leaves at the end of the turn; without followers to wait for it is committed already. */
+  /**
+   * Schedules replication of newly appended entries for the end of the event-loop turn. Without followers, it commits
+   * them immediately.
+   */
   changed(): void {
     if (this.primary.followers.length === 0) this.advance();
     else this.#host.replicator.replicate(this);
   }
 
-  /** Looks whether more is committed, and applies it. */
+  /** Advances the commit point if possible, and applies the newly committed entries. */
   advance(): void {
     if (this.primary.advance()) this.applyCommitted();
   }
 
-  // ---- what stands in the way
+  // ---- availability
 
-  /** R7, R11: the barrier is committed, and the in-sync set is large enough. */
+  /**
+   * True if the primary can serve requests: the first entry of its epoch is committed, and enough replicas are in sync
+   * (R7, R11).
+   */
   get serving(): boolean {
     return this.primary.serving && !this.primary.frozen && !this.ended && !this.lacksCommander;
   }
 
-  /** L3: sessions are renewed here, as long as the lease is held (R12). Below min, too. */
+  /**
+   * True if the primary renews sessions, provided that it also holds its lease (L3, R12). Renewals continue even when
+   * too few replicas are in sync for writes.
+   */
   get hearsSessions(): boolean {
     return this.primary.serving && !this.ended && !this.lacksCommander;
   }
 
-  /** True when writes are taken. */
+  /** True if the primary currently accepts writes. */
   get writable(): boolean {
     return this.serving && this.closedFor === null && !this.primary.exhausted;
   }
 
-  /** It does not serve, but is about to: requests may wait. */
+  /**
+   * True if the primary is starting up or being handed over, so that requests should wait briefly instead of failing.
+   */
   get starting(): boolean {
     return (
       !this.ended && !this.lacksCommander && !this.primary.frozen && (!this.primary.serving || this.closedFor !== null)
     );
   }
 
-  /** Why nothing can be written now, for people. */
+  /** Returns an error message that explains why the partition cannot accept writes now. */
   obstacle(): string {
     if (this.lacksCommander) return `partition ${this.id}: ${NO_COMMANDER_TEXT}`;
     if (this.closedFor !== null) return `partition ${this.id}: ${this.closedFor}`;
@@ -205,7 +225,10 @@ export class PartitionPrimary {
     return `partition ${this.id}: ${[what, ...reasons].join('; ')}`;
   }
 
-  /** Certainly not done: nothing was appended (R7). */
+  /**
+   * Replies with a redirect or KV_NO_QUORUM because the partition is unavailable. Nothing was appended, so the request
+   * certainly had no effect (R7).
+   */
   refuseNow(to: ReplyTarget, messageId: number): false {
     if (this.ended) replyMoved(to, messageId, this.id, this.#context.primaryOf(this.id));
     else replyFail(to, messageId, 'KV_NO_QUORUM', this.obstacle());
@@ -220,12 +243,15 @@ export class PartitionPrimary {
     return this.primary.commitOperation;
   }
 
-  /** Of the entries not yet applied, those that no client has asked for. */
+  /** The number of unapplied log entries that expire keys. */
   get expiring(): number {
     return this.#expiry.underWay;
   }
 
-  /** Appends the expiry of a slot, unless one is on its way; gives its position, −1 when nothing can be appended. */
+  /**
+   * Appends an expiry entry for the key in `slot`, unless one is already in flight. Returns the entry's log position,
+   * or −1 if the partition is not writable.
+   */
   expire(slot: number): number {
     if (!this.writable) return -1;
     const pending = this.#expiry.pending(slot);
@@ -235,8 +261,8 @@ export class PartitionPrimary {
   // ---- writes
 
   /**
-   * A write of a client: `bytes[start, end)` is its body. Kinds as in EntryKind. True when an entry was appended; false
-   * when the request was answered without one.
+   * Handles the client write in `bytes[start, end)`, whose `kind` is an `EntryKind`. Returns true if it appended a log
+   * entry, and false if the request was rejected or was a retry.
    */
   write(kind: number, to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number): boolean {
     if (!this.writable) return this.refuseNow(to, messageId);
@@ -262,13 +288,17 @@ export class PartitionPrimary {
     if (isApplied && !gate?.isUnsettled && refusedAtOnce(this, kind, to, messageId, bytes, start, end)) return false;
     const position = this.primary.append(kind, this.logTimeMs(), bytes, start + WRITE_ATTACH_EPOCH, end);
     this.log.own(position, to, messageId);
-    // Beyond the window of what is applied, a retry cannot join; applied twice it has no second effect.
+    // A retry cannot be matched to this entry if its sequence number is outside the window of recorded outcomes. That
+    // is safe, because a duplicate entry has no effect when it is applied.
     attachments.outcomes.pend(attachment, sequence, position);
     this.changed();
     return true;
   }
 
-  /** S11: what holds back the answer to such a write; null: nothing. */
+  /**
+   * Returns the gate that delays this write's reply until the durable store has the change, or null if the reply need
+   * not wait (S11).
+   */
   #gateFor(kind: number, bytes: Uint8Array, start: number): DurablePartition | null {
     const { gate } = this.kept;
     return gate !== null && writesKey(operationOfEntry(kind), bytes, start) ? gate : null;
@@ -290,7 +320,8 @@ export class PartitionPrimary {
     if (isBeyondWindow(sequence, lowestUnanswered)) return 'KV_OVERLOADED';
     if (this.isBackedUp) return 'KV_OVERLOADED';
     if (!this.hasRoomForRecord(attachment, sequence, lowestUnanswered)) return 'KV_OUT_OF_MEMORY';
-    if (kind === WriteKind.acquire && converts(bytes, start)) return null; // of a lock that is there
+    // A conversion changes a lock that is already held.
+    if (kind === WriteKind.acquire && converts(bytes, start)) return null;
     if (kind === WriteKind.acquire && this.#context.nowMs < this.locksFromMs) return 'KV_NO_QUORUM';
     if (kind === WriteKind.acquire && waitsTooMuch(this.state.locks, attachment)) return 'KV_OVERLOADED';
     return this.#hasRoom(operationOfEntry(kind) as OperationRow, bytes, start, end) ? null : 'KV_OUT_OF_MEMORY';
@@ -306,13 +337,13 @@ export class PartitionPrimary {
     return memory.chargedBytes <= memory.limits.deadlines || !addsDeadline(this.state.keys, bytes, start);
   }
 
-  /** R22: whether there is memory for the records of an attachment when there is one of `sequence`. */
+  /** Returns whether there is enough memory to record the outcome of write `sequence` for a session's retries (R22). */
   hasRoomForRecord(attachment: number, sequence: number, lowestUnanswered: number): boolean {
     const needed = this.state.attachments.outcomes.bytesNeeded(attachment, sequence, lowestUnanswered);
     return needed === 0 || this.#host.followers.hasRoom(needed, this) || this.#host.followers.hasRoomForSession(this);
   }
 
-  /** A write to a key that is due comes after its expiry. */
+  /** Appends the expiry of the request's key if its TTL has ended, so that the write is ordered after the expiry. */
   #settleDue(bytes: Uint8Array, start: number): void {
     const { keys } = this.state;
     if (keys.earliestDeadlineMs() > this.logTimeMs()) return;
@@ -323,12 +354,14 @@ export class PartitionPrimary {
 
   // ---- commit
 
-  /** A follower has acknowledged: applies and answers what that commits. */
+  /** Handles a follower's acknowledgement, and applies and replies to the entries that it commits. */
   acknowledged(follower: Follower, epoch: number, operation: number): void {
     if (this.primary.acknowledged(follower, epoch, operation)) this.applyCommitted();
   }
 
-  /** Applies and answers everything committed. Expiries that commit make room for the next ones. */
+  /**
+   * Applies all committed entries and replies to their clients. It then schedules further expiries and trims the log.
+   */
   applyCommitted(): void {
     if (this.#applying) return;
     this.#applying = true;
@@ -365,7 +398,7 @@ export class PartitionPrimary {
     this.#host.clearance.wait(this);
   }
 
-  /** Gives up about `most` keys that are due and locks of sessions that have ended; gives how many. */
+  /** Removes up to about `most` expired keys and locks of ended sessions. Returns the number removed. */
   clearDue(most: number): number {
     if (!this.writable) return 0;
     let cleared = this.sessionEnds.clear(most);
@@ -395,7 +428,7 @@ export class PartitionPrimary {
 
   // ---- sessions
 
-  /** ATCH: `bytes[start, end)` is its body. */
+  /** Handles the request in `bytes[start, end)` to attach a session to this partition (ATCH). */
   attach(to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number): void {
     if (!this.writable) return void this.refuseNow(to, messageId);
     const { size } = this.state.attachments;
@@ -405,7 +438,8 @@ export class PartitionPrimary {
     if (!this.#host.followers.hasRoomForSession(this)) {
       return replyFail(to, messageId, 'KV_OUT_OF_MEMORY', sessionsText(this.id, size));
     }
-    // L3: an attached client counts its lease from when it has sent this, and may not be ended before this is applied.
+    // An already attached client counts its lease from when it sent this request, so the session must not expire before
+    // the entry is applied (L3).
     const session = bytes.subarray(start + codec.ATTACH_SESSION, start + codec.ATTACH_SESSION + codec.SESSION_BYTES);
     this.renew(session);
     this.#sessions.attaching(session);
@@ -420,7 +454,7 @@ export class PartitionPrimary {
     this.changed();
   }
 
-  /** Its lease has run out, and its end is about to be appended. */
+  /** Called when a session's lease has expired, just before the end of the session is appended to the log. */
   ranOut(attachment: Attachment): void {
     this.locks.ranOut(attachment);
   }
@@ -434,24 +468,31 @@ export class PartitionPrimary {
   }
 
   /**
-   * L3: renews the session's lease here, which was heard over the connection of that number; false: it is not attached, or its
-   * end is already appended.
+   * Renews a session's lease (L3). `via` is the id of the connection on which the renewal arrived. Returns false if the
+   * session is not attached or is already ending.
    */
   renew(session: Uint8Array, via = 0): boolean {
     return this.#sessions.renew(session, via);
   }
 
-  /** The session says good-bye. True when nothing of it will remain once what is appended has committed. */
+  /**
+   * Ends a session at the client's request. Returns true if the session is ending or was not attached, and false if the
+   * partition is not writable.
+   */
   leave(session: Uint8Array): boolean {
     return this.#sessions.leave(session);
   }
 
-  /** R16: the cluster map names another primary. Who waits for an entry is told that its outcome is not known here. */
+  /**
+   * Steps down as primary. Clients with uncommitted writes are redirected and informed that the outcome is unknown
+   * (R16).
+   */
   end(): void {
     this.ended = true;
     this.kept.keepTaken(false);
     const { log, kept } = this;
-    // R23: who is primary here next goes on from what the clock of this epoch shows: its entries were taken in from nobody.
+    // Save the log's clock, so that it continues from here if this node becomes primary again. A primary has no receive
+    // time for its own entries (R23).
     kept.replica.lastTakenAtMs = this.#context.nowMs - (this.logTimeMs() - kept.replica.lastTimeMs);
     const primary = this.#context.primaryOf(this.id);
     for (let position = kept.applied; position < log.next; position += 1) {
@@ -464,12 +505,15 @@ export class PartitionPrimary {
     this.state.attachments.forgetEpoch();
   }
 
-  /** For how long nothing was heard of a session although it could have been renewed. */
+  /**
+   * Returns the time since a session's last renewal, counting only the periods in which the primary could accept
+   * renewals.
+   */
   silentMs(attachment: Attachment): number {
     return this.#sessions.silentMs(attachment);
   }
 
-  /** Everything that time does: keys, sessions and waits that are due. Called every tick. */
+  /** Expires keys, sessions and lock waits, and trims the log. Called on every timer tick. */
   tick(): void {
     if (this.log.first < this.applied) dropAcknowledged(this, this.#host);
     this.#sessions.tick();
@@ -480,7 +524,7 @@ export class PartitionPrimary {
   }
 }
 
-/** Answers with an error; nothing was appended. */
+/** Replies with an error and returns false, to indicate that no log entry was appended. */
 function refuse(to: ReplyTarget, messageId: number, code: Code, text: string): false {
   replyFail(to, messageId, code, text);
   return false;

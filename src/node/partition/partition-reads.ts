@@ -1,6 +1,7 @@
 /**
- * Reads at the primary of a partition: of committed state, and only while nobody else can be primary: under the lease of
- * the electorate (R12), or after a round that has confirmed it (R10).
+ * Serves gets and scans on a partition's primary. Reads return only committed state, and only while no other node can
+ * be primary. That is guaranteed either by the primary's lease (R12) or by a round of confirmations from the other
+ * replicas (R10).
  */
 
 import { readU16 } from '../../base/bytes.ts';
@@ -24,10 +25,13 @@ export interface ReadingPartition {
   readonly epoch: number;
   readonly commitOperation: number;
   logTimeMs(): number;
-  /** Appends the expiry of a slot, unless one is on its way; gives its position, −1 when nothing can be appended. */
+  /**
+   * Appends an expiry entry for the key in `slot`, unless one is already in flight. Returns the entry's log position,
+   * or −1 if the partition is not writable.
+   */
   expire(slot: number): number;
   changed(): void;
-  /** Answers that it cannot be served now. */
+  /** Replies with a redirect or an error because the partition is unavailable. */
   refuseNow(to: ReplyTarget, messageId: number): false;
 }
 
@@ -37,8 +41,8 @@ export class PartitionReads {
   readonly #host: PrimaryHost;
   readonly #lease: EpochLease;
   /**
-   * Scans that were put aside, by their copies: the log time at which they were asked. Where keys fall due all the time, there is
-   * no moment at which none is; those that were alive when it was asked may be told.
+   * Maps the body of each deferred scan to the log time at which the scan arrived. The scan waits only for the keys
+   * that had expired by then. Otherwise it would never run in a partition where keys expire continuously.
    */
   readonly #askedAtMs: WeakMap<Uint8Array, number> = new WeakMap();
 
@@ -49,7 +53,10 @@ export class PartitionReads {
     this.#lease = lease;
   }
 
-  /** Whether a read may be answered now from the state; if not, it is put aside until it may. */
+  /**
+   * Returns whether a read may be served now. If not, the read is rejected or is deferred until the primary has its
+   * lease or a confirmation from the other replicas.
+   */
   #mayAnswer(
     to: ReplyTarget,
     messageId: number,
@@ -71,7 +78,9 @@ export class PartitionReads {
     return false;
   }
 
-  /** Of a request that is put aside, perhaps again. */
+  /**
+   * Copies the body of a request that is being deferred, and preserves its original arrival time if one was recorded.
+   */
   #copy(bytes: Uint8Array, start: number, end: number): Uint8Array {
     const copy = bytes.slice(start, end);
     const askedAtMs = this.#askedAtMs.get(bytes);
@@ -79,7 +88,10 @@ export class PartitionReads {
     return copy;
   }
 
-  /** `confirmed`: a round has just confirmed that nobody has passed this epoch. */
+  /**
+   * Serves a read of one key. `confirmed` is true if the other replicas have just confirmed that this node is still the
+   * primary.
+   */
   get(
     to: ReplyTarget,
     messageId: number,
@@ -102,7 +114,10 @@ export class PartitionReads {
     replyValue(to, messageId, bytes[bodyStart + codec.READ_FLAGS] as number, keys, slot, ttlMs, holding);
   }
 
-  /** For a reader inside the node: the key's slot, −1 if it is absent; NOT_NOW wherever `get` would wait or refuse. */
+  /**
+   * Looks up a key synchronously for a reader inside the node. Returns the key's slot, −1 if the key does not exist, or
+   * NOT_NOW if `get` would defer or reject the read.
+   */
   slotNow(key: Uint8Array): number {
     const { serving, state, kept } = this.#partition;
     if (!serving || this.#context.settings.reads === 'strict') return NOT_NOW;
@@ -113,7 +128,7 @@ export class PartitionReads {
     return kept.gate?.isKeyUnsettled(slot, key, 0, key.length) ? NOT_NOW : slot;
   }
 
-  /** R23: a read that finds a key due waits until its expiry is committed. */
+  /** Defers a read of a key whose TTL has ended until the key's expiry is committed (R23). */
   #awaitExpiry(slot: number, to: ReplyTarget, messageId: number, opcode: number, body: Uint8Array): void {
     const position = this.#partition.expire(slot);
     if (position < 0) return void this.#partition.refuseNow(to, messageId);
@@ -121,7 +136,7 @@ export class PartitionReads {
     this.#partition.changed();
   }
 
-  /** One page of the partition's committed state. */
+  /** Serves one page of a scan of the partition's committed keys. */
   scan(
     to: ReplyTarget,
     messageId: number,

@@ -1,6 +1,6 @@
 /**
- * What a node keeps of one partition, whatever its role there: the log, the state, how much of the log is applied, and
- * large values that entries name which are not applied yet.
+ * The data that a node holds for one partition in any role: the log, the applied state, and the large values that
+ * unapplied log entries refer to.
  */
 
 import { assert } from '../../base/assert.ts';
@@ -15,31 +15,37 @@ export type TakeUpload = (upload: number) => Uint8Array;
 export class PartitionReplica {
   readonly id: number;
   readonly replica: Replica = new Replica();
-  /** Every entry before this position is applied. */
+  /** The log position of the first entry that has not been applied yet. */
   applied = 0;
-  /** Until when what is applied was the latest, as far as others have vouched for it (R13), monotonic milliseconds. */
+  /**
+   * The latest monotonic time at which the applied state is known to have been current. It bounds the age of stale
+   * reads (R13).
+   */
   latestMs: number = Number.NEGATIVE_INFINITY;
-  /** S11: holds back answers that show what is not stored yet; null unless the store's mode is `through`. */
+  /**
+   * Delays replies until the data that they reveal is in the durable store (S11). Null unless the store mode is
+   * `through`.
+   */
   gate: DurablePartition | null = null;
   #state: PartitionState;
   readonly #makeState: (takeUpload: TakeUpload) => PartitionState;
   readonly #takeUpload: TakeUpload = (upload) => this.#take(upload);
-  /** By upload number. */
+  /** The large values that unapplied log entries refer to, by upload number. */
   readonly #named: Map<number, Uint8Array> = new Map();
   #namedBytes = 0;
-  /** At a primary: values of entries that are applied and that some follower may have to be sent yet. */
+  /** On a primary, the large values of applied entries that a follower may still need, by upload number. */
   readonly #taken: Map<number, Uint8Array> = new Map();
   takenBytes = 0;
   #keepsTaken = false;
 
-  /** `makeState` makes an empty state whose large values come from `takeUpload`. */
+  /** `makeState` creates an empty partition state that obtains its large values from `takeUpload`. */
   constructor(id: number, makeState: (takeUpload: TakeUpload) => PartitionState) {
     this.id = id;
     this.#makeState = makeState;
     this.#state = this.newState();
   }
 
-  /** An empty state that could take the place of the present one. */
+  /** Creates an empty partition state that can later replace the current one. */
   newState(): PartitionState {
     return this.#makeState(this.#takeUpload);
   }
@@ -62,7 +68,7 @@ export class PartitionReplica {
     return this.#named.has(upload);
   }
 
-  /** An entry that is about to be taken into the log names `value`. */
+  /** Holds the large value of an entry that is about to be appended to the log, until that entry is applied. */
   name(upload: number, value: Uint8Array): void {
     assert(!this.#named.has(upload), 'an upload is named by one entry');
     this.#named.set(upload, value);
@@ -84,7 +90,9 @@ export class PartitionReplica {
     return value;
   }
 
-  /** Whether applied values are kept until `letGo`; they are let go at the end. */
+  /**
+   * Sets whether large values are retained for followers after they are applied, and releases those retained so far.
+   */
   keepTaken(keeps: boolean): void {
     this.#keepsTaken = keeps;
     this.#taken.clear();
@@ -103,7 +111,7 @@ export class PartitionReplica {
     this.#namedBytes -= value.length;
   }
 
-  /** Entries were cut off: what only they named is let go. */
+  /** Releases the large values that no entry refers to after the log has been truncated. */
   dropUnnamed(): void {
     if (this.#named.size === 0) return;
     const kept = new Set<number>();
@@ -111,14 +119,18 @@ export class PartitionReplica {
     for (const upload of [...this.#named.keys()]) if (!kept.has(upload)) this.unname(upload);
   }
 
-  /** Number of the upload that the entry at `position` names; −1: none. */
+  /**
+   * Returns the number of the uploaded large value that the log entry at `position` refers to, or −1 if there is none.
+   */
   uploadAt(position: number): number {
     return uploadNamedBy(this.log.data, this.log.offset(position));
   }
 
-  // ---- beginning anew
+  // ---- replacing the state
 
-  /** R21: another state takes the place of the present one, which is emptied. */
+  /**
+   * Replaces the partition's state with `state`, which is applied up to `position`, and frees the previous state (R21).
+   */
   switchTo(state: PartitionState, position: number): void {
     state.keys.notes = this.#state.keys.notes?.restartedAt(position) ?? null;
     this.#state.discard();
@@ -127,7 +139,7 @@ export class PartitionReplica {
     this.dropUnnamed();
   }
 
-  /** R9, R4: nothing is left. */
+  /** Discards the partition's log and state, leaving an empty replica (R4, R9). */
   forget(): void {
     this.replica.forget();
     this.latestMs = Number.NEGATIVE_INFINITY;

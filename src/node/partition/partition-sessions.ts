@@ -1,6 +1,6 @@
 /**
- * Sessions at the primary of a partition: who attaches, whose lease is renewed, whose has run out (L3, R22). Leases are
- * the primary's own knowledge; only a session's beginning and end are entries of the log.
+ * Tracks the leases of the sessions that are attached to a partition, and ends the sessions whose lease expires (L3,
+ * R22). Only the primary tracks renewals. The log records just the start and the end of a session.
  */
 import type { Attachment } from '../../replication/attachment.ts';
 import type { Attachments } from '../../replication/attachments.ts';
@@ -9,23 +9,25 @@ import type { EpochLease } from './epoch-lease.ts';
 import { leaseHasRunOut, SessionClock } from './session-clock.ts';
 import type { SessionEnds } from './session-ends.ts';
 
-/** Leases are looked at again after this at the latest, by the clock for sessions: a new one may have a short lease. */
+/**
+ * The maximum delay before session leases are checked again after a session attaches, because its lease may be short.
+ */
 const CHECK_MS = 100;
 const NONE = -1;
-/** In place of the number of a connection. */
+/** The connection id that means "no connection". */
 const NOWHERE = 0;
 
 export interface SessionsHost {
   readonly nowMs: number;
   readonly lease: EpochLease;
-  /** Whether sessions are renewed here whenever the lease is held. */
+  /** True if the primary renews sessions whenever it holds its own lease. */
   readonly hearsSessions: boolean;
   readonly writable: boolean;
   readonly sessionEnds: SessionEnds;
   changed(): void;
-  /** Its lease has run out, and its end is about to be appended. */
+  /** Called when a session's lease has expired, just before the end of the session is appended to the log. */
   ranOut(attachment: Attachment): void;
-  /** It was heard over another connection than before. */
+  /** Called when a session is renewed on a different connection than before. */
   heardAnew(attachment: Attachment): void;
 }
 
@@ -34,7 +36,7 @@ export class PartitionSessions {
   readonly #primary: Primary;
   readonly #host: SessionsHost;
   readonly #clock: SessionClock;
-  /** At the last look sessions were heard. */
+  /** True if the primary was accepting renewals when the session clock was last advanced. */
   #hasHeard = false;
   #nextCheckMs = 0;
 
@@ -45,7 +47,7 @@ export class PartitionSessions {
     this.#clock = new SessionClock(host.nowMs);
   }
 
-  /** What the clock for sessions shows now. */
+  /** Advances the session clock, which runs only while renewals are possible, and returns its current time. */
   #look(): number {
     const { nowMs, lease, hearsSessions } = this.#host;
     const fromMs = this.#hasHeard ? lease.fromMs : nowMs;
@@ -54,12 +56,15 @@ export class PartitionSessions {
     return this.#clock.nowMs;
   }
 
-  /** For how long nothing was heard of the session although it could have been renewed. */
+  /**
+   * Returns the time since a session's last renewal, counting only the periods in which the primary could accept
+   * renewals.
+   */
   silentMs({ slot }: Attachment): number {
     return this.#look() - this.#attachments.renewals.heardAtMs(slot);
   }
 
-  /** The attachment made by the entry (epoch, operation) has been heard of just now. */
+  /** Starts the lease of the session that attached at revision (epoch, operation), on the connection with id `via`. */
   attached(epoch: number, operation: number, via: number): void {
     const slot = this.#attachments.find(epoch, operation);
     if (slot !== NONE) this.#heard(slot, via);
@@ -74,7 +79,10 @@ export class PartitionSessions {
     this.#host.heardAnew(this.#attachments.atSlot(slot) as Attachment);
   }
 
-  /** False: it is not attached, or its end is already appended. */
+  /**
+   * Renews a session's lease. Returns false if the session is not attached, is already ending, or the primary is not
+   * serving yet.
+   */
   renew(session: Uint8Array, via: number): boolean {
     const slot = this.#attachments.findSession(session, 0);
     if (slot === NONE || this.#attachments.renewals.isEnding(slot) || !this.#primary.serving) return false;
@@ -82,13 +90,16 @@ export class PartitionSessions {
     return true;
   }
 
-  /** The session is about to attach: if its end is under way, that comes first. */
+  /** Prepares for a session to attach. If the same session is still being ended, that is completed first. */
   attaching(session: Uint8Array): void {
     const slot = this.#attachments.findSession(session, 0);
     if (slot !== NONE) this.#host.sessionEnds.finish(slot);
   }
 
-  /** True when the session is ending, or not here: what it held is free for the next request. */
+  /**
+   * Ends a session at the client's request. Returns true if the session is ending or was not attached, so that its
+   * locks are available to later requests. Returns false if the partition is not writable.
+   */
   leave(session: Uint8Array): boolean {
     const slot = this.#attachments.findSession(session, 0);
     if (slot === NONE || this.#attachments.renewals.isEnding(slot)) return true;
@@ -103,7 +114,10 @@ export class PartitionSessions {
     return true;
   }
 
-  /** Ends the sessions whose lease has run out. Renewals only move an end away, so none ends before the earliest seen. */
+  /**
+   * Ends the sessions whose lease has expired. Renewals only extend leases, so the next check can wait until the
+   * earliest expiry time found.
+   */
   tick(): void {
     if (this.#attachments.size === 0) return;
     const now = this.#look();
@@ -119,7 +133,7 @@ export class PartitionSessions {
       else if (this.#host.writable) {
         this.#host.ranOut(attachments.atSlot(slot) as Attachment);
         this.#end(slot, true);
-      } else next = now; // the ends before have used up the operations of the epoch
+      } else next = now; // Ending the previous sessions used up the epoch's operation numbers.
     }
     this.#nextCheckMs = next;
   }

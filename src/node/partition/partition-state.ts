@@ -1,10 +1,10 @@
 /**
- * What one partition knows: its keys, its locks and the sessions attached to it, driven by committed entries alone
- * (R16). `apply` is deterministic: every replica that applied the same entries holds the same. Conditions (compare and
- * set, who gets a lock) are decided here, when an entry is applied, so the primary needs no picture of what is still
- * uncommitted, and a deposed one has nothing to undo.
+ * The replicated state machine of one partition: its keys, locks and attached sessions. Only committed log entries
+ * change it (R16). `apply` is deterministic, so replicas that have applied the same entries have the same state.
  *
- * The outcome of the entry applied last stands in the fields below; the primary turns it into a reply.
+ * Conditions such as compare-and-set and lock grants are evaluated when an entry is applied. The primary therefore
+ * needs no view of uncommitted state, and a deposed primary has nothing to undo. The outcome of the last applied entry
+ * is left in public fields, from which the primary builds its reply.
  */
 
 import type { Arena } from '../../base/arena.ts';
@@ -26,7 +26,10 @@ import { applyWrite } from '../operations/index.ts';
 import { KeyChange, KeyListeners } from '../operations/key-listeners.ts';
 import { EntryView } from './entry-view.ts';
 
-/** Outcomes: those kept in records (RecordStatus, same numbers) and those that are not. */
+/**
+ * The possible outcomes of applying a log entry. Those that are recorded for retries have the same numbers in
+ * `RecordStatus`.
+ */
 export const ApplyStatus = {
   applied: 2,
   refused: 3,
@@ -35,14 +38,17 @@ export const ApplyStatus = {
   queued: 6,
   busy: 7,
   notHeld: 8,
-  /** The session was no longer attached when the entry was applied: it had no effect (R22). */
+  /** The write had no effect, because its session was no longer attached when it was applied (R22). */
   noSession: 9,
-  /** An entry that answers nobody. */
+  /** The entry is internal, so no client receives a reply. */
   internal: 10,
   attached: 11,
   fenced: 12,
   deadlock: 13,
-  /** It came when its answer had been received: it had no effect, and nothing is known of it any more (R22). */
+  /**
+   * The write is a late duplicate of a request whose reply the client has already received. It had no effect, and the
+   * original outcome is no longer recorded (R22).
+   */
   forgotten: 14,
 } as const;
 
@@ -52,27 +58,33 @@ export class PartitionState {
   readonly keys: KeyTable;
   readonly locks: LockTable;
   readonly attachments: Attachments;
-  /** Locks that were lost (L14). */
+  /** The recent history of locks that their holders lost, for operators to inspect (L14). */
   readonly losses: Losses = new Losses();
   /** The entry that is being applied, or that was applied last. */
   readonly entry: EntryView = new EntryView();
   readonly lockEntries: LockEntries;
   readonly keyListeners: KeyListeners = new KeyListeners();
 
-  // Outcome of the entry applied last.
+  // These fields hold the outcome of the last applied entry.
   status: number = ApplyStatus.internal;
   epoch = 0;
   operation = 0;
   payloadHigh = 0;
   payloadLow = 0;
-  /** The request for a lock that was queued, with `queued`. What else became of requests, `locks` tells. */
+  /**
+   * The slot of the lock request that was queued, if `status` is `queued`. `locks` reports the effects on other
+   * requests.
+   */
   queuedRequest: number = NONE;
-  /** Told after each entry, while somebody waits for one. */
+  /** Called after each entry is applied. It is set only while a caller is waiting for a particular entry. */
   onApplied: (() => void) | null = null;
 
   readonly #takeUpload: (upload: number) => Uint8Array;
 
-  /** `takeUpload` hands over an uploaded value, which must be there: its entry was appended only after all replicas had it. */
+  /**
+   * `takeUpload` returns an uploaded large value by number. The value always exists, because an entry that refers to it
+   * is appended only after all replicas have received it.
+   */
   constructor(arena: Arena, takeUpload: (upload: number) => Uint8Array) {
     this.keys = new KeyTable(arena);
     this.locks = new LockTable(arena);
@@ -81,19 +93,19 @@ export class PartitionState {
     this.lockEntries = new LockEntries(this.locks, this.entry, this);
   }
 
-  /** Gives its memory back; another state has taken its place. */
+  /** Frees the state's memory after another state has replaced it. */
   discard(): void {
     this.keys.clear();
     this.locks.discard();
     this.attachments.discard();
   }
 
-  /** Memory held, about. */
+  /** The approximate memory usage of the partition's state. */
   get bytes(): number {
     return this.keys.bytes + this.locks.bytes + this.attachments.bytes + this.losses.bytes;
   }
 
-  /** Applies the entry at `position`; afterwards the fields above tell what came of it. */
+  /** Applies the log entry at `position`, and leaves its outcome in `status` and the related fields. */
   apply(log: ReplicationLog, position: number): void {
     this.entry.read(log, position);
     if (this.keys.notes !== null) this.keys.notes.position = position + 1;
@@ -104,7 +116,7 @@ export class PartitionState {
     if (this.onApplied !== null) this.onApplied();
   }
 
-  /** The entry applied last; 0: none yet. */
+  /** The epoch of the last applied entry, or 0 if none has been applied. */
   get appliedEpoch(): number {
     return this.entry.epoch;
   }
@@ -113,12 +125,12 @@ export class PartitionState {
     return this.entry.operation;
   }
 
-  /** Its log time. */
+  /** The timestamp of the last applied entry, on the log's clock. */
   get appliedTimeMs(): number {
     return this.entry.timeMs;
   }
 
-  /** Everything was put back as it was when the entry (epoch, operation) had been applied (R21). */
+  /** Sets the revision and timestamp of the last applied entry after the state was restored from a snapshot (R21). */
   restoredAt(epoch: number, operation: number, timeMs: number): void {
     this.entry.epoch = epoch;
     this.entry.operation = operation;
@@ -177,7 +189,10 @@ export class PartitionState {
     );
   }
 
-  /** A sequence that has its outcome has no second effect: the outcome stands (R22). */
+  /**
+   * Returns true if the session's write with this sequence number was already applied. In that case it restores the
+   * recorded outcome, so that the duplicate has no effect (R22).
+   */
   #appliedBefore(kind: number, attachment: number, sequence: number): boolean {
     const { outcomes } = this.attachments;
     if (outcomes.isAnswered(attachment, sequence)) {
@@ -194,14 +209,16 @@ export class PartitionState {
     return true;
   }
 
-  /** It took effect; its revision is that of the entry. */
+  /** Sets the outcome of the current entry to success, with the entry's own revision. */
   applied(): void {
     this.status = RecordStatus.applied;
     this.epoch = this.entry.epoch;
     this.operation = this.entry.operation;
   }
 
-  /** It had no effect, or another than a revision of its own. */
+  /**
+   * Sets the outcome of the current entry to an explicit status and revision, typically because the write was rejected.
+   */
   refuse(status: number, epoch: number, operation: number): void {
     this.status = status;
     this.epoch = epoch;
@@ -221,7 +238,10 @@ export class PartitionState {
     if (((operationOfEntry(kind)?.flags ?? 0) & WriteFlag.uploaded) !== 0) this.takeUpload();
   }
 
-  /** L9: a write under a fence counts only while that lock is held under exactly that token. What follows ends before it. */
+  /**
+   * Returns whether the current entry is unfenced or its lock is still held with exactly the given fencing token (L9).
+   * It also removes the fence from the end of the entry view.
+   */
   #fenceHolds(): boolean {
     const entry = this.entry;
     if (!entry.hasFlag(WriteFlag.fenced)) return true;
@@ -244,7 +264,10 @@ export class PartitionState {
     if (takesBack) forbid(this.attachments.outcomes, attachment.slot, sequence);
   }
 
-  /** The attachment whose revision the body begins with. */
+  /**
+   * Returns the attached session that the current entry refers to in its first 8 bytes, or null if it is no longer
+   * attached.
+   */
   #named(): Attachment | null {
     const { data, body } = this.entry;
     return this.attachments.atSlot(this.attachments.find(readU32(data, body), readI32(data, body + 4)));
@@ -275,7 +298,9 @@ export class PartitionState {
     this.attachments.remove(attachment.slot);
   }
 
-  /** R23: a due key is gone when this entry commits, unless it was written again, or given more time, in between. */
+  /**
+   * Removes an expired key, unless it was rewritten or its TTL was extended after the expiry entry was appended (R23).
+   */
   #expireKey(): void {
     const data = this.entry.data;
     const keyStart = this.entry.body + layout.EXPIRE_KEY;
@@ -292,9 +317,12 @@ export class PartitionState {
 }
 
 /**
- * A cancelled request must not be granted when it arrives late, over a connection that broke (L5). It says with its
- * lowest unanswered sequence that what lies a window before it was answered, which may not have been heard here: what is refused
- * at once is no entry.
+ * Records a cancelled lock request as rejected, so that it is not granted if it arrives late on a broken connection
+ * (L5).
+ *
+ * If the sequence number is beyond the window of recorded outcomes, the window is moved forward. The client must have
+ * received the replies to those earlier requests, but requests that were rejected without a log entry did not advance
+ * the window here.
  */
 function forbid(outcomes: Outcomes, attachment: number, sequence: number): void {
   if (outcomes.isAnswered(attachment, sequence)) return;
@@ -306,7 +334,7 @@ function forbid(outcomes: Outcomes, attachment: number, sequence: number): void 
 const decoder = new TextDecoder();
 const encoder = new TextEncoder();
 
-/** A name is kept as the text that it stands for. */
+/** Returns a client name as valid UTF-8, with invalid sequences replaced. */
 function wellFormed(name: Uint8Array): Uint8Array {
   return encoder.encode(decoder.decode(name));
 }

@@ -1,7 +1,6 @@
 /**
- * The partitions of a node, in the roles that the cluster map gives them: primary of some, backup of others, nothing of the rest
- * (R1). A change of the cluster map ends roles and begins others; a new primary first waits until nobody can answer reads any
- * more under a lease that this node has granted (R12).
+ * Starts and ends a node's role for each partition (primary, backup or none) as the cluster map changes (R1). Before a
+ * new primary starts, it waits until no previous primary can serve reads under a lease that this node granted (R12).
  */
 import { assert } from '../../base/assert.ts';
 import { epochWaitMs } from '../../cluster/clock-epochs.ts';
@@ -17,21 +16,24 @@ import { PartitionReplica, type TakeUpload } from './partition-replica.ts';
 import { PartitionState } from './partition-state.ts';
 import type { PrimaryHost } from './primary-host.ts';
 
-/** Who is told of roles. */
+/** The callbacks through which the node is notified of changes to its partition roles. */
 export interface PartitionsHost {
   readonly durability: { awaitsStore(partition: number): boolean };
   epochBegan(partition: PartitionPrimary): void;
-  /** An epoch has ended: what was under way outside the log ends with it. */
+  /** Called when this node stops being a partition's primary, so that pending work outside the log can be aborted. */
   epochEnded(partition: PartitionPrimary): void;
-  /** A role has begun, or the in-sync set has changed. */
+  /** Called when this node's role for a partition or the partition's in-sync set may have changed. */
   configured(partition: number): void;
 }
 
 export class Partitions {
-  /** Epochs that had to wait for a predecessor's leases; and times that a log was cut back here. */
+  /**
+   * Counts how often a new primary had to wait for a previous primary's lease, and how often a backup's log was
+   * truncated.
+   */
   waitsForFormerLeases = 0;
   truncations = 0;
-  /** Makes the empty state of a partition. */
+  /** Creates the empty state of a partition. */
   makeState: (partition: number, takeUpload: TakeUpload) => PartitionState;
   readonly #context: NodeContext;
   readonly #replicator: Replicator;
@@ -54,7 +56,9 @@ export class Partitions {
     return entry;
   }
 
-  /** The cluster map has changed; `knownMembers` knows it already. */
+  /**
+   * Reconfigures the partitions after the cluster map has changed. `context.members` must already reflect the new map.
+   */
   clusterMapChanged(clusterMap: ClusterMap, before: ClusterMap | null): void {
     const { replicas, members } = this.#context;
     this.#context.clusterMap = clusterMap;
@@ -111,14 +115,14 @@ export class Partitions {
     this.#context.backups[partition] = null;
   }
 
-  /** R9: what was before the partition began anew is nothing any more. */
+  /** Discards the local replica if its data predates the partition's latest restart after a total loss (R9). */
   #forgetFormer(partition: number, entry: MapPartition): void {
     const kept = this.#context.replicas[partition] ?? null;
     if (kept === null || kept.replica.isEmpty || kept.replica.epochs.lastEpoch >= entry.firstEpoch) return;
     kept.forget();
   }
 
-  /** The replica here; an empty one where there is none yet. */
+  /** Returns this node's replica of a partition, and creates an empty one if there is none. */
   keep(partition: number): PartitionReplica {
     const known = this.#context.replicas[partition] ?? null;
     if (known !== null) return known;
@@ -135,7 +139,7 @@ export class Partitions {
     this.#replicator.acknowledge(backup);
   }
 
-  /** It is nothing to this node any more. */
+  /** Discards the local replica of a partition that is no longer assigned to this node. */
   #drop(partition: number): void {
     const backup = this.#context.backups[partition] ?? null;
     if (backup !== null) backup.ended = true;
@@ -192,13 +196,17 @@ export class Partitions {
     this.#host.configured(partition);
   }
 
-  /** R5, R8: who must hold what commits, and who is to be brought there. */
+  /**
+   * Updates a primary's followers, in-sync set and lease grantors from the partition's entry in the cluster map (R5,
+   * R8).
+   */
   #reconfigure(partition: PartitionPrimary, entry: MapPartition): void {
     const { self } = this.#context.members;
     const { primary } = partition;
     const others = [...new Set([...entry.isr, ...entry.eligible, ...entry.target])].filter((slot) => slot !== self);
     for (const { member } of [...primary.followers]) if (!others.includes(member)) primary.unfollow(member);
-    // A proposal ends when the cluster map has passed the version it named (R1), and not before.
+    // A proposed addition to the in-sync set stays in force until the partition's version in the cluster map changes
+    // (R1).
     const isSettled = partition.version !== entry.version;
     partition.version = entry.version;
     for (const slot of others) {
@@ -213,7 +221,10 @@ export class Partitions {
     partition.changed();
   }
 
-  /** A former primary answers no reads any more under `epoch` or below (R17). */
+  /**
+   * Handles a previous primary's notice that it no longer serves reads in `epoch` or earlier, which may let this node
+   * start as primary (R17).
+   */
   released(partition: number, epoch: number): void {
     if (partition >= this.#context.replicas.length) return;
     this.#formerLeases.released(partition, epoch);

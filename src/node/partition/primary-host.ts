@@ -1,4 +1,4 @@
-/** What a partition's primary asks of the node it is on. */
+/** The interface between a partition's primary and the node that hosts it. */
 import type { ReplyTarget } from '../connection/reply.ts';
 import type { LockLosses } from '../locks/lock-losses.ts';
 import type { Followers } from '../replication/followers.ts';
@@ -9,17 +9,20 @@ import type { LeasedAnswers } from './leased-answers.ts';
 import type { ParkedRequests } from './parked-requests.ts';
 import type { StrictReads } from './strict-reads.ts';
 
-/** In place of a position: what a request that was put aside waits for. */
+/**
+ * The conditions that a deferred request can wait for. They are negative so that they can be used in place of a log
+ * position.
+ */
 export const Until = {
-  /** The partition serves here. */
+  /** Wait until this node starts serving the partition. */
   serving: -1,
-  /** Its primary holds the lease of everybody who could elect another (R12). */
+  /** Wait until the primary holds a lease from every replica that could replace it (R12). */
   leased: -2,
-  /** The cluster map allows the lease of the requested lock (L15). */
+  /** Wait until the cluster map allows a lease as long as the one that the lock request needs (L15). */
   leaseBound: -3,
 } as const;
 
-/** The parts of its node that a primary hands something to, or asks. */
+/** The node-wide services that a partition's primary uses. */
 export interface PrimaryHost {
   readonly replicator: Pick<Replicator, 'replicate'>;
   readonly followers: Pick<Followers, 'hasRoom' | 'hasRoomForLock' | 'hasRoomForSession' | 'obstacle' | 'isWaitedFor'>;

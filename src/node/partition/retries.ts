@@ -1,4 +1,7 @@
-/** Requests that a primary has seen before join the one under way, or get the answer that was kept (R22). */
+/**
+ * Deduplicates retried writes on a partition's primary. A retry either waits for the original request, if that is still
+ * in flight, or receives its recorded outcome (R22).
+ */
 
 import { readU48 } from '../../base/bytes.ts';
 import { WriteKind } from '../../protocol/operations.ts';
@@ -30,7 +33,10 @@ export class Retries {
     this.#grants = grants;
   }
 
-  /** True when the request was seen before; then it is answered, or will be. `bytes` hold its body from `start` on. */
+  /**
+   * Returns true if the write at `bytes[start]` is a retry. In that case the reply has been sent or will be sent when
+   * the original request completes.
+   */
   answeredBefore(
     kind: number,
     attachment: number,
@@ -63,7 +69,8 @@ export class Retries {
   }
 
   /**
-   * A queued wait outlives the lowest unanswered sequence: it is found among the waiters, or, granted meanwhile, among the locks.
+   * Handles a retry whose recorded outcome is gone or may be out of date. A lock request can outlive its record, so it
+   * is looked up among the waiters and then among the holders. Any other write fails with KV_AMBIGUOUS.
    */
   #joinWait(
     kind: number,
@@ -80,7 +87,7 @@ export class Retries {
     const waiter = locks.waiterOf(attachment, sequence);
     if (waiter >= 0) {
       const fetches = this.#fetches(waiter, bytes, start);
-      // Of a wait that was queued under a former primary nobody here knows how long it was to be.
+      // The timeout of a wait that was queued under a previous primary is unknown here, so the retry's timeout is used.
       const spanMs = readU48(bytes, start + WRITE_SPAN);
       if (this.#waits.isKnown(waiter)) this.#waits.answerTo(waiter, to, messageId, fetches);
       else this.#waits.queued(waiter, to, messageId, fetches, this.#partition.logTimeMs(), spanMs);
@@ -91,7 +98,10 @@ export class Retries {
     replyFail(to, messageId, 'KV_LOCK_BUSY', BUSY_TEXT);
   }
 
-  /** A retry gets the value only where it names the key of `request`: a user's rights were checked for the key that it names. */
+  /**
+   * Returns whether the grant for a retried lock request should include the key's value. The retry must specify the
+   * same key as the original request, because permissions were checked only for the retry's key.
+   */
   #fetches(request: number, bytes: Uint8Array, start: number): boolean {
     if (!hasFlag(bytes, start, WriteFlag.wantsValue)) return false;
     const { locks } = this.#partition.state;

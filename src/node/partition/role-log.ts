@@ -1,9 +1,10 @@
 /**
- * One line of the log for all partitions whose epochs here have begun, or ended, in a turn: a node that is lost takes many along.
+ * Logs the partitions for which this node became or stopped being primary. Changes within one event-loop turn share a
+ * log line, because one node failure moves many partitions.
  */
 import type { Log } from '../../base/ports.ts';
 
-/** In a line. */
+/** The maximum number of partitions listed in one log line. */
 const PARTITIONS_SHOWN = 16;
 
 export class RoleLog {
@@ -18,7 +19,10 @@ export class RoleLog {
     this.#ended.push(partition);
   }
 
-  /** To be called with the end of each turn; `clusterMap`: version of the one that it was by. */
+  /**
+   * Logs the role changes collected in this event-loop turn. `clusterMap` is the version of the cluster map that caused
+   * them.
+   */
   write(log: Log, clusterMap: number): void {
     if (this.#begun.length > 0) writeLine(log, 'primary of partitions', this.#begun.splice(0), clusterMap);
     if (this.#ended.length > 0) writeLine(log, 'no longer primary of partitions', this.#ended.splice(0), clusterMap);

@@ -1,4 +1,4 @@
-/** One page of a scan: committed entries of one partition, from a cursor on, in the order of their slots. */
+/** Encodes one page of a scan: the committed keys of one partition, in slot order, starting at a cursor. */
 import { readU16, readU32, writeU32 } from '../../base/bytes.ts';
 import { absorb, finish } from '../../base/mix.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
@@ -8,16 +8,18 @@ import { SCND } from '../../protocol/opcode.ts';
 import { unitsOfSlots } from '../connection/fair-share.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 
-/** A value larger than this is fetched by a get of its own. */
+/** The largest value that is included in a scan page. The client fetches larger values with a separate get. */
 const VALUE_BYTES_IN_PAGE_MAX = 64 * 1024;
 
-/** The golden ratio. */
+/** An arbitrary hash seed for scan cursors: the 32-bit golden ratio constant. */
 const CURSORS_SEED = 0x9e3779b9;
 
 /**
- * Slots do not move, so a key that is there during the whole scan is seen exactly once; one that comes or goes meanwhile may
- * be seen or not. But only this table has its keys in these slots: a cursor that another primary gave, or this node in
- * another epoch, is refused. So it is the slot number, counted from a place of the epoch's own.
+ * Writes the reply to a SCAN request. Keys never change slots, so a key that exists throughout the scan is returned
+ * exactly once. A key that is added or removed during the scan may or may not be returned.
+ *
+ * Slot numbers are valid only in this node's key table. A cursor is therefore the slot number plus an offset derived
+ * from the epoch, so that a cursor from another primary or epoch is rejected.
  */
 export function writeScanPage(
   to: ReplyTarget,
@@ -66,7 +68,10 @@ export function writeScanPage(
   frames.end();
 }
 
-/** From 1 to 2³¹, so that a slot number can be added. No two epochs have the same epoch, whatever cluster they are of. */
+/**
+ * Returns the cursor for slot 0 of a partition in an epoch. It is a hash from 1 to 2³¹, so that adding a slot number
+ * cannot overflow a u32.
+ */
 function firstCursor(partition: number, epoch: number): number {
   return (finish(absorb(absorb(CURSORS_SEED, partition), epoch)) >>> 1) + 1;
 }

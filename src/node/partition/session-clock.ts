@@ -1,34 +1,39 @@
 /**
- * The clock by which a primary counts the silence of sessions (L3). It goes while a session can be renewed: while the
- * partition serves, holds its own lease (R12), and the node does not stand still. An interruption stops it and does not
- * set it back, so that a dead client is so after its lease of such time, however often nodes stutter; and a client that could
- * not be renewed is not silent.
+ * The clock on which a primary measures how long sessions have gone without a renewal (L3). It runs only while renewals
+ * are possible: the partition is serving, the primary holds its own lease (R12), and the process is not stalled.
  *
- *      lease of the primary   ├────────┤  ├─────┤    ├──────►
- *      this clock             0 ···· 3 s  3 · 5 s    5 s ···
+ * An interruption pauses the clock without resetting it. A dead client's session therefore expires even if
+ * interruptions are frequent, and a live client is not penalized for time in which it could not renew.
  *
- * It never shows that more has passed than has. The holder counts its lease from when it sent the renewal (L4), this clock
- * from when that was heard, and longer: so the holder has counted it as lost before.
+ *   primary's lease   ├────────┤  ├─────┤    ├──────►
+ *   this clock        0 ···· 3 s  3 · 5 s    5 s ···
+ *
+ * The clock never runs ahead of real time. A holder counts its lease from when it sent a renewal (L4), whereas the
+ * primary counts from when it received the renewal and adds a margin. The holder therefore always considers its lock
+ * lost before the primary does.
  */
 import { outlasting } from '../../base/clock-drift.ts';
 
 /**
- * Of the time between two looks so much counts at most. They are a heartbeat apart, or a few on a busy machine; where they are
- * further, this process has stood still, and what clients have sent meanwhile is not read yet.
+ * The maximum time that the session clock advances in one update. Updates are normally one or a few heartbeats apart. A
+ * longer gap means that this process was stalled and has not yet read the renewals sent in the meantime.
  */
 const GAP_MS_MAX = 500;
 
 export class SessionClock {
-  /** What it shows. */
+  /** The current time on the session clock. */
   nowMs = 0;
   #lookedAtMs: number;
 
-  /** `monotonicMs`: what the clock of the node shows now, as below. */
+  /** `monotonicMs` is the current time on the node's monotonic clock. */
   constructor(monotonicMs: number) {
     this.#lookedAtMs = monotonicMs;
   }
 
-  /** Moves it on to the present: sessions could be renewed from `fromMs` until `untilMs`, and not before. */
+  /**
+   * Advances the session clock by the part of the time since the last call in which renewals were possible, which is
+   * from `fromMs` to `untilMs`.
+   */
   look(monotonicMs: number, fromMs: number, untilMs: number): void {
     const passedMs = Math.min(monotonicMs, untilMs) - Math.max(this.#lookedAtMs, fromMs);
     this.#lookedAtMs = monotonicMs;
@@ -36,7 +41,10 @@ export class SessionClock {
   }
 }
 
-/** Both times are what the clock above shows. */
+/**
+ * Returns whether a session's lease has expired, including a margin for clock drift. Both times are on the session
+ * clock.
+ */
 export function leaseHasRunOut(leaseMs: number, renewedAtMs: number, nowMs: number): boolean {
   return nowMs > renewedAtMs + outlasting(leaseMs);
 }

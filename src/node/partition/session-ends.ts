@@ -1,7 +1,10 @@
 /**
- * Ends of sessions at the primary (L3, R22). One entry ends a session and lets go of all its locks, which is work for every
- * replica: of a session with many, the others go first, some in each turn, by entries that take back one grant each. To
- * everybody else it has ended at once: a client that asks for one of its locks gets it before.
+ * Ends sessions on a partition's primary (L3, R22). One log entry ends a session and releases all its locks, which
+ * would stall every replica if there were many. The locks of such a session are therefore released gradually first,
+ * with one entry per lock.
+ *
+ * To other clients the session appears to end immediately, because a request for one of its locks releases that lock
+ * first.
  */
 
 import { writeU32 } from '../../base/bytes.ts';
@@ -19,31 +22,38 @@ import {
 } from '../../replication/entry-layout.ts';
 import type { Primary } from '../../replication/primary.ts';
 
-/** So many locks go with the session at once: it may be attached to hundreds of partitions, which it leaves in one turn. */
+/**
+ * The maximum number of locks for which a session is ended with a single entry. It is small because a session may leave
+ * hundreds of partitions in one event-loop turn.
+ */
 export const LOCKS_AT_ONCE_MAX = 32;
 /**
- * Of one with more, so many go last. They are more than losses are remembered (L14): those that went before are forgotten anyway.
+ * The number of a large session's locks that are left for the entry that ends it. Only that entry records them as lost,
+ * and this number exceeds the size of the history of lost locks, so the history is unaffected (L14).
  */
 const LAST_LOCKS: number = 2 * LOSSES_MAX;
-/** Locks looked at in one turn; what cannot go by itself is passed over. */
+/** The maximum number of locks examined in one batch, including those that cannot be released individually. */
 const LOOKS_MAX = 1024;
 const NONE = -1;
 
 export interface SessionEndsHost {
   readonly applied: number;
   logTimeMs(): number;
-  /** `clear` can go on. */
+  /** Schedules a call to `clear`, which continues releasing the locks of ended sessions. */
   clearSoon(): void;
 }
 
 interface Ending {
   readonly slot: number;
   readonly isLoss: boolean;
-  /** What the session has asked for itself stands before this position. */
+  /** The end of the log when the session started ending. All of the session's own requests precede this position. */
   readonly askedUntil: number;
-  /** Its locks are looked at when everything before this position is applied. */
+  /** The log position up to which entries must be applied before the session's next batch of locks is released. */
   from: number;
-  /** The slots of the locks that the session waited for when it had `waits` waits. */
+  /**
+   * A cache of the slots of the locks that the session is waiting for, with its number of waits when the cache was
+   * built.
+   */
   waited: { readonly slots: ReadonlySet<number>; readonly waits: number } | null;
 }
 
@@ -61,12 +71,12 @@ export class SessionEnds {
     this.#host = host;
   }
 
-  /** Something can be let go of now. */
+  /** True if the next batch of an ending session's locks can be released now. */
   get isReady(): boolean {
     return this.#endings.length > 0 && this.#host.applied >= (this.#endings[0] as Ending).from;
   }
 
-  /** The session in `slot` ends. */
+  /** Starts ending the session in `slot`. `isLoss` is true if its lease expired. */
   begin(slot: number, isLoss: boolean): void {
     if (this.#locks.heldOf(slot) <= LOCKS_AT_ONCE_MAX) return this.#detach(slot, isLoss);
     const { next } = this.#primary.replica.log;
@@ -74,7 +84,7 @@ export class SessionEnds {
     this.#host.clearSoon();
   }
 
-  /** Lets go of about `most` locks; gives of how many. */
+  /** Releases up to about `most` locks of ending sessions. Returns the approximate number released. */
   clear(most: number): number {
     let spent = 0;
     while (spent < most && this.isReady && !this.#primary.exhausted)
@@ -101,7 +111,10 @@ export class SessionEnds {
     return appended === 0 ? held + 1 : appended;
   }
 
-  /** A lock-delay is for the end itself to begin, and a conversion would only be undone. */
+  /**
+   * Returns whether a lock of an ending session can be released with its own log entry. A lock-delay starts only when
+   * the session ends, and cancelling a converted lock would merely undo the conversion.
+   */
   #goesByItself(ending: Ending, request: number): boolean {
     const { slot, isLoss } = ending;
     const locks = this.#locks;
@@ -150,16 +163,16 @@ export class SessionEnds {
     this.#detach(ending.slot, ending.isLoss);
   }
 
-  /** The session in `slot` is about to be attached again: what is left of it goes now. */
+  /** Immediately completes the ending of the session in `slot`, because the session is about to attach again. */
   finish(slot: number): void {
     const ending = this.#endings.find((one) => one.slot === slot);
     if (ending !== undefined) this.#finish(ending);
   }
 
-  /** Somebody asks for the lock that the body of a write at `start` names. */
+  /** Releases any grants that ending sessions have on the lock that the request at `bytes[start]` asks for. */
   asked(bytes: Uint8Array, start: number): void {
     if (this.#endings.length === 0) return;
-    // What a session had asked for before its end may be that lock.
+    // An unapplied request of an ending session may be for the same lock, so such a session is ended immediately.
     for (const ending of this.#endings) if (this.#host.applied < ending.askedUntil) this.#finish(ending);
     const locks = this.#locks;
     const lock = locks.find(bytes, start + WRITE_KEY, keyEndOf(bytes, start));

@@ -1,7 +1,7 @@
 /**
- * Reads of what a replica holds, be it primary or backup (R13): answered at once from the applied state, without lease or
- * round, and labelled with an upper bound of their age. Only those in sync, or taken out of the in-sync set while commits
- * were frozen (R8), answer: others may hold anything, a part of it or nothing.
+ * Serves stale reads from any replica's applied state, without a lease or a confirmation round (R13). Each reply
+ * includes an upper bound on its staleness. Only replicas that are in sync, or that left the in-sync set while commits
+ * were stopped (R8), serve such reads. Other replicas may have incomplete data.
  */
 
 import { readU16 } from '../../base/bytes.ts';
@@ -16,7 +16,7 @@ import type { PartitionPrimary } from './partition-primary.ts';
 import type { PartitionReplica } from './partition-replica.ts';
 import { replyValue } from './value-reply.ts';
 
-/** A key that is due is there until its expiry has committed (R23): it is shown with the least time left. */
+/** The TTL reported for a key whose TTL has ended but whose expiry has not been committed yet (R23). */
 const DUE_TTL_MS = 1;
 
 export class StaleReads {
@@ -26,7 +26,10 @@ export class StaleReads {
     this.#context = context;
   }
 
-  /** Answers the GETK whose body ends with its key; false: the partition is not kept here. */
+  /**
+   * Serves the stale read at `bytes[start]`. Returns false, without replying, if this node has no readable replica of
+   * the partition.
+   */
   get(partition: number, to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number): boolean {
     const kept = this.readable(partition);
     if (kept === null) return false;
@@ -42,11 +45,12 @@ export class StaleReads {
     return true;
   }
 
-  /** The copy here; null: there is none that may be read. */
+  /** Returns this node's replica of a partition, or null if it has none that may serve stale reads. */
   readable(partition: number): PartitionReplica | null {
     const kept = this.#context.replicas[partition] ?? null;
     if (kept === null || !this.#isWhole(partition)) return null;
-    if (kept.replica.isEmpty && this.#context.clusterMap?.store !== undefined) return null; // it may be about to be loaded
+    // The data may not have been loaded yet.
+    if (kept.replica.isEmpty && this.#context.clusterMap?.store !== undefined) return null;
     return kept;
   }
 
@@ -59,8 +63,9 @@ export class StaleReads {
   }
 
   /**
-   * S18: a load brings back the keys that expired during the downtime, and it takes a while to commit their removal. The primary's
-   * reads wait for that. Stale reads cannot wait, so they report these keys as absent.
+   * Returns whether a key was loaded from the durable store after its TTL had ended (S18). Committing the removal of
+   * such keys takes a while. Reads on the primary wait for that, but stale reads cannot wait, so they report these keys
+   * as absent.
    */
   isLoadedAndExpired({ id, state }: PartitionReplica, slot: number): boolean {
     const deadlineMs = state.keys.deadlineMs(slot);
@@ -75,24 +80,33 @@ export class StaleReads {
     return Math.max(DUE_TTL_MS, Math.floor(deadlineMs - nowMs));
   }
 
-  /** Whole milliseconds, at most: everything committed longer ago is applied here. AGE_UNKNOWN: nobody can tell. */
+  /**
+   * Returns an upper bound on the local replica's staleness in whole milliseconds, or AGE_UNKNOWN if there is no bound.
+   * Every write that was committed longer ago has been applied here.
+   */
   ageMs(partition: number): number {
     const untilMs = this.#latestMs(partition);
     if (untilMs === Number.NEGATIVE_INFINITY) return codec.AGE_UNKNOWN;
     return Math.min(codec.AGE_UNKNOWN - 1, Math.ceil(Math.max(0, this.#context.touch() - untilMs)));
   }
 
-  /** Until when what is applied here was the latest, own monotonic milliseconds. */
+  /**
+   * Returns the latest monotonic time at which the local replica is known to have been current, or −Infinity if there
+   * is none.
+   */
   #latestMs(partition: number): number {
     const primary = this.#context.primaries[partition] ?? null;
     if (primary === null) return this.#remember(partition);
-    // R11: before the barrier is committed, what the predecessor committed may not be applied. R9: a node without a commander
-    // knows nothing.
+    // A new primary may not have applied its predecessor's commits until its own first entry is committed (R11). A node
+    // without a commander may have been replaced (R9).
     if (!primary.primary.serving || primary.lacksCommander || primary.ended) return Number.NEGATIVE_INFINITY;
     return primary.lease.untilMs;
   }
 
-  /** What has been vouched for stays true of the state, whomever it follows later. */
+  /**
+   * Saves and returns the latest time at which the primary guaranteed that this backup was current. The guarantee
+   * remains valid after the primary changes.
+   */
   #remember(partition: number): number {
     const kept = this.#context.replicas[partition] ?? null;
     if (kept === null) return Number.NEGATIVE_INFINITY;
@@ -101,7 +115,10 @@ export class StaleReads {
     return kept.latestMs;
   }
 
-  /** What the primary says of a partition that is followed here in sync; null: nothing. */
+  /**
+   * Returns the primary's guarantee of how current this backup is, or null if the backup is not in sync or no guarantee
+   * applies.
+   */
   #vouchedFor(partition: number): ClosedTimestamp | null {
     const { clusterMap, members } = this.#context;
     const { self } = members;
@@ -109,33 +126,42 @@ export class StaleReads {
     const entry = clusterMap?.partitions[partition];
     if (backup === null || entry === undefined || !entry.isr.includes(self)) return null;
     const peer = this.#context.members.peerOf(backup.primaryMember);
-    // While the cluster map changes, the slot may be another one's already.
+    // While the cluster map is changing, the slot may already belong to another member.
     if (peer === null || peer.name !== clusterMap?.members[backup.primaryMember]?.address) return null;
-    // Of an entry of the cluster map that it did not know yet the peer has said nothing.
+    // The primary's guarantee does not cover partition changes that it had not yet seen in the cluster map.
     return peer.closedTimestamp.version >= entry.version ? peer.closedTimestamp : null;
   }
 
-  /** The cluster map is about to change: what was vouched for by the present entries is kept. */
+  /**
+   * Saves each backup's staleness bound. Call it before the cluster map changes, which may invalidate the bound's
+   * source.
+   */
   mapChanging(): void {
     const { backups } = this.#context;
     for (let partition = 0; partition < backups.length; partition += 1)
       if (backups[partition] !== null) this.#remember(partition);
   }
 
-  /** R12: a clock here cannot be trusted: how old anything is, nobody knows. */
+  /** Discards all staleness bounds because a local clock has proved unreliable (R12). */
   void(): void {
     const nowMs = this.#context.touch();
     for (const peer of this.#context.peers) peer.closedTimestamp.void(nowMs);
     for (const kept of this.#context.replicas) if (kept !== null) kept.latestMs = Number.NEGATIVE_INFINITY;
   }
 
-  /** A heartbeat of a peer: `echo` is what this node said at that time, microseconds; 0: it echoes nothing. */
+  /**
+   * Updates the staleness bound from a peer's heartbeat. `echo` is the timestamp, in microseconds, of the last
+   * heartbeat that the peer received from this node, or 0 if there is none.
+   */
   beaten(peer: Peer, vouches: boolean, version: number, sent: number, echo: number): void {
     const askedMs = echo === 0 || echo / 1000 > this.#context.nowMs ? Number.NEGATIVE_INFINITY : echo / 1000;
     peer.closedTimestamp.heard(vouches, sent, askedMs, version, this.#context.clusterMap?.version ?? 0);
   }
 
-  /** Decides for whom the next heartbeats vouch; see closed-timestamp.ts. Just before they leave. */
+  /**
+   * Decides for each peer whether the next heartbeat can guarantee that this node is the only primary of the partitions
+   * that it replicates to that peer (see closed-timestamp.ts). Call it just before heartbeats are sent.
+   */
   vouch(): void {
     const { peers, primaries, clusterMap, members } = this.#context;
     for (const peer of peers) peer.vouches = clusterMap !== null && members.self !== NO_MEMBER;

@@ -1,6 +1,7 @@
 /**
- * Strict reads (R10): all that have come for a partition wait for one round, begun after they came, in which every other
- * member of the electorate says that it knows of no later epoch. No clock is trusted. A new round has a new number.
+ * Serves strict reads, which rely on no clock (R10). A partition's waiting reads share one confirmation round that
+ * starts after they arrived. In the round, every other replica that could be elected confirms that it has seen no newer
+ * epoch. Each round has a new number.
  */
 
 import { CONF, SCAN } from '../../protocol/opcode.ts';
@@ -9,9 +10,9 @@ import type { NodeContext } from '../context.ts';
 import type { Peer } from '../peers/peer.ts';
 import { type HandleAgain, timeLeftOf, WAITING_BYTES, WAITING_BYTES_MAX } from './parked-requests.ts';
 
-/** More are refused with KV_OVERLOADED. */
+/** The maximum number of waiting strict reads. Further reads are rejected with KV_OVERLOADED. */
 const READS_MAX = 100_000;
-/** A round that is not complete after this is begun anew: what it asked may be lost. */
+/** The time after which an incomplete confirmation round is restarted, because its messages may have been lost. */
 const AGAIN_MS = 200;
 
 interface Read {
@@ -26,19 +27,19 @@ interface Round {
   readonly number: number;
   readonly epoch: number;
   readonly beganMs: number;
-  /** Slots that have not answered. */
+  /** The slots of the members that have not confirmed yet. */
   readonly missing: Set<number>;
   readonly reads: Read[];
 }
 
 export class StrictReads {
-  /** Rounds completed so far. */
+  /** The total number of confirmation rounds completed. */
   rounds = 0;
-  /** What those that wait hold. */
+  /** The estimated memory used by the waiting reads. */
   bytes = 0;
   readonly #context: NodeContext;
   readonly #handleAgain: HandleAgain;
-  /** By partition: reads that no round has been begun for. */
+  /** For each partition, the reads that are waiting for a confirmation round to start. */
   readonly #fresh: Map<number, Read[]> = new Map();
   readonly #rounds: Map<number, Round> = new Map();
   #lastNumber = 0;
@@ -61,7 +62,7 @@ export class StrictReads {
     this.#context.ports.turn.wake();
   }
 
-  /** Begins the rounds that are due: one for all that came in this turn. */
+  /** Starts a confirmation round for each partition that has waiting reads and no round in progress. */
   endOfTurn(): void {
     if (this.#fresh.size === 0) return;
     for (const partition of [...this.#fresh.keys()]) if (!this.#rounds.has(partition)) this.#begin(partition);
@@ -90,7 +91,7 @@ export class StrictReads {
     frames.end();
   }
 
-  /** A member knows of no later epoch. */
+  /** Handles a peer's confirmation that it has seen no epoch newer than `epoch`. */
   confirmed(peer: Peer, partition: number, epoch: number, number: number): void {
     const round = this.#rounds.get(partition);
     if (round === undefined || round.number !== number || round.epoch !== epoch) return;
@@ -112,7 +113,7 @@ export class StrictReads {
     if (this.#fresh.has(id)) this.#context.ports.turn.wake();
   }
 
-  /** The partition is not served here any more. */
+  /** Passes reads back to the request handler, because the epoch in which they arrived has ended on this node. */
   #giveBack(reads: readonly Read[]): void {
     this.#gone(reads);
     for (const { to, opcode, messageId, body } of reads) {
@@ -125,7 +126,7 @@ export class StrictReads {
     for (const { body } of reads) this.bytes -= body.length + WAITING_BYTES;
   }
 
-  /** Another electorate, or none: what was asked is asked anew. */
+  /** Restarts a partition's confirmation round, because its replicas or primary have changed or the round timed out. */
   configured(partition: number): void {
     const round = this.#rounds.get(partition);
     if (round === undefined) return;

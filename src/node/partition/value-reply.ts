@@ -1,4 +1,7 @@
-/** The answer to a read of one key: in one frame or in pieces, now or when the store has what it shows. */
+/**
+ * Encodes the reply to a read of one key. Large values are sent in chunks, and in write-through mode the reply may wait
+ * for the durable store.
+ */
 
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import { GotFlag, OmitFlag } from '../../protocol/client-codec.ts';
@@ -7,7 +10,10 @@ import { GOTK } from '../../protocol/opcode.ts';
 import { type ReplyTarget, replyGot, replyStale } from '../connection/reply.ts';
 import type { DurablePartition } from '../durable/durable-partition.ts';
 
-/** `flags`: of the GETK. `slot` −1: the key is absent. `gate`: the key is not settled (S11). `ageMs`: the read is a stale one (R13). */
+/**
+ * Replies to a GETK request that had the given `flags`. `slot` is −1 if the key does not exist. If `gate` is not null,
+ * the reply waits until the key is in the durable store (S11). `ageMs` is given only for a stale read (R13).
+ */
 export function replyValue(
   to: ReplyTarget,
   messageId: number,

@@ -1,9 +1,9 @@
 /**
- * Requests handed on to the node that is primary, for callers that do not find it themselves. The frame goes out on the
- * control link under a number of this table, behind a word about whose sessions the caller speaks of; the reply comes back
- * under it and is passed on under the caller's own.
+ * Forwards requests to a partition's primary for clients that do not route requests themselves. Each request is sent on
+ * the control link with a new message id, preceded by an OWNR frame that identifies the client's sessions. The reply is
+ * passed back with the client's original message id.
  *
- *      caller ── id 7 ──► here ── OWNR, id n ──► primary        n ↔ (caller, 7)
+ *   client ── id 7 ──► this node ── OWNR, id n ──► primary        n ↔ (client, 7)
  */
 
 import { readU16 } from '../../base/bytes.ts';
@@ -17,16 +17,22 @@ import { operationOf } from '../../protocol/operations.ts';
 import { NOBODY } from '../connection/connection.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 
-/** Requests forwarded and not yet answered, of all callers and of one; one more is refused with KV_OVERLOADED. */
+/**
+ * The maximum number of forwarded requests in flight, in total and per client. Further requests are rejected with
+ * KV_OVERLOADED.
+ */
 export const FORWARDS_MAX = 65_536;
 export const FORWARDS_PER_CALLER_MAX = 16_384;
-/** More than this would only stand in line on the links, before replication and heartbeats. */
+/**
+ * The backlog of forwarded requests at which the node counts as congested. A larger backlog would only delay
+ * replication and heartbeats on the same links.
+ */
 export const FORWARDS_CONGESTED = 1024;
 
 const utf8 = new TextDecoder();
 
 export interface ForwardingCaller extends ReplyTarget {
-  /** Its requests that are under way here. */
+  /** The number of this client's forwarded requests that are in flight. */
   forwards: number;
 }
 
@@ -36,7 +42,10 @@ export class Forwarder {
   readonly #members: number[] = [];
   readonly #opcodes: number[] = [];
   readonly #free: number[] = [];
-  /** Requests less replies since the last tick: waits for locks, and requests to a silent node, must not count for long. */
+  /**
+   * The number of requests forwarded minus the replies received since the last tick. It is reset on each tick, so that
+   * lock waits and requests to an unresponsive node do not count as congestion for long.
+   */
   #ahead = 0;
 
   get isCongested(): boolean {
@@ -47,7 +56,7 @@ export class Forwarder {
     this.#ahead = 0;
   }
 
-  /** Sends the request on; false when too many are under way. */
+  /** Forwards a request to `member` over `link`. Returns false if too many forwarded requests are in flight. */
   forward(
     caller: ForwardingCaller,
     messageId: number,
@@ -74,7 +83,7 @@ export class Forwarder {
     return true;
   }
 
-  /** Passes on a reply that came from `member`. */
+  /** Relays a reply from `member` to the client whose request was forwarded. */
   reply(member: number, frame: FrameDecoder): void {
     const number = frame.messageId;
     const caller = this.#callers[number] ?? null;
@@ -90,7 +99,10 @@ export class Forwarder {
     if (frame.opcode !== WAIT) this.#release(number);
   }
 
-  /** The link is gone: reads did nothing; of everything else nobody knows (R24). */
+  /**
+   * Fails the requests that were forwarded to `member` after the link to it broke. Reads fail with a retryable error,
+   * and writes fail with KV_AMBIGUOUS because their outcome is unknown (R24).
+   */
   linkLost(member: number, name: string): void {
     for (let number = 0; number < this.#callers.length; number += 1) {
       const caller = this.#callers[number] ?? null;
@@ -109,14 +121,17 @@ export class Forwarder {
   }
 }
 
-/** Whose request comes next on the link. */
+/** Writes the OWNR frame, which identifies the client that sent the next request on the link. */
 function writeOwner(link: FrameWriter, owner: string): void {
   link.begin(OWNR, 0);
   if (owner !== NOBODY) writeHex(link, owner);
   link.end();
 }
 
-/** The primary does not know the user: what the text may show is decided here. */
+/**
+ * Re-encodes the primary's error reply for a client that logged in as a user. Only this node knows the user's
+ * permissions, so it must redact the message.
+ */
 function replyFailAnew(
   caller: ForwardingCaller,
   messageId: number,
@@ -126,7 +141,10 @@ function replyFailAnew(
   replyFail(caller, messageId, code, utf8.decode(buffer.subarray(bodyStart + FAIL_TEXT, bodyEnd)));
 }
 
-/** The primary has changed meanwhile: who does not find primaries itself is told what it means for the request (R24). */
+/**
+ * Converts a redirect into an error for a client that cannot follow redirects. The error is KV_AMBIGUOUS if the request
+ * may have taken effect (R24).
+ */
 function replyMovedOn(caller: ForwardingCaller, messageId: number, { buffer, bodyStart, bodyEnd }: FrameDecoder): void {
   const flags = bodyEnd - bodyStart > MOVED_FLAGS ? (buffer[bodyStart + MOVED_FLAGS] as number) : 0;
   const code = (flags & MovedFlag.unknown) === 0 ? 'KV_NO_QUORUM' : 'KV_AMBIGUOUS';

@@ -1,14 +1,17 @@
-/** All that a node knows of the gossip that runs beside it. Nothing comes back but figures for people (V1). */
+/**
+ * The interface from a node to its gossip service. The node only reads statistics from gossip, and never depends on it
+ * for cluster decisions (V1).
+ */
 import type { GossipFacts } from '../../protocol/node-facts.ts';
 import type { Connection } from '../connection/connection.ts';
 import { replyFail } from '../connection/reply.ts';
 
 export interface GossipService {
-  /** VINE. */
+  /** Handles a client's request (VINE) for the gossiped map. */
   request(from: Connection, messageId: number, body: Uint8Array): void;
-  /** With each heartbeat, and when the cluster map has changed. */
+  /** Called on each heartbeat and whenever the cluster map changes. */
   tick(): void;
-  /** Null: the node belongs to no cluster yet. */
+  /** Returns gossip statistics, or null if the node does not belong to a cluster yet. */
   facts(): GossipFacts | null;
 }
 

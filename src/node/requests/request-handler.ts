@@ -1,6 +1,6 @@
 /**
- * Requests of clients, and those that a peer forwards: checks the layout, finds the partition, and serves it, forwards it
- * or says who is primary. One table of lengths decides what a body must look like; nothing is built per request.
+ * Dispatches client requests, including those that a peer forwards. It validates each request, finds its partition, and
+ * then serves, forwards or redirects it. Requests are read in place, without allocating.
  */
 
 import { readU16, readU32 } from '../../base/bytes.ts';
@@ -74,7 +74,9 @@ export interface RequestHost extends ClusterHost, GossipHost {
   status(user: Connection['user']): string;
 }
 
-/** What a write costs beyond a read, and a status, in units of fair-share.ts. */
+/**
+ * The extra cost of a write and of a status request, in the work units that fair-share.ts uses to schedule connections.
+ */
 const WRITE_UNITS = 3;
 const STATUS_UNITS = 128;
 
@@ -100,7 +102,7 @@ export class RequestHandler implements FrameHandler {
     this.#operatorLocks = new OperatorLockRequests(context);
   }
 
-  /** The cluster has so many partitions. */
+  /** Sets the cluster's number of partitions. */
   resize(partitions: number): void {
     this.#shift = partitionShift(partitions);
     this.#wholePartitions.resize(partitions);
@@ -250,7 +252,10 @@ export class RequestHandler implements FrameHandler {
     return this.#late(from, messageId, bytes, start) ? REFUSED : keyEnd;
   }
 
-  /** L9: the lock must lie in the partition of the key, or no replica could tell who holds it. */
+  /**
+   * Checks that a fenced write's lock is in the same partition as its key, which replicas need in order to verify the
+   * fence (L9). Otherwise it replies with an error and returns false.
+   */
   #guards(
     partition: number,
     from: Connection,
@@ -266,7 +271,10 @@ export class RequestHandler implements FrameHandler {
     return false;
   }
 
-  /** PUTK, CASK, ULKK of a value that came before in STGE frames on the same connection. `keyEnd` < 0: it has been refused. */
+  /**
+   * Handles a write whose value was uploaded earlier on the same connection. A negative `keyEnd` means that the request
+   * has already been rejected.
+   */
   #writeUploaded(
     kind: number,
     from: Connection,
@@ -276,7 +284,7 @@ export class RequestHandler implements FrameHandler {
     keyEnd: number,
     end: number,
   ): void {
-    // Whatever comes of it, the upload is used up.
+    // The upload is consumed even if the write is rejected.
     const value = keyEndOf(bytes, start) + 8 > end ? null : this.#uploads.take(from, uploadIn(bytes, start));
     if (keyEnd < 0) return;
     const partition = this.#partitionOf(bytes, start + WRITE_KEY, keyEnd);
@@ -305,7 +313,7 @@ export class RequestHandler implements FrameHandler {
     }
   }
 
-  /** Memory of whole and partial values that no entry names yet. */
+  /** The memory used by uploads that are not in a log yet, by export pages and by imports. */
   get uploadedBytes(): number {
     return this.#uploads.bytes + this.#wholePartitions.bytes + this.#bulk.bytes;
   }
@@ -315,12 +323,12 @@ export class RequestHandler implements FrameHandler {
     return this.#wholePartitions.bytes;
   }
 
-  /** The node is stopping: ends what would go on by itself. */
+  /** Stops the imports in progress when the node shuts down. */
   stop(): Promise<void> {
     return this.#bulk.stop();
   }
 
-  /** To be called often. */
+  /** Discards stale uploads. Call it on every timer tick. */
   tick(): void {
     this.#uploads.tick();
   }
@@ -364,7 +372,7 @@ export class RequestHandler implements FrameHandler {
     primary.reads.scan(from, messageId, bytes, start, end, op.SCAN);
   }
 
-  /** A frame of frames: once it is known to be whole, its frames are handled as if they had come by themselves. */
+  /** Validates a batch of frames, and then lets the decoder deliver them as if they had arrived individually. */
   #batch(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
     let count = 0;
     for (let at = start; at < end; count += 1) {
@@ -388,7 +396,10 @@ export class RequestHandler implements FrameHandler {
     from.frames.end();
   }
 
-  /** Another node is primary: says so to clients that can go there, and hands on the requests of those that cannot. */
+  /**
+   * Handles a request for a partition that this node is not serving as primary. It redirects clients that route
+   * requests themselves, and forwards the request for other clients.
+   */
   #elsewhere(
     partition: number,
     opcode: number,
@@ -420,7 +431,7 @@ export class RequestHandler implements FrameHandler {
     }
   }
 
-  /** The partition is about to be served here. */
+  /** Defers a request until this node starts serving its partition. */
   #wait(
     partition: number,
     opcode: number,

@@ -1,10 +1,13 @@
-/** Who is primary of what, as clients are told (WLCM, TABL). */
+/** Builds the routing table, from which clients learn the primary of each partition. */
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { routingOf } from '../../cluster/electorate.ts';
 import type { RoutingTable } from '../../protocol/hello-codec.ts';
 import type { NodeSettings } from '../settings.ts';
 
-/** `self`: own slot. Without a cluster map the members are those that are to found the cluster, and nobody is primary. */
+/**
+ * Builds the routing table for the node in member slot `self`. Without a cluster map, the table lists the configured
+ * initial members and no primaries.
+ */
 export function tableOf(
   clusterMap: ClusterMap | null,
   self: number,
@@ -18,7 +21,7 @@ export function tableOf(
   return { version, partitions: primaries.length, self, members: addresses, primaries };
 }
 
-/** Whether every request goes to the same place by either: they differ in their version at most. */
+/** Returns whether two routing tables are equal apart from their version. */
 export function routeAlike(one: RoutingTable, other: RoutingTable): boolean {
   return (
     one.self === other.self &&

@@ -1,4 +1,7 @@
-/** KEEP and CLOS: one message per node and session names the partitions it is attached to there (L3). */
+/**
+ * Handles the requests that renew (KEEP) and close (CLOS) a session. One request covers all partitions to which the
+ * session is attached on this node (L3).
+ */
 import { hexOf, readU16 } from '../../base/bytes.ts';
 import { NumberSet } from '../../base/number-set.ts';
 import * as codec from '../../protocol/client-codec.ts';
@@ -9,13 +12,16 @@ import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 import { refusedAsOthers } from '../connection/session-ownership.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 
-/** Sessions that one connection may bring; a program needs one. */
+/** The maximum number of sessions per connection. A typical client needs only a few. */
 export const SESSIONS_PER_CONNECTION_MAX = 1000;
-/** What an attachment costs, in units of fair-share.ts. */
+/** The cost of attaching a session, in the work units that fair-share.ts uses to schedule connections. */
 const ATTACH_UNITS = 4;
 const TOO_MANY_TEXT = `this connection has brought ${SESSIONS_PER_CONNECTION_MAX} sessions; end some (CLOS), or connect again`;
 
-/** Counts the session of an ATCH body among those of its connection. True: it has been refused. */
+/**
+ * Registers an attaching session with its connection. Replies with an error and returns true if the session belongs to
+ * another client or the connection has too many sessions.
+ */
 export function refusedAsSession(
   from: Connection,
   messageId: number,
@@ -31,9 +37,12 @@ export function refusedAsSession(
   return true;
 }
 
-/** False: it is one too many. */
+/**
+ * Records that a connection's session is attached to a partition. Returns false if the connection has too many
+ * sessions.
+ */
 function isCounted(from: Connection, session: string, partition: number): boolean {
-  if (from.peer >= 0) return true; // counted where it came from
+  if (from.peer >= 0) return true; // The forwarding node has already counted the session.
   from.sessions ??= new Map();
   const { sessions } = from;
   let partitions = sessions.get(session);
@@ -46,7 +55,10 @@ function isCounted(from: Connection, session: string, partition: number): boolea
   return true;
 }
 
-/** The session leaves the partition. */
+/**
+ * Records that a session has left a partition. After its last partition, it no longer counts against the connection's
+ * limit.
+ */
 function forgetSession(from: Connection, session: string, partition: number): void {
   const partitions = from.sessions?.get(session);
   if (partitions?.delete(partition) && partitions.size === 0) from.sessions?.delete(session);
@@ -55,8 +67,9 @@ function forgetSession(from: Connection, session: string, partition: number): vo
 type Primaries = readonly (PartitionPrimary | null)[];
 
 /**
- * L3: renews the session's lease in each partition named; the answer names those renewed, and those not served here. A
- * primary renews only while it holds its own lease (R12): the next primary gives every session a full lease anew.
+ * Renews a session's lease in each requested partition (L3). The reply lists the partitions that were renewed and those
+ * that this node does not serve. A primary renews sessions only while it holds its own lease (R12), because its
+ * successor restarts every session's lease.
  */
 export function keepAlive(
   primaries: Primaries,
@@ -70,7 +83,10 @@ export function keepAlive(
   answerNamed(primaries, to, messageId, bytes, start, end, serves, (primary, id) => primary.renew(id, to.id));
 }
 
-/** The session leaves the partitions named: locks are released, waits end. The answer names those it has left. */
+/**
+ * Detaches a session from each requested partition, which releases its locks and cancels its waits. The reply lists the
+ * partitions that it has left.
+ */
 export function leave(
   primaries: Primaries,
   to: Connection,
@@ -110,7 +126,7 @@ function answerNamed(
   for (let index = 0; index < count; index += 1) {
     const partition = readU16(bytes, start + codec.KEEP_PARTITIONS + index * 2);
     const primary = primaries[partition] ?? null;
-    // One that does not serve yet has not applied all it holds: it cannot tell whether the session is known.
+    // A primary that is not serving yet may have unapplied entries, so it cannot determine whether the session exists.
     if (primary === null || !serves(primary)) {
       if (partition < primaries.length) elsewhere.push(partition);
     } else if (act(primary, id, session)) named.push(partition);

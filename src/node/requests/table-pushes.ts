@@ -1,8 +1,10 @@
 /**
- * Clients that find primaries themselves are told where they are whenever that changes (TABL, unasked): a few at a time,
- * however many there are, and those first who may be waiting for it. Who has not had its turn when the table changes again
- * gets the newest only. Other changes of the cluster map concern those alone who were turned away: what they wait for may have
- * come about.
+ * Pushes the routing table to clients that route requests themselves, whenever routing changes. Pushes are sent in
+ * small batches, starting with the clients that may be waiting for a new primary. A client that is still queued when
+ * the table changes again receives only the newest table.
+ *
+ * If the cluster map changes without affecting routing, the table is pushed only to clients whose requests were
+ * rejected, because a retry may now succeed.
  */
 import { encodeTable, type RoutingTable } from '../../protocol/hello-codec.ts';
 import { TABL } from '../../protocol/opcode.ts';
@@ -10,21 +12,24 @@ import type { Connection } from '../connection/connection.ts';
 import type { NodeContext } from '../context.ts';
 import { routeAlike } from './routing-table.ts';
 
-/** Told at a time: one or two milliseconds, nearly all of it in the system. */
+/** The number of clients that receive the routing table in one batch. A batch takes 1–2 ms, mostly in system calls. */
 export const TABLES_AT_A_TIME = 64;
-/** Between two lots of clients that are at rest: while there are thousands, others get more than half of the time. */
+/** The pause between batches of pushes to idle clients. It leaves more than half of the node's time for other work. */
 export const PAUSE_MS = 2;
-/** Who sent something within this time may be waiting for a primary that is gone: that is found out much sooner. */
+/**
+ * Clients that sent data within this time receive a new routing table first, because they may be waiting for a failed
+ * primary. Detecting a failure takes much less time than this.
+ */
 export const ACTIVE_MS = 5000;
 
 export class TablePushes {
   readonly #context: NodeContext;
   readonly #connections: Iterable<Connection>;
-  /** As of the last look. */
+  /** The routing table as of the last call to `endOfTurn`. */
   #table: RoutingTable;
   readonly #waiting: Set<Connection> = new Set();
   readonly #resting: Set<Connection> = new Set();
-  /** They have taken nothing since they were told last. */
+  /** The clients whose push is postponed because they have not read the previous routing table yet. */
   readonly #slow: Set<Connection> = new Set();
   #isTellingWaiting = false;
   #isTellingResting = false;
@@ -35,7 +40,7 @@ export class TablePushes {
     this.#table = context.table;
   }
 
-  /** To be called at the end of each turn. */
+  /** Starts pushing the routing table if it has changed. Call it at the end of each event-loop turn. */
   endOfTurn(): void {
     const table = this.#context.table;
     if (table === this.#table) return;
@@ -56,7 +61,7 @@ export class TablePushes {
     this.#waiting.add(connection);
   }
 
-  /** To be called now and then: slow ones may have taken what they were told. */
+  /** Requeues the slow clients, which may have read the previous routing table by now. Call it periodically. */
   tick(): void {
     if (this.#slow.size === 0) return;
     for (const connection of this.#slow) this.#resting.add(connection);
@@ -84,7 +89,7 @@ export class TablePushes {
     }
   }
 
-  /** Gives how many more may be told. */
+  /** Pushes the routing table to up to `most` clients from `due`. Returns the unused part of that budget. */
   #tell(due: Set<Connection>, most: number): number {
     let left = most;
     for (const connection of due) {

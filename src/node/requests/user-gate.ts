@@ -1,7 +1,7 @@
 /**
- * Stands before the request handler on the connection of a user, and passes on what the user's rights allow. Every frame comes
- * through here, also those inside a batch, before it is served, parked or forwarded; an opcode that is not listed does not
- * pass. Connections of those who know the secret have no gate.
+ * Enforces a user's permissions in front of the request handler. Every frame on a user's connection, including those
+ * inside a batch, is checked here before it is served, deferred or forwarded. Unknown opcodes are rejected. Connections
+ * that logged in with the cluster secret bypass this check.
  */
 
 import { hexOf } from '../../base/bytes.ts';
@@ -77,14 +77,17 @@ export class UserGate implements FrameHandler {
     const keyEnd = keyEndOf(buffer, bodyStart);
     if (keyEnd > bodyEnd) return refusedAsCut(from);
     if (admitsKey(from, row, keyStart, keyEnd) && admitsFence(from, keyStart, keyEnd)) return true;
-    // A write uses its upload up, however it is answered.
+    // A write consumes its uploaded value even if it is rejected.
     const namesUpload = hasFlag(buffer, bodyStart, WriteFlag.uploaded) && keyEnd + 4 <= bodyEnd;
     if (namesUpload) this.#uploads.drop(from, uploadIn(buffer, bodyStart));
     return false;
   }
 }
 
-/** Without a key nothing is written, and gossip/node/change-pages.ts leaves out what the user may not read. */
+/**
+ * Checks the permission for a gossip request. Requests without a key write nothing and are allowed, because
+ * gossip/node/change-pages.ts filters out the keys that the user may not read.
+ */
 function admitsGossip(from: Connection, start: number): boolean {
   const { buffer, bodyStart, bodyEnd } = from.decoder;
   const end = vineKeyEnd(buffer, bodyStart, bodyEnd);
@@ -105,7 +108,10 @@ function admitsKey(from: Connection, row: OperationRow, start: number, end: numb
   return permission !== 'read-write' || needs(from, 'read', start, end);
 }
 
-/** The answer to a fenced write tells whether the lock is held. */
+/**
+ * Checks that the user has the `lock` permission for a fenced write's lock, because the reply reveals whether that lock
+ * is held.
+ */
 function admitsFence(from: Connection, keyStart: number, keyEnd: number): boolean {
   const { buffer, bodyStart, bodyEnd } = from.decoder;
   if (!hasFlag(buffer, bodyStart, WriteFlag.fenced)) return true;
@@ -116,7 +122,10 @@ function admitsFence(from: Connection, keyStart: number, keyEnd: number): boolea
   return start === end ? needs(from, 'lock', keyStart, keyEnd) : needs(from, 'lock', start, end);
 }
 
-/** Puts the owner that the cluster knows in the place of the one that HELO has named. The request handler refuses any other. */
+/**
+ * Rewrites the session id in a request, replacing the prefix that the client claimed at login with the prefix derived
+ * for its user. The request handler rejects any other prefix.
+ */
 function bindSession(from: Connection, at: number): boolean {
   const { buffer, bodyEnd } = from.decoder;
   if (at + OWNER_BYTES > bodyEnd) return refusedAsCut(from);
@@ -125,7 +134,10 @@ function bindSession(from: Connection, at: number): boolean {
   return true;
 }
 
-/** The key lies in the frame at hand. */
+/**
+ * Returns whether the user has `right` for the key at `[start, end)` in the current frame. If not, it replies with
+ * KV_FORBIDDEN.
+ */
 function needs(from: Connection, right: Right, start: number, end: number): boolean {
   const { buffer, messageId } = from.decoder;
   const user = from.user as User;
