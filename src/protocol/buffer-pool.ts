@@ -29,7 +29,10 @@ export function takeBuffer(bytes: number): Uint8Array {
 /** Returns a buffer from `takeBuffer` to the pool. The caller must not use the buffer afterwards. */
 export function giveBuffer(buffer: Uint8Array): void {
   const { length } = buffer;
-  assert(length >= POOLED_BYTES_MIN && (length & (length - 1)) === 0, 'buffer pool: it came from here');
+  assert(
+    length >= POOLED_BYTES_MIN && (length & (length - 1)) === 0,
+    'buffer pool: a returned buffer must come from takeBuffer',
+  );
   if (length > POOLED_BYTES_MAX) return;
   const same = kept[sizeClass(length)] as Uint8Array[];
   if (same.length * length < KEPT_BYTES_MAX) same.push(buffer);

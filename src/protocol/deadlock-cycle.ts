@@ -26,11 +26,11 @@ export function shown(text: string): string {
 export function describeCycle(cycle: readonly DeadlockStep[]): string {
   const waits = cycle.map(({ name, flow, key, mode, waitsMs, isBehind }, index) => {
     const next = cycle[(index + 1) % cycle.length] as DeadlockStep;
-    const whom = index + 1 < CYCLE_STEPS_MAX ? `${next.name} (flow ${next.flow})` : 'somebody';
-    const how = isBehind ? `behind ${whom}` : `held by ${whom}`;
+    const whom = index + 1 < CYCLE_STEPS_MAX ? `${next.name} (flow ${next.flow})` : 'another client';
+    const how = isBehind ? `queued behind ${whom}` : `held by ${whom}`;
     return `${name} (flow ${flow}) has waited ${(waitsMs / 1000).toFixed(1)} s for '${key}' (${mode}), ${how}`;
   });
-  return `deadlock: ${waits.join('; ')}. The first of these waits has lasted least, and was ended: let go of what you hold, and try again`;
+  return `deadlock: ${waits.join('; ')}. The first of these waits was the most recent and has been aborted; release your locks and retry`;
 }
 
 export function encodeCycle(cycle: readonly DeadlockStep[]): Uint8Array {

@@ -223,7 +223,7 @@ export function decodeChallenge(bytes: Uint8Array): Challenge {
   if (reader.isAtEnd) return { nonce, version: 1 };
   const version = reader.u16();
   if (reader.isAtEnd && version >= NAMING_VERSION) return { nonce, version };
-  throw new KeyvalError('KV_BAD_FRAME', 'CHAL does not have its layout');
+  throw new KeyvalError('KV_BAD_FRAME', 'malformed CHAL frame during the login');
 }
 
 export function encodeProof(writer: FrameWriter, { proof, called }: Proof): void {
@@ -345,7 +345,7 @@ export class BodyReader {
   #take(count: number): number {
     const at = this.#at;
     if (at + count > this.#bytes.length)
-      throw new KeyvalError('KV_BAD_REQUEST', `${this.#what}: the body is cut short`);
+      throw new KeyvalError('KV_BAD_REQUEST', `malformed ${this.#what} frame: the body is truncated`);
     this.#at = at + count;
     return at;
   }
@@ -382,7 +382,7 @@ export class BodyReader {
       return decoder.decode(this.bytes(length));
     } catch (cause) {
       if (cause instanceof KeyvalError) throw cause;
-      throw new KeyvalError('KV_BAD_REQUEST', `${this.#what}: a text is not UTF-8`, { cause });
+      throw new KeyvalError('KV_BAD_REQUEST', `malformed ${this.#what} frame: a string is not valid UTF-8`, { cause });
     }
   }
 

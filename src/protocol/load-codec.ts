@@ -104,5 +104,5 @@ export function decodeLoaded(body: Uint8Array): LoadResult {
 }
 
 function cutShort(): KeyvalError {
-  return new KeyvalError('KV_BAD_FRAME', 'LODD: fewer failures than it announces');
+  return new KeyvalError('KV_BAD_FRAME', 'malformed LODD reply: the list of failures is truncated');
 }

@@ -99,7 +99,7 @@ export class Caller {
     if (this.#secret === null) {
       throw new KeyvalError(
         'KV_UNAUTHORIZED',
-        'the node asks for a secret; give it with --secret-file (or the option secret), or log in with --user',
+        'the node requires authentication; pass the cluster secret with --secret-file (or the secret option), or log in with --user',
       );
     }
     this.#checkChallenge(challenge);
@@ -119,7 +119,8 @@ export class Caller {
   #checkChallenge(challenge: Uint8Array): void {
     if (this.#hello.peer !== null) {
       checkPeerVersion(this.#callee, decodeChallenge(challenge).version, this.#clusterVersion);
-    } else if (!isPlain(challenge)) throw new KeyvalError('KV_BAD_FRAME', 'CHAL has a nonce of the wrong length');
+    } else if (!isPlain(challenge))
+      throw new KeyvalError('KV_BAD_FRAME', 'malformed CHAL frame: the nonce has the wrong length');
   }
 
   #welcome(body: Uint8Array): Welcome {
@@ -129,7 +130,10 @@ export class Caller {
     if (this.#secret === null) return welcome;
     const expected = this.#said === null ? null : calleeProof(this.#crypto, this.#secret, this.#said, body);
     if (expected === null || !this.#crypto.equal(welcome.proof, expected)) {
-      throw new KeyvalError('KV_UNAUTHORIZED', 'the node does not know the secret');
+      throw new KeyvalError(
+        'KV_UNAUTHORIZED',
+        'the node did not prove that it has the cluster secret; check the address, and that the node was started with the same secret',
+      );
     }
     return welcome;
   }
@@ -141,7 +145,7 @@ export class Caller {
  */
 export function checkPeerVersion(address: string, version: number, clusterVersion: number): void {
   if (version >= clusterVersion) return;
-  const text = `${address} speaks protocol version ${version}, and the cluster has gone over to ${clusterVersion}; upgrade it`;
+  const text = `${address} supports only protocol version ${version}, but the cluster requires version ${clusterVersion}; upgrade that node`;
   throw new KeyvalError('KV_VERSION', text);
 }
 
@@ -152,7 +156,7 @@ export function checkPeerVersion(address: string, version: number, clusterVersio
 export function checkTable({ partitions, self, members, primaries }: RoutingTable): void {
   const isPlace = (one: number): boolean => one < members.length || one === NO_MEMBER;
   const routes = isPartitionCount(partitions) && isPlace(self) && primaries.every(isPlace);
-  if (!routes) throw new KeyvalError('KV_BAD_FRAME', 'the node sent a table by which nothing can be routed');
+  if (!routes) throw new KeyvalError('KV_BAD_FRAME', 'the node sent an invalid routing table');
 }
 
 /** The node's side of the login handshake. If the node has no secret, it accepts every caller. */
@@ -246,14 +250,14 @@ export class Callee {
 }
 
 export function wrongSecret(): KeyvalError {
-  return new KeyvalError('KV_UNAUTHORIZED', 'the secret is wrong; check --secret-file (or the option secret)');
+  return new KeyvalError('KV_UNAUTHORIZED', 'the secret is wrong; check --secret-file (or the secret option)');
 }
 
 const utf8 = new TextDecoder();
 
 /** Decodes the body of an error reply (FAIL). */
 export function decodeFail(body: Uint8Array): KeyvalError {
-  if (body.length < FAIL_TEXT) return new KeyvalError('KV_BAD_FRAME', 'FAIL is cut short');
+  if (body.length < FAIL_TEXT) return new KeyvalError('KV_BAD_FRAME', 'malformed FAIL reply: the body is truncated');
   const code = codeOfWire(readU16(body, FAIL_CODE));
   const text = utf8.decode(body.subarray(FAIL_TEXT));
   if (code !== 'KV_DEADLOCK') return new KeyvalError(code, text);

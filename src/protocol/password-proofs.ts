@@ -8,7 +8,8 @@ import type { Crypto } from '../base/ports.ts';
 export const SALT_BYTES = 16;
 export const PASSWORD_BYTES_MAX = 1024;
 export const USER_NAME_FORM: RegExp = /^[A-Za-z0-9_][A-Za-z0-9._@-]{0,63}$/;
-export const USER_NAME_RULE = '1 to 64 letters, digits, underscores and, behind the first, dots, dashes or @';
+export const USER_NAME_RULE =
+  '1 to 64 letters, digits, underscores, dots, dashes or @ signs, starting with a letter, digit or underscore';
 
 /** The values that a node stores to verify a password. */
 export interface PasswordHash {

@@ -116,7 +116,7 @@ export function decodeRaftMessage(type: RaftMessageType, body: Uint8Array): Mess
   const reader = new ByteReader(body);
   const between = { from: reader.u48(), to: reader.u48(), term: reader.u48() };
   const message = { type, ...between, ...bodyOf(type, reader) } as Message;
-  if (!reader.isComplete) throw badBody(type, 'the body does not have its length');
+  if (!reader.isComplete) throw badBody(type, 'the body has the wrong length');
   return message;
 }
 
@@ -158,12 +158,12 @@ function decodeAppend(reader: ByteReader): object {
   const previousTerm = reader.u48();
   const commit = reader.u48();
   const count = reader.u32();
-  if (count * ENTRY_BYTES_MIN > reader.left) throw badBody('append', `${count} entries do not fit into it`);
+  if (count * ENTRY_BYTES_MIN > reader.left) throw badBody('append', `the body is too short for ${count} entries`);
   const entries: Entry[] = [];
   for (let place = 1; place <= count; place += 1) {
     const term = reader.u48();
     const kind = reader.u8();
-    if (kind > ENTRY_KIND_MAX) throw badBody('append', `there is no entry of kind ${kind}`);
+    if (kind > ENTRY_KIND_MAX) throw badBody('append', `unknown entry kind ${kind}`);
     const data = reader.bytes(reader.u32());
     entries.push({ index: previousIndex + place, term, kind: kind as EntryKind, data });
   }
@@ -184,5 +184,5 @@ function decodeIds(reader: ByteReader): number[] {
 }
 
 function badBody(type: string, why: string): KeyvalError {
-  return new KeyvalError('KV_BAD_REQUEST', `Raft ${type}: ${why}`);
+  return new KeyvalError('KV_BAD_REQUEST', `malformed Raft ${type} message: ${why}`);
 }

@@ -10,7 +10,7 @@ const BEGINNING = /^no lock is granted for another (\d+) s/;
 const MS_PER_SECOND = 1000;
 
 export function tooEarlyText(ms: number): string {
-  return `no lock is granted for another ${Math.ceil(ms / MS_PER_SECOND)} s (at most 1.2 times --max-lease): clients may still believe in locks that a former incarnation of the cluster granted; there is no wait after an orderly stop with no lock held, or in a cluster bootstrapped with --new or with empty state directories`;
+  return `no lock is granted for another ${Math.ceil(ms / MS_PER_SECOND)} s (at most 1.2 times --max-lease): clients may still hold locks that were granted before the cluster restarted or lost data; there is no wait after a graceful shutdown with no lock held, or in a cluster bootstrapped with --new or with empty state directories`;
 }
 
 /**

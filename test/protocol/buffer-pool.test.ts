@@ -26,5 +26,5 @@ test.serial('a bounded number of each size is kept, and none that is very large'
 });
 
 test.serial('what does not come from the pool is refused', (t) => {
-  t.throws(() => giveBuffer(new Uint8Array(100)), { message: /it came from here/ });
+  t.throws(() => giveBuffer(new Uint8Array(100)), { message: /must come from takeBuffer/ });
 });

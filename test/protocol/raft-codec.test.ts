@@ -85,7 +85,7 @@ test('a count of entries that cannot be there is refused before anything is made
   const writer = new ByteWriter();
   for (let left = 6; left > 0; left -= 1) writer.u48(1);
   writer.u32(0xffff_ffff);
-  t.throws(() => decodeRaftMessage('append', writer.finish()), { message: /4294967295 entries do not fit/ });
+  t.throws(() => decodeRaftMessage('append', writer.finish()), { message: /too short for 4294967295 entries/ });
 });
 
 const head = { from: 1, to: 0xfedcba987654, term: 3 };

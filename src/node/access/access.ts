@@ -149,8 +149,12 @@ export class Access {
   byCertificate(name: string | null): User {
     const user = name === null ? undefined : this.#byCertificate.get(name);
     if (user !== undefined) return user;
-    const why = name === null ? 'the node has verified no client certificate' : 'no user has this client certificate';
-    throw new KeyvalError('KV_UNAUTHORIZED', `${why}; give a user and a password, or the secret`);
+    const why =
+      name === null ? 'the connection has no verified client certificate' : 'no user has this client certificate';
+    throw new KeyvalError(
+      'KV_UNAUTHORIZED',
+      `${why}; log in with a user name and password, or with the cluster secret`,
+    );
   }
 
   /**

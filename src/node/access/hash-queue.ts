@@ -25,7 +25,10 @@ export class HashQueue {
   async run<T>(source: string, isFamiliar: boolean, hash: () => Promise<T>): Promise<T> {
     const own = this.#bySource.get(source) ?? emptyLine();
     if (!isFamiliar && (own.length >= WAITING_PER_SOURCE_MAX || this.#all.length >= WAITING_MAX)) {
-      throw new KeyvalError('KV_OVERLOADED', 'too many passwords wait to be checked; try again in a few seconds');
+      throw new KeyvalError(
+        'KV_OVERLOADED',
+        'too many logins are waiting for a password check; try again in a few seconds',
+      );
     }
     this.#bySource.set(source, own);
     own.length += 1;

@@ -46,13 +46,20 @@ function sum({ context }: Node, of: (partition: PartitionPrimary) => number | bo
 function ofProcess(out: Exposition, node: Node): void {
   const { memory, nowMs, ports, settings, startedAtMs } = node.context;
   const { cpuMicros, residentBytes } = ports.processFacts();
-  out.gauge('keyval_build_info', 'The release of this node.', ['version', { [settings.version]: 1 }]);
-  out.gauge('keyval_ready', 'Whether /readyz says yes.', node.isServing);
+  out.gauge('keyval_build_info', 'The keyval version of this node, in the version label.', [
+    'version',
+    { [settings.version]: 1 },
+  ]);
+  out.gauge('keyval_ready', 'Whether the node is ready to serve requests, as reported by /readyz.', node.isServing);
   out.gauge('keyval_uptime_seconds', 'Time since the node started.', (nowMs - startedAtMs) / 1000);
-  out.counter('process_cpu_seconds_total', 'Processor time, user and system.', cpuMicros / 1e6);
-  out.gauge('process_resident_memory_bytes', 'Resident memory.', residentBytes);
+  out.counter('process_cpu_seconds_total', 'Total user and system CPU time.', cpuMicros / 1e6);
+  out.gauge('process_resident_memory_bytes', 'Resident set size of the process.', residentBytes);
   out.gauge('keyval_memory_used_bytes', 'Memory that counts against --max-memory.', memory.usedBytes);
-  out.gauge('keyval_memory_limit_bytes', '--max-memory; 0: no limit.', settings.memoryBytesMax);
+  out.gauge(
+    'keyval_memory_limit_bytes',
+    'The value of --max-memory, or 0 if there is no limit.',
+    settings.memoryBytesMax,
+  );
   out.gauge(
     'keyval_memory_full',
     'Whether the node has reached --max-memory, so that writes are rejected.',
@@ -60,19 +67,19 @@ function ofProcess(out: Exposition, node: Node): void {
   );
   out.gauge(
     'keyval_memory_fragmented_bytes',
-    'Free space between keys; it does not count against --max-memory.',
+    'Memory lost to fragmentation in the keyspace. It does not count against --max-memory.',
     memory.fragmentedBytes,
   );
   out.gauge(
     'keyval_partitions_without_memory',
-    'Partitions that this node is assigned and that do not fit.',
+    'Partitions that are assigned to this node but do not fit in its memory.',
     node.dataPlane.catchUp.partitionsWithoutMemory,
   );
-  out.gauge('keyval_clients', 'Clients that are connected by frames.', node.connections.clients);
-  out.gauge('keyval_connection_memory_bytes', 'Memory held for connections.', node.connections.memoryBytes);
+  out.gauge('keyval_clients', 'Clients connected over the binary protocol.', node.connections.clients);
+  out.gauge('keyval_connection_memory_bytes', 'Memory used by connection buffers.', node.connections.memoryBytes);
   out.gauge(
     'keyval_tls_certificate_expiry_timestamp_seconds',
-    'When the certificate in force expires, since 1970; 0: no TLS.',
+    'Unix time at which the current TLS certificate expires, or 0 without TLS.',
     (ports.certificate?.expiresAtMs ?? 0) / 1000,
   );
 }
@@ -87,7 +94,8 @@ function ofRequests(out: Exposition, { requestStats: stats, refusedLogins }: Nod
     METRIC_KINDS[index],
     { counts, sum: (stats.sumsMs[index] as number) / 1000 },
   ]);
-  const help = 'From reading a request to sending its reply; a lock until it is granted or queued.';
+  const help =
+    'Time from reading a request to sending its reply. A lock request is timed until it is granted or queued.';
   out.histogram(
     'keyval_request_duration_seconds',
     help,
@@ -100,41 +108,39 @@ function ofRequests(out: Exposition, { requestStats: stats, refusedLogins }: Nod
     (total, count, wire) => total + (CODES.some((code) => codes[code].wire === wire) ? 0 : count),
     0,
   );
-  out.counter('keyval_request_errors_total', 'Requests that were answered with an error.', [
-    'code',
-    { ...named, other },
-  ]);
-  out.counter('keyval_http_errors_total', 'Well-formed HTTP requests that were refused or failed, without probes.', [
-    'status',
-    Object.fromEntries(stats.httpErrors),
-  ]);
-  out.counter('keyval_logins_refused_total', 'Callers that were not let in, by frames, TLS or HTTP.', refusedLogins);
+  out.counter('keyval_request_errors_total', 'Requests that failed, by error code.', ['code', { ...named, other }]);
+  out.counter(
+    'keyval_http_errors_total',
+    'Well-formed HTTP requests that were rejected or failed, excluding health probes.',
+    ['status', Object.fromEntries(stats.httpErrors)],
+  );
+  out.counter('keyval_logins_refused_total', 'Rejected logins over the binary protocol, TLS or HTTP.', refusedLogins);
 }
 
 function ofKeysAndLocks(out: Exposition, node: Node): void {
   const { deadlocks, losses } = node.dataPlane;
   out.gauge(
     'keyval_keys',
-    'Keys that this node is primary of.',
+    'Keys in the partitions for which this node is primary.',
     sum(node, ({ state }) => state.keys.size),
   );
   out.gauge(
     'keyval_locks_held',
-    'Locks that are held, at their primary.',
+    'Locks held in the partitions for which this node is primary.',
     sum(node, ({ state }) => state.locks.size),
   );
   out.gauge(
     'keyval_lock_waiters',
-    'Requests that wait for a lock, at its primary.',
+    'Requests waiting for a lock in the partitions for which this node is primary.',
     sum(node, ({ state }) => state.locks.waiting),
   );
   out.gauge(
     'keyval_sessions',
-    'Sessions, once for each partition that they are attached to.',
+    'Client sessions, counted once for each partition that they are attached to.',
     sum(node, ({ state }) => state.attachments.size),
   );
-  out.counter('keyval_locks_expired_total', 'Locks that were lost because their lease ran out.', losses.total);
-  out.counter('keyval_deadlocks_total', 'Waits that were ended to resolve a deadlock.', deadlocks.ended);
+  out.counter('keyval_locks_expired_total', 'Locks that were lost because their lease expired.', losses.total);
+  out.counter('keyval_deadlocks_total', 'Lock waits that were aborted to resolve a deadlock.', deadlocks.ended);
   out.counter(
     'keyval_deadlock_searches_incomplete_total',
     'Deadlock searches that may have missed a deadlock.',
@@ -145,29 +151,33 @@ function ofKeysAndLocks(out: Exposition, node: Node): void {
 function ofReplication(out: Exposition, node: Node): void {
   const { context, dataPlane } = node;
   const roles = { primary: sum(node, () => 1), backup: context.backups.filter((one) => one !== null).length };
-  out.gauge('keyval_partitions', 'Partitions that this node keeps.', ['role', roles]);
+  out.gauge('keyval_partitions', 'Partitions hosted by this node, by role.', ['role', roles]);
   out.gauge(
     'keyval_partitions_unwritable',
-    'Partitions that take no writes at this node, their primary.',
+    'Partitions for which this node is primary but cannot accept writes.',
     sum(node, ({ writable, kept }) => !writable || Boolean(kept.gate?.stall)),
   );
   out.gauge(
     'keyval_partitions_without_lease',
-    'Partitions whose primary here holds no lease for reads.',
+    'Partitions for which this node is primary but has no valid read lease.',
     sum(node, ({ lease }) => !lease.holds),
   );
-  out.counter('keyval_lease_waits_total', 'Reads that had to wait for such a lease.', dataPlane.parked.leaseWaits);
+  out.counter(
+    'keyval_lease_waits_total',
+    'Reads that had to wait for the primary to obtain its read lease.',
+    dataPlane.parked.leaseWaits,
+  );
   out.gauge(
     'keyval_replication_pending_entries',
-    'Entries that are not committed yet.',
+    'Replication log entries that are not committed yet.',
     sum(node, ({ log, applied }) => log.next - applied),
   );
   out.gauge(
     'keyval_replication_log_bytes',
-    'Log that is kept for followers.',
+    'Size of the replication log entries retained for followers.',
     sum(node, ({ log }) => log.usedBytes),
   );
-  out.counter('keyval_snapshots_total', 'Partitions copied between nodes.', [
+  out.counter('keyval_snapshots_total', 'Partition snapshots sent to or received from other nodes.', [
     'direction',
     { sent: dataPlane.catchUp.sent, received: dataPlane.catchUp.installed },
   ]);
@@ -178,12 +188,12 @@ function ofReplication(out: Exposition, node: Node): void {
   );
   out.counter(
     'keyval_hand_overs_total',
-    'Partitions that this node handed to another primary.',
+    'Planned transfers of a partition from this node to another primary.',
     dataPlane.handOvers.done,
   );
   out.gauge(
     'keyval_peers_up',
-    'Other nodes that this one hears.',
+    'Other nodes from which this node is receiving heartbeats.',
     context.peers.filter(({ healthy }) => healthy).length,
   );
 }
@@ -195,8 +205,12 @@ function ofCluster(out: Exposition, { context }: Node): void {
   const summary = clusterMap === null ? null : clusterSummary(clusterMap, status);
   const { up = 0, down = 0, leaving = 0 } = summary?.members ?? {};
   const { ok = 0, incomplete = 0, belowMin = 0, withoutPrimary = 0, lost = 0, copying = 0 } = summary?.partitions ?? {};
-  out.gauge('keyval_is_commander', 'Whether this node is the commander.', control.isCommander);
-  out.gauge('keyval_has_commander', 'Whether this node knows a commander.', status.leader !== '');
+  out.gauge('keyval_is_commander', 'Whether this node is the commander (the Raft leader).', control.isCommander);
+  out.gauge(
+    'keyval_has_commander',
+    'Whether this node knows the current commander (the Raft leader).',
+    status.leader !== '',
+  );
   out.counter(
     'keyval_commander_changes_total',
     'Changes of the commander that this node has seen.',
@@ -204,27 +218,35 @@ function ofCluster(out: Exposition, { context }: Node): void {
   );
   out.gauge(
     'keyval_cluster_protocol_version',
-    'The protocol version that every member speaks.',
+    'The protocol version in use, which every member supports.',
     summary?.clusterVersion ?? 0,
   );
-  out.gauge('keyval_cluster_members', 'Members of the cluster.', ['health', { up, down, leaving }]);
+  out.gauge('keyval_cluster_members', 'Members of the cluster, by health.', ['health', { up, down, leaving }]);
   const states = { ok, incomplete, 'below-min': belowMin, 'no-primary': withoutPrimary, lost };
-  out.gauge('keyval_cluster_partitions', 'Partitions of the cluster; incomplete: short of copies.', ['state', states]);
-  out.gauge('keyval_cluster_fills', 'Copies of partitions that are being made.', copying);
+  out.gauge(
+    'keyval_cluster_partitions',
+    'Partitions of the cluster, by state. An incomplete partition has fewer replicas than configured.',
+    ['state', states],
+  );
+  out.gauge('keyval_cluster_fills', 'New replicas that are still catching up with their primary.', copying);
   out.gauge(
     'keyval_cluster_spare_nodes',
-    'Nodes that can fail at once while every partition goes on.',
+    'Nodes that can fail at the same time while every partition stays available.',
     summary?.goesOnWithout ?? 0,
   );
 }
 
 function ofGossip(out: Exposition, { gossip }: Node): void {
   const { members = 0, keys = 0, bytes = 0, bytesSent = 0, refused = 0 } = gossip?.facts() ?? {};
-  out.gauge('keyval_gossip_members', 'Members that gossip takes for alive here; 0: it is off.', members);
-  out.gauge('keyval_gossip_keys', 'Keys of the gossiped map.', keys);
+  out.gauge(
+    'keyval_gossip_members',
+    'Members that gossip on this node considers alive, or 0 if gossip is off.',
+    members,
+  );
+  out.gauge('keyval_gossip_keys', 'Keys in the gossiped map.', keys);
   out.gauge('keyval_gossip_map_bytes', 'Size of the gossiped map; writes fail at 64 MiB.', bytes);
-  out.counter('keyval_gossip_sent_bytes_total', 'Gossip sent to other nodes.', bytesSent);
-  out.counter('keyval_gossip_refused_total', 'Datagrams and connections that gossip has refused.', refused);
+  out.counter('keyval_gossip_sent_bytes_total', 'Bytes of gossip sent to other nodes.', bytesSent);
+  out.counter('keyval_gossip_refused_total', 'Gossip datagrams and connections that were rejected.', refused);
 }
 
 function ofStore(out: Exposition, { dataPlane }: Node): void {
@@ -238,16 +260,24 @@ function ofStore(out: Exposition, { dataPlane }: Node): void {
     failure = null,
   } = dataPlane.durability.facts() ?? {};
   out.gauge('keyval_store_in_use', 'Whether this node writes to a durable store.', mode !== 'off');
-  out.gauge('keyval_store_failing', 'Whether something is wrong with it; keyval status says what.', failure !== null);
-  out.gauge('keyval_store_lag_seconds', 'Age of the oldest change that is not stored.', [
+  out.gauge(
+    'keyval_store_failing',
+    'Whether the durable store is failing. Run keyval status for the cause.',
+    failure !== null,
+  );
+  out.gauge('keyval_store_lag_seconds', 'Age of the oldest change that has not been written to the durable store.', [
     'role',
     { primary: lagMs / 1000, backup: backupLagMs / 1000 },
   ]);
-  out.counter('keyval_store_batches_total', 'Transactions written to the store.', batches);
-  out.gauge('keyval_store_loading_partitions', 'Partitions that this node has still to load.', loading);
+  out.counter('keyval_store_batches_total', 'Transactions written to the durable store.', batches);
+  out.gauge(
+    'keyval_store_loading_partitions',
+    'Partitions that this node still has to load from the durable store.',
+    loading,
+  );
   out.gauge(
     'keyval_store_refused_rows',
-    'Keys that are in memory only because the database refuses them.',
+    'Keys that exist only in memory because the database rejects their rows.',
     refusedRows,
   );
 }
@@ -255,10 +285,30 @@ function ofStore(out: Exposition, { dataPlane }: Node): void {
 function ofPopularKeys(out: Exposition, node: Node): void {
   const { popular, lender, borrower, bytes } = node.dataPlane.popularKeys;
   const hot = popular.filter(({ reads }) => reads > node.context.settings.hotReads);
-  out.gauge('keyval_hot_keys', 'Keys of which this primary serves more than --hot-reads.', hot.length);
-  out.counter('keyval_copies_lent_total', 'Copies of keys lent, renewals included.', ['to', lender.lent]);
-  out.counter('keyval_copy_updates_total', 'New values sent to holders of copies.', lender.newValues.sent);
-  out.gauge('keyval_copies_held', 'Keys that this node borrows from their primaries.', borrower.borrowed.size);
-  out.counter('keyval_copy_reads_total', 'Cached reads answered from copies at this node.', borrower.served);
-  out.gauge('keyval_copy_memory_bytes', 'Memory for copies and for notes of their holders.', bytes);
+  out.gauge(
+    'keyval_hot_keys',
+    'Keys for which this node, as primary, serves more than --hot-reads reads per second.',
+    hot.length,
+  );
+  out.counter(
+    'keyval_copies_lent_total',
+    'Cached copies of keys sent to other nodes and clients, including renewals.',
+    ['to', lender.lent],
+  );
+  out.counter(
+    'keyval_copy_updates_total',
+    'Updated values pushed to nodes and clients that cache a key.',
+    lender.newValues.sent,
+  );
+  out.gauge('keyval_copies_held', 'Hot keys of other primaries that this node caches.', borrower.borrowed.size);
+  out.counter(
+    'keyval_copy_reads_total',
+    'Reads that this node served from its cached copies of hot keys.',
+    borrower.served,
+  );
+  out.gauge(
+    'keyval_copy_memory_bytes',
+    'Memory used for cached copies of hot keys and for tracking their holders.',
+    bytes,
+  );
 }

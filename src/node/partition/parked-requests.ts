@@ -65,7 +65,12 @@ export class ParkedRequests {
 
   park(partition: number, until: number, to: ReplyTarget, messageId: number, opcode: number, body: Uint8Array): void {
     if (this.#parked.length >= PARKED_MAX || this.bytes > WAITING_BYTES_MAX) {
-      return replyFail(to, messageId, 'KV_OVERLOADED', 'too many requests wait for their partitions');
+      return replyFail(
+        to,
+        messageId,
+        'KV_OVERLOADED',
+        'too many requests are waiting for their partitions to become available; retry later',
+      );
     }
     if (until === Until.leased) this.leaseWaits += 1;
     const at = this.#context.primaries[partition] ?? null;
@@ -103,8 +108,8 @@ export class ParkedRequests {
 
   #tooLate({ to, messageId, until }: ParkedRequest): void {
     const texts: Readonly<Record<number, string>> = {
-      [Until.serving]: 'the deadline passed before the partition had a primary that serves',
-      [Until.leased]: 'the deadline passed before the other replicas had granted the primary their leases',
+      [Until.serving]: "the deadline passed before the partition's primary was ready to serve requests",
+      [Until.leased]: 'the deadline passed while the primary was waiting for a read lease from the other replicas',
       [Until.leaseBound]:
         'the deadline passed before the commander had recorded the lease of this lock; see keyval status',
     };

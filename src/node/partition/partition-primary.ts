@@ -217,11 +217,13 @@ export class PartitionPrimary {
   obstacle(): string {
     if (this.lacksCommander) return `partition ${this.id}: ${NO_COMMANDER_TEXT}`;
     if (this.closedFor !== null) return `partition ${this.id}: ${this.closedFor}`;
-    if (this.primary.exhausted) return `partition ${this.id}: a new epoch is being opened`;
+    if (this.primary.exhausted) return `partition ${this.id}: the primary is starting a new epoch`;
     const reasons = this.primary.followers
       .map((follower) => this.#host.followers.obstacle(follower))
       .filter((reason) => reason !== null);
-    const what = this.primary.frozen ? 'too few replicas are in sync' : 'its first entry is not yet on every replica';
+    const what = this.primary.frozen
+      ? 'too few replicas are in sync'
+      : "the new primary's first log entry has not reached every replica yet";
     return `partition ${this.id}: ${[what, ...reasons].join('; ')}`;
   }
 

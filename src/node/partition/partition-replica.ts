@@ -70,7 +70,7 @@ export class PartitionReplica {
 
   /** Holds the large value of an entry that is about to be appended to the log, until that entry is applied. */
   name(upload: number, value: Uint8Array): void {
-    assert(!this.#named.has(upload), 'an upload is named by one entry');
+    assert(!this.#named.has(upload), 'an upload must be referenced by only one log entry');
     this.#named.set(upload, value);
     this.#namedBytes += value.length;
   }
@@ -81,7 +81,7 @@ export class PartitionReplica {
 
   #take(upload: number): Uint8Array {
     const value = this.#named.get(upload);
-    assert(value !== undefined, 'an uploaded value is named only after it is whole');
+    assert(value !== undefined, 'a log entry must refer to a complete upload');
     this.unname(upload);
     if (this.#keepsTaken) {
       this.#taken.set(upload, value);

@@ -52,7 +52,7 @@ export class Partitions {
 
   entry(partition: number): MapPartition {
     const entry = this.#context.clusterMap?.partitions[partition];
-    assert(entry !== undefined, 'partitions: the cluster map has them all');
+    assert(entry !== undefined, 'the cluster map must have an entry for every partition');
     return entry;
   }
 
@@ -76,7 +76,7 @@ export class Partitions {
 
   #resize(count: number): void {
     const { replicas, primaries, backups } = this.#context;
-    assert(replicas.length === 0, 'partitions: their number never changes');
+    assert(replicas.length === 0, 'the number of partitions must not change');
     for (let partition = 0; partition < count; partition += 1) {
       replicas.push(null);
       primaries.push(null);

@@ -77,7 +77,7 @@ function firstCursor(partition: number, epoch: number): number {
 }
 
 function foreignText(partition: number): string {
-  return `the scan cannot go on: partition ${partition} has another primary than before, or was restarted; scan again`;
+  return `the scan cursor is no longer valid, because the primary of partition ${partition} changed or restarted; scan again`;
 }
 
 function writeEntry(to: ReplyTarget, keys: KeyTable, slot: number, nowMs: number, withValues: boolean): void {

@@ -52,7 +52,7 @@ export class StrictReads {
 
   add(partition: number, to: ReplyTarget, messageId: number, opcode: number, body: Uint8Array): void {
     if (this.#size >= READS_MAX || this.bytes > WAITING_BYTES_MAX)
-      return replyFail(to, messageId, 'KV_OVERLOADED', 'too many strict reads are under way');
+      return replyFail(to, messageId, 'KV_OVERLOADED', 'too many strict reads are in flight; retry later');
     this.#size += 1;
     this.bytes += body.length + WAITING_BYTES;
     const read: Read = { to, messageId, opcode, body, untilMs: this.#context.nowMs + timeLeftOf(body) };

@@ -109,7 +109,7 @@ export class Forwarder {
       if (caller === null || this.#members[number] !== member) continue;
       const isRead = operationOf(this.#opcodes[number] as number)?.forwarding === 'read';
       const code = isRead ? 'KV_NO_QUORUM' : 'KV_AMBIGUOUS';
-      replyFail(caller, this.#messageIds[number] as number, code, `the link to ${name}, the primary, broke`);
+      replyFail(caller, this.#messageIds[number] as number, code, `the connection to the primary ${name} was lost`);
       this.#release(number);
     }
   }

@@ -28,5 +28,10 @@ export function answerVine(
 ): void {
   if (gossip !== null) gossip.request(from, messageId, body);
   else
-    replyFail(from, messageId, 'KV_USAGE', `${address} runs with --gossip off; start it without that to use kv.vine`);
+    replyFail(
+      from,
+      messageId,
+      'KV_USAGE',
+      `${address} runs with --gossip off; restart it without that option to use kv.vine`,
+    );
 }

@@ -243,7 +243,7 @@ export class RequestHandler implements FrameHandler {
     const isNone = excess < 0 || (excess > 0 && !isValue);
     if (isNone || hasFlag(bytes, start, ~row.flags)) return malformed(from, messageId, row.name);
     if (isValue && excess > INLINE_VALUE_BYTES_MAX) {
-      const text = `a value of ${excess} bytes in one frame; above ${INLINE_VALUE_BYTES_MAX} send it in pieces (STGE)`;
+      const text = `a value of ${excess} bytes exceeds the limit of ${INLINE_VALUE_BYTES_MAX} for one frame; upload it in chunks (STGE)`;
       replyFail(from, messageId, 'KV_TOO_LARGE', text);
       return REFUSED;
     }
@@ -295,7 +295,12 @@ export class RequestHandler implements FrameHandler {
     const { attachments } = primary.state;
     if (refusedAsForeign(attachments, attachmentIn(attachments, bytes, start), from, messageId)) return;
     if (value === null) {
-      return replyFail(from, messageId, 'KV_BAD_REQUEST', 'the uploaded value is not there, or not whole');
+      return replyFail(
+        from,
+        messageId,
+        'KV_BAD_REQUEST',
+        'the uploaded value is missing or incomplete; upload it again (STGE)',
+      );
     }
     this.#host.dataPlane.largeWrites.begin(primary, kind, from, messageId, bytes.slice(start, end), value);
   }
@@ -421,13 +426,13 @@ export class RequestHandler implements FrameHandler {
     const peer = members.anyPeerOf(slot);
     if (peer === null) return this.#moved(partition, from, messageId);
     if (!peer.healthy || peer.control === null) {
-      const text = `partition ${partition}: its primary ${peer.name}: ${peer.reason}`;
+      const text = `partition ${partition}: its primary ${peer.name} is unreachable: ${peer.reason}`;
       return replyFail(from, messageId, 'KV_NO_QUORUM', text);
     }
     if (peer.protocolVersion < RECOVERY_VERSION && (flags & WriteFlag.onlyAttempt) !== 0)
       clearOnlyAttempt(bytes, start);
     if (!this.#host.forwarder.forward(from, messageId, peer.index, peer.control.frames, opcode, bytes, start, end)) {
-      replyFail(from, messageId, 'KV_OVERLOADED', 'too many forwarded requests are under way');
+      replyFail(from, messageId, 'KV_OVERLOADED', 'too many forwarded requests are in flight; retry later');
     }
   }
 
@@ -449,7 +454,7 @@ export class RequestHandler implements FrameHandler {
   }
 
   badLength(connection: Connection, length: number): void {
-    const text = `a frame of ${length} bytes was announced; 8 to ${connection.decoder.lengthMax} are allowed`;
+    const text = `frame length must be from 8 to ${connection.decoder.lengthMax} bytes, got ${length}`;
     codec.writeFail(connection.frames, op.FAIL, 0, codes.KV_BAD_FRAME.wire, text);
   }
 

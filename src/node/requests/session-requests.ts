@@ -16,7 +16,7 @@ import type { PartitionPrimary } from '../partition/partition-primary.ts';
 export const SESSIONS_PER_CONNECTION_MAX = 1000;
 /** The cost of attaching a session, in the work units that fair-share.ts uses to schedule connections. */
 const ATTACH_UNITS = 4;
-const TOO_MANY_TEXT = `this connection has brought ${SESSIONS_PER_CONNECTION_MAX} sessions; end some (CLOS), or connect again`;
+const TOO_MANY_TEXT = `this connection has reached the limit of ${SESSIONS_PER_CONNECTION_MAX} sessions; close some (CLOS) or open another connection`;
 
 /**
  * Registers an attaching session with its connection. Replies with an error and returns true if the session belongs to
@@ -116,7 +116,7 @@ function answerNamed(
   const isCut = end - start < codec.KEEP_PARTITIONS;
   const count = isCut ? 0 : readU16(bytes, start + codec.KEEP_COUNT);
   if (isCut || count > primaries.length || end - start !== codec.KEEP_PARTITIONS + count * 2) {
-    return replyFail(to, messageId, 'KV_BAD_REQUEST', 'KEEP, CLOS: the body does not have its layout');
+    return replyFail(to, messageId, 'KV_BAD_REQUEST', 'malformed KEEP or CLOS request');
   }
   const session = sessionIn(bytes, start + codec.KEEP_SESSION);
   const id = bytes.subarray(start + codec.KEEP_SESSION, start + codec.KEEP_SESSION + codec.SESSION_BYTES);

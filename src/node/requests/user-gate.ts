@@ -147,7 +147,7 @@ function needs(from: Connection, right: Right, start: number, end: number): bool
 }
 
 function refusedAsReader(from: Connection): false {
-  const text = `user '${from.user?.name}' has the right 'write' for no key; rights are granted in the nodes' --users file`;
+  const text = `user '${from.user?.name}' does not have the right 'write' for any key; rights are granted in the nodes' --users file`;
   replyFail(from, from.decoder.messageId, 'KV_FORBIDDEN', text);
   return false;
 }

@@ -5,16 +5,16 @@ import { refusal } from '../../helpers/refusal.ts';
 import { HASH, usersText } from '../../helpers/users.ts';
 
 for (const [users, expected] of [
-  ['{"name":"a","password":"swordfish"}', /:2:24: a user is an object with/],
-  ['{"name":"a","passwordHash":"swordfish"}', /:2:28: "passwordHash" is a hash/],
+  ['{"name":"a","password":"swordfish"}', /:2:24: a user must be an object with/],
+  ['{"name":"a","passwordHash":"swordfish"}', /:2:28: "passwordHash" must be a hash/],
   ['{"name":"a","passwordHash":swordfish}', /unexpected text; strings .* need double quotes/],
-  ['{"name":"a:swordfish"}', /"name" is 1 to 64/],
-  ['{"name":"a","read":"app/"}', /a right is a list/],
+  ['{"name":"a:swordfish"}', /"name" must be 1 to 64/],
+  ['{"name":"a","read":"app/"}', /a right must be a list/],
   ['{"name":"a","read":["caf\ufffd"]}', /save the file as UTF-8/],
   ['{"name":"a","read":[],"read":[""]}', /duplicate property "read"/],
   ['{"name":"a"},{"name":"a"}', /the same "name"/],
   ['{"name":"a","certificate":"c"},{"name":"b","certificate":"c"}', /the same "certificate"/],
-  [`{"name":"a","passwordHash":"${HASH}"}`, /has a "seed"/],
+  [`{"name":"a","passwordHash":"${HASH}"}`, /must have a "seed"/],
 ] as const) {
   test(`refused: ${users.slice(0, 40)}`, (t) => {
     const text = refusal(() => parseUsers(`{"users":[\n${users}]}`, 'u.json'));

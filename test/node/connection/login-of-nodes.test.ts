@@ -52,6 +52,6 @@ test('one of version 1 comes in without, until every member speaks version 2', (
   const late = login(1, '', [ADDRESS]);
   t.regex(
     late.answer,
-    /^FAIL 127\.0\.0\.2:6234 speaks protocol version 1, and the cluster has gone over to \d+; upgrade it/,
+    /^FAIL 127\.0\.0\.2:6234 supports only protocol version 1, but the cluster requires version \d+; upgrade that node/,
   );
 });

@@ -48,7 +48,8 @@ test('R11: nothing is served before the epoch has begun on every replica', (t) =
   for (const refused of [session.get('k'), session.scan(), session.put('k', 'v'), session.cancel('k', 1)]) {
     t.regex(refused.join(), /^\d+ FAIL KV_NO_QUORUM$/);
   }
-  const text = 'partition 7: its first entry is not yet on every replica; replica 1 has not joined yet';
+  const text =
+    "partition 7: the new primary's first log entry has not reached every replica yet; replica 1 has not joined yet";
   t.is(session.caller.failure, text);
   world.silent.clear();
   world.settle();

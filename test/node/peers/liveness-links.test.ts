@@ -137,7 +137,7 @@ test('whoever does not know the secret is let in by no role', (t) => {
     t.is(said, 'CHAL');
     t.is(
       saidBy(link.send(frame('PROV', 0, new Uint8Array(32)))),
-      'FAIL the secret is wrong; check --secret-file (or the option secret)',
+      'FAIL the secret is wrong; check --secret-file (or the secret option)',
     );
   }
   t.is(bench.peer.liveness, null);

@@ -126,7 +126,10 @@ test.serial('loads are checked row by row, and a refused large value is forgotte
   for (let count = 0; count < 6; count += 1) await t.throwsAsync(kv.put('large', large), { code: 'KV_FORBIDDEN' });
   await kv.put('own/large', large);
   await using guest = await connect(addresses, { ...options, user: 'guest' });
-  await t.throwsAsync(guest.put('large', large), { code: 'KV_FORBIDDEN', message: /for no key/ });
+  await t.throwsAsync(guest.put('large', large), {
+    code: 'KV_FORBIDDEN',
+    message: /does not have the right .write. for any key/,
+  });
 });
 
 test.serial("a user cannot act under another's session, by whichever id it knows it", async (t) => {
