@@ -9,11 +9,11 @@ import { assert } from '../base/assert.ts';
 export const POOLED_BYTES_MIN: number = 16 * 1024;
 const POOLED_BYTES_MAX: number = 1024 * 1024;
 /** The maximum total bytes of free buffers that the pool retains for each buffer size. */
-const KEPT_BYTES_MAX: number = 1024 * 1024;
+const FREE_BYTES_MAX: number = 1024 * 1024;
 
 const SMALLEST_SHIFT: number = Math.log2(POOLED_BYTES_MIN);
-const kept: Uint8Array[][] = [];
-for (let bytes = POOLED_BYTES_MIN; bytes <= POOLED_BYTES_MAX; bytes *= 2) kept.push([]);
+const freeBuffers: Uint8Array[][] = [];
+for (let bytes = POOLED_BYTES_MIN; bytes <= POOLED_BYTES_MAX; bytes *= 2) freeBuffers.push([]);
 
 function sizeClass(bytes: number): number {
   return 31 - Math.clz32(bytes) - SMALLEST_SHIFT;
@@ -23,7 +23,7 @@ function sizeClass(bytes: number): number {
 export function takeBuffer(bytes: number): Uint8Array {
   let size = POOLED_BYTES_MIN;
   while (size < bytes) size *= 2;
-  return kept[sizeClass(size)]?.pop() ?? new Uint8Array(size);
+  return freeBuffers[sizeClass(size)]?.pop() ?? new Uint8Array(size);
 }
 
 /** Returns a buffer from `takeBuffer` to the pool. The caller must not use the buffer afterwards. */
@@ -34,6 +34,6 @@ export function giveBuffer(buffer: Uint8Array): void {
     'buffer pool: a returned buffer must come from takeBuffer',
   );
   if (length > POOLED_BYTES_MAX) return;
-  const same = kept[sizeClass(length)] as Uint8Array[];
-  if (same.length * length < KEPT_BYTES_MAX) same.push(buffer);
+  const same = freeBuffers[sizeClass(length)] as Uint8Array[];
+  if (same.length * length < FREE_BYTES_MAX) same.push(buffer);
 }

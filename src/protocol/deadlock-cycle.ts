@@ -11,7 +11,7 @@ const SHOWN_MAX = 100;
 /** The maximum size of a JSON-encoded cycle that the decoder accepts. */
 const JSON_BYTES_MAX: number = 64 * 1024;
 /** The separator between the message and the JSON. */
-const MARK = '\0';
+const SEPARATOR = '\0';
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
@@ -26,8 +26,8 @@ export function shown(text: string): string {
 export function describeCycle(cycle: readonly DeadlockStep[]): string {
   const waits = cycle.map(({ name, flow, key, mode, waitsMs, isBehind }, index) => {
     const next = cycle[(index + 1) % cycle.length] as DeadlockStep;
-    const whom = index + 1 < CYCLE_STEPS_MAX ? `${next.name} (flow ${next.flow})` : 'another client';
-    const how = isBehind ? `queued behind ${whom}` : `held by ${whom}`;
+    const blocker = index + 1 < CYCLE_STEPS_MAX ? `${next.name} (flow ${next.flow})` : 'another client';
+    const how = isBehind ? `queued behind ${blocker}` : `held by ${blocker}`;
     return `${name} (flow ${flow}) has waited ${(waitsMs / 1000).toFixed(1)} s for '${key}' (${mode}), ${how}`;
   });
   return `deadlock: ${waits.join('; ')}. The first of these waits was the most recent and has been aborted; release your locks and retry`;
@@ -65,7 +65,7 @@ function stepOf(value: unknown): DeadlockStep | null {
 
 /** Returns the wire text of a KV_DEADLOCK error: the message, a zero byte and the cycle as JSON. */
 export function failText(cycle: readonly DeadlockStep[]): string {
-  return `${describeCycle(cycle)}${MARK}${new TextDecoder().decode(encodeCycle(cycle))}`;
+  return `${describeCycle(cycle)}${SEPARATOR}${new TextDecoder().decode(encodeCycle(cycle))}`;
 }
 
 /**
@@ -73,7 +73,7 @@ export function failText(cycle: readonly DeadlockStep[]): string {
  * or invalid.
  */
 export function splitFailText(text: string): { message: string; cycle: DeadlockStep[] | undefined } {
-  const at = text.indexOf(MARK);
+  const at = text.indexOf(SEPARATOR);
   if (at < 0) return { message: text, cycle: undefined };
   return { message: text.slice(0, at), cycle: decodeCycle(encoder.encode(text.slice(at + 1))) ?? undefined };
 }

@@ -15,9 +15,9 @@ export const DecodeStatus = { needMore: 0, frame: 1, badLength: 2 } as const;
 
 const CARRY_BYTES_MIN = 1024;
 /** The largest reassembly buffer that is reused. A larger one is released after its frame has been handled. */
-const CARRY_KEPT_BYTES_MAX = 256 * 1024;
+const CARRY_REUSED_BYTES_MAX = 256 * 1024;
 const LENGTH_BYTES = 4;
-const NOTHING: Uint8Array = new Uint8Array(0);
+const EMPTY: Uint8Array = new Uint8Array(0);
 
 export class FrameDecoder {
   /** The largest frame length that is currently accepted. It is raised after a successful login. */
@@ -27,15 +27,15 @@ export class FrameDecoder {
   opcode = 0;
   messageId = 0;
   /** The buffer that holds the current frame's body, at `buffer[bodyStart, bodyEnd)`. */
-  buffer: Uint8Array = NOTHING;
+  buffer: Uint8Array = EMPTY;
   bodyStart = 0;
   bodyEnd = 0;
   /** The rejected frame length, after `next` has returned `DecodeStatus.badLength`. */
   badLength = 0;
 
-  #chunk: Uint8Array = NOTHING;
+  #chunk: Uint8Array = EMPTY;
   #at = 0;
-  #carry: Uint8Array = NOTHING;
+  #carry: Uint8Array = EMPTY;
   #carried = 0; // The number of bytes of an incomplete frame in #carry.
   #ownsChunk = false; // True if #chunk is the decoder's private copy.
 
@@ -116,16 +116,16 @@ export class FrameDecoder {
     const chunk = this.#chunk;
     const at = this.#at;
     const available = chunk.length - at;
-    if (available < LENGTH_BYTES) return this.#keep(chunk, at, available);
+    if (available < LENGTH_BYTES) return this.#bufferRemainder(chunk, at, available);
     const length = lengthAt(chunk, at);
-    if (length < FRAME_LENGTH_MIN || length > this.lengthMax) return this.#refuse(length);
-    if (available < LENGTH_BYTES + length) return this.#keep(chunk, at, available);
+    if (length < FRAME_LENGTH_MIN || length > this.lengthMax) return this.#rejectLength(length);
+    if (available < LENGTH_BYTES + length) return this.#bufferRemainder(chunk, at, available);
     this.#at = at + LENGTH_BYTES + length;
-    this.#present(chunk, at, length);
+    this.#setFrame(chunk, at, length);
     return DecodeStatus.frame;
   }
 
-  #present(buffer: Uint8Array, at: number, length: number): void {
+  #setFrame(buffer: Uint8Array, at: number, length: number): void {
     this.buffer = buffer;
     this.opcode = wordAt(buffer, at + 4);
     this.messageId = wordAt(buffer, at + 8) >>> 0;
@@ -133,18 +133,18 @@ export class FrameDecoder {
     this.bodyEnd = at + LENGTH_BYTES + length;
   }
 
-  #refuse(length: number): number {
+  #rejectLength(length: number): number {
     this.badLength = length;
     return DecodeStatus.badLength;
   }
 
   /** Continues assembling an incomplete frame with bytes from the current chunk. */
   #nextCarried(): number {
-    if (!this.#fill(LENGTH_BYTES)) return this.#letGo();
+    if (!this.#fill(LENGTH_BYTES)) return this.#releaseChunk();
     const length = lengthAt(this.#carry, 0);
-    if (length < FRAME_LENGTH_MIN || length > this.lengthMax) return this.#refuse(length);
-    if (!this.#fill(LENGTH_BYTES + length)) return this.#letGo();
-    this.#present(this.#carry, 0, length);
+    if (length < FRAME_LENGTH_MIN || length > this.lengthMax) return this.#rejectLength(length);
+    if (!this.#fill(LENGTH_BYTES + length)) return this.#releaseChunk();
+    this.#setFrame(this.#carry, 0, length);
     this.#carried = 0;
     return DecodeStatus.frame;
   }
@@ -162,16 +162,16 @@ export class FrameDecoder {
     return taken === missing;
   }
 
-  #keep(chunk: Uint8Array, at: number, available: number): number {
-    if (this.#carry.length > CARRY_KEPT_BYTES_MAX) this.#carry = NOTHING;
+  #bufferRemainder(chunk: Uint8Array, at: number, available: number): number {
+    if (this.#carry.length > CARRY_REUSED_BYTES_MAX) this.#carry = EMPTY;
     if (available > 0) this.#carryMore(chunk, at, available);
-    return this.#letGo();
+    return this.#releaseChunk();
   }
 
   /** Drops the references to consumed input, so that an idle connection does not retain it, and returns `needMore`. */
-  #letGo(): number {
-    this.buffer = NOTHING;
-    this.#chunk = NOTHING;
+  #releaseChunk(): number {
+    this.buffer = EMPTY;
+    this.#chunk = EMPTY;
     this.#at = 0;
     this.#ownsChunk = false;
     return DecodeStatus.needMore;

@@ -28,9 +28,9 @@ export class FrameWriter {
   #bytesExpected = 0;
   #sending: Uint8Array | null = null;
   #sendingBytes = 0;
-  #sentBefore = 0; // The number of bytes of #sending that have drained.
-  #handedOver = 0; // The number of bytes of #sending that were passed to the channel.
-  #marked = false;
+  #drainedBytes = 0; // The number of bytes of #sending that have drained.
+  #writtenBytes = 0; // The number of bytes of #sending that were passed to the channel.
+  #isFlushScheduled = false;
   readonly #turn: Turn;
   readonly #owner: Flushable;
 
@@ -47,13 +47,13 @@ export class FrameWriter {
 
   /** The number of encoded bytes that the kernel has not accepted yet. */
   get queuedBytes(): number {
-    return this.length + this.#sendingBytes - this.#sentBefore;
+    return this.length + this.#sendingBytes - this.#drainedBytes;
   }
 
   begin(opcode: number, messageId: number): void {
     this.#turn.work += 1;
-    if (!this.#marked) {
-      this.#marked = true;
+    if (!this.#isFlushScheduled) {
+      this.#isFlushScheduled = true;
       this.#turn.mark(this.#owner);
     }
     this.reserve(64);
@@ -122,7 +122,7 @@ export class FrameWriter {
 
   /** Writes all encoded frames to the channel. Does nothing while the previous buffer is still being sent. */
   flush(channel: Channel): void {
-    this.#marked = false;
+    this.#isFlushScheduled = false;
     if (this.length === 0 || this.#sending !== null) return;
     const full = this.buffer;
     const bytes = this.length;
@@ -134,7 +134,7 @@ export class FrameWriter {
     this.#sending = full;
     this.#sendingBytes = bytes;
     if (bytes > SLICE_BYTES) this.#sendSlices(channel);
-    else this.#handedOver = bytes;
+    else this.#writtenBytes = bytes;
     // An in-memory channel delivers synchronously, so more frames may have been encoded during the write.
     if (this.#sending === null && this.length > 0) this.flush(channel);
   }
@@ -142,21 +142,21 @@ export class FrameWriter {
   /** Sends a large buffer in slices, so that each drain event shows that a slow reader is making progress. */
   #sendSlices(channel: Channel): void {
     const full = this.#sending as Uint8Array;
-    while (this.#handedOver < this.#sendingBytes) {
-      const at = this.#handedOver;
-      this.#handedOver = Math.min(at + SLICE_BYTES, this.#sendingBytes);
-      this.#sentBefore = at;
-      if (!channel.write(full.subarray(at, this.#handedOver))) return;
+    while (this.#writtenBytes < this.#sendingBytes) {
+      const at = this.#writtenBytes;
+      this.#writtenBytes = Math.min(at + SLICE_BYTES, this.#sendingBytes);
+      this.#drainedBytes = at;
+      if (!channel.write(full.subarray(at, this.#writtenBytes))) return;
     }
-    this.#sentAll();
+    this.#finishSending();
   }
 
-  #sentAll(): void {
+  #finishSending(): void {
     giveBuffer(this.#sending as Uint8Array);
     this.#sending = null;
     this.#sendingBytes = 0;
-    this.#handedOver = 0;
-    this.#sentBefore = 0;
+    this.#writtenBytes = 0;
+    this.#drainedBytes = 0;
   }
 
   /** True while the channel is still sending a flushed buffer. */

@@ -24,15 +24,15 @@ export class LentCopy {
   lifeMs: number;
   readonly #askedMs: number;
   readonly #askedUnixMs: number;
-  #heardMs: number;
+  #receivedMs: number;
 
   /** Takes ownership of `body`. `ageMsMax` is the holder's own limit on the age of the copy. */
   constructor(body: Uint8Array, asked: Asked, nowMs: number, ageMsMax: number = Number.POSITIVE_INFINITY) {
     this.body = body;
-    this.lifeMs = Math.min(USED_SHARE * ageMsMax, lifeOf(body));
+    this.lifeMs = Math.min(USED_SHARE * ageMsMax, lifetimeOf(body));
     this.#askedMs = asked.askedMs;
     this.#askedUnixMs = asked.askedUnixMs;
-    this.#heardMs = nowMs;
+    this.#receivedMs = nowMs;
   }
 
   /**
@@ -42,8 +42,8 @@ export class LentCopy {
   update(body: Uint8Array, nowMs: number): void {
     if (!isStampedBefore(this.body, 0, body)) return;
     this.body = body;
-    this.lifeMs = Math.min(this.lifeMs, lifeOf(body));
-    this.#heardMs = nowMs;
+    this.lifeMs = Math.min(this.lifeMs, lifetimeOf(body));
+    this.#receivedMs = nowMs;
   }
 
   /** Returns an upper bound on the cached copy's age, in whole milliseconds, or −1 if the copy has expired. */
@@ -54,13 +54,13 @@ export class LentCopy {
 
   /** Returns the key's remaining TTL in milliseconds, or 0 if the key has no TTL. */
   ttlMs(nowMs: number): number {
-    const toldMs = readU48(this.body, GOT_TTL);
-    return toldMs === 0 ? 0 : Math.max(1, Math.floor(toldMs - (nowMs - this.#heardMs)));
+    const reportedMs = readU48(this.body, GOT_TTL);
+    return reportedMs === 0 ? 0 : Math.max(1, Math.floor(reportedMs - (nowMs - this.#receivedMs)));
   }
 }
 
 /** Returns how long a cached copy may be used, in milliseconds. The copy always expires before its key does. */
-function lifeOf(body: Uint8Array): number {
+function lifetimeOf(body: Uint8Array): number {
   const lentMs = readU32(body, COPY_LENT);
   const ttlMs = readU48(body, GOT_TTL);
   return USED_SHARE * (ttlMs === 0 ? lentMs : Math.min(lentMs, ttlMs));

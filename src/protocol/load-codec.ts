@@ -66,7 +66,7 @@ export function writeLoaded(writer: FrameWriter, opcode: number, messageId: numb
   writer.u16(result.failures.length);
   for (const { line, code, message } of result.failures) {
     const text = encoder.encode(message);
-    const length = wholeCharacters(text, FAILURE_TEXT_BYTES_MAX);
+    const length = truncatedLength(text, FAILURE_TEXT_BYTES_MAX);
     writer.u32(line);
     writer.u16(codes[code].wire);
     writer.u16(length);
@@ -76,7 +76,7 @@ export function writeLoaded(writer: FrameWriter, opcode: number, messageId: numb
 }
 
 /** Returns the length of the longest prefix of UTF-8 `text` that fits in `most` bytes without splitting a character. */
-function wholeCharacters(text: Uint8Array, most: number): number {
+function truncatedLength(text: Uint8Array, most: number): number {
   if (text.length <= most) return text.length;
   let length = most;
   while (length > 0 && ((text[length] as number) & 0xc0) === 0x80) length -= 1;
@@ -93,9 +93,9 @@ export function decodeLoaded(body: Uint8Array): LoadResult {
   let at = LOADED_FAILURES;
   for (let index = 0; index < count; index += 1) {
     const textStart = at + FAILURE_TEXT;
-    if (textStart > body.length) throw cutShort();
+    if (textStart > body.length) throw truncatedError();
     const textEnd = textStart + readU16(body, at + FAILURE_TEXT_LENGTH);
-    if (textEnd > body.length) throw cutShort();
+    if (textEnd > body.length) throw truncatedError();
     const code = codeOfWire(readU16(body, at + FAILURE_CODE));
     failures.push({ line: readU32(body, at), code, message: decoder.decode(body.subarray(textStart, textEnd)) });
     at = textEnd;
@@ -103,6 +103,6 @@ export function decodeLoaded(body: Uint8Array): LoadResult {
   return { rows: readU32(body, LOADED_ROWS), failed: readU32(body, LOADED_FAILED), failures };
 }
 
-function cutShort(): KeyvalError {
+function truncatedError(): KeyvalError {
   return new KeyvalError('KV_BAD_FRAME', 'malformed LODD reply: the list of failures is truncated');
 }

@@ -35,11 +35,11 @@ export function callerProof(crypto: Crypto, secret: Uint8Array, { hello, challen
  * Computes the proof that a node returns to the caller. `welcome` is the body of its reply, whose proof field is
  * ignored.
  */
-export function calleeProof(crypto: Crypto, secret: Uint8Array, said: Said, welcome: Uint8Array): Uint8Array {
-  if (isPlain(said.challenge)) return crypto.hmac(secret, [CALLEE, said.hello, said.challenge]);
+export function calleeProof(crypto: Crypto, secret: Uint8Array, handshake: Said, welcome: Uint8Array): Uint8Array {
+  if (isPlain(handshake.challenge)) return crypto.hmac(secret, [CALLEE, handshake.hello, handshake.challenge]);
   const before = welcome.subarray(0, WELCOME_PROOF);
-  const behind = welcome.subarray(WELCOME_PROOF + PROOF_BYTES);
-  return crypto.hmac(secret, [NODE_CALLEE, callerProof(crypto, secret, said), before, behind]);
+  const after = welcome.subarray(WELCOME_PROOF + PROOF_BYTES);
+  return crypto.hmac(secret, [NODE_CALLEE, callerProof(crypto, secret, handshake), before, after]);
 }
 
 /**

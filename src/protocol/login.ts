@@ -50,7 +50,7 @@ export class Caller {
   readonly #clusterVersion: number;
   readonly #callee: string;
   #helloBody: Uint8Array = NO_PROOF;
-  #said: Said | null = null;
+  #handshake: Said | null = null;
 
   /** `callee` is the advertised address of the node to log in to. Clients leave it empty. */
   constructor(fields: HelloFields, secret: Uint8Array | null, crypto: Crypto, random: Random, callee = '') {
@@ -104,8 +104,8 @@ export class Caller {
     }
     this.#checkChallenge(challenge);
     const called = isPlain(challenge) ? '' : this.#callee;
-    this.#said = { hello: this.#helloBody, challenge, called };
-    const proof = callerProof(this.#crypto, this.#secret, this.#said);
+    this.#handshake = { hello: this.#helloBody, challenge, called };
+    const proof = callerProof(this.#crypto, this.#secret, this.#handshake);
     writer.begin(PROV, 0);
     encodeProof(writer, { proof, called });
     writer.end();
@@ -128,7 +128,7 @@ export class Caller {
     checkTable(welcome.table);
     if (this.#hello.peer !== null) checkPeerVersion(this.#callee, welcome.version, this.#clusterVersion);
     if (this.#secret === null) return welcome;
-    const expected = this.#said === null ? null : calleeProof(this.#crypto, this.#secret, this.#said, body);
+    const expected = this.#handshake === null ? null : calleeProof(this.#crypto, this.#secret, this.#handshake, body);
     if (expected === null || !this.#crypto.equal(welcome.proof, expected)) {
       throw new KeyvalError(
         'KV_UNAUTHORIZED',
@@ -154,9 +154,9 @@ export function checkPeerVersion(address: string, version: number, clusterVersio
  * @throws KeyvalError KV_BAD_FRAME if its partition count or a member index is invalid.
  */
 export function checkTable({ partitions, self, members, primaries }: RoutingTable): void {
-  const isPlace = (one: number): boolean => one < members.length || one === NO_MEMBER;
-  const routes = isPartitionCount(partitions) && isPlace(self) && primaries.every(isPlace);
-  if (!routes) throw new KeyvalError('KV_BAD_FRAME', 'the node sent an invalid routing table');
+  const isValidIndex = (one: number): boolean => one < members.length || one === NO_MEMBER;
+  const isValid = isPartitionCount(partitions) && isValidIndex(self) && primaries.every(isValidIndex);
+  if (!isValid) throw new KeyvalError('KV_BAD_FRAME', 'the node sent an invalid routing table');
 }
 
 /** The node's side of the login handshake. If the node has no secret, it accepts every caller. */
@@ -168,7 +168,7 @@ export class Callee {
   #secret: Uint8Array | null;
   readonly #acceptSecret: Uint8Array | undefined;
   readonly #random: Random;
-  #said: Said | null = null;
+  #handshake: Said | null = null;
 
   /**
    * The caller may authenticate with `acceptSecret` instead of `secret`. The node then uses that secret for its own
@@ -192,7 +192,7 @@ export class Callee {
     writer.begin(CHAL, 0);
     const from = writer.length;
     encodeChallenge(writer, { nonce, version });
-    this.#said = { hello: body, challenge: writer.buffer.slice(from, writer.length), called: '' };
+    this.#handshake = { hello: body, challenge: writer.buffer.slice(from, writer.length), called: '' };
     writer.end();
     return false;
   }
@@ -204,18 +204,19 @@ export class Callee {
    */
   proof(body: Uint8Array): string {
     const given = decodeProof(body);
-    if (this.#secret === null || this.#said === null || given === null || !this.#isGood(given)) {
+    if (this.#secret === null || this.#handshake === null || given === null || !this.#verify(given)) {
       throw wrongSecret();
     }
     return given.called;
   }
 
-  #isGood({ proof, called }: Proof): boolean {
-    const said = { ...(this.#said as Said), called };
+  #verify({ proof, called }: Proof): boolean {
+    const handshake = { ...(this.#handshake as Said), called };
     const isNamed = called !== '';
-    if (isNamed === isPlain(said.challenge)) return false;
-    if (this.#selectSpelling(this.#secret as Uint8Array, proof, said)) return true;
-    this.usedAcceptSecret = this.#acceptSecret !== undefined && this.#selectSpelling(this.#acceptSecret, proof, said);
+    if (isNamed === isPlain(handshake.challenge)) return false;
+    if (this.#selectSpelling(this.#secret as Uint8Array, proof, handshake)) return true;
+    this.usedAcceptSecret =
+      this.#acceptSecret !== undefined && this.#selectSpelling(this.#acceptSecret, proof, handshake);
     return this.usedAcceptSecret;
   }
 
@@ -223,9 +224,9 @@ export class Callee {
    * Tries each accepted spelling of the secret `known`, and continues the login with the one that produces `proof`.
    * Returns false if none does.
    */
-  #selectSpelling(known: Uint8Array, proof: Uint8Array, said: Said): boolean {
+  #selectSpelling(known: Uint8Array, proof: Uint8Array, handshake: Said): boolean {
     for (const secret of secretSpellings(known)) {
-      if (!this.#crypto.equal(proof, callerProof(this.#crypto, secret, said))) continue;
+      if (!this.#crypto.equal(proof, callerProof(this.#crypto, secret, handshake))) continue;
       this.#secret = secret;
       return true;
     }
@@ -240,10 +241,10 @@ export class Callee {
     writer.begin(WLCM, 0);
     const from = writer.length;
     encodeWelcome(writer, { ...welcome, proof: NO_PROOF });
-    if (this.#secret !== null && this.#said !== null) {
+    if (this.#secret !== null && this.#handshake !== null) {
       const body = writer.buffer.subarray(from, writer.length);
-      const said = { ...this.#said, called: welcome.address };
-      body.set(calleeProof(this.#crypto, this.#secret, said, body), WELCOME_PROOF);
+      const handshake = { ...this.#handshake, called: welcome.address };
+      body.set(calleeProof(this.#crypto, this.#secret, handshake, body), WELCOME_PROOF);
     }
     writer.end();
   }

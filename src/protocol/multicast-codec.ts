@@ -18,8 +18,8 @@ export const MULTICAST_NONCE_BYTES = 16;
 const PROOF_BYTES = 32;
 const NO_PROOF: Uint8Array = new Uint8Array(PROOF_BYTES);
 const encoder = new TextEncoder();
-const QUESTION: Uint8Array = encoder.encode('KVWHO');
-const ANSWER: Uint8Array = encoder.encode('KVIAM');
+const QUERY: Uint8Array = encoder.encode('KVWHO');
+const REPLY: Uint8Array = encoder.encode('KVIAM');
 
 export interface Datagram {
   readonly nonce: Uint8Array;
@@ -34,7 +34,7 @@ export function encodeDatagram(
   crypto: Crypto,
 ): Uint8Array {
   const writer = new ByteWriter();
-  writer.bytes(address === null ? QUESTION : ANSWER);
+  writer.bytes(address === null ? QUERY : REPLY);
   writer.bytes(nonce);
   writeText(writer, cluster);
   if (address === null) writer.bytes(new Uint8Array(QUESTION_BYTES - PROOF_BYTES - writer.length));
@@ -48,28 +48,28 @@ export function encodeDatagram(
  * node.
  */
 export function decodeDatagram(bytes: Uint8Array, secret: Uint8Array | null, crypto: Crypto): Datagram | null {
-  if (bytes.length > QUESTION_BYTES || bytes.length < QUESTION.length + PROOF_BYTES) return null;
+  if (bytes.length > QUESTION_BYTES || bytes.length < QUERY.length + PROOF_BYTES) return null;
   const end = bytes.length - PROOF_BYTES;
-  const isQuestion = startsWith(bytes, QUESTION) && bytes.length === QUESTION_BYTES;
-  if (!isQuestion && !startsWith(bytes, ANSWER)) return null;
-  const datagram = whole(bytes, QUESTION.length, end, (reader) => {
+  const isQuery = startsWith(bytes, QUERY) && bytes.length === QUESTION_BYTES;
+  if (!isQuery && !startsWith(bytes, REPLY)) return null;
+  const datagram = whole(bytes, QUERY.length, end, (reader) => {
     const nonce = reader.bytes(MULTICAST_NONCE_BYTES);
     const cluster = readText(reader);
-    if (!isQuestion) return { nonce, cluster, address: readText(reader) };
+    if (!isQuery) return { nonce, cluster, address: readText(reader) };
     reader.bytes(reader.left);
     return { nonce, cluster, address: null };
   });
   return datagram !== null && isProven(bytes, end, secret, crypto) ? datagram : null;
 }
 
-function startsWith(bytes: Uint8Array, mark: Uint8Array): boolean {
-  return mark.every((byte, at) => bytes[at] === byte);
+function startsWith(bytes: Uint8Array, prefix: Uint8Array): boolean {
+  return prefix.every((byte, at) => bytes[at] === byte);
 }
 
 function isProven(bytes: Uint8Array, end: number, secret: Uint8Array | null, crypto: Crypto): boolean {
   const proof = bytes.subarray(end);
   if (secret === null) return proof.every((byte) => byte === 0);
-  const said = bytes.subarray(0, end);
-  for (const spelling of secretSpellings(secret)) if (crypto.equal(proof, crypto.hmac(spelling, [said]))) return true;
+  const signed = bytes.subarray(0, end);
+  for (const spelling of secretSpellings(secret)) if (crypto.equal(proof, crypto.hmac(spelling, [signed]))) return true;
   return false;
 }

@@ -43,23 +43,23 @@ export async function hashPassword(crypto: Crypto, password: string, salt: Uint8
   return hashOf(crypto, await crypto.scrypt(passwordBytes(password), salt), salt);
 }
 
-export function clientProof(crypto: Crypto, stretched: Uint8Array, said: Transcript): Uint8Array {
+export function clientProof(crypto: Crypto, stretched: Uint8Array, transcript: Transcript): Uint8Array {
   const clientKey = crypto.hmac(stretched, [CLIENT_KEY]);
-  return xor(clientKey, crypto.hmac(storedKeyOf(crypto, clientKey), said));
+  return xor(clientKey, crypto.hmac(storedKeyOf(crypto, clientKey), transcript));
 }
 
 export function isClientProof(
   crypto: Crypto,
   { storedKey }: PasswordHash,
-  said: Transcript,
+  transcript: Transcript,
   proof: Uint8Array,
 ): boolean {
-  const mask = crypto.hmac(storedKey, said);
+  const mask = crypto.hmac(storedKey, transcript);
   return proof.length === mask.length && crypto.equal(storedKeyOf(crypto, xor(proof, mask)), storedKey);
 }
 
-export function nodeProof(crypto: Crypto, { nodeKey }: PasswordHash, said: Transcript): Uint8Array {
-  return crypto.hmac(nodeKey, said);
+export function nodeProof(crypto: Crypto, { nodeKey }: PasswordHash, transcript: Transcript): Uint8Array {
+  return crypto.hmac(nodeKey, transcript);
 }
 
 function storedKeyOf(crypto: Crypto, clientKey: Uint8Array): Uint8Array {

@@ -16,14 +16,14 @@ export function sendUpload(
   messageId: number,
   upload: number,
   value: Uint8Array,
-  givenUp: () => boolean,
+  isCancelled: () => boolean,
 ): Promise<void> {
-  return queue.row(() => sendPieces(queue, STGE, messageId, value, [upload, value.length], givenUp));
+  return queue.row(() => sendChunks(queue, STGE, messageId, value, [upload, value.length], isCancelled));
 }
 
 /** Sends a large value to a client in chunks. The caller must not modify the value until the promise resolves. */
 export function sendFragments(queue: WriterQueue, messageId: number, value: Uint8Array): Promise<void> {
-  return queue.row(() => sendPieces(queue, FRAG, messageId, value, [], () => false));
+  return queue.row(() => sendChunks(queue, FRAG, messageId, value, [], () => false));
 }
 
 /** Uploads one chunk of a value that is being streamed. Resolves to false if the connection has closed. */
@@ -34,26 +34,26 @@ export function sendUploadPiece(
   offset: number,
   piece: Uint8Array,
 ): Promise<boolean> {
-  return queue.sendPieces([headOf(STGE, upload, [upload, total, offset], piece), piece]);
+  return queue.sendPieces([encodeHeader(STGE, upload, [upload, total, offset], piece), piece]);
 }
 
 /** Sends `value` in chunks. The body of each frame consists of the u32 `words`, the chunk's offset and the chunk. */
-async function sendPieces(
+async function sendChunks(
   queue: WriterQueue,
   opcode: number,
   messageId: number,
   value: Uint8Array,
   words: readonly number[],
-  givenUp: () => boolean,
+  isCancelled: () => boolean,
 ): Promise<void> {
   for (let offset = 0; offset < value.length; offset += FRAGMENT_BYTES) {
     const piece = value.subarray(offset, offset + FRAGMENT_BYTES);
-    const head = headOf(opcode, messageId, [...words, offset], piece);
-    if (givenUp() || !(await queue.sendPieces([head, piece]))) return;
+    const head = encodeHeader(opcode, messageId, [...words, offset], piece);
+    if (isCancelled() || !(await queue.sendPieces([head, piece]))) return;
   }
 }
 
-function headOf(opcode: number, messageId: number, words: readonly number[], piece: Uint8Array): Uint8Array {
+function encodeHeader(opcode: number, messageId: number, words: readonly number[], piece: Uint8Array): Uint8Array {
   const head = new Uint8Array(FRAME_HEADER_BYTES + words.length * 4);
   writeU32(head, 0, head.length - 4 + piece.length);
   writeU32(head, 4, opcode);

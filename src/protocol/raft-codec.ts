@@ -114,8 +114,8 @@ function encodeData(fields: Fields, data: Uint8Array): void {
  */
 export function decodeRaftMessage(type: RaftMessageType, body: Uint8Array): Message {
   const reader = new ByteReader(body);
-  const between = { from: reader.u48(), to: reader.u48(), term: reader.u48() };
-  const message = { type, ...between, ...bodyOf(type, reader) } as Message;
+  const header = { from: reader.u48(), to: reader.u48(), term: reader.u48() };
+  const message = { type, ...header, ...bodyOf(type, reader) } as Message;
   if (!reader.isComplete) throw badBody(type, 'the body has the wrong length');
   return message;
 }
@@ -160,12 +160,12 @@ function decodeAppend(reader: ByteReader): object {
   const count = reader.u32();
   if (count * ENTRY_BYTES_MIN > reader.left) throw badBody('append', `the body is too short for ${count} entries`);
   const entries: Entry[] = [];
-  for (let place = 1; place <= count; place += 1) {
+  for (let offset = 1; offset <= count; offset += 1) {
     const term = reader.u48();
     const kind = reader.u8();
     if (kind > ENTRY_KIND_MAX) throw badBody('append', `unknown entry kind ${kind}`);
     const data = reader.bytes(reader.u32());
-    entries.push({ index: previousIndex + place, term, kind: kind as EntryKind, data });
+    entries.push({ index: previousIndex + offset, term, kind: kind as EntryKind, data });
   }
   return { previousIndex, previousTerm, commit, entries };
 }

@@ -6,7 +6,7 @@
 import type { KeyvalError } from '../errors.ts';
 import { LEASE_MS_MAX } from './limits.ts';
 
-const BEGINNING = /^no lock is granted for another (\d+) s/;
+const MESSAGE_PREFIX = /^no lock is granted for another (\d+) s/;
 const MS_PER_SECOND = 1000;
 
 export function tooEarlyText(ms: number): string {
@@ -18,6 +18,6 @@ export function tooEarlyText(ms: number): string {
  * the error has another cause.
  */
 export function tooEarlyMs({ code, message }: KeyvalError): number | null {
-  const seconds = code === 'KV_NO_QUORUM' ? BEGINNING.exec(message)?.[1] : undefined;
+  const seconds = code === 'KV_NO_QUORUM' ? MESSAGE_PREFIX.exec(message)?.[1] : undefined;
   return seconds === undefined ? null : Math.min(Number(seconds) * MS_PER_SECOND, LEASE_MS_MAX);
 }

@@ -57,11 +57,11 @@ export interface Told {
  * The magic prefix of a saved vote. It distinguishes a vote from a saved promise, which starts with a random cluster
  * id.
  */
-const MARK: Uint8Array = new TextEncoder().encode('KVBALLOT');
+const MAGIC: Uint8Array = new TextEncoder().encode('KVBALLOT');
 const FLAG = 1;
 
 export function encodeVote(fields: Fields, { promised, accepted }: Vote): void {
-  fields.bytes(MARK, 0, MARK.length);
+  fields.bytes(MAGIC, 0, MAGIC.length);
   writeBallot(fields, promised);
   fields.u8(accepted === null ? 0 : FLAG);
   if (accepted === null) return;
@@ -94,8 +94,8 @@ export function decodeTold(bytes: Uint8Array, start: number, end: number): Told 
 }
 
 function readVote(reader: ByteReader): Vote | null {
-  const mark = reader.bytes(MARK.length);
-  if (mark.length !== MARK.length || mark.some((byte, at) => byte !== MARK[at])) return null;
+  const mark = reader.bytes(MAGIC.length);
+  if (mark.length !== MAGIC.length || mark.some((byte, at) => byte !== MAGIC[at])) return null;
   const promised = readBallot(reader);
   if ((reader.u8() & FLAG) === 0) return { promised, accepted: null };
   const ballot = readBallot(reader);

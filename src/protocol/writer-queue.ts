@@ -16,7 +16,7 @@ export class WriterQueue implements Flushable {
   #pieceBytes = 0;
   #waitingBytes = 0; // The size of the frames that are waiting for the mutex.
   #pieceSent: (() => void) | null = null;
-  #rows = 0;
+  #transfers = 0;
   readonly #whenEmpty: (() => void)[] = [];
   /**
    * Called when a large value has been sent, and when the channel accepts a flush immediately, in which case no
@@ -41,7 +41,7 @@ export class WriterQueue implements Flushable {
 
   /** The number of large values that are currently being sent in chunks. */
   get rows(): number {
-    return this.#rows;
+    return this.#transfers;
   }
 
   get closed(): boolean {
@@ -59,11 +59,11 @@ export class WriterQueue implements Flushable {
 
   /** Runs `send`, which sends a large value in chunks. The queue does not count as empty until `send` has finished. */
   async row(send: () => Promise<void>): Promise<void> {
-    this.#rows += 1;
+    this.#transfers += 1;
     try {
       await send();
     } finally {
-      this.#rows -= 1;
+      this.#transfers -= 1;
       this.#settleEmpty();
       this.onTaken?.();
     }
@@ -79,7 +79,7 @@ export class WriterQueue implements Flushable {
     await this.mutex.acquire();
     this.#waitingBytes -= bytes;
     try {
-      if (!(await this.#emptyFrames())) return false;
+      if (!(await this.#flushFrames())) return false;
       for (const piece of pieces) if (!(await this.#sendPiece(piece))) return false;
       return true;
     } finally {
@@ -92,7 +92,7 @@ export class WriterQueue implements Flushable {
    * Sends the small frames that are already encoded, and resolves to false if the channel closes. Frames that are
    * encoded in the meantime are left for later, so that a steady stream of small frames cannot starve a large value.
    */
-  async #emptyFrames(): Promise<boolean> {
+  async #flushFrames(): Promise<boolean> {
     while (this.frames.sending && !this.#closed) await this.#channelDrained();
     if (this.#closed) return false;
     this.frames.flush(this.#channel);
@@ -139,7 +139,7 @@ export class WriterQueue implements Flushable {
   }
 
   get #isEmpty(): boolean {
-    return this.#closed || (this.#rows === 0 && this.queuedBytes === 0);
+    return this.#closed || (this.#transfers === 0 && this.queuedBytes === 0);
   }
 
   #settleEmpty(): void {

@@ -175,14 +175,14 @@ export class Access {
    * Verifies a challenge-response password login. Returns the user and the node's own proof.
    * @throws KeyvalError KV_UNAUTHORIZED if the proof is wrong, or KV_OVERLOADED if logins are being rate-limited.
    */
-  byProof(name: string, said: Transcript, proof: Uint8Array, from: string): { user: User; proof: Uint8Array } {
+  byProof(name: string, transcript: Transcript, proof: Uint8Array, from: string): { user: User; proof: Uint8Array } {
     if (!USER_NAME_FORM.test(name)) throw wrongLogin();
     const refund = this.#guesses.charge(sourceOf(from), name);
     const account = this.#accounts.get(name);
     const hash = this.#hashOf(name);
-    if (!isClientProof(this.#crypto, hash, said, proof) || account === undefined) throw wrongLogin();
+    if (!isClientProof(this.#crypto, hash, transcript, proof) || account === undefined) throw wrongLogin();
     refund();
-    return { user: account.user, proof: nodeProof(this.#crypto, hash, said) };
+    return { user: account.user, proof: nodeProof(this.#crypto, hash, transcript) };
   }
 
   /**
@@ -224,10 +224,10 @@ export class Access {
     const refund = this.#guesses.charge(source, name);
     const account = this.#accounts.get(name);
     const { salt, storedKey } = this.#hashOf(name);
-    const fits = async (): Promise<boolean> =>
+    const matchesHash = async (): Promise<boolean> =>
       crypto.equal((await hashPassword(crypto, password, salt)).storedKey, storedKey);
     const isKnown = crypto.equal(digest, account?.knownDigest ?? NO_PROOF);
-    const isRight = isKnown || (await this.#queue.run(source, this.#guesses.isFamiliar(source, name), fits));
+    const isRight = isKnown || (await this.#queue.run(source, this.#guesses.isFamiliar(source, name), matchesHash));
     if (!isRight || !account?.user.isValid) throw wrongLogin();
     account.knownDigest = digest;
     refund();

@@ -8,14 +8,14 @@ import { KeyvalError } from '../../errors.ts';
 export const WAITING_MAX = 64;
 export const WAITING_PER_SOURCE_MAX = 16;
 
-interface Line {
+interface Queue {
   length: number;
   last: Promise<unknown>;
 }
 
 export class HashQueue {
-  readonly #all: Line = emptyLine();
-  readonly #bySource: Map<string, Line> = new Map();
+  readonly #all: Queue = emptyQueue();
+  readonly #bySource: Map<string, Queue> = new Map();
 
   /**
    * Runs `hash` when it reaches the front of the queue. With `isFamiliar`, meaning that the user has logged in from
@@ -23,7 +23,7 @@ export class HashQueue {
    * @throws KeyvalError KV_OVERLOADED if the queue is full.
    */
   async run<T>(source: string, isFamiliar: boolean, hash: () => Promise<T>): Promise<T> {
-    const own = this.#bySource.get(source) ?? emptyLine();
+    const own = this.#bySource.get(source) ?? emptyQueue();
     if (!isFamiliar && (own.length >= WAITING_PER_SOURCE_MAX || this.#all.length >= WAITING_MAX)) {
       throw new KeyvalError(
         'KV_OVERLOADED',
@@ -34,7 +34,7 @@ export class HashQueue {
     own.length += 1;
     this.#all.length += 1;
     try {
-      return await behind(own, () => behind(this.#all, hash));
+      return await enqueue(own, () => enqueue(this.#all, hash));
     } finally {
       own.length -= 1;
       this.#all.length -= 1;
@@ -43,12 +43,12 @@ export class HashQueue {
   }
 }
 
-function emptyLine(): Line {
+function emptyQueue(): Queue {
   return { length: 0, last: Promise.resolve() };
 }
 
-function behind<T>(line: Line, work: () => Promise<T>): Promise<T> {
-  const done = line.last.then(work, work);
-  line.last = done;
+function enqueue<T>(queue: Queue, work: () => Promise<T>): Promise<T> {
+  const done = queue.last.then(work, work);
+  queue.last = done;
   return done;
 }

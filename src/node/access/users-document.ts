@@ -70,7 +70,7 @@ export function parseUsers(source: string, path: string): UsersDocument {
 export function* parseUsersInSteps(source: string, path: string): Steps<UsersDocument> {
   const value = yield* jsonOf(source, path);
   const problem = (yield* findProblem(value)) ?? (yield* findConflict(value as UsersDocument));
-  if (problem !== null) throw mistake(path, yield* locateInJson(source, problem.at), problem.what);
+  if (problem !== null) throw usersFileError(path, yield* locateInJson(source, problem.at), problem.what);
   return value as UsersDocument;
 }
 
@@ -79,7 +79,7 @@ function* jsonOf(source: string, path: string): Steps<unknown> {
     return yield* readJson(source);
   } catch (error) {
     if (!(error instanceof JsonSyntaxError)) throw error;
-    throw mistake(path, error.position, error.message);
+    throw usersFileError(path, error.position, error.message);
   }
 }
 
@@ -128,6 +128,6 @@ function* findConflict({ seed, users }: UsersDocument): Steps<Problem | null> {
   return lacksSeed ? { at: [], what: SEED_RULE } : null;
 }
 
-function mistake(path: string, { line, column }: TextPosition, what: string): KeyvalError {
+function usersFileError(path: string, { line, column }: TextPosition, what: string): KeyvalError {
   return new KeyvalError('KV_USAGE', `--users: ${path}:${line}:${column}: ${what}`);
 }

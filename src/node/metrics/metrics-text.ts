@@ -25,14 +25,14 @@ export function metricsText(node: Node): string {
   const out = new Exposition();
   node.context.touch();
   for (const part of [
-    ofProcess,
-    ofRequests,
-    ofKeysAndLocks,
-    ofReplication,
-    ofCluster,
-    ofStore,
-    ofPopularKeys,
-    ofGossip,
+    writeProcessMetrics,
+    writeRequestMetrics,
+    writeKeyAndLockMetrics,
+    writeReplicationMetrics,
+    writeClusterMetrics,
+    writeStoreMetrics,
+    writeHotKeyMetrics,
+    writeGossipMetrics,
   ])
     part(out, node);
   return out.text;
@@ -43,7 +43,7 @@ function sum({ context }: Node, of: (partition: PartitionPrimary) => number | bo
   return context.primaries.reduce((total, partition) => total + (partition === null ? 0 : Number(of(partition))), 0);
 }
 
-function ofProcess(out: Exposition, node: Node): void {
+function writeProcessMetrics(out: Exposition, node: Node): void {
   const { memory, nowMs, ports, settings, startedAtMs } = node.context;
   const { cpuMicros, residentBytes } = ports.processFacts();
   out.gauge('keyval_build_info', 'The keyval version of this node, in the version label.', [
@@ -84,7 +84,7 @@ function ofProcess(out: Exposition, node: Node): void {
   );
 }
 
-function ofRequests(out: Exposition, { requestStats: stats, refusedLogins }: Node): void {
+function writeRequestMetrics(out: Exposition, { requestStats: stats, refusedLogins }: Node): void {
   const requests = METRIC_KINDS.map((kind, index) => [kind, stats.requests[index]]);
   out.counter('keyval_requests_total', 'Requests that clients sent to this node, retries included.', [
     'kind',
@@ -117,7 +117,7 @@ function ofRequests(out: Exposition, { requestStats: stats, refusedLogins }: Nod
   out.counter('keyval_logins_refused_total', 'Rejected logins over the binary protocol, TLS or HTTP.', refusedLogins);
 }
 
-function ofKeysAndLocks(out: Exposition, node: Node): void {
+function writeKeyAndLockMetrics(out: Exposition, node: Node): void {
   const { deadlocks, losses } = node.dataPlane;
   out.gauge(
     'keyval_keys',
@@ -148,7 +148,7 @@ function ofKeysAndLocks(out: Exposition, node: Node): void {
   );
 }
 
-function ofReplication(out: Exposition, node: Node): void {
+function writeReplicationMetrics(out: Exposition, node: Node): void {
   const { context, dataPlane } = node;
   const roles = { primary: sum(node, () => 1), backup: context.backups.filter((one) => one !== null).length };
   out.gauge('keyval_partitions', 'Partitions hosted by this node, by role.', ['role', roles]);
@@ -199,7 +199,7 @@ function ofReplication(out: Exposition, node: Node): void {
 }
 
 /** Writes the cluster-wide metrics from this node's cluster map. The counts are 0 until the node has a cluster map. */
-function ofCluster(out: Exposition, { context }: Node): void {
+function writeClusterMetrics(out: Exposition, { context }: Node): void {
   const { clusterMap, control } = context;
   const { status } = control;
   const summary = clusterMap === null ? null : clusterSummary(clusterMap, status);
@@ -236,7 +236,7 @@ function ofCluster(out: Exposition, { context }: Node): void {
   );
 }
 
-function ofGossip(out: Exposition, { gossip }: Node): void {
+function writeGossipMetrics(out: Exposition, { gossip }: Node): void {
   const { members = 0, keys = 0, bytes = 0, bytesSent = 0, refused = 0 } = gossip?.facts() ?? {};
   out.gauge(
     'keyval_gossip_members',
@@ -249,7 +249,7 @@ function ofGossip(out: Exposition, { gossip }: Node): void {
   out.counter('keyval_gossip_refused_total', 'Gossip datagrams and connections that were rejected.', refused);
 }
 
-function ofStore(out: Exposition, { dataPlane }: Node): void {
+function writeStoreMetrics(out: Exposition, { dataPlane }: Node): void {
   const {
     mode = 'off',
     lagMs = 0,
@@ -282,7 +282,7 @@ function ofStore(out: Exposition, { dataPlane }: Node): void {
   );
 }
 
-function ofPopularKeys(out: Exposition, node: Node): void {
+function writeHotKeyMetrics(out: Exposition, node: Node): void {
   const { popular, lender, borrower, bytes } = node.dataPlane.popularKeys;
   const hot = popular.filter(({ reads }) => reads > node.context.settings.hotReads);
   out.gauge(

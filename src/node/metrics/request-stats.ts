@@ -19,7 +19,7 @@ export const BUCKETS_MS: readonly number[] = [0.25, 1, 2.5, 5, 10, 25, 100, 250,
 /** The HTTP status codes that are counted as errors. */
 const HTTP_ERRORS = [400, 401, 403, 413, 429, 503, 504];
 
-const PLACES = 8192;
+const SLOTS = 8192;
 /** An odd hash multiplier that spreads the requests of different connections across the table. */
 const SPREAD = 5063;
 const WIRE_CODES = 64;
@@ -41,7 +41,7 @@ export class RequestStats {
    * The hash table of in-flight requests. Each slot has four numbers: connection id (0 if free), message id, kind and
    * arrival time.
    */
-  readonly #open: Float64Array = new Float64Array(4 * PLACES);
+  readonly #inFlight: Float64Array = new Float64Array(4 * SLOTS);
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -52,11 +52,11 @@ export class RequestStats {
     const kind = kindOf(row?.metric ?? 'other');
     count(this.requests, kind);
     if (kind >= TIMED_KINDS) return;
-    const at = placeOf(from.id, messageId);
-    this.#open[at] = from.id;
-    this.#open[at + 1] = messageId | 0;
-    this.#open[at + 2] = kind;
-    this.#open[at + 3] = from.heardAtMs;
+    const at = slotOffset(from.id, messageId);
+    this.#inFlight[at] = from.id;
+    this.#inFlight[at + 1] = messageId | 0;
+    this.#inFlight[at + 2] = kind;
+    this.#inFlight[at + 3] = from.heardAtMs;
   }
 
   /** Counts a read that was served synchronously inside the node, and records it in the lowest latency bucket. */
@@ -72,17 +72,17 @@ export class RequestStats {
   }
 
   #watch({ id, frames }: Connection): void {
-    frames.onFlush = (bytes, length): void => this.#leave(id, bytes, length);
+    frames.onFlush = (bytes, length): void => this.#recordReplies(id, bytes, length);
   }
 
-  #leave(connection: number, bytes: Uint8Array, length: number): void {
+  #recordReplies(connection: number, bytes: Uint8Array, length: number): void {
     const nowMs = this.#clock.monotonicMs();
-    const open = this.#open;
+    const open = this.#inFlight;
     for (let frame = 0; frame < length; frame += 4 + readU32(bytes, frame)) {
       const opcode = readI32(bytes, frame + 4);
       if (opcode === op.FAIL) count(this.errors, readU16(bytes, frame + FRAME_HEADER_BYTES));
       const messageId = readI32(bytes, frame + 8);
-      const at = placeOf(connection, messageId);
+      const at = slotOffset(connection, messageId);
       if (open[at] !== connection || open[at + 1] !== messageId || isPushed(opcode)) continue;
       open[at] = 0;
       const kind = (open[at + 2] as number) | 0;
@@ -95,8 +95,8 @@ export class RequestStats {
   }
 }
 
-function placeOf(connection: number, messageId: number): number {
-  return 4 * ((Math.imul(connection, SPREAD) + messageId) & (PLACES - 1));
+function slotOffset(connection: number, messageId: number): number {
+  return 4 * ((Math.imul(connection, SPREAD) + messageId) & (SLOTS - 1));
 }
 
 function count(counts: Float64Array, at: number): void {

@@ -34,19 +34,19 @@ export class EpochLease {
 
   get holds(): boolean {
     const now = this.#context.touch();
-    return now < this.#untilMs || now < this.#lookAgain();
+    return now < this.#untilMs || now < this.#recomputeExpiry();
   }
 
   /**
    * Returns the lease's expiry time. The cached value is used if it is later than `nowMs`, and is recomputed otherwise.
    */
   untilAsOf(nowMs: number): number {
-    return nowMs < this.#untilMs ? this.#untilMs : this.#lookAgain();
+    return nowMs < this.#untilMs ? this.#untilMs : this.#recomputeExpiry();
   }
 
   /** The time at which the lease expires or expired, in milliseconds on this node's monotonic clock. */
   get untilMs(): number {
-    return this.#lookAgain();
+    return this.#recomputeExpiry();
   }
 
   /**
@@ -58,7 +58,7 @@ export class EpochLease {
     return from;
   }
 
-  #lookAgain(): number {
+  #recomputeExpiry(): number {
     const { members } = this.#context;
     let until = Number.POSITIVE_INFINITY;
     for (let index = 0; index < this.#grantors.length; index += 1) {

@@ -61,9 +61,9 @@ export function refusedAtOnce(
   const slot = keys.find(bytes, keyStart, keyEnd);
   const epoch = slot < 0 ? 0 : keys.epoch(slot);
   const operation = slot < 0 ? 0 : keys.operation(slot);
-  const isAsAsked =
+  const revisionMatches =
     epoch === readU32(bytes, start + WRITE_EPOCH) && operation === readI32(bytes, start + WRITE_OPERATION);
-  if (isAsAsked || !lease.holds) return false;
+  if (revisionMatches || !lease.holds) return false;
   replyDone(to, messageId, codec.DoneOutcome.refused, epoch, operation);
   return true;
 }

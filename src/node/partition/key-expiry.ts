@@ -15,7 +15,7 @@ import type { Primary } from '../../replication/primary.ts';
  */
 export const UNDER_WAY_MAX = 1024;
 /** The maximum total size of the keys expired in one batch, so that long keys do not crowd writes out of the log. */
-const BYTES_AT_ONCE_MAX: number = 64 * 1024;
+const BATCH_BYTES_MAX: number = 64 * 1024;
 
 /** A scratch array for the slots of expired keys, shared by all partitions. */
 const due: Int32Array = new Int32Array(UNDER_WAY_MAX);
@@ -58,7 +58,7 @@ export class KeyExpiry {
     const count = this.#keys.dueSlots(dueMs, due, this.#pending.size + most);
     let appended = 0;
     let bytes = 0;
-    for (let index = 0; index < count && appended < most && bytes < BYTES_AT_ONCE_MAX; index += 1) {
+    for (let index = 0; index < count && appended < most && bytes < BATCH_BYTES_MAX; index += 1) {
       const slot = due[index] as number;
       if (this.#primary.exhausted) break;
       if (this.#pending.has(slot)) continue;

@@ -15,7 +15,7 @@ import type { EpochLease } from './epoch-lease.ts';
  * The minimum remaining lease for which the lease check is deferred to the end of the event-loop turn. A turn can take
  * this long on a busy machine.
  */
-const LEFT_MS = 250;
+const LEASE_LEFT_MS_MIN = 250;
 
 export class LeasedAnswers {
   readonly #context: NodeContext;
@@ -40,7 +40,7 @@ export class LeasedAnswers {
     if (to.peer >= 0) return this.mayNow(lease);
     const { nowMs } = this.#context;
     const untilMs = lease.untilAsOf(nowMs);
-    if (untilMs - nowMs < LEFT_MS) return this.mayNow(lease);
+    if (untilMs - nowMs < LEASE_LEFT_MS_MIN) return this.mayNow(lease);
     if (untilMs < this.#untilMs) this.#untilMs = untilMs;
     if (!to.leased) {
       to.leased = true;
@@ -71,13 +71,13 @@ export class LeasedAnswers {
     const targets = this.#targets;
     if (targets.length === 0) return;
     this.#leases.checkClocks();
-    const isOver = this.#context.nowMs >= this.#untilMs;
+    const isExpired = this.#context.nowMs >= this.#untilMs;
     for (let index = 0; index < targets.length; index += 1) {
       const to = targets[index] as ReplyTarget;
       to.leased = false;
-      if (isOver) to.destroy();
+      if (isExpired) to.destroy();
     }
-    if (isOver)
+    if (isExpired)
       this.#context.log.write('warn', 'this process slept past its leases', { connectionsClosed: targets.length });
     targets.length = 0;
     this.#untilMs = Number.POSITIVE_INFINITY;

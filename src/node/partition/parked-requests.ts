@@ -75,10 +75,10 @@ export class ParkedRequests {
     if (until === Until.leased) this.leaseWaits += 1;
     const at = this.#context.primaries[partition] ?? null;
     const untilMs = this.#context.nowMs + timeLeftOf(body);
-    this.#keep({ partition, until, at, to, owner: to.owner, messageId, opcode, body, untilMs });
+    this.#enqueue({ partition, until, at, to, owner: to.owner, messageId, opcode, body, untilMs });
   }
 
-  #keep(request: ParkedRequest): void {
+  #enqueue(request: ParkedRequest): void {
     this.#parked.push(request);
     this.bytes += request.body.length + WAITING_BYTES;
   }
@@ -99,14 +99,14 @@ export class ParkedRequests {
     this.bytes = 0;
     for (const request of parked) {
       if (request.to.closed) continue;
-      if (nowMs > request.untilMs) this.#tooLate(request);
-      else if (this.#waitsOn(request)) this.#keep(request);
-      else this.#again(request, nowMs);
+      if (nowMs > request.untilMs) this.#failExpired(request);
+      else if (this.#isStillWaiting(request)) this.#enqueue(request);
+      else this.#retryRequest(request, nowMs);
     }
     this.#haveBoundsChanged = false;
   }
 
-  #tooLate({ to, messageId, until }: ParkedRequest): void {
+  #failExpired({ to, messageId, until }: ParkedRequest): void {
     const texts: Readonly<Record<number, string>> = {
       [Until.serving]: "the deadline passed before the partition's primary was ready to serve requests",
       [Until.leased]: 'the deadline passed while the primary was waiting for a read lease from the other replicas',
@@ -116,7 +116,7 @@ export class ParkedRequests {
     replyFail(to, messageId, 'KV_DEADLINE', texts[until] ?? 'the deadline passed while the key was expiring');
   }
 
-  #waitsOn({ partition, until, at }: ParkedRequest): boolean {
+  #isStillWaiting({ partition, until, at }: ParkedRequest): boolean {
     const primary = this.#context.primaries[partition] ?? null;
     if (primary === null) return until === Until.serving && this.#context.elected.has(partition);
     if (until === Until.serving) return primary.starting;
@@ -129,11 +129,11 @@ export class ParkedRequests {
    * Retries a request on behalf of the client that sent it. The connection's current owner is restored afterwards,
    * because a link between nodes may be forwarding for another client by now.
    */
-  #again({ to, owner, opcode, messageId, body, untilMs }: ParkedRequest, nowMs: number): void {
+  #retryRequest({ to, owner, opcode, messageId, body, untilMs }: ParkedRequest, nowMs: number): void {
     writeU32(body, 0, toTimeLeft(untilMs - nowMs));
-    const { owner: present } = to;
+    const { owner: currentOwner } = to;
     to.owner = owner;
     this.#handleAgain(to, opcode, messageId, body);
-    to.owner = present;
+    to.owner = currentOwner;
   }
 }

@@ -106,7 +106,7 @@ export class PartitionPrimary {
     this.#context = context;
     this.#host = host;
     const { replica, state } = kept;
-    this.#beginTime(primaryEpoch.unixMs);
+    this.#initLogTime(primaryEpoch.unixMs);
     kept.keepTaken(true);
     for (let position = kept.log.first; position < kept.log.next; position += 1) {
       if (kept.uploadAt(position) < 0) continue;
@@ -151,7 +151,7 @@ export class PartitionPrimary {
    * Initializes the log's clock for this epoch. It continues from the last entry's timestamp plus the monotonic time
    * since that entry was received. The wall clock is used only if the partition has no entries yet (R23).
    */
-  #beginTime(unixMs: number): void {
+  #initLogTime(unixMs: number): void {
     const { replica } = this.kept;
     this.#epochStartMs = this.#context.nowMs;
     this.#epochStartLogMs = replica.lastTimeMs === 0 ? Math.floor(unixMs) : replica.logTimeAt(this.#epochStartMs);
@@ -272,7 +272,7 @@ export class PartitionPrimary {
     const attachment = attachmentIn(attachments, bytes, start);
     if (refusedAsForeign(attachments, attachment, to, messageId)) return false;
     if (attachment < 0 || attachments.renewals.isEnding(attachment))
-      return refuse(to, messageId, 'KV_NO_SESSION', NO_SESSION_TEXT);
+      return reject(to, messageId, 'KV_NO_SESSION', NO_SESSION_TEXT);
     const sequence = readI32(bytes, start + WRITE_SEQUENCE);
     const gate = this.#gateFor(kind, bytes, start);
     const retryAt = to.frames.length;
@@ -282,9 +282,9 @@ export class PartitionPrimary {
     }
     if (gate?.refuses(to, messageId)) return false;
     const lowestUnanswered = readI32(bytes, start + WRITE_LOWEST_UNANSWERED);
-    const refusal = this.#refusal(kind, attachment, sequence, lowestUnanswered, bytes, start, end);
-    if (refusal !== null) return refuse(to, messageId, refusal, this.#refusalText(refusal));
-    this.#settleDue(bytes, start);
+    const refusal = this.#checkAdmission(kind, attachment, sequence, lowestUnanswered, bytes, start, end);
+    if (refusal !== null) return reject(to, messageId, refusal, this.#refusalText(refusal));
+    this.#expireIfDue(bytes, start);
     if (kind === WriteKind.acquire) this.sessionEnds.asked(bytes, start);
     const isApplied = this.applied === this.log.next && this.#context.settings.reads === 'lease';
     if (isApplied && !gate?.isUnsettled && refusedAtOnce(this, kind, to, messageId, bytes, start, end)) return false;
@@ -310,7 +310,7 @@ export class PartitionPrimary {
     return code === 'KV_NO_QUORUM' ? tooEarlyText(this.locksFromMs - this.#context.nowMs) : refusalText(code);
   }
 
-  #refusal(
+  #checkAdmission(
     kind: number,
     attachment: number,
     sequence: number,
@@ -346,7 +346,7 @@ export class PartitionPrimary {
   }
 
   /** Appends the expiry of the request's key if its TTL has ended, so that the write is ordered after the expiry. */
-  #settleDue(bytes: Uint8Array, start: number): void {
+  #expireIfDue(bytes: Uint8Array, start: number): void {
     const { keys } = this.state;
     if (keys.earliestDeadlineMs() > this.logTimeMs()) return;
     const slot = keys.find(bytes, start + WRITE_KEY, keyEndOf(bytes, start));
@@ -381,7 +381,7 @@ export class PartitionPrimary {
       kept.applied += 1;
       const kind = log.kind(position);
       state.apply(log, position);
-      this.#answer(kind, position);
+      this.#reply(kind, position);
       if (kind === EntryKind.expireKey) this.#expiryApplied(position);
     }
   }
@@ -409,7 +409,7 @@ export class PartitionPrimary {
     return cleared;
   }
 
-  #answer(kind: number, position: number): void {
+  #reply(kind: number, position: number): void {
     const { state, log } = this;
     const to = log.owner(position) as ReplyTarget | null;
     const messageId = log.tag(position);
@@ -527,7 +527,7 @@ export class PartitionPrimary {
 }
 
 /** Replies with an error and returns false, to indicate that no log entry was appended. */
-function refuse(to: ReplyTarget, messageId: number, code: Code, text: string): false {
+function reject(to: ReplyTarget, messageId: number, code: Code, text: string): false {
   replyFail(to, messageId, code, text);
   return false;
 }

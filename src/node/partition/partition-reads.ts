@@ -44,7 +44,7 @@ export class PartitionReads {
    * Maps the body of each deferred scan to the log time at which the scan arrived. The scan waits only for the keys
    * that had expired by then. Otherwise it would never run in a partition where keys expire continuously.
    */
-  readonly #askedAtMs: WeakMap<Uint8Array, number> = new WeakMap();
+  readonly #arrivedAtMs: WeakMap<Uint8Array, number> = new WeakMap();
 
   constructor(partition: ReadingPartition, context: NodeContext, host: PrimaryHost, lease: EpochLease) {
     this.#partition = partition;
@@ -57,7 +57,7 @@ export class PartitionReads {
    * Returns whether a read may be served now. If not, the read is rejected or is deferred until the primary has its
    * lease or a confirmation from the other replicas.
    */
-  #mayAnswer(
+  #mayServe(
     to: ReplyTarget,
     messageId: number,
     bytes: Uint8Array,
@@ -83,8 +83,8 @@ export class PartitionReads {
    */
   #copy(bytes: Uint8Array, start: number, end: number): Uint8Array {
     const copy = bytes.slice(start, end);
-    const askedAtMs = this.#askedAtMs.get(bytes);
-    if (askedAtMs !== undefined) this.#askedAtMs.set(copy, askedAtMs);
+    const arrivedAtMs = this.#arrivedAtMs.get(bytes);
+    if (arrivedAtMs !== undefined) this.#arrivedAtMs.set(copy, arrivedAtMs);
     return copy;
   }
 
@@ -102,7 +102,7 @@ export class PartitionReads {
   ): void {
     const keyStart = bodyStart + codec.READ_KEY;
     const keyEnd = keyStart + readU16(bytes, bodyStart + codec.READ_KEY_LENGTH);
-    if (!this.#mayAnswer(to, messageId, bytes, bodyStart, keyEnd, opcode, confirmed)) return;
+    if (!this.#mayServe(to, messageId, bytes, bodyStart, keyEnd, opcode, confirmed)) return;
     const { keys } = this.#partition.state;
     const slot = keys.find(bytes, keyStart, keyEnd);
     const deadline = slot < 0 ? 0 : keys.deadlineMs(slot);
@@ -146,14 +146,14 @@ export class PartitionReads {
     opcode: number,
     confirmed: boolean = false,
   ): void {
-    if (!this.#mayAnswer(to, messageId, bytes, bodyStart, bodyEnd, opcode, confirmed)) return;
+    if (!this.#mayServe(to, messageId, bytes, bodyStart, bodyEnd, opcode, confirmed)) return;
     const { id, state, epoch, commitOperation: operation } = this.#partition;
     const nowMs = this.#partition.logTimeMs();
-    const askedAtMs = this.#askedAtMs.get(bytes) ?? nowMs;
-    const due = state.keys.dueSlot(askedAtMs);
+    const arrivedAtMs = this.#arrivedAtMs.get(bytes) ?? nowMs;
+    const due = state.keys.dueSlot(arrivedAtMs);
     if (due >= 0) {
       const body = bytes.slice(bodyStart, bodyEnd);
-      this.#askedAtMs.set(body, askedAtMs);
+      this.#arrivedAtMs.set(body, arrivedAtMs);
       return this.#awaitExpiry(due, to, messageId, opcode, body);
     }
     const gate = this.#partition.kept.gate?.isUnsettled ? this.#partition.kept.gate : null;

@@ -31,12 +31,12 @@ export class PartitionReplica {
   readonly #makeState: (takeUpload: TakeUpload) => PartitionState;
   readonly #takeUpload: TakeUpload = (upload) => this.#take(upload);
   /** The large values that unapplied log entries refer to, by upload number. */
-  readonly #named: Map<number, Uint8Array> = new Map();
-  #namedBytes = 0;
+  readonly #pendingValues: Map<number, Uint8Array> = new Map();
+  #pendingBytes = 0;
   /** On a primary, the large values of applied entries that a follower may still need, by upload number. */
-  readonly #taken: Map<number, Uint8Array> = new Map();
+  readonly #retainedValues: Map<number, Uint8Array> = new Map();
   takenBytes = 0;
-  #keepsTaken = false;
+  #retainsApplied = false;
 
   /** `makeState` creates an empty partition state that obtains its large values from `takeUpload`. */
   constructor(id: number, makeState: (takeUpload: TakeUpload) => PartitionState) {
@@ -61,30 +61,30 @@ export class PartitionReplica {
   // ---- large values
 
   get namedBytes(): number {
-    return this.#namedBytes;
+    return this.#pendingBytes;
   }
 
   hasNamed(upload: number): boolean {
-    return this.#named.has(upload);
+    return this.#pendingValues.has(upload);
   }
 
   /** Holds the large value of an entry that is about to be appended to the log, until that entry is applied. */
   name(upload: number, value: Uint8Array): void {
-    assert(!this.#named.has(upload), 'an upload must be referenced by only one log entry');
-    this.#named.set(upload, value);
-    this.#namedBytes += value.length;
+    assert(!this.#pendingValues.has(upload), 'an upload must be referenced by only one log entry');
+    this.#pendingValues.set(upload, value);
+    this.#pendingBytes += value.length;
   }
 
   named(upload: number): Uint8Array | null {
-    return this.#named.get(upload) ?? this.#taken.get(upload) ?? null;
+    return this.#pendingValues.get(upload) ?? this.#retainedValues.get(upload) ?? null;
   }
 
   #take(upload: number): Uint8Array {
-    const value = this.#named.get(upload);
+    const value = this.#pendingValues.get(upload);
     assert(value !== undefined, 'a log entry must refer to a complete upload');
     this.unname(upload);
-    if (this.#keepsTaken) {
-      this.#taken.set(upload, value);
+    if (this.#retainsApplied) {
+      this.#retainedValues.set(upload, value);
       this.takenBytes += value.length;
     }
     return value;
@@ -94,29 +94,29 @@ export class PartitionReplica {
    * Sets whether large values are retained for followers after they are applied, and releases those retained so far.
    */
   keepTaken(keeps: boolean): void {
-    this.#keepsTaken = keeps;
-    this.#taken.clear();
+    this.#retainsApplied = keeps;
+    this.#retainedValues.clear();
     this.takenBytes = 0;
   }
 
   letGo(upload: number): void {
-    this.takenBytes -= this.#taken.get(upload)?.length ?? 0;
-    this.#taken.delete(upload);
+    this.takenBytes -= this.#retainedValues.get(upload)?.length ?? 0;
+    this.#retainedValues.delete(upload);
   }
 
   unname(upload: number): void {
-    const value = this.#named.get(upload);
+    const value = this.#pendingValues.get(upload);
     if (value === undefined) return;
-    this.#named.delete(upload);
-    this.#namedBytes -= value.length;
+    this.#pendingValues.delete(upload);
+    this.#pendingBytes -= value.length;
   }
 
   /** Releases the large values that no entry refers to after the log has been truncated. */
   dropUnnamed(): void {
-    if (this.#named.size === 0) return;
+    if (this.#pendingValues.size === 0) return;
     const kept = new Set<number>();
     for (let position = this.applied; position < this.log.next; position += 1) kept.add(this.uploadAt(position));
-    for (const upload of [...this.#named.keys()]) if (!kept.has(upload)) this.unname(upload);
+    for (const upload of [...this.#pendingValues.keys()]) if (!kept.has(upload)) this.unname(upload);
   }
 
   /**

@@ -15,7 +15,7 @@ import type { SessionEnds } from './session-ends.ts';
 const CHECK_MS = 100;
 const NONE = -1;
 /** The connection id that means "no connection". */
-const NOWHERE = 0;
+const NO_CONNECTION = 0;
 
 export interface SessionsHost {
   readonly nowMs: number;
@@ -37,7 +37,7 @@ export class PartitionSessions {
   readonly #host: SessionsHost;
   readonly #clock: SessionClock;
   /** True if the primary was accepting renewals when the session clock was last advanced. */
-  #hasHeard = false;
+  #wasRenewing = false;
   #nextCheckMs = 0;
 
   constructor(attachments: Attachments, primary: Primary, host: SessionsHost) {
@@ -48,11 +48,11 @@ export class PartitionSessions {
   }
 
   /** Advances the session clock, which runs only while renewals are possible, and returns its current time. */
-  #look(): number {
+  #advanceClock(): number {
     const { nowMs, lease, hearsSessions } = this.#host;
-    const fromMs = this.#hasHeard ? lease.fromMs : nowMs;
+    const fromMs = this.#wasRenewing ? lease.fromMs : nowMs;
     this.#clock.look(nowMs, fromMs, hearsSessions ? lease.untilAsOf(nowMs) : Number.NEGATIVE_INFINITY);
-    this.#hasHeard = hearsSessions;
+    this.#wasRenewing = hearsSessions;
     return this.#clock.nowMs;
   }
 
@@ -61,20 +61,20 @@ export class PartitionSessions {
    * renewals.
    */
   silentMs({ slot }: Attachment): number {
-    return this.#look() - this.#attachments.renewals.heardAtMs(slot);
+    return this.#advanceClock() - this.#attachments.renewals.heardAtMs(slot);
   }
 
   /** Starts the lease of the session that attached at revision (epoch, operation), on the connection with id `via`. */
   attached(epoch: number, operation: number, via: number): void {
     const slot = this.#attachments.find(epoch, operation);
-    if (slot !== NONE) this.#heard(slot, via);
+    if (slot !== NONE) this.#recordRenewal(slot, via);
     this.#nextCheckMs = Math.min(this.#nextCheckMs, this.#clock.nowMs + CHECK_MS);
   }
 
-  #heard(slot: number, via: number): void {
+  #recordRenewal(slot: number, via: number): void {
     const { renewals } = this.#attachments;
-    renewals.renew(slot, this.#look());
-    if (via === NOWHERE || renewals.via(slot) === via) return;
+    renewals.renew(slot, this.#advanceClock());
+    if (via === NO_CONNECTION || renewals.via(slot) === via) return;
     renewals.setVia(slot, via);
     this.#host.heardAnew(this.#attachments.atSlot(slot) as Attachment);
   }
@@ -86,7 +86,7 @@ export class PartitionSessions {
   renew(session: Uint8Array, via: number): boolean {
     const slot = this.#attachments.findSession(session, 0);
     if (slot === NONE || this.#attachments.renewals.isEnding(slot) || !this.#primary.serving) return false;
-    this.#heard(slot, via);
+    this.#recordRenewal(slot, via);
     return true;
   }
 
@@ -120,7 +120,7 @@ export class PartitionSessions {
    */
   tick(): void {
     if (this.#attachments.size === 0) return;
-    const now = this.#look();
+    const now = this.#advanceClock();
     if (now < this.#nextCheckMs || !this.#host.writable || !this.#host.lease.holds) return;
     const attachments = this.#attachments;
     const { renewals } = attachments;

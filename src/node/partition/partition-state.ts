@@ -165,7 +165,7 @@ export class PartitionState {
       return;
     }
     const { sequence } = this.entry;
-    if (this.#appliedBefore(kind, attachment, sequence)) {
+    if (this.#restoreIfDuplicate(kind, attachment, sequence)) {
       this.#dropUpload(kind);
       return;
     }
@@ -193,7 +193,7 @@ export class PartitionState {
    * Returns true if the session's write with this sequence number was already applied. In that case it restores the
    * recorded outcome, so that the duplicate has no effect (R22).
    */
-  #appliedBefore(kind: number, attachment: number, sequence: number): boolean {
+  #restoreIfDuplicate(kind: number, attachment: number, sequence: number): boolean {
     const { outcomes } = this.attachments;
     if (outcomes.isAnswered(attachment, sequence)) {
       this.refuse(ApplyStatus.forgotten, 0, 0);
@@ -254,21 +254,21 @@ export class PartitionState {
 
   #cancel(): void {
     const { data, body, end } = this.entry;
-    const attachment = this.#named();
+    const attachment = this.#referencedAttachment();
     if (attachment === null) return;
     const sequence = readI32(data, body + layout.CANCEL_SEQUENCE);
     const takesBack = data[body + layout.CANCEL_RELEASE] !== 0;
     const isBroken = end > body + layout.CANCEL_BROKEN && data[body + layout.CANCEL_BROKEN] === 1;
     if (isBroken) this.lockEntries.break(attachment, sequence);
     else this.lockEntries.cancel(attachment, sequence, takesBack);
-    if (takesBack) forbid(this.attachments.outcomes, attachment.slot, sequence);
+    if (takesBack) recordCancellation(this.attachments.outcomes, attachment.slot, sequence);
   }
 
   /**
    * Returns the attached session that the current entry refers to in its first 8 bytes, or null if it is no longer
    * attached.
    */
-  #named(): Attachment | null {
+  #referencedAttachment(): Attachment | null {
     const { data, body } = this.entry;
     return this.attachments.atSlot(this.attachments.find(readU32(data, body), readI32(data, body + 4)));
   }
@@ -292,7 +292,7 @@ export class PartitionState {
   }
 
   #detach(): void {
-    const attachment = this.#named();
+    const attachment = this.#referencedAttachment();
     if (attachment === null) return;
     this.lockEntries.detach(attachment);
     this.attachments.remove(attachment.slot);
@@ -324,10 +324,10 @@ export class PartitionState {
  * received the replies to those earlier requests, but requests that were rejected without a log entry did not advance
  * the window here.
  */
-function forbid(outcomes: Outcomes, attachment: number, sequence: number): void {
+function recordCancellation(outcomes: Outcomes, attachment: number, sequence: number): void {
   if (outcomes.isAnswered(attachment, sequence)) return;
-  const present = outcomes.lowestUnanswered(attachment);
-  const lowestUnanswered = isBeyondWindow(sequence, present) ? (sequence - RECORDS_MAX + 1) | 0 : present;
+  const current = outcomes.lowestUnanswered(attachment);
+  const lowestUnanswered = isBeyondWindow(sequence, current) ? (sequence - RECORDS_MAX + 1) | 0 : current;
   outcomes.record(attachment, sequence, lowestUnanswered, RecordStatus.busy, 0, 0, 0, 0);
 }
 

@@ -88,14 +88,14 @@ export class Partitions {
 
   #configure(partition: number, entry: MapPartition): void {
     const { self } = this.#context.members;
-    const keeps = self !== NO_MEMBER && isKeeper(entry, self);
+    const isHosted = self !== NO_MEMBER && hostsPartition(entry, self);
     const primary = this.#context.primaries[partition] ?? null;
     if (primary !== null && (entry.primary !== self || entry.epoch !== primary.epoch)) this.#endEpoch(primary);
     this.#endBackup(partition, entry);
     this.#context.elected.delete(partition);
-    if (keeps) this.#forgetFormer(partition, entry);
+    if (isHosted) this.#discardIfOutdated(partition, entry);
     if (entry.primary === self && self !== NO_MEMBER) this.#beginOrWait(partition, entry);
-    else if (keeps) this.#follow(partition, entry);
+    else if (isHosted) this.#follow(partition, entry);
     else this.#drop(partition);
     this.#host.configured(partition);
   }
@@ -116,7 +116,7 @@ export class Partitions {
   }
 
   /** Discards the local replica if its data predates the partition's latest restart after a total loss (R9). */
-  #forgetFormer(partition: number, entry: MapPartition): void {
+  #discardIfOutdated(partition: number, entry: MapPartition): void {
     const kept = this.#context.replicas[partition] ?? null;
     if (kept === null || kept.replica.isEmpty || kept.replica.epochs.lastEpoch >= entry.firstEpoch) return;
     kept.forget();
@@ -232,6 +232,6 @@ export class Partitions {
   }
 }
 
-function isKeeper({ isr, eligible, target, primary }: MapPartition, slot: number): boolean {
+function hostsPartition({ isr, eligible, target, primary }: MapPartition, slot: number): boolean {
   return primary === slot || isr.includes(slot) || eligible.includes(slot) || target.includes(slot);
 }

@@ -86,7 +86,7 @@ export class Retries {
     to.units += unitsOfRequests(locks.looksFor(attachment));
     const waiter = locks.waiterOf(attachment, sequence);
     if (waiter >= 0) {
-      const fetches = this.#fetches(waiter, bytes, start);
+      const fetches = this.#wantsValue(waiter, bytes, start);
       // The timeout of a wait that was queued under a previous primary is unknown here, so the retry's timeout is used.
       const spanMs = readU48(bytes, start + WRITE_SPAN);
       if (this.#waits.isKnown(waiter)) this.#waits.answerTo(waiter, to, messageId, fetches);
@@ -94,7 +94,7 @@ export class Retries {
       return replyQueued(to, messageId);
     }
     const held = locks.heldFor(attachment, sequence);
-    if (held >= 0) return this.#grants.answer(held, to, messageId, this.#fetches(held, bytes, start));
+    if (held >= 0) return this.#grants.answer(held, to, messageId, this.#wantsValue(held, bytes, start));
     replyFail(to, messageId, 'KV_LOCK_BUSY', BUSY_TEXT);
   }
 
@@ -102,7 +102,7 @@ export class Retries {
    * Returns whether the grant for a retried lock request should include the key's value. The retry must specify the
    * same key as the original request, because permissions were checked only for the retry's key.
    */
-  #fetches(request: number, bytes: Uint8Array, start: number): boolean {
+  #wantsValue(request: number, bytes: Uint8Array, start: number): boolean {
     if (!hasFlag(bytes, start, WriteFlag.wantsValue)) return false;
     const { locks } = this.#partition.state;
     return locks.find(bytes, start + WRITE_KEY, keyEndOf(bytes, start)) === locks.requests.lock(request);

@@ -36,7 +36,7 @@ export function writeScanPage(
   const cursorsFrom = firstCursor(partition, revision.epoch);
   const cursor = readU32(body, start + codec.SCAN_CURSOR);
   const first = cursor === 0 ? 0 : cursor - cursorsFrom;
-  if (first < 0 || first >= keys.capacity) return replyFail(to, messageId, 'KV_NOT_FOUND', foreignText(partition));
+  if (first < 0 || first >= keys.capacity) return replyFail(to, messageId, 'KV_NOT_FOUND', staleCursorText(partition));
   const entriesMax = Math.min(
     readU32(body, start + codec.SCAN_ENTRIES_MAX) || SCAN_PAGE_ENTRIES_MAX,
     SCAN_PAGE_ENTRIES_MAX,
@@ -76,7 +76,7 @@ function firstCursor(partition: number, epoch: number): number {
   return (finish(absorb(absorb(CURSORS_SEED, partition), epoch)) >>> 1) + 1;
 }
 
-function foreignText(partition: number): string {
+function staleCursorText(partition: number): string {
   return `the scan cursor is no longer valid, because the primary of partition ${partition} changed or restarted; scan again`;
 }
 

@@ -23,11 +23,11 @@ const GAP_MS_MAX = 500;
 export class SessionClock {
   /** The current time on the session clock. */
   nowMs = 0;
-  #lookedAtMs: number;
+  #updatedAtMs: number;
 
   /** `monotonicMs` is the current time on the node's monotonic clock. */
   constructor(monotonicMs: number) {
-    this.#lookedAtMs = monotonicMs;
+    this.#updatedAtMs = monotonicMs;
   }
 
   /**
@@ -35,8 +35,8 @@ export class SessionClock {
    * from `fromMs` to `untilMs`.
    */
   look(monotonicMs: number, fromMs: number, untilMs: number): void {
-    const passedMs = Math.min(monotonicMs, untilMs) - Math.max(this.#lookedAtMs, fromMs);
-    this.#lookedAtMs = monotonicMs;
+    const passedMs = Math.min(monotonicMs, untilMs) - Math.max(this.#updatedAtMs, fromMs);
+    this.#updatedAtMs = monotonicMs;
     if (passedMs > 0) this.nowMs += Math.min(passedMs, GAP_MS_MAX);
   }
 }

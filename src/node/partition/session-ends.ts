@@ -33,7 +33,7 @@ export const LOCKS_AT_ONCE_MAX = 32;
  */
 const LAST_LOCKS: number = 2 * LOSSES_MAX;
 /** The maximum number of locks examined in one batch, including those that cannot be released individually. */
-const LOOKS_MAX = 1024;
+const EXAMINED_MAX = 1024;
 const NONE = -1;
 
 export interface SessionEndsHost {
@@ -88,20 +88,20 @@ export class SessionEnds {
   clear(most: number): number {
     let spent = 0;
     while (spent < most && this.isReady && !this.#primary.exhausted)
-      spent += this.#letGo(this.#endings[0] as Ending, most - spent);
+      spent += this.#releaseBatch(this.#endings[0] as Ending, most - spent);
     return spent;
   }
 
-  #letGo(ending: Ending, most: number): number {
+  #releaseBatch(ending: Ending, most: number): number {
     const { slot } = ending;
     const held = this.#locks.heldOf(slot);
     const count = Math.min(most, held - LAST_LOCKS);
     let appended = 0;
     let request = this.#locks.firstHeld(slot);
-    for (let looks = 0; request !== NONE && appended < count && looks < LOOKS_MAX; looks += 1) {
+    for (let examined = 0; request !== NONE && appended < count && examined < EXAMINED_MAX; examined += 1) {
       if (this.#primary.exhausted) return appended;
-      if (this.#goesByItself(ending, request)) {
-        this.#takeBack(slot, request);
+      if (this.#canReleaseAlone(ending, request)) {
+        this.#appendRelease(slot, request);
         appended += 1;
       }
       request = this.#locks.heldAfter(request);
@@ -115,7 +115,7 @@ export class SessionEnds {
    * Returns whether a lock of an ending session can be released with its own log entry. A lock-delay starts only when
    * the session ends, and cancelling a converted lock would merely undo the conversion.
    */
-  #goesByItself(ending: Ending, request: number): boolean {
+  #canReleaseAlone(ending: Ending, request: number): boolean {
     const { slot, isLoss } = ending;
     const locks = this.#locks;
     if (locks.formerOf(request) !== undefined || locks.conversionOf(request) !== undefined) return false;
@@ -138,7 +138,7 @@ export class SessionEnds {
     return slots;
   }
 
-  #takeBack(slot: number, request: number): void {
+  #appendRelease(slot: number, request: number): void {
     const body = this.#bodyFor(slot, CANCEL_BYTES);
     writeU32(body, CANCEL_SEQUENCE, this.#locks.requests.sequence(request));
     body[CANCEL_RELEASE] = 1;
@@ -181,7 +181,7 @@ export class SessionEnds {
       const slot = locks.requests.attachment(request);
       const ending = this.#endings.find((one) => one.slot === slot);
       if (ending === undefined) continue;
-      if (this.#goesByItself(ending, request)) this.#takeBack(slot, request);
+      if (this.#canReleaseAlone(ending, request)) this.#appendRelease(slot, request);
       else this.#finish(ending);
     }
   }

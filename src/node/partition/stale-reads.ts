@@ -48,13 +48,13 @@ export class StaleReads {
   /** Returns this node's replica of a partition, or null if it has none that may serve stale reads. */
   readable(partition: number): PartitionReplica | null {
     const kept = this.#context.replicas[partition] ?? null;
-    if (kept === null || !this.#isWhole(partition)) return null;
+    if (kept === null || !this.#isComplete(partition)) return null;
     // The data may not have been loaded yet.
     if (kept.replica.isEmpty && this.#context.clusterMap?.store !== undefined) return null;
     return kept;
   }
 
-  #isWhole(partition: number): boolean {
+  #isComplete(partition: number): boolean {
     const { clusterMap, members } = this.#context;
     const { self } = members;
     const entry = clusterMap?.partitions[partition];
@@ -96,7 +96,7 @@ export class StaleReads {
    */
   #latestMs(partition: number): number {
     const primary = this.#context.primaries[partition] ?? null;
-    if (primary === null) return this.#remember(partition);
+    if (primary === null) return this.#saveFreshness(partition);
     // A new primary may not have applied its predecessor's commits until its own first entry is committed (R11). A node
     // without a commander may have been replaced (R9).
     if (!primary.primary.serving || primary.lacksCommander || primary.ended) return Number.NEGATIVE_INFINITY;
@@ -107,7 +107,7 @@ export class StaleReads {
    * Saves and returns the latest time at which the primary guaranteed that this backup was current. The guarantee
    * remains valid after the primary changes.
    */
-  #remember(partition: number): number {
+  #saveFreshness(partition: number): number {
     const kept = this.#context.replicas[partition] ?? null;
     if (kept === null) return Number.NEGATIVE_INFINITY;
     const vouched = this.#vouchedFor(partition);
@@ -139,7 +139,7 @@ export class StaleReads {
   mapChanging(): void {
     const { backups } = this.#context;
     for (let partition = 0; partition < backups.length; partition += 1)
-      if (backups[partition] !== null) this.#remember(partition);
+      if (backups[partition] !== null) this.#saveFreshness(partition);
   }
 
   /** Discards all staleness bounds because a local clock has proved unreliable (R12). */
@@ -169,7 +169,7 @@ export class StaleReads {
       const primary = primaries[partition] ?? null;
       if (primary !== null) this.#vouchFor(primary);
       else if (this.#context.elected.has(partition)) {
-        for (const slot of clusterMap?.partitions[partition]?.isr ?? []) this.#denyTo(slot);
+        for (const slot of clusterMap?.partitions[partition]?.isr ?? []) this.#withholdGuarantee(slot);
       }
     }
   }
@@ -179,11 +179,11 @@ export class StaleReads {
     const { followers } = primary.primary;
     for (let index = 0; index < followers.length; index += 1) {
       const { inSync, state, member } = followers[index] as Follower;
-      if (inSync && !(isOnly && state === FollowerState.following)) this.#denyTo(member);
+      if (inSync && !(isOnly && state === FollowerState.following)) this.#withholdGuarantee(member);
     }
   }
 
-  #denyTo(slot: number): void {
+  #withholdGuarantee(slot: number): void {
     const peer = this.#context.members.peerOf(slot);
     if (peer !== null) peer.vouches = false;
   }

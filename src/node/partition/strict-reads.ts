@@ -13,7 +13,7 @@ import { type HandleAgain, timeLeftOf, WAITING_BYTES, WAITING_BYTES_MAX } from '
 /** The maximum number of waiting strict reads. Further reads are rejected with KV_OVERLOADED. */
 const READS_MAX = 100_000;
 /** The time after which an incomplete confirmation round is restarted, because its messages may have been lost. */
-const AGAIN_MS = 200;
+const ROUND_TIMEOUT_MS = 200;
 
 interface Read {
   readonly to: ReplyTarget;
@@ -40,7 +40,7 @@ export class StrictReads {
   readonly #context: NodeContext;
   readonly #handleAgain: HandleAgain;
   /** For each partition, the reads that are waiting for a confirmation round to start. */
-  readonly #fresh: Map<number, Read[]> = new Map();
+  readonly #queued: Map<number, Read[]> = new Map();
   readonly #rounds: Map<number, Round> = new Map();
   #lastNumber = 0;
   #size = 0;
@@ -56,33 +56,33 @@ export class StrictReads {
     this.#size += 1;
     this.bytes += body.length + WAITING_BYTES;
     const read: Read = { to, messageId, opcode, body, untilMs: this.#context.nowMs + timeLeftOf(body) };
-    const waiting = this.#fresh.get(partition);
-    if (waiting === undefined) this.#fresh.set(partition, [read]);
+    const waiting = this.#queued.get(partition);
+    if (waiting === undefined) this.#queued.set(partition, [read]);
     else waiting.push(read);
     this.#context.ports.turn.wake();
   }
 
   /** Starts a confirmation round for each partition that has waiting reads and no round in progress. */
   endOfTurn(): void {
-    if (this.#fresh.size === 0) return;
-    for (const partition of [...this.#fresh.keys()]) if (!this.#rounds.has(partition)) this.#begin(partition);
+    if (this.#queued.size === 0) return;
+    for (const partition of [...this.#queued.keys()]) if (!this.#rounds.has(partition)) this.#begin(partition);
   }
 
   #begin(id: number): void {
-    const reads = this.#fresh.get(id) ?? [];
-    this.#fresh.delete(id);
+    const reads = this.#queued.get(id) ?? [];
+    this.#queued.delete(id);
     const partition = this.#context.primaries[id] ?? null;
-    if (partition === null) return this.#giveBack(reads);
+    if (partition === null) return this.#redispatch(reads);
     this.#lastNumber = (this.#lastNumber + 1) >>> 0;
     const { epoch, lease } = partition;
     const missing = new Set(lease.grantors);
     const round: Round = { number: this.#lastNumber, epoch, beganMs: this.#context.nowMs, missing, reads };
     this.#rounds.set(id, round);
     if (missing.size === 0) return this.#complete(id, round);
-    for (const slot of missing) this.#ask(slot, id, round);
+    for (const slot of missing) this.#requestConfirmation(slot, id, round);
   }
 
-  #ask(slot: number, partition: number, { number, epoch }: Round): void {
+  #requestConfirmation(slot: number, partition: number, { number, epoch }: Round): void {
     const frames = this.#context.members.peerOf(slot)?.control?.frames;
     if (frames === undefined) return;
     frames.begin(CONF, number);
@@ -102,26 +102,26 @@ export class StrictReads {
   #complete(id: number, round: Round): void {
     this.#rounds.delete(id);
     const partition = this.#context.primaries[id] ?? null;
-    if (partition === null || partition.epoch !== round.epoch) return this.#giveBack(round.reads);
+    if (partition === null || partition.epoch !== round.epoch) return this.#redispatch(round.reads);
     this.rounds += 1;
-    this.#gone(round.reads);
+    this.#untrack(round.reads);
     for (const { to, messageId, opcode, body } of round.reads) {
       if (to.closed) continue;
       if (opcode === SCAN) partition.reads.scan(to, messageId, body, 0, body.length, opcode, true);
       else partition.reads.get(to, messageId, body, 0, opcode, true);
     }
-    if (this.#fresh.has(id)) this.#context.ports.turn.wake();
+    if (this.#queued.has(id)) this.#context.ports.turn.wake();
   }
 
   /** Passes reads back to the request handler, because the epoch in which they arrived has ended on this node. */
-  #giveBack(reads: readonly Read[]): void {
-    this.#gone(reads);
+  #redispatch(reads: readonly Read[]): void {
+    this.#untrack(reads);
     for (const { to, opcode, messageId, body } of reads) {
       if (!to.closed) this.#handleAgain(to, opcode, messageId, body);
     }
   }
 
-  #gone(reads: readonly Read[]): void {
+  #untrack(reads: readonly Read[]): void {
     this.#size -= reads.length;
     for (const { body } of reads) this.bytes -= body.length + WAITING_BYTES;
   }
@@ -131,23 +131,23 @@ export class StrictReads {
     const round = this.#rounds.get(partition);
     if (round === undefined) return;
     this.#rounds.delete(partition);
-    this.#fresh.set(partition, [...round.reads, ...(this.#fresh.get(partition) ?? [])]);
+    this.#queued.set(partition, [...round.reads, ...(this.#queued.get(partition) ?? [])]);
     this.#context.ports.turn.wake();
   }
 
   tick(): void {
     const { nowMs } = this.#context;
     for (const [partition, { beganMs }] of [...this.#rounds])
-      if (nowMs - beganMs > AGAIN_MS) this.configured(partition);
-    for (const [partition, reads] of [...this.#fresh]) this.#fresh.set(partition, this.#inTime(reads));
+      if (nowMs - beganMs > ROUND_TIMEOUT_MS) this.configured(partition);
+    for (const [partition, reads] of [...this.#queued]) this.#queued.set(partition, this.#dropExpired(reads));
   }
 
-  #inTime(reads: readonly Read[]): Read[] {
+  #dropExpired(reads: readonly Read[]): Read[] {
     const { nowMs } = this.#context;
     return reads.filter((read) => {
       const { to, messageId, untilMs } = read;
       if (nowMs <= untilMs && !to.closed) return true;
-      this.#gone([read]);
+      this.#untrack([read]);
       replyFail(
         to,
         messageId,

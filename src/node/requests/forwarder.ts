@@ -46,14 +46,14 @@ export class Forwarder {
    * The number of requests forwarded minus the replies received since the last tick. It is reset on each tick, so that
    * lock waits and requests to an unresponsive node do not count as congestion for long.
    */
-  #ahead = 0;
+  #backlog = 0;
 
   get isCongested(): boolean {
-    return this.#ahead >= FORWARDS_CONGESTED;
+    return this.#backlog >= FORWARDS_CONGESTED;
   }
 
   tick(): void {
-    this.#ahead = 0;
+    this.#backlog = 0;
   }
 
   /** Forwards a request to `member` over `link`. Returns false if too many forwarded requests are in flight. */
@@ -71,7 +71,7 @@ export class Forwarder {
     const number = this.#free.pop() ?? this.#callers.length;
     if (number >= FORWARDS_MAX) return false;
     caller.forwards += 1;
-    this.#ahead += 1;
+    this.#backlog += 1;
     this.#callers[number] = caller;
     this.#messageIds[number] = messageId;
     this.#members[number] = member;
@@ -88,9 +88,9 @@ export class Forwarder {
     const number = frame.messageId;
     const caller = this.#callers[number] ?? null;
     if (caller === null || this.#members[number] !== member) return;
-    if (this.#ahead > 0) this.#ahead -= 1;
-    if (frame.opcode === MOVD) replyMovedOn(caller, this.#messageIds[number] as number, frame);
-    else if (frame.opcode === FAIL && caller.user) replyFailAnew(caller, this.#messageIds[number] as number, frame);
+    if (this.#backlog > 0) this.#backlog -= 1;
+    if (frame.opcode === MOVD) replyMovedAsError(caller, this.#messageIds[number] as number, frame);
+    else if (frame.opcode === FAIL && caller.user) replyRedactedFail(caller, this.#messageIds[number] as number, frame);
     else if (!caller.closed) {
       caller.frames.begin(frame.opcode, this.#messageIds[number] as number);
       caller.frames.bytes(frame.buffer, frame.bodyStart, frame.bodyEnd);
@@ -132,7 +132,7 @@ function writeOwner(link: FrameWriter, owner: string): void {
  * Re-encodes the primary's error reply for a client that logged in as a user. Only this node knows the user's
  * permissions, so it must redact the message.
  */
-function replyFailAnew(
+function replyRedactedFail(
   caller: ForwardingCaller,
   messageId: number,
   { buffer, bodyStart, bodyEnd }: FrameDecoder,
@@ -145,7 +145,11 @@ function replyFailAnew(
  * Converts a redirect into an error for a client that cannot follow redirects. The error is KV_AMBIGUOUS if the request
  * may have taken effect (R24).
  */
-function replyMovedOn(caller: ForwardingCaller, messageId: number, { buffer, bodyStart, bodyEnd }: FrameDecoder): void {
+function replyMovedAsError(
+  caller: ForwardingCaller,
+  messageId: number,
+  { buffer, bodyStart, bodyEnd }: FrameDecoder,
+): void {
   const flags = bodyEnd - bodyStart > MOVED_FLAGS ? (buffer[bodyStart + MOVED_FLAGS] as number) : 0;
   const code = (flags & MovedFlag.unknown) === 0 ? 'KV_NO_QUORUM' : 'KV_AMBIGUOUS';
   replyFail(caller, messageId, code, 'the primary of the partition has changed');

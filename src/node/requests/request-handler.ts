@@ -132,10 +132,17 @@ export class RequestHandler implements FrameHandler {
   ): void {
     if (row.payload !== null) this.#write(row, from, messageId, bytes, start, end);
     else if (row.opcode === op.GETK) this.#get(from, messageId, bytes, start, end);
-    else this.#rare(row.opcode, from, messageId, bytes, start, end);
+    else this.#dispatchOther(row.opcode, from, messageId, bytes, start, end);
   }
 
-  #rare(opcode: number, from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
+  #dispatchOther(
+    opcode: number,
+    from: Connection,
+    messageId: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+  ): void {
     switch (opcode) {
       case op.ATCH:
         return this.#attach(from, messageId, bytes, start, end);
@@ -178,7 +185,7 @@ export class RequestHandler implements FrameHandler {
     return hashSlot(bytes, keyStart, keyEnd) >>> this.#shift;
   }
 
-  #late(from: ReplyTarget, messageId: number, bytes: Uint8Array, start: number): boolean {
+  #rejectIfLate(from: ReplyTarget, messageId: number, bytes: Uint8Array, start: number): boolean {
     return refusedAsLate(this.#context.stopping, from, messageId, bytes, start);
   }
 
@@ -188,7 +195,7 @@ export class RequestHandler implements FrameHandler {
     const keyStart = start + codec.READ_KEY;
     if (keyLength === 0) return void emptyKey(from, messageId);
     if (keyStart + keyLength !== end) return void malformed(from, messageId, 'GETK');
-    if (this.#late(from, messageId, bytes, start)) return;
+    if (this.#rejectIfLate(from, messageId, bytes, start)) return;
     const partition = this.#partitionOf(bytes, keyStart, end);
     const flags = bytes[start + codec.READ_FLAGS] as number;
     const isStale = (flags & codec.ReadsFlag.mask) === codec.ReadsFlag.stale;
@@ -197,9 +204,10 @@ export class RequestHandler implements FrameHandler {
     const isCached = codec.isCachedRead(flags) && from.peer < 0;
     if (isCached && popularKeys.get(partition, from, messageId, bytes, start, end)) return;
     const primary = this.#context.primaries[partition] ?? null;
-    if (primary === null) return this.#elsewhere(partition, op.GETK, from, messageId, bytes, start, end);
+    if (primary === null) return this.#forwardOrRedirect(partition, op.GETK, from, messageId, bytes, start, end);
     if (!isCached) popularKeys.counts.read(bytes, keyStart, end, false);
-    if (!primary.serving && primary.starting) return this.#wait(partition, op.GETK, from, messageId, bytes, start, end);
+    if (!primary.serving && primary.starting)
+      return this.#parkUntilServing(partition, op.GETK, from, messageId, bytes, start, end);
     primary.reads.get(from, messageId, bytes, start, op.GETK);
   }
 
@@ -212,11 +220,14 @@ export class RequestHandler implements FrameHandler {
     if (keyEnd < 0) return;
     from.units += WRITE_UNITS;
     const partition = this.#partitionOf(bytes, start + WRITE_KEY, keyEnd);
-    if (hasFlag(bytes, start, WriteFlag.fenced) && !this.#guards(partition, from, messageId, bytes, keyEnd, end))
+    if (
+      hasFlag(bytes, start, WriteFlag.fenced) &&
+      !this.#checkFencePartition(partition, from, messageId, bytes, keyEnd, end)
+    )
       return;
     const primary = this.#context.primaries[partition] ?? null;
-    if (primary === null) return this.#elsewhere(partition, opcode, from, messageId, bytes, start, end);
-    if (primary.starting) return this.#wait(partition, opcode, from, messageId, bytes, start, end);
+    if (primary === null) return this.#forwardOrRedirect(partition, opcode, from, messageId, bytes, start, end);
+    if (primary.starting) return this.#parkUntilServing(partition, opcode, from, messageId, bytes, start, end);
     if (entryKind === WriteKind.acquire && !this.#host.dataPlane.leaseBounds.admitsLock(primary, bytes, start, end))
       return this.#waitForBound(partition, opcode, from, messageId, bytes.slice(start, end));
     if (entryKind !== null) primary.write(entryKind, from, messageId, bytes, start, end);
@@ -240,8 +251,8 @@ export class RequestHandler implements FrameHandler {
     if (keyEnd === start + WRITE_KEY) return emptyKey(from, messageId);
     const excess = payloadExcess(payload, bytes, start, end);
     const isValue = hasValue(payload, bytes, start);
-    const isNone = excess < 0 || (excess > 0 && !isValue);
-    if (isNone || hasFlag(bytes, start, ~row.flags)) return malformed(from, messageId, row.name);
+    const isMalformed = excess < 0 || (excess > 0 && !isValue);
+    if (isMalformed || hasFlag(bytes, start, ~row.flags)) return malformed(from, messageId, row.name);
     if (isValue && excess > INLINE_VALUE_BYTES_MAX) {
       const text = `a value of ${excess} bytes exceeds the limit of ${INLINE_VALUE_BYTES_MAX} for one frame; upload it in chunks (STGE)`;
       replyFail(from, messageId, 'KV_TOO_LARGE', text);
@@ -249,14 +260,14 @@ export class RequestHandler implements FrameHandler {
     }
     if (payload === Payload.lock && refusedAsDelay(from, messageId, bytes, start, keyEnd, end)) return REFUSED;
     if (refusedAsTooNew(this.#context.clusterMap, from, messageId, row, bytes, start)) return REFUSED;
-    return this.#late(from, messageId, bytes, start) ? REFUSED : keyEnd;
+    return this.#rejectIfLate(from, messageId, bytes, start) ? REFUSED : keyEnd;
   }
 
   /**
    * Checks that a fenced write's lock is in the same partition as its key, which replicas need in order to verify the
    * fence (L9). Otherwise it replies with an error and returns false.
    */
-  #guards(
+  #checkFencePartition(
     partition: number,
     from: Connection,
     messageId: number,
@@ -288,10 +299,13 @@ export class RequestHandler implements FrameHandler {
     const value = keyEndOf(bytes, start) + 8 > end ? null : this.#uploads.take(from, uploadIn(bytes, start));
     if (keyEnd < 0) return;
     const partition = this.#partitionOf(bytes, start + WRITE_KEY, keyEnd);
-    if (hasFlag(bytes, start, WriteFlag.fenced) && !this.#guards(partition, from, messageId, bytes, keyEnd, end))
+    if (
+      hasFlag(bytes, start, WriteFlag.fenced) &&
+      !this.#checkFencePartition(partition, from, messageId, bytes, keyEnd, end)
+    )
       return;
     const primary = this.#context.primaries[partition] ?? null;
-    if (primary === null) return this.#moved(partition, from, messageId);
+    if (primary === null) return this.#redirect(partition, from, messageId);
     const { attachments } = primary.state;
     if (refusedAsForeign(attachments, attachmentIn(attachments, bytes, start), from, messageId)) return;
     if (value === null) {
@@ -349,11 +363,11 @@ export class RequestHandler implements FrameHandler {
     const leaseMsMax = Math.min(LEASE_MS_MAX, this.#context.clusterMap?.settings.maxLeaseMs ?? LEASE_MS_MAX);
     if (leaseMs < LEASE_MS_MIN || leaseMs > leaseMsMax)
       return replyFail(from, messageId, 'KV_BAD_REQUEST', leaseRejectionText(leaseMs, leaseMsMax));
-    if (this.#late(from, messageId, bytes, start)) return;
+    if (this.#rejectIfLate(from, messageId, bytes, start)) return;
     if (refusedAsSession(from, messageId, partition, bytes, start + codec.ATTACH_SESSION)) return;
     const primary = this.#context.primaries[partition] ?? null;
-    if (primary === null) return this.#elsewhere(partition, op.ATCH, from, messageId, bytes, start, end);
-    if (primary.starting) return this.#wait(partition, op.ATCH, from, messageId, bytes, start, end);
+    if (primary === null) return this.#forwardOrRedirect(partition, op.ATCH, from, messageId, bytes, start, end);
+    if (primary.starting) return this.#parkUntilServing(partition, op.ATCH, from, messageId, bytes, start, end);
     if (!this.#host.dataPlane.leaseBounds.admitsAttach(primary, leaseMs, bytes, start))
       return this.#waitForBound(partition, op.ATCH, from, messageId, bytes.slice(start, end));
     primary.attach(from, messageId, bytes, start, end);
@@ -370,10 +384,11 @@ export class RequestHandler implements FrameHandler {
     if (start + codec.SCAN_PREFIX + prefixLength !== end || partition >= this.#context.partitionCount) {
       return void malformed(from, messageId, 'SCAN');
     }
-    if (this.#late(from, messageId, bytes, start)) return;
+    if (this.#rejectIfLate(from, messageId, bytes, start)) return;
     const primary = this.#context.primaries[partition] ?? null;
-    if (primary === null) return this.#elsewhere(partition, op.SCAN, from, messageId, bytes, start, end);
-    if (!primary.serving && primary.starting) return this.#wait(partition, op.SCAN, from, messageId, bytes, start, end);
+    if (primary === null) return this.#forwardOrRedirect(partition, op.SCAN, from, messageId, bytes, start, end);
+    if (!primary.serving && primary.starting)
+      return this.#parkUntilServing(partition, op.SCAN, from, messageId, bytes, start, end);
     primary.reads.scan(from, messageId, bytes, start, end, op.SCAN);
   }
 
@@ -405,7 +420,7 @@ export class RequestHandler implements FrameHandler {
    * Handles a request for a partition that this node is not serving as primary. It redirects clients that route
    * requests themselves, and forwards the request for other clients.
    */
-  #elsewhere(
+  #forwardOrRedirect(
     partition: number,
     opcode: number,
     from: Connection,
@@ -415,16 +430,16 @@ export class RequestHandler implements FrameHandler {
     end: number,
   ): void {
     const { elected, members, clusterMap } = this.#context;
-    if (elected.has(partition)) return this.#wait(partition, opcode, from, messageId, bytes, start, end);
+    if (elected.has(partition)) return this.#parkUntilServing(partition, opcode, from, messageId, bytes, start, end);
     const slot = this.#context.primaryOf(partition);
     if (slot === NO_MEMBER) {
       const why = this.#host.dataPlane.durability.obstacleOf(partition)?.why;
       return replyFail(from, messageId, 'KV_NO_QUORUM', noPrimaryText(clusterMap, partition, why));
     }
     const { forwarding, flags } = operationOf(opcode) as OperationRow;
-    if (from.routes || from.peer >= 0 || forwarding === 'never') return this.#moved(partition, from, messageId);
+    if (from.routes || from.peer >= 0 || forwarding === 'never') return this.#redirect(partition, from, messageId);
     const peer = members.anyPeerOf(slot);
-    if (peer === null) return this.#moved(partition, from, messageId);
+    if (peer === null) return this.#redirect(partition, from, messageId);
     if (!peer.healthy || peer.control === null) {
       const text = `partition ${partition}: its primary ${peer.name} is unreachable: ${peer.reason}`;
       return replyFail(from, messageId, 'KV_NO_QUORUM', text);
@@ -437,7 +452,7 @@ export class RequestHandler implements FrameHandler {
   }
 
   /** Defers a request until this node starts serving its partition. */
-  #wait(
+  #parkUntilServing(
     partition: number,
     opcode: number,
     from: Connection,
@@ -449,7 +464,7 @@ export class RequestHandler implements FrameHandler {
     this.#host.dataPlane.parked.park(partition, Until.serving, from, messageId, opcode, bytes.slice(start, end));
   }
 
-  #moved(partition: number, from: ReplyTarget, messageId: number): void {
+  #redirect(partition: number, from: ReplyTarget, messageId: number): void {
     replyMoved(from, messageId, partition, this.#context.primaryOf(partition));
   }
 

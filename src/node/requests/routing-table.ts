@@ -27,7 +27,7 @@ export function routeAlike(one: RoutingTable, other: RoutingTable): boolean {
     one.self === other.self &&
     one.members.length === other.members.length &&
     one.partitions === other.partitions &&
-    one.members.every((address, place) => address === other.members[place]) &&
+    one.members.every((address, index) => address === other.members[index]) &&
     one.primaries.every((primary, partition) => primary === other.primaries[partition])
   );
 }

@@ -32,7 +32,7 @@ export function refusedAsSession(
   from.units += ATTACH_UNITS;
   const session = sessionIn(bytes, sessionStart);
   if (refusedAsOthers(from, messageId, session)) return true;
-  if (isCounted(from, session, partition)) return false;
+  if (tryCountSession(from, session, partition)) return false;
   replyFail(from, messageId, 'KV_OVERLOADED', TOO_MANY_TEXT);
   return true;
 }
@@ -41,7 +41,7 @@ export function refusedAsSession(
  * Records that a connection's session is attached to a partition. Returns false if the connection has too many
  * sessions.
  */
-function isCounted(from: Connection, session: string, partition: number): boolean {
+function tryCountSession(from: Connection, session: string, partition: number): boolean {
   if (from.peer >= 0) return true; // The forwarding node has already counted the session.
   from.sessions ??= new Map();
   const { sessions } = from;
@@ -80,7 +80,7 @@ export function keepAlive(
   end: number,
 ): void {
   const serves = (primary: PartitionPrimary): boolean => primary.hearsSessions && primary.lease.holds;
-  answerNamed(primaries, to, messageId, bytes, start, end, serves, (primary, id) => primary.renew(id, to.id));
+  replyPerPartition(primaries, to, messageId, bytes, start, end, serves, (primary, id) => primary.renew(id, to.id));
 }
 
 /**
@@ -96,14 +96,14 @@ export function leave(
   end: number,
 ): void {
   const serves = (primary: PartitionPrimary): boolean => primary.primary.serving;
-  answerNamed(primaries, to, messageId, bytes, start, end, serves, (primary, id, session) => {
+  replyPerPartition(primaries, to, messageId, bytes, start, end, serves, (primary, id, session) => {
     const leaves = primary.leave(id);
     if (leaves) forgetSession(to, session, primary.id);
     return leaves;
   });
 }
 
-function answerNamed(
+function replyPerPartition(
   primaries: Primaries,
   to: ReplyTarget,
   messageId: number,
@@ -113,15 +113,15 @@ function answerNamed(
   serves: (primary: PartitionPrimary) => boolean,
   act: (primary: PartitionPrimary, id: Uint8Array, session: string) => boolean,
 ): void {
-  const isCut = end - start < codec.KEEP_PARTITIONS;
-  const count = isCut ? 0 : readU16(bytes, start + codec.KEEP_COUNT);
-  if (isCut || count > primaries.length || end - start !== codec.KEEP_PARTITIONS + count * 2) {
+  const isTruncated = end - start < codec.KEEP_PARTITIONS;
+  const count = isTruncated ? 0 : readU16(bytes, start + codec.KEEP_COUNT);
+  if (isTruncated || count > primaries.length || end - start !== codec.KEEP_PARTITIONS + count * 2) {
     return replyFail(to, messageId, 'KV_BAD_REQUEST', 'malformed KEEP or CLOS request');
   }
   const session = sessionIn(bytes, start + codec.KEEP_SESSION);
   const id = bytes.subarray(start + codec.KEEP_SESSION, start + codec.KEEP_SESSION + codec.SESSION_BYTES);
   if (refusedAsOthers(to, messageId, session)) return;
-  const named: number[] = [];
+  const succeeded: number[] = [];
   const elsewhere: number[] = [];
   for (let index = 0; index < count; index += 1) {
     const partition = readU16(bytes, start + codec.KEEP_PARTITIONS + index * 2);
@@ -129,10 +129,10 @@ function answerNamed(
     // A primary that is not serving yet may have unapplied entries, so it cannot determine whether the session exists.
     if (primary === null || !serves(primary)) {
       if (partition < primaries.length) elsewhere.push(partition);
-    } else if (act(primary, id, session)) named.push(partition);
+    } else if (act(primary, id, session)) succeeded.push(partition);
   }
   to.frames.begin(KEPT, messageId);
-  writePartitions(to.frames, named);
+  writePartitions(to.frames, succeeded);
   writePartitions(to.frames, elsewhere);
   to.frames.end();
 }

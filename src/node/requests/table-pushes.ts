@@ -27,12 +27,12 @@ export class TablePushes {
   readonly #connections: Iterable<Connection>;
   /** The routing table as of the last call to `endOfTurn`. */
   #table: RoutingTable;
-  readonly #waiting: Set<Connection> = new Set();
-  readonly #resting: Set<Connection> = new Set();
+  readonly #active: Set<Connection> = new Set();
+  readonly #idle: Set<Connection> = new Set();
   /** The clients whose push is postponed because they have not read the previous routing table yet. */
   readonly #slow: Set<Connection> = new Set();
-  #isTellingWaiting = false;
-  #isTellingResting = false;
+  #isActiveScheduled = false;
+  #isIdleScheduled = false;
 
   constructor(context: NodeContext, connections: Iterable<Connection>) {
     this.#context = context;
@@ -44,53 +44,53 @@ export class TablePushes {
   endOfTurn(): void {
     const table = this.#context.table;
     if (table === this.#table) return;
-    const isNews = !routeAlike(table, this.#table);
+    const hasNewRoutes = !routeAlike(table, this.#table);
     this.#table = table;
     for (const connection of this.#connections) {
-      if (connection.routes && (isNews || connection.turnedAway)) this.#add(connection);
+      if (connection.routes && (hasNewRoutes || connection.turnedAway)) this.#add(connection);
     }
-    const left = this.#tell(this.#waiting, TABLES_AT_A_TIME);
-    if (!this.#isTellingResting) this.#tell(this.#resting, left);
-    this.#goOn();
+    const left = this.#pushBatch(this.#active, TABLES_AT_A_TIME);
+    if (!this.#isIdleScheduled) this.#pushBatch(this.#idle, left);
+    this.#scheduleBatches();
   }
 
   #add(connection: Connection): void {
     const mayWait = connection.turnedAway || this.#context.nowMs - connection.heardAtMs < ACTIVE_MS;
-    if (!mayWait) return void this.#resting.add(connection);
-    this.#resting.delete(connection);
-    this.#waiting.add(connection);
+    if (!mayWait) return void this.#idle.add(connection);
+    this.#idle.delete(connection);
+    this.#active.add(connection);
   }
 
   /** Requeues the slow clients, which may have read the previous routing table by now. Call it periodically. */
   tick(): void {
     if (this.#slow.size === 0) return;
-    for (const connection of this.#slow) this.#resting.add(connection);
+    for (const connection of this.#slow) this.#idle.add(connection);
     this.#slow.clear();
-    this.#goOn();
+    this.#scheduleBatches();
   }
 
-  #goOn(): void {
+  #scheduleBatches(): void {
     const { timers } = this.#context.ports;
-    if (this.#waiting.size > 0 && !this.#isTellingWaiting) {
-      this.#isTellingWaiting = true;
+    if (this.#active.size > 0 && !this.#isActiveScheduled) {
+      this.#isActiveScheduled = true;
       timers.atTurnEnd(() => {
-        this.#isTellingWaiting = false;
-        this.#tell(this.#waiting, TABLES_AT_A_TIME);
-        this.#goOn();
+        this.#isActiveScheduled = false;
+        this.#pushBatch(this.#active, TABLES_AT_A_TIME);
+        this.#scheduleBatches();
       });
     }
-    if (this.#resting.size > 0 && !this.#isTellingResting) {
-      this.#isTellingResting = true;
+    if (this.#idle.size > 0 && !this.#isIdleScheduled) {
+      this.#isIdleScheduled = true;
       timers.after(PAUSE_MS, () => {
-        this.#isTellingResting = false;
-        if (this.#waiting.size === 0) this.#tell(this.#resting, TABLES_AT_A_TIME);
-        this.#goOn();
+        this.#isIdleScheduled = false;
+        if (this.#active.size === 0) this.#pushBatch(this.#idle, TABLES_AT_A_TIME);
+        this.#scheduleBatches();
       });
     }
   }
 
   /** Pushes the routing table to up to `most` clients from `due`. Returns the unused part of that budget. */
-  #tell(due: Set<Connection>, most: number): number {
+  #pushBatch(due: Set<Connection>, most: number): number {
     let left = most;
     for (const connection of due) {
       if (left === 0) break;

@@ -56,17 +56,17 @@ export class UserGate implements FrameHandler {
       case 'read-write':
       case 'lock':
       case 'write-if-storing':
-        if (keyStart > bodyEnd) return refusedAsCut(from);
+        if (keyStart > bodyEnd) return rejectTruncated(from);
         // Outside the write layout, the key or prefix is the rest of the body. The request handler checks its length field.
         return row.payload === null ? admitsKey(from, row, keyStart, bodyEnd) : this.#admitsWrite(from, row, keyStart);
       case 'write-any-key':
-        return (from.user as User).mayAnywhere('write') || refusedAsReader(from);
+        return (from.user as User).mayAnywhere('write') || rejectReadOnlyUser(from);
       case 'own-session':
         return bindSession(from, keyStart);
       case 'gossip':
         return admitsGossip(from, keyStart);
       case 'status':
-        return bodyEnd === bodyStart || buffer[bodyStart] === codec.StatusOf.node || needs(from, 'admin', 0, 0);
+        return bodyEnd === bodyStart || buffer[bodyStart] === codec.StatusOf.node || requireRight(from, 'admin', 0, 0);
       case 'none':
         return true;
     }
@@ -75,7 +75,7 @@ export class UserGate implements FrameHandler {
   #admitsWrite(from: Connection, row: OperationRow, keyStart: number): boolean {
     const { buffer, bodyStart, bodyEnd } = from.decoder;
     const keyEnd = keyEndOf(buffer, bodyStart);
-    if (keyEnd > bodyEnd) return refusedAsCut(from);
+    if (keyEnd > bodyEnd) return rejectTruncated(from);
     if (admitsKey(from, row, keyStart, keyEnd) && admitsFence(from, keyStart, keyEnd)) return true;
     // A write consumes its uploaded value even if it is rejected.
     const namesUpload = hasFlag(buffer, bodyStart, WriteFlag.uploaded) && keyEnd + 4 <= bodyEnd;
@@ -91,21 +91,22 @@ export class UserGate implements FrameHandler {
 function admitsGossip(from: Connection, start: number): boolean {
   const { buffer, bodyStart, bodyEnd } = from.decoder;
   const end = vineKeyEnd(buffer, bodyStart, bodyEnd);
-  if (end < 0) return refusedAsCut(from);
+  if (end < 0) return rejectTruncated(from);
   const right = buffer[bodyStart + VINE_COMMAND] === VineCommand.set ? 'write' : 'read';
-  return end === start || needs(from, right, start, end);
+  return end === start || requireRight(from, right, start, end);
 }
 
 function admitsKey(from: Connection, row: OperationRow, start: number, end: number): boolean {
   const { buffer, bodyStart } = from.decoder;
   const { permission } = row;
   if (permission === 'write-if-storing' && !writesKey(row, buffer, bodyStart)) return true;
-  if (!needs(from, permission === 'read' || permission === 'lock' ? permission : 'write', start, end)) return false;
+  if (!requireRight(from, permission === 'read' || permission === 'lock' ? permission : 'write', start, end))
+    return false;
   // By default clients request the value with every lock. A user who may not read the key gets the lock without the value.
   if ((row.flags & WriteFlag.wantsValue) !== 0 && !from.user?.may('read', buffer, start, end)) {
     buffer[bodyStart + WRITE_FLAGS] = (buffer[bodyStart + WRITE_FLAGS] as number) & ~WriteFlag.wantsValue;
   }
-  return permission !== 'read-write' || needs(from, 'read', start, end);
+  return permission !== 'read-write' || requireRight(from, 'read', start, end);
 }
 
 /**
@@ -116,10 +117,10 @@ function admitsFence(from: Connection, keyStart: number, keyEnd: number): boolea
   const { buffer, bodyStart, bodyEnd } = from.decoder;
   if (!hasFlag(buffer, bodyStart, WriteFlag.fenced)) return true;
   const length = fenceLength(buffer, keyEnd, bodyEnd);
-  if (length < 0) return refusedAsCut(from);
+  if (length < 0) return rejectTruncated(from);
   const start = bodyEnd - length;
   const end = lockKeyEnd(bodyEnd);
-  return start === end ? needs(from, 'lock', keyStart, keyEnd) : needs(from, 'lock', start, end);
+  return start === end ? requireRight(from, 'lock', keyStart, keyEnd) : requireRight(from, 'lock', start, end);
 }
 
 /**
@@ -128,7 +129,7 @@ function admitsFence(from: Connection, keyStart: number, keyEnd: number): boolea
  */
 function bindSession(from: Connection, at: number): boolean {
   const { buffer, bodyEnd } = from.decoder;
-  if (at + OWNER_BYTES > bodyEnd) return refusedAsCut(from);
+  if (at + OWNER_BYTES > bodyEnd) return rejectTruncated(from);
   const { alias } = from;
   if (alias?.claimed === hexOf(buffer, at, at + OWNER_BYTES)) buffer.set(alias.owner, at);
   return true;
@@ -138,7 +139,7 @@ function bindSession(from: Connection, at: number): boolean {
  * Returns whether the user has `right` for the key at `[start, end)` in the current frame. If not, it replies with
  * KV_FORBIDDEN.
  */
-function needs(from: Connection, right: Right, start: number, end: number): boolean {
+function requireRight(from: Connection, right: Right, start: number, end: number): boolean {
   const { buffer, messageId } = from.decoder;
   const user = from.user as User;
   if (user.may(right, buffer, start, end)) return true;
@@ -146,13 +147,13 @@ function needs(from: Connection, right: Right, start: number, end: number): bool
   return false;
 }
 
-function refusedAsReader(from: Connection): false {
+function rejectReadOnlyUser(from: Connection): false {
   const text = `user '${from.user?.name}' does not have the right 'write' for any key; rights are granted in the nodes' --users file`;
   replyFail(from, from.decoder.messageId, 'KV_FORBIDDEN', text);
   return false;
 }
 
-function refusedAsCut(from: Connection): false {
+function rejectTruncated(from: Connection): false {
   malformed(from, from.decoder.messageId, op.opcodeName(from.decoder.opcode));
   return false;
 }
