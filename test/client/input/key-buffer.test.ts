@@ -62,5 +62,5 @@ test('a key has 1 to 65,535 bytes: bytes, not letters', (t) => {
 
 test('what is neither text nor bytes is refused, and the message says what it is', (t) => {
   for (const key of [7, null, undefined, {}, ['a'], true, 5n, new Uint16Array(3)]) t.is(codeOf(key), 'KV_USAGE');
-  t.throws(() => bytesOf(7 as unknown as Key), { message: /not 7/ });
+  t.throws(() => bytesOf(7 as unknown as Key), { message: /got 7/ });
 });
