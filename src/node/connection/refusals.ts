@@ -1,6 +1,6 @@
 /**
- * Requests that are refused before anything is done: malformed, without a key, out of bounds, late, or while the node is
- * stopping.
+ * Checks that reject a request before it has any effect, for example because it is malformed, has an empty key, exceeds
+ * a limit, has passed its deadline or arrives while the node is stopping.
  */
 
 import { readU32, readU48 } from '../../base/bytes.ts';
@@ -15,10 +15,10 @@ import { type ReplyTarget, replyFail } from './reply.ts';
 
 const utf8 = new TextDecoder();
 
-/** What checks give when they have refused the request. */
+/** Returned by a check that has rejected the request and already sent the error reply. */
 export const REFUSED = -1;
 
-/** Code and text of a refusal. */
+/** The error code and message with which a request is rejected. */
 export type Refusal = readonly [code: Code, text: string];
 
 export const STOPPING: Refusal = ['KV_STOPPING', 'this node is stopping'];
@@ -38,7 +38,10 @@ export function emptyKey(to: ReplyTarget, messageId: number): typeof REFUSED {
   return REFUSED;
 }
 
-/** L13: an LCKK that asks for a lock-delay above the limit; its key is `bytes[keyStart, keyEnd)`. True when it was refused. */
+/**
+ * Rejects a lock request (LCKK) and returns true if its lock-delay exceeds the maximum (L13). The request is
+ * `bytes[start, end)`, and its key ends at `keyEnd`.
+ */
 export function refusedAsDelay(
   to: ReplyTarget,
   messageId: number,
@@ -77,13 +80,16 @@ export function refusedAsTooNew(
   return true;
 }
 
-/** Nothing is begun while stopping, or late. A request's body begins with the time left; null: it may begin. */
+/**
+ * Returns the error for a request that must not start because the node is stopping or the deadline has passed,
+ * otherwise null. The request body at `start` begins with the remaining time.
+ */
 export function lateness(stopping: boolean, bytes: Uint8Array, start: number): Refusal | null {
   if (stopping) return STOPPING;
   return readU32(bytes, start) === 0 ? LATE : null;
 }
 
-/** True when the request was refused for that. */
+/** Rejects a request and returns true if the node is stopping or the request's deadline has passed. */
 export function refusedAsLate(
   stopping: boolean,
   to: ReplyTarget,
@@ -96,7 +102,10 @@ export function refusedAsLate(
   return refusal !== null;
 }
 
-/** Why nobody serves a partition, and what to do about it (R9). `whyNotLoaded`: where the cluster has a store. */
+/**
+ * Returns an error message that explains why a partition has no primary and what to do about it (R9). `whyNotLoaded` is
+ * the reason why the partition has not been loaded from the durable store, if the cluster has one.
+ */
 export function noPrimaryText(clusterMap: ClusterMap | null, partition: number, whyNotLoaded?: string): string {
   if (clusterMap === null) return 'the cluster is not founded yet, or has not taken this node in';
   if (whyNotLoaded !== undefined) return `partition ${partition} has no primary: ${whyNotLoaded}`;

@@ -1,6 +1,8 @@
 /**
- * The primary's side of copies (P3): it lends a key as it would answer a read, under its lease (R12), and notes who holds it.
- * The notes serve new values and the naming of holders; no promise rests on them, and they end with the epoch.
+ * Hands out cached copies of keys from their primary (P3). Like a read, this requires a valid lease (R12).
+ *
+ * The primary tracks which nodes and clients hold a copy, so that it can push new values to them and direct readers to
+ * them. Correctness does not depend on these records, and they are discarded when the epoch ends.
  */
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import type { ReplyTarget } from '../connection/reply.ts';
@@ -12,22 +14,25 @@ import { bytesInMap, KeyMap } from './key-map.ts';
 import { isBackedUp, Loan, UNFIT } from './loan.ts';
 import { NewValues } from './new-values.ts';
 
-/** P6: of all notes. Those of clients leave half of it to those of nodes. */
+/**
+ * The memory limit for the records of who holds a cached copy (P6). Clients are recorded only up to half of the limit,
+ * which leaves space for nodes.
+ */
 const BYTES_MAX: number = 32 * 1024 * 1024;
 const HOLDER_BYTES = 64;
 const MOST_LENT = 256;
-/** A node that has not asked again for so long has given its copy back. */
+/** A node that has not renewed its copy for this long is assumed to have dropped it. */
 const NODE_SILENT_MS = 1000;
 
 export class Lender {
   readonly loans: KeyMap<Loan>;
   readonly newValues: NewValues;
   bytes = 0;
-  /** The loans with most holders, as of the last sweep. */
+  /** The cached keys with the most holders, as of the last sweep. */
   mostLent: readonly Loan[] = [];
-  /** Copies so far, renewals included. */
+  /** The number of copies handed out to nodes and to clients so far, including renewals. */
   readonly lent: { node: number; client: number } = { node: 0, client: 0 };
-  /** The partitions that have loans, each with the function that removes this lender's key listener from it. */
+  /** The partitions with cached keys, each with the function that unregisters this lender's key-change listener. */
   readonly #listeners: Map<PartitionPrimary, () => void> = new Map();
   readonly #context: NodeContext;
   readonly #leased: Pick<LeasedAnswers, 'may'>;
@@ -44,7 +49,10 @@ export class Lender {
     return primary.serving && this.#leased.may(primary.lease, to);
   }
 
-  /** Answers a cached read with the nodes that hold copies. False: none does, or it is to be answered as any read. */
+  /**
+   * Replies to a cached read with the value and a list of nodes that hold a copy. Returns false if no node holds one,
+   * or if the request must be served as a normal read.
+   */
   name(
     primary: PartitionPrimary,
     to: ReplyTarget,
@@ -61,7 +69,10 @@ export class Lender {
     return true;
   }
 
-  /** Answers a cached read with a copy for a near cache, also where there is no room to note it. False: as above. */
+  /**
+   * Replies to a cached read with a copy for the client's near cache, even if there is no memory to record the client
+   * as a holder. Returns false if the request must be served as a normal read.
+   */
   lendToClient(
     primary: PartitionPrimary,
     to: ReplyTarget,
@@ -81,7 +92,7 @@ export class Lender {
     return true;
   }
 
-  /** Answers BORW. */
+  /** Replies to another node's request for a copy of a key (BORW). */
   lendToNode(primary: PartitionPrimary, to: ReplyTarget, messageId: number, key: Uint8Array): void {
     const loan = this.#loanOf(primary, key, 0, key.length);
     const slot = this.#vouches(primary, to) && !isBackedUp(to) ? loan.find() : UNFIT;
@@ -92,7 +103,7 @@ export class Lender {
     this.lent.node += 1;
   }
 
-  /** A new one is kept from its first holder on. */
+  /** Returns the key's `Loan`, creating one if necessary. A new `Loan` is stored only once it has a holder. */
   #loanOf(primary: PartitionPrimary, bytes: Uint8Array, start: number, end: number): Loan {
     const loan = this.loans.get(bytes, start, end);
     if (loan?.primary === primary) return loan;
@@ -139,7 +150,10 @@ export class Lender {
     this.#listeners.set(primary, () => keyListeners.remove(listener));
   }
 
-  /** Forgets the holders whose copies have ended. Writes to a partition without loans are not looked at. */
+  /**
+   * Removes the holders whose copies have expired, and stops listening for writes on partitions that no longer have
+   * cached keys.
+   */
   sweep(): void {
     const { nowMs } = this.#context;
     for (const remove of this.#listeners.values()) remove();
