@@ -67,7 +67,7 @@ function withoutWildcard(address: string, listenHost: string | null, machine: re
 export function addressOf(option: string, text: string, port: number): Address {
   const address = parseAddress(text, port);
   if (address !== null) return address;
-  throw usage(`--${option}: '${withoutSecret(text)}' is no address; write host, host:port or [v6]:port`);
+  throw usage(`--${option}: '${withoutSecret(text)}' is not a valid address; expected host, host:port or [v6]:port`);
 }
 
 function usage(message: string): KeyvalError {
@@ -95,11 +95,11 @@ function listenAddress({ listen, members, port }: PlaceOptions, machine: readonl
   const peers = members.join(',');
   if (own.length === 0) {
     throw usage(
-      `none of --peers ${peers} is an address of this machine; say which one it is: --listen ADDRESS --advertise ${members[0]}`,
+      `none of --peers ${peers} is an address of this machine; specify this node's address, for example: --listen ADDRESS --advertise ${members[0]}`,
     );
   }
   throw usage(
-    `several of --peers are addresses of this machine; say which one this node is: --peers ${peers} --listen ${own[0]}`,
+    `several of --peers are addresses of this machine; specify this node's address, for example: --peers ${peers} --listen ${own[0]}`,
   );
 }
 
@@ -107,14 +107,14 @@ function ownAddress({ advertise, members, joins, port }: PlaceOptions, listen: A
   const address = formatAddress(advertise === undefined ? listen : addressOf('advertise', advertise, port));
   if (members.length > 0 && advertise === undefined && isWildcard(listen.host)) {
     throw usage(
-      `--listen ${listen.host} is no address that others could dial; say which of --peers this node is: --listen ${listen.host} --advertise ${members[0]}`,
+      `--listen ${listen.host} is a wildcard that other nodes cannot connect to; specify this node's entry in --peers, for example: --listen ${listen.host} --advertise ${members[0]}`,
     );
   }
   // With --join, a node outside --peers joins the cluster of those peers. All replicas of a StatefulSet can then share one command line.
   if (members.length > 0 && joins.length === 0 && !members.includes(address)) {
     const option = advertise === undefined ? 'listen' : 'advertise';
     throw usage(
-      `--${option} ${address} is not among --peers ${members.join(',')}; list all nodes, this one included, or add --join to join their cluster`,
+      `--${option} ${address} is not among --peers ${members.join(',')}; list all nodes, including this one, or add --join to join their cluster`,
     );
   }
   return address;
@@ -137,9 +137,7 @@ function placeOfJoining(options: PlaceOptions, machine: readonly string[]): Conf
       : addressOf('listen', options.listen, port);
   const own = advertise ?? (isWildcard(listen.host) ? { host: outwardHost(machine), port: listen.port } : listen);
   if (own.port === 0 && own !== listen) {
-    throw usage(
-      `--port 0 with --join: say by which address and port the others reach this node: --advertise HOST:PORT`,
-    );
+    throw usage(`with --port 0 and --join, other nodes cannot know this node's port; specify --advertise HOST:PORT`);
   }
   return { listen, configured: formatAddress(own) };
 }
@@ -162,8 +160,9 @@ function outwardHost(machine: readonly string[]): string {
   const v4 = outward.filter((host) => !host.includes(':'));
   const found = v4.length > 0 ? v4 : outward;
   if (found.length === 1) return found[0] as string;
-  const which = found.length === 0 ? 'no address that others could dial' : `several addresses, ${found.join(' and ')}`;
+  const which =
+    found.length === 0 ? 'no address that other nodes can reach' : `several addresses, ${found.join(' and ')}`;
   throw usage(
-    `this machine has ${which}; say by which the others reach this node: --advertise ${found[0] ?? 'ADDRESS'}`,
+    `this machine has ${which}; specify this node's address, for example: --advertise ${found[0] ?? 'ADDRESS'}`,
   );
 }

@@ -20,5 +20,5 @@ export interface GossipOptions {
  */
 export function gossipModeOf({ gossip = 'on' }: GossipOptions): GossipMode {
   if (gossipModes.includes(gossip)) return gossip;
-  throw new KeyvalError('KV_USAGE', `--gossip is ${gossipModes.join(', ')}, not '${gossip}'`);
+  throw new KeyvalError('KV_USAGE', `--gossip must be one of ${gossipModes.join(', ')}, got '${gossip}'`);
 }

@@ -338,10 +338,10 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
   const secret = secretOf(options.secret);
   const { users } = options;
   if (users !== undefined && secret === null)
-    throw usage('--users needs --secret-file FILE: without a secret anybody could log in as a node');
+    throw usage('--users needs --secret-file FILE, because without a secret any client could log in as a node');
   if (!isLoopback(listen.host) && secret === null && options.insecure !== true) {
     throw usage(
-      `listening on ${formatAddress(listen)}, beyond this machine, needs --secret-file FILE (the same secret on all nodes and clients), or --insecure for a network that you trust`,
+      `listening on the non-loopback address ${formatAddress(listen)} needs --secret-file FILE (with the same secret on all nodes and clients), or --insecure on a trusted network`,
     );
   }
   const isAlone = members.length <= 1 && joins.length === 0;
@@ -354,7 +354,7 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
   checkBeginning({ isAlone, isNew, isWitness, data });
   const expect = expectOf(options.expect, { peerCount, joins, data });
   if (isNew && expect === 0 && members.length === 0 && joins.length > 0) {
-    throw usage('--new with --join alone: the cluster that is joined is there already; leave out --new');
+    throw usage('--new cannot be used with only --join, because the node joins an existing cluster; remove --new');
   }
   const settings: NodeSettings = {
     cluster: clusterName(options.cluster ?? DEFAULT_CLUSTER),
@@ -409,22 +409,22 @@ function replaceAfterOf(ms: number | undefined): number | null {
 
 function whole(name: string, value: number, least: number, most: number): number {
   if (Number.isInteger(value) && value >= least && value <= most) return value;
-  throw usage(`--${name} is a whole number from ${least} to ${most}, not ${value}`);
+  throw usage(`--${name} must be an integer from ${least} to ${most}, got ${value}`);
 }
 
 function partitionCount(partitions: number): number {
   if (isPartitionCount(partitions)) return partitions;
-  throw usage(`--partitions is a power of two from 1 to 16,384, not ${partitions}`);
+  throw usage(`--partitions must be a power of two from 1 to 16,384, got ${partitions}`);
 }
 
 function clusterName(name: string): string {
   if (CLUSTER_FORM.test(name)) return name;
-  throw usage(`--cluster is ${CLUSTER_RULE}, not '${name}'`);
+  throw usage(`--cluster must be ${CLUSTER_RULE}, got '${name}'`);
 }
 
 function oneOf<T extends string>(name: string, value: T, choices: readonly T[]): T {
   if (choices.includes(value)) return value;
-  throw usage(`--${name} is ${choices.join(', ')}, not '${value}'`);
+  throw usage(`--${name} must be one of ${choices.join(', ')}, got '${value}'`);
 }
 
 /**
@@ -435,22 +435,24 @@ function minOf(min: number | undefined, replicas: number): number {
   if (min === undefined) return Math.min(DEFAULT_MIN_IN_SYNC, replicas);
   whole('min', min, 1, REPLICAS_MAX);
   if (min <= replicas) return min;
-  throw usage(`--min ${min} is more than the copies there are, --replicas ${replicas}: no write could ever succeed`);
+  throw usage(
+    `--min ${min} exceeds --replicas ${replicas}, so no write could succeed; lower --min or raise --replicas`,
+  );
 }
 
 function maxLeaseOf(ms: number): number {
   if (Number.isInteger(ms) && ms >= MAX_LEASE_MS_MIN && ms <= MAX_LEASE_MS_MAX) return ms;
-  throw usage(`--max-lease is a time from ${MAX_LEASE_MS_MIN / 1000}s to ${MAX_LEASE_MS_MAX / 1000}s, not ${ms}ms`);
+  throw usage(`--max-lease must be from ${MAX_LEASE_MS_MIN / 1000}s to ${MAX_LEASE_MS_MAX / 1000}s, got ${ms}ms`);
 }
 
 function zoneOf(zone: string | undefined): string {
   if (zone === undefined || ZONE_FORM.test(zone)) return zone ?? '';
-  throw usage(`--zone is ${ZONE_RULE}, not '${zone}'`);
+  throw usage(`--zone must be ${ZONE_RULE}, got '${zone}'`);
 }
 
 function storeOf({ store, storeMode, storeAdopt, onLoss, witness }: NodeOptions): CheckedNodeOptions['store'] {
   if (store === undefined) {
-    const needs = (what: string): KeyvalError => usage(`${what} needs a store; name one with --store`);
+    const needs = (what: string): KeyvalError => usage(`${what} needs a store; specify one with --store`);
     if (storeMode !== undefined) throw needs('--store-mode');
     if (storeAdopt !== undefined) throw needs('--store-adopt');
     if (onLoss === 'load') throw needs('--on-loss load');
@@ -458,9 +460,10 @@ function storeOf({ store, storeMode, storeAdopt, onLoss, witness }: NodeOptions)
   }
   const place = parseStoreUrl(store);
   if (place === null) throw usage(`--store${STORE_MISTAKE}`);
-  if (witness) throw usage('--witness keeps no keys, so it has none to store; leave out --store');
+  if (witness)
+    throw usage('--witness cannot be combined with --store, because a witness holds no keys; remove --store');
   if (storeAdopt === undefined || CLUSTER_ID_FORM.test(storeAdopt)) return { place, adopt: storeAdopt ?? null };
-  throw usage(`--store-adopt is ${CLUSTER_ID_RULE}, not '${withoutSecret(storeAdopt)}'`);
+  throw usage(`--store-adopt must be ${CLUSTER_ID_RULE}, got '${withoutSecret(storeAdopt)}'`);
 }
 
 /**
@@ -473,9 +476,11 @@ function askedOnLoss({ onLoss }: NodeOptions): OnLoss | null {
 }
 
 function dataOf({ data, store }: NodeOptions, isAlone: boolean, address: string): string | null {
-  if (data === '') throw usage(`--data is the path of a directory, or ${NO_DATA}, not ''`);
+  if (data === '') throw usage(`--data must be a directory path or ${NO_DATA}, got ''`);
   if (data === undefined && store !== undefined && address.endsWith(':0'))
-    throw usage('--store with port 0: the next start would be another cluster, which the store refuses; name a --port');
+    throw usage(
+      '--store cannot be used with port 0, because each start would create a new cluster that the store rejects; specify a fixed --port',
+    );
   if (data === undefined) return isAlone && store === undefined ? null : defaultDataDirectory(address);
   return data === NO_DATA ? null : data;
 }
@@ -490,17 +495,17 @@ interface Beginning {
 /** Throws KV_USAGE for combinations of options with which the node could never start serving. */
 function checkBeginning({ isAlone, isNew, isWitness, data }: Beginning): void {
   if (isWitness && isAlone) {
-    throw usage('--witness votes and keeps no keys: name the nodes that keep them with --peers, this one included');
+    throw usage('--witness needs other nodes to hold the keys; list all nodes, including this one, in --peers');
   }
   if (data !== null || isNew) return;
   if (isAlone) {
     throw usage(
-      `--data ${NO_DATA} without --new: a node without a directory founds no cluster, and no --peers are named`,
+      `--data ${NO_DATA} needs --new or --peers, because a node without a state directory otherwise has no cluster to bootstrap or join`,
     );
   }
   if (isWitness) {
     throw usage(
-      `--witness with --data ${NO_DATA}: it is there to vote, and who forgets its votes may not; name a directory`,
+      `--witness cannot be combined with --data ${NO_DATA}, because a witness must persist its votes; specify a state directory`,
     );
   }
 }
@@ -530,20 +535,21 @@ function expectOf(
 ): number {
   if (expect === undefined) return 0;
   whole('expect', expect, EXPECT_MIN, MEMBERS_MAX);
-  if (peerCount > 0) throw usage('--expect with --peers: these name the founders already; leave out one of the two');
-  if (joins.length === 0) throw usage('--expect without --join: say where the other nodes are to be found');
+  if (peerCount > 0)
+    throw usage(
+      '--expect cannot be combined with --peers, which already lists the initial members; remove one of them',
+    );
+  if (joins.length === 0) throw usage('--expect needs --join to specify where the other nodes can be discovered');
   if (data !== null) return expect;
   throw usage(
-    `--expect with --data ${NO_DATA}: who forgets what it has agreed to may found a second cluster; name a directory`,
+    `--expect cannot be combined with --data ${NO_DATA}, because a restarted node could bootstrap a second cluster; specify a state directory`,
   );
 }
 
 function dnsServersOf(texts: readonly string[]): readonly string[] {
   const wrong = texts.find((text) => !isIp(parseAddress(text)?.host ?? ''));
   if (wrong === undefined) return texts;
-  throw usage(
-    `--dns-servers: '${withoutSecret(wrong)}' is no server: write its address, not its name: ip, ip:port or [v6]:port`,
-  );
+  throw usage(`--dns-servers: '${withoutSecret(wrong)}' is not an IP address; expected ip, ip:port or [v6]:port`);
 }
 
 function isIp(host: string): boolean {
@@ -554,15 +560,16 @@ function isIp(host: string): boolean {
 function membersOf(peers: readonly string[], port: number): string[] {
   const members = peers.map((text) => formatAddress(addressOf('peers', text, port)));
   const twice = members.find((member, index) => members.indexOf(member) !== index);
-  if (twice !== undefined) throw usage(`--peers names ${twice} twice`);
+  if (twice !== undefined) throw usage(`--peers lists ${twice} twice`);
   if (members.length > MEMBERS_MAX)
-    throw usage(`--peers names ${members.length} nodes; at most ${MEMBERS_MAX} are possible`);
+    throw usage(`--peers lists ${members.length} nodes, but the maximum is ${MEMBERS_MAX}`);
   if (members.join(' ').length > MEMBERS_TEXT_MAX) {
     throw usage(
-      `--peers is too long: ${members.join(' ').length} characters, at most ${MEMBERS_TEXT_MAX} fit the login of nodes`,
+      `--peers is too long: ${members.join(' ').length} characters, but the maximum is ${MEMBERS_TEXT_MAX}; use shorter addresses`,
     );
   }
   const portless = members.find((member) => member.endsWith(':0'));
-  if (portless !== undefined) throw usage(`--peers: ${portless} has no port that others could dial`);
+  if (portless !== undefined)
+    throw usage(`--peers: ${portless} needs a fixed port, because other nodes cannot connect to port 0`);
   return members.sort();
 }

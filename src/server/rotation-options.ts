@@ -29,7 +29,7 @@ export function rotationSettingsOf(
 ): RotationSettings {
   if (acceptSecret !== undefined && users !== undefined && sessionKey === undefined) {
     throw usage(
-      '--accept-secret-file with --users needs --session-key-file, or users would lose their locks when the secret changes; give it a copy of the old secret, and keep that option after the rotation',
+      '--accept-secret-file with --users needs --session-key-file, or users would lose their locks when the secret changes; set --session-key-file to a copy of the old secret, and keep that option after the rotation',
     );
   }
   return {

@@ -131,7 +131,7 @@ export class RunningNode implements AsyncDisposable {
     if (this.gossip !== null) return this.gossip.vine;
     throw new KeyvalError(
       'KV_USAGE',
-      `${this.address} runs with gossip: 'off'; start it without that to use node.vine`,
+      `${this.address} was started with gossip: 'off'; remove that option to use node.vine`,
     );
   }
 

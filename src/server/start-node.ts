@@ -197,7 +197,8 @@ function run(
 
 function logBeginning({ settings }: CheckedNodeOptions, directory: StateDirectory | null, log: Log): void {
   const { isNew, members, memoryBytesMax, secret } = settings;
-  const limit = memoryBytesMax === 0 ? 'none: the system may end the node' : memoryBytesMax;
+  const limit =
+    memoryBytesMax === 0 ? 'none: the operating system may kill the node if memory runs out' : memoryBytesMax;
   log.write('info', 'memory limit', { bytes: limit, machineBytes: machineMemoryBytes() });
   if (secret !== null && isWeakSecret(secret)) log.write('warn', WEAK_SECRET, {});
   if (settings.acceptSecret !== undefined)

@@ -33,14 +33,17 @@ export const tlsKinds: Kinds<NodeTlsOptions> = { tlsCert: text, tlsKey: text, tl
  */
 export function tlsFilesOf({ tlsCert: cert, tlsKey: key, tlsCa: ca, tls }: NodeTlsOptions): NodeTlsFiles | null {
   if (tls !== undefined && !tlsModes.includes(tls)) {
-    throw new KeyvalError('KV_USAGE', `--tls is ${tlsModes.join(', ')}, not '${tls}'`);
+    throw new KeyvalError('KV_USAGE', `--tls must be one of ${tlsModes.join(', ')}, got '${tls}'`);
   }
   const given = Object.entries({ '--tls-cert': cert, '--tls-key': key, '--tls-ca': ca, '--tls': tls });
   const [pasted] = given.find(([, value]) => value?.includes('-----BEGIN')) ?? [];
-  if (pasted !== undefined) throw new KeyvalError('KV_USAGE', `${pasted} is the path of a file, not its text`);
+  if (pasted !== undefined) throw new KeyvalError('KV_USAGE', `${pasted} must be a file path, not the file's contents`);
   if (cert !== undefined && key !== undefined) return { cert, key, ca, isRequired: tls !== 'allow' };
   const [first] = given.find(([, value]) => value !== undefined) ?? [];
   if (first === undefined) return null;
   const missing = given.slice(0, 2).flatMap(([name, value]) => (value === undefined ? name : []));
-  throw new KeyvalError('KV_USAGE', `${first} needs ${missing.join(' and ')}; keyval tls init makes certificates`);
+  throw new KeyvalError(
+    'KV_USAGE',
+    `${first} needs ${missing.join(' and ')}; you can create certificates with keyval tls init`,
+  );
 }

@@ -70,7 +70,7 @@ test.serial(
     const refusal = await lossTold(cluster.addresses[1] as string, 'key');
     t.regex(
       refusal,
-      /^KV_NO_QUORUM .*partition \d is lost, all who held it are gone \(127\.0\.0\.\d:\d+.*on-loss=empty/,
+      /^KV_NO_QUORUM .*partition \d is lost because all of its replicas are gone \(127\.0\.0\.\d:\d+.*on-loss=empty/,
     );
     await t.throwsAsync(kv.put('key', 'other', { timeoutMs: 1000 }), { code: 'KV_NO_QUORUM' });
     t.deepEqual(cluster.lines('cluster founded'), []);

@@ -120,7 +120,7 @@ test('a directory of another cluster: two clusters never become one', async (t) 
     listen: blue[0] as string,
     data: directory,
   });
-  t.regex(await reasonOf(stranger, /WRONG_CLUSTER/), /belongs to the cluster [0-9a-f]{16}.*never become one/);
+  t.regex(await reasonOf(stranger, /WRONG_CLUSTER/), /belongs to the cluster [0-9a-f]{16}.*cannot be merged/);
 });
 
 test('a bootstrap needs all who are named; who starts later with other --peers joins all the same', async (t) => {

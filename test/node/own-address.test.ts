@@ -32,10 +32,10 @@ test('under a name, or behind another machine, it listens on all addresses', (t)
 test('of several addresses somebody has to choose', (t) => {
   t.throws(() => place({}, [...LOCAL, '10.0.0.1', '172.17.0.1']), {
     message:
-      'this machine has several addresses, 10.0.0.1 and 172.17.0.1; say by which the others reach this node: --advertise 10.0.0.1',
+      "this machine has several addresses, 10.0.0.1 and 172.17.0.1; specify this node's address, for example: --advertise 10.0.0.1",
   });
   t.throws(() => place({}, [...LOCAL, '169.254.1.1']), {
-    message: /^this machine has no address that others could dial/,
+    message: /^this machine has no address that other nodes can reach/,
   });
   t.throws(() => place({ listen: '0.0.0.0:0' }, CONTAINER), { message: /--advertise HOST:PORT$/ });
 });

@@ -135,7 +135,7 @@ test('alone, it may be known by another address than it listens on', (t) => {
 test('several peers are this machine: the line to use is printed', (t) => {
   t.is(
     refusal({ peers: ['127.0.0.2', '127.0.0.1', 'one.example'] }),
-    'KV_USAGE: several of --peers are addresses of this machine; say which one this node is: ' +
+    "KV_USAGE: several of --peers are addresses of this machine; specify this node's address, for example: " +
       '--peers 127.0.0.1:6234,127.0.0.2:6234,one.example:6234 --listen 127.0.0.1:6234',
   );
 });
@@ -143,7 +143,7 @@ test('several peers are this machine: the line to use is printed', (t) => {
 test('no peer is this machine: the line to use is printed', (t) => {
   t.is(
     refusal({ peers: STRANGERS }),
-    'KV_USAGE: none of --peers one.example:6234,two.example:6234 is an address of this machine; say which one it is: ' +
+    "KV_USAGE: none of --peers one.example:6234,two.example:6234 is an address of this machine; specify this node's address, for example: " +
       '--listen ADDRESS --advertise one.example:6234',
   );
 });
@@ -153,7 +153,7 @@ test('a node is one of its peers', (t) => {
   t.regex(refusal({ peers, listen: '127.0.0.3' }), /^KV_USAGE: --listen 127\.0\.0\.3:6234 is not among --peers 127/);
   t.regex(
     refusal({ peers, listen: '127.0.0.1', advertise: 'a.example' }),
-    /^KV_USAGE: --advertise a\.example:6234 is not among --peers 127.*list all nodes, this one included/,
+    /^KV_USAGE: --advertise a\.example:6234 is not among --peers 127.*list all nodes, including this one/,
   );
   t.regex(refusal({ peers, listen: '127.0.0.1:7000' }), /^KV_USAGE: --listen 127\.0\.0\.1:7000 is not among/);
 });
@@ -172,7 +172,7 @@ test('listening beyond this machine needs a secret, or to be told that it needs 
 
 test('a bad address is refused, and the message says where it stands and what one looks like', (t) => {
   for (const bad of ['', '1.2.3', '256.0.0.1', 'a:70000', 'a b', '[::1', '1:2:3', 'a,b', 'http://a', 'a:']) {
-    const form = `'${bad}' is no address; write host, host:port or [v6]:port`;
+    const form = `'${bad}' is not a valid address; expected host, host:port or [v6]:port`;
     t.is(refusal({ peers: ['127.0.0.1', bad] }), `KV_USAGE: --peers: ${form}`);
     t.is(refusal({ listen: bad }), `KV_USAGE: --listen: ${form}`);
     t.is(refusal({ advertise: bad }), `KV_USAGE: --advertise: ${form}`);
@@ -180,22 +180,29 @@ test('a bad address is refused, and the message says where it stands and what on
 });
 
 test('a list of peers that cannot be is refused', (t) => {
-  t.is(refusal({ peers: ['a', 'b', 'A:6234'] }), 'KV_USAGE: --peers names a:6234 twice');
-  t.is(refusal({ peers: ['127.0.0.1', 'a:0'] }), 'KV_USAGE: --peers: a:0 has no port that others could dial');
+  t.is(refusal({ peers: ['a', 'b', 'A:6234'] }), 'KV_USAGE: --peers lists a:6234 twice');
+  t.is(
+    refusal({ peers: ['127.0.0.1', 'a:0'] }),
+    'KV_USAGE: --peers: a:0 needs a fixed port, because other nodes cannot connect to port 0',
+  );
   const many = Array.from({ length: 101 }, (_, index) => `host${index}`);
-  t.is(refusal({ peers: many }), 'KV_USAGE: --peers names 101 nodes; at most 100 are possible');
+  t.is(refusal({ peers: many }), 'KV_USAGE: --peers lists 101 nodes, but the maximum is 100');
 });
 
 test('numbers that cannot be are refused, with the option and what it may be', (t) => {
   const cases: [string, string, readonly unknown[]][] = [
-    ['port', '--port is a whole number from 0 to 65535', [-1, 65_536, 1.5, '6234', Number.NaN]],
-    ['replicas', '--replicas is a whole number from 1 to 7', [0, 8, 2.5, '3']],
-    ['maxMemoryBytes', `--max-memory is a whole number from 0 to ${Number.MAX_SAFE_INTEGER}`, [-1, 0.5, 2 ** 60, '1g']],
-    ['maxConnections', '--max-connections is a whole number from 1 to 1000000', [0, -1, 1_000_001, '9']],
-    ['partitions', '--partitions is a power of two from 1 to 16,384', [0, 3, 100, 32_768, -2, 1.5, '256']],
+    ['port', '--port must be an integer from 0 to 65535', [-1, 65_536, 1.5, '6234', Number.NaN]],
+    ['replicas', '--replicas must be an integer from 1 to 7', [0, 8, 2.5, '3']],
+    [
+      'maxMemoryBytes',
+      `--max-memory must be an integer from 0 to ${Number.MAX_SAFE_INTEGER}`,
+      [-1, 0.5, 2 ** 60, '1g'],
+    ],
+    ['maxConnections', '--max-connections must be an integer from 1 to 1000000', [0, -1, 1_000_001, '9']],
+    ['partitions', '--partitions must be a power of two from 1 to 16,384', [0, 3, 100, 32_768, -2, 1.5, '256']],
   ];
   for (const [option, rule, values] of cases) {
-    for (const value of values) t.is(refusal({ [option]: value }), `KV_USAGE: ${rule}, not ${value}`);
+    for (const value of values) t.is(refusal({ [option]: value }), `KV_USAGE: ${rule}, got ${value}`);
   }
   for (const partitions of [1, 2, 16_384]) t.is(check({ partitions }).settings.partitions, partitions);
 });
@@ -222,7 +229,7 @@ test('a name of a cluster that cannot be is refused', (t) => {
   for (const cluster of ['', 'a b', 'ü', 'x'.repeat(65), 'a\n', 'a/b']) {
     t.regex(
       refusal({ cluster }),
-      /^KV_USAGE: --cluster is 1 to 64 letters, digits, dots, dashes or underscores, not '/,
+      /^KV_USAGE: --cluster must be 1 to 64 letters, digits, dots, dashes or underscores, got '/,
     );
   }
   t.is(check({ cluster: 'x'.repeat(64) }).settings.cluster.length, 64);
@@ -234,7 +241,7 @@ test('an empty secret is refused', (t) => {
 });
 
 test('an IPv6 address written in two ways is one member', (t) => {
-  t.regex(refusal({ peers: ['::1', '0:0:0:0:0:0:0:1', STRANGERS[0]] }), /^KV_USAGE: --peers names .* twice/);
+  t.regex(refusal({ peers: ['::1', '0:0:0:0:0:0:0:1', STRANGERS[0]] }), /^KV_USAGE: --peers lists .* twice/);
 });
 
 test('listening everywhere: the line to use is printed', (t) => {
@@ -280,7 +287,10 @@ test('what nobody knows, or is of another kind, is refused', (t) => {
     ['witness', 0, 'true or false, got 0'],
   ] as const)
     t.is(refusal({ [name]: value }), `KV_USAGE: startNode: ${name} must be ${rule}`);
-  t.is(refusal({ logLevel: 'loud' }), "KV_USAGE: --log-level is silent, fatal, error, warn, info, debug, not 'loud'");
+  t.is(
+    refusal({ logLevel: 'loud' }),
+    "KV_USAGE: --log-level must be one of silent, fatal, error, warn, info, debug, got 'loud'",
+  );
 });
 
 test('a process keeps its state also when it is alone, unless its port is a passing one', (t) => {
@@ -297,32 +307,35 @@ test('the copies that must hold a write are at most those there are', (t) => {
   t.is(check({ replicas: 5, min: 5 }).settings.minInSync, 5);
   t.is(
     refusal({ replicas: 2, min: 3 }),
-    'KV_USAGE: --min 3 is more than the copies there are, --replicas 2: no write could ever succeed',
+    'KV_USAGE: --min 3 exceeds --replicas 2, so no write could succeed; lower --min or raise --replicas',
   );
-  t.is(refusal({ min: 0 }), 'KV_USAGE: --min is a whole number from 1 to 7, not 0');
+  t.is(refusal({ min: 0 }), 'KV_USAGE: --min must be an integer from 1 to 7, got 0');
 });
 
 test('what a node is and does is one of a few words', (t) => {
-  t.is(refusal({ onLoss: 'panic' }), "KV_USAGE: --on-loss is stop, empty, load, not 'panic'");
-  t.is(refusal({ reads: 'dirty' }), "KV_USAGE: --reads is strict, lease, not 'dirty'");
-  t.is(refusal({ data: '' }), "KV_USAGE: --data is the path of a directory, or none, not ''");
+  t.is(refusal({ onLoss: 'panic' }), "KV_USAGE: --on-loss must be one of stop, empty, load, got 'panic'");
+  t.is(refusal({ reads: 'dirty' }), "KV_USAGE: --reads must be one of strict, lease, got 'dirty'");
+  t.is(refusal({ data: '' }), "KV_USAGE: --data must be a directory path or none, got ''");
   for (const zone of ['', 'a b', 'ü', 'x'.repeat(65)])
-    t.regex(refusal({ zone }), /^KV_USAGE: --zone is 1 to 64 letters/);
+    t.regex(refusal({ zone }), /^KV_USAGE: --zone must be 1 to 64 letters/);
   t.like(check({ reads: 'strict', zone: 'eu-1' }).settings, { reads: 'strict', zone: 'eu-1' });
 });
 
 test('the longest lease is between a second and a minute', (t) => {
   for (const maxLeaseMs of [1000, 60_000]) t.is(check({ maxLeaseMs }).settings.maxLeaseMs, maxLeaseMs);
   for (const maxLeaseMs of [0, 60, 999, 60_001, 1000.5, Number.NaN])
-    t.is(refusal({ maxLeaseMs }), `KV_USAGE: --max-lease is a time from 1s to 60s, not ${maxLeaseMs}ms`);
+    t.is(refusal({ maxLeaseMs }), `KV_USAGE: --max-lease must be from 1s to 60s, got ${maxLeaseMs}ms`);
 });
 
 test('a node that could never begin is refused, and told what to do', (t) => {
-  t.regex(refusal({ data: 'none', new: false }), /^KV_USAGE: --data none without --new: .* founds no cluster/);
-  t.regex(refusal({ witness: true }), /^KV_USAGE: --witness votes and keeps no keys: .*--peers/);
+  t.regex(
+    refusal({ data: 'none', new: false }),
+    /^KV_USAGE: --data none needs --new or --peers, .* no cluster to bootstrap/,
+  );
+  t.regex(refusal({ witness: true }), /^KV_USAGE: --witness needs other nodes to hold the keys; .*--peers/);
   t.regex(
     refusal({ ...pair, witness: true, data: 'none' }),
-    /^KV_USAGE: --witness with --data none: .*name a directory/,
+    /^KV_USAGE: --witness cannot be combined with --data none, .*specify a state directory/,
   );
   t.true(check({ ...pair, witness: true }).settings.isWitness);
   t.is(refusal({ ...pair, witness: true, data: 'none', new: true }), 'nothing');
@@ -335,18 +348,18 @@ test('who only joins keeps a directory, founds nothing and is no cluster of one'
     refusal({ join: ['dns:'] }),
     "KV_USAGE: --join: 'dns:' is not host, host:port, [v6]:port, dns:NAME, srv:NAME or multicast[:GROUP:PORT]",
   );
-  t.regex(refusal({ join: ['127.0.0.1'], new: true }), /^KV_USAGE: --new with --join alone: /);
+  t.regex(refusal({ join: ['127.0.0.1'], new: true }), /^KV_USAGE: --new cannot be used with only --join, /);
   t.regex(
     refusal({ join: ['127.0.0.1'], dnsServers: ['ns.example'] }),
-    /^KV_USAGE: --dns-servers: 'ns\.example' is no /,
+    /^KV_USAGE: --dns-servers: 'ns\.example' is not an IP address/,
   );
 });
 
 test('founders that are counted need a directory, and somewhere to look', (t) => {
   const join = ['127.0.0.1:7000'];
   t.like(check({ join, expect: 9 }), { settings: { expect: 9, members: [], partitions: 128 } });
-  t.is(refusal({ join, expect: 1 }), 'KV_USAGE: --expect is a whole number from 2 to 100, not 1');
-  t.regex(refusal({ expect: 3 }), /^KV_USAGE: --expect without --join: /);
-  t.regex(refusal({ join, expect: 3, peers: ['127.0.0.1'] }), /^KV_USAGE: --expect with --peers: /);
-  t.regex(refusal({ join, expect: 3, data: 'none' }), /^KV_USAGE: --expect with --data none: /);
+  t.is(refusal({ join, expect: 1 }), 'KV_USAGE: --expect must be an integer from 2 to 100, got 1');
+  t.regex(refusal({ expect: 3 }), /^KV_USAGE: --expect needs --join /);
+  t.regex(refusal({ join, expect: 3, peers: ['127.0.0.1'] }), /^KV_USAGE: --expect cannot be combined with --peers, /);
+  t.regex(refusal({ join, expect: 3, data: 'none' }), /^KV_USAGE: --expect cannot be combined with --data none, /);
 });

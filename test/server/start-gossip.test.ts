@@ -120,7 +120,7 @@ test.serial('gossip can be turned off', async (t) => {
   t.throws(() => node.vine, { code: 'KV_USAGE', message: /gossip: 'off'/ });
   await t.throwsAsync(kv.vine.get('k'), { code: 'KV_USAGE', message: /--gossip off/ });
   await t.throwsAsync(kv.vine.once('data', 'k'), { code: 'KV_USAGE' });
-  await t.throwsAsync(readyNode(t, { gossip: 'no' as 'off' }), { message: /^--gossip is on, tcp, off/ });
+  await t.throwsAsync(readyNode(t, { gossip: 'no' as 'off' }), { message: /^--gossip must be one of on, tcp, off/ });
 });
 
 test.serial('a user hears and lists only what it may read', async (t) => {

@@ -321,14 +321,15 @@ export class Connection implements ChannelHandler, Sharer {
   get overdue(): string | null {
     const { queuedBytes } = this.queue;
     const now = this.#now();
-    if (queuedBytes > QUEUE_DROP_BYTES) return 'it does not read its replies';
+    if (queuedBytes > QUEUE_DROP_BYTES) return 'the client is not reading its replies';
     if (this.#progressed || (queuedBytes === 0 && !this.#ending)) this.#progressAtMs = now;
     this.#progressed = false;
     const waitedMs = now - this.#progressAtMs;
-    if (waitedMs > STUCK_MS) return 'it does not read its replies';
-    if (this.#ending && queuedBytes === 0 && waitedMs > GOODBYE_MS) return 'it does not close';
+    if (waitedMs > STUCK_MS) return 'the client is not reading its replies';
+    if (this.#ending && queuedBytes === 0 && waitedMs > GOODBYE_MS)
+      return 'the client did not close the connection in time';
     const slow = this.#frameSinceMs > 0 && !this.#paused && this.peer < 0;
-    return slow && now - this.#frameSinceMs > FRAME_MS ? 'it does not finish a frame' : null;
+    return slow && now - this.#frameSinceMs > FRAME_MS ? 'the client did not finish sending a frame in time' : null;
   }
 
   /** Cancels the login timeout. */

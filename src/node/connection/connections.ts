@@ -98,14 +98,14 @@ export class Connections {
     const withoutFiles = this.lacksFiles(1);
     if (withoutFiles !== null) return withoutFiles;
     if (this.clients < connectionsMax || !this.#clients.countsAgain(client)) return null;
-    return `its ${connectionsMax} clients (--max-connections; the two connections of one count once)`;
+    return `reached its limit of ${connectionsMax} clients; raise --max-connections`;
   }
 
   /** Returns a description of the open-file limit if `count` more connections would exceed it, otherwise null. */
   lacksFiles(count: number): string | null {
     const { connectionsFit = Number.POSITIVE_INFINITY } = this.#context.settings;
     const fits = this.#clientConnections + this.#relayedConnections + count <= connectionsFit;
-    return fits ? null : 'as many connections as it may open files for (ulimit -n)';
+    return fits ? null : 'reached its open-file limit and cannot accept more connections; raise ulimit -n';
   }
 
   /**
@@ -230,7 +230,7 @@ export class Connections {
     for (const connection of clients.sort((a, b) => b.queue.queuedBytes - a.queue.queuedBytes)) {
       if (left <= UNSENT_BYTES_MAX) return;
       left -= connection.queue.queuedBytes;
-      this.#drop(connection, 'it has most of the unread replies, and there are too many');
+      this.#drop(connection, 'the node has too many unsent replies, and this client has the largest backlog');
     }
   }
 

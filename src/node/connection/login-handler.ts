@@ -111,7 +111,7 @@ export class LoginHandler implements FrameHandler {
     }
     throw new KeyvalError(
       'KV_BAD_FRAME',
-      `expected ${pending ? 'PROV' : 'HELO'} first, got ${opcodeName(decoder.opcode)}`,
+      `expected ${pending ? 'PROV' : 'HELO'} during login, got ${opcodeName(decoder.opcode)}`,
     );
   }
 
@@ -134,7 +134,10 @@ export class LoginHandler implements FrameHandler {
     checkTls(connection, hello);
     const { secret, address } = settings;
     if (stopping) {
-      throw new KeyvalError('KV_STOPPING', `${secret === null ? address : 'the node'} is stopping; ask another one`);
+      throw new KeyvalError(
+        'KV_STOPPING',
+        `${secret === null ? address : 'the node'} is stopping; connect to another node`,
+      );
     }
     checkHello(hello, secret === null);
     const callee =
@@ -231,7 +234,7 @@ export class LoginHandler implements FrameHandler {
     try {
       this.#links.accepted(connection, hello);
     } catch (error) {
-      assert(frames.length === length, 'login: a peer that is refused was told nothing');
+      assert(frames.length === length, 'login: no frame may be written to a rejected peer');
       frames.abandon();
       throw error;
     }
@@ -243,7 +246,7 @@ export class LoginHandler implements FrameHandler {
   }
 
   badLength(connection: Connection, length: number): void {
-    const text = `a frame of ${length} bytes was announced; 8 to ${LOGIN_FRAME_LENGTH_MAX} are allowed before the login`;
+    const text = `invalid frame length ${length}; before login, frames must be 8 to ${LOGIN_FRAME_LENGTH_MAX} bytes`;
     this.#fail(connection, 0, 'KV_BAD_FRAME', connection.channel.tlsFault ?? text);
   }
 
@@ -259,7 +262,7 @@ export class LoginHandler implements FrameHandler {
     this.#strangers.refused(
       from,
       'KV_OVERLOADED',
-      'this node has as many connections as it may open files for (ulimit -n)',
+      'this node has reached its open-file limit and cannot accept more connections; raise ulimit -n',
     );
   }
 
@@ -295,10 +298,10 @@ function checkHello(hello: Hello, isOpen: boolean): void {
     const own = isOpen ? `${PROTOCOL_VERSION_OLDEST} to ${PROTOCOL_VERSION}` : 'none of them';
     throw new KeyvalError(
       'KV_VERSION',
-      `the caller speaks protocol versions ${hello.versionOldest} to ${hello.version}, this node ${own}; upgrade the older one`,
+      `the caller supports protocol versions ${hello.versionOldest} to ${hello.version}, but this node supports ${own}; upgrade the older one`,
     );
   }
-  if (hello.role > Role.liveness) throw new KeyvalError('KV_BAD_REQUEST', `HELO: there is no role ${hello.role}`);
+  if (hello.role > Role.liveness) throw new KeyvalError('KV_BAD_REQUEST', `HELO: unknown role ${hello.role}`);
 }
 
 /** The first protocol version that defines KV_TLS. Older callers would report that code as a bug. */
@@ -312,7 +315,7 @@ function checkCluster(hello: Hello, settings: NodeSettings): void {
   if (hello.cluster !== settings.cluster) {
     throw new KeyvalError(
       'KV_WRONG_CLUSTER',
-      `this node belongs to the cluster '${settings.cluster}', the caller asked for '${hello.cluster}'; check --cluster`,
+      `this node belongs to the cluster '${settings.cluster}', but the caller requested '${hello.cluster}'; check --cluster`,
     );
   }
 }

@@ -28,7 +28,7 @@ export interface PeerIdentity {
  */
 export function checkPeerHello(theirs: PeerHello, version: number, ours: PeerIdentity): void {
   if (theirs.address === ours.address) {
-    throw new KeyvalError('KV_CONFIG_MISMATCH', `both say that they are ${ours.address}`);
+    throw new KeyvalError('KV_CONFIG_MISMATCH', `both nodes advertise the address ${ours.address}`);
   }
   checkClusters(theirs.address, theirs.clusterId, ours.clusterId);
   checkPeerVersion(theirs.address, version, ours.clusterVersion);
@@ -43,7 +43,7 @@ export function checkPeerHello(theirs: PeerHello, version: number, ours: PeerIde
   if (differences.length === 0) return;
   throw new KeyvalError(
     'KV_CONFIG_MISMATCH',
-    `${theirs.address} and ${ours.address} were started differently: ${differences.join('; ')}`,
+    `${theirs.address} and ${ours.address} were started with different options: ${differences.join('; ')}`,
   );
 }
 
@@ -57,10 +57,10 @@ export function checkCalled(called: string, ours: string): void {
   const fix =
     isLocal(ours) && !isLocal(called)
       ? `other machines cannot reach that loopback address, so restart that node with --advertise ${called}`
-      : 'check --peers there and --advertise here';
+      : 'check --peers on the calling node and --advertise on the called node';
   throw new KeyvalError(
     'KV_CONFIG_MISMATCH',
-    `the caller wants ${called}, and at that address answers ${ours}; ${fix}`,
+    `the caller dialled ${called}, but the node at that address advertises ${ours}; ${fix}`,
   );
 }
 
@@ -73,16 +73,16 @@ export function checkClusters(address: string, theirs: string, ours: string): vo
   if (areOfOneCluster(theirs, ours)) throw recovered(address, theirs, ours);
   throw new KeyvalError(
     'KV_WRONG_CLUSTER',
-    `${address} belongs to the cluster ${theirs}, this node to ${ours}; check --peers and --data of both: two clusters never become one`,
+    `${address} belongs to the cluster ${theirs}, but this node belongs to ${ours}; clusters cannot be merged, so check --peers and --data on both nodes`,
   );
 }
 
 function recovered(address: string, theirs: string, ours: string): KeyvalError {
   return new KeyvalError(
     'KV_WRONG_CLUSTER',
-    `the cluster was recovered by force (keyval cluster recover): ${address} belongs to ${theirs}, this node to ${ours}, and these ` +
-      'are two histories that never become one; of the node that is not to go on with its own (the id with ~ is the ' +
-      'recovered one) move the state directory away (--data), then start it again with an empty one',
+    `the cluster was recovered by force (keyval cluster recover): ${address} belongs to ${theirs}, but this node belongs to ${ours}; ` +
+      'the two histories cannot be merged (the ID with ~ is the recovered cluster); on the node whose history you want to ' +
+      'discard, move the state directory (--data) away and restart the node with an empty one',
   );
 }
 
@@ -90,10 +90,10 @@ function memberDifferences(theirs: PeerHello, ours: PeerIdentity): string[] {
   const onlyTheirs = theirs.members.filter((member) => !ours.members.includes(member));
   const onlyOurs = ours.members.filter((member) => !theirs.members.includes(member));
   const found: string[] = [];
-  if (onlyTheirs.length > 0) found.push(`--peers of ${theirs.address} has ${onlyTheirs.join(', ')} besides`);
-  if (onlyOurs.length > 0) found.push(`--peers of ${ours.address} has ${onlyOurs.join(', ')} besides`);
+  if (onlyTheirs.length > 0) found.push(`--peers of ${theirs.address} also lists ${onlyTheirs.join(', ')}`);
+  if (onlyOurs.length > 0) found.push(`--peers of ${ours.address} also lists ${onlyOurs.join(', ')}`);
   if (found.length === 0 && !ours.members.includes(theirs.address)) {
-    found.push(`${theirs.address} is not among the --peers`);
+    found.push(`${theirs.address} is not listed in --peers`);
   }
   return found;
 }

@@ -25,7 +25,7 @@ export const STOPPING: Refusal = ['KV_STOPPING', 'this node is stopping'];
 const LATE: Refusal = ['KV_DEADLINE', 'the deadline passed before the request was started'];
 
 export function layoutText(what: string): string {
-  return `${what}: the body does not have its layout`;
+  return `malformed ${what} request`;
 }
 
 export function malformed(to: ReplyTarget, messageId: number, what: string): typeof REFUSED {
@@ -53,7 +53,7 @@ export function refusedAsDelay(
   const delayMs = delayAsked(bytes, start, keyEnd, end);
   if (delayMs <= LOCK_DELAY_MS_MAX) return false;
   const key = shown(utf8.decode(bytes.subarray(start + WRITE_KEY, keyEnd)));
-  const text = `a lock-delay of ${delayMs} ms for '${key}'; 0 to ${LOCK_DELAY_MS_MAX} are allowed`;
+  const text = `the lock-delay for '${key}' must be from 0 to ${LOCK_DELAY_MS_MAX} ms, got ${delayMs} ms`;
   replyFail(to, messageId, 'KV_BAD_REQUEST', text);
   return true;
 }
@@ -107,13 +107,14 @@ export function refusedAsLate(
  * the reason why the partition has not been loaded from the durable store, if the cluster has one.
  */
 export function noPrimaryText(clusterMap: ClusterMap | null, partition: number, whyNotLoaded?: string): string {
-  if (clusterMap === null) return 'the cluster is not founded yet, or has not taken this node in';
+  if (clusterMap === null) return 'the cluster has not been bootstrapped yet, or this node has not joined it yet';
   if (whyNotLoaded !== undefined) return `partition ${partition} has no primary: ${whyNotLoaded}`;
   const lost = clusterMap.partitions[partition]?.lost ?? null;
-  if (lost === null) return `partition ${partition} has no primary at present: those who hold it are away`;
+  if (lost === null)
+    return `partition ${partition} has no primary because the nodes that hold its replicas are unavailable`;
   const keepers = lost.keepers.length === 0 ? '' : ` (${lost.keepers.join(', ')})`;
   return (
-    `partition ${partition} is lost, all who held it are gone${keepers}; it stays so until an operator lets it begin ` +
-    'anew, empty: keyval cluster settings on-loss=empty'
+    `partition ${partition} is lost because all of its replicas are gone${keepers}; ` +
+    'to restart it without its keys, run: keyval cluster settings on-loss=empty'
   );
 }

@@ -72,7 +72,7 @@ export class Relay implements FrameHandler {
     client.handler = this;
     client.name = `${client.name} (relayed to ${target})`;
     this.#connections.addRelayed(client);
-    if (peer === null) return this.#unreachable('it is not a member of the cluster');
+    if (peer === null) return this.#unreachable('the target is not a member of the cluster');
     if (peer.state !== 'up') return this.#unreachable(peer.reason);
     client.loginTimer = timers.after(TARGET_TIMEOUT_MS, () =>
       this.#unreachable(`no login within ${TARGET_TIMEOUT_MS} ms`),
@@ -147,7 +147,7 @@ export class Relay implements FrameHandler {
    */
   badLength(from: Connection, length: number): void {
     if (from !== this.#request.client) return;
-    const text = `a frame of ${length} bytes was announced; 8 to ${from.decoder.lengthMax} are allowed`;
+    const text = `invalid frame length ${length}; frames must be 8 to ${from.decoder.lengthMax} bytes`;
     writeFail(from.frames, FAIL, 0, codes.KV_BAD_FRAME.wire, text);
   }
 

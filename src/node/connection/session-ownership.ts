@@ -14,9 +14,9 @@ import { NOBODY } from './connection.ts';
 import { type ReplyTarget, replyFail } from './reply.ts';
 
 const OWNER_DIGITS = OWNER_BYTES * 2;
-const SESSION_TEXT = `the session belongs to another client: this connection speaks of those whose ids have the ${OWNER_BYTES} first bytes that its HELO, or its first ATCH, KEEP or CLOS, has named`;
+const SESSION_TEXT = `the session belongs to another client; all session IDs on a connection must start with the same ${OWNER_BYTES} bytes, which are set by its HELO or its first ATCH, KEEP or CLOS request`;
 const ATTACHMENT_TEXT =
-  'the attachment is that of another client; a connection names its own in HELO, or by ATCH or KEEP, before it writes';
+  'the write refers to the session attachment of another client; before writing, a connection must identify its client in HELO or with an ATCH or KEEP request';
 
 /**
  * Rejects the request and returns true if `session` (a hex ID) belongs to another client. A connection that has no

@@ -43,7 +43,8 @@ export class Uploads {
    *   KV_BAD_REQUEST if the chunk is malformed or out of order.
    */
   receive(bytes: Uint8Array, start: number, end: number): boolean {
-    if (end - start < UPLOAD_BYTES) throw new KeyvalError('KV_BAD_REQUEST', 'STGE: the body is cut short');
+    if (end - start < UPLOAD_BYTES)
+      throw new KeyvalError('KV_BAD_REQUEST', 'malformed STGE request: the body is truncated');
     const number = readU32(bytes, start + UPLOAD_NUMBER);
     const total = readU32(bytes, start + UPLOAD_TOTAL);
     const offset = readU32(bytes, start + UPLOAD_OFFSET);
@@ -57,7 +58,7 @@ export class Uploads {
     ) {
       throw new KeyvalError(
         'KV_BAD_REQUEST',
-        `STGE: piece at ${offset} of upload ${number} does not follow the one before`,
+        `STGE: the chunk at offset ${offset} of upload ${number} does not continue the previous chunk`,
       );
     }
     upload.value.set(bytes.subarray(start + UPLOAD_BYTES, end), offset);
@@ -68,12 +69,16 @@ export class Uploads {
   #begin(number: number, total: number): Upload {
     this.drop(number);
     if (total > VALUE_BYTES_MAX) {
-      throw new KeyvalError('KV_TOO_LARGE', `a value of ${total} bytes; the largest is ${VALUE_BYTES_MAX}`);
+      throw new KeyvalError('KV_TOO_LARGE', `the value has ${total} bytes, but the maximum is ${VALUE_BYTES_MAX}`);
     }
     if (this.#uploads.size >= this.#limit) {
-      throw new KeyvalError('KV_OVERLOADED', `${this.#limit} large values of this connection are under way already`);
+      throw new KeyvalError(
+        'KV_OVERLOADED',
+        `this connection is already uploading ${this.#limit} large values, which is the maximum`,
+      );
     }
-    if (!this.#reserve(total)) throw new KeyvalError('KV_OUT_OF_MEMORY', `no room for a value of ${total} bytes`);
+    if (!this.#reserve(total))
+      throw new KeyvalError('KV_OUT_OF_MEMORY', `not enough memory for a value of ${total} bytes`);
     const upload = { value: new Uint8Array(total), received: 0, receivedBefore: -1, idleSinceMs: 0 };
     this.#uploads.set(number, upload);
     this.#bytes += total;

@@ -46,8 +46,8 @@ export function surveyLocks(primaries: readonly (PartitionPrimary | null)[], sur
   const walk = new Walk(survey);
   let { slot } = survey.from;
   if (slot > 0 && !isOfEpoch(survey.from, primaries[survey.from.partition] ?? null)) {
-    const text = `partition ${survey.from.partition} has another primary than when the listing came to it, or was restarted`;
-    throw new KeyvalError('KV_NOT_FOUND', `${text}: begin again`);
+    const text = `partition ${survey.from.partition} changed its primary or was restarted during the lock listing`;
+    throw new KeyvalError('KV_NOT_FOUND', `${text}; start the listing again`);
   }
   for (let index = survey.from.partition; index < primaries.length; index += 1) {
     const partition = primaries[index] ?? null;

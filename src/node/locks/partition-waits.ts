@@ -109,7 +109,7 @@ export class PartitionWaits {
     // The session's slot may have been reused since the previous page.
     if (known?.operation === attachments.operation(slot) && known.epoch === attachments.epoch(slot)) return known;
     const attachment = attachments.atSlot(slot);
-    assert(attachment !== null, 'wait reports: waiters and holders are attached');
+    assert(attachment !== null, 'wait reports: every waiter and holder must have an attached session');
     const { epoch, operation, session, name } = attachment;
     const client = { epoch, operation, session, number: clientNumber(session), name: shown(name) };
     this.#clients.set(slot, client);

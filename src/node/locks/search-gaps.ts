@@ -8,11 +8,11 @@ import { SINGLE_REPORT_ENTRIES_MAX } from './wait-reports.ts';
 export type SearchGap = 'unavailable' | 'older-member' | 'older-commander' | 'too-many-waits' | 'too-many-deadlocks';
 
 const explanations: Readonly<Record<SearchGap, string>> = {
-  unavailable: 'some partitions have no primary that reports its waits; check them with keyval status',
+  unavailable: 'the primaries of some partitions did not report their lock waits; check them with keyval status',
   'older-member': `a member below protocol version 5 reports at most ${SINGLE_REPORT_ENTRIES_MAX} holders and waits; upgrade all nodes`,
   'older-commander': `the commander is below protocol version 5 and receives at most ${SINGLE_REPORT_ENTRIES_MAX} holders and waits, but this node has more; upgrade all nodes`,
-  'too-many-waits': `more than ${ROUND_ENTRIES_MAX} holders and waits could be part of a deadlock; set waitMs to bound the waits`,
-  'too-many-deadlocks': `one search ends at most ${VICTIMS_MAX} waits, and fewer if their cycles overlap; the next search continues`,
+  'too-many-waits': `more than ${ROUND_ENTRIES_MAX} holders and waits could be part of a deadlock; set waitMs to limit how long lock requests wait`,
+  'too-many-deadlocks': `one search aborts at most ${VICTIMS_MAX} lock requests, and fewer if their cycles overlap; the next search handles the remaining deadlocks`,
 };
 
 /**

@@ -28,10 +28,10 @@ const HOT_COPY_MS_MAX = 60_000;
 export function hotSettingsOf(options: HotOptions): Required<HotOptions> {
   const { hotReads = usualHotSettings.hotReads, hotCopyMs = usualHotSettings.hotCopyMs } = options;
   if (!isWithin(hotReads, 0, HOT_READS_MAX))
-    throw new KeyvalError('KV_USAGE', `--hot-reads is a whole number from 0 to ${HOT_READS_MAX}, not ${hotReads}`);
+    throw new KeyvalError('KV_USAGE', `--hot-reads must be an integer from 0 to ${HOT_READS_MAX}, got ${hotReads}`);
   if (hotCopyMs !== 0 && !isWithin(hotCopyMs, HOT_COPY_MS_MIN, HOT_COPY_MS_MAX)) {
-    const rule = `a time from ${HOT_COPY_MS_MIN}ms to ${HOT_COPY_MS_MAX / 1000}s, or 0 for no copies`;
-    throw new KeyvalError('KV_USAGE', `--hot-copy is ${rule}, not ${hotCopyMs}ms`);
+    const rule = `from ${HOT_COPY_MS_MIN}ms to ${HOT_COPY_MS_MAX / 1000}s, or 0 to disable copies`;
+    throw new KeyvalError('KV_USAGE', `--hot-copy must be ${rule}, got ${hotCopyMs}ms`);
   }
   return { hotReads, hotCopyMs };
 }

@@ -115,9 +115,10 @@ export class CatchUp {
 
   #look(one: Sending): void {
     if (!this.#isWanted(one)) this.#end(one);
-    else if (one.partition.log.first > one.position) this.#giveUp(one, 'writes come faster than it is copied');
+    else if (one.partition.log.first > one.position)
+      this.#giveUp(one, 'writes arrive faster than the snapshot can be transferred');
     else if (this.#context.nowMs - one.progressAtMs > STALLED_FILL_MS)
-      this.#giveUp(one, 'the receiver does not answer');
+      this.#giveUp(one, 'the receiver has stopped acknowledging the snapshot');
   }
 
   #isWanted({ partition, follower, peer }: Sending): boolean {
@@ -201,7 +202,10 @@ export class CatchUp {
       if (peer.bulk === null) return this.#end(one);
       const slice = snapshot.next(SLICE_BYTES);
       if (snapshot.failed)
-        return this.#giveUp(one, 'this node lacks the memory for the keys that changed meanwhile; see --max-memory');
+        return this.#giveUp(
+          one,
+          'this node has too little memory to retain the keys that changed during the snapshot; raise --max-memory',
+        );
       if (slice === null) {
         one.sentAll = true;
         return;
@@ -252,11 +256,12 @@ export class CatchUp {
 
   #goOn(one: Sending, status: number): void {
     if (status === codec.SnapStatus.more) return this.#taken(one);
-    if (status === codec.SnapStatus.noMemory) return this.#giveUp(one, 'the receiver lacks the memory for it');
+    if (status === codec.SnapStatus.noMemory)
+      return this.#giveUp(one, 'the receiver has too little memory for the snapshot');
     // A rejected first slice is cheap and may only mean that the follower is busy, so it is retried on the next tick
     // without backoff.
     if (status !== codec.SnapStatus.installed && one.taken > 0)
-      return this.#giveUp(one, 'the receiver has refused it; see its log');
+      return this.#giveUp(one, 'the receiver rejected the snapshot; see the log of that node');
     const { follower, partition, position, peer } = one;
     this.#end(one);
     if (status !== codec.SnapStatus.installed) return;

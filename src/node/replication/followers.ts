@@ -68,7 +68,7 @@ export class Followers {
   obstacle({ member, mustHold, state }: Follower): string | null {
     if (!mustHold) return null;
     const peer = this.#context.members.anyPeerOf(member);
-    if (peer === null) return `the member in slot ${member} is not there`;
+    if (peer === null) return `the member in slot ${member} is not connected`;
     if (peer.state !== 'up') return `replica ${peer.name}: ${peer.reason}`;
     if (!peer.isNamed) return `replica ${peer.name} was restarted and is not in sync yet`;
     return state === FollowerState.following ? null : `replica ${peer.name} has not joined yet`;

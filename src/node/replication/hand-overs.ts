@@ -27,7 +27,7 @@ const STORING_MS = 1000;
 /** If a hand-over proposal has not been applied after this long, the primary withdraws it. */
 const UNKNOWN_MS = 1000;
 const AGAIN_MS = 300;
-const REASON = 'it is being handed over to another node';
+const REASON = 'the primary role is being handed over to another node';
 
 interface HandOver {
   readonly partition: PartitionPrimary;
@@ -70,10 +70,10 @@ export class HandOvers {
    */
   begin(id: number, to: number): string | null {
     const partition = this.#context.primaries[id] ?? null;
-    if (partition === null) return 'this node is not its primary';
-    if (this.#under.has(id)) return 'it is being handed over already';
+    if (partition === null) return 'this node is not the primary of the partition';
+    if (this.#under.has(id)) return 'a hand-over of the partition is already in progress';
     if (!partition.writable) return partition.obstacle();
-    if (this.#inSync.isProposing(id)) return 'its in-sync set is just changing';
+    if (this.#inSync.isProposing(id)) return 'the in-sync set of the partition is currently changing';
     const isSelf = to === this.#context.members.self;
     const follower = partition.primary.follower(to);
     if (!isSelf && (follower === null || !follower.inSync || follower.state !== FollowerState.following)) {

@@ -113,7 +113,10 @@ export class LargeWrites {
     const peer = this.#context.members.peerOf(member);
     const link = peer?.bulk ?? null;
     if (peer === null || !peer.healthy || link === null) {
-      return this.#fail(write, peer === null ? `the member in slot ${member} is away` : `${peer.name}: ${peer.reason}`);
+      return this.#fail(
+        write,
+        peer === null ? `the member in slot ${member} is unavailable` : `${peer.name}: ${peer.reason}`,
+      );
     }
     write.sending.add(peer);
     sendUpload(link.queue, write.upload, write.upload, write.value, () => !this.#goesOn(write, peer))
@@ -330,7 +333,7 @@ export class LargeWrites {
   /** Handles the loss of a peer's bulk link by failing the large writes that the peer has not acknowledged. */
   linkLost(peer: Peer): void {
     for (const write of [...this.#writes.values()]) {
-      if (write.missing.has(peer.slot)) this.#fail(write, `the bulk link to ${peer.name} broke`);
+      if (write.missing.has(peer.slot)) this.#fail(write, `the connection for large values to ${peer.name} was lost`);
     }
     this.#endCarried((carried) => carried.peer === peer);
   }

@@ -4,7 +4,7 @@ import { type Client, type RunningNode, startNode } from '../../../src/index.ts'
 import { type Ended, keyval, type RunOptions, startKeyval } from '../../helpers/processes.ts';
 
 const FENCED =
-  'the lock that guards the write is not held under that token, or in a mode that only reads; nothing was written';
+  'the lock that guards the write is not held with that fencing token, or is held in a read-only mode; nothing was written';
 
 let node: RunningNode;
 let client: Client<Uint8Array>;

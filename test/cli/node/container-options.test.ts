@@ -22,7 +22,7 @@ test('a witness ignores the store variables, and other nodes use them', async (t
 
 test('--witness with --store is still a usage error', async (t) => {
   const { problems } = await configure({ ...PAIR, witness: true, store: 'sqlite:keys.sqlite' }, IMAGE);
-  t.regex(problems.join('\n'), /^--witness keeps no keys/);
+  t.regex(problems.join('\n'), /^--witness cannot be combined with --store/);
 });
 
 test('a node on a wildcard advertises loopback, and its default state directory is named after the wildcard', async (t) => {

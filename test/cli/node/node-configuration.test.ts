@@ -315,7 +315,7 @@ const mistakes: readonly (readonly [unknown, string])[] = [
   [Uint8Array.of(0x7b, 0xff), '--config: FILE is not UTF-8'],
   [' '.repeat(65_537), '--config: FILE has more than 65536 bytes'],
   [{ 'secret-file': 'no' }, 'FILE: secret-file: /no does not exist'],
-  [{ peers: ['a', 'a'] }, '--peers names a:6234 twice (--peers is from file FILE)'],
+  [{ peers: ['a', 'a'] }, '--peers lists a:6234 twice (--peers is from file FILE)'],
 ];
 for (const [content, problem] of mistakes) {
   test(`mistake ${problem}`, async (t) => {

@@ -38,7 +38,7 @@ test('what a node refuses names the key, and what to do', async (t) => {
   await t.throwsAsync(other.lock(['{seat 1}', 'seat 1'], { waitMs: 0 }), { code: 'KV_LOCK_BUSY', message: /'seat 1'/ });
   await t.throwsAsync(kv.put('seat 1', 'x', { fence: lock }), {
     code: 'KV_FENCED',
-    message: /or in a mode that only reads.*'seat 1'/,
+    message: /or is held in a read-only mode.*'seat 1'/,
   });
   await kv.put('seat 1', 'no number');
   await t.throwsAsync(kv.incr('seat 1', 1), { code: 'KV_NOT_INTEGER', message: /'seat 1'/ });

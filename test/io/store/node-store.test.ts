@@ -33,8 +33,8 @@ test('options that do not go together are named', (t) => {
   refuses({ storeMode: 'through' }, /^--store-mode needs a store/);
   refuses({ storeAdopt: 'aa' }, /^--store-adopt needs a store/);
   refuses({ onLoss: 'load' }, /^--on-loss load needs a store/);
-  refuses({ store, witness: true }, /leave out --store/);
-  refuses({ store, port: 0 }, /^--store with port 0/);
+  refuses({ store, witness: true }, /remove --store/);
+  refuses({ store, port: 0 }, /^--store cannot be used with port 0/);
   refuses({ store, storeAdopt: 'yes' }, /the id of a cluster/);
   for (const store of ['', 'keys.db', 'sqlite:', 'sqlite::memory:', 'sqlite:a/', 'sqlite:a\n', 'postgres://h:port/d'])
     refuses({ store }, /^--store must be sqlite:PATH or/);

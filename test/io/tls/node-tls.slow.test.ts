@@ -133,8 +133,11 @@ test('a node does not start with files that its callers would refuse', async (t)
   const mistakes: readonly (readonly [NodeOptions, RegExp])[] = [
     [{ tls: 'require' }, /^--tls needs --tls-cert and --tls-key/],
     [{ tlsCert: options.tlsCert }, /^--tls-cert needs --tls-key/],
-    [{ ...options, tls: 'off' as never }, /^--tls is require, allow/],
-    [{ ...options, tlsKey: readFileSync(options.tlsKey, 'utf8') }, /^--tls-key is the path of a file, not its text$/],
+    [{ ...options, tls: 'off' as never }, /^--tls must be one of require, allow/],
+    [
+      { ...options, tlsKey: readFileSync(options.tlsKey, 'utf8') },
+      /^--tls-key must be a file path, not the file's contents$/,
+    ],
     [{ ...options, tlsKey: options.tlsCert }, /^--tls-key .* contains no unencrypted PEM private key/],
     [{ ...options, tlsCa: options.tlsKey }, /^--tls-ca .* contains no PEM certificate/],
     [{ ...options, tlsCa: foreign.options.tlsCa }, /is not signed by an authority in --tls-ca/],

@@ -225,7 +225,7 @@ test('who takes nothing for too long is overdue; whatever it takes counts', (t) 
   pong(connection, 10);
   manual.end();
   clock.nowMs += STUCK_MS + 1;
-  t.is(connection.overdue, 'it does not read its replies');
+  t.is(connection.overdue, 'the client is not reading its replies');
 });
 
 test('something that waits whenever it is looked at, and leaves every time, is no sign of being stuck', (t) => {
@@ -245,7 +245,7 @@ test('with far too much unsent it is overdue at once', (t) => {
   recorder.onFrame = () => pong(connection, 1024 * 1024);
   const count = QUEUE_DROP_BYTES / (1024 * 1024);
   connection.received(pings(...Array.from({ length: count + 1 }, (_, index) => index)));
-  t.is(connection.overdue, 'it does not read its replies');
+  t.is(connection.overdue, 'the client is not reading its replies');
 });
 
 test('a frame that was begun must be whole in time; each frame has its own time', (t) => {
@@ -260,7 +260,7 @@ test('a frame that was begun must be whole in time; each frame has its own time'
   t.is(connection.overdue, null, 'the second frame was begun later');
   connection.received(bytes.subarray(150, 151));
   clock.nowMs += 1;
-  t.is(connection.overdue, 'it does not finish a frame');
+  t.is(connection.overdue, 'the client did not finish sending a frame in time');
   connection.received(bytes.subarray(151));
   t.is(connection.overdue, null);
 });
@@ -272,7 +272,7 @@ test('whoever was sent off must close', async (t) => {
   clock.nowMs += GOODBYE_MS;
   t.is(connection.overdue, null);
   clock.nowMs += 1;
-  t.is(connection.overdue, 'it does not close');
+  t.is(connection.overdue, 'the client did not close the connection in time');
 });
 
 /** A share whose turns end when the test says so. */

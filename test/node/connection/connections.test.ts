@@ -110,7 +110,9 @@ test('with far too much unsent, those that have most are dropped', (t) => {
     clients.map(({ channel }) => channel.destroyed),
     [false, true, false, false, false],
   );
-  t.deepEqual(dropped, ['connection dropped: it has most of the unread replies, and there are too many']);
+  t.deepEqual(dropped, [
+    'connection dropped: the node has too many unsent replies, and this client has the largest backlog',
+  ]);
 });
 
 test('a listing shows those that hold most memory first, and who they are', (t) => {

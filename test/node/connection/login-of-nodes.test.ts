@@ -41,7 +41,7 @@ test('one that means another node is told so', (t) => {
   const { answer } = login(2, '10.0.0.3:6234', [ADDRESS, OTHER]);
   t.regex(
     answer,
-    /^FAIL the caller wants 10\.0\.0\.3:6234, and at that address answers 127\.0\.0\.1:6234; .*restart that node with --advertise 10\.0\.0\.3:6234/,
+    /^FAIL the caller dialled 10\.0\.0\.3:6234, but the node at that address advertises 127\.0\.0\.1:6234; .*restart that node with --advertise 10\.0\.0\.3:6234/,
   );
 });
 

@@ -130,8 +130,8 @@ function answerTo(peer: PeerParts, members: readonly string[] = [ADDRESS, OTHER]
 
 test('before there is a cluster, a node that was started with others is refused and told the difference', (t) => {
   const peer = { partitions: 4, address: OTHER, members: [OTHER, '10.0.0.9:6234'] };
-  t.regex(answerTo(peer), /^KV_CONFIG_MISMATCH .*--peers of 127\.0\.0\.2:6234 has 10\.0\.0\.9:6234 besides/);
-  t.regex(answerTo(peer), /--peers of 127\.0\.0\.1:6234 has 127\.0\.0\.1:6234 besides/);
+  t.regex(answerTo(peer), /^KV_CONFIG_MISMATCH .*--peers of 127\.0\.0\.2:6234 also lists 10\.0\.0\.9:6234/);
+  t.regex(answerTo(peer), /--peers of 127\.0\.0\.1:6234 also lists 127\.0\.0\.1:6234/);
 });
 
 test('a node that differs in more than that is told all of it', (t) => {
@@ -143,8 +143,8 @@ test('a node that differs in more than that is told all of it', (t) => {
 
 test('a node that says that it is this one is refused, in a cluster or before', (t) => {
   const peer = { address: ADDRESS, members: [ADDRESS] };
-  t.regex(answerTo(peer), /^KV_CONFIG_MISMATCH both say that they are 127\.0\.0\.1:6234/);
-  t.regex(answerTo(peer, [ADDRESS]), /^KV_CONFIG_MISMATCH both say that they are/);
+  t.regex(answerTo(peer), /^KV_CONFIG_MISMATCH both nodes advertise the address 127\.0\.0\.1:6234/);
+  t.regex(answerTo(peer, [ADDRESS]), /^KV_CONFIG_MISMATCH both nodes advertise the address/);
 });
 
 test('two clusters never become one', (t) => {

@@ -54,7 +54,10 @@ test('the library says so too', async (t) => {
 test('versions that do not meet: KV_VERSION, and both ranges', async (t) => {
   const said = await refusal(open.address, hello({ versionOldest: PROTOCOL_VERSION + 1, version: 99 }));
   t.is(codeIn(said), 'KV_VERSION');
-  t.regex(describe(said), new RegExp(`versions ${PROTOCOL_VERSION + 1} to 99, this node 1 to ${PROTOCOL_VERSION}`));
+  t.regex(
+    describe(said),
+    new RegExp(`versions ${PROTOCOL_VERSION + 1} to 99, but this node supports 1 to ${PROTOCOL_VERSION}`),
+  );
   t.is(codeIn(await refusal(open.address, hello({ versionOldest: 0, version: 0 }))), 'KV_VERSION');
 });
 
@@ -210,7 +213,7 @@ test('a client that holds a lock has two connections and counts once; the next c
   t.like(node, { state: 'up', clients: 1, connections: 2 });
   const refused = await connectError(small.address, {});
   t.is(refused.code, 'KV_OVERLOADED');
-  t.regex(refused.message, /has its 1 clients \(--max-connections; /);
+  t.regex(refused.message, /has reached its limit of 1 clients; raise --max-connections/);
   await client.close();
   await small.close();
 });

@@ -115,7 +115,7 @@ test.serial('a node relays only to members, and only after the login', async (t)
   t.teardown(() => raw.destroy());
   const reply = await raw.request('HELO', 0, relayHello(outsider.address));
   t.is(reply.opcode, 'FAIL');
-  t.regex(reply.body.toString(), /cannot relay to .*: it is not a member of the cluster/);
+  t.regex(reply.body.toString(), /cannot relay to .*: the target is not a member of the cluster/);
   t.is(outsider.status().connections, 0);
 
   const guarded = await RawClient.connect((await readyNode(t, { secret: SECRET })).address);

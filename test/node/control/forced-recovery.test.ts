@@ -246,8 +246,8 @@ test('the login of a former member says what to do', (t) => {
   const error = t.throws(() => checkClusters('a:1', '0e0f', '0e0f~1-00000000'), { code: 'KV_WRONG_CLUSTER' });
   t.regex(
     error.message,
-    /cluster was recovered by force.*a:1 belongs to 0e0f, this node to 0e0f~1-00000000.*move the state directory/,
+    /cluster was recovered by force.*a:1 belongs to 0e0f, but this node belongs to 0e0f~1-00000000.*move the state directory/,
   );
-  t.throws(() => checkClusters('a:1', '0e0f', '0e10'), { message: /two clusters never become one/ });
+  t.throws(() => checkClusters('a:1', '0e0f', '0e10'), { message: /clusters cannot be merged/ });
   t.notThrows(() => checkClusters('a:1', '0e0f~1-00000000', '0e0f~1-00000000'));
 });

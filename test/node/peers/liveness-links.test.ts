@@ -127,7 +127,7 @@ test('an incarnation without a control link is let in by no other', (t) => {
   bench.login(Role.control);
   t.regex(bench.login(Role.liveness, NEXT_LIFE).said, refusal);
   t.is(bench.login(Role.liveness).said, 'WLCM');
-  t.regex(bench.login(Role.liveness + 1).said, /^FAIL HELO: there is no role 4/);
+  t.regex(bench.login(Role.liveness + 1).said, /^FAIL HELO: unknown role 4/);
 });
 
 test('whoever does not know the secret is let in by no role', (t) => {

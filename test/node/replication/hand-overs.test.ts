@@ -97,7 +97,7 @@ test('R17: who hears nothing asks again, then ends its proposal, and goes on onl
 
 test('R17: it is begun only where it can be', (t) => {
   const { primaryEpoch, handOvers } = subject();
-  t.regex(handOvers.begin(PARTITION - 1, 1) ?? '', /not its primary/);
+  t.regex(handOvers.begin(PARTITION - 1, 1) ?? '', /not the primary of the partition/);
   primaryEpoch.proposing = true;
   t.regex(handOvers.begin(PARTITION, 1) ?? '', /in-sync set/);
   primaryEpoch.proposing = false;

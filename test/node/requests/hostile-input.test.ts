@@ -42,7 +42,7 @@ for (const [title, bytes] of [...garbage, ...tooLongBeforeLogin]) {
     const said = await client.next();
     t.is(codeIn(said), 'KV_BAD_FRAME');
     t.is(said.messageId, 0);
-    const tooLong = /a frame of \d+ bytes was announced; 8 to 4096 are allowed before the login/;
+    const tooLong = /invalid frame length \d+; before login, frames must be 8 to 4096 bytes/;
     t.regex(
       describe(said),
       title.includes('TLS') ? /started a TLS handshake, but this node has no --tls-cert/ : tooLong,

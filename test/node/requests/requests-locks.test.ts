@@ -56,7 +56,7 @@ test('L13: a lock-delay has an upper bound, and a lock that asks for more is not
   for (const span of [0, FOREVER_MS]) {
     const refusal = await session.write('LCKK', { key: 'delayed', span, payload: longer as Buffer });
     t.is(codeIn(refusal), 'KV_BAD_REQUEST');
-    t.regex(refusal.body.toString(), /lock-delay of 3600001 ms for 'delayed'; 0 to 3600000 are allowed/);
+    t.regex(refusal.body.toString(), /lock-delay for 'delayed' must be from 0 to 3600000 ms, got 3600001 ms/);
   }
   const token = revisionIn(await session.write('LCKK', { key: 'delayed', payload: longest as Buffer }));
   const down = { key: 'delayed', revision: token, payload: bodies.conversionOf(3, 0) };
