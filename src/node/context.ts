@@ -23,7 +23,7 @@ import { tableOf } from './requests/routing-table.ts';
 import type { NodeSettings } from './settings.ts';
 
 /** If the periodic tick (every HEARTBEAT_MS) has not run for this long, the process is assumed to have been paused. */
-const OVERDUE_MS = 1000;
+const PAUSE_THRESHOLD_MS = 1000;
 /**
  * A node stops serving after this long without contact with a commander (the Raft leader), because the cluster may have
  * been recovered without it (R9). A recovery waits for ALL_STOPPED_MS, which allows for clock drift and for this node
@@ -102,7 +102,7 @@ export class NodeContext {
   /** Updates `nowMs` from the monotonic clock and returns it. Also detects whether the process was paused. */
   touch(): number {
     this.nowMs = this.ports.clock.monotonicMs();
-    if (this.nowMs - this.#tickedAtMs > OVERDUE_MS) this.#awoken();
+    if (this.nowMs - this.#tickedAtMs > PAUSE_THRESHOLD_MS) this.#onResumedFromPause();
     return this.nowMs;
   }
 
@@ -115,7 +115,7 @@ export class NodeContext {
    * Handles a resume after a process pause. The cluster may have continued without this node, so the primaries must
    * stop serving right away if the commander timeout has passed.
    */
-  #awoken(): void {
+  #onResumedFromPause(): void {
     this.#tickedAtMs = this.nowMs;
     if (!this.lacksCommander) return;
     for (const partition of this.primaries) if (partition !== null) partition.lacksCommander = true;

@@ -79,7 +79,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   constructor(context: NodeContext, connections: Pick<Connections, 'of'>, host: DataPlaneHost) {
     this.#context = context;
     this.connections = connections;
-    this.leases = new Leases(context, () => this.#voidLeases());
+    this.leases = new Leases(context, () => this.#invalidateLeases());
     this.largeWrites = new LargeWrites(context);
     this.replicator = new Replicator(context, this.largeWrites);
     this.catchUp = new CatchUp(context, this.replicator);
@@ -102,14 +102,14 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   // ---- the cluster map
 
   clusterMapChanged(clusterMap: ClusterMap, before: ClusterMap | null): void {
-    this.#forgetFormerIncarnations(clusterMap, before);
+    this.#forgetRestartedFollowers(clusterMap, before);
     this.staleReads.mapChanging();
     this.partitions.clusterMapChanged(clusterMap, before);
     this.durability.clusterMapChanged(clusterMap, before);
     this.#context.ports.turn.wake();
   }
 
-  #forgetFormerIncarnations(clusterMap: ClusterMap, before: ClusterMap | null): void {
+  #forgetRestartedFollowers(clusterMap: ClusterMap, before: ClusterMap | null): void {
     const skipped = before === null || clusterMap.version !== before.version + 1;
     for (const partition of this.#context.primaries) {
       if (partition === null) continue;
@@ -221,7 +221,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   }
 
   /** Invalidates all leases that were granted to this node, because the local clock has proved unreliable. */
-  #voidLeases(): void {
+  #invalidateLeases(): void {
     this.leasedAnswers.void();
     this.staleReads.void();
     for (const peer of this.#context.peers) peer.lease.void();

@@ -16,7 +16,7 @@ export function identityOf(
   const { nodeId = 0, clusterId = '', clusterMap = null } = control ?? {};
   const { address, members, partitions, replicas, cluster, zone, isWitness, maxLeaseMs, onLoss, isNew, own } = settings;
   const role = isWitness ? 'witness' : 'data';
-  const asked = { partitions, replicas, min: settings.minInSync, maxLeaseMs, onLoss, isNew, own };
+  const configured = { partitions, replicas, min: settings.minInSync, maxLeaseMs, onLoss, isNew, own };
   const clusterVersion = clusterMap?.settings.clusterVersion ?? 1;
   return {
     address,
@@ -30,6 +30,6 @@ export function identityOf(
     zone,
     role,
     incarnation,
-    ...asked,
+    ...configured,
   };
 }

@@ -12,8 +12,8 @@ import { type MemoryLimits, memoryLimitsOf } from './memory-limits.ts';
  * A memory measurement visits every partition, so it normally runs only on every fourth tick. It runs on every tick
  * shortly after startup and once half of the limit is used.
  */
-const TICKS_BETWEEN = 4;
-const TICKS_AT_FIRST = 50;
+const TICKS_PER_MEASUREMENT = 4;
+const STARTUP_TICKS = 50;
 const NEAR_SHARE = 0.5;
 
 interface Measured {
@@ -141,7 +141,7 @@ export class NodeMemory {
   isDue(): boolean {
     this.#ticks += 1;
     const isNear = this.usedBytes + this.#admittedBytes >= this.limits.writes * NEAR_SHARE;
-    return isNear || this.#ticks <= TICKS_AT_FIRST || this.#ticks % TICKS_BETWEEN === 0;
+    return isNear || this.#ticks <= STARTUP_TICKS || this.#ticks % TICKS_PER_MEASUREMENT === 0;
   }
 
   /**

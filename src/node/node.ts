@@ -171,7 +171,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     context.stopping = true;
     this.#links.stopDialling();
     await this.#requests.stop();
-    while (this.#unfinished && clock.monotonicMs() < deadline) await context.pause(5);
+    while (this.#hasRequestsInFlight && clock.monotonicMs() < deadline) await context.pause(5);
     await this.dataPlane.leaseBounds.stop(deadline);
     const { orderlyStop } = this.dataPlane.durability;
     await orderlyStop.flush.wait();
@@ -187,7 +187,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     return orderlyStop.finish();
   }
 
-  get #unfinished(): boolean {
+  get #hasRequestsInFlight(): boolean {
     if (this.dataPlane.durability.holdsReplies) return true;
     return this.context.primaries.some(
       (partition) => partition?.serving === true && partition.applied < partition.log.next,

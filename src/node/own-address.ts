@@ -32,7 +32,7 @@ export interface Place {
   readonly members: readonly string[];
 }
 
-type ConfiguredPlace = Pick<Place, 'listen' | 'configured'>;
+type ConfiguredAddresses = Pick<Place, 'listen' | 'configured'>;
 
 /**
  * Derives the addresses of a node from its options and from the addresses of its machine.
@@ -40,7 +40,7 @@ type ConfiguredPlace = Pick<Place, 'listen' | 'configured'>;
  */
 export function placeOf(options: PlaceOptions, machine: readonly string[] = addressesOfMachine()): Place {
   const isJoining = options.members.length === 0 && options.joins.length > 0;
-  const { listen, configured } = isJoining ? placeOfJoining(options, machine) : placeOfMember(options, machine);
+  const { listen, configured } = isJoining ? addressesOfJoiner(options, machine) : addressesOfMember(options, machine);
   const address = withoutWildcard(configured, listen.host, machine);
   const peers = options.members.includes(configured) ? options.members : [];
   const members = peers.map((peer) => (peer === configured ? address : withoutWildcard(peer, null, machine)));
@@ -75,13 +75,13 @@ function usage(message: string): KeyvalError {
 }
 
 function addressesOfMachine(): readonly string[] {
-  const cards = Object.values(networkInterfaces()).flatMap((entries) => entries ?? []);
-  return cards.map(({ address }) => address);
+  const interfaces = Object.values(networkInterfaces()).flatMap((entries) => entries ?? []);
+  return interfaces.map(({ address }) => address);
 }
 
 // ---- with --peers, or as a single node
 
-function placeOfMember(options: PlaceOptions, machine: readonly string[]): ConfiguredPlace {
+function addressesOfMember(options: PlaceOptions, machine: readonly string[]): ConfiguredAddresses {
   const listen = listenAddress(options, machine);
   return { listen, configured: ownAddress(options, listen) };
 }
@@ -126,16 +126,16 @@ function ownAddress({ advertise, members, joins, port }: PlaceOptions, listen: A
  * Determines the addresses of a node that has `--join` but no `--peers`. If all join sources are loopback addresses,
  * the node defaults to loopback too. Otherwise it defaults to the machine's external address.
  */
-function placeOfJoining(options: PlaceOptions, machine: readonly string[]): ConfiguredPlace {
+function addressesOfJoiner(options: PlaceOptions, machine: readonly string[]): ConfiguredAddresses {
   const { joins, port } = options;
   const advertise = options.advertise === undefined ? null : addressOf('advertise', options.advertise, port);
   const isLocal = joins.every((source) => source.kind === 'address' && isLoopback(source.address.host));
-  const usual = isLocal ? { host: '127.0.0.1', port } : null;
+  const loopback = isLocal ? { host: '127.0.0.1', port } : null;
   const listen =
     options.listen === undefined
-      ? (usual ?? listenFor(advertise ?? { host: outwardHost(machine), port }, machine))
+      ? (loopback ?? listenFor(advertise ?? { host: externalHost(machine), port }, machine))
       : addressOf('listen', options.listen, port);
-  const own = advertise ?? (isWildcard(listen.host) ? { host: outwardHost(machine), port: listen.port } : listen);
+  const own = advertise ?? (isWildcard(listen.host) ? { host: externalHost(machine), port: listen.port } : listen);
   if (own.port === 0 && own !== listen) {
     throw usage(`with --port 0 and --join, other nodes cannot know this node's port; specify --advertise HOST:PORT`);
   }
@@ -155,10 +155,10 @@ function listenFor(own: Address, machine: readonly string[]): Address {
  * Returns the machine's only external address, preferring IPv4. Loopback and link-local addresses do not count.
  * @throws KeyvalError KV_USAGE if the machine has no such address or several.
  */
-function outwardHost(machine: readonly string[]): string {
-  const outward = machine.filter((host) => !isLoopback(host) && !/^(?:169\.254\.|fe[89ab].:)/i.test(host));
-  const v4 = outward.filter((host) => !host.includes(':'));
-  const found = v4.length > 0 ? v4 : outward;
+function externalHost(machine: readonly string[]): string {
+  const external = machine.filter((host) => !isLoopback(host) && !/^(?:169\.254\.|fe[89ab].:)/i.test(host));
+  const v4 = external.filter((host) => !host.includes(':'));
+  const found = v4.length > 0 ? v4 : external;
   if (found.length === 1) return found[0] as string;
   const which =
     found.length === 0 ? 'no address that other nodes can reach' : `several addresses, ${found.join(' and ')}`;

@@ -321,7 +321,7 @@ export function optionsOfProcess(options: NodeOptions): NodeOptions {
  * this node.
  */
 function addressesOf(options: NodeOptions): Place & { readonly joins: JoinSource[]; readonly peerCount: number } {
-  const port = whole('port', options.port ?? DEFAULT_PORT, 0, PORT_MAX);
+  const port = checkInteger('port', options.port ?? DEFAULT_PORT, 0, PORT_MAX);
   const members = membersOf(options.peers ?? [], port);
   const joins = joinsOf(options.join ?? [], port);
   return { ...placeOf({ ...options, members, joins, port }), joins, peerCount: members.length };
@@ -347,43 +347,53 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
   const isAlone = members.length <= 1 && joins.length === 0;
   const store = storeOf(options);
   const data = dataOf(options, isAlone, configured);
-  const onLoss = askedOnLoss(options);
-  const replicas = whole('replicas', options.replicas ?? DEFAULT_REPLICAS, 1, REPLICAS_MAX);
+  const onLoss = explicitOnLoss(options);
+  const replicas = checkInteger('replicas', options.replicas ?? DEFAULT_REPLICAS, 1, REPLICAS_MAX);
   const isWitness = options.witness ?? false;
   const isNew = options.new ?? (isAlone && data === null);
-  checkBeginning({ isAlone, isNew, isWitness, data });
+  checkCanStart({ isAlone, isNew, isWitness, data });
   const expect = expectOf(options.expect, { peerCount, joins, data });
   if (isNew && expect === 0 && members.length === 0 && joins.length > 0) {
     throw usage('--new cannot be used with only --join, because the node joins an existing cluster; remove --new');
   }
   const settings: NodeSettings = {
-    cluster: clusterName(options.cluster ?? DEFAULT_CLUSTER),
+    cluster: checkClusterName(options.cluster ?? DEFAULT_CLUSTER),
     address,
     members: members.length === 0 && joins.length === 0 ? [address] : members,
     joins,
     expect,
-    partitions: partitionCount(options.partitions ?? usualPartitions(Math.max(peerCount, expect))),
+    partitions: checkPartitionCount(options.partitions ?? usualPartitions(Math.max(peerCount, expect))),
     replicas,
     minInSync: minOf(options.min, replicas),
     isNew,
     onLoss: onLoss ?? (isAlone ? 'empty' : 'stop'),
-    ...(store === null ? {} : { storeMode: oneOf('store-mode', options.storeMode ?? 'behind', storeModes) }),
-    reads: oneOf('reads', options.reads ?? 'lease', readModes),
+    ...(store === null ? {} : { storeMode: checkChoice('store-mode', options.storeMode ?? 'behind', storeModes) }),
+    reads: checkChoice('reads', options.reads ?? 'lease', readModes),
     zone: zoneOf(options.zone),
     isWitness,
     maxLeaseMs: maxLeaseOf(options.maxLeaseMs ?? DEFAULT_MAX_LEASE_MS),
-    deadlockPeriodMs: whole(
+    deadlockPeriodMs: checkInteger(
       'deadlock-period',
       options.deadlockPeriodMs ?? DEFAULT_DEADLOCK_PERIOD_MS,
       0,
       DEADLOCK_MS_MAX,
     ),
-    deadlockAfterMs: whole('deadlock-after', options.deadlockAfterMs ?? DEFAULT_DEADLOCK_AFTER_MS, 0, DEADLOCK_MS_MAX),
+    deadlockAfterMs: checkInteger(
+      'deadlock-after',
+      options.deadlockAfterMs ?? DEFAULT_DEADLOCK_AFTER_MS,
+      0,
+      DEADLOCK_MS_MAX,
+    ),
     ...hotSettingsOf(options),
     secret,
     ...rotationSettingsOf(options, secret),
-    memoryBytesMax: whole('max-memory', options.maxMemoryBytes ?? 0, 0, Number.MAX_SAFE_INTEGER),
-    connectionsMax: whole('max-connections', options.maxConnections ?? DEFAULT_CONNECTIONS_MAX, 1, CONNECTIONS_MAX),
+    memoryBytesMax: checkInteger('max-memory', options.maxMemoryBytes ?? 0, 0, Number.MAX_SAFE_INTEGER),
+    connectionsMax: checkInteger(
+      'max-connections',
+      options.maxConnections ?? DEFAULT_CONNECTIONS_MAX,
+      1,
+      CONNECTIONS_MAX,
+    ),
     own: {
       ...usualSettings.own,
       min: options.min ?? null,
@@ -392,9 +402,14 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
     },
     version,
   };
-  const workerThreads = whole('worker-threads', options.workerThreads ?? defaultWorkerThreads(), 0, WORKER_THREADS_MAX);
+  const workerThreads = checkInteger(
+    'worker-threads',
+    options.workerThreads ?? defaultWorkerThreads(),
+    0,
+    WORKER_THREADS_MAX,
+  );
   const dnsServers = dnsServersOf(options.dnsServers ?? []);
-  const logLevel = oneOf('log-level', options.logLevel ?? 'info', logLevels);
+  const logLevel = checkChoice('log-level', options.logLevel ?? 'info', logLevels);
   const protocols = { tls: tlsFilesOf(options), http: httpSettingsOf(options), gossip: gossipModeOf(options) };
   return { settings, listen, ...protocols, data, store, dnsServers, workerThreads, users, logLevel };
 }
@@ -404,25 +419,25 @@ function usage(message: string): KeyvalError {
 }
 
 function replaceAfterOf(ms: number | undefined): number | null {
-  return ms === undefined ? null : whole('replace-after', ms, REPLACE_AFTER_MS_MIN, REPLACE_AFTER_MS_MAX);
+  return ms === undefined ? null : checkInteger('replace-after', ms, REPLACE_AFTER_MS_MIN, REPLACE_AFTER_MS_MAX);
 }
 
-function whole(name: string, value: number, least: number, most: number): number {
-  if (Number.isInteger(value) && value >= least && value <= most) return value;
-  throw usage(`--${name} must be an integer from ${least} to ${most}, got ${value}`);
+function checkInteger(name: string, value: number, minimum: number, maximum: number): number {
+  if (Number.isInteger(value) && value >= minimum && value <= maximum) return value;
+  throw usage(`--${name} must be an integer from ${minimum} to ${maximum}, got ${value}`);
 }
 
-function partitionCount(partitions: number): number {
+function checkPartitionCount(partitions: number): number {
   if (isPartitionCount(partitions)) return partitions;
   throw usage(`--partitions must be a power of two from 1 to 16,384, got ${partitions}`);
 }
 
-function clusterName(name: string): string {
+function checkClusterName(name: string): string {
   if (CLUSTER_FORM.test(name)) return name;
   throw usage(`--cluster must be ${CLUSTER_RULE}, got '${name}'`);
 }
 
-function oneOf<T extends string>(name: string, value: T, choices: readonly T[]): T {
+function checkChoice<T extends string>(name: string, value: T, choices: readonly T[]): T {
   if (choices.includes(value)) return value;
   throw usage(`--${name} must be one of ${choices.join(', ')}, got '${value}'`);
 }
@@ -433,7 +448,7 @@ function oneOf<T extends string>(name: string, value: T, choices: readonly T[]):
  */
 function minOf(min: number | undefined, replicas: number): number {
   if (min === undefined) return Math.min(DEFAULT_MIN_IN_SYNC, replicas);
-  whole('min', min, 1, REPLICAS_MAX);
+  checkInteger('min', min, 1, REPLICAS_MAX);
   if (min <= replicas) return min;
   throw usage(
     `--min ${min} exceeds --replicas ${replicas}, so no write could succeed; lower --min or raise --replicas`,
@@ -470,8 +485,8 @@ function storeOf({ store, storeMode, storeAdopt, onLoss, witness }: NodeOptions)
  * Returns the explicit `--on-loss` policy. Returns null if the option is unset or `load`, because loading is what a
  * cluster with a store does by default.
  */
-function askedOnLoss({ onLoss }: NodeOptions): OnLoss | null {
-  const policy = oneOf('on-loss', onLoss ?? 'load', lossPolicies);
+function explicitOnLoss({ onLoss }: NodeOptions): OnLoss | null {
+  const policy = checkChoice('on-loss', onLoss ?? 'load', lossPolicies);
   return policy === 'load' ? null : policy;
 }
 
@@ -485,7 +500,7 @@ function dataOf({ data, store }: NodeOptions, isAlone: boolean, address: string)
   return data === NO_DATA ? null : data;
 }
 
-interface Beginning {
+interface StartupOptions {
   readonly isAlone: boolean;
   readonly isNew: boolean;
   readonly isWitness: boolean;
@@ -493,7 +508,7 @@ interface Beginning {
 }
 
 /** Throws KV_USAGE for combinations of options with which the node could never start serving. */
-function checkBeginning({ isAlone, isNew, isWitness, data }: Beginning): void {
+function checkCanStart({ isAlone, isNew, isWitness, data }: StartupOptions): void {
   if (isWitness && isAlone) {
     throw usage('--witness needs other nodes to hold the keys; list all nodes, including this one, in --peers');
   }
@@ -534,7 +549,7 @@ function expectOf(
   }: { readonly peerCount: number; readonly joins: readonly JoinSource[]; readonly data: string | null },
 ): number {
   if (expect === undefined) return 0;
-  whole('expect', expect, EXPECT_MIN, MEMBERS_MAX);
+  checkInteger('expect', expect, EXPECT_MIN, MEMBERS_MAX);
   if (peerCount > 0)
     throw usage(
       '--expect cannot be combined with --peers, which already lists the initial members; remove one of them',
@@ -559,8 +574,8 @@ function isIp(host: string): boolean {
 /** Validates and normalizes the `--peers` addresses. The result is sorted so that all nodes have the same list. */
 function membersOf(peers: readonly string[], port: number): string[] {
   const members = peers.map((text) => formatAddress(addressOf('peers', text, port)));
-  const twice = members.find((member, index) => members.indexOf(member) !== index);
-  if (twice !== undefined) throw usage(`--peers lists ${twice} twice`);
+  const duplicate = members.find((member, index) => members.indexOf(member) !== index);
+  if (duplicate !== undefined) throw usage(`--peers lists ${duplicate} twice`);
   if (members.length > MEMBERS_MAX)
     throw usage(`--peers lists ${members.length} nodes, but the maximum is ${MEMBERS_MAX}`);
   if (members.join(' ').length > MEMBERS_TEXT_MAX) {

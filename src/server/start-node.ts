@@ -37,7 +37,7 @@ import { type NodeHttp, startHttp } from './start-http.ts';
 import { WatchedUsers } from './start-users.ts';
 
 /** The interval between attempts to lock a state directory that is held by a process that may be exiting. */
-const LET_GO_AGAIN_MS = 50;
+const DIRECTORY_RETRY_MS = 50;
 
 /**
  * An event-loop turn with at least this many units of work counts as busy. A busy turn delays its flush briefly,
@@ -50,7 +50,7 @@ const BUSY_TURN = 4;
  * and has an example.
  */
 export async function startNode(options: NodeOptions = {}): Promise<RunningNode> {
-  const checked = limited(checkNodeOptions(await withOwnPeer(options), version), options.maxMemoryBytes);
+  const checked = withDefaultMemoryLimit(checkNodeOptions(await withOwnPeer(options), version), options.maxMemoryBytes);
   const log = createLog(checked.logLevel);
   const tls = checked.tls && (await NodeTls.open(checked.tls, checked.settings, log));
   try {
@@ -63,17 +63,17 @@ export async function startNode(options: NodeOptions = {}): Promise<RunningNode>
 
 /** Starts the node. If another process holds the state directory and may be exiting, retries for a limited time. */
 async function startWhenFree(checked: CheckedNodeOptions, log: Log, tls: NodeTls | null): Promise<RunningNode> {
-  const beganMs = systemClock.monotonicMs();
-  for (let isTold = false; ; isTold = true) {
+  const startedMs = systemClock.monotonicMs();
+  for (let hasWarned = false; ; hasWarned = true) {
     try {
       return await start(checked, log, tls);
     } catch (error) {
       const { cause, message } = error as KeyvalError;
-      if (!(cause instanceof HeldElsewhere) || systemClock.monotonicMs() - beganMs >= cause.patienceMs) throw error;
-      if (!isTold)
+      if (!(cause instanceof HeldElsewhere) || systemClock.monotonicMs() - startedMs >= cause.patienceMs) throw error;
+      if (!hasWarned)
         log.write('warn', 'state directory held: its holder may be ending', { message, forMs: cause.patienceMs });
     }
-    await new Promise<void>((resolve) => systemTimers.after(LET_GO_AGAIN_MS, resolve));
+    await new Promise<void>((resolve) => systemTimers.after(DIRECTORY_RETRY_MS, resolve));
   }
 }
 
@@ -81,15 +81,18 @@ async function startWhenFree(checked: CheckedNodeOptions, log: Log, tls: NodeTls
  * Applies the default memory limit if none was specified, so that the node rejects writes before the operating system
  * kills it for lack of memory.
  */
-function limited(checked: CheckedNodeOptions, asked: number | undefined): CheckedNodeOptions {
-  if (asked !== undefined) return checked;
+function withDefaultMemoryLimit(checked: CheckedNodeOptions, requested: number | undefined): CheckedNodeOptions {
+  if (requested !== undefined) return checked;
   return { ...checked, settings: { ...checked.settings, memoryBytesMax: usualMemoryLimit(machineMemoryBytes()) } };
 }
 
-async function start(asked: CheckedNodeOptions, log: Log, tls: NodeTls | null): Promise<RunningNode> {
+async function start(requested: CheckedNodeOptions, log: Log, tls: NodeTls | null): Promise<RunningNode> {
   const early: { node: Node | null; http: NodeHttp | null; gossip?: NodeGossip | null } = { node: null, http: null };
   const files = openFiles();
-  const checked = { ...asked, settings: { ...asked.settings, connectionsFit: fitting(files, asked.settings) } };
+  const checked = {
+    ...requested,
+    settings: { ...requested.settings, connectionsFit: clientConnectionLimit(files, requested.settings) },
+  };
   const acceptor = await listen(
     checked.listen,
     (channel) => (early.node as Node).accept(channel),
@@ -107,7 +110,7 @@ async function start(asked: CheckedNodeOptions, log: Log, tls: NodeTls | null): 
   try {
     opened.users = checked.users === undefined ? null : new WatchedUsers(checked.users, log);
     opened.directory = checked.data === null ? null : StateDirectory.open(resolve(checked.data));
-    logBeginning(checked, opened.directory, log);
+    logStartup(checked, opened.directory, log);
     logOpenFiles(files, checked.settings, log);
     warnOfFileMounts([checked.users, checked.tls?.cert, checked.tls?.key, checked.tls?.ca], log);
     tls?.logCertificate();
@@ -137,7 +140,7 @@ async function start(asked: CheckedNodeOptions, log: Log, tls: NodeTls | null): 
  * Returns how many client connections fit within the open-file limit. Four connections are reserved for each other node
  * (two incoming and two outgoing), up to half of the total.
  */
-function fitting({ connectionsMax }: OpenFiles, { members }: NodeSettings): number {
+function clientConnectionLimit({ connectionsMax }: OpenFiles, { members }: NodeSettings): number {
   const links = 4 * Math.max(0, members.length - 1);
   return connectionsMax - Math.min(links, Math.floor(connectionsMax / 2));
 }
@@ -195,7 +198,7 @@ function run(
   return { node, running };
 }
 
-function logBeginning({ settings }: CheckedNodeOptions, directory: StateDirectory | null, log: Log): void {
+function logStartup({ settings }: CheckedNodeOptions, directory: StateDirectory | null, log: Log): void {
   const { isNew, members, memoryBytesMax, secret } = settings;
   const limit =
     memoryBytesMax === 0 ? 'none: the operating system may kill the node if memory runs out' : memoryBytesMax;
@@ -227,9 +230,9 @@ async function bulkWriter(node: RunningNode): Promise<BulkWriter> {
 }
 
 /** Replaces port 0 in the node's address with the port that the operating system assigned. */
-function withRealPort(settings: NodeSettings, asked: Address, bound: Address): NodeSettings {
-  if (asked.port !== 0 || !settings.address.endsWith(':0')) return settings;
-  const isBoundHost = settings.address === formatAddress(asked);
+function withRealPort(settings: NodeSettings, requested: Address, bound: Address): NodeSettings {
+  if (requested.port !== 0 || !settings.address.endsWith(':0')) return settings;
+  const isBoundHost = settings.address === formatAddress(requested);
   const address = isBoundHost ? formatAddress(bound) : settings.address.replace(/0$/, `${bound.port}`);
   return { ...settings, address, members: settings.members.map(() => address) };
 }

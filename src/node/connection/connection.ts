@@ -156,8 +156,8 @@ export class Connection implements ChannelHandler, Sharer {
     this.channel = channel;
     this.queue = new WriterQueue(channel, turn);
     this.queue.onTaken = (): void => {
-      this.#tookSomething();
-      this.#onRoom();
+      this.#markProgress();
+      this.#onQueueDrained();
     };
     this.handler = handler;
     this.#now = now;
@@ -243,11 +243,11 @@ export class Connection implements ChannelHandler, Sharer {
       }
     }
     if (decoder.heldBytes === 0) this.#frameSinceMs = 0;
-    else if (this.#frameSinceMs === 0 || this.framesIn !== this.#framesBefore) this.#frameBegun();
+    else if (this.#frameSinceMs === 0 || this.framesIn !== this.#framesBefore) this.#startFrameTimeout();
     return spent;
   }
 
-  #frameBegun(): void {
+  #startFrameTimeout(): void {
     this.#frameSinceMs = this.#now();
     this.#framesBefore = this.framesIn;
   }
@@ -269,28 +269,28 @@ export class Connection implements ChannelHandler, Sharer {
     this.channel.pause();
   }
 
-  #tookSomething(): void {
+  #markProgress(): void {
     this.#progressed = true;
     this.tableUntaken = false;
   }
 
   drained(): void {
-    this.#tookSomething();
+    this.#markProgress();
     this.queue.drained();
     this.onDrained?.();
-    this.#onRoom();
+    this.#onQueueDrained();
   }
 
   /**
    * Resumes reading when the writer queue has drained. In a relay, it resumes the partner connection, whose frames fill
    * this queue.
    */
-  #onRoom(): void {
-    (this.partner ?? this).#readOn();
+  #onQueueDrained(): void {
+    (this.partner ?? this).#resumeIfUnblocked();
   }
 
   /** Handles the buffered frames of a paused connection and resumes reading, unless the connection is still blocked. */
-  #readOn(): void {
+  #resumeIfUnblocked(): void {
     if (!this.#paused || this.#waiting || this.full || this.closed) return;
     this.#handleNow();
     if (!this.#waiting && !this.full) this.#resume();

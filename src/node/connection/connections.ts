@@ -44,7 +44,7 @@ export class Connections {
   readonly #uploads: Pick<ClientUploads, 'bytesOf'>;
   readonly #all: Map<number, Connection> = new Map();
   /** The unauthenticated connections, oldest first. */
-  readonly #strangers: Map<number, Connection> = new Map();
+  readonly #unauthenticated: Map<number, Connection> = new Map();
   readonly #share: FairShare;
   readonly #touch: () => number;
   readonly #clients: ClientCount = new ClientCount();
@@ -138,8 +138,8 @@ export class Connections {
     const connection = new Connection(this.nextId(), channel, turn, login, this.#touch, this.#share);
     if (this.#crowded) connection.pauseBytes = PAUSE_BYTES_CROWDED;
     this.#all.set(connection.id, connection);
-    this.#strangers.set(connection.id, connection);
-    if (this.#strangers.size > STRANGERS_MAX) this.pushOutStranger();
+    this.#unauthenticated.set(connection.id, connection);
+    if (this.#unauthenticated.size > STRANGERS_MAX) this.pushOutStranger();
     return connection;
   }
 
@@ -148,16 +148,16 @@ export class Connections {
    * there are fewer than two such connections.
    */
   pushOutStranger(): string | null {
-    const [oldest, next] = this.#strangers.values();
+    const [oldest, next] = this.#unauthenticated.values();
     if (oldest === undefined || next === undefined) return null;
-    this.#strangers.delete(oldest.id);
+    this.#unauthenticated.delete(oldest.id);
     oldest.destroy();
     return oldest.channel.remoteAddress;
   }
 
   /** Registers a connection that has logged in as a client. */
   welcomeClient(connection: Connection): void {
-    this.#strangers.delete(connection.id);
+    this.#unauthenticated.delete(connection.id);
     this.#clients.add(connection.client);
     connection.lentValues = this.lentValues;
     this.#clientConnections += 1;
@@ -165,7 +165,7 @@ export class Connections {
 
   /** Registers an incoming or outgoing connection as a link to another node. */
   keepLink(connection: Connection): void {
-    this.#strangers.delete(connection.id);
+    this.#unauthenticated.delete(connection.id);
     this.#all.set(connection.id, connection);
   }
 
@@ -181,7 +181,7 @@ export class Connections {
   }
 
   strangerClosed(connection: Connection): void {
-    this.#strangers.delete(connection.id);
+    this.#unauthenticated.delete(connection.id);
     this.#all.delete(connection.id);
   }
 
@@ -239,7 +239,7 @@ export class Connections {
    * the log and the login handler already reports their failures.
    */
   #drop(connection: Connection, reason: string): void {
-    if (this.#strangers.has(connection.id)) return connection.destroy();
+    if (this.#unauthenticated.has(connection.id)) return connection.destroy();
     this.#context.log.write('warn', 'connection dropped', {
       from: connection.channel.remoteAddress,
       name: connection.name,
@@ -258,7 +258,7 @@ export class Connections {
   }
 
   #factsOf(connection: Connection): ConnectionFacts {
-    const stranger = this.#strangers.has(connection.id);
+    const stranger = this.#unauthenticated.has(connection.id);
     return {
       id: connection.id,
       from: connection.channel.remoteAddress,

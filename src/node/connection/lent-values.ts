@@ -6,7 +6,7 @@
 import type { Timers } from '../../base/ports.ts';
 
 const REPLACED_BYTES_MAX: number = 256 * 1024 * 1024;
-const LOOK_MS = 250;
+const CHECK_INTERVAL_MS = 250;
 /** A reader that finishes within this time is never disconnected, however often the key changes. */
 const GRACE_MS = 2000;
 
@@ -42,15 +42,15 @@ export class LentValues {
 
   #watch(): void {
     this.#isWatching = this.#loans.size > 0;
-    if (this.#isWatching) this.#timers.after(LOOK_MS, () => this.#look()).keepProcess?.(false);
+    if (this.#isWatching) this.#timers.after(CHECK_INTERVAL_MS, () => this.#enforceLimit()).keepProcess?.(false);
   }
 
   /** Disconnects the oldest readers of overwritten values while those values exceed the memory limit. */
-  #look(): void {
+  #enforceLimit(): void {
     const kept = new Set<Uint8Array>();
     let bytes = 0;
     for (const [loan, ageMs] of [...this.#loans].reverse()) {
-      this.#loans.set(loan, ageMs + LOOK_MS);
+      this.#loans.set(loan, ageMs + CHECK_INTERVAL_MS);
       if (kept.has(loan.value) || loan.isStored()) continue;
       bytes += loan.value.length;
       if (bytes > this.#bytesMax && ageMs >= GRACE_MS) loan.cutOff();

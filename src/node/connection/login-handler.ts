@@ -59,8 +59,8 @@ export class LoginHandler implements FrameHandler {
    * Rejected logins are logged with separate rate limits, so that unauthenticated callers cannot crowd out the messages
    * about authenticated ones.
    */
-  readonly #strangers: RefusalLog;
-  readonly #proven: RefusalLog;
+  readonly #unauthenticatedLog: RefusalLog;
+  readonly #authenticatedLog: RefusalLog;
   readonly overHttp: RefusalLog;
 
   /**
@@ -77,15 +77,15 @@ export class LoginHandler implements FrameHandler {
     this.#requests = requests;
     this.#links = links;
     this.#guesses = new SecretGuesses(context.ports.clock);
-    this.#strangers = new RefusalLog(context.log, context.nowMs);
-    this.#proven = new RefusalLog(context.log, context.nowMs);
+    this.#unauthenticatedLog = new RefusalLog(context.log, context.nowMs);
+    this.#authenticatedLog = new RefusalLog(context.log, context.nowMs);
     this.overHttp = new RefusalLog(context.log, context.nowMs);
   }
 
   /** Logs the summaries of rejected logins when they are due. Call it on every tick. */
   tick(): void {
-    this.#strangers.tick(this.#context.nowMs);
-    this.#proven.tick(this.#context.nowMs);
+    this.#unauthenticatedLog.tick(this.#context.nowMs);
+    this.#authenticatedLog.tick(this.#context.nowMs);
     this.overHttp.tick(this.#context.nowMs);
   }
 
@@ -94,7 +94,7 @@ export class LoginHandler implements FrameHandler {
       this.#step(connection);
     } catch (error) {
       if (!(error instanceof KeyvalError)) throw error;
-      this.#refuse(connection, error);
+      this.#reject(connection, error);
     }
   }
 
@@ -102,9 +102,9 @@ export class LoginHandler implements FrameHandler {
     const { decoder } = connection;
     const body = decoder.buffer.slice(decoder.bodyStart, decoder.bodyEnd);
     const pending = this.#pending.get(connection.id);
-    if (decoder.opcode === HELO && pending === undefined) return this.#hello(connection, body);
+    if (decoder.opcode === HELO && pending === undefined) return this.#onHello(connection, body);
     if (decoder.opcode === PROV && pending !== undefined) {
-      const called = this.#proof(connection, pending, body);
+      const called = this.#verifyProof(connection, pending, body);
       pending.isProven = true;
       if (called !== '') checkCalled(called, this.#context.settings.address);
       return this.#welcome(connection, pending.callee, pending.hello);
@@ -119,7 +119,7 @@ export class LoginHandler implements FrameHandler {
    * Verifies the caller's authentication proof, with a rate limit on guessing the secret (`Access` limits password
    * guesses). Returns the address of the node that the caller meant to reach, or '' if the proof contains none.
    */
-  #proof({ channel }: Connection, { callee, hello }: Pending, body: Uint8Array): string {
+  #verifyProof({ channel }: Connection, { callee, hello }: Pending, body: Uint8Array): string {
     if (callee instanceof UserCallee) return callee.proof(body);
     const { clusterId } = this.#context.identity;
     const called = this.#guesses.attempt(channel.remoteAddress, hello, clusterId, () => callee.proof(body));
@@ -128,7 +128,7 @@ export class LoginHandler implements FrameHandler {
     return called;
   }
 
-  #hello(connection: Connection, body: Uint8Array): void {
+  #onHello(connection: Connection, body: Uint8Array): void {
     const { settings, ports, stopping, access } = this.#context;
     const hello = decodeHello(body);
     checkTls(connection, hello);
@@ -240,7 +240,7 @@ export class LoginHandler implements FrameHandler {
     }
   }
 
-  #refuse(connection: Connection, error: KeyvalError): void {
+  #reject(connection: Connection, error: KeyvalError): void {
     this.#fail(connection, connection.decoder.messageId, error.code, error.message);
     connection.endSoon();
   }
@@ -254,12 +254,16 @@ export class LoginHandler implements FrameHandler {
     connection.loggedIn(); // The login has failed, so its timeout is no longer needed.
     writeFail(connection.frames, FAIL, messageId, codes[code].wire, message);
     const isProven = this.#pending.get(connection.id)?.isProven === true;
-    (isProven ? this.#proven : this.#strangers).refused(connection.channel.remoteAddress, code, message);
+    (isProven ? this.#authenticatedLog : this.#unauthenticatedLog).refused(
+      connection.channel.remoteAddress,
+      code,
+      message,
+    );
   }
 
   /** Logs a connection that was closed before its login because the node has too many connections. */
   turnedAway(from: string): void {
-    this.#strangers.refused(
+    this.#unauthenticatedLog.refused(
       from,
       'KV_OVERLOADED',
       'this node has reached its open-file limit and cannot accept more connections; raise ulimit -n',
@@ -267,7 +271,7 @@ export class LoginHandler implements FrameHandler {
   }
 
   get refusals(): number {
-    return this.#strangers.total + this.#proven.total + this.overHttp.total;
+    return this.#unauthenticatedLog.total + this.#authenticatedLog.total + this.overHttp.total;
   }
 
   /** Closes a connection that has not logged in within the timeout. */
@@ -279,7 +283,7 @@ export class LoginHandler implements FrameHandler {
 
   closed(connection: Connection): void {
     const { tlsFault, remoteAddress } = connection.channel;
-    if (tlsFault && connection.bytesIn === 0) this.#strangers.refused(remoteAddress, 'KV_TLS', tlsFault);
+    if (tlsFault && connection.bytesIn === 0) this.#unauthenticatedLog.refused(remoteAddress, 'KV_TLS', tlsFault);
     this.#pending.delete(connection.id);
     this.#connections.strangerClosed(connection);
   }

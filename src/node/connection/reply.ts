@@ -21,7 +21,7 @@ export interface ReplyTarget {
   readonly closed: boolean;
   /** The user whose permissions apply to this connection, if any. */
   readonly user?: User | null;
-  /** The hex prefix shared by all session IDs on this connection, or `NOBODY` if it has not used a session yet. */
+  /** The hex prefix shared by all session IDs on this connection, or '-' if it has not used a session yet. */
   owner: string;
   /**
    * Extra fair-share work units for the current request, in addition to those for its size (fair-share.ts). The

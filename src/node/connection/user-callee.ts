@@ -17,7 +17,7 @@ export class UserCallee {
   readonly #channel: Channel;
   readonly #access: Access;
   readonly #random: Random;
-  #said: Transcript | null = null;
+  #transcript: Transcript | null = null;
   #proof: Uint8Array = NO_PROOF;
 
   constructor(name: string, channel: Channel, access: Access, random: Random) {
@@ -40,7 +40,7 @@ export class UserCallee {
     const challenge = new Uint8Array(NONCE_BYTES + SALT_BYTES);
     this.#random.fill(challenge.subarray(0, NONCE_BYTES));
     challenge.set(this.#access.saltOf(this.#name), NONCE_BYTES);
-    this.#said = [body, challenge];
+    this.#transcript = [body, challenge];
     writer.begin(CHAL, 0);
     writer.bytes(challenge, 0, challenge.length);
     writer.end();
@@ -55,7 +55,7 @@ export class UserCallee {
   proof(body: Uint8Array): string {
     const { user, proof } = this.#access.byProof(
       this.#name,
-      this.#said as Transcript,
+      this.#transcript as Transcript,
       body,
       this.#channel.remoteAddress,
     );

@@ -29,7 +29,7 @@ const SLICE_STEPS = 8192;
 /** Sending one verdict (the order to fail a deadlocked lock request) counts as this many analysis steps. */
 const VERDICT_STEPS = 64;
 /** The pseudo member slot under which the commander collects its own report. */
-const SELF = -1;
+const SELF_SLOT = -1;
 
 /**
  * The operations with which the commander queries the members during a deadlock search. If `owners` is null, a report
@@ -132,16 +132,16 @@ export class DeadlockRounds {
   #startRound(search: Search, owners: OwnerFilter | null, analyse: (round: ReportRound) => Steps<void>): void {
     const { nowMs, settings } = this.#context;
     this.#lastNumber = (this.#lastNumber + 1) >>> 0;
-    const round = new ReportRound(this.#lastNumber, [SELF, ...search.members], nowMs);
+    const round = new ReportRound(this.#lastNumber, [SELF_SLOT, ...search.members], nowMs);
     search.collecting = { round, analyse };
     for (const slot of search.members) this.#inquiry.request(slot, round.number, settings.deadlockAfterMs, owners);
     this.#readOwnPage(search, round, this.#inquiry.report(settings.deadlockAfterMs, owners));
   }
 
   #readOwnPage(search: Search, round: ReportRound, report: Report): void {
-    if (!round.expects(SELF)) return;
-    round.add(SELF, report.next().value as ReportPage, this.#context.nowMs);
-    if (round.expects(SELF)) this.#later(search, () => this.#readOwnPage(search, round, report));
+    if (!round.expects(SELF_SLOT)) return;
+    round.add(SELF_SLOT, report.next().value as ReportPage, this.#context.nowMs);
+    if (round.expects(SELF_SLOT)) this.#later(search, () => this.#readOwnPage(search, round, report));
     this.#endRoundIfOver(search);
   }
 
@@ -160,7 +160,7 @@ export class DeadlockRounds {
   #lacksPrimary({ responsive }: ReportRound): boolean {
     const { clusterMap, members } = this.#context;
     return (clusterMap?.partitions ?? []).some(
-      ({ primary }) => !responsive.has(primary === members.self ? SELF : primary),
+      ({ primary }) => !responsive.has(primary === members.self ? SELF_SLOT : primary),
     );
   }
 
@@ -204,8 +204,8 @@ export class DeadlockRounds {
     this.found += deadlocks.length;
     this.dropped += Math.max(0, suspects.count - deadlocks.length);
     for (const deadlock of deadlocks) {
-      const by = reporters.get(deadlock[0]?.lock.partition ?? 0) ?? SELF;
-      this.#inquiry.condemn(deadlock, by === SELF ? null : by, number);
+      const by = reporters.get(deadlock[0]?.lock.partition ?? 0) ?? SELF_SLOT;
+      this.#inquiry.condemn(deadlock, by === SELF_SLOT ? null : by, number);
       for (let step = 0; step < VERDICT_STEPS; step += 1) yield;
     }
     this.#finish(search);

@@ -18,7 +18,7 @@ import { tokenText } from './lock-facts.ts';
 import type { LockingPartition } from './primary-locks.ts';
 
 /** The maximum length of the operator's name, in bytes. */
-const BY_BYTES_MAX = 255;
+const OPERATOR_NAME_BYTES_MAX = 255;
 /** The maximum number of grants that one request breaks. Many shared holders can have the same fencing token. */
 const GRANTS_MAX = 1000;
 const NONE = -1;
@@ -68,7 +68,13 @@ export class LockBreaks {
     let last = NONE;
     for (const { held, grants } of named)
       for (const { sequence } of grants)
-        last = this.#append(held, sequence, grants[0] as Conversion, key, utf8.encode(by).subarray(0, BY_BYTES_MAX));
+        last = this.#append(
+          held,
+          sequence,
+          grants[0] as Conversion,
+          key,
+          utf8.encode(by).subarray(0, OPERATOR_NAME_BYTES_MAX),
+        );
     this.#pending.push({ until: last + 1, key, losses: [], done });
     this.#partition.changed();
     return true;
@@ -109,17 +115,17 @@ export class LockBreaks {
   tellNews(): void {
     const { losses } = this.#partition.state;
     if (this.#seen !== losses.added) {
-      for (const loss of losses.from(this.#seen)) this.#lost(loss);
+      for (const loss of losses.from(this.#seen)) this.#onLoss(loss);
       this.#seen = losses.added;
     }
     if (this.#pending.length > 0) this.#settle();
   }
 
-  #lost(loss: Loss): void {
+  #onLoss(loss: Loss): void {
     if (loss.cause !== LossCause.broken && loss.cause !== LossCause.delayEnded) return;
-    for (const pending of this.#pending) if (isSame(pending.key, loss)) pending.losses.push(loss);
+    for (const pending of this.#pending) if (hasKey(pending.key, loss)) pending.losses.push(loss);
     const attachment = this.#partition.state.attachments.ofSession(loss.session);
-    if (attachment !== undefined) this.#push(attachment, loss);
+    if (attachment !== undefined) this.#sendLost(attachment, loss);
   }
 
   #settle(): void {
@@ -137,10 +143,10 @@ export class LockBreaks {
   heardAnew(attachment: Attachment): void {
     const { losses } = this.#partition.state;
     for (const loss of losses.from(0))
-      if (loss.cause === LossCause.broken && loss.session === attachment.session) this.#push(attachment, loss);
+      if (loss.cause === LossCause.broken && loss.session === attachment.session) this.#sendLost(attachment, loss);
   }
 
-  #push({ slot }: Attachment, { cause, epoch, operation }: Loss): void {
+  #sendLost({ slot }: Attachment, { cause, epoch, operation }: Loss): void {
     const via = this.#partition.connectionOf(this.#partition.state.attachments.renewals.via(slot));
     if (cause !== LossCause.broken || !(via instanceof Connection) || via.closed || !via.routes) return;
     via.frames.begin(LOST, 0);
@@ -188,6 +194,6 @@ function endOfDelay(key: Uint8Array, by: Uint8Array): Uint8Array {
   return body;
 }
 
-function isSame(key: Uint8Array, loss: Loss): boolean {
+function hasKey(key: Uint8Array, loss: Loss): boolean {
   return loss.keyLength === key.length && loss.key.every((byte, at) => byte === key[at]);
 }

@@ -51,7 +51,7 @@ export class LockEntries {
     const { data, keyStart, keyEnd, epoch, operation, timeMs, span } = this.#entry;
     const request = this.#request(attachment, sequence);
     const outcome = this.#locks.acquire(data, keyStart, keyEnd, request, epoch, operation, timeMs, span > 0);
-    this.#asked(outcome, request);
+    this.#setOutcome(outcome, request);
   }
 
   #request(attachment: number, sequence: number): number {
@@ -74,10 +74,10 @@ export class LockEntries {
     const present = this.#locks.requests.mode(held);
     const isStep = isDownward(present, mode) || isDownward(mode, present);
     if (!isStep) return this.#outcome.refuse(RecordStatus.busy, epoch, operation);
-    this.#asked(this.#locks.convert(held, mode, sequence, epoch, operation, timeMs, span > 0), held);
+    this.#setOutcome(this.#locks.convert(held, mode, sequence, epoch, operation, timeMs, span > 0), held);
   }
 
-  #asked(outcome: number, request: number): void {
+  #setOutcome(outcome: number, request: number): void {
     const { epoch, operation } = this.#entry;
     if (outcome === AcquireOutcome.granted) return this.#granted(request);
     if (outcome === AcquireOutcome.busy) return this.#outcome.refuse(RecordStatus.busy, epoch, operation);
@@ -143,14 +143,14 @@ export class LockEntries {
     const held = takesBack ? locks.heldFor(attachment.slot, sequence) : NONE;
     if (held === NONE) return;
     if (locks.formerOf(held) === undefined) locks.release(held, epoch, operation, timeMs);
-    else if (this.#isUnheard(held, sequence)) locks.revert(held, epoch, operation, timeMs);
+    else if (this.#isRevertible(held, sequence)) locks.revert(held, epoch, operation, timeMs);
   }
 
   /**
    * Returns whether a granted conversion can be reverted because the client cancelled it without seeing the grant. A
    * client that has since requested another conversion or converted downward must have seen the grant.
    */
-  #isUnheard(held: number, sequence: number): boolean {
+  #isRevertible(held: number, sequence: number): boolean {
     return this.#locks.formerOf(held)?.sequence !== sequence && this.#locks.conversionOf(held) === undefined;
   }
 
@@ -166,7 +166,7 @@ export class LockEntries {
     const epoch = readU32(data, body + layout.CANCEL_TOKEN);
     const operation = readI32(data, body + layout.CANCEL_TOKEN + 4);
     const grant = { ...this.#locks.grantFor(held, sequence), epoch, operation };
-    this.#lost(held, grant, attachment, LossCause.broken, by);
+    this.#recordLoss(held, grant, attachment, LossCause.broken, by);
     this.release(held);
   }
 
@@ -175,10 +175,17 @@ export class LockEntries {
    * table.
    */
   lost(held: number, attachment: Attachment | null, cause: number, by = '', delayMs = 0): void {
-    this.#lost(held, this.#locks.grantOf(held), attachment, cause, by, delayMs);
+    this.#recordLoss(held, this.#locks.grantOf(held), attachment, cause, by, delayMs);
   }
 
-  #lost(held: number, grant: Conversion, attachment: Attachment | null, cause: number, by: string, delayMs = 0): void {
+  #recordLoss(
+    held: number,
+    grant: Conversion,
+    attachment: Attachment | null,
+    cause: number,
+    by: string,
+    delayMs = 0,
+  ): void {
     const { requests } = this.#locks;
     const slot = requests.lock(held);
     const key = new Uint8Array(this.#locks.keyLength(slot));

@@ -50,7 +50,7 @@ export class LockNotices {
     this.#watches.set(held, { to, operation: locks.requests.tokenOperation(held), sent: 0 });
     const slot = locks.requests.lock(held);
     const modes = locks.wanted.ofAll(slot);
-    for (let mode = 0; mode < LOCK_MODES; mode += 1) if ((modes & (1 << mode)) !== 0) this.#tell(held, mode);
+    for (let mode = 0; mode < LOCK_MODES; mode += 1) if ((modes & (1 << mode)) !== 0) this.#notify(held, mode);
     const announced = this.#announced.get(slot);
     if (announced !== undefined) this.#announced.set(slot, announced & modes);
   }
@@ -60,7 +60,8 @@ export class LockNotices {
     if (this.#watches.size === 0) return;
     const locks = this.#locks;
     const slot = locks.requests.lock(request);
-    const isAlone = (locks.firstWaiter(slot) === request && locks.waiterAfter(request) === NONE) || this.#isOnly(slot);
+    const isAlone =
+      (locks.firstWaiter(slot) === request && locks.waiterAfter(request) === NONE) || this.#hasOnlyOneConversion(slot);
     const mode = locks.wantedMode(request);
     const announced = isAlone ? 0 : (this.#announced.get(slot) ?? 0);
     if ((announced & (1 << mode)) !== 0) return;
@@ -68,7 +69,7 @@ export class LockNotices {
     for (let held = locks.firstGranted(slot); held !== NONE; held = locks.grantedAfter(held), holders += 1) {
       const watch = this.#watches.get(held);
       if (watch !== undefined && isAlone) watch.sent = 0;
-      if (held !== request) this.#tell(held, mode);
+      if (held !== request) this.#notify(held, mode);
     }
     // A holder is not notified of its own conversion, so the next waiter in that mode may still have to notify it.
     const isAnnounced =
@@ -79,7 +80,7 @@ export class LockNotices {
   }
 
   /** Returns true if the lock's only waiting request is a single conversion. */
-  #isOnly(slot: number): boolean {
+  #hasOnlyOneConversion(slot: number): boolean {
     const first = this.#locks.firstConverting(slot);
     return this.#locks.firstWaiter(slot) === NONE && first !== NONE && this.#locks.convertingAfter(first) === NONE;
   }
@@ -90,21 +91,21 @@ export class LockNotices {
       if (this.#locks.firstWaiter(slot) === NONE && this.#locks.firstConverting(slot) === NONE)
         this.#announced.delete(slot);
     if (this.#watches.size === 0) return;
-    for (const [held, watch] of this.#watches) if (!this.#isHeard(held, watch)) this.#watches.delete(held);
+    for (const [held, watch] of this.#watches) if (!this.#isActive(held, watch)) this.#watches.delete(held);
   }
 
-  #isHeard(held: number, { to, operation }: Watch): boolean {
+  #isActive(held: number, { to, operation }: Watch): boolean {
     const { requests } = this.#locks;
     return !to.closed && requests.isGranted(held) && requests.tokenOperation(held) === operation;
   }
 
-  #tell(held: number, mode: number): void {
+  #notify(held: number, mode: number): void {
     const watch = this.#watches.get(held);
     if (watch === undefined) return;
     const { requests } = this.#locks;
     const epoch = requests.tokenEpoch(held);
     const operation = requests.tokenOperation(held);
-    if (!this.#isHeard(held, watch)) return void this.#watches.delete(held);
+    if (!this.#isActive(held, watch)) return void this.#watches.delete(held);
     if (isCompatible(mode, requests.mode(held)) || (watch.sent & (1 << mode)) !== 0) return;
     watch.sent |= 1 << mode;
     const { frames } = watch.to;

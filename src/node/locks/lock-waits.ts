@@ -15,8 +15,8 @@ const STALE_MAX = 1024;
 
 export class LockWaits {
   // These arrays are indexed by the waiter's request number.
-  readonly #owners: (ReplyTarget | null)[] = [];
-  readonly #tags: number[] = [];
+  readonly #replyTargets: (ReplyTarget | null)[] = [];
+  readonly #messageIds: number[] = [];
   /** True if the grant reply should include the key's value. */
   readonly #fetches: boolean[] = [];
   readonly #deadlines: number[] = [];
@@ -27,7 +27,7 @@ export class LockWaits {
   readonly #heap: BinaryHeap = new BinaryHeap();
   #stale = 0;
   /** The waiters that were chosen as deadlock victims, with the error message that each will receive (L10). */
-  readonly #condemned: Map<number, string> = new Map();
+  readonly #victims: Map<number, string> = new Map();
   readonly #grants: GrantReplies;
 
   constructor(grants: GrantReplies) {
@@ -57,28 +57,28 @@ export class LockWaits {
    * primary.
    */
   isKnown(waiter: number): boolean {
-    return this.#owners[waiter] !== undefined;
+    return this.#replyTargets[waiter] !== undefined;
   }
 
   /** Returns whether the waiter has an open connection on which it can receive its reply. */
   isHeard(waiter: number): boolean {
-    return this.#owners[waiter]?.closed === false;
+    return this.#replyTargets[waiter]?.closed === false;
   }
 
   /** Redirects all clients that are waiting for a lock to the partition's new primary. */
   moved(partition: number, primary: number): void {
-    this.#owners.forEach((to, waiter) => {
-      if (to !== null) replyMoved(to, this.#tags[waiter] as number, partition, primary, MovedFlag.unknown);
+    this.#replyTargets.forEach((to, waiter) => {
+      if (to !== null) replyMoved(to, this.#messageIds[waiter] as number, partition, primary, MovedFlag.unknown);
     });
-    this.#owners.length = 0;
+    this.#replyTargets.length = 0;
   }
 
   /**
    * Sets where the waiter's reply is sent. A retried request uses this to take over its existing place in the queue.
    */
   answerTo(waiter: number, to: ReplyTarget | null, messageId: number, fetches: boolean): void {
-    this.#owners[waiter] = to;
-    this.#tags[waiter] = messageId;
+    this.#replyTargets[waiter] = to;
+    this.#messageIds[waiter] = messageId;
     this.#fetches[waiter] = fetches;
   }
 
@@ -88,14 +88,15 @@ export class LockWaits {
    */
   condemn(waiter: number, text: string): boolean {
     if (!this.isHeard(waiter)) return false;
-    this.#condemned.set(waiter, text);
+    this.#victims.set(waiter, text);
     return true;
   }
 
   /** Sends the grant reply to a waiter that has received the lock. */
   granted(waiter: number): void {
-    const to = this.#owners[waiter] ?? null;
-    if (to !== null) this.#grants.answer(waiter, to, this.#tags[waiter] as number, this.#fetches[waiter] === true);
+    const to = this.#replyTargets[waiter] ?? null;
+    if (to !== null)
+      this.#grants.answer(waiter, to, this.#messageIds[waiter] as number, this.#fetches[waiter] === true);
     this.#forget(waiter);
   }
 
@@ -104,9 +105,9 @@ export class LockWaits {
    * the wait ended because its session ended.
    */
   ended(waiter: number, withSession: boolean): void {
-    const to = this.#owners[waiter] ?? null;
-    const messageId = this.#tags[waiter] as number;
-    const deadlock = this.#condemned.get(waiter);
+    const to = this.#replyTargets[waiter] ?? null;
+    const messageId = this.#messageIds[waiter] as number;
+    const deadlock = this.#victims.get(waiter);
     const code = deadlock === undefined ? 'KV_LOCK_BUSY' : 'KV_DEADLOCK';
     if (to !== null && withSession) replyFail(to, messageId, 'KV_NO_SESSION', NO_SESSION_TEXT);
     else if (to !== null) replyFail(to, messageId, code, deadlock ?? BUSY_TEXT);
@@ -114,8 +115,8 @@ export class LockWaits {
   }
 
   #forget(waiter: number): void {
-    this.#owners[waiter] = null;
-    this.#condemned.delete(waiter);
+    this.#replyTargets[waiter] = null;
+    this.#victims.delete(waiter);
     if (this.#deadlines[waiter] === Number.POSITIVE_INFINITY) return;
     this.#deadlines[waiter] = Number.POSITIVE_INFINITY;
     this.#stale += 1;

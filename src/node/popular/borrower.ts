@@ -23,8 +23,8 @@ const QUIET_MS = 10_000;
 /**
  * The minimum and maximum interval between two requests for the same copy. The maximum is also the timeout for a reply.
  */
-const AGAIN_MS_MIN = 20;
-const AGAIN_MS_MAX = 400;
+const RENEW_MS_MIN = 20;
+const RENEW_MS_MAX = 400;
 
 export interface Borrowed {
   readonly key: Uint8Array;
@@ -127,7 +127,7 @@ export class Borrower {
       borrowed.messageId = 0;
       if (readU32(body, COPY_LENT) > 0) borrowed.copy = new LentCopy(body.slice(), borrowed, nowMs, settings.hotCopyMs);
     }
-    if (!this.#grow(bytesOf(borrowed) - bytesBefore)) this.#giveBack(borrowed, bytesBefore);
+    if (!this.#grow(bytesOf(borrowed) - bytesBefore)) this.#drop(borrowed, bytesBefore);
   }
 
   /** Adjusts the memory accounted to copies by `bytes`. Returns false if an increase does not fit. */
@@ -137,7 +137,7 @@ export class Borrower {
     return true;
   }
 
-  #giveBack(borrowed: Borrowed, bytes: number = bytesOf(borrowed)): void {
+  #drop(borrowed: Borrowed, bytes: number = bytesOf(borrowed)): void {
     this.bytes -= bytes;
     this.borrowed.delete(borrowed);
   }
@@ -145,8 +145,8 @@ export class Borrower {
   #renew(borrowed: Borrowed): void {
     const context = this.#context;
     const { key, copy, messageId, askedMs, partition } = borrowed;
-    const halfMs = copy === null || messageId !== 0 ? AGAIN_MS_MAX : copy.lifeMs / 2;
-    if (context.nowMs - askedMs < Math.max(AGAIN_MS_MIN, Math.min(AGAIN_MS_MAX, halfMs))) return;
+    const halfMs = copy === null || messageId !== 0 ? RENEW_MS_MAX : copy.lifeMs / 2;
+    if (context.nowMs - askedMs < Math.max(RENEW_MS_MIN, Math.min(RENEW_MS_MAX, halfMs))) return;
     const peer = context.members.peerOf(context.primaryOf(partition));
     if (!peer?.control || peer.protocolVersion < COPIES_VERSION || isBackedUp(peer.control)) return;
     this.#lastMessageId = (this.#lastMessageId % 0x3fff_ffff) + 1;
@@ -163,7 +163,7 @@ export class Borrower {
     if (this.borrowed.size === 0) return;
     const { primaries, memory } = this.#context;
     for (const borrowed of this.borrowed.values()) {
-      if (primaries[borrowed.partition] || memory.full) this.#giveBack(borrowed);
+      if (primaries[borrowed.partition] || memory.full) this.#drop(borrowed);
       else this.#renew(borrowed);
     }
   }
@@ -178,7 +178,7 @@ export class Borrower {
       borrowed.readsPerSecond = Math.round(borrowed.reads / seconds);
       borrowed.reads = 0;
       if (borrowed.readsPerSecond >= settings.hotReads * QUIET_SHARE) borrowed.busyAtMs = nowMs;
-      else if (nowMs - borrowed.busyAtMs >= QUIET_MS) this.#giveBack(borrowed);
+      else if (nowMs - borrowed.busyAtMs >= QUIET_MS) this.#drop(borrowed);
     }
   }
 }

@@ -36,6 +36,6 @@ export function hotSettingsOf(options: HotOptions): Required<HotOptions> {
   return { hotReads, hotCopyMs };
 }
 
-function isWithin(value: number, least: number, most: number): boolean {
-  return Number.isInteger(value) && value >= least && value <= most;
+function isWithin(value: number, min: number, max: number): boolean {
+  return Number.isInteger(value) && value >= min && value <= max;
 }

@@ -44,7 +44,7 @@ export class Lender {
     this.newValues = new NewValues(context);
   }
 
-  #vouches(primary: PartitionPrimary, to: ReplyTarget): boolean {
+  #canLend(primary: PartitionPrimary, to: ReplyTarget): boolean {
     if (this.#context.settings.hotCopyMs === 0 || to.closed) return false;
     return primary.serving && this.#leased.may(primary.lease, to);
   }
@@ -62,7 +62,7 @@ export class Lender {
     end: number,
   ): boolean {
     const loan = this.loans.get(bytes, start, end);
-    if (loan?.primary !== primary || loan.nodes.length === 0 || !this.#vouches(primary, to)) return false;
+    if (loan?.primary !== primary || loan.nodes.length === 0 || !this.#canLend(primary, to)) return false;
     const slot = loan.find();
     if (slot <= UNFIT) return false;
     loan.answer(to.frames, messageId, slot, 0, this.#context.members.self);
@@ -81,12 +81,12 @@ export class Lender {
     start: number,
     end: number,
   ): boolean {
-    if (!this.#vouches(primary, to)) return false;
+    if (!this.#canLend(primary, to)) return false;
     const { settings, members } = this.#context;
     const loan = this.#loanOf(primary, bytes, start, end);
     const slot = loan.find();
     if (slot <= UNFIT) return false;
-    this.#note(loan, to, settings.hotCopyMs, BYTES_MAX / 2);
+    this.#recordHolder(loan, to, settings.hotCopyMs, BYTES_MAX / 2);
     loan.answer(to.frames, messageId, slot, settings.hotCopyMs, members.self);
     this.lent.client += 1;
     return true;
@@ -95,10 +95,10 @@ export class Lender {
   /** Replies to another node's request for a copy of a key (BORW). */
   lendToNode(primary: PartitionPrimary, to: ReplyTarget, messageId: number, key: Uint8Array): void {
     const loan = this.#loanOf(primary, key, 0, key.length);
-    const slot = this.#vouches(primary, to) && !isBackedUp(to) ? loan.find() : UNFIT;
+    const slot = this.#canLend(primary, to) && !isBackedUp(to) ? loan.find() : UNFIT;
     loan.send(to.frames, messageId, slot, this.#context.settings.hotCopyMs);
     if (slot <= UNFIT) return;
-    this.#note(loan, to, NODE_SILENT_MS, BYTES_MAX);
+    this.#recordHolder(loan, to, NODE_SILENT_MS, BYTES_MAX);
     this.#listNodes(loan);
     this.lent.node += 1;
   }
@@ -111,7 +111,7 @@ export class Lender {
     return new Loan(bytes.slice(start, end), primary);
   }
 
-  #note(loan: Loan, holder: ReplyTarget, forMs: number, bytesMax: number): void {
+  #recordHolder(loan: Loan, holder: ReplyTarget, forMs: number, bytesMax: number): void {
     const { memory, nowMs } = this.#context;
     if (!loan.holders.has(holder)) {
       const isNew = loan.holders.size === 0;

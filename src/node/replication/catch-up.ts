@@ -26,7 +26,7 @@ const SLICE_BYTES = 64 * 1024;
 const RETRY_MS = 1000;
 const RETRY_MS_MAX = 60_000;
 
-interface Sending {
+interface Transfer {
   readonly number: number;
   readonly partition: PartitionPrimary;
   readonly follower: Follower;
@@ -61,12 +61,12 @@ export class CatchUp {
   sent = 0;
   readonly #context: NodeContext;
   readonly #receiver: SnapshotReceiver;
-  readonly #sending: Set<Sending> = new Set();
+  readonly #sending: Set<Transfer> = new Set();
   readonly #windows: WeakMap<Peer, SliceWindow> = new WeakMap();
   readonly #retries: WeakMap<Follower, Retry> = new WeakMap();
   #lastNumber = 0;
   /** The partition at which the next scan for lagging followers starts. It rotates so that no partition is starved. */
-  #from = 0;
+  #nextPartition = 0;
 
   constructor(context: NodeContext, replicator: Replicator) {
     this.#context = context;
@@ -102,35 +102,35 @@ export class CatchUp {
    */
   tick(): void {
     this.#receiver.tick();
-    for (const one of [...this.#sending]) this.#look(one);
+    for (const transfer of [...this.#sending]) this.#checkTransfer(transfer);
     const { primaries } = this.#context;
     for (let step = 0; step < primaries.length; step += 1) {
       if (this.#sending.size >= SENDING_MAX) return;
-      const partition = primaries[this.#from] ?? null;
-      this.#from = (this.#from + 1) % primaries.length;
+      const partition = primaries[this.#nextPartition] ?? null;
+      this.#nextPartition = (this.#nextPartition + 1) % primaries.length;
       for (const follower of partition?.primary.followers ?? [])
-        this.#beginFor(partition as PartitionPrimary, follower);
+        this.#startTransfer(partition as PartitionPrimary, follower);
     }
   }
 
-  #look(one: Sending): void {
-    if (!this.#isWanted(one)) this.#end(one);
-    else if (one.partition.log.first > one.position)
-      this.#giveUp(one, 'writes arrive faster than the snapshot can be transferred');
-    else if (this.#context.nowMs - one.progressAtMs > STALLED_FILL_MS)
-      this.#giveUp(one, 'the receiver has stopped acknowledging the snapshot');
+  #checkTransfer(transfer: Transfer): void {
+    if (!this.#isWanted(transfer)) this.#end(transfer);
+    else if (transfer.partition.log.first > transfer.position)
+      this.#abort(transfer, 'writes arrive faster than the snapshot can be transferred');
+    else if (this.#context.nowMs - transfer.progressAtMs > STALLED_FILL_MS)
+      this.#abort(transfer, 'the receiver has stopped acknowledging the snapshot');
   }
 
-  #isWanted({ partition, follower, peer }: Sending): boolean {
+  #isWanted({ partition, follower, peer }: Transfer): boolean {
     const linked = this.#context.members.peerOf(follower.member) === peer && peer.bulk !== null;
     return linked && !partition.ended && follower.state === FollowerState.needsSnapshot;
   }
 
-  #beginFor(partition: PartitionPrimary, follower: Follower): void {
+  #startTransfer(partition: PartitionPrimary, follower: Follower): void {
     if (follower.state !== FollowerState.needsSnapshot || this.#sending.size >= SENDING_MAX) return;
     const peer = this.#context.members.peerOf(follower.member);
     if (peer === null || peer.bulk === null || !peer.healthy) return;
-    for (const one of this.#sending) if (one.follower === follower) return;
+    for (const transfer of this.#sending) if (transfer.follower === follower) return;
     const retry = this.#retries.get(follower);
     if (retry !== undefined && this.#context.nowMs < retry.atMs) return;
     const window = this.#windows.get(peer) ?? new SliceWindow();
@@ -147,7 +147,7 @@ export class CatchUp {
     };
     const snapshot = new StateSnapshot(state, head, (bytes) => this.#context.memory.reserveForCopy(bytes));
     this.#lastNumber = (this.#lastNumber + 1) >>> 0;
-    const one: Sending = {
+    const transfer: Transfer = {
       number: this.#lastNumber,
       partition,
       follower,
@@ -162,20 +162,20 @@ export class CatchUp {
       sentAll: false,
     };
     follower.snapshotAt = kept.applied;
-    this.#sending.add(one);
+    this.#sending.add(transfer);
     this.#context.log.write('debug', 'snapshot begun', {
       partition: partition.id,
       to: peer.name,
       keys: state.keys.size,
     });
-    this.#send(one);
+    this.#send(transfer);
   }
 
   /**
    * Returns whether the snapshot should be sent at full speed: writes are blocked until it arrives, they soon will be,
    * or an earlier attempt failed (H8).
    */
-  #isUrgent({ partition, follower }: Sending): boolean {
+  #isUrgent({ partition, follower }: Transfer): boolean {
     return (
       partition.primary.frozen ||
       follower.mustHold ||
@@ -184,33 +184,33 @@ export class CatchUp {
     );
   }
 
-  #sendSoon(one: Sending): void {
-    const pauseMs = this.#isUrgent(one) ? 0 : one.window.pauseMs;
-    if (pauseMs === 0) return this.#send(one);
-    one.pause ??= this.#context.ports.timers.after(pauseMs, () => {
-      one.pause = null;
+  #sendSoon(transfer: Transfer): void {
+    const pauseMs = this.#isUrgent(transfer) ? 0 : transfer.window.pauseMs;
+    if (pauseMs === 0) return this.#send(transfer);
+    transfer.pause ??= this.#context.ports.timers.after(pauseMs, () => {
+      transfer.pause = null;
       this.#context.touch();
-      if (this.#isWanted(one)) this.#send(one);
+      if (this.#isWanted(transfer)) this.#send(transfer);
     });
   }
 
-  #send(one: Sending): void {
-    const { peer, snapshot, partition, number } = one;
-    const slices = this.#isUrgent(one) ? SLICES_MAX : one.window.slices;
+  #send(transfer: Transfer): void {
+    const { peer, snapshot, partition, number } = transfer;
+    const slices = this.#isUrgent(transfer) ? SLICES_MAX : transfer.window.slices;
     // Only one slice is sent until the first acknowledgement, because the follower may reject the snapshot.
-    while (one.open.length < (one.taken === 0 ? 1 : slices) && !one.sentAll) {
-      if (peer.bulk === null) return this.#end(one);
+    while (transfer.open.length < (transfer.taken === 0 ? 1 : slices) && !transfer.sentAll) {
+      if (peer.bulk === null) return this.#end(transfer);
       const slice = snapshot.next(SLICE_BYTES);
       if (snapshot.failed)
-        return this.#giveUp(
-          one,
+        return this.#abort(
+          transfer,
           'this node has too little memory to retain the keys that changed during the snapshot; raise --max-memory',
         );
       if (slice === null) {
-        one.sentAll = true;
+        transfer.sentAll = true;
         return;
       }
-      one.open.push(this.#context.nowMs);
+      transfer.open.push(this.#context.nowMs);
       const { frames } = peer.bulk;
       frames.begin(SNAP, 0);
       frames.u16(partition.id);
@@ -221,10 +221,10 @@ export class CatchUp {
     }
   }
 
-  #giveUp(one: Sending, message: string): void {
-    const { follower, partition, peer } = one;
+  #abort(transfer: Transfer, message: string): void {
+    const { follower, partition, peer } = transfer;
     const { log, nowMs } = this.#context;
-    this.#end(one);
+    this.#end(transfer);
     const againInMs = this.#retries.get(follower)?.nextMs ?? RETRY_MS;
     this.#retries.set(follower, { atMs: nowMs + againInMs, nextMs: Math.min(RETRY_MS_MAX, 2 * againInMs) });
     // A single failure is normal, because the receiver may learn about a new primary before this node does.
@@ -236,34 +236,34 @@ export class CatchUp {
     });
   }
 
-  #end(one: Sending): void {
-    one.pause?.cancel();
-    one.snapshot.close();
-    one.follower.snapshotAt = -1;
-    this.#sending.delete(one);
+  #end(transfer: Transfer): void {
+    transfer.pause?.cancel();
+    transfer.snapshot.close();
+    transfer.follower.snapshotAt = -1;
+    this.#sending.delete(transfer);
   }
 
   /** Handles a follower's reply to a snapshot slice (SNPD). Returns false if the frame is malformed. */
   received(peer: Peer, bytes: Uint8Array, start: number, end: number): boolean {
     if (end - start < codec.SNAPPED_BYTES) return false;
     const number = readU32(bytes, start + codec.SNAP_NUMBER);
-    for (const one of this.#sending) {
-      if (one.number !== number || one.peer !== peer) continue;
-      this.#goOn(one, bytes[start + codec.SNAPPED_STATUS] as number);
+    for (const transfer of this.#sending) {
+      if (transfer.number !== number || transfer.peer !== peer) continue;
+      this.#onSliceStatus(transfer, bytes[start + codec.SNAPPED_STATUS] as number);
     }
     return true;
   }
 
-  #goOn(one: Sending, status: number): void {
-    if (status === codec.SnapStatus.more) return this.#taken(one);
+  #onSliceStatus(transfer: Transfer, status: number): void {
+    if (status === codec.SnapStatus.more) return this.#onSliceAcknowledged(transfer);
     if (status === codec.SnapStatus.noMemory)
-      return this.#giveUp(one, 'the receiver has too little memory for the snapshot');
+      return this.#abort(transfer, 'the receiver has too little memory for the snapshot');
     // A rejected first slice is cheap and may only mean that the follower is busy, so it is retried on the next tick
     // without backoff.
-    if (status !== codec.SnapStatus.installed && one.taken > 0)
-      return this.#giveUp(one, 'the receiver rejected the snapshot; see the log of that node');
-    const { follower, partition, position, peer } = one;
-    this.#end(one);
+    if (status !== codec.SnapStatus.installed && transfer.taken > 0)
+      return this.#abort(transfer, 'the receiver rejected the snapshot; see the log of that node');
+    const { follower, partition, position, peer } = transfer;
+    this.#end(transfer);
     if (status !== codec.SnapStatus.installed) return;
     this.sent += 1;
     this.#retries.delete(follower);
@@ -277,14 +277,14 @@ export class CatchUp {
     this.tick();
   }
 
-  #taken(one: Sending): void {
+  #onSliceAcknowledged(transfer: Transfer): void {
     const { nowMs } = this.#context;
-    const sentAtMs = one.open.shift();
+    const sentAtMs = transfer.open.shift();
     if (sentAtMs === undefined) return;
-    one.window.answered(nowMs - sentAtMs);
-    one.taken += 1;
-    one.progressAtMs = nowMs;
-    this.#sendSoon(one);
+    transfer.window.answered(nowMs - sentAtMs);
+    transfer.taken += 1;
+    transfer.progressAtMs = nowMs;
+    this.#sendSoon(transfer);
   }
 
   // ---- at the follower
@@ -301,6 +301,6 @@ export class CatchUp {
   linkLost(peer: Peer): void {
     this.#receiver.linkLost(peer);
     this.#windows.delete(peer);
-    for (const one of [...this.#sending]) if (one.peer === peer) this.#end(one);
+    for (const transfer of [...this.#sending]) if (transfer.peer === peer) this.#end(transfer);
   }
 }

@@ -10,10 +10,10 @@ import type { Peer } from '../peers/peer.ts';
 
 /**
  * The primary retains log entries for a disconnected follower for this long, but only while the log is within
- * KEPT_FOR_ABSENT_BYTES.
+ * RETAINED_FOR_ABSENT_BYTES.
  */
 const EXPECTED_BACK_MS = 30_000;
-const KEPT_FOR_ABSENT_BYTES: number = 256 * 1024;
+const RETAINED_FOR_ABSENT_BYTES: number = 256 * 1024;
 /** The log size at which writes are about to outrun a follower that is catching up. */
 export const LONG_LOG_BYTES: number = PENDING_BYTES_MAX / 4;
 /**
@@ -85,8 +85,8 @@ export class Followers {
     if (peer.control !== null && peer.state !== 'silent') {
       return logBytes <= PENDING_BYTES_MAX || this.#holdsWritesFor(follower);
     }
-    if (peer.control !== null) return logBytes <= KEPT_FOR_ABSENT_BYTES;
-    return logBytes <= KEPT_FOR_ABSENT_BYTES && this.#context.nowMs - peer.lostAtMs < EXPECTED_BACK_MS;
+    if (peer.control !== null) return logBytes <= RETAINED_FOR_ABSENT_BYTES;
+    return logBytes <= RETAINED_FOR_ABSENT_BYTES && this.#context.nowMs - peer.lostAtMs < EXPECTED_BACK_MS;
   }
 
   /**

@@ -25,8 +25,8 @@ const DRAIN_MS = 2000;
  */
 const STORING_MS = 1000;
 /** If a hand-over proposal has not been applied after this long, the primary withdraws it. */
-const UNKNOWN_MS = 1000;
-const AGAIN_MS = 300;
+const WITHDRAW_AFTER_MS = 1000;
+const RESEND_MS = 300;
 const REASON = 'the primary role is being handed over to another node';
 
 interface HandOver {
@@ -46,7 +46,7 @@ export class HandOvers {
   readonly #inSync: Pick<InSyncKeeper, 'isProposing'>;
   readonly #durability: Pick<Durability, 'isStoring'>;
   readonly #replicator: Pick<Replicator, 'tellCommit' | 'batchesTold'>;
-  readonly #under: Map<number, HandOver> = new Map();
+  readonly #active: Map<number, HandOver> = new Map();
 
   constructor(
     context: NodeContext,
@@ -61,7 +61,7 @@ export class HandOvers {
   }
 
   get size(): number {
-    return this.#under.size;
+    return this.#active.size;
   }
 
   /**
@@ -71,7 +71,7 @@ export class HandOvers {
   begin(id: number, to: number): string | null {
     const partition = this.#context.primaries[id] ?? null;
     if (partition === null) return 'this node is not the primary of the partition';
-    if (this.#under.has(id)) return 'a hand-over of the partition is already in progress';
+    if (this.#active.has(id)) return 'a hand-over of the partition is already in progress';
     if (!partition.writable) return partition.obstacle();
     if (this.#inSync.isProposing(id)) return 'the in-sync set of the partition is currently changing';
     const isSelf = to === this.#context.members.self;
@@ -81,67 +81,74 @@ export class HandOvers {
     }
     partition.closedFor = REASON;
     const { nowMs } = this.#context;
-    this.#under.set(id, { partition, to, beganMs: nowMs, version: -1, proposedMs: 0, sentMs: 0 });
-    this.#look(id);
+    this.#active.set(id, { partition, to, beganMs: nowMs, version: -1, proposedMs: 0, sentMs: 0 });
+    this.#advance(id);
     return null;
   }
 
   /** Advances all hand-overs in progress. Call it on every tick and after acknowledgements arrive. */
   tick(): void {
-    for (const id of [...this.#under.keys()]) this.#look(id);
+    for (const id of [...this.#active.keys()]) this.#advance(id);
   }
 
-  #look(id: number): void {
-    const one = this.#under.get(id) as HandOver;
+  #advance(id: number): void {
+    const handOver = this.#active.get(id) as HandOver;
     const entry = this.#context.clusterMap?.partitions[id] as MapPartition;
-    if (one.partition.ended) this.#gone(id, one);
-    else if (one.version < 0) this.#drain(id, one, entry);
-    else if (entry.version !== one.version) this.#goOn(id, one);
-    else this.#askAgain(id, one);
+    if (handOver.partition.ended) this.#onEpochEnded(id, handOver);
+    else if (handOver.version < 0) this.#drain(id, handOver, entry);
+    else if (entry.version !== handOver.version) this.#cancel(id, handOver);
+    else this.#resendOrWithdraw(id, handOver);
   }
 
   /** Proposes the hand-over once the target has the entire log, or cancels it after DRAIN_MS. */
-  #drain(id: number, one: HandOver, entry: MapPartition): void {
-    const { partition, to } = one;
-    if (this.#context.nowMs - one.beganMs < STORING_MS && this.#durability.isStoring(id)) return;
+  #drain(id: number, handOver: HandOver, entry: MapPartition): void {
+    const { partition, to } = handOver;
+    if (this.#context.nowMs - handOver.beganMs < STORING_MS && this.#durability.isStoring(id)) return;
     const follower = partition.primary.follower(to);
     const { next } = partition.log;
-    const isThere = to === this.#context.members.self || (follower !== null && follower.match === next);
-    if (isThere && partition.applied === next) {
+    const hasCaughtUp = to === this.#context.members.self || (follower !== null && follower.match === next);
+    if (hasCaughtUp && partition.applied === next) {
       // The next primary may never commit the first entry of its epoch. Followers that know the commit point can
       // persist the last writes anyway (S30).
       this.#replicator.tellCommit(partition);
       this.#replicator.batchesTold();
-      one.version = entry.version;
-      one.proposedMs = this.#context.nowMs;
-      return this.#propose(id, one);
+      handOver.version = entry.version;
+      handOver.proposedMs = this.#context.nowMs;
+      return this.#propose(id, handOver);
     }
-    if (this.#context.nowMs - one.beganMs > DRAIN_MS) this.#goOn(id, one);
+    if (this.#context.nowMs - handOver.beganMs > DRAIN_MS) this.#cancel(id, handOver);
   }
 
-  #propose(id: number, one: HandOver): void {
-    one.sentMs = this.#context.nowMs;
+  #propose(id: number, handOver: HandOver): void {
+    handOver.sentMs = this.#context.nowMs;
     const { self: by } = this.#context.members;
-    const { epoch } = one.partition;
-    this.#context.control.propose({ kind: 'hand-over', partition: id, version: one.version, epoch, by, to: one.to });
+    const { epoch } = handOver.partition;
+    this.#context.control.propose({
+      kind: 'hand-over',
+      partition: id,
+      version: handOver.version,
+      epoch,
+      by,
+      to: handOver.to,
+    });
   }
 
-  #askAgain(id: number, one: HandOver): void {
+  #resendOrWithdraw(id: number, handOver: HandOver): void {
     const { nowMs } = this.#context;
-    if (nowMs - one.sentMs < AGAIN_MS) return;
-    if (nowMs - one.proposedMs < UNKNOWN_MS) return this.#propose(id, one);
-    one.sentMs = nowMs;
-    this.#context.control.propose({ kind: 'touch', partition: id, version: one.version });
+    if (nowMs - handOver.sentMs < RESEND_MS) return;
+    if (nowMs - handOver.proposedMs < WITHDRAW_AFTER_MS) return this.#propose(id, handOver);
+    handOver.sentMs = nowMs;
+    this.#context.control.propose({ kind: 'touch', partition: id, version: handOver.version });
   }
 
-  #gone(id: number, { version }: HandOver): void {
-    this.#under.delete(id);
+  #onEpochEnded(id: number, { version }: HandOver): void {
+    this.#active.delete(id);
     if (version >= 0) this.done += 1;
   }
 
   /** Cancels the hand-over and resumes serving the partition on this node. */
-  #goOn(id: number, { partition }: HandOver): void {
-    this.#under.delete(id);
+  #cancel(id: number, { partition }: HandOver): void {
+    this.#active.delete(id);
     partition.closedFor = null;
     this.#context.ports.turn.wake();
   }

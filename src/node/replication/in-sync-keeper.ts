@@ -19,7 +19,7 @@ import { IN_FLIGHT_PER_FOLLOWER_MAX, SlowFollowers } from './slow-followers.ts';
 /**
  * The interval at which a pending proposal is resent, because it may have been lost or sent to a previous commander.
  */
-const AGAIN_MS = 400;
+const RESEND_MS = 400;
 
 /**
  * Reports unreachable followers to the commander when removing them would shrink the in-sync set below its minimum size
@@ -56,18 +56,18 @@ export class InSyncKeeper {
   tick(): void {
     const { clusterMap, primaries, nowMs } = this.#context;
     if (clusterMap === null) return;
-    const reports = nowMs - this.#reportedAtMs > AGAIN_MS;
+    const reports = nowMs - this.#reportedAtMs > RESEND_MS;
     if (reports) this.#reportedAtMs = nowMs;
     for (let id = 0; id < primaries.length; id += 1) {
       const partition = primaries[id] ?? null;
       if (partition === null) this.#proposals.delete(id);
-      else this.#look(partition, clusterMap, clusterMap.partitions[id] as MapPartition, reports);
+      else this.#checkPartition(partition, clusterMap, clusterMap.partitions[id] as MapPartition, reports);
     }
   }
 
-  #look(partition: PartitionPrimary, clusterMap: ClusterMap, entry: MapPartition, reports: boolean): void {
+  #checkPartition(partition: PartitionPrimary, clusterMap: ClusterMap, entry: MapPartition, reports: boolean): void {
     if (!this.#isSettled(partition.id, entry)) return;
-    if (partition.closedFor !== null || this.#isCalm(partition)) return;
+    if (partition.closedFor !== null || this.#isStable(partition)) return;
     const gone = partition.primary.followers.filter((one) => one.inSync && !this.#isReachable(one));
     const { nowMs } = this.#context;
     const slow = partition.primary.followers.filter(
@@ -84,7 +84,7 @@ export class InSyncKeeper {
     }
     // Adding a follower may make it possible to remove followers that the minimum size currently protects.
     const ready = partition.primary.followers.filter((one) => this.#hasCaughtUp(partition, entry, one));
-    if (ready.length > 0) return this.#with(partition, clusterMap, entry, ready);
+    if (ready.length > 0) return this.#proposeExpand(partition, clusterMap, entry, ready);
     // A primary never shrinks the in-sync set below the minimum itself. It leaves the decision to the commander (R18).
     if (gone.length > 0 && reports) {
       const unreachable = partition.primary.followers.filter((one) => !this.#isReachable(one));
@@ -99,7 +99,7 @@ export class InSyncKeeper {
    * Returns true if the in-sync set needs no attention: all in-sync followers are reachable and up to date, and no
    * other follower is about to join. This check covers the common case without allocating.
    */
-  #isCalm({ primary, log }: PartitionPrimary): boolean {
+  #isStable({ primary, log }: PartitionPrimary): boolean {
     const { followers } = primary;
     for (let index = 0; index < followers.length; index += 1) {
       const follower = followers[index] as Follower;
@@ -123,7 +123,7 @@ export class InSyncKeeper {
       return true;
     }
     const { nowMs } = this.#context;
-    if (nowMs - proposal.sentAtMs > AGAIN_MS) {
+    if (nowMs - proposal.sentAtMs > RESEND_MS) {
       proposal.sentAtMs = nowMs;
       this.#context.control.propose(
         this.#isWanted(proposal) ? proposal.command : { kind: 'touch', partition: id, version },
@@ -172,7 +172,12 @@ export class InSyncKeeper {
   /**
    * Proposes adding the `ready` followers to the in-sync set. From this point on, they must acknowledge every write.
    */
-  #with(partition: PartitionPrimary, clusterMap: ClusterMap, entry: MapPartition, ready: readonly Follower[]): void {
+  #proposeExpand(
+    partition: PartitionPrimary,
+    clusterMap: ClusterMap,
+    entry: MapPartition,
+    ready: readonly Follower[],
+  ): void {
     for (const follower of ready) follower.proposed = true;
     partition.lease.needs([...new Set([...partition.lease.grantors, ...ready.map(({ member }) => member)])]);
     this.#propose('expand', partition, clusterMap, entry, ready);

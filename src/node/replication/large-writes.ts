@@ -40,7 +40,7 @@ interface LargeWrite {
 }
 
 /** The upload of a large value to a lagging follower, for an entry that is already in the log. */
-interface Carried {
+interface CatchUpUpload {
   readonly peer: Peer;
   readonly upload: number;
   readonly partition: PartitionPrimary;
@@ -59,7 +59,7 @@ interface Carried {
 export class LargeWrites {
   readonly #context: NodeContext;
   readonly #writes: Map<number, LargeWrite> = new Map();
-  readonly #carried: Set<Carried> = new Set();
+  readonly #catchUpUploads: Set<CatchUpUpload> = new Set();
   #bytes = 0;
 
   constructor(context: NodeContext) {
@@ -119,19 +119,19 @@ export class LargeWrites {
       );
     }
     write.sending.add(peer);
-    sendUpload(link.queue, write.upload, write.upload, write.value, () => !this.#goesOn(write, peer))
-      .then(() => this.#sentTo(write, peer))
-      .catch((error: unknown) => this.#notSent(peer, link, error));
+    sendUpload(link.queue, write.upload, write.upload, write.value, () => !this.#shouldSendChunk(write, peer))
+      .then(() => this.#onUploadEnded(write, peer))
+      .catch((error: unknown) => this.#onSendError(peer, link, error));
   }
 
   /** Called before each chunk is sent. Returns false if the write is no longer pending, which stops the upload. */
-  #goesOn(write: LargeWrite, peer: Peer): boolean {
+  #shouldSendChunk(write: LargeWrite, peer: Peer): boolean {
     if (!this.#writes.has(write.upload)) return false;
     if (!write.begun.has(peer)) write.begun.set(peer, peer.pieceDrops.added);
     return true;
   }
 
-  #notSent(peer: Peer, link: Connection, error: unknown): void {
+  #onSendError(peer: Peer, link: Connection, error: unknown): void {
     this.#context.log.write('error', 'large value not sent', { peer: peer.name, message: String(error) });
     link.destroy();
   }
@@ -140,7 +140,7 @@ export class LargeWrites {
    * Called when the upload to a peer has ended. If the write has failed in the meantime, tells the peer to discard the
    * chunks that it received.
    */
-  #sentTo(write: LargeWrite, peer: Peer): void {
+  #onUploadEnded(write: LargeWrite, peer: Peer): void {
     write.sending.delete(peer);
     if (write.failed) this.#drop(write, peer);
   }
@@ -148,7 +148,7 @@ export class LargeWrites {
   /** Handles a peer's reply to an upload. `error` is null if the peer has the complete value. */
   uploaded(peer: Peer, upload: number, error: KeyvalError | null): void {
     const write = this.#writes.get(upload);
-    if (write === undefined) return this.#cameLater(peer, upload, error);
+    if (write === undefined) return this.#onCatchUpUploaded(peer, upload, error);
     peer.pieceDrops.answered(write.begun.get(peer) ?? 0);
     if (error !== null) return this.#fail(write, error.message);
     write.missing.delete(peer.slot);
@@ -165,7 +165,7 @@ export class LargeWrites {
     const appended = partition.write(write.kind, write.to, write.messageId, body, 0, body.length);
     if (!appended) {
       partition.kept.unname(upload);
-      return this.#dropAt(write);
+      return this.#dropAtAllMembers(write);
     }
     for (let at = position; at < partition.log.next; at += 1) {
       if (at >= partition.applied && partition.kept.uploadAt(at) === upload)
@@ -180,11 +180,11 @@ export class LargeWrites {
   #fail(write: LargeWrite, reason: string): void {
     if (!this.#writes.delete(write.upload)) return;
     this.#bytes -= write.value.length;
-    this.#dropAt(write);
+    this.#dropAtAllMembers(write);
     replyFail(write.to, write.messageId, 'KV_NO_QUORUM', `partition ${write.partition.id}: ${reason}`);
   }
 
-  #dropAt(write: LargeWrite): void {
+  #dropAtAllMembers(write: LargeWrite): void {
     write.failed = true;
     for (const member of write.members) {
       const peer = this.#context.members.peerOf(member);
@@ -205,39 +205,48 @@ export class LargeWrites {
   hasLarge(partition: PartitionPrimary, follower: Follower, position: number): boolean {
     const holders = partition.holders.get(position);
     if (holders === undefined || holders.has(follower.member)) return true;
-    this.#carry(partition, follower.member, position);
+    this.#startCatchUpUpload(partition, follower.member, position);
     return false;
   }
 
-  #carry(partition: PartitionPrimary, member: number, position: number): void {
+  #startCatchUpUpload(partition: PartitionPrimary, member: number, position: number): void {
     const upload = partition.kept.uploadAt(position);
     const peer = this.#context.members.peerOf(member);
     const link = peer?.bulk ?? null;
     const value = partition.kept.named(upload);
     if (peer === null || link === null || value === null) return;
     if (peer.entryDrops.has(upload)) return; // A pending drop notice for this ID would discard the new upload.
-    for (const one of this.#carried) if (one.peer === peer && one.upload === upload) return;
+    for (const one of this.#catchUpUploads) if (one.peer === peer && one.upload === upload) return;
     peer.pieceDrops.takeBack(upload);
-    const carried: Carried = { peer, upload, partition, position, member, begunAt: -1, sending: true, ended: false };
-    this.#carried.add(carried);
-    const givenUp = (): boolean => {
+    const carried: CatchUpUpload = {
+      peer,
+      upload,
+      partition,
+      position,
+      member,
+      begunAt: -1,
+      sending: true,
+      ended: false,
+    };
+    this.#catchUpUploads.add(carried);
+    const isCancelled = (): boolean => {
       if (!carried.ended && carried.begunAt < 0) carried.begunAt = peer.pieceDrops.added;
       return carried.ended;
     };
-    sendUpload(link.queue, upload, upload, value, givenUp)
+    sendUpload(link.queue, upload, upload, value, isCancelled)
       .then(() => {
         carried.sending = false;
         if (!carried.ended) return;
-        this.#dropCarried(carried);
+        this.#dropCatchUpUpload(carried);
         this.goOn();
       })
-      .catch((error: unknown) => this.#notSent(peer, link, error));
+      .catch((error: unknown) => this.#onSendError(peer, link, error));
   }
 
-  #cameLater(peer: Peer, upload: number, error: KeyvalError | null): void {
-    for (const carried of this.#carried) {
+  #onCatchUpUploaded(peer: Peer, upload: number, error: KeyvalError | null): void {
+    for (const carried of this.#catchUpUploads) {
       if (carried.peer !== peer || carried.upload !== upload || carried.ended) continue;
-      this.#carried.delete(carried);
+      this.#catchUpUploads.delete(carried);
       peer.pieceDrops.answered(carried.begunAt);
       const holders = carried.partition.holders.get(carried.position);
       if (error === null && holders !== undefined) holders.add(carried.member);
@@ -258,10 +267,10 @@ export class LargeWrites {
       if (write.partition !== partition) continue;
       this.#writes.delete(write.upload);
       this.#bytes -= write.value.length;
-      this.#dropAt(write);
+      this.#dropAtAllMembers(write);
       replyMoved(write.to, write.messageId, partition.id, this.#context.primaryOf(partition.id));
     }
-    this.#endCarried((carried) => carried.partition === partition);
+    this.#cancelCatchUpUploads((carried) => carried.partition === partition);
     for (const [position, holders] of partition.holders)
       if (position >= partition.log.first) this.gone(partition.kept.uploadAt(position), holders);
   }
@@ -297,11 +306,11 @@ export class LargeWrites {
       if (partition !== null && partition.holders.size > 0) partition.changed();
   }
 
-  #endCarried(isOver: (carried: Carried) => boolean): void {
-    for (const carried of [...this.#carried]) {
+  #cancelCatchUpUploads(isOver: (carried: CatchUpUpload) => boolean): void {
+    for (const carried of [...this.#catchUpUploads]) {
       if (carried.ended || !isOver(carried)) continue;
       carried.ended = true;
-      if (!carried.sending) this.#dropCarried(carried);
+      if (!carried.sending) this.#dropCatchUpUpload(carried);
     }
   }
 
@@ -309,9 +318,9 @@ export class LargeWrites {
    * Tells the peer to discard a cancelled upload. Call it only after the last chunk was sent. Until then, the same
    * value cannot be uploaded again.
    */
-  #dropCarried(carried: Carried): void {
+  #dropCatchUpUpload(carried: CatchUpUpload): void {
     const { peer, upload, begunAt } = carried;
-    this.#carried.delete(carried);
+    this.#catchUpUploads.delete(carried);
     if (begunAt >= 0) peer.pieceDrops.add(upload, peer.bulk);
   }
 
@@ -335,6 +344,6 @@ export class LargeWrites {
     for (const write of [...this.#writes.values()]) {
       if (write.missing.has(peer.slot)) this.#fail(write, `the connection for large values to ${peer.name} was lost`);
     }
-    this.#endCarried((carried) => carried.peer === peer);
+    this.#cancelCatchUpUploads((carried) => carried.peer === peer);
   }
 }

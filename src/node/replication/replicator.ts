@@ -28,7 +28,7 @@ export class Replicator {
   readonly #incarnation: Uint8Array;
   readonly #largeWrites: LargeWrites;
   #changed: PartitionPrimary[] = [];
-  #taken: PartitionBackup[] = [];
+  #toAcknowledge: PartitionBackup[] = [];
   #spare: PartitionPrimary[] = [];
 
   constructor(context: NodeContext, largeWrites: LargeWrites) {
@@ -39,14 +39,14 @@ export class Replicator {
 
   /** Schedules the partition's new log entries to be sent at the end of the event-loop turn. */
   replicate(partition: PartitionPrimary): void {
-    this.#changes(partition);
+    this.#markChanged(partition);
     const { turn } = this.#context.ports;
     turn.work += 1;
     turn.hold();
     turn.wake();
   }
 
-  #changes(partition: PartitionPrimary): void {
+  #markChanged(partition: PartitionPrimary): void {
     if (partition.dirty) return;
     partition.dirty = true;
     this.#changed.push(partition);
@@ -57,7 +57,7 @@ export class Replicator {
     this.#context.ports.turn.wake();
     if (partition.dirty) return;
     partition.dirty = true;
-    this.#taken.push(partition);
+    this.#toAcknowledge.push(partition);
   }
 
   /** True if some partition still has entries to send, for example because a link was full. */
@@ -67,7 +67,7 @@ export class Replicator {
 
   endOfTurn(): void {
     if (this.#changed.length > 0) this.#sendEntries();
-    if (this.#taken.length > 0) this.#sendAcknowledgements();
+    if (this.#toAcknowledge.length > 0) this.#sendAcknowledgements();
   }
 
   #sendEntries(): void {
@@ -85,16 +85,16 @@ export class Replicator {
     partition.advance();
     const { primary, log } = partition;
     const { followers } = primary;
-    let allTold = true; // Entries carry the commit point. Followers that get no entry need a separate notification.
+    let allHaveCommit = true; // Entries carry the commit point. Followers that get no entry need a separate notification.
     for (let index = 0; index < followers.length; index += 1) {
       const follower = followers[index] as Follower;
       const peer = this.#context.members.peerOf(follower.member);
-      if (follower.sent === log.next) allTold = false;
+      if (follower.sent === log.next) allHaveCommit = false;
       if (peer !== null && peer.control !== null) this.#sendTo(partition, follower, peer, peer.control.frames);
       // The follower's remaining entries are delayed, and so is the commit point.
-      if (follower.sent < log.next) allTold = false;
+      if (follower.sent < log.next) allHaveCommit = false;
     }
-    if (allTold) partition.commitTold = primary.commit;
+    if (allHaveCommit) partition.commitTold = primary.commit;
   }
 
   #sendTo(partition: PartitionPrimary, follower: Follower, peer: Peer, frames: FrameWriter): void {
@@ -105,7 +105,7 @@ export class Replicator {
     for (; position < log.next; position += 1) {
       if (frames.queuedBytes > IN_FLIGHT_BYTES_MAX) {
         follower.sent = position;
-        return this.#changes(partition);
+        return this.#markChanged(partition);
       }
       if (holders.size > 0 && !this.#largeWrites.hasLarge(partition, follower, position)) break;
       const offset = log.offset(position);
@@ -193,7 +193,7 @@ export class Replicator {
   }
 
   #sendAcknowledgements(): void {
-    const taken = this.#taken;
+    const taken = this.#toAcknowledge;
     for (let index = 0; index < taken.length; index += 1) this.#acknowledge(taken[index] as PartitionBackup);
     taken.length = 0;
     const { peers } = this.#context;

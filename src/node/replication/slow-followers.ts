@@ -8,7 +8,7 @@ import type { ReplicationLog } from '../../replication/replication-log.ts';
 
 /** The number of unacknowledged log bytes per partition above which a follower counts as lagging. */
 export const IN_FLIGHT_PER_FOLLOWER_MAX: number = 8 * 1024 * 1024;
-const PATIENCE_MS = 1000;
+const LAG_TIMEOUT_MS = 1000;
 const STUCK_MS = 2000;
 const DELAY_MS = 1000;
 const DELAY_MS_MAX = 60_000;
@@ -43,7 +43,7 @@ export class SlowFollowers {
     }
     const since = this.#since.get(follower) ?? nowMs;
     this.#since.set(follower, since);
-    return nowMs - since > PATIENCE_MS;
+    return nowMs - since > LAG_TIMEOUT_MS;
   }
 
   /**

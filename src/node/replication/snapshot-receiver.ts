@@ -20,11 +20,11 @@ import type { Replicator } from './replicator.ts';
 /** Both the sender and the receiver abort a snapshot transfer that has made no progress for this long (H7). */
 export const STALLED_FILL_MS = 30_000;
 /**
- * The maximum number of snapshots that a node receives concurrently. A transfer that has been idle for LATELY_MS does
+ * The maximum number of snapshots that a node receives concurrently. A transfer that has been idle for IDLE_MS does
  * not count.
  */
 const LOADING_MAX = 4;
-const LATELY_MS = 1000;
+const IDLE_MS = 1000;
 const WARN_AGAIN_MS = 10_000;
 
 interface Loading {
@@ -68,7 +68,7 @@ export class SnapshotReceiver {
   tick(): void {
     this.#allowance.observe();
     for (const one of this.#loading.values())
-      if (this.#context.nowMs - one.heardAtMs > STALLED_FILL_MS) this.#giveUp(one);
+      if (this.#context.nowMs - one.heardAtMs > STALLED_FILL_MS) this.#abort(one);
   }
 
   /** Handles an incoming snapshot slice (SNAP) and replies with a status. Returns false if the frame is malformed. */
@@ -79,13 +79,14 @@ export class SnapshotReceiver {
     const number = readU32(bytes, start + codec.SNAP_NUMBER);
     const backup = this.#context.backups[partition] ?? null;
     const isFollowed = backup !== null && backup.epoch === configuration && backup.primaryMember === peer.slot;
-    if (!isFollowed || !peer.isNamed) return this.#tell(peer, partition, configuration, number, codec.SnapStatus.again);
+    if (!isFollowed || !peer.isNamed)
+      return this.#replyStatus(peer, partition, configuration, number, codec.SnapStatus.again);
     this.lastSliceMs = this.#context.nowMs;
-    const status = this.#take(peer, backup, number, bytes.slice(start + codec.SNAP_SLICE, end));
-    return this.#tell(peer, partition, configuration, number, status);
+    const status = this.#receiveSlice(peer, backup, number, bytes.slice(start + codec.SNAP_SLICE, end));
+    return this.#replyStatus(peer, partition, configuration, number, status);
   }
 
-  #tell(peer: Peer, partition: number, configuration: number, number: number, status: number): true {
+  #replyStatus(peer: Peer, partition: number, configuration: number, number: number, status: number): true {
     const frames = peer.bulk?.frames;
     if (frames === undefined) return true;
     frames.begin(SNPD, 0);
@@ -97,14 +98,15 @@ export class SnapshotReceiver {
     return true;
   }
 
-  #take(peer: Peer, backup: PartitionBackup, number: number, slice: Uint8Array): number {
+  #receiveSlice(peer: Peer, backup: PartitionBackup, number: number, slice: Uint8Array): number {
     const known = this.#loading.get(backup.id);
-    const goesOn = known !== undefined && known.number === number && known.peer === peer && known.backup === backup;
-    if (!goesOn && isLaterSlice(slice)) return codec.SnapStatus.again; // The slice belongs to an aborted snapshot.
-    const loading = goesOn ? known : this.#begin(peer, backup, number);
+    const isContinuation =
+      known !== undefined && known.number === number && known.peer === peer && known.backup === backup;
+    if (!isContinuation && isLaterSlice(slice)) return codec.SnapStatus.again; // The slice belongs to an aborted snapshot.
+    const loading = isContinuation ? known : this.#begin(peer, backup, number);
     loading.heardAtMs = this.#context.nowMs;
-    if (!goesOn && this.#isCrowded()) {
-      this.#giveUp(loading);
+    if (!isContinuation && this.#hasTooManyTransfers()) {
+      this.#abort(loading);
       return codec.SnapStatus.again;
     }
     if (!this.#hasRoom(loading, slice.length)) return this.#reject(loading);
@@ -132,10 +134,10 @@ export class SnapshotReceiver {
    * Returns whether too many snapshots are being received. A nearly full node accepts only one at a time, because each
    * needs memory in addition to the state that it replaces.
    */
-  #isCrowded(): boolean {
+  #hasTooManyTransfers(): boolean {
     const { nowMs, memory } = this.#context;
     const most = memory.chargedBytes > memory.limits.spare ? 1 : LOADING_MAX;
-    return [...this.#loading.values()].filter(({ heardAtMs }) => nowMs - heardAtMs < LATELY_MS).length > most;
+    return [...this.#loading.values()].filter(({ heardAtMs }) => nowMs - heardAtMs < IDLE_MS).length > most;
   }
 
   /**
@@ -161,13 +163,13 @@ export class SnapshotReceiver {
       });
     }
     this.#withoutMemory.add(loading.backup.id);
-    this.#giveUp(loading);
+    this.#abort(loading);
     memory.remeasure();
     const isUnderstood = (clusterMap?.settings.clusterVersion ?? 0) >= RECOVERY_VERSION;
     return isUnderstood ? codec.SnapStatus.noMemory : codec.SnapStatus.again;
   }
 
-  #giveUp({ loader, backup }: Loading): void {
+  #abort({ loader, backup }: Loading): void {
     loader.abandon();
     this.#loading.delete(backup.id);
   }
@@ -192,7 +194,7 @@ export class SnapshotReceiver {
       loader.abandon();
       return false;
     }
-    if (holdsAlready(kept, head)) loader.abandon();
+    if (logContainsSnapshot(kept, head)) loader.abandon();
     else {
       kept.replica.restart(head.position, head.epochs, head.timeMs, this.#context.nowMs);
       kept.switchTo(loader.state(), head.position);
@@ -209,11 +211,11 @@ export class SnapshotReceiver {
     if (!backups[partition] || clusterMap?.partitions[partition]?.isr.includes(members.self))
       this.#withoutMemory.delete(partition);
     const loading = this.#loading.get(partition);
-    if (loading?.backup.ended === true) this.#giveUp(loading);
+    if (loading?.backup.ended === true) this.#abort(loading);
   }
 
   linkLost(peer: Peer): void {
-    for (const loading of this.#loading.values()) if (loading.peer === peer) this.#giveUp(loading);
+    for (const loading of this.#loading.values()) if (loading.peer === peer) this.#abort(loading);
   }
 }
 
@@ -222,6 +224,6 @@ export class SnapshotReceiver {
  * so the log can catch up during the transfer. Installing the snapshot would then discard entries that were already
  * acknowledged (R6).
  */
-function holdsAlready({ replica }: PartitionReplica, { epoch, operation, position }: SnapshotHead): boolean {
+function logContainsSnapshot({ replica }: PartitionReplica, { epoch, operation, position }: SnapshotHead): boolean {
   return replica.epochs.after(epoch, operation, replica.log.next) === position;
 }
