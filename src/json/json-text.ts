@@ -42,7 +42,7 @@ export class JsonDocument {
   }
 }
 
-/** The limit protects the stack, because jsonc-parser recurses for each level. */
+/** The maximum nesting depth of a JSON document. It protects the stack, because jsonc-parser recurses per level. */
 const DEPTH_MAX = 64;
 
 const MESSAGES: Readonly<Partial<Record<ReturnType<typeof printParseErrorCode>, string>>> = {
@@ -77,7 +77,7 @@ export function* readJson(text: string): Steps<unknown> {
   }
 }
 
-/** Computes `JsonDocument.positionOf` in small steps. */
+/** Returns the position of the value at `path`, or of its nearest ancestor. It yields regularly while searching. */
 export function* locateInJson(text: string, path: JsonPath): Steps<TextPosition> {
   return positionAt(text, yield* walk(text, path));
 }

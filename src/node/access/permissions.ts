@@ -16,7 +16,7 @@ interface Entry {
   readonly bytes: string;
   /** The rights granted for this prefix, as a combination of `RIGHT_BITS`. */
   rights: number;
-  /** Another entry with the same hash. */
+  /** The next entry in the chain of prefixes that have the same hash. */
   readonly next: Entry | undefined;
 }
 

@@ -66,7 +66,7 @@ export function parseUsers(source: string, path: string): UsersDocument {
   return finish(parseUsersInSteps(source, path));
 }
 
-/** Does the same as `parseUsers` in small steps. */
+/** Parses a users file like `parseUsers`, but yields regularly so that it does not block the event loop. */
 export function* parseUsersInSteps(source: string, path: string): Steps<UsersDocument> {
   const value = yield* jsonOf(source, path);
   const problem = (yield* findProblem(value)) ?? (yield* findConflict(value as UsersDocument));
