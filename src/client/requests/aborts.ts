@@ -1,10 +1,13 @@
-/** Requests and waits that a caller's AbortSignal ends. */
+/** Helpers that let a caller's AbortSignal cancel a request. */
 import { KeyvalError } from '../../errors.ts';
 import { onAbort } from './abort-listeners.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import type { Operation } from './operation.ts';
 
-/** The signal ends the request; false: it has fired already, and so the request has failed. */
+/**
+ * Aborts `operation` when `signal` fires. If the signal has already fired, rejects the operation with KV_ABORTED and
+ * returns false.
+ */
 export function listen(dispatcher: Dispatcher, operation: Operation, signal: AbortSignal): boolean {
   if (signal.aborted) {
     operation.reject(
@@ -16,12 +19,15 @@ export function listen(dispatcher: Dispatcher, operation: Operation, signal: Abo
   return true;
 }
 
-/** @throws KeyvalError KV_ABORTED: nothing was sent */
+/**
+ * Checks that the caller has not aborted a request that is about to be sent.
+ * @throws KeyvalError KV_ABORTED if `signal` has already fired.
+ */
 export function mustNotHaveFired(signal: AbortSignal | undefined): void {
   if (signal?.aborted) throw new KeyvalError('KV_ABORTED', 'aborted before it was sent', { cause: signal.reason });
 }
 
-/** Fires with the first of them. */
+/** Returns a signal that aborts as soon as either of the two signals does, or undefined if both are undefined. */
 export function either(one: AbortSignal | undefined, other: AbortSignal | undefined): AbortSignal | undefined {
   return one !== undefined && other !== undefined ? AbortSignal.any([one, other]) : (one ?? other);
 }

@@ -1,8 +1,13 @@
-/** A caller that walks all partitions one after the other learns how many there are from the first one that answers. */
+/** Iterates over all partitions of the cluster, for calls such as `scan` that visit each partition in turn. */
 import { KeyvalError } from '../../errors.ts';
 import type { Router } from '../connection/router.ts';
 
-/** @throws KeyvalError KV_RESTARTED when the cluster is founded anew meanwhile, with another number of them */
+/**
+ * Yields each partition number in order. Partition 0 is yielded even if the client does not know the partition count
+ * yet, because the count is known once the first request has completed.
+ * @throws KeyvalError KV_RESTARTED if the cluster is bootstrapped again with a different partition count during the
+ *   iteration.
+ */
 export function* allPartitions(router: Pick<Router, 'partitions'>): Generator<number> {
   let { partitions } = router;
   for (let partition = 0; partition === 0 || partition < partitions; partition += 1) {

@@ -1,4 +1,7 @@
-/** Attaching the session to a partition (R22): at most one ATCH under way per partition. */
+/**
+ * Attaches the client's session to a partition, which is required before the first write to that partition (R22). At
+ * most one attach request (ATCH) per partition is in flight.
+ */
 import { writeU16, writeU32 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -11,14 +14,19 @@ import type { NodeLink } from '../connection/node-link.ts';
 import { Operation } from './operation.ts';
 import type { Session } from './session.ts';
 
-/** How long an attachment may take at least. */
+/** The minimum timeout of an attach request. If the session's lease is longer, the lease is used as the timeout. */
 const ATTACH_MS = 5000;
 
 export interface AttachListener {
   attached(): void;
-  /** The former attachment must end first: this request ends it. */
+  /**
+   * Called if the primary still has an attachment that the client has treated as lost. The listener must send
+   * `request`, which ends that attachment.
+   */
   leave(request: Operation): void;
-  /** The session's lease was lowered to the cluster's limit. The waiting requests must attach again. */
+  /**
+   * Called when the session's lease has been lowered to the cluster's limit. The waiting requests must attach again.
+   */
   leaseLowered(): void;
   failed(error: KeyvalError): void;
 }
@@ -34,7 +42,7 @@ export class Attacher {
     this.#clock = clock;
   }
 
-  /** The request to send to `link`; null when one is under way. */
+  /** Returns the attach request to send on `link`, or null if one is already in flight for the partition. */
   begin(partition: number, link: NodeLink, listener: AttachListener): Operation | null {
     const attachment = this.#session.at(partition);
     if (attachment.attaching) return null;
@@ -50,7 +58,7 @@ export class Attacher {
     };
     const ended = (): void => {
       attachment.attaching = false;
-      listener.attached(); // a waiting request attaches anew
+      listener.attached(); // A waiting request will start a new attachment.
     };
     const failed = (error: KeyvalError): void => {
       attachment.attaching = false;
@@ -76,7 +84,7 @@ export class Attacher {
     return request;
   }
 
-  /** CLOS for one partition. */
+  /** Builds a CLOS request that detaches the session from a single partition. */
   #leaving(partition: number, link: NodeLink, ended: () => void): Operation {
     const body = new Uint8Array(codec.KEEP_PARTITIONS + 2);
     body.set(this.#session.id, codec.KEEP_SESSION);
@@ -95,7 +103,7 @@ export function leaseAboveLimit(leaseMs: number, limitMs: number): KeyvalError {
   return new KeyvalError('KV_BAD_REQUEST', text);
 }
 
-/** Of a long name the beginning is taken. */
+/** Encodes the body of an ATCH request. The client name is truncated to `NAME_BYTES_MAX` bytes. */
 export function attachBody(session: Uint8Array, partition: number, leaseMs: number, name: Uint8Array): Uint8Array {
   const shown = name.subarray(0, NAME_BYTES_MAX);
   const body = new Uint8Array(codec.ATTACH_NAME + shown.length);

@@ -1,4 +1,7 @@
-/** Several requests in one call. All leave in the same turn, one write per node; each is its own request. */
+/**
+ * Implements `batch`. Each operation is an independent request, but all are sent in the same event-loop turn, with one
+ * socket write per node.
+ */
 import { anything, type Kinds, number, OptionTable, shown } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { Fence } from '../input/fence.ts';
@@ -6,38 +9,55 @@ import type { Key } from '../input/key-buffer.ts';
 import { mustFit, type RequestOptions } from '../input/request-options.ts';
 import type { KeyRequests } from './key-requests.ts';
 
+/** A batch operation that reads the key `get`. Its result has `value`. */
 interface Get {
   readonly get: Key;
 }
 
+/** A batch operation that sets the key `put` to `value`. Its result has `revision`. */
 interface Put<V> {
   readonly put: Key;
   readonly value: V;
+  /** The key's time to live, in milliseconds. By default, the key does not expire. */
   readonly ttlMs?: number;
+  /** Applies the write only while this lock is still held with this fencing token. */
   readonly fence?: Fence;
 }
 
+/** A batch operation that deletes the key `delete`. Its result has `found`. */
 interface Delete {
   readonly delete: Key;
+  /** Applies the write only while this lock is still held with this fencing token. */
   readonly fence?: Fence;
 }
 
+/** A batch operation that increments the key `incr`. Its result has the new number in `value`. */
 interface Increment {
   readonly incr: Key;
+  /** The integer to add, which may be negative. The default is 1. */
   readonly by?: bigint | number;
+  /** The TTL in milliseconds if this operation creates the key. By default, the key does not expire. */
   readonly ttlMs?: number;
+  /** Applies the write only while this lock is still held with this fencing token. */
   readonly fence?: Fence;
 }
 
+/** A batch operation that sets the TTL of the key `expire`. Its result has `found`. */
 interface Expire {
   readonly expire: Key;
+  /** The new time to live in milliseconds, or Infinity to remove the TTL. */
   readonly ttlMs: number;
+  /** Applies the write only while this lock is still held with this fencing token. */
   readonly fence?: Fence;
 }
 
+/** One operation of a `batch` call: a get, put, delete, incr or expire. */
 export type BatchOperation<V> = Get | Put<V> | Delete | Increment | Expire;
 
-/** Keys, values, fences and summands are looked at by the methods that take them. */
+/**
+ * Keys, values, fences and increments are accepted as they are here, because the individual client methods validate
+ * them.
+ */
 const fenced: Kinds<Pick<Increment, 'fence'>> = { fence: anything };
 const getTable: OptionTable<Get> = new OptionTable('batch, get', { get: anything });
 const putTable: OptionTable<Put<unknown>> = new OptionTable('batch, put', {
@@ -59,6 +79,10 @@ const expireTable: OptionTable<Expire> = new OptionTable('batch, expire', {
   ...fenced,
 });
 
+/**
+ * The result of one operation of a `batch` call. On success, `get` and `incr` set `value`, `put` sets `revision`, and
+ * `delete` and `expire` set `found` to whether the key existed. On failure, `error` has the reason.
+ */
 export type BatchResult<V> =
   | { readonly ok: true; readonly value?: V | bigint | null; readonly revision?: bigint; readonly found?: boolean }
   | { readonly ok: false; readonly error: KeyvalError };
@@ -80,7 +104,7 @@ export function runBatch<V>(
   );
 }
 
-// Shared handlers instead of an async function per operation, whose frames the garbage collector would have to copy.
+// These handlers are shared because an async function per operation would add garbage collection work.
 const withValue = <V>(value: V | bigint | null): BatchResult<V> => ({ ok: true, value });
 const withRevision = (revision: bigint): BatchResult<never> => ({ ok: true, revision });
 const withFound = (found: boolean): BatchResult<never> => ({ ok: true, found });
@@ -91,7 +115,10 @@ function failed(error: unknown): BatchResult<never> {
   return { ok: false, error: new KeyvalError('KV_USAGE', text, { cause: error }) };
 }
 
-/** @throws KeyvalError KV_USAGE if the operation is malformed */
+/**
+ * Starts one operation of a batch and returns a promise of its result.
+ * @throws KeyvalError KV_USAGE if the operation is malformed.
+ */
 function start<V>(
   client: KeyRequests<V>,
   operation: BatchOperation<V>,

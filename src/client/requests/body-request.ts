@@ -1,4 +1,7 @@
-/** Requests without a key whose body stands ready: to a partition's primary, or to a node of its own. */
+/**
+ * Sends requests that have no key and whose body is already encoded, either to a partition's primary or to a specific
+ * node.
+ */
 import type { Code, KeyvalError } from '../../errors.ts';
 import { Shape } from '../connection/answers.ts';
 import type { NodeLink } from '../connection/node-link.ts';
@@ -7,31 +10,34 @@ import type { Dispatcher } from './dispatcher.ts';
 import { Operation } from './operation.ts';
 import { ambiguous } from './verdict.ts';
 
-/** For how long the caller waits. */
+/** The deadline and abort signal that limit how long the caller waits for a reply. */
 export interface Bounds {
-  /** Monotonic milliseconds. */
+  /** The deadline on the monotonic clock, in milliseconds. */
   readonly deadlineMs: number;
   readonly signal?: AbortSignal | undefined;
 }
 
-/** No partition is meant: the request goes to a node. */
+/** The partition number of a request that is addressed to a node rather than to a partition. */
 export const NO_PARTITION = -1;
 
 export interface BodyRequest extends Bounds {
   readonly opcode: number;
   readonly body: Uint8Array;
-  /** Where it goes: to the primary of the partition, unless a node is named. */
+  /** The partition whose primary receives the request, unless `link` selects a specific node. */
   readonly partition: number;
   readonly link?: NodeLink;
-  /** How the answer is read; default: its body. */
+  /** The `Shape` that selects how the reply is decoded. By default, the raw reply body is returned. */
   readonly shape?: number;
-  /** KV_NO_QUORUM is an answer like any other; otherwise it is asked again until the deadline. */
+  /** If true, KV_NO_QUORUM fails the request immediately. By default, the request is retried until its deadline. */
   readonly once?: boolean;
-  /** Once sent it may take effect, answered or not (R24): then KV_ABORTED and KV_DEADLINE would say too much. */
+  /**
+   * True if the request changes state. Once sent, it may take effect even if no reply arrives, so an abort, timeout or
+   * lost connection is reported as KV_AMBIGUOUS (R24).
+   */
   readonly changes?: boolean;
 }
 
-/** How a request ends that no node has answered. */
+/** The error codes of requests that ended without a reply from a node. */
 const UNANSWERED: ReadonlySet<Code> = new Set(['KV_ABORTED', 'KV_DEADLINE', 'KV_UNREACHABLE', 'KV_CLOSED']);
 
 export function requestBody<T = Uint8Array>(dispatcher: Dispatcher, request: BodyRequest): Promise<T> {

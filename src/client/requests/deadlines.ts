@@ -1,4 +1,7 @@
-/** Ends requests whose deadline has passed, wherever they are. Time in which the process was paused does not count. */
+/**
+ * Periodically fails requests whose deadline has passed, whether they are in flight or still waiting to be sent. Time
+ * during which the process was paused does not count.
+ */
 import type { Clock, TimerHandle, Timers } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { LinkSet } from '../connection/link-set.ts';
@@ -10,7 +13,7 @@ import { SWEEP_MS } from './pause-detector.ts';
 import type { Session } from './session.ts';
 import type { Waiting } from './waiting.ts';
 
-/** A read that others may answer, too, waits so long for the one that was asked. */
+/** How long a read that any replica can serve waits for one node before it is sent to another. */
 const REPLICA_PATIENCE_MS = 300;
 
 export interface DeadlineParts {
@@ -21,31 +24,32 @@ export interface DeadlineParts {
   readonly links: LinkSet;
   readonly waiting: Waiting;
   readonly endings: Endings;
-  /** Sends a read that any replica may answer to another one. */
+  /** Resends a read that any replica can serve to a different node. */
   askElsewhere(operation: Operation): void;
-  /** After each look. */
+  /** Called after each periodic check of the deadlines. */
   swept(): void;
 }
 
 export class Deadlines {
   readonly #parts: DeadlineParts;
-  /** Made once: `watch` is called for each request. */
+  /** The timer callback. It is allocated only once because `watch` is called for every request. */
   readonly #look: () => void;
   #timer: TimerHandle | null = null;
   #stopped = false;
-  /** The client's total pause time at the previous sweep. */
+  /** The total time for which the process had been paused as of the previous deadline check. */
   #pausedMs = 0;
 
   constructor(parts: DeadlineParts) {
     this.#parts = parts;
-    // Timers run before sockets are read. The sweep waits for the end of the turn, so that replies that have arrived count.
+    // Node.js runs timers before it reads sockets. The check is deferred to the end of the event-loop turn, so that
+    // replies that have already arrived are processed first.
     this.#look = (): void => {
       const nowMs = parts.session.pauses.observe(parts.clock);
       parts.timers.atTurnEnd(() => this.#sweep(nowMs));
     };
   }
 
-  /** Looks from now on, for as long as requests are under way. */
+  /** Starts the periodic deadline check unless it is running. The check repeats as long as any request is active. */
   watch(): void {
     if (this.#timer === null && !this.#stopped) this.#timer = this.#parts.timers.after(SWEEP_MS, this.#look);
   }
@@ -72,7 +76,8 @@ export class Deadlines {
     for (const operation of waiting.all()) if (operation.deadlineMs <= now) this.#expire(operation);
     for (const link of links) {
       for (const operation of link.pending.due(now)) {
-        if (link.pending.get(operation.messageId) !== operation) continue; // an earlier expiry has ended it
+        // An earlier timeout in this loop has ended the request.
+        if (link.pending.get(operation.messageId) !== operation) continue;
         if (operation.deadlineMs <= now) this.#expireSent(link, operation);
         else if (operation.asked !== null && operation.sentAtMs + REPLICA_PATIENCE_MS <= now)
           this.#turnAway(link, operation);
@@ -93,7 +98,7 @@ export class Deadlines {
     const { endings } = this.#parts;
     if (operation.unknown) return endings.rejectUnknown(operation, 'no answer came before the deadline');
     const { lastError } = operation;
-    // Of a partition without a primary, that the node asked last is none is not why.
+    // If the partition has no primary, report that instead of the KV_MOVED from the last node that was tried.
     const isKnown = lastError !== null && !(lastError.code === 'KV_MOVED' && this.#isWithoutPrimary(operation));
     endings.reject(operation, isKnown ? lastError : this.#unreachable(operation));
   }

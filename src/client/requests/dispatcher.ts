@@ -1,6 +1,6 @@
 /**
- * Brings requests to the primary and answers back, while primaries, members and connections change: the parts that do
- * it, and what happens when the cluster is heard of.
+ * Routes a client's requests to the right nodes and delivers the replies, while primaries, members and connections
+ * change. The dispatcher wires up the components below, and handles connection events and new routing tables.
  *
  *      submit ─► Sender ─► link ─► node ─► link ─► Replies ─► Endings
  *                  ▲                                  │
@@ -32,22 +32,33 @@ import { NO_SEQUENCE, Session } from './session.ts';
 import { ambiguous, survivesNewConnection } from './verdict.ts';
 import { Waiting } from './waiting.ts';
 
-/** Probes overlap, so a reply is awaited without interruption until the keep-alive resets a silent link. */
+/**
+ * The timeout of a PING that tests a connection. It is long enough for successive PINGs to overlap, so that a reply is
+ * always pending until the keep-alive check resets the silent connection.
+ */
 const PROBE_TIMEOUT_MS = 20_000;
 
 export interface DispatcherEvents {
   linkChanged(link: NodeLink, state: 'connected' | 'disconnected' | 'refused', error: KeyvalError | null): void;
-  /** The session is attached to `partition`, perhaps; what waited for that goes out afterwards. */
+  /**
+   * Called when an attempt to attach the session to `partition` has finished, before the waiting requests are resumed.
+   * The session is not necessarily attached.
+   */
   attached(partition: number): void;
-  /** The session's lease was lowered to the cluster's limit. */
+  /** Called when the session's lease has been lowered to the cluster's limit. */
   leaseLowered?(): void;
-  /** The session is no longer attached to `partition`: what it held there is lost. */
+  /** Called when the session is no longer attached to `partition`. Its locks in that partition are lost. */
   attachmentLost(partition: number, reason: string): void;
-  /** These have another primary now, or theirs is connected anew: it has not heard of the session for a while. */
+  /**
+   * Called with the partitions that have a new primary, or whose primary has just been reconnected. Those primaries
+   * have not received a recent renewal of the session.
+   */
   primariesFound(partitions: readonly number[]): void;
-  /** Somebody waits for the lock of that partition and token, in that mode. */
+  /**
+   * Called when another session is waiting, in lock mode `mode`, for the lock identified by `partition` and `token`.
+   */
   lockWanted(partition: number, token: bigint, sequence: number, mode: number): void;
-  /** The lock of that partition and token was taken away. */
+  /** Called when one of the session's locks in `partition` has been forcibly released. */
   lockBroken(partition: number): void;
 }
 
@@ -56,11 +67,11 @@ export class Dispatcher implements LinkOwner {
   readonly session: Session;
   readonly ports: ClientPorts;
   closed = false;
-  /** False: a member is dialled only when a request has to go there. */
+  /** True to connect to all members in advance. If false, a member is dialled only when a request needs it. */
   dialsAll = true;
-  /** The number of exports in progress. A node keeps an export only for the connection that started it. */
+  /** The number of exports in progress. A node ties each export to the connection that started it. */
   openExports = 0;
-  /** Of the cluster whose table counts; empty: not known yet. */
+  /** The ID of the cluster whose routing table the client uses. Empty until it is known. */
   #clusterId = '';
   readonly #links: LinkSet;
   readonly #events: DispatcherEvents;
@@ -141,13 +152,13 @@ export class Dispatcher implements LinkOwner {
 
   // ---- requests
 
-  /** True while any request is in flight, apart from renewals and probes. */
+  /** True while any request is in flight, apart from session renewals and PINGs. */
   get hasRequests(): boolean {
     const requests = [...this.#waiting.all(), ...this.links.flatMap((link) => [...link.pending])];
     return requests.some(({ opcode }) => opcode !== KEEP && opcode !== PING);
   }
 
-  /** Takes a request. It settles exactly once. */
+  /** Starts a request. The request is resolved or rejected exactly once. */
   submit(operation: Operation): void {
     this.#endings.active += 1;
     if (this.closed) return this.#endings.abandon(operation);
@@ -183,7 +194,10 @@ export class Dispatcher implements LinkOwner {
     this.#events.attachmentLost(partition, reason);
   }
 
-  /** The caller's AbortSignal fired. */
+  /**
+   * Fails a request because the caller's AbortSignal has fired. The error is KV_AMBIGUOUS for a write that has already
+   * been sent, and KV_ABORTED otherwise.
+   */
   abort(operation: Operation, reason: unknown): void {
     if (operation.attempts > 0 && operation.row.mutates) {
       operation.unknown = true;
@@ -192,7 +206,7 @@ export class Dispatcher implements LinkOwner {
     this.giveUp(operation, new KeyvalError('KV_ABORTED', 'the request was aborted', { cause: reason }));
   }
 
-  /** Ends a request with `error`, whatever becomes of it at the node. */
+  /** Rejects a request with `error` and ignores any later reply. The node may still execute the request. */
   giveUp(operation: Operation, error: KeyvalError): void {
     if (operation.done) return;
     operation.cancelRetry();
@@ -200,7 +214,7 @@ export class Dispatcher implements LinkOwner {
     this.#endings.reject(operation, error);
   }
 
-  // ---- the cluster
+  // ---- connection and routing events
 
   isMember(link: NodeLink): boolean {
     return this.router.links.includes(link);
@@ -231,8 +245,9 @@ export class Dispatcher implements LinkOwner {
   }
 
   /**
-   * Rejects a node of another cluster while a node of the known cluster is connected. It is always rejected at an advertised
-   * address that has never worked: on the client's side of a port mapping, that address may belong to an unrelated node.
+   * Rejects a node from a different cluster if a node of the known cluster is connected, or if the endpoint is not
+   * trusted. An advertised address that has never worked is not trusted, because on the client's side of a port mapping
+   * it may belong to an unrelated node.
    */
   #checkCluster(clusterId: string, isTrusted: boolean): void {
     if (clusterId === '' || this.#clusterId === '' || clusterId === this.#clusterId) return;
@@ -244,7 +259,8 @@ export class Dispatcher implements LinkOwner {
   seedResolved(seed: NodeLink, address: string, handOver: (member: NodeLink) => void): void {
     const member = this.#links.to(address);
     for (const operation of this.#waiting.all()) if (operation.link === seed) operation.link = member;
-    // The seed is removed first, or it would be reported as a node that has left. The table adds it again if it is a member.
+    // Remove the link to the seed endpoint first, or it would be reported as a node that has left. The routing table
+    // adds the link again if it leads to a member.
     if (!this.isMember(seed)) this.#links.remove(seed);
     handOver(member);
     if (this.dialsAll) seed.open();
@@ -266,7 +282,8 @@ export class Dispatcher implements LinkOwner {
     this.#letGo();
     const nowMs = this.ports.clock.monotonicMs();
     const { links } = this.router;
-    // A request for a partition without a primary sends nothing, so only a probe shows that no new table can arrive.
+    // A request for a partition without a primary sends nothing, so only a PING can reveal that the connections on
+    // which a new routing table would arrive are dead.
     const awaitsTable = this.#waiting
       .all()
       .some(({ partition }) => partition >= 0 && this.router.linkOf(partition) === null);
@@ -276,7 +293,11 @@ export class Dispatcher implements LinkOwner {
       if (awaitsTable || link.pending.size > 0 || link.relayedBy !== null) link.watchSilence(nowMs);
   }
 
-  /** Versions count within one bootstrap. When nobody of the known cluster is reached, it may have been founded anew. */
+  /**
+   * Handles a successful login to a node. Routing table versions are comparable only within one cluster, so an older
+   * table is accepted if the node's cluster ID is new and no other node is connected: the cluster may have been
+   * bootstrapped again.
+   */
   linkUp(link: NodeLink, table: RoutingTable): void {
     const sameCluster = link.clusterId !== '' && link.clusterId === this.#clusterId;
     const changed = this.#learn(table, !sameCluster && !this.#links.anyUp(link)) ?? [];
@@ -303,7 +324,10 @@ export class Dispatcher implements LinkOwner {
     this.submit(ping);
   }
 
-  /** Routes by `table` if it is newer than the known one, or with `anew` even if it is older. */
+  /**
+   * Switches to the routing table `table` if it is newer than the current one. With `acceptOlder`, an older table is
+   * accepted too.
+   */
   #follow(table: RoutingTable, anew: boolean): void {
     const changed = this.#learn(table, anew);
     if (changed === null) return;
@@ -322,7 +346,10 @@ export class Dispatcher implements LinkOwner {
     return changed;
   }
 
-  /** An old primary may be cut off and never answer: what it was asked goes to the new one, under the same sequence (R22). */
+  /**
+   * Resends in-flight requests whose partition has a new primary, because the previous primary may be cut off and never
+   * reply. Writes keep their sequence number, so they cannot be applied twice (R22).
+   */
   #takeBack(): void {
     for (const link of this.#links) {
       if (link.pending.size === 0) continue;
@@ -332,7 +359,10 @@ export class Dispatcher implements LinkOwner {
     }
   }
 
-  /** A read that several may answer has got nothing of use from one: it is frozen, perhaps. */
+  /**
+   * Resends a read that several nodes can serve, after the chosen node has failed to serve it or has not replied in
+   * time.
+   */
   #askElsewhere(operation: Operation): void {
     this.#fragments.forget(operation);
     this.#sender.attempt(operation);
@@ -345,7 +375,7 @@ export class Dispatcher implements LinkOwner {
     return primary !== null && primary !== link;
   }
 
-  /** Closes the links to nodes that are members no more. */
+  /** Closes the links to nodes that are no longer members of the cluster. */
   #letGo(): void {
     for (const link of this.#links.letGo(this.router.links)) {
       const error = new KeyvalError('KV_UNREACHABLE', `${link.endpoint} is no member of the cluster any more`);
@@ -362,7 +392,10 @@ export class Dispatcher implements LinkOwner {
     if (!this.#links.anyUp()) this.#links.openGiven();
   }
 
-  /** What can go nowhere else, such as a question to this very node, fails at once. */
+  /**
+   * Handles a failed connection attempt. Waiting requests that are addressed to this specific node fail immediately,
+   * because no other node can serve them.
+   */
   linkFailed(link: NodeLink, error: KeyvalError): void {
     for (const operation of this.#waiting.all()) {
       if (operation.link === link && operation.body !== null) this.#endings.reject(operation, error);
@@ -374,9 +407,11 @@ export class Dispatcher implements LinkOwner {
     this.#events.linkChanged(link, 'refused', error);
   }
 
-  // ---- the end
+  // ---- shutdown
 
-  /** Waits at most `flushMs` until what is queued has left. */
+  /**
+   * Rejects all unfinished requests and closes the connections, waiting at most `flushMs` for buffered data to be sent.
+   */
   async close(flushMs: number): Promise<void> {
     this.closed = true;
     this.#deadlines.stop();

@@ -1,4 +1,4 @@
-/** How a request ends: it settles exactly once, and everything kept for it is let go. */
+/** Completes requests. Each request is resolved or rejected exactly once, and all client state for it is released. */
 import { KeyvalError } from '../../errors.ts';
 import type { CachedReads } from '../cache/cached-reads.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
@@ -13,7 +13,7 @@ export class Endings {
   readonly #waiting: Waiting;
   readonly #fragments: FragmentedReplies;
   readonly #cache: CachedReads | null;
-  /** Requests under way. */
+  /** The number of requests that have been submitted and have not completed yet. */
   active = 0;
 
   constructor(session: Session, waiting: Waiting, fragments: FragmentedReplies, cache: CachedReads | null) {
@@ -43,7 +43,10 @@ export class Endings {
     this.reject(operation, ambiguous(operation, why));
   }
 
-  /** The client goes. */
+  /**
+   * Rejects a request because the client is closing. A write that has already been sent fails with KV_AMBIGUOUS, and
+   * any other request with KV_CLOSED.
+   */
   abandon(operation: Operation): void {
     operation.cancelRetry();
     if (operation.unknown || (operation.attempts > 0 && operation.row.mutates))
@@ -51,7 +54,7 @@ export class Endings {
     else this.reject(operation, new KeyvalError('KV_CLOSED', 'the client was closed'));
   }
 
-  /** Lets go of everything kept for a request. */
+  /** Releases the state held for a request, such as its abort listener, partial reply and sequence number. */
   forget(operation: Operation): void {
     this.#waiting.delete(operation);
     this.#fragments.forget(operation);

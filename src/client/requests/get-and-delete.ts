@@ -1,7 +1,9 @@
 /**
- * Takes a key away and gives what it held. The value is read first, and the key deleted only if it still has that revision: so
- * the answer of the write that is kept for retries needs no value (R22), and one that does not fit the codec stays where it is.
- * Costs two round trips, and two more for each write of somebody else in between.
+ * Implements `getAndDelete` as a read followed by a delete that is conditional on the revision that was read.
+ *
+ * With this approach, the write outcome that nodes retain for retries need not contain the value (R22), and a value
+ * that the codec cannot decode is not deleted. It costs two round trips, plus two more each time another client writes
+ * the key in between.
  */
 import { KeyvalError } from '../../errors.ts';
 import type { Entry } from '../connection/answers.ts';
@@ -11,12 +13,18 @@ import type { DeleteOptions, RequestOptions } from '../input/request-options.ts'
 
 export interface TakenKey<V> {
   readonly key: Key;
-  /** A key that is absent is asked about again, as a write: only that looks at the fence. */
+  /**
+   * True if the call has a fencing token. The delete is then sent even for a missing key, because only writes check the
+   * token.
+   */
   readonly isFenced: boolean;
   get(options: RequestOptions): Promise<Entry<V> | null>;
-  /** @throws KeyvalError KV_CONFLICT when it does not have `ifRevision` */
+  /**
+   * Deletes the key.
+   * @throws KeyvalError KV_CONFLICT if the key's revision is not `ifRevision`.
+   */
   delete(options: Pick<DeleteOptions, 'ifRevision'> & RequestOptions): Promise<boolean>;
-  /** Until the caller gives up. */
+  /** Returns the time remaining until the caller's deadline. */
   timeLeftMs(): number;
 }
 
@@ -30,7 +38,7 @@ export async function getAndDelete<V>(taken: TakenKey<V>): Promise<V | null> {
   throw naming(new KeyvalError('KV_DEADLINE', text), taken.key);
 }
 
-/** False: it has another revision meanwhile. */
+/** Deletes the key if its revision is still `ifRevision`. Returns false if the revision has changed. */
 async function isDeleted<V>(taken: TakenKey<V>, ifRevision: bigint): Promise<boolean> {
   try {
     await taken.delete({ ifRevision, timeoutMs: Math.max(1, taken.timeLeftMs()) });

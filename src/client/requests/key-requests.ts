@@ -1,4 +1,4 @@
-/** The requests of a client that read and write keys. */
+/** The client methods that read and write keys. `Client` inherits them. */
 
 import { EventEmitter } from 'node:events';
 import { type OptionTable, shown } from '../../base/option-table.ts';
@@ -47,20 +47,31 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
     this.#clock = clock;
   }
 
-  /** @internal Sends a request, until `signal` fires. @throws KeyvalError KV_FENCED */
+  /**
+   * Sends a request, which is aborted if `signal` fires.
+   * @throws KeyvalError KV_FENCED if the lock that guards the write is known to be no longer held.
+   * @internal
+   */
   protected abstract submit(operation: Operation, signal: AbortSignal | undefined): void;
 
-  /** @internal Returns the total time for which this process has been paused. Deadlines do not count it. */
+  /**
+   * Returns the total time for which this process has been paused. That time does not count against deadlines.
+   * @internal
+   */
   protected abstract pausedMs(): number;
 
-  /** @internal @throws KeyvalError KV_USAGE */
+  /**
+   * Returns the monotonic deadline for a request that starts now.
+   * @throws KeyvalError KV_USAGE if `timeoutMs` is not positive.
+   * @internal
+   */
   protected deadline(options: RequestOptions | undefined): number {
     const timeoutMs = options?.timeoutMs ?? this.#timeoutMs;
     if (!(timeoutMs > 0)) throw new KeyvalError('KV_USAGE', `timeoutMs must be above 0, not ${timeoutMs}`);
     return this.#clock.monotonicMs() + timeoutMs;
   }
 
-  /** One promise for all of it: what `encode` and `fill` throw rejects it. */
+  /** Builds and submits a request using a single promise. An exception from `encode` or `fill` rejects that promise. */
   #request<T>(
     opcode: number,
     key: Key,
@@ -78,26 +89,47 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
     }) as Promise<T>;
   }
 
-  /** The value of a key, or null. */
+  /**
+   * Returns the value of a key, or null if the key does not exist.
+   * @throws KeyvalError KV_BAD_KEY if the key is invalid, or KV_USAGE if the codec cannot decode the value.
+   * @example
+   * ```ts
+   * const name = await kv.get('user:1:name');
+   * ```
+   */
   get(key: Key, options?: ReadOptions): Promise<V | null> {
     return this.#read(key, Shape.value, options, tables.get);
   }
 
-  /** The value with its revision and time to live, or null. */
+  /**
+   * Returns the value of a key together with its revision and remaining TTL, or null if the key does not exist.
+   * @throws KeyvalError KV_BAD_KEY if the key is invalid, or KV_USAGE if the codec cannot decode the value.
+   * @example
+   * ```ts
+   * const entry = await kv.getEntry('config');
+   * if (entry !== null) console.log(entry.value, entry.revision, entry.ttlMs);
+   * ```
+   */
   getEntry(key: Key, options?: ReadOptions): Promise<Entry<V> | null> {
     return this.#read(key, Shape.entry, options, tables.getEntry);
   }
 
   /**
-   * The values of at most 10,000 keys, in the order asked, null for those that are absent. All leave in the same turn, one write
-   * per node; each is read by itself, so that it is not one state of all. @throws KeyvalError of the first that fails
+   * Returns the values of up to 10,000 keys in the order of `keys`, with null for each key that does not exist. The
+   * reads are pipelined but independent, so the result is not a consistent snapshot.
+   * @throws KeyvalError KV_USAGE if there are too many keys, KV_BAD_KEY if a key is invalid, or the error of the first
+   *   read that fails.
+   * @example
+   * ```ts
+   * const [host, port] = await kv.getMany(['db:host', 'db:port']);
+   * ```
    */
   async getMany(keys: readonly Key[], options?: ReadOptions): Promise<(V | null)[]> {
     mustFit(tables.getMany, options);
     validateKeys('getMany', keys);
-    // Tracing wraps `get` on the instance, and reports each read inside the call.
+    // When tracing is on, `get` is wrapped on the instance. Call it for each key, so that each read is traced.
     if (Object.hasOwn(this, 'get')) return Promise.all(keys.map((key: Key) => this.get(key, options)));
-    // One promise serves all keys, because the garbage collector would have to copy a promise per key.
+    // All keys share one promise, because a promise per key would add garbage collection work.
     const values = new Array<V | null>(keys.length).fill(null);
     const { promise, resolve, reject } = Promise.withResolvers<(V | null)[]>();
     const [deadlineMs, flags] = [this.deadline(options), this.readFlags(options)];
@@ -123,12 +155,20 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
     });
   }
 
-  /** @internal As the holder of a lock reads: where the client is content with old values, it is not. */
+  /**
+   * Reads a key on behalf of a lock holder. If the client defaults to `stale` or `cached` reads, this read defaults to
+   * `strict` instead, so that it sees the previous holder's writes.
+   * @internal
+   */
   getFresh(key: Key, options: ReadOptions = {}): Promise<V | null> {
     return this.get(key, { ...this.#fresh, ...options });
   }
 
-  /** @internal The same, not decoded. It is not retried while the store is stalled, because a lock waits for it. */
+  /**
+   * Like `getFresh`, but returns the undecoded bytes and the revision. The read is not retried while the durable store
+   * is stalled, because a lock acquisition is waiting for it.
+   * @internal
+   */
   contentOf(key: Key, options: ReadOptions): Promise<Content> {
     const fresh = { ...this.#fresh, ...options };
     return this.#request(op.GETK, key, null, Shape.content, fresh, (operation) => {
@@ -141,18 +181,32 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
     return this.#usualReads === ReadsFlag.stale || this.#usualReads === CACHED_READ ? { reads: 'strict' } : {};
   }
 
-  /** @internal */
+  /**
+   * The default request timeout in milliseconds.
+   * @internal
+   */
   get timeoutMs(): number {
     return this.#timeoutMs;
   }
 
-  /** @internal */
+  /**
+   * Returns the protocol flags for the consistency level of a read.
+   * @internal
+   */
   protected readFlags(options: ReadOptions | undefined): number {
     return readFlagsOf(options?.reads, this.#usualReads);
   }
 
   /**
-   * Stores a value; gives its revision. @throws KeyvalError KV_CONFLICT when a condition refuses, KV_FENCED, KV_OUT_OF_MEMORY, …
+   * Sets the value of a key and returns the key's new revision. The key does not expire unless `ttlMs` is given.
+   * @throws KeyvalError KV_CONFLICT if the `ifAbsent` or `ifRevision` condition is not met, KV_FENCED if the lock in
+   *   `fence` is no longer held, KV_OUT_OF_MEMORY if a node has reached its memory limit, or KV_AMBIGUOUS if it is
+   *   unknown whether the write was applied.
+   * @example
+   * ```ts
+   * const revision = await kv.put('session:42', 'ada', { ttlMs: 60_000 });
+   * await kv.put('session:42', 'bob', { ifRevision: revision });
+   * ```
    */
   put(key: Key, value: V, options?: PutOptions): Promise<bigint> {
     return this.#request<bigint>(
@@ -175,9 +229,13 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
   }
 
   /**
-   * An alias of `put`. Redis options such as `'EX', 10` or `{ EX: 10 }` are rejected with KV_USAGE; use `ttlMs`.
+   * An alias of `put`.
+   * @throws KeyvalError KV_USAGE for Redis options such as `'EX', 10` or `{ EX: 10 }` (use `ttlMs` instead), and the
+   *   same errors as `put`.
    * @example
+   * ```ts
    * await kv.set('code', '1234', { ttlMs: 60_000 });
+   * ```
    */
   set(key: Key, value: V, options?: PutOptions): Promise<bigint>;
   async set(key: Key, value: V, options?: PutOptions, ...surplus: unknown[]): Promise<bigint> {
@@ -185,7 +243,15 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
     return this.put(key, value, options);
   }
 
-  /** Deletes a key; true when it was there. @throws KeyvalError KV_CONFLICT when it does not have `ifRevision`, KV_FENCED */
+  /**
+   * Deletes a key. Returns true if the key existed.
+   * @throws KeyvalError KV_CONFLICT if the key's revision is not `ifRevision`, KV_FENCED if the lock in `fence` is no
+   *   longer held, or KV_AMBIGUOUS if it is unknown whether the key was deleted.
+   * @example
+   * ```ts
+   * const existed = await kv.delete('session:42');
+   * ```
+   */
   delete(key: Key, options?: DeleteOptions): Promise<boolean> {
     return this.#request(op.DELK, key, null, Shape.found, options, (operation) => {
       mustFit(tables.remove, options);
@@ -195,12 +261,14 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
   }
 
   /**
-   * Deletes at most 10,000 keys and returns, in the order of `keys`, whether each one existed. Like `getMany`, it sends one
-   * request per key and is not atomic. An invalid key rejects the call before anything is deleted.
-   * @throws KeyvalError if a delete fails, once all others have finished; those may have succeeded. KV_AMBIGUOUS takes precedence
-   * over other errors. Use `batch` to get the outcome of each key.
+   * Deletes up to 10,000 keys and returns, in the order of `keys`, whether each key existed. It sends one request per
+   * key and is not atomic. If any key is invalid, the call fails before anything is deleted.
+   * @throws KeyvalError if a delete fails. The error is thrown after the other deletes have finished, and they may have
+   *   succeeded. KV_AMBIGUOUS takes precedence over other errors. Use `batch` to get the outcome for each key.
    * @example
+   * ```ts
    * const existed = await kv.deleteMany(['a', 'b']); // [true, false]
+   * ```
    */
   async deleteMany(keys: readonly Key[], options?: WriteOptions): Promise<boolean[]> {
     mustFit(tables.deleteMany, options);
@@ -209,9 +277,14 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
   }
 
   /**
-   * Deletes a key and gives the value that it had, to one caller alone; null when it was absent. Two round trips.
-   * @throws KeyvalError KV_DEADLINE when others wrote it all the time, KV_FENCED, KV_AMBIGUOUS: it may be deleted, and nobody
-   * has got the value
+   * Deletes a key and returns its value, or null if the key does not exist. If several clients call this concurrently,
+   * only one of them gets the value. The call takes at least two round trips.
+   * @throws KeyvalError KV_DEADLINE if other clients keep changing the key until the timeout, KV_FENCED if the lock in
+   *   `fence` is no longer held, or KV_AMBIGUOUS if the key may have been deleted without its value being returned.
+   * @example
+   * ```ts
+   * const userId = await kv.getAndDelete('login-token:3f9a');
+   * ```
    */
   async getAndDelete(key: Key, options?: WriteOptions): Promise<V | null> {
     mustFit(tables.getAndDelete, options);
@@ -226,7 +299,17 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
     });
   }
 
-  /** Compare and set: stores `value` only if the key has `revision` (0n: is absent). A refusal is a result, not an error. */
+  /**
+   * Performs a compare-and-set: writes `value` only if the key's current revision is `revision`. Pass `0n` to require
+   * that the key does not exist. A revision mismatch is not an error; it returns `ok: false` and the current revision.
+   * @throws KeyvalError KV_FENCED if the lock in `fence` is no longer held, or KV_AMBIGUOUS if it is unknown whether
+   *   the write was applied.
+   * @example
+   * ```ts
+   * const entry = await kv.getEntry('state');
+   * const { ok } = await kv.cas('state', entry?.revision ?? 0n, 'running');
+   * ```
+   */
   cas(key: Key, revision: bigint, value: V, options?: SwapOptions): Promise<SwapResult> {
     return this.#request<SwapResult>(
       op.CASK,
@@ -244,8 +327,14 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
   }
 
   /**
-   * Adds to a 64-bit decimal integer (an absent key counts as 0); gives the sum.
-   * @throws KeyvalError KV_NOT_INTEGER; with `ttlMs` KV_VERSION while a node is older than that
+   * Atomically adds `by` (default 1) to a key that holds a signed 64-bit integer as decimal text, and returns the new
+   * value. A missing key counts as 0. The `ttlMs` option applies only if this call creates the key.
+   * @throws KeyvalError KV_NOT_INTEGER if the value is not an integer or the result would overflow, or KV_VERSION if
+   *   `ttlMs` is given and a node is too old to support it.
+   * @example
+   * ```ts
+   * const calls = await kv.incr('calls:ada', 1, { ttlMs: 60_000 }); // 1n
+   * ```
    */
   incr(key: Key, by: bigint | number = 1, options?: IncrementOptions): Promise<bigint> {
     return this.#request<bigint>(
@@ -263,8 +352,14 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
   }
 
   /**
-   * The key lives for `ttlMs` from now on, Infinity: until it is deleted. Its value and revision stay. True when it was there.
-   * @throws KeyvalError KV_CONFLICT when it does not have `ifRevision`, KV_FENCED, KV_VERSION while a node is older than this
+   * Sets a key to expire `ttlMs` milliseconds from now, or removes its TTL if `ttlMs` is Infinity. The value and
+   * revision do not change. Returns true if the key exists.
+   * @throws KeyvalError KV_CONFLICT if the key's revision is not `ifRevision`, KV_FENCED if the lock in `fence` is no
+   *   longer held, or KV_VERSION if a node is too old to support this call.
+   * @example
+   * ```ts
+   * await kv.expire('session:42', 30_000);
+   * ```
    */
   async expire(key: Key, ttlMs: number, options?: ExpireOptions): Promise<boolean> {
     if (typeof ttlMs !== 'number') throw new KeyvalError('KV_USAGE', `expire takes milliseconds, not ${shown(ttlMs)}`);
@@ -272,8 +367,14 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
   }
 
   /**
-   * Whether the key is there; neither its value nor its time to live changes. With a condition it says whether that still holds.
-   * @throws KeyvalError as `expire`
+   * Returns true if the key exists, without changing its value or TTL. Pass `ifRevision` or `fence` to check that the
+   * condition still holds.
+   * @throws KeyvalError KV_CONFLICT if the key's revision is not `ifRevision`, KV_FENCED if the lock in `fence` is no
+   *   longer held, or KV_VERSION if a node is too old to support this call.
+   * @example
+   * ```ts
+   * const exists = await kv.touch('session:42');
+   * ```
    */
   async touch(key: Key, options?: ExpireOptions): Promise<boolean> {
     return this.#live(key, SPAN_AS_IT_IS, options, tables.touch);
@@ -293,7 +394,16 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
     });
   }
 
-  /** Several requests at once, not atomic; results in the same order. Never rejects for a single request. */
+  /**
+   * Pipelines several operations and returns their results in the same order. The batch is not atomic. If an operation
+   * fails, its result has `ok: false` and the call itself still succeeds.
+   * @throws KeyvalError KV_USAGE if `operations` is not an array or `options` is invalid.
+   * @example
+   * ```ts
+   * const results = await kv.batch([{ put: 'a', value: '1' }, { incr: 'writes' }, { get: 'b' }]);
+   * for (const result of results) if (!result.ok) console.error(result.error.code);
+   * ```
+   */
   async batch(operations: readonly BatchOperation<V>[], options?: RequestOptions): Promise<BatchResult<V>[]> {
     mustFit(tables.batch, options);
     return runBatch(this, operations, options);

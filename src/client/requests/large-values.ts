@@ -1,4 +1,7 @@
-/** A large value on its way to a node: it goes in pieces, and the node says when it holds the whole. */
+/**
+ * Uploads a value that is too large for one frame. The value is sent in chunks, and the node replies once it has
+ * received all of them. The write request then refers to the uploaded value.
+ */
 import { writeU32 } from '../../base/bytes.ts';
 import type { KeyvalError } from '../../errors.ts';
 import { DROP, STGE } from '../../protocol/opcode.ts';
@@ -7,14 +10,17 @@ import type { NodeLink } from '../connection/node-link.ts';
 import { Operation, type ValueSource } from './operation.ts';
 
 export interface UploadListener {
-  /** Nobody waits for the write any more: the rest of the pieces need not be sent. */
+  /** Returns true if the write has already ended, in which case the remaining chunks are not sent. */
   readonly givenUp: () => boolean;
-  /** The node holds it; a write names it by `reference`. False: it will not, and the node is to forget the value. */
+  /**
+   * Called when the node has the complete value, with the `reference` that a write uses to refer to it. Returns false
+   * if no write will use the value, in which case the node is told to discard it.
+   */
   uploaded(reference: Uint8Array): boolean;
   failed(error: KeyvalError): void;
 }
 
-/** Sends the `value` of `write`. The number of the upload is that of its message. */
+/** Uploads `value` for the request `write`. The upload's message ID also serves as its upload ID. */
 export function uploadValue(
   link: NodeLink,
   write: Operation,
@@ -53,7 +59,7 @@ export function uploadValue(
 }
 
 function drop(link: NodeLink, upload: number): void {
-  if (!link.up) return; // the upload went with the connection
+  if (!link.up) return; // The node discards uploads when their connection closes.
   link.frames.begin(DROP, upload);
   link.frames.end();
 }

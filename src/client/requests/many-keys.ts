@@ -1,16 +1,18 @@
-/** What the calls that take a list of keys have in common. */
+/** Validation and error handling for methods that take an array of keys, such as `getMany` and `deleteMany`. */
 import { shown } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { type Key, KeyBuffer } from '../input/key-buffer.ts';
 
-/** The requests and replies of one call are all in memory at the same time. */
+/**
+ * The maximum number of keys per call. It is limited because all requests and replies of a call are in memory at once.
+ */
 const KEYS_PER_CALL_MAX = 10_000;
 
 let scratch: KeyBuffer | null = null;
 
 /**
- * Validates the list and every key in it, so that a call with an invalid key sends nothing.
- * @throws KeyvalError KV_USAGE, KV_BAD_KEY
+ * Validates the array and every key in it, so that a call with an invalid key sends nothing.
+ * @throws KeyvalError KV_USAGE if `keys` is not an array or is too long, or KV_BAD_KEY if a key is invalid.
  */
 export function validateKeys(method: string, keys: readonly Key[]): void {
   if (!Array.isArray(keys)) throw new KeyvalError('KV_USAGE', `${method} takes a list of keys, not ${shown(keys)}`);
@@ -32,7 +34,10 @@ export async function awaitAllWrites<T>(writes: readonly Promise<T>[]): Promise<
   return settled.map((result) => (result as PromiseFulfilledResult<T>).value);
 }
 
-/** An unknown outcome takes precedence: another error would suggest that every failed write had no effect. */
+/**
+ * Throws if any of the writes failed. KV_AMBIGUOUS takes precedence, because any other error would suggest that none of
+ * the failed writes took effect.
+ */
 export function throwIfAnyFailed(settled: readonly PromiseSettledResult<unknown>[]): void {
   const errors = settled.flatMap((result): unknown[] => (result.status === 'rejected' ? [result.reason] : []));
   if (errors.length === 0) return;

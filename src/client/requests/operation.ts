@@ -1,6 +1,8 @@
 /**
- * One request of the caller, from its call to its answer, over all attempts. The verdict is the worst of the attempts
- * (R24): once one may have taken effect, only an answer that speaks of it ends in anything but KV_AMBIGUOUS.
+ * The client-side state of one request, from the method call to the final reply, across all retries.
+ *
+ * Once any attempt of a write may have taken effect, the request fails with KV_AMBIGUOUS unless a later reply reports
+ * the write's definite outcome (R24).
  */
 
 import type { TimerHandle } from '../../base/ports.ts';
@@ -17,23 +19,23 @@ import type { Fence } from '../input/fence.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { NO_SEQUENCE } from './session.ts';
 
-/** What became of a request, as the caller's promise gets it. */
+/** Resolves the caller's promise with the result of a request. */
 export type Settle = (result: unknown) => void;
 export type Fail = (error: KeyvalError) => void;
 
-/** Takes the pieces of a value as they come. */
+/** Receives the chunks of a large value as they arrive. */
 export interface ValueSink {
-  /** With each attempt; what it throws ends the request. */
+  /** Called when a node announces the value, which can happen once per attempt. An exception fails the request. */
   begin(link: NodeLink, outline: Outline<unknown>): void;
-  /** True: this FRAG was the last. */
+  /** Consumes one chunk (a FRAG frame). Returns true if it was the last chunk. */
   take(link: NodeLink, frame: FrameDecoder): boolean;
 }
 
-/** A large value that is not kept, and so can be sent only once. */
+/** A large value that is streamed rather than buffered, and can therefore be sent only once. */
 export interface ValueSource {
   readonly length: number;
   readonly isUsed: boolean;
-  /** Sends the STGE frames of `upload`. Never rejects. */
+  /** Sends the value as the chunks (STGE frames) of the request `upload`. The promise never rejects. */
   send(link: NodeLink, upload: Operation, givenUp: () => boolean): Promise<void>;
 }
 
@@ -42,72 +44,99 @@ export class Operation {
   /** The request's row in the operation table. */
   readonly row: OperationRow;
   readonly key: Key;
-  /** Value bytes, or null. */
+  /** The encoded value or operand, or null if the request has none. */
   readonly payload: Uint8Array | null;
   resolve: Settle;
   reject: Fail;
-  /** Monotonic milliseconds; Infinity: none. */
+  /** The deadline on the monotonic clock, in milliseconds. Infinity if there is no deadline. */
   deadlineMs: number;
   flags = 0;
+  /** The span field of the frame, such as the TTL of a write or the wait time of a lock request in milliseconds. */
   span = 0;
+  /** `epoch` and `operation` are the high and low halves of the request's expected revision or fencing token. */
   epoch = 0;
   operation = 0;
-  /** The lock under which alone the write counts. */
+  /** The lock and fencing token that must still be held for the write to be applied. Null for an unfenced write. */
   fence: Fence | null = null;
-  /** Of a lock request: it fails if the cluster's limit has lowered the session's lease below this. */
+  /**
+   * The minimum lease for a lock request. The request fails if the cluster's limit has lowered the session's lease
+   * below this value.
+   */
   minLeaseMs = 0;
-  /** Of a release: the request that was granted, where the token does not say which; see `WriteFlag.namesGrant`. */
+  /**
+   * For a lock release, the sequence number of the request that acquired the lock. It identifies the grant when several
+   * grants share a fencing token; see `WriteFlag.namesGrant`.
+   */
   grantSequence = 0;
-  /** How to read the answer: see `answers.ts`. */
+  /** The `Shape` that selects how the reply is decoded. */
   shape = 0;
-  /** A partition for requests without a key, or the partition of the key once known. */
+  /**
+   * The partition that the request is routed to. It is -1 until the key has been hashed, and for a request that is
+   * addressed to a node.
+   */
   partition = -1;
-  /** Body of a request without a key. */
+  /** The encoded body of a request that has no key. Null for requests with a key. */
   body: Uint8Array | null = null;
-  /** Is told the size of an answer in pieces before memory is taken for it; what it throws ends the request. */
+  /** Called with the size of a chunked reply before its buffer is allocated. An exception fails the request. */
   reserve: ((bytes: number) => void) | null = null;
   sink: ValueSink | null = null;
-  /** In the place of `payload`. */
+  /** A streamed value that is sent instead of `payload`. */
   source: ValueSource | null = null;
 
-  // State over the attempts.
-  /** Sequence number in its attachment, or NO_SEQUENCE. */
+  // The remaining fields track the request across attempts.
+  /** The write's sequence number within the session and partition, or NO_SEQUENCE if none is assigned. */
   sequence: number = NO_SEQUENCE;
   attachEpoch = 0;
   attachOperation = 0;
-  /** Some attempt may have taken effect. */
+  /** True if an earlier attempt may have taken effect. */
   unknown = false;
-  /** The node has queued it: it waits for a lock. */
+  /** True if the node has added this lock request to the lock's wait queue. */
   queued = false;
-  /** KV_NO_QUORUM is the answer wanted, not a reason to ask again. */
+  /** If true, KV_NO_QUORUM fails the request instead of causing a retry. */
   once = false;
-  /** Monotonic time from which a rejection by a stalled store (S12) ends the request instead of causing a retry. Null for no limit, because Infinity would be allocated for every request. */
+  /**
+   * The monotonic time after which the request is no longer retried when a node rejects it because the durable store is
+   * stalled (S12). Null means no limit; Infinity would cost a heap allocation per request.
+   */
   storeWaitUntilMs: number | null = null;
-  /** While out of touch with the node: how long to go on trying; while queued: until when to wait. */
+  /**
+   * How long a queued lock request is retried after it loses contact with its primary, in milliseconds. For a streamed
+   * value, it is the timeout of each chunk.
+   */
   timeoutMs = 0;
+  /** The monotonic deadline that applies once a lock request is in the lock's wait queue. */
   queuedUntilMs: number = Number.POSITIVE_INFINITY;
-  /** Monotonic time at which the last attempt was handed to the link. */
+  /** The monotonic time at which the latest attempt was sent. */
   sentAtMs = 0;
-  /** The client's total pause time when the deadlines were last extended; -1 before the first attempt. */
+  /**
+   * The total time for which the process had been paused when this request's deadlines were last extended. It is -1
+   * before the first attempt.
+   */
   pausedMs = -1;
-  /** The attachment's count of confirmations when this write first had to wait for one; -1 if it never had to. */
+  /**
+   * The value of `Attachment.confirmations` when this write first had to wait for a session renewal. It is -1 if the
+   * write has never waited.
+   */
   heldAtConfirmation = -1;
   attempts = 0;
   lastError: KeyvalError | null = null;
-  /** The node it must go to; null: wherever its partition's primary is. */
+  /** The node that the request must be sent to, or null to route it to the partition's primary. */
   link: NodeLink | null = null;
-  /** Of a read that others than the primary may answer: who was asked last, and whether somebody had nothing to read. */
+  /**
+   * For a read that any replica can serve, `asked` is the node that was tried last, and `missed` is true once a node
+   * has replied that it cannot serve the read.
+   */
   asked: NodeLink | null = null;
   missed = false;
-  /** Of a read that began as a cached one. */
+  /** The cache state of a read that started as a `cached` read. Null for other requests. */
   cached: CachedRead | null = null;
-  /** Delay before the last retry, and the timer of the next. */
+  /** The most recent retry delay in milliseconds, from which the next delay is computed. */
   delayMs = 0;
   retry: TimerHandle | null = null;
-  /** No longer counted as active. */
+  /** True once the request has been subtracted from the count of active requests. */
   released = false;
   messageId = 0;
-  /** Among the requests for locks. */
+  /** The index of this request in the client's list of pending lock requests, or -1 if it is not in the list. */
   place = -1;
   done = false;
   /** Removes the listener on the caller's AbortSignal. */
@@ -128,17 +157,17 @@ export class Operation {
     return this.span > 0 ? this.row.minVersionWithSpan : this.row.minVersion;
   }
 
-  /** A read that any replica may answer (R13). */
+  /** True for a `stale` read, which any replica may serve (R13). */
   get isStale(): boolean {
     return this.opcode === GETK && (this.flags & ReadsFlag.mask) === ReadsFlag.stale;
   }
 
-  /** A read that a copy may answer (P1). */
+  /** True for a `cached` read, which may be served from a cached copy of a hot key (P1). */
   get isCached(): boolean {
     return this.opcode === GETK && isCachedRead(this.flags);
   }
 
-  /** No other attempt is made by itself: one has begun, or none is wanted. */
+  /** Cancels the scheduled retry, if there is one. */
   cancelRetry(): void {
     this.retry?.cancel();
     this.retry = null;

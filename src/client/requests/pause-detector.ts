@@ -10,18 +10,30 @@ import type { Operation } from './operation.ts';
 
 /** While requests are in flight, their deadlines are checked, and the clock is observed, at this interval. */
 export const SWEEP_MS = 50;
-/** A shorter gap is ordinary scheduling delay, and counts against deadlines. */
+/**
+ * The shortest gap between clock readings that counts as a process pause. A shorter gap is ordinary scheduling delay
+ * and counts against deadlines.
+ */
 const PAUSE_MS_MIN = 200;
-/** A pause is long if it takes this share of the lease. That is more than the interval of the keep-alive checks. */
+/**
+ * A process pause counts as long if it lasts this fraction of the session's lease. That is longer than the interval
+ * between keep-alive checks.
+ */
 const LONG_PAUSE_SHARE = 1 / 5;
 const LONG_PAUSE_MS_MIN = 500;
-/** The wall clock is read at most this often. Suspending a machine takes longer than this on the monotonic clock. */
+/**
+ * The minimum interval between readings of the wall clock. No suspension of the machine is missed, because suspending
+ * advances the monotonic clock by more than this.
+ */
 const WALL_CLOCK_EVERY_MS = 1;
-/** The wall clock may run this much faster than the monotonic clock while one of them is being corrected. */
+/** The factor by which the wall clock may run faster than the monotonic clock while either clock is being adjusted. */
 const WALL_CLOCK_RATE_MAX = 1.1;
 
 export class PauseDetector {
-  /** The sum of all pauses on the monotonic clock. It is an integer, so that requests can copy it without an allocation. */
+  /**
+   * The total time for which the process has been paused, by the monotonic clock. It is an integer so that requests can
+   * copy it without a heap allocation.
+   */
   pausedMs = 0;
   /** The monotonic time at which the last long pause was detected. */
   resumedAtMs: number = Number.NEGATIVE_INFINITY;
@@ -35,7 +47,7 @@ export class PauseDetector {
     this.#lease = lease;
   }
 
-  /** Calls `listener` after each long pause, which is one that may have cost the session or a connection. */
+  /** Calls `listener` after each process pause that is long enough to put the session or a connection at risk. */
   onLongPause(listener: () => void): void {
     this.#listeners.push(listener);
   }
@@ -54,7 +66,8 @@ export class PauseDetector {
     this.#observedAtMs = nowMs;
     this.#observedUnixMs = unixMs;
     if (fromMs === Number.NEGATIVE_INFINITY) return;
-    // One interval of each gap still counts, so that deadlines also pass in a process that blocks again and again.
+    // One check interval of each pause still counts against deadlines, so that requests also time out in a process that
+    // blocks repeatedly.
     if (gapMs >= PAUSE_MS_MIN) this.pausedMs += Math.round(gapMs - SWEEP_MS);
     if (Math.max(gapMs, wallGapMs) < Math.max(LONG_PAUSE_MS_MIN, this.#lease.leaseMs * LONG_PAUSE_SHARE)) return;
     this.#longPauseFromMs = fromMs;
@@ -62,7 +75,10 @@ export class PauseDetector {
     for (const listener of this.#listeners) listener();
   }
 
-  /** Postpones the deadlines of `operation` by the pauses since the previous call for it. */
+  /**
+   * Extends the deadlines of `operation` by the time for which the process has been paused since they were last
+   * extended.
+   */
   extendDeadlines(operation: Operation): void {
     if (operation.pausedMs === this.pausedMs) return;
     const byMs = operation.pausedMs < 0 ? this.#pauseBeforeSubmit(operation) : this.pausedMs - operation.pausedMs;
@@ -73,15 +89,18 @@ export class PauseDetector {
     if (operation.storeWaitUntilMs !== null) operation.storeWaitUntilMs += byMs;
   }
 
-  /** A new request whose deadline passed during the last long pause was created before that pause. */
+  /**
+   * Returns the length of the last long pause if a new request's deadline fell within it, and 0 otherwise. Such a
+   * request must have been created before the pause.
+   */
   #pauseBeforeSubmit({ deadlineMs }: Operation): number {
     const hasPassed = deadlineMs <= this.resumedAtMs && deadlineMs > this.#longPauseFromMs;
     return hasPassed ? this.resumedAtMs - this.#longPauseFromMs : 0;
   }
 
   /**
-   * Returns timers for time-outs on requests in flight. Like deadlines, they do not count pauses, and fire only after pending
-   * input has been read.
+   * Returns timers for request timeouts. Like request deadlines, they ignore time during which the process was paused,
+   * and they fire only after pending socket input has been read.
    */
   timeouts({ clock, timers }: { readonly clock: Clock; readonly timers: Timers }): Pick<Timers, 'after'> {
     const after = (afterMs: number, run: () => void): TimerHandle => {

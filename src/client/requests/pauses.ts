@@ -1,4 +1,4 @@
-/** Waits that no node knows of, between two requests. */
+/** Cancellable client-side delays between two attempts to acquire a lock. */
 import type { Timers } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import { onAbort } from './abort-listeners.ts';
@@ -13,7 +13,9 @@ export class Pauses {
     this.#timers = timers;
   }
 
-  /** Calls `next` after `ms`, or with an error when it ends before. */
+  /**
+   * Calls `next` with null after `ms` milliseconds, or earlier with an error if `signal` aborts or `endAll` is called.
+   */
   begin(ms: number, signal: AbortSignal | undefined, next: Next): void {
     const end = (error: KeyvalError | null): void => {
       timer.cancel();

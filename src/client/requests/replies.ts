@@ -1,4 +1,4 @@
-/** What a node answers: ends the request, or leads to its next attempt. */
+/** Handles the replies from nodes. Depending on the reply, a request is resolved, rejected, retried or left waiting. */
 import type { KeyvalError } from '../../errors.ts';
 import { ReadsFlag } from '../../protocol/client-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
@@ -23,7 +23,7 @@ export interface ReplyParts {
   readonly fragments: FragmentedReplies;
   readonly decode: Codec<unknown>;
   readonly cache: CachedReads | null;
-  /** Makes the next attempt of a read at once. */
+  /** Retries a read immediately, choosing the node again. */
   askElsewhere(operation: Operation): void;
 }
 
@@ -48,7 +48,7 @@ export class Replies {
     this.#askElsewhere = askElsewhere;
   }
 
-  /** Takes a reply to `operation`; its body lies in `frame`. */
+  /** Handles `frame`, which is a reply to `operation`. */
   take(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
     switch (frame.opcode) {
       case op.GOTK:
@@ -57,7 +57,7 @@ export class Replies {
       case op.DONE:
         return this.#done(link, operation, frame);
       case op.LKDK:
-        this.#cache?.clear(); // P1: copies may lack what the former holder wrote
+        this.#cache?.clear(); // Cached values may predate the previous lock holder's writes (P1).
         return this.#settled(link, operation, answers.readGrant(frame));
       case op.COPY:
         return this.#copy(link, operation, frame);
@@ -85,7 +85,7 @@ export class Replies {
     }
   }
 
-  /** A cached read that the primary has answered as any other is not old at all. */
+  /** Resolves a read. If a `cached` read was served directly by the primary, its entry reports an age of 0. */
   #read(link: NodeLink, operation: Operation, result: unknown): void {
     const isAged = operation.cached !== null && operation.shape === answers.Shape.entry && result !== null;
     this.#settled(link, operation, isAged ? { ...(result as answers.Entry<unknown>), staleMs: 0 } : result);
@@ -105,7 +105,10 @@ export class Replies {
     }
   }
 
-  /** Without a sink, pieces that follow are passed over. */
+  /**
+   * Handles a reply that describes a value's size and revision. If the request has no sink, any chunks that follow are
+   * ignored.
+   */
   #outlined(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
     const outline = answers.readOutline(frame, this.#decode);
     if (operation.sink !== null && outline?.value === null) operation.sink.begin(link, outline);
@@ -131,7 +134,10 @@ export class Replies {
     }
   }
 
-  /** The node has queued the wait: it is found there by its own, and the lowest unanswered sequence may pass it (L5). */
+  /**
+   * Handles the reply that a lock request has joined the wait queue. The node now tracks the request in that queue, so
+   * its sequence number no longer counts as unacknowledged (L5).
+   */
   #queued(operation: Operation): void {
     operation.queued = true;
     operation.deadlineMs = operation.queuedUntilMs;
@@ -156,7 +162,7 @@ export class Replies {
     this.#endings.reject(operation, error);
   }
 
-  /** The node answered with an error. */
+  /** Handles an error reply (FAIL) from the node. */
   #refused(link: NodeLink, operation: Operation, error: KeyvalError): void {
     link.pending.remove(operation);
     if (operation.opcode === op.ATCH || operation.opcode === op.STGE) return this.#endings.reject(operation, error);

@@ -1,4 +1,7 @@
-/** Requests as frames: the key, the time left, and the fixed part of writes. Nothing is made per request. */
+/**
+ * Encodes requests as frames directly into a connection's send buffer. Key buffers are reused to avoid allocations per
+ * request.
+ */
 
 import { readU48, writeU32, writeU48 } from '../../base/bytes.ts';
 import * as codec from '../../protocol/client-codec.ts';
@@ -11,14 +14,17 @@ import { type Key, KeyBuffer } from '../input/key-buffer.ts';
 import type { Operation } from './operation.ts';
 
 export class RequestEncoder {
-  /** The key of the request being sent; set before `get` and `write`. */
+  /** The key of the request being encoded. The caller must set it before calling `get` or `write`. */
   readonly key: KeyBuffer = new KeyBuffer();
-  /** The key of the lock that guards it. */
+  /** The key of the lock that guards a fenced write. */
   readonly lockKey: KeyBuffer = new KeyBuffer();
-  /** The monotonic time of the current attempt; set before any request is encoded. */
+  /** The monotonic time of the current attempt. The caller must set it before encoding a request. */
   nowMs = 0;
 
-  /** At least 1: what is late already is for the deadline sweep to end. */
+  /**
+   * Returns the milliseconds left until the request's deadline. The result is at least 1, because overdue requests are
+   * failed by the periodic deadline check instead.
+   */
   #timeLeft(operation: Operation): number {
     if (operation.deadlineMs === Number.POSITIVE_INFINITY) return NO_LIMIT_MS;
     return toTimeLeft(operation.deadlineMs - this.nowMs);
@@ -39,7 +45,9 @@ export class RequestEncoder {
     frames.end();
   }
 
-  /** The lock of the key that is written needs no name. */
+  /**
+   * Appends the lock key and fencing token of a fenced write. The lock key is omitted if it is the key being written.
+   */
   #fence(frames: FrameWriter, key: Key, { key: lock, token }: Fence): void {
     this.lockKey.set(lock);
     const lockLength = lock === key ? 0 : this.lockKey.length;
@@ -48,12 +56,12 @@ export class RequestEncoder {
     frames.bytes(tail, 0, tail.length);
   }
 
-  /** A request without a key: its body stands ready. */
+  /** Writes the frame for a request whose body is already encoded, updating any remaining time in the body. */
   body(frames: FrameWriter, operation: Operation): void {
     const body = operation.body as Uint8Array;
     if (operation.opcode === LOAD) writeU32(body, 0, this.#timeLeft(operation));
     if (operation.opcode === LCKK) {
-      // A new primary counts the wait anew: it is told what is left of it.
+      // A new primary restarts the lock's wait timer, so send only the remaining wait time.
       const leftMs = Math.ceil(operation.queuedUntilMs - operation.timeoutMs - this.nowMs);
       writeU48(body, WRITE_SPAN, Math.min(readU48(body, WRITE_SPAN), Math.max(1, leftMs)));
     }

@@ -1,10 +1,12 @@
 /**
- * What follows an attempt that did not end its request: another one, if that is safe and the deadline allows.
+ * Decides what happens after a failed attempt. The request is retried if that is safe and its deadline allows.
  *
- * R24: reads and refused requests may always be sent again. A write that was sent keeps its sequence number, so that
- * sending it again cannot take effect twice (R22), wherever it goes: its record is replicated like its effect. If its
- * attachment is gone, nobody can tell, and it is KV_AMBIGUOUS. Where a node answers KV_AMBIGUOUS itself, that is the end:
- * what can still be found out under the same sequence it says with MOVD.
+ * Reads and rejected requests can always be resent (R24). A write that has been sent keeps its sequence number, and its
+ * outcome is replicated with the data, so no primary can apply it twice (R22). If the session has meanwhile lost its
+ * attachment to the partition, the outcome cannot be determined and the write fails with KV_AMBIGUOUS.
+ *
+ * A KV_AMBIGUOUS reply from a node is final. When a retry could still determine the outcome, the node replies with a
+ * redirect (MOVD) instead.
  */
 import type { Clock } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -35,15 +37,17 @@ export class Retries {
     this.#parts = parts;
   }
 
-  /** An attempt failed with `error`. */
+  /** Retries or rejects a request whose latest attempt failed with `error`. */
   failed(operation: Operation, error: KeyvalError): void {
     const { endings } = this.#parts;
     if (operation.done) return endings.forget(operation);
     operation.lastError = error;
     const certain = error.outcome === 'not-done' && error.code !== 'KV_NO_SESSION';
     if (error.outcome === 'unknown') operation.unknown = true;
-    if (tooEarlyMs(error) !== null) return endings.reject(operation, error); // the caller that waits for the lock asks again
-    // Gossip takes a deadline that has passed for the loss of its node: a node that is merely full must say so.
+    // The code that acquires the lock retries it later.
+    if (tooEarlyMs(error) !== null) return endings.reject(operation, error);
+    // The gossip client treats a timeout as the loss of its node, so report an overload instead of retrying until the
+    // deadline.
     if (operation.opcode === op.VINE && error.code === 'KV_OVERLOADED') return endings.reject(operation, error);
     if (isStoreStall(error) && this.#parts.clock.monotonicMs() >= (operation.storeWaitUntilMs ?? Infinity))
       return endings.reject(operation, error);
@@ -53,7 +57,7 @@ export class Retries {
     endings.reject(operation, error);
   }
 
-  /** Another attempt is due, but the value was streamed and is gone. */
+  /** Fails a write that would need a retry, because its value was streamed and cannot be sent again. */
   cannotRepeat(write: Operation): void {
     const { endings } = this.#parts;
     const { code, message } = write.lastError ?? new KeyvalError('KV_NO_SESSION', 'the session was lost');
@@ -61,7 +65,7 @@ export class Retries {
     endings.reject(write, new KeyvalError(code, `${message}; send the value again`, { outcome: 'not-done' }));
   }
 
-  /** The connection broke under a request. */
+  /** Retries or rejects a request that was in flight when its connection broke. */
   interrupted(operation: Operation, error: KeyvalError): void {
     if (!this.#cutOff(operation, error)) return;
     if (operation.link !== null) return this.#parts.endings.reject(operation, error);
@@ -69,7 +73,10 @@ export class Retries {
     this.#later(operation);
   }
 
-  /** `link` was asked and has not answered, but is primary no more. True: the request is to be sent to the new one. */
+  /**
+   * Handles a request that is still pending on `link` although that node is no longer the primary. Returns true if the
+   * request should be sent to the new primary.
+   */
   takenBack(operation: Operation, link: NodeLink): boolean {
     const error = new KeyvalError('KV_MOVED', `${link.endpoint} is no longer primary of the partition`);
     if (!this.#cutOff(operation, error)) return false;
@@ -77,7 +84,10 @@ export class Retries {
     return true;
   }
 
-  /** The node is not primary; `isUnknown`: it was when the request came, and may have appended it. */
+  /**
+   * Handles a redirect (MOVD) from a node that is not the primary. `isUnknown` is true if the node was still the
+   * primary when the request arrived and may have appended it to its log.
+   */
   moved(operation: Operation, link: NodeLink, isUnknown: boolean): void {
     const error = new KeyvalError('KV_MOVED', `${link.endpoint} is not primary of the partition`);
     if (operation.done) return this.#parts.endings.forget(operation);
@@ -87,7 +97,10 @@ export class Retries {
     this.#later(operation);
   }
 
-  /** False: the request ends with the connection, or has ended already. */
+  /**
+   * Cleans up after an attempt that will get no reply. Returns false if the request has already ended or cannot be
+   * retried on another connection.
+   */
   #cutOff(operation: Operation, error: KeyvalError): boolean {
     const { endings, fragments } = this.#parts;
     fragments.forget(operation);
@@ -100,7 +113,10 @@ export class Retries {
     return false;
   }
 
-  /** A wait in line is no longer known to stand in it: from now on it has as long as any request. */
+  /**
+   * Records that a request has lost contact with its primary. A write may now have an unknown outcome, and a queued
+   * lock request falls back to the normal request timeout because it may no longer be queued.
+   */
   #outOfTouch(operation: Operation, isUnknown: boolean): void {
     if (isUnknown && operation.row.mutates) operation.unknown = true;
     this.#outOfLine(operation);
@@ -113,7 +129,7 @@ export class Retries {
 
   sessionLost(operation: Operation, error: KeyvalError): void {
     const { session, endings } = this.#parts;
-    if (operation.body !== null) return endings.reject(operation, error); // it names a session of its own
+    if (operation.body !== null) return endings.reject(operation, error); // The body specifies its own session.
     const { partition } = operation;
     if (session.at(partition).is(operation.attachEpoch, operation.attachOperation))
       this.#parts.attachmentLost(partition, error.message);
@@ -122,7 +138,11 @@ export class Retries {
       this.#later(operation);
   }
 
-  /** The attachment under which it was sent is gone. A lock is gone with it; of a write that was sent nobody knows. */
+  /**
+   * Resets a request so that it can be sent again after the session has lost its attachment to the partition. If the
+   * request is a write with an unknown outcome, rejects it with KV_AMBIGUOUS and returns false. Lock requests can
+   * always restart, because any lock that was granted was lost with the attachment.
+   */
   startOver(operation: Operation): boolean {
     if (operation.unknown && operation.opcode !== op.LCKK) {
       this.#parts.endings.rejectUnknown(operation, 'the session was lost before the answer came');

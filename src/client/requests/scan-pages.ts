@@ -1,24 +1,26 @@
 /**
- * The pages of one partition, whatever becomes of its primary. A cursor means something only to the epoch that gave it, for
- * every replica has its keys in an order of its own. So when another one answers, or refuses the cursor, the partition is
- * begun anew, and keys that were brought before are left out: a key that is there all the time comes exactly once.
+ * Reads all scan pages of one partition, even across a failover.
  *
- * Nodes of the first release take any cursor for theirs: there only the epoch of a page tells that it is of another epoch.
+ * Each replica orders its keys differently, so a cursor is valid only in the epoch that issued it. If a primary rejects
+ * the cursor or replies from another epoch, the scan of the partition restarts and skips the keys that it has already
+ * returned. A key that exists throughout the scan is therefore returned exactly once.
+ *
+ * Older nodes accept a cursor from any epoch, so the client also compares the epoch of each page.
  */
 import { KeyvalError } from '../../errors.ts';
 import type { SeenKeys } from './seen-keys.ts';
 
 export interface Page<Entry> {
-  /** Of the epoch that answered. */
+  /** The epoch of the primary that returned this page. */
   readonly epoch: number;
   readonly entries: readonly Entry[];
-  /** Where that epoch goes on; 0: the partition is done. */
+  /** The cursor for the next page, valid only in the same epoch. It is 0 on the partition's last page. */
   readonly cursor: number;
 }
 
 /**
- * `remember` makes an empty memory, where one page is not all.
- * @throws KeyvalError KV_MOVED when it had to begin anew after more keys than it can remember
+ * Yields the entries of a partition page by page. `createSeenKeys` is called only if there is more than one page.
+ * @throws KeyvalError KV_MOVED if the scan must restart but has returned too many keys to filter out duplicates.
  */
 export async function* pagesOf<Entry extends { readonly keyBytes: Uint8Array }>(
   partition: number,
@@ -48,7 +50,7 @@ export async function* pagesOf<Entry extends { readonly keyBytes: Uint8Array }>(
   }
 }
 
-/** Null: the cursor is of another epoch. */
+/** Reads the page at `cursor`. Returns null if the node rejects the cursor because it is from another epoch. */
 async function pageAt<Entry>(
   read: (cursor: number) => Promise<Page<Entry>>,
   cursor: number,

@@ -1,4 +1,7 @@
-/** Walks all partitions, page by page. Keys come in no order; a page is one partition's committed state. */
+/**
+ * Implements `scan`, which iterates over all partitions page by page. Keys are returned in no particular order, and
+ * each page reflects the committed state of one partition.
+ */
 import { readBigU64, readU16, readU32, readU48, writeU16, writeU32 } from '../../base/bytes.ts';
 import { bytes, flag, number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -18,12 +21,13 @@ import { Operation } from './operation.ts';
 import { type Page, pagesOf } from './scan-pages.ts';
 import { SeenKeys } from './seen-keys.ts';
 
+/** The options of `scan`. */
 export interface ScanOptions extends ReadOptions {
-  /** Only keys that begin with these bytes. */
+  /** Returns only keys that start with this prefix. By default, all keys are returned. */
   readonly prefix?: Key;
-  /** Values too, not only keys; default true. */
+  /** Whether to fetch values as well as keys. The default is true. */
   readonly values?: boolean;
-  /** Most entries of one page, 1 to 10,000; default 1000. */
+  /** The maximum number of entries fetched per request, from 1 to 10,000. The default is 1000. */
   readonly pageSize?: number;
 }
 
@@ -34,20 +38,27 @@ const scanTable: OptionTable<ScanOptions> = new OptionTable('scan', {
   pageSize: number,
 });
 
+/** A key returned by `scan`, with its value and metadata. */
 export interface ScannedEntry<V> {
-  /** The key as UTF-8 text. */
+  /** The key decoded as UTF-8 text. */
   readonly key: string;
+  /** The exact bytes of the key. Use them if keys may not be valid UTF-8. */
   readonly keyBytes: Uint8Array;
-  /** Null when values were not asked for. @throws KeyvalError KV_USAGE where it does not fit the codec; the scan goes on */
+  /**
+   * The value, or null if the scan was started with `values: false`.
+   * @throws KeyvalError KV_USAGE on access if the codec cannot decode the value. The scan itself continues.
+   */
   readonly value: V | null;
+  /** The revision of the write that set the value. */
   readonly revision: bigint;
+  /** The remaining time to live in milliseconds, or null if the key does not expire. */
   readonly ttlMs: number | null;
 }
 
 type PageEntry<V> = ScannedEntry<V> & { readonly large: boolean };
 
 const DEFAULT_PAGE_SIZE = 1000;
-/** keyLength u16 | valueLength u32 | revision u64 | ttlMs u48 */
+/** The size of the header of each entry in a scan reply: keyLength u16 | valueLength u32 | revision u64 | ttlMs u48. */
 const ENTRY_HEAD_BYTES = 20;
 const encoder = new TextEncoder();
 
@@ -83,7 +94,10 @@ export async function* scan<V>(
   }
 }
 
-/** A value too large for a page is read by itself; gone meanwhile, it is left out. */
+/**
+ * Fetches a value that was too large for a scan page with a separate read. Yields nothing if the key has been deleted
+ * since.
+ */
 async function* fetchLarge<V>(
   client: Client<V>,
   entry: ScannedEntry<V>,
@@ -99,7 +113,7 @@ async function* fetchLarge<V>(
   if (found !== null) yield { ...entry, ...found };
 }
 
-/** The caller that reads its value gets the error: the other entries are as good as before. */
+/** Makes `entry.value` throw `error` on access, so that one undecodable value does not fail the whole scan. */
 function withoutValue<T extends object>(entry: T, error: unknown): T {
   const value = (): never => {
     throw error;
@@ -107,7 +121,11 @@ function withoutValue<T extends object>(entry: T, error: unknown): T {
   return Object.defineProperty(entry, 'value', { get: value, enumerable: true });
 }
 
-/** @throws KeyvalError KV_USAGE, KV_BAD_KEY */
+/**
+ * Returns a key prefix as bytes.
+ * @throws KeyvalError KV_BAD_KEY if the string is not valid Unicode, or KV_USAGE if the prefix is neither a string nor
+ *   bytes.
+ */
 export function bytesOfPrefix(prefix: Key): Uint8Array {
   if (typeof prefix === 'string') {
     if (prefix.isWellFormed()) return encoder.encode(prefix);

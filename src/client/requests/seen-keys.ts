@@ -1,36 +1,40 @@
 /**
- * Which keys a scan has brought, for when it has to begin a partition anew: 8 bytes a key, for about three million. Of a
- * key it keeps 64 bits of a hash that nobody can foresee: that two of so many are taken for one happens once in millions of
- * scans that begin anew, and hardly ever where there are fewer.
+ * A compact set of the keys that a scan has returned, used to skip duplicates if the scan of a partition restarts.
  *
- * A table that is full is followed by one of twice the size, and stays as it is: no moment pays for moving all of them.
+ * The set stores a randomly keyed 64-bit hash per key and holds about three million keys. Even when it is full, a hash
+ * collision occurs only once in millions of restarted scans.
+ *
+ * When a hash table fills up, a table of twice the size is added and the old table is left unchanged, so there is never
+ * a pause for rehashing.
  */
 
 import { type HashKey, keyedHash } from '../../base/keyed-hash.ts';
 import type { Random } from '../../base/ports.ts';
 
-/** Places of the first table and of the last; 32 MiB are all of them together. */
+/** The number of slots in the first and in the largest hash table. All tables together take 32 MiB. */
 const PLACES_AT_FIRST = 1024;
 const PLACES_MAX: number = 2 ** 21;
-/** Numbers in a place: both halves of the hash. The low one is never 0, except in a free place. */
+/**
+ * The number of 32-bit words per slot: the low and high halves of the hash. The low half is 0 only in an empty slot.
+ */
 const PLACE = 2;
 
 export class SeenKeys {
-  /** For both halves. */
+  /** One random hash key for each half of the 64-bit hash. */
   readonly #hashKeys: readonly HashKey[];
   readonly #tables: Int32Array[] = [];
-  /** The newest table takes so many more. */
+  /** The number of keys that can still be added to the newest table. */
   #room = 0;
-  /** Both halves of the key at hand. */
+  /** The low and high halves of the most recently computed hash. */
   #low = 0;
   #high = 0;
   size = 0;
-  /** There was no room for some key. */
+  /** True if a key could not be added because the set was full. */
   overflowed = false;
 
   readonly #placesMax: number;
 
-  /** `placesMax`: of the last table. */
+  /** Creates an empty set. `slotsMax` is the number of slots in the largest hash table. */
   constructor(random: Pick<Random, 'u32'>, placesMax: number = PLACES_MAX) {
     this.#placesMax = placesMax;
     this.#hashKeys = Array.from({ length: PLACE }, () => ({ low: random.u32() | 0, high: random.u32() | 0 }));
@@ -56,7 +60,7 @@ export class SeenKeys {
     return this.#tables.some((table) => table[this.#placeIn(table)] !== 0);
   }
 
-  /** False: they are as many as may be. */
+  /** Adds a hash table of twice the previous size. Returns false if the size limit has been reached. */
   #grow(): boolean {
     const places =
       this.#tables.length === 0 ? PLACES_AT_FIRST : ((this.#tables.at(-1) as Int32Array).length / PLACE) * 2;
@@ -69,7 +73,7 @@ export class SeenKeys {
   #hash(key: Uint8Array): void {
     let former = 0;
     let hash = 0;
-    // One call, which is inlined: with two of them it takes three times as long.
+    // The loop gives `keyedHash` a single call site, which V8 inlines. Two separate calls are three times slower.
     for (const hashKey of this.#hashKeys) {
       former = hash;
       hash = keyedHash(key, 0, key.length, hashKey);
@@ -78,7 +82,7 @@ export class SeenKeys {
     this.#high = hash;
   }
 
-  /** Where the key stands, or would. */
+  /** Returns the index of the slot that holds the current hash, or of the empty slot where it would be inserted. */
   #placeIn(table: Int32Array): number {
     const mask = table.length - 1;
     const low = this.#low;

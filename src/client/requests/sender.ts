@@ -1,6 +1,7 @@
 /**
- * One attempt of a request: finds the primary, attaches the session, brings a large value there, encodes. What cannot go
- * now is put aside. Requests of one turn leave in one write per node.
+ * Performs one attempt of a request: finds the primary, attaches the session to the partition, uploads a large value if
+ * needed, and encodes the frame. A request that cannot be sent yet is parked in `Waiting`. Requests from the same
+ * event-loop turn are flushed in one socket write per node.
  */
 
 import type { Clock, Random } from '../../base/ports.ts';
@@ -23,20 +24,25 @@ import { type Attachment, NO_SEQUENCE, type Session } from './session.ts';
 import { withdrawUnsentWrites } from './unsent-writes.ts';
 import type { Waiting } from './waiting.ts';
 
-/** A write waits for at most this many renewals. In a process that pauses during each round trip, none would restore trust. */
+/**
+ * The maximum number of session renewals that a write waits for before it is sent anyway. Without a limit, a process
+ * that pauses during every round trip would never send the write.
+ */
 const VERIFICATIONS_MAX = 3;
 
 export interface SenderParts {
   readonly clock: Clock;
   readonly random: Random;
-  /** Of the client, as listings of sessions show it. */
+  /** The client's name, as shown in session listings. */
   readonly name: string;
   readonly router: Router;
   readonly session: Session;
   readonly waiting: Waiting;
   readonly endings: Endings;
   readonly retries: Retries;
-  /** The session may be attached now. */
+  /**
+   * Called when an attempt to attach the session to `partition` has finished. The session is not necessarily attached.
+   */
   attached(partition: number): void;
   leaseLowered(): void;
 }
@@ -53,7 +59,10 @@ export class Sender {
   readonly #attacher: Attacher;
   readonly #attached: (partition: number) => void;
   readonly #leaseLowered: () => void;
-  /** By partition: writes beyond those that it takes at a time, in their order, from `at` on. */
+  /**
+   * For each partition, the writes that are held back because too many writes are unacknowledged. They are in FIFO
+   * order, and `at` is the index of the next write to send.
+   */
   readonly #held: Map<number, { readonly operations: Operation[]; at: number }> = new Map();
 
   constructor({
@@ -84,13 +93,19 @@ export class Sender {
     session.pauses.onLongPause(() => this.#reconsiderUnsentWrites());
   }
 
-  /** Writes that were encoded before a pause and have not left yet are treated like writes issued after it. */
+  /**
+   * Resubmits writes that were encoded before a long process pause but not yet sent, so that they too wait until the
+   * session has been verified.
+   */
   #reconsiderUnsentWrites(): void {
     const writes = this.#router.links.flatMap((link) => (link.up ? withdrawUnsentWrites(link) : []));
     for (const write of writes) this.attempt(write);
   }
 
-  /** Reads the clock once for an attempt. This can start other attempts, so it precedes any use of the encoder. */
+  /**
+   * Reads the clock once for an attempt. Detecting a process pause can start other attempts, so call this before using
+   * the shared encoder.
+   */
   #startAttempt(operation: Operation): void {
     const { pauses } = this.#session;
     this.#encoder.nowMs = pauses.observe(this.#clock);
@@ -118,7 +133,10 @@ export class Sender {
     return operation.isStale ? this.#anyReplica(operation) : this.#primaryOf(operation);
   }
 
-  /** P5: the holder of a copy has one attempt. */
+  /**
+   * Chooses the node for a `cached` read. The first attempt goes to the member that holds a copy of the hot key, if it
+   * is connected, and retries go to the primary (P5).
+   */
   #holderOrPrimary(operation: Operation, member: number): NodeLink | null {
     const primary = this.#primaryOf(operation);
     const holder = operation.attempts === 0 && member >= 0 ? this.#router.linkAt(member) : null;
@@ -130,7 +148,10 @@ export class Sender {
     return this.#router.linkOf(partition);
   }
 
-  /** R13: any connected node may keep the partition. When one did not, the primary does; one not asked just now. */
+  /**
+   * Chooses the node for a `stale` read: a random connected node other than the one tried last (R13). Once a node has
+   * turned out not to host the partition, the primary is preferred.
+   */
   #anyReplica(operation: Operation): NodeLink | null {
     const primary = this.#primaryOf(operation);
     const { asked, missed } = operation;
@@ -138,10 +159,14 @@ export class Sender {
     return this.#router.someUp(this.#random, asked) ?? primary;
   }
 
-  /** Finds the partition of the key. An invalid key or fence ends the request, and so does a lease that the cluster rejects. */
+  /**
+   * Computes the partition of the request's key. Rejects the request and returns false if the key or fence is invalid,
+   * or if the session's lease exceeds the cluster's limit.
+   */
   #place(operation: Operation): boolean {
     try {
-      // Reads need no session, but they fail too, so that the first call of a misconfigured client reports the limit.
+      // Reads do not need a session, but they fail too, so that a client with too long a lease finds out on its first
+      // call.
       const { leaseMs, leaseLimitMs, isLeaseFlexible } = this.#session;
       if (leaseMs > leaseLimitMs && !isLeaseFlexible) throw leaseAboveLimit(leaseMs, leaseLimitMs);
       this.#encoder.key.set(operation.key);
@@ -154,7 +179,10 @@ export class Sender {
     }
   }
 
-  /** @throws KeyvalError KV_BAD_KEY, KV_USAGE, KV_FENCE_PARTITION */
+  /**
+   * Checks that the lock of a fenced write is in the same partition as the key.
+   * @throws KeyvalError KV_FENCE_PARTITION if it is not, or KV_BAD_KEY or KV_USAGE if the lock key is invalid.
+   */
   #mustGuard(fence: Fence, { key, partition }: Operation): void {
     this.#encoder.lockKey.set(fence.key);
     if (this.#router.partitionOf(this.#encoder.lockKey) !== partition) throw fenceElsewhere(key, fence);
@@ -198,7 +226,8 @@ export class Sender {
     const { payload } = operation;
     const current = attachment.is(operation.attachEpoch, operation.attachOperation);
     if (operation.opcode === op.CNCL || operation.opcode === op.WANT) {
-      if (!current) return this.#endings.resolve(operation, undefined); // the session's end has ended its locks and waits
+      // The session's locks and waits ended with its attachment.
+      if (!current) return this.#endings.resolve(operation, undefined);
       return this.#writeFrame(operation, link, attachment.lowestUnanswered, payload);
     }
     if (operation.sequence !== NO_SEQUENCE && !current && !this.#retries.startOver(operation)) return;
@@ -219,13 +248,17 @@ export class Sender {
   }
 
   /**
-   * R22: after a long pause or a lease without a renewal, the attachment may have expired and the connection may be dead. A write
-   * that is lost on that connection could not be repeated under a new attachment, so it waits until a renewal has tested both.
-   * Returns false if the write is to be sent now: waiting cannot help one whose outcome is already unknown.
+   * Holds a write back until a renewal confirms that the session is still attached to the partition. After a long
+   * process pause or a full lease without renewal, the attachment may have expired and the connection may be dead. A
+   * write lost on that connection could not be retried safely under a new attachment (R22).
+   *
+   * Returns false if the write should be sent now, for example because its outcome is already unknown and waiting
+   * cannot help.
    */
   #holdUntilVerified(operation: Operation, attachment: Attachment): boolean {
     if (operation.unknown) return false;
-    // The release of a lock that is already lost has no outcome to protect. It only must not overtake earlier writes.
+    // If the lock is already lost, the outcome of its release does not matter. The release only has to stay behind
+    // earlier writes.
     if (operation.opcode === op.ULKK && (operation.flags & WriteFlag.givenBack) !== 0 && !attachment.isVerifying)
       return false;
     if (operation.heldAtConfirmation < 0) operation.heldAtConfirmation = attachment.confirmations;
@@ -237,7 +270,10 @@ export class Sender {
     return true;
   }
 
-  /** R22: the node keeps outcomes of so many writes in a partition; the next ones go when the first have been answered. */
+  /**
+   * Queues a write until earlier writes have been acknowledged. A node retains the outcomes of only a limited number of
+   * writes per session and partition (R22).
+   */
   #holdBack(operation: Operation): void {
     const { partition } = operation;
     this.#waiting.add(operation);
@@ -268,7 +304,7 @@ export class Sender {
     this.#encoder.write(link.frames, operation, lowestUnanswered, payload);
   }
 
-  /** The value first goes in pieces; then a small write names it. */
+  /** Uploads a large value in chunks, and then sends a small write request that refers to the upload. */
   #sendLarge(operation: Operation, link: NodeLink, value: Uint8Array | ValueSource): void {
     operation.link = link;
     this.#waiting.add(operation);
@@ -283,7 +319,10 @@ export class Sender {
     });
   }
 
-  /** False when the value that the node now holds is of no use. */
+  /**
+   * Sends the write that refers to a completed upload. Returns false if the upload cannot be used because the write has
+   * ended, or the connection or the session's attachment was lost.
+   */
   #sendUploadedWrite(operation: Operation, link: NodeLink, reference: Uint8Array): boolean {
     this.#startAttempt(operation);
     operation.link = null;
@@ -300,7 +339,7 @@ export class Sender {
     return true;
   }
 
-  /** R22: a session attaches to a partition before its first write there. */
+  /** Parks a write and attaches the session to the partition, which is required before the first write to it (R22). */
   #attachFirst(operation: Operation, link: NodeLink): void {
     const { partition } = operation;
     this.#waiting.add(operation);
@@ -318,7 +357,7 @@ export class Sender {
         this.attempt(leaving);
       },
       failed: (error) => {
-        // Not answered in its time; those that wait for it may have more, and attach anew.
+        // The attach request timed out. The waiting writes may have later deadlines, so let them try to attach again.
         if (error.code === 'KV_DEADLINE') return this.#waiting.wakeAt(partition);
         for (const waiting of this.#waiting.at(partition)) {
           if (waiting.row.mutates) this.#retries.failed(waiting, error);
@@ -332,8 +371,8 @@ export class Sender {
 }
 
 /**
- * R24: returns true for a conditional write or a lock attempt that the primary may reject without a log entry. After an attempt
- * that got no reply, only a logged rejection is final, because that attempt may still arrive.
+ * Returns true for a conditional write or a non-waiting lock request that the primary may reject without a log entry.
+ * After an attempt that got no reply, only a logged rejection is final, because that attempt may still arrive (R24).
  */
 function allowsFastRejection({ opcode, flags, span, unknown }: Operation, link: NodeLink): boolean {
   const isConditional = opcode === op.LCKK ? span === 0 : (flags & WriteFlag.ifRevision) !== 0;

@@ -1,6 +1,6 @@
 /**
- * The client's session: one identity over all partitions (L3). It attaches to a partition before the first write there;
- * sequences, the lowest unanswered sequence and the lease are counted per partition (R22, L3).
+ * The client's session, which has one ID across all partitions (L3). The session attaches to a partition before its
+ * first write there. Write sequence numbers and the lease are tracked separately for each partition (R22, L3).
  */
 
 import type { Random } from '../../base/ports.ts';
@@ -9,42 +9,47 @@ import { UNANSWERED_WRITES_MAX } from '../../protocol/limits.ts';
 import type { LeaseBoard } from '../renewal/lease-board.ts';
 import { PauseDetector } from './pause-detector.ts';
 
-/** Sequences go round the 32-bit integers and leave this one out. */
+/** Marks a request that has no sequence number. Sequence numbers wrap around at 32 bits and skip this value. */
 export const NO_SEQUENCE = 0;
 
 type PartitionListener = (partition: number) => void;
 
-/** What the session is in one partition. */
+/** The state of a session in one partition: whether it is attached, its lease and its write sequence numbers. */
 export class Attachment {
   epoch = 0;
   operation = 0;
   attached = false;
-  /** ATCH is under way. */
+  /** True while an attach request (ATCH) is in flight. */
   attaching = false;
-  /** Next sequence to give. */
+  /** The next sequence number to assign to a write. */
   #next = 1;
-  /** Lowest sequence without an answer. */
+  /** The lowest sequence number that has not been acknowledged yet. */
   lowestUnanswered = 1;
-  /** Those above the lowest unanswered sequence that were answered; null: there was none yet. */
+  /**
+   * The sequence numbers above `lowestUnanswered` that were acknowledged out of order. Null until the first such reply.
+   */
   #answered: Set<number> | null = null;
-  /** It was taken for lost, and none has taken its place. */
+  /** True if the client has treated this attachment as lost and has not attached again since. */
   #givenUp = false;
   readonly #partition: number;
   readonly #hasRoom: PartitionListener;
   readonly #onVerified: PartitionListener;
-  /** Writes are held back until there is room for them. */
+  /** True while writes are held back because too many writes are unacknowledged. */
   holds = false;
-  /** Until this monotonic time, writes are sent without verifying first that the attachment still exists. */
+  /** Until this monotonic time, writes are sent without first verifying that the session is still attached. */
   trustedUntilMs = 0;
-  /** The number of replies in which the primary has confirmed an attachment. */
+  /** The number of replies in which the primary has confirmed that the session is attached. */
   confirmations = 0;
-  /** Writes are waiting for the primary to confirm the attachment or to report it as lost. */
+  /** True while writes are waiting for the primary to confirm whether the session is still attached. */
   isVerifying = false;
   #leaseUntilMs = 0;
-  /** Where another thread counts the lease, too; null: none does. */
+  /** The shared memory in which the renewal thread also tracks the lease. Null if there is no renewal thread. */
   #board: LeaseBoard | null = null;
 
-  /** `hasRoom` is called while `holds` is set, with the partition, when a sequence may be taken again. */
+  /**
+   * Creates the state for `partition`. While writes are held back, `hasRoom` is called whenever a sequence number
+   * becomes available.
+   */
   constructor(
     partition = 0,
     hasRoom: PartitionListener = () => undefined,
@@ -55,30 +60,33 @@ export class Attachment {
     this.#hasRoom = hasRoom;
   }
 
-  /** The node would refuse another write before the first one is answered. */
+  /** True if the limit of unacknowledged writes is reached, so the node would reject another write. */
   get isFull(): boolean {
     return ((this.#next - this.lowestUnanswered) | 0) >= UNANSWERED_WRITES_MAX;
   }
 
-  /** Monotonic milliseconds until which the node surely keeps the session, counted from when the renewal was sent (L4). */
+  /**
+   * The monotonic time until which the node is guaranteed to retain the session. The lease is counted from when the
+   * last successful renewal was sent (L4).
+   */
   get leaseUntilMs(): number {
     return this.#board === null ? this.#leaseUntilMs : this.#board.untilMs(this.#partition);
   }
 
-  /** The present attachment was renewed. */
+  /** Extends the lease to `untilMs` after a successful renewal. */
   renewed(untilMs: number): void {
     this.#leaseUntilMs = Math.max(this.#leaseUntilMs, untilMs);
     this.#board?.affirm(this.#partition, untilMs);
   }
 
-  /** From now on the lease stands on the board, where others may renew it. */
+  /** Moves the lease to the shared-memory `board`, so that the renewal thread can read and extend it. */
   share(board: LeaseBoard): void {
     if (!board.has(this.#partition)) return;
     if (this.attached) board.begin(this.#partition, this.#leaseUntilMs);
     this.#board = board;
   }
 
-  /** Another thread has heard from the node that it knows the session no longer. */
+  /** True if the node has reported to the renewal thread that the session no longer exists. */
   get isForgotten(): boolean {
     return this.#board?.isForgotten(this.#partition) === true;
   }
@@ -91,7 +99,10 @@ export class Attachment {
     return this.takeSequence();
   }
 
-  /** `sequence` needs no record any more: it was answered, cancelled, or queued as a wait. */
+  /**
+   * Marks `sequence` as acknowledged because its request was completed, cancelled or added to a lock's wait queue. The
+   * node may then discard the stored outcome.
+   */
   answered(sequence: number): void {
     if (sequence !== this.lowestUnanswered) {
       if (((sequence - this.lowestUnanswered) | 0) <= 0) return;
@@ -105,7 +116,7 @@ export class Attachment {
     if (this.holds) this.#hasRoom(this.#partition);
   }
 
-  /** The node knows this attachment by its entry. */
+  /** Records a successful attach. `epoch` and `operation` identify the log entry that created the attachment. */
   attachedAt(epoch: number, operation: number, leaseUntilMs: number): void {
     const isNew = epoch !== this.epoch || operation !== this.operation;
     this.#givenUp = false;
@@ -115,7 +126,7 @@ export class Attachment {
     this.attaching = false;
     this.#leaseUntilMs = leaseUntilMs;
     this.#board?.begin(this.#partition, leaseUntilMs);
-    if (!isNew) return; // its records are still there: sequences go on
+    if (!isNew) return; // The node still has this attachment's state, so the sequence numbers continue.
     this.#next = 1;
     this.lowestUnanswered = 1;
     this.#answered = null;
@@ -130,7 +141,9 @@ export class Attachment {
     this.endVerification();
   }
 
-  /** Resumes the writes that wait for a verification. If the attachment is lost, they attach again. */
+  /**
+   * Resumes the writes that were waiting for the session to be verified. If the attachment was lost, they attach again.
+   */
   endVerification(): void {
     if (!this.isVerifying) return;
     this.isVerifying = false;
@@ -138,8 +151,9 @@ export class Attachment {
   }
 
   /**
-   * Whether the attachment (epoch, operation) is the one that was taken for lost: a primary had ended it and was deposed
-   * before that was committed. What it held is held still, and nobody knows of it here: it has to end for certain.
+   * Returns true if (`epoch`, `operation`) identifies the attachment that the client has already treated as lost. This
+   * happens when a primary ended the attachment but was deposed before that change was committed. The attachment still
+   * holds locks that the client no longer tracks, so the client must end it explicitly.
    */
   isGivenUp(epoch: number, operation: number): boolean {
     return this.#givenUp && this.epoch === epoch && this.operation === operation;
@@ -152,25 +166,27 @@ export class Attachment {
 
 export class Session {
   readonly id: Uint8Array = new Uint8Array(SESSION_BYTES);
-  /** It is only ever lowered, and only if `isLeaseFlexible` is set. */
+  /** The lease duration in milliseconds. It can only decrease, and only if `isLeaseFlexible` is set. */
   leaseMs: number;
   /** True if the session accepts the cluster's limit (`--max-lease`) in place of a longer lease. */
   isLeaseFlexible = false;
-  /** The cluster's limit according to the last login. Infinity if that node did not report it. */
+  /** The cluster's maximum lease, as reported at the last login. Infinity if the node did not report it. */
   leaseLimitMs: number = Number.POSITIVE_INFINITY;
   #attachments: (Attachment | null)[] = [];
-  /** See Attachment. */
+  /**
+   * Resumes the writes that were held back in a partition because too many writes were unacknowledged. Set by `Sender`.
+   */
   hasRoom: PartitionListener = () => undefined;
   readonly pauses: PauseDetector = new PauseDetector(this);
-  /** A write was encoded in the current event-loop turn. */
+  /** True if a write was encoded in the current event-loop turn. */
   hasWritten = false;
-  /** Requests a renewal in `partition`. The keep-alive sets it. */
+  /** Requests an immediate session renewal in a partition. Set by the keep-alive component. */
   verify: PartitionListener = () => undefined;
-  /** Resumes the writes that wait for the verification of `partition`. The sender sets it. */
+  /** Resumes the writes that were waiting for the session to be verified in a partition. Set by `Sender`. */
   onVerified: PartitionListener = () => undefined;
   #board: LeaseBoard | null = null;
 
-  /** `owner`: with which the ids of all sessions of the client begin. */
+  /** Creates a session with a random ID that starts with `owner`, the prefix shared by all sessions of this client. */
   constructor(leaseMs: number, random: Random, owner: Uint8Array) {
     random.fill(this.id);
     this.id.set(owner);
@@ -181,8 +197,9 @@ export class Session {
   }
 
   /**
-   * Records that the primary of `partition` has confirmed the attachment, in reply to a request sent at `sentAtMs`. The reply to a
-   * request from before a long pause may have been in the socket throughout, so it does not restore trust.
+   * Records that the primary of `partition` has confirmed the attachment, in reply to a request sent at `sentAtMs`. If
+   * the request predates a long process pause, the reply may have been buffered throughout the pause, so the attachment
+   * still needs to be verified.
    */
   confirm(partition: number, sentAtMs: number, nowMs: number): void {
     const attachment = this.at(partition);
@@ -191,7 +208,10 @@ export class Session {
     attachment.endVerification();
   }
 
-  /** Sends the writes that wait for a verification now, so that they precede the end of the session. */
+  /**
+   * Immediately sends all writes that are waiting for the session to be verified, so that they arrive before the
+   * session is closed.
+   */
   trustAll(): void {
     for (const partition of this.attached()) {
       this.at(partition).trustedUntilMs = Number.POSITIVE_INFINITY;
@@ -213,13 +233,13 @@ export class Session {
     return found;
   }
 
-  /** Its leases are to be seen, and renewed, by another thread as well. */
+  /** Moves the session's leases to the shared-memory `board`, so that the renewal thread can read and extend them. */
   share(board: LeaseBoard): void {
     this.#board = board;
     for (const attachment of this.#attachments) attachment?.share(board);
   }
 
-  /** Partitions it is attached to. */
+  /** Returns the partitions to which the session is attached. */
   attached(): number[] {
     const partitions: number[] = [];
     this.#attachments.forEach((attachment, partition) => {

@@ -1,6 +1,6 @@
 /**
- * A read whose value is handed on piece by piece. While the reader is behind, the connection is not read: so it needs a
- * dispatcher of its own. After a change of the primary it goes on where it was, if the key still has the same revision.
+ * Reads a large value as a stream of chunks. Backpressure pauses the whole connection, so a streamed read needs its own
+ * dispatcher. After a failover, the read resumes at the same offset if the key's revision has not changed.
  */
 import { readU32 } from '../../base/bytes.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -14,11 +14,17 @@ import { Operation, type ValueSink } from './operation.ts';
 
 const PIECES_AHEAD = 4;
 
-/** Is told which node is about to send how much; what it throws ends the read. */
+/**
+ * Called with the node's endpoint and the size of the value before the chunks are accepted. An exception fails the
+ * read.
+ */
 type Admit = (endpoint: string, bytes: number) => void;
 
 export class StreamedRead<V> implements ValueSink {
-  /** Null: the key is absent. Where it has no value, `next` gives that. */
+  /**
+   * Resolves to the value's size, revision and TTL, or to null if the key does not exist. If its `value` is null, read
+   * the chunks with `next`.
+   */
   readonly outline: Promise<Outline<V> | null>;
   readonly #tell: (outline: Outline<V> | null) => void;
   readonly #admit: Admit;
@@ -28,11 +34,11 @@ export class StreamedRead<V> implements ValueSink {
   readonly #stopped: NodeLink[] = [];
   #first: Outline<unknown> | null = null;
   #received = 0;
-  /** Why no further piece will come. */
+  /** The error that ended the read, or null if it has not failed. */
   #end: KeyvalError | null = null;
   #wake: (() => void) | null = null;
 
-  /** `timeoutMs`: for each piece. */
+  /** Starts the read. `timeoutMs` applies to each chunk separately. */
   constructor(dispatcher: Dispatcher, key: Uint8Array, timeoutMs: number, admit: Admit) {
     const { promise, resolve, reject } = Promise.withResolvers<Outline<V> | null>();
     const failed = (error: KeyvalError): void => {
@@ -56,7 +62,7 @@ export class StreamedRead<V> implements ValueSink {
     dispatcher.submit(this.#operation);
   }
 
-  /** The reader's time is not the node's. */
+  /** Restarts the timeout. The timeout is suspended while the connection is paused for a slow consumer. */
   #allowTime(): void {
     const ms = this.#stopped.length > 0 ? Number.POSITIVE_INFINITY : this.#operation.timeoutMs;
     this.#operation.deadlineMs = this.#dispatcher.ports.clock.monotonicMs() + ms;
@@ -87,7 +93,10 @@ export class StreamedRead<V> implements ValueSink {
     return end === this.#first.size;
   }
 
-  /** To be called until the value's size is reached. @throws KeyvalError */
+  /**
+   * Returns the next chunk. The caller must stop calling once it has received the full size of the value.
+   * @throws KeyvalError if the read has failed.
+   */
   async next(): Promise<Uint8Array> {
     if (this.#pieces.length === 0) {
       for (const link of this.#stopped.splice(0)) link.readOn();

@@ -1,6 +1,7 @@
 /**
- * A write whose value is sent on as it comes. Nothing is stored before the last piece has come, and nothing is kept for a second
- * attempt. It holds a sequence and an upload for as long as it takes: so it needs a dispatcher of its own.
+ * Writes a large value from a stream of chunks. The key is not changed until the last chunk has arrived, and the chunks
+ * are not buffered for a retry. The write occupies a sequence number and an upload for its whole duration, so it needs
+ * its own dispatcher.
  */
 import type { KeyvalError } from '../../errors.ts';
 import { PUTK } from '../../protocol/opcode.ts';
@@ -14,19 +15,22 @@ import { spanOf } from '../input/values.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import { Operation, type Settle, type ValueSource } from './operation.ts';
 
-/** Behind the last piece the primary sends the whole value to its backups: the write gets time for that at this rate. */
+/**
+ * The assumed rate at which the primary replicates the value to its backups after the last chunk. The write's timeout
+ * is extended accordingly.
+ */
 const COPIED_BYTES_PER_MS = 4096;
 
 export interface Pieces {
-  /** Of all together. */
+  /** The total length of all chunks, in bytes. */
   readonly length: number;
-  /** The piece before is no longer needed. A rejection ends the write. */
+  /** Returns the next chunk, and may reuse the previous chunk's buffer. A rejection fails the write. */
   next(): Promise<Uint8Array>;
 }
 
 export type StreamedOptions = Pick<PutOptions, 'ttlMs' | 'fence' | 'ifRevision'>;
 
-/** As `put`. `timeoutMs`: for each piece, and behind the last for the write. */
+/** Like `put`, but streams the value. `timeoutMs` applies to each chunk, and to the write after the last chunk. */
 export function putStreamed(
   dispatcher: Dispatcher,
   key: Uint8Array,

@@ -1,4 +1,7 @@
-/** Takes writes back that were encoded for a connection but not yet handed to it. No node can have received them. */
+/**
+ * Withdraws writes that are still in a connection's send buffer. No node can have received them, so they are safe to
+ * send again.
+ */
 import { readU32 } from '../../base/bytes.ts';
 import { WriteFlag } from '../../protocol/write.ts';
 import type { NodeLink } from '../connection/node-link.ts';
@@ -7,7 +10,10 @@ import type { Operation } from './operation.ts';
 const LENGTH_BYTES = 4;
 const MESSAGE_ID_OFFSET = 8;
 
-/** Removes the unsent writes from the buffer and the pending requests of `link`, and returns them in their order. */
+/**
+ * Removes the unsent writes from the send buffer and the pending requests of `link`, and returns them in their original
+ * order.
+ */
 export function withdrawUnsentWrites(link: NodeLink): Operation[] {
   const { frames, pending } = link;
   const { buffer, length } = frames;
@@ -29,7 +35,10 @@ export function withdrawUnsentWrites(link: NodeLink): Operation[] {
   return withdrawn;
 }
 
-/** A write that names an uploaded value stays, because that value exists only on this connection. */
+/**
+ * Returns true for a write that can be resent on any connection. A write that refers to an uploaded value cannot,
+ * because the upload is tied to its connection.
+ */
 function isWithdrawable({ row, body, flags }: Operation): boolean {
   return body === null && row.mutates && (flags & WriteFlag.uploaded) === 0;
 }

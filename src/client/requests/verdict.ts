@@ -1,16 +1,16 @@
-/** What an error says about a request (R24): whether it may be sent again, and whether it can have taken effect. */
+/** Classifies request errors: whether the request can be retried, and whether it may have taken effect (R24). */
 import { type Code, KeyvalError } from '../../errors.ts';
 import * as op from '../../protocol/opcode.ts';
 import { VINE_COMMAND, VineCommand } from '../../protocol/vine-codec.ts';
 import type { Operation } from './operation.ts';
 
-/** Nobody can say whether it took effect. */
+/** Creates the KV_AMBIGUOUS error for a request that may or may not have taken effect. */
 export function ambiguous(operation: Operation, why: string): KeyvalError {
   const text = `the request may or may not have taken effect: ${why}`;
   return new KeyvalError('KV_AMBIGUOUS', text, { cause: operation.lastError });
 }
 
-/** Errors after which the same request is tried again until its deadline. */
+/** Returns true if a request that fails with `code` is retried until its deadline. */
 export function retried(code: Code): boolean {
   return (
     code === 'KV_NO_QUORUM' ||
@@ -21,7 +21,10 @@ export function retried(code: Code): boolean {
   );
 }
 
-/** Answers that come from the log: they tell what became of the write, whatever earlier attempts saw. */
+/**
+ * Returns true if `code` reports the committed outcome of a write. Such an error is definite even if an earlier attempt
+ * got no reply.
+ */
 export function speaksOfTheWrite(code: Code): boolean {
   switch (code) {
     case 'KV_NOT_INTEGER':
@@ -44,7 +47,7 @@ export function leavesWriteInDoubt({ opcode, row, unknown }: Operation, { code, 
   return unknown && outcome === 'not-done' && !speaksOfTheWrite(code) && row.mutates && opcode !== op.LCKK;
 }
 
-/** Whether a request that is in flight can be sent again on a new connection to the same node, without its caller noticing. */
+/** Returns true if an in-flight request can be resent transparently on a new connection to the same node. */
 export function survivesNewConnection({ row, link, body, sink, source }: Operation): boolean {
   switch (row.resend) {
     case 'always':

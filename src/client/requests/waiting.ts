@@ -1,12 +1,16 @@
 /**
- * Requests that no link holds: they wait for a connection, a table, an attachment, or their next attempt. For a while
- * after a failure the attempts stand closer together, and whatever is heard of the cluster wakes them at once.
+ * Holds requests that are not in flight because they are waiting for a connection, a routing table, a session
+ * attachment or a retry. Retry delays are shorter just after a failure, and a new connection or routing table triggers
+ * an immediate retry.
  */
 import { nextDelayMs } from '../../base/jitter.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
 import type { Operation } from './operation.ts';
 
-/** L12: decorrelated jitter between these; up to the second for as long as a failover may take after a failure. */
+/**
+ * Retry delays use decorrelated jitter, starting at `RETRY_BASE_MS` (L12). They are capped at `FAILOVER_RETRY_CAP_MS`
+ * for `FAILOVER_MS` after a failure, and at `RETRY_CAP_MS` otherwise.
+ */
 const RETRY_BASE_MS = 5;
 const FAILOVER_RETRY_CAP_MS = 100;
 const RETRY_CAP_MS = 200;
@@ -23,7 +27,7 @@ export class Waiting {
     this.#attempt = attempt;
   }
 
-  /** Puts a request aside; `wake` or its deadline ends that. */
+  /** Parks a request until it is woken or its deadline passes. */
   add(operation: Operation): void {
     this.#idle.add(operation);
   }
@@ -36,17 +40,20 @@ export class Waiting {
     return [...this.#idle];
   }
 
-  /** Those that wait for `partition`; not what waits for its value to be uploaded. */
+  /**
+   * Returns the requests that are waiting for `partition`, except those bound to a specific node, such as a write whose
+   * value is being uploaded.
+   */
   at(partition: number): Operation[] {
     return this.all().filter((operation) => operation.partition === partition && operation.link === null);
   }
 
-  /** A node, a connection or a primary was lost. */
+  /** Records that a node, connection or primary was lost, which temporarily shortens the retry delays. */
   failureSeen(): void {
     this.#failedAtMs = this.#ports.clock.monotonicMs();
   }
 
-  /** Tries again after a delay, or as soon as it is woken. */
+  /** Retries a request after a backoff delay, or earlier if it is woken. */
   retryLater(operation: Operation): void {
     const soon = this.#ports.clock.monotonicMs() - this.#failedAtMs < FAILOVER_MS;
     const capMs = soon ? FAILOVER_RETRY_CAP_MS : RETRY_CAP_MS;
@@ -65,7 +72,7 @@ export class Waiting {
     this.#wake(this.at(partition));
   }
 
-  /** Everything but what waits for its value to be uploaded. */
+  /** Retries all waiting requests, except writes whose value is still being uploaded. */
   wakeAll(): void {
     this.#wake(this.all().filter((operation) => operation.link === null || operation.body !== null));
   }

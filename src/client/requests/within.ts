@@ -1,4 +1,4 @@
-/** Answers that somebody waits for no longer than so. What was asked for goes its way all the same. */
+/** Limits how long a caller waits for a promise. The underlying request is not cancelled when the wait ends. */
 import type { Timers } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import { onAbort } from './abort-listeners.ts';
@@ -6,12 +6,15 @@ import { onAbort } from './abort-listeners.ts';
 export interface Patience {
   readonly timers: Pick<Timers, 'after'>;
   readonly ms: number;
-  /** What is told when no answer has come in that time. */
+  /** Creates the error to reject with when the timeout expires. */
   readonly late: () => KeyvalError;
   readonly signal?: AbortSignal | undefined;
 }
 
-/** @throws KeyvalError KV_ABORTED, what `late` gives, or what `answer` throws */
+/**
+ * Waits for `answer` for at most `ms` milliseconds.
+ * @throws KeyvalError KV_ABORTED if `signal` fires, the error from `late` on timeout, or the rejection of `answer`.
+ */
 export function within<T>(answer: Promise<T>, { timers, ms, late, signal }: Patience): Promise<T> {
   return new Promise((resolve, reject) => {
     const aborted = (): void => {
