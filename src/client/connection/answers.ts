@@ -1,4 +1,4 @@
-/** Replies as the caller gets them: one reader per shape of answer. */
+/** Decodes reply frames into the results that client methods return. */
 import { readBigU64, readI32, readU16, readU32, readU48 } from '../../base/bytes.ts';
 import { KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/client-codec.ts';
@@ -8,7 +8,7 @@ import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { Codec } from '../input/codecs.ts';
 import type { WholeValue } from './fragmented-replies.ts';
 
-/** How the answer to a request is read. */
+/** The result types into which a reply can be decoded. Each request selects one. */
 export const Shape = {
   value: 0,
   entry: 1,
@@ -16,58 +16,67 @@ export const Shape = {
   found: 3,
   swap: 4,
   sum: 5,
-  /** Bytes and revision: decoded when somebody asks. */
+  /** The value's raw bytes and revision. The bytes are decoded later, on demand. */
   content: 6,
   nothing: 7,
-  /** The body, copied. */
+  /** A copy of the reply body. */
   raw: 8,
-  /** XPRD: its head and the text, in one piece. */
+  /** The header and the complete text of an export page (XPRD). */
   page: 20,
-  /** Of a GETK with an `OmitFlag`. */
+  /** The value's size, revision and TTL, for a read (GETK) that may omit the value with an `OmitFlag`. */
   outline: 21,
 } as const;
 
+/** A key's value and metadata, as returned by `getEntry`. */
 export interface Entry<V> {
+  /** The value, decoded with the client's codec. */
   readonly value: V;
-  /** Epoch and operation number of the write that made it. */
+  /** The revision of the write that set this value. Pass it to `cas` or as `ifRevision` to make a write conditional. */
   readonly revision: bigint;
-  /** Time left to live, null when it does not expire. */
+  /** The remaining time to live in milliseconds, or null if the key does not expire. */
   readonly ttlMs: number | null;
   /**
-   * Of a `stale` or `cached` read: at most so many milliseconds before the call this was the latest; Infinity: the node
-   * cannot tell. Null: the read promised more.
+   * For a `stale` or `cached` read, an upper bound on how outdated the value is, in milliseconds, or Infinity if the
+   * node has no bound. Null for `strict` and `lease` reads, which return the latest value.
    */
   readonly staleMs: number | null;
 }
 
-/** An entry with the length of its value. The value itself is null where it has not come along. */
+/** An entry together with the size of its value in bytes. `value` is null if the reply did not include the value. */
 export interface Outline<V> extends Omit<Entry<V | null>, 'staleMs'> {
   readonly size: number;
 }
 
-/** Whether a compare-and-set took place, with the key's revision afterwards (0n: absent). */
+/** The result of a compare-and-set with `cas`. */
 export interface SwapResult {
+  /** True if the revision matched and the value was written. */
   readonly ok: boolean;
+  /** The key's revision after the call, or 0n if the key does not exist. */
   readonly revision: bigint;
 }
 
-/** What has no reading of its own: its bytes where they are wanted. */
+/**
+ * Decodes a reply that has no dedicated decoder. Returns a copy of the body for `Shape.raw`, and undefined otherwise.
+ */
 export function readOther(frame: FrameDecoder, shape: number): Uint8Array | undefined {
   return shape === Shape.raw ? bodyOf(frame) : undefined;
 }
 
-/** Whether the value of a GOTK follows in pieces. */
+/** Returns true if the value of a read reply (GOTK) follows in separate chunks. */
 export function isFragmented(frame: FrameDecoder): boolean {
   return ((frame.buffer[frame.bodyStart] as number) & codec.GotFlag.fragmented) !== 0;
 }
 
-/** A body up to its long part, and that part, which may have come in pieces. */
+/** A page of an export: the reply header, and the text, which may have arrived in chunks. */
 export interface PageAnswer {
   readonly head: Uint8Array;
   readonly text: Uint8Array;
 }
 
-/** GOTK: a value or an entry, as `shape` asks, or null. */
+/**
+ * Decodes a read reply (GOTK) or export page into the result type that `shape` selects. A value or entry is null if the
+ * key does not exist.
+ */
 export function readGot<V>(
   frame: FrameDecoder,
   shape: number,
@@ -86,7 +95,7 @@ export function readGot<V>(
   return shape === Shape.value ? value : entryOf(buffer, bodyStart, value);
 }
 
-/** The same for a value that came in pieces. */
+/** Decodes a value that was reassembled from chunks into the result type that `shape` selects. */
 export function readWhole<V>(whole: WholeValue, shape: number, decode: Codec<V>): V | Entry<V> | PageAnswer | Content {
   if (shape === Shape.page) return { head: whole.head, text: whole.value };
   if (shape === Shape.content) return { bytes: whole.value, revision: readBigU64(whole.head, codec.GOT_EPOCH) };
@@ -94,7 +103,10 @@ export function readWhole<V>(whole: WholeValue, shape: number, decode: Codec<V>)
   return shape === Shape.value ? value : entryOf(whole.head, 0, value);
 }
 
-/** The same of the COPY in `bytes[start, end)`. Who has kept it says how old it is now, and what its key has left to live. */
+/**
+ * Decodes the cached copy of a key (a COPY body) in `bytes[start, end)`. A caller that has cached the bytes passes the
+ * copy's current age and remaining TTL.
+ */
 export function readCopy<V>(
   bytes: Uint8Array,
   start: number,
@@ -110,7 +122,11 @@ export function readCopy<V>(
   return { value, revision: readBigU64(bytes, start + codec.GOT_EPOCH), ttlMs: ttlMs === 0 ? null : ttlMs, staleMs };
 }
 
-/** GOTK, whether it brings the value, announces it or leaves it out. @throws KeyvalError KV_BAD_FRAME */
+/**
+ * Decodes the size, revision and TTL from a read reply (GOTK), and the value too if it is inline. Returns null if the
+ * key does not exist.
+ * @throws KeyvalError KV_BAD_FRAME if the reply has neither the value nor its length.
+ */
 export function readOutline<V>({ buffer, bodyStart, bodyEnd }: FrameDecoder, decode: Codec<V>): Outline<V> | null {
   const flags = buffer[bodyStart] as number;
   if ((flags & codec.GotFlag.value) === 0) return null;
@@ -134,7 +150,11 @@ function ageIn(body: Uint8Array, start: number): number | null {
   return ageMs === codec.AGE_UNKNOWN ? Number.POSITIVE_INFINITY : ageMs;
 }
 
-/** DONE, as the caller of put, delete, cas, incr gets it. @throws KeyvalError KV_CONFLICT where a refusal is an error */
+/**
+ * Decodes a write reply (DONE) into the result of `put`, `delete`, `cas` or `incr`.
+ * @throws KeyvalError KV_CONFLICT if the write's condition was not met, except for `cas`, which reports that in its
+ *   result.
+ */
 export function readDone(frame: FrameDecoder, shape: number): unknown {
   const { buffer, bodyStart } = frame;
   const applied = buffer[bodyStart + codec.DONE_OUTCOME] === codec.DoneOutcome.applied;
@@ -160,16 +180,16 @@ function conflict(revision: bigint): KeyvalError {
   return new KeyvalError('KV_CONFLICT', `the condition does not hold: ${what}`, { revision });
 }
 
-/** LKDK: the token, and with it what the key held when the lock was granted (L8). */
+/** A decoded lock grant (LKDK): the fencing token, and the key's value at the time of the grant (L8). */
 export interface Grant {
   readonly token: bigint;
-  /** Null: it did not come along and has to be asked for. */
+  /** The key's value and revision, or null if the grant did not include them and they must be read separately. */
   readonly content: Content | null;
-  /** The content was left out because the key has a change that is not stored yet (S11). */
+  /** True if the content was omitted because the key has a change that is not in the durable store yet (S11). */
   readonly awaitsStore: boolean;
 }
 
-/** A key's value as bytes; null: it is absent, and the revision 0n. */
+/** A key's undecoded value and revision. If the key does not exist, `bytes` is null and `revision` is 0n. */
 export interface Content {
   readonly bytes: Uint8Array | null;
   readonly revision: bigint;
@@ -182,19 +202,19 @@ export function readGrant({ buffer, bodyStart, bodyEnd }: FrameDecoder): Grant {
   return { token, content: null, awaitsStore: bodyEnd > at + 1 && buffer[at + 1] === 1 };
 }
 
-/** The fields of GOTK, from `at` on. */
+/** Decodes the value and revision from the fields of a read reply (GOTK) that start at offset `at`. */
 function contentIn(buffer: Uint8Array, at: number, end: number): Content {
   const isThere = ((buffer[at + codec.GOT_FLAGS] as number) & codec.GotFlag.value) !== 0;
   const revision = readBigU64(buffer, at + codec.GOT_EPOCH);
   return { bytes: isThere ? buffer.slice(at + codec.GOT_VALUE, end) : null, revision };
 }
 
-/** MOVD: index of the member that is primary, or NO_MEMBER. */
+/** Returns the member index of the primary named in a redirect (MOVD), or NO_MEMBER if it names none. */
 export function readMoved(frame: FrameDecoder): number {
   return readU16(frame.buffer, frame.bodyStart + codec.MOVED_MEMBER);
 }
 
-/** MOVD: the request may have been appended where it was. */
+/** Returns true if a redirect (MOVD) reports that the node may already have appended the request to its log. */
 export function movedUnknown(frame: FrameDecoder): boolean {
   const at = frame.bodyStart + codec.MOVED_FLAGS;
   return at < frame.bodyEnd && ((frame.buffer[at] as number) & codec.MovedFlag.unknown) !== 0;

@@ -1,4 +1,7 @@
-/** Large values, and large pages of exports, on their way here: GOTK or XPRD announced them, FRAG frames bring the pieces. */
+/**
+ * Reassembles large values and export pages. A GOTK or XPRD reply announces the total length, and the chunks follow in
+ * FRAG frames.
+ */
 import { readU32 } from '../../base/bytes.ts';
 import { KeyvalError } from '../../errors.ts';
 import { FRAG_BYTES, GOT_STALE_VALUE, GOT_VALUE, GotFlag } from '../../protocol/client-codec.ts';
@@ -9,7 +12,7 @@ import type { Operation } from '../requests/operation.ts';
 import type { NodeLink } from './node-link.ts';
 
 export interface WholeValue {
-  /** Body of the frame that announced it. */
+  /** The body of the reply that announced the value. */
   readonly head: Uint8Array;
   readonly value: Uint8Array;
 }
@@ -22,7 +25,10 @@ interface Partial extends WholeValue {
 export class FragmentedReplies {
   readonly #partial: Map<Operation, Partial> = new Map();
 
-  /** @throws KeyvalError KV_BAD_FRAME when the length announced cannot be */
+  /**
+   * Allocates the buffer for a value that the reply `head` announces.
+   * @throws KeyvalError KV_BAD_FRAME if the announced length is missing or too large.
+   */
   begin(link: NodeLink, operation: Operation, head: Uint8Array): void {
     const isPage = operation.opcode === XPRT;
     const bytesMax = isPage ? EXPORT_TEXT_BYTES_MAX : VALUE_BYTES_MAX;
@@ -33,7 +39,7 @@ export class FragmentedReplies {
     this.#partial.set(operation, { link, head, value: new Uint8Array(total), received: 0 });
   }
 
-  /** Takes one piece; gives the value when it was the last. */
+  /** Appends one chunk. Returns the complete value after the last chunk, and null otherwise. */
   add(link: NodeLink, operation: Operation, frame: FrameDecoder): WholeValue | null {
     const partial = this.#partial.get(operation);
     if (partial === undefined || partial.link !== link) return null;
@@ -47,7 +53,7 @@ export class FragmentedReplies {
     return partial;
   }
 
-  /** Nobody waits for the rest. */
+  /** Discards the partially received value of `operation`, if there is one. */
   forget(operation: Operation): void {
     if (this.#partial.size > 0) this.#partial.delete(operation);
   }

@@ -1,4 +1,4 @@
-/** What a client's connections run on, and how they log in. */
+/** The I/O dependencies and login options shared by all connections of a client. */
 import type { Clock, Crypto, ProgramEnd, Random, Timers, TlsSettings, Transport } from '../../base/ports.ts';
 import type { Turn } from '../../base/turn.ts';
 import type { UserLogin } from '../input/user-login.ts';
@@ -21,13 +21,19 @@ export interface LinkOptions {
   readonly cluster: string;
   readonly name: string;
   readonly secret: Uint8Array | null;
-  /** With a user there is no secret. */
+  /** The user name and password to log in with. If they are set, `secret` is null. */
   readonly user?: UserLogin | null;
   readonly connectTimeoutMs: number;
-  /** With which the ids of the client's sessions begin. */
+  /** The prefix shared by the IDs of all sessions of this client. */
   readonly owner: Uint8Array;
-  /** False: only the given endpoints are dialled, never an advertised address. Default: true. */
+  /**
+   * If false, the client dials only the endpoints passed to `connect`, and never the addresses that nodes advertise.
+   * The default is true.
+   */
   readonly directRouting?: boolean;
-  /** How long a connection may be silent while a reply is awaited, before it is probed. Tests with scripted nodes raise it. */
+  /**
+   * How long a connection may be silent while a reply is pending before the client sends a PING. Tests with scripted
+   * nodes raise it.
+   */
   readonly silenceMs?: number;
 }

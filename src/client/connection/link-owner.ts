@@ -1,4 +1,6 @@
-/** What a link needs from the client that owns it, and what it reports. */
+/**
+ * The interface through which a `NodeLink`, the client's link to one node, queries its dispatcher and reports events.
+ */
 import type { KeyvalError } from '../../errors.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { RoutingTable, Welcome } from '../../protocol/hello-codec.ts';
@@ -6,40 +8,52 @@ import type { Operation } from '../requests/operation.ts';
 import type { NodeLink } from './node-link.ts';
 
 export interface LinkOwner {
-  /** Whether the link's address is in the routing table. */
+  /** Returns true if the link's address is in the routing table. */
   isMember(link: NodeLink): boolean;
-  /** Whether the caller passed `endpoint` to `connect`. */
+  /** Returns true if the application passed `endpoint` to `connect`. */
   isGiven(endpoint: string): boolean;
-  /** Whether the link's node is a primary, or a request is waiting for it. */
+  /** Returns true if the link's node is a primary or a request is waiting for it. */
   isNeeded(link: NodeLink): boolean;
-  /** Returns the endpoints that may be able to relay to the link's node, the most promising first. */
+  /** Returns the endpoints that may be able to relay a connection to the link's node, best candidate first. */
   gatewaysFor(link: NodeLink): readonly string[];
-  /** Whether the link's connection can be replaced now without failing a request. */
+  /** Returns true if the link's connection can be replaced now without failing a request. */
   canSwitch(link: NodeLink): boolean;
   /**
-   * Checks the node's cluster. `isTrusted`: the caller gave the endpoint, or it has led to this cluster before.
-   * @throws KeyvalError KV_WRONG_CLUSTER
+   * Checks that a node belongs to the expected cluster. `isTrusted` is true if the endpoint was passed to `connect` or
+   * has led to this cluster before.
+   * @throws KeyvalError KV_WRONG_CLUSTER if the node belongs to another cluster.
    */
   admit(welcome: Welcome, isTrusted: boolean): void;
-  /** The seed has reached the member at `address`. `handOver` gives the connection to that member's link. */
+  /**
+   * Called when a seed endpoint turns out to lead to the member at `address`. `handOver` transfers the connection to
+   * that member's link.
+   */
   seedResolved(seed: NodeLink, address: string, handOver: (member: NodeLink) => void): void;
-  /** The link has a new connection, and these requests were unanswered on the previous one. `linkUp` follows. */
+  /**
+   * Called when the link has switched to a new connection, with the requests that were pending on the previous one.
+   * `linkUp` is called next.
+   */
   linkReplaced(link: NodeLink, unanswered: readonly Operation[]): void;
   linkUp(link: NodeLink, table: RoutingTable): void;
-  /** The connection broke, with these requests unanswered. */
+  /** Called when the connection has broken, with the requests that were pending on it. */
   linkDown(link: NodeLink, unanswered: readonly Operation[], error: KeyvalError): void;
-  /** It could not be dialled; it is tried again. */
+  /** Called when the node could not be reached. The link keeps retrying. */
   linkFailed(link: NodeLink, error: KeyvalError): void;
-  /** The node does not want this client: `error` says why. */
+  /** Called when the login was rejected, with the reason in `error`. */
   linkRefused(link: NodeLink, error: KeyvalError): void;
-  /** The node tells of a newer table, unasked. */
+  /** Called when the node pushes a routing table. */
   tablePushed(link: NodeLink, table: RoutingTable): void;
-  /** WNTD lies in `bytes[start, end)`. */
+  /**
+   * Called when the node reports that another session is waiting for one of this client's locks. The WNTD body is in
+   * `bytes[start, end)`.
+   */
   wanted(bytes: Uint8Array, start: number, end: number): void;
-  /** LOST lies there. */
+  /** Called when the node reports that this client has lost a lock. The LOST body is in `bytes[start, end)`. */
   lost(bytes: Uint8Array, start: number, end: number): void;
-  /** The body of a COPY with the new value of a key that was lent. */
+  /**
+   * Called when the node pushes the new value of a key that this client caches. `body` is the body of the COPY frame.
+   */
   copyPushed(body: Uint8Array): void;
-  /** A reply to `operation`; its body lies in `frame`. */
+  /** Called with each `frame` that is a reply to `operation`. */
   reply(link: NodeLink, operation: Operation, frame: FrameDecoder): void;
 }

@@ -1,6 +1,6 @@
 /**
- * The client's connections, one per node, by endpoint. Nodes that are members no more are let go; the endpoints that the
- * caller gave stay known, to come back to when no member can be reached.
+ * The client's links, one per node, indexed by endpoint. Links to nodes that have left the cluster are closed. The
+ * endpoints passed to `connect` are remembered as a fallback for when no member is reachable.
  */
 
 import type { Random } from '../../base/ports.ts';
@@ -8,7 +8,7 @@ import { RECOVERY_VERSION } from '../../base/versions.ts';
 import type { Operation } from '../requests/operation.ts';
 import type { NodeLink } from './node-link.ts';
 
-/** How long a link that is let go may take to send what is queued. */
+/** How long a link to a former member may take to flush its send buffer before it is closed. */
 const LEAVE_MS = 1000;
 
 export class LinkSet {
@@ -21,7 +21,7 @@ export class LinkSet {
     this.#make = make;
   }
 
-  /** The link to a node, made when it is asked for first. */
+  /** Returns the link to `endpoint`, creating it on first use. */
   to(endpoint: string): NodeLink {
     let link = this.#links.get(endpoint);
     if (link === undefined) {
@@ -45,9 +45,11 @@ export class LinkSet {
   }
 
   /**
-   * Returns the endpoints that may be able to relay to `target`: first those that carry a connection now, starting at a random one,
-   * then the other given endpoints. The address of a member that is down or too old to relay is left out,
-   * unless the target has no other route, in which case the failure there is the one to report.
+   * Returns the endpoints that may be able to relay a connection to `target`. Endpoints that are currently connected
+   * come first, starting at a random one, followed by the other endpoints passed to `connect`.
+   *
+   * The address of a member that is down or too old to relay is omitted, unless `target` has no other route. In that
+   * case, the failure at that address is the error to report.
    */
   gatewaysFor(target: NodeLink, random: Random): string[] {
     const inUse = [...this].flatMap((link) => {
@@ -70,16 +72,20 @@ export class LinkSet {
     void link.close(0);
   }
 
-  /** Whether any but `except` is connected. */
+  /** Returns true if any link other than `except` is connected. */
   anyUp(except: NodeLink | null = null): boolean {
     for (const link of this) if (link.up && link !== except) return true;
     return false;
   }
 
-  /** Closes what leads to none of the `members` and awaits no answer; gives those closed. None while no member is reached. */
+  /**
+   * Closes and returns the links that are not in `members` and have no pending requests. Closes nothing while no member
+   * is connected.
+   */
   letGo(members: readonly NodeLink[]): NodeLink[] {
     if (this.#links.size <= members.length || !members.some((link) => link.up)) return [];
-    // A given endpoint may be the only direct route to a member, so its first attempt is allowed to finish.
+    // An endpoint passed to `connect` may be the only direct route to a member, so let its first connection attempt
+    // finish.
     const lacksDirectRoute = !members.every(isDirect);
     const isOnFirstAttempt = (link: NodeLink): boolean =>
       lacksDirectRoute && link.state === 'dialling' && link.lastError === null && this.#given.has(link.endpoint);
@@ -97,17 +103,17 @@ export class LinkSet {
     return this.#links.values();
   }
 
-  /** No answer to `operation` is awaited any more. */
+  /** Removes `operation` from the pending requests of all links, so that a late reply is ignored. */
   forget(operation: Operation): void {
     for (const link of this) if (link.pending.get(operation.messageId) === operation) link.pending.remove(operation);
   }
 
-  /** Gives the requests that are unanswered; none is any longer. */
+  /** Removes and returns the pending requests of all links. */
   drain(): Operation[] {
     return [...this].flatMap((link) => link.pending.drain());
   }
 
-  /** Closes all, waiting at most `flushMs` until what is queued has left. */
+  /** Closes all links, waiting at most `flushMs` for buffered data to be sent. */
   async close(flushMs: number): Promise<void> {
     await Promise.all([...this].map((link) => link.close(flushMs)));
   }

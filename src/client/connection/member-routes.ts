@@ -15,28 +15,34 @@ import type { ClientPorts } from './link-options.ts';
 import type { Route } from './node-connection.ts';
 import type { FailedRoute } from './route-search.ts';
 
-/** A failover takes less time than this. */
+/**
+ * How long to wait after losing a direct connection before trying a relay. A failover normally finishes within this
+ * time.
+ */
 const RELAY_DELAY_MS = 1500;
 const ATTEMPTS_PER_ROUND = 3;
 const SEED_PATIENCE_MS = 900;
-/** The pauses between rounds that try to relay to a member which no request needs. */
+/** The backoff between attempts to reach a member through a relay while no request needs that member. */
 const IDLE_RELAY_PAUSE = { baseMs: 1000, capMs: 5000 } as const;
-/** How often a relayed link dials its gateway again, in case it is a load balancer that picks the member this time. */
+/**
+ * The maximum number of times that a relayed link dials its gateway again, in case the gateway is a load balancer that
+ * picks the target member next time.
+ */
 const REDIALS_MAX = 12;
 
 export interface RouteContext {
-  /** Whether the client may dial the member's advertised address. */
+  /** Returns true if the client may dial the member's advertised address. */
   mayDialAdvertised(): boolean;
-  /** Returns the endpoints that may be able to relay, the most promising first. */
+  /** Returns the endpoints that may be able to relay a connection to the member, best candidate first. */
   gateways(): readonly string[];
-  /** Whether the member is a primary, or a request is waiting for it. */
+  /** Returns true if the member is a primary or a request is waiting for it. */
   isNeeded(): boolean;
 }
 
 type NextRoute = (failures: readonly FailedRoute[]) => Route | null;
 
 export class MemberRoutes {
-  /** The endpoint at which the member itself last answered, or null. */
+  /** The endpoint at which the member was last reached without a relay, or null. */
   directEndpoint: string | null = null;
   readonly #address: string;
   readonly #clock: Clock;
@@ -55,14 +61,17 @@ export class MemberRoutes {
 
   onLogin(endpoint: string, isRelayed: boolean): void {
     if (!isRelayed) this.directEndpoint = endpoint;
-    else if (this.directEndpoint === endpoint) this.directEndpoint = null; // It is a load balancer.
+    else if (this.directEndpoint === endpoint) this.directEndpoint = null; // The endpoint is a load balancer.
     this.#relayFromMs = Number.NEGATIVE_INFINITY;
     this.#idleRelayFromMs = Number.NEGATIVE_INFINITY;
     this.#idlePauses.reset();
     this.#redialsLeft = isRelayed ? REDIALS_MAX : 0;
   }
 
-  /** The connection that was opened at `endpoint` has broken. */
+  /**
+   * Records that the connection opened at `endpoint` has broken. If it was a direct connection to the advertised
+   * address, relaying is postponed.
+   */
   onLost(endpoint: string, isRelayed: boolean): void {
     if (isRelayed || endpoint !== this.#address) return;
     this.#relayFromMs = this.#clock.monotonicMs() + RELAY_DELAY_MS;
@@ -75,14 +84,15 @@ export class MemberRoutes {
     return [...new Set([...(this.directEndpoint === null ? [] : [this.directEndpoint]), ...advertised])];
   }
 
-  /** Whether any route is left that could replace a relayed connection. */
+  /** True if any route is left that could replace a relayed connection with a direct one. */
   get mayBecomeDirect(): boolean {
     return this.#redialsLeft > 0 || this.directEndpoints().length > 0;
   }
 
   /**
-   * Returns the routes of one round that tries to replace a relayed connection, which was opened at `gateway`. The gateway is
-   * dialled again only for a member that requests need, and a limited number of times, because it may always lead to one node.
+   * Returns the routes for one round of attempts to replace a relayed connection, which was opened at `gateway`, with a
+   * direct one. The gateway is dialled again only if requests need the member, and only a limited number of times,
+   * because it may always lead to the same node.
    */
   directRound(gateway: string): NextRoute {
     const direct = this.directEndpoints();
@@ -98,7 +108,9 @@ export class MemberRoutes {
     };
   }
 
-  /** Returns the source of routes for one round. */
+  /**
+   * Returns a function that yields the routes for one round of connection attempts: direct routes first, then relays.
+   */
   round(): NextRoute {
     const direct = this.directEndpoints();
     let gateways: readonly string[] | null = null;
@@ -120,8 +132,8 @@ export class MemberRoutes {
   }
 
   /**
-   * Returns the routes of one round for a given endpoint whose node is not known yet. An attempt that hangs is joined by another,
-   * because a load balancer may have chosen a frozen node.
+   * Returns the routes for one round of attempts to connect to a seed endpoint, whose node is not known yet. If an
+   * attempt hangs, another starts in parallel, because a load balancer may have chosen a frozen node.
    */
   seedRound(): NextRoute {
     let attempts = 0;
@@ -135,12 +147,15 @@ export class MemberRoutes {
     };
   }
 
-  /** A member that rejects the client at its own address would reject it through a relay too. */
+  /**
+   * Returns true if the member itself rejected the client on a direct connection. It would reject a relayed connection
+   * too.
+   */
   #isFinal({ kind, route }: FailedRoute): boolean {
     return kind === 'refused' && route.target === undefined && route.endpoint === this.directEndpoint;
   }
 
-  /** Returns true if this round may try relays. */
+  /** Returns true if this round of connection attempts may use relays, and if so advances the relay backoff. */
   #claimRelayRound(): boolean {
     const nowMs = this.#clock.monotonicMs();
     if (nowMs < this.#relayFromMs || (nowMs < this.#idleRelayFromMs && !this.#context.isNeeded())) return false;
@@ -149,7 +164,10 @@ export class MemberRoutes {
   }
 }
 
-/** A dropped login and a stopping node say nothing about the other nodes behind a load balancer. */
+/**
+ * Returns true if a failed attempt shows that `gateway` cannot relay. A dropped login or a stopping node does not,
+ * because the gateway may be a load balancer with other nodes behind it.
+ */
 function rulesOut({ route, kind, error }: FailedRoute, gateway: string): boolean {
   return route.endpoint === gateway && route.target !== undefined && kind !== 'dropped' && error.code !== 'KV_STOPPING';
 }

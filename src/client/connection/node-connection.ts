@@ -13,7 +13,7 @@ import { PasswordLogin, type RefusalMemory } from './password-login.ts';
 /** The first four bytes of an HTTP response, read as the length of a frame. */
 const HTTP_AS_LENGTH = 0x48545450;
 
-/** One way to reach a node. */
+/** A way to reach a node: an endpoint to dial, and optionally a member to be relayed to. */
 export interface Route {
   readonly endpoint: string;
   /** The member to relay the connection to, if another node answers at `endpoint`. */
@@ -22,24 +22,31 @@ export interface Route {
 
 export interface LoginFailure {
   readonly error: KeyvalError;
-  /** `unreachable`: there is no path. `refused`: a node rejected this client. `dropped`: the connection ended during the login. */
+  /**
+   * `unreachable` means that the node could not be reached, `refused` that the login was rejected, and `dropped` that
+   * the connection ended during the login.
+   */
   readonly kind: 'unreachable' | 'refused' | 'dropped';
   /** The cluster of the node that answered, if the login got that far. */
   readonly clusterId?: string;
 }
 
 export interface LoginEvents {
-  /** The transport is connected, and the login has started. */
+  /** Called when the transport is connected and the login has started. */
   onConnected(connection: NodeConnection): void;
-  /** The receiver must give the connection a reader or abandon it. @throws KeyvalError to reject the node */
+  /**
+   * Called when the login has succeeded. The handler must either set the connection's `reader` or abandon the
+   * connection.
+   * @throws KeyvalError to reject the node.
+   */
   onWelcome(connection: NodeConnection, welcome: Welcome): void;
   onFailure(connection: NodeConnection, failure: LoginFailure): void;
 }
 
 export interface ConnectionReader {
-  /** Called once for each chunk, before its frames. */
+  /** Called once for each chunk of received data, before the frames in it are delivered. */
   onData(): void;
-  /** Returns false if the frame was invalid and the connection is being closed. */
+  /** Handles one frame. Returns false if the frame was invalid and the connection is being closed. */
   onFrame(frame: FrameDecoder): boolean;
   onBadLength(length: number): void;
   onEnded(cause: Error | null): void;
@@ -53,12 +60,12 @@ export interface ConnectionParts {
 
 export class NodeConnection implements ChannelHandler {
   readonly route: Route;
-  /** Set after the login. */
+  /** The receiver of incoming frames. Null until the login has succeeded. */
   reader: ConnectionReader | null = null;
   readonly #parts: ConnectionParts;
   readonly #decoder: FrameDecoder = new FrameDecoder();
   readonly #password: PasswordLogin | null;
-  /** Null once the login has succeeded, failed or been abandoned. */
+  /** The listener for login events. Null once the login has succeeded, failed or been abandoned. */
   #events: LoginEvents | null;
   #channel: Channel | null = null;
   #queue: WriterQueue | null = null;
@@ -73,7 +80,7 @@ export class NodeConnection implements ChannelHandler {
     this.#password = options.user ? new PasswordLogin(options.user, ports, refusals) : null;
   }
 
-  /** Available once the transport is connected. */
+  /** The underlying byte stream. It is available once the transport is connected. */
   get channel(): Channel {
     return this.#channel as Channel;
   }
@@ -161,7 +168,10 @@ export class NodeConnection implements ChannelHandler {
     this.#endLogin();
   }
 
-  /** Replies to CHAL once the password is stretched. @throws KeyvalError */
+  /**
+   * Replies to the node's login challenge (CHAL) with a password proof, which is computed asynchronously.
+   * @throws KeyvalError if the challenge is invalid or the password was recently rejected.
+   */
   #prove(password: PasswordLogin, { buffer, bodyStart, bodyEnd }: FrameDecoder): void {
     password.answer([(this.#caller as Caller).helloBody, Uint8Array.from(buffer.subarray(bodyStart, bodyEnd))]).then(
       (proof) => {
@@ -190,7 +200,7 @@ export class NodeConnection implements ChannelHandler {
     events?.onFailure(this, failure);
   }
 
-  /** Closes the connection without any further event. */
+  /** Closes the connection without emitting any further events. */
   abandon(): void {
     this.#endLogin();
     this.reader = null;
@@ -213,7 +223,7 @@ export function brokenConnection(endpoint: string, cause: Error | null): KeyvalE
   return new KeyvalError('KV_UNREACHABLE', text, { cause });
 }
 
-/** Returns the user that HELO names, or undefined for a login with the secret. */
+/** Returns the user name to send in the login request (HELO), or undefined for a login with the shared secret. */
 function userNameOf({ user, secret, tls }: LinkOptions): string | undefined {
   if (user) return user.name;
   const hasCertificate = (tls?.texts.cert ?? tls?.files.cert) !== undefined;

@@ -1,10 +1,11 @@
 /**
- * The client's link to one node. It keeps one logged-in connection, searches for a route again after a loss, and matches replies
- * to requests. It knows nothing about keys.
+ * The client's link to one node. It maintains one authenticated connection, reconnects when that connection is lost,
+ * and matches replies to requests. It is independent of keys and partitions.
  *
- * A link is named by the address that the node advertises, which the node states when it logs in. The connection may have been
- * opened at any endpoint, and another node may relay it (R25). A link to a given endpoint that is not a member is a seed: it
- * accepts whichever node answers and hands its connection to the link of that node.
+ * A link is identified by the node's advertised address, which the node reports at login. The connection may have been
+ * opened at any endpoint, and another node may relay it (R25). A link to an endpoint that was passed to `connect` but
+ * is not a member's address is a seed: it accepts whichever node responds and transfers its connection to that node's
+ * link.
  */
 import { hexOf } from '../../base/bytes.ts';
 import { Backoff } from '../../base/jitter.ts';
@@ -35,7 +36,7 @@ import { SilenceWatch } from './silence-watch.ts';
 export type { ClientPorts, LinkOptions } from './link-options.ts';
 
 const RETRY_PAUSE = { baseMs: 20, capMs: 500 } as const;
-/** The pauses between attempts to replace a relayed connection with a direct one. */
+/** The backoff between attempts to replace a relayed connection with a direct one. */
 const DIRECT_RETRY_PAUSE = { baseMs: 1000, capMs: 30_000 } as const;
 
 type LinkState = 'idle' | 'dialling' | 'up' | 'closed';
@@ -52,7 +53,10 @@ export class NodeLink implements ConnectionReader {
   version = 1;
   /** The node's cluster at the last login, even if this client then rejected it. Empty if it belonged to none yet. */
   clusterId = '';
-  /** The commander that the node named at the last login: '' if it knew of none, undefined if it is too old to report it. */
+  /**
+   * The commander that the node reported at the last login. It is '' if the node knew no commander, and undefined if
+   * the node is too old to report one.
+   */
   commanderAtLogin: string | undefined = undefined;
   /** The node that relays the current connection, or null if it is direct. */
   relayedBy: string | null = null;
@@ -66,7 +70,7 @@ export class NodeLink implements ConnectionReader {
   #connection: NodeConnection | null = null;
   #queue: WriterQueue | null = null;
   #search: RouteSearch | null = null;
-  /** Starts the next search. */
+  /** The timer that starts the next round of connection attempts. */
   #timer: TimerHandle | null = null;
   #isPaused = false;
 
@@ -89,7 +93,7 @@ export class NodeLink implements ConnectionReader {
     return this.state === 'up';
   }
 
-  /** Where requests are encoded. Valid only while the link is up. */
+  /** The send buffer into which requests are encoded. It is valid only while the link is up. */
   get frames(): FrameWriter {
     return (this.#queue as WriterQueue).frames;
   }
@@ -140,7 +144,10 @@ export class NodeLink implements ConnectionReader {
     this.#timer.keepProcess?.(false);
   }
 
-  /** @throws KeyvalError if another cluster has answered, or another node than this link's */
+  /**
+   * Checks that a login reached the expected node.
+   * @throws KeyvalError if the node belongs to another cluster or is not this link's node.
+   */
   #check({ endpoint, target }: Route, welcome: Welcome, isSeed = false): void {
     this.#owner.admit(welcome, this.#owner.isGiven(endpoint) || endpoint === this.routes.directEndpoint);
     if (isSeed || welcome.address === '' || welcome.address === this.endpoint) return;
@@ -157,7 +164,10 @@ export class NodeLink implements ConnectionReader {
     this.#owner.seedResolved(this, address, (member) => member.#offer(connection, welcome));
   }
 
-  /** Takes a direct connection to this link's node, unless the current connection is as good or cannot be replaced now. */
+  /**
+   * Adopts a direct connection to this link's node, unless the current connection is already direct or cannot be
+   * replaced now.
+   */
   #offer(connection: NodeConnection, welcome: Welcome): void {
     if (!this.up || (this.relayedBy !== null && this.#owner.canSwitch(this))) return this.#use(connection, welcome);
     connection.abandon();
@@ -193,7 +203,7 @@ export class NodeLink implements ConnectionReader {
 
   #onUnreachable(failures: readonly FailedRoute[]): void {
     this.#after(this.#retryPauses.next(), () => this.#connect());
-    // A rejection says more than an unreachable address, which is normal for a node behind a port mapping.
+    // Prefer to report a rejected login, because an unreachable address is normal for a node behind a port mapping.
     const failure = failures.find(({ kind }) => kind === 'refused') ?? failures[0];
     if (failure === undefined) return;
     const { error, kind, clusterId = this.clusterId } = failure;
@@ -219,14 +229,15 @@ export class NodeLink implements ConnectionReader {
     );
   }
 
-  /** Whether requests have been waiting for data from the node for longer than is normal. */
+  /** Returns true if requests are pending and the node has sent nothing for unusually long. */
   isStalled(nowMs: number): boolean {
     return this.up && this.pending.size > 0 && !this.#isPaused && this.#silence.isLong(nowMs, this.heardAtMs);
   }
 
   /**
-   * Probes a silent connection, and replaces it if the node can be reached anew while it stays silent. That happens when a NAT
-   * has dropped the connection or the relaying node is frozen. Call this regularly while a reply is expected.
+   * Sends a PING on a silent connection. If the silence continues but a new connection to the node succeeds, switches
+   * to the new connection. That happens when a NAT has dropped the connection or the relaying node is frozen. Call this
+   * regularly while a reply is expected.
    */
   watchSilence(nowMs: number): void {
     if (!this.up || this.#isPaused) return;
@@ -306,7 +317,7 @@ export class NodeLink implements ConnectionReader {
     }
   }
 
-  /** Holds back every reply on the current connection. */
+  /** Pauses reading from the current connection, which delays all replies on it. */
   stopReading(): void {
     this.#isPaused = true;
     this.#connection?.channel.pause();
@@ -337,7 +348,7 @@ export class NodeLink implements ConnectionReader {
     this.#connection?.channel.destroy();
   }
 
-  /** Sends what is queued, for at most `flushMs`, and then closes the link permanently. */
+  /** Flushes the send buffer for at most `flushMs`, and then closes the link permanently. */
   async close(flushMs: number): Promise<void> {
     const connection = this.#connection;
     this.state = 'closed';

@@ -1,6 +1,8 @@
 /**
- * The login of a user on one connection (protocol/password-proofs.ts). A password that the node has refused is not tried again for a
- * while unless the salt changes: a program with an outdated password would use up the guesses of all others on its machine.
+ * The client side of a password login on one connection; see protocol/password-proofs.ts.
+ *
+ * A password that the node has rejected is not tried again for a minute, unless the salt changes. Otherwise, a program
+ * with an outdated password would use up the login attempts allowed for all programs on its machine.
  */
 import { hexOf } from '../../base/bytes.ts';
 import type { Clock, Crypto } from '../../base/ports.ts';
@@ -10,19 +12,25 @@ import { clientProof, hashOf, nodeProof, SALT_BYTES, type Transcript } from '../
 import type { UserLogin } from '../input/user-login.ts';
 
 const REFUSAL_KEPT_MS = 60_000;
-/** Nodes that share a users file have one salt for a user. */
+/**
+ * The maximum number of cached scrypt results, one per salt. Nodes that share a users file have the same salt for a
+ * user.
+ */
 const SALTS_MAX = 128;
 
-/** The latest run of scrypt for a client: its links wait for each other, and mostly find the work done. */
+/**
+ * The most recent scrypt computation of each client. Logins run one after another, so that later ones usually find the
+ * result in the cache.
+ */
 const stretching: WeakMap<UserLogin, Promise<unknown>> = new WeakMap();
 
 interface Attempt {
   readonly salt: string;
-  /** The proof that the node owes; null while the password is being stretched. */
+  /** The proof expected from the node. Null while scrypt is still running. */
   expected: Uint8Array | null;
 }
 
-/** The last rejection of the password. The connections of one link share it. */
+/** Remembers the last time that a node rejected the password. It is shared by all connections to that node. */
 export interface RefusalMemory {
   last: { readonly salt: string; readonly error: KeyvalError; readonly untilMs: number } | null;
 }
@@ -45,7 +53,12 @@ export class PasswordLogin {
     this.#clock = clock;
   }
 
-  /** Gives the body of PROV; null: the connection has ended meanwhile. @throws KeyvalError KV_UNAUTHORIZED, KV_BAD_FRAME, at once */
+  /**
+   * Computes the password proof (the body of PROV) for the node's challenge. Resolves to null if the connection has
+   * closed in the meantime.
+   * @throws KeyvalError synchronously: KV_UNAUTHORIZED if the node has no users or recently rejected the password, or
+   *   KV_BAD_FRAME if the challenge is malformed.
+   */
   answer(said: Transcript): Promise<Uint8Array | null> {
     const [, challenge] = said;
     if (challenge.length === NONCE_BYTES) throw noUsers();
@@ -74,7 +87,10 @@ export class PasswordLogin {
     return clientProof(crypto, key, said);
   }
 
-  /** `proof`: as WLCM has it. @throws KeyvalError KV_UNAUTHORIZED */
+  /**
+   * Verifies the `proof` in the node's login reply (WLCM), which shows that the node has the user's password hash.
+   * @throws KeyvalError KV_UNAUTHORIZED if the proof is wrong or the node has no users.
+   */
   checkNode(proof: Uint8Array): void {
     if (this.#attempt === null) throw noUsers();
     const { expected } = this.#attempt;
@@ -87,7 +103,7 @@ export class PasswordLogin {
     this.#refusals.last = { salt: this.#attempt.salt, error, untilMs: this.#clock.monotonicMs() + REFUSAL_KEPT_MS };
   }
 
-  /** The connection is gone. */
+  /** Discards the login attempt when the login has finished or the connection has closed. */
   ended(): void {
     this.#attempt = null;
   }

@@ -1,12 +1,12 @@
 /**
- * Requests sent on one connection and not yet answered, found by message id: a ring whose places are taken in order;
- * ids whose place is still taken by a long wait are passed over.
+ * The requests on one connection that are awaiting a reply, stored in a ring buffer indexed by message ID. IDs are
+ * assigned in order, skipping any ID whose slot is still occupied by a long-running request.
  */
 import { STGE } from '../../protocol/opcode.ts';
 import type { Operation } from '../requests/operation.ts';
 
 const SIZE_MIN = 256;
-/** Message id of what a node says of its own accord; no request has it. */
+/** The message ID of frames that a node pushes without a request. It is never assigned to a request. */
 export const UNASKED = 0;
 
 export class Pending {
@@ -21,7 +21,7 @@ export class Pending {
     return this.#count;
   }
 
-  /** Gives the operation a message id and keeps it. */
+  /** Assigns a message ID to `operation` and stores it as pending. */
   add(operation: Operation): void {
     if (this.#count * 2 > this.#mask) this.#grow();
     do {
@@ -33,7 +33,10 @@ export class Pending {
     this.#dueMs = Math.min(this.#dueMs, dueMsOf(operation));
   }
 
-  /** Returns the requests whose deadline must be checked now. Until one is due it visits none, so parked lock waits cost nothing. */
+  /**
+   * Returns the requests whose deadline must be checked now. The ring is scanned only when at least one request is due,
+   * so long lock waits cost no CPU time.
+   */
   due(nowMs: number): Operation[] {
     const due: Operation[] = [];
     if (nowMs < this.#dueMs) return due;
@@ -59,7 +62,7 @@ export class Pending {
   }
 
   #grow(): void {
-    // Ids that differ in their low bits differ in one bit more, too.
+    // IDs that had different slots in the old ring cannot collide in the larger ring.
     const old = this.#ring;
     const size = (this.#mask + 1) * 2;
     this.#ring = new Array(size).fill(null);
@@ -67,12 +70,12 @@ export class Pending {
     for (const operation of old) if (operation !== null) this.#ring[operation.messageId & this.#mask] = operation;
   }
 
-  /** All of them, removed, in the order in which they were sent. */
+  /** Removes and returns all pending requests, in the order in which they were sent. */
   drain(): Operation[] {
     return this.take(() => true);
   }
 
-  /** The same of those that are `wanted`. */
+  /** Removes and returns the pending requests that match the predicate, in the order in which they were sent. */
   take(wanted: (operation: Operation) => boolean): Operation[] {
     const taken = [...this].filter(wanted);
     for (const operation of taken) this.remove(operation);
@@ -86,8 +89,9 @@ export class Pending {
 }
 
 /**
- * Returns the earliest time at which a request can expire. A lock request gets `queuedUntilMs` as its deadline when the node queues
- * it. Streams move their deadlines freely and replica reads have a second one, so both are always due.
+ * Returns the earliest time at which a request can time out. A lock request gets `queuedUntilMs` as its deadline when
+ * the node queues it. Streams change their deadlines at any time and replica reads have an additional timeout, so both
+ * are always due for a check.
  */
 function dueMsOf({ opcode, asked, sink, source, deadlineMs, queuedUntilMs }: Operation): number {
   if (opcode === STGE || asked !== null || sink !== null || source !== null) return Number.NEGATIVE_INFINITY;

@@ -1,4 +1,7 @@
-/** Which replies a request can get, and how long they are at least. A node that sends any other cannot be followed. */
+/**
+ * Validates that a reply has an opcode and a minimum length that match its request. The client closes the connection to
+ * a node that sends an invalid reply.
+ */
 import * as codec from '../../protocol/client-codec.ts';
 import { isCopy } from '../../protocol/copy-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
@@ -7,7 +10,7 @@ import type { Operation } from '../requests/operation.ts';
 import { Shape } from './answers.ts';
 
 const SUM_BYTES = 8;
-/** Its flags may be left out. */
+/** The minimum length of a redirect (MOVD), whose trailing flags byte is optional. */
 const MOVED_BYTES = codec.MOVED_FLAGS;
 
 export function isReplyTo(operation: Operation, frame: FrameDecoder): boolean {
@@ -32,13 +35,16 @@ export function isReplyTo(operation: Operation, frame: FrameDecoder): boolean {
   }
 }
 
-/** Only who asked for it is told what may be old, with its age. */
+/**
+ * Returns false if a reply is marked as stale although the request was not a `stale` read, or if it lacks the value's
+ * age.
+ */
 function isAsFreshAsAsked(operation: Operation, frame: FrameDecoder, bytes: number): boolean {
   const isStale = ((frame.buffer[frame.bodyStart] as number) & codec.GotFlag.stale) !== 0;
   return !isStale || (operation.isStale && bytes >= codec.GOT_STALE_VALUE);
 }
 
-/** The sum stands behind the revision. */
+/** Returns the minimum length of a write reply (DONE). A successful increment has the new value after the revision. */
 function doneBytes(operation: Operation, frame: FrameDecoder): number {
   const applied = frame.buffer[frame.bodyStart + codec.DONE_OUTCOME] === codec.DoneOutcome.applied;
   return operation.shape === Shape.sum && applied ? codec.DONE_PAYLOAD + SUM_BYTES : codec.DONE_PAYLOAD;

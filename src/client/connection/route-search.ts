@@ -21,12 +21,18 @@ export interface FailedRoute extends LoginFailure {
 }
 
 export interface SearchPlan {
-  /** Returns the next route, or null if there is none at the moment. `failures` lists those of this round so far. */
+  /**
+   * Returns the next route, or null if there is none at the moment. `failures` lists the attempts that have failed so
+   * far in this round.
+   */
   nextRoute(failures: readonly FailedRoute[]): Route | null;
-  /** @throws KeyvalError if the node that answered is not acceptable */
+  /**
+   * Validates the node that a route has reached.
+   * @throws KeyvalError to reject the node.
+   */
   check(route: Route, welcome: Welcome): void;
   onFound(connection: NodeConnection, welcome: Welcome): void;
-  /** Every route has failed. The list is empty if there was no route. */
+  /** Called when every route has failed. `failures` is empty if there was no route to try. */
   onFailed(failures: readonly FailedRoute[]): void;
 }
 
@@ -42,7 +48,7 @@ export class RouteSearch implements LoginEvents {
     this.#plan = plan;
   }
 
-  /** Starts the next attempt, or ends the round if none is left. */
+  /** Starts the next connection attempt, or reports failure if no route is left and no attempt is pending. */
   advance(): void {
     this.#timer?.cancel();
     const route = this.#plan.nextRoute(this.#failures);

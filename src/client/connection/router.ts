@@ -1,6 +1,8 @@
 /**
- * Which node is primary of a key's partition, as the newest table says. What a node says in MOVD counts until a table
- * comes that is not older: it may know more than the table, or less.
+ * Maps keys to partitions and partitions to their primaries, using the newest routing table.
+ *
+ * A redirect (MOVD) from a node overrides the table as a hint. The hint may be more or less recent than the table, so
+ * it is dropped as soon as a table of the same or a newer version arrives.
  */
 
 import { hashSlot, partitionShift } from '../../base/hash-slot.ts';
@@ -10,14 +12,14 @@ import type { KeyBuffer } from '../input/key-buffer.ts';
 import type { NodeLink } from './node-link.ts';
 
 export class Router {
-  /** To all members of the table. */
+  /** The links to all members in the routing table. */
   links: readonly NodeLink[] = [];
-  /** By place in the table; null where there is no member. */
+  /** The links indexed by member index in the routing table, with null for unused indexes. */
   #places: readonly (NodeLink | null)[] = [];
   #table: RoutingTable | null = null;
   #shift = 0;
   #primaries: Uint16Array = new Uint16Array(0);
-  /** By partition: the member that another one has named as primary in MOVD, or NO_MEMBER. */
+  /** For each partition, the index of the member that a redirect (MOVD) named as primary, or NO_MEMBER. */
   #hints: Uint16Array = new Uint16Array(0);
   #hinted = false;
 
@@ -25,7 +27,7 @@ export class Router {
     return this.#table !== null;
   }
 
-  /** The version of the table in use; 0 if there is none. */
+  /** The version of the routing table in use, or 0 if there is none yet. */
   get version(): number {
     return this.#table?.version ?? 0;
   }
@@ -35,8 +37,10 @@ export class Router {
   }
 
   /**
-   * Takes a table that is newer; with `anew` an older one as well, but none from before the bootstrap. `linkOf` gives the
-   * link of an address. Gives the partitions that have another primary than before; null: the table was not taken.
+   * Adopts a routing table if it is newer than the current one. With `acceptOlder`, an older table is adopted too,
+   * unless it predates the cluster's bootstrap. `linkOf` returns the link for an address.
+   *
+   * Returns the partitions that have a new primary, or null if the table was ignored.
    */
   learn(table: RoutingTable, linkOf: (address: string) => NodeLink, anew: boolean): readonly number[] | null {
     if (this.#table !== null && !this.#wants(table, this.#table.version, anew)) return null;
@@ -65,7 +69,7 @@ export class Router {
     return hashSlot(key.bytes, 0, key.length) >>> this.#shift;
   }
 
-  /** The primary's link; null: the partition has no primary at present. */
+  /** Returns the link to the partition's primary, or null if the partition currently has no primary. */
   linkOf(partition: number): NodeLink | null {
     const hint = this.#hints[partition] as number;
     if (hint !== NO_MEMBER) {
@@ -75,14 +79,14 @@ export class Router {
     return this.#places[this.#primaries[partition] as number] ?? null;
   }
 
-  /** The link of the member at a place of the table. */
+  /** Returns the link to the member at index `member` of the routing table, or null if there is none. */
   linkAt(member: number): NodeLink | null {
     return this.#places[member] ?? null;
   }
 
   /**
-   * Any member that is connected, but not `except`. Of two drawn by chance the one that owes fewer answers: who is frozen
-   * soon owes many. Null: there is none.
+   * Returns a connected member other than `except`, or null if there is none. It picks two at random and returns the
+   * one with fewer pending requests, which steers requests away from a frozen node.
    */
   someUp(random: Random, except: NodeLink | null): NodeLink | null {
     const one = this.#drawUp(random, except);
@@ -100,9 +104,12 @@ export class Router {
     return null;
   }
 
-  /** `by` said that it is not primary of `partition`, but `member` is; NO_MEMBER: it knows of none. */
+  /**
+   * Records a redirect in which the node `by` named `member` as the primary of `partition`. `member` is NO_MEMBER if
+   * that node knows of no primary.
+   */
   moved(partition: number, by: NodeLink, member: number): void {
-    if (this.linkOf(partition) !== by) return; // that is known already, or something newer
+    if (this.linkOf(partition) !== by) return; // The partition is already routed elsewhere.
     const link = this.#places[member] ?? null;
     const isNews = link !== null && link !== by && member !== this.#primaries[partition];
     this.#hints[partition] = isNews ? member : NO_MEMBER;
@@ -111,7 +118,7 @@ export class Router {
     link.open();
   }
 
-  /** Partitions whose primary is `link`. */
+  /** Returns the partitions in `among` whose primary is the node of `link`. */
   ownedBy(link: NodeLink, among: readonly number[]): number[] {
     return among.filter((partition) => this.linkOf(partition) === link);
   }

@@ -1,25 +1,29 @@
 /**
- * Decides when a silent connection is probed and when it is replaced. Silence alone proves nothing, because a lock wait has no
- * reply for a long time. So the link first sends a PING, and only searches for another route if that gets no reply either.
+ * Decides when a silent connection is probed and when it is replaced. Silence alone proves nothing, because a lock
+ * request can wait a long time for its reply. The link therefore sends a PING first, and searches for another route
+ * only if the PING times out.
  *
- * On a slow network the PING can be stuck behind a large request. Each replacement therefore doubles the patience, so that the
- * request eventually gets through.
+ * On a slow network, the PING can be stuck behind a large request. Each replacement therefore doubles the PING timeout,
+ * so that the request eventually gets through.
  */
 import { STGE } from '../../protocol/opcode.ts';
 import type { Pending } from './pending.ts';
 
 const SILENCE_MS = 1000;
 const PATIENCE_MS_MAX = 30_000;
-/** The patience returns to normal after this long without a replacement. */
+/** The PING timeout returns to its initial value after this long without a connection being replaced. */
 const CALM_MS = 60_000;
-/** An upload has no reply until it is complete, and a streamed value cannot be sent twice. */
+/**
+ * How long a connection with an upload in progress may be silent before it is replaced. An upload gets no reply until
+ * it is complete, and a streamed value cannot be sent twice.
+ */
 const UPLOAD_PATIENCE_MS = 15_000;
 
 export class SilenceWatch {
   readonly #silenceMs: number;
   #patienceMs: number;
   #replacedAtMs: number = Number.NEGATIVE_INFINITY;
-  /** The `heardAtMs` of the silence that was probed. */
+  /** The start time of the silence for which a PING has been sent, or NaN if there is none. */
   #probedSilence: number = Number.NaN;
   #replaceAtMs = 0;
 
@@ -45,7 +49,10 @@ export class SilenceWatch {
     return 'replace';
   }
 
-  /** The search has ended without a replacement. If the silence continues, the link probes and searches again. */
+  /**
+   * Records that the search for a new connection ended without a replacement. If the silence continues, the link sends
+   * another PING and searches again.
+   */
   onSearchEnded(): void {
     this.#probedSilence = Number.NaN;
   }

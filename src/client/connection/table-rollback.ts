@@ -1,9 +1,9 @@
 /**
- * Detects that the cluster map has gone back, because the state directories were restored from an earlier copy. The client would
- * otherwise ignore every routing table until the cluster reaches the old version again.
+ * Detects that the cluster map has been rolled back because the nodes' state directories were restored from an earlier
+ * copy. The client would otherwise ignore every routing table until the cluster reaches the old version again.
  *
- * A node that has just restarted also reports an older table for a moment. So a table counts as rolled back only if its node had
- * reported a newer one before, and no connected node has reported the client's version for several seconds.
+ * A node that has just restarted also reports an older table for a moment. So a table counts as rolled back only if its
+ * node had reported a newer one before, and no connected node has reported the client's version for several seconds.
  */
 import type { TimerHandle, Timers } from '../../base/ports.ts';
 import type { RoutingTable } from '../../protocol/hello-codec.ts';
@@ -58,7 +58,8 @@ export class TableRollback {
     if (!connected.some(({ latest, highestVersion }) => latest.version < highestVersion)) return;
     if (newest.version >= this.#router.version) {
       if (connected.every(({ latest }) => routesAlike(latest, newest))) return;
-      // The nodes that have the known table may be gone, which an idle connection does not reveal.
+      // The nodes that reported the client's current routing table may be down, and an idle connection would not reveal
+      // that.
       for (const link of this.#links) if (link.up) this.#events.probe(link);
       return this.#checkLater();
     }
@@ -67,7 +68,7 @@ export class TableRollback {
       if (reported !== undefined) this.#reported.set(link, { ...reported, highestVersion: newest.version });
     }
     this.#events.rolledBack(newest);
-    // That table may have come from a node that is gone too, in which case the client has to go back further.
+    // The adopted table may also have come from a node that is down, in which case the client must roll back further.
     if (connected.some(({ latest }) => latest.version < newest.version)) this.#checkLater();
   }
 
