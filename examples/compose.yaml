@@ -1,11 +1,13 @@
-# Three nodes on one machine, from the image of the Containerfile. docs/operations/deployment.md shows how to create the secret and start them.
+# Runs three nodes on one machine, using the image built from the Containerfile.
+# docs/operations/deployment.md shows how to create the secret and start them.
 name: keyval
 
 x-node: &node
   image: keyval
   pull_policy: never
   restart: unless-stopped
-  # Handing over and storing the last writes may take 40 s. The rest is for a rescue file.
+  # A stopping node may need 40 s to hand over its partitions and flush its writes to the durable store. The remaining
+  # time lets it save any unflushed writes to a local rescue file.
   stop_grace_period: 120s
   # By default a node uses up to half of its container's memory for keys.
   mem_limit: 1g

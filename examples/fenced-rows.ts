@@ -4,7 +4,7 @@
  */
 import type { Client, Fence } from 'keyval';
 
-/** One connection of `pg`: a Client, or what `pool.connect()` gives. */
+/** A single `pg` connection: a `Client`, or the result of `pool.connect()`. */
 export interface Connection {
   query(text: string, values?: unknown[]): Promise<{ readonly rows: Record<string, unknown>[] }>;
 }
@@ -17,17 +17,22 @@ export const tables: readonly string[] = [
 ];
 
 /**
- * One row: it carries the token of whoever wrote it last. No row comes back: a later holder was there, or there is no such row.
+ * Updates a single row, which stores the fencing token of its last writer.
+ * @throws LateWriteError if a later lock holder has written the row, or if the row does not exist.
  */
 export async function setState(db: Connection, { token }: Fence, id: string, state: string): Promise<void> {
   const { rows } = await db.query(
     'UPDATE invoice SET state = $2, fence = $3 WHERE id = $1 AND fence <= $3 RETURNING id',
     [id, state, String(token)],
   );
-  if (rows.length === 0) throw new LateWriteError(`invoice ${id} is not to be written under token ${token}`);
+  if (rows.length === 0) throw new LateWriteError(`invoice ${id} does not exist, or token ${token} is outdated`);
 }
 
-/** Whatever the lock guards: the transaction begins by claiming the row of the lock, which nobody else can until its end. */
+/**
+ * Runs `work` in a transaction that first records the fencing token in the lock's row of the `fence` table. PostgreSQL
+ * locks that row until the transaction ends, so `work` can safely access any data that the lock protects.
+ * @throws LateWriteError if a later lock holder has already recorded its token.
+ */
 export async function fenced<T>(db: Connection, { key, token }: Fence, work: () => Promise<T>): Promise<T> {
   await db.query('BEGIN');
   try {
@@ -36,23 +41,23 @@ export async function fenced<T>(db: Connection, { key, token }: Fence, work: () 
        ON CONFLICT (lock) DO UPDATE SET token = excluded.token WHERE seen.token <= excluded.token RETURNING token`,
       [key, String(token)],
     );
-    if (rows.length === 0) throw new LateWriteError(`a later holder of ${key} than ${token} was here`);
+    if (rows.length === 0) throw new LateWriteError(`token ${token} for lock ${key} is outdated`);
     const result = await work();
     await db.query('COMMIT');
     return result;
   } catch (error) {
-    await db.query('ROLLBACK').catch(() => undefined); // a broken connection has been rolled back
+    await db.query('ROLLBACK').catch(() => undefined); // PostgreSQL rolls back by itself if the connection broke.
     throw error;
   }
 }
 
-/** Reads, decides and writes: all of it behind the claim. */
+/** Marks all open invoices as paid and returns their count. The read and the writes share one fenced transaction. */
 export async function payOpenInvoices(kv: Client, db: Connection): Promise<number> {
   return kv.withLock('invoices', (lock) =>
     fenced(db, lock, async () => {
       const { rows } = await db.query("SELECT id FROM invoice WHERE state = 'open'");
       for (const { id } of rows) {
-        lock.signal.throwIfAborted(); // spares work that would be refused
+        lock.signal.throwIfAborted(); // Stop early if the lock has been lost.
         await db.query("UPDATE invoice SET state = 'paid' WHERE id = $1", [id]);
       }
       return rows.length;

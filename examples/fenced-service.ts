@@ -13,17 +13,20 @@ interface Report {
   readonly text: string;
 }
 
-/** Keeps one report in one file: PUT stores it, GET gives it. Whoever names a token is refused when a larger one was here. */
+/**
+ * Creates a server that stores one report in `file`. PUT replaces the report and GET returns it. A request is rejected
+ * with status 412 if its fencing token is lower than the highest token seen so far.
+ */
 export async function reportService(file: string): Promise<Server> {
   let report = await load(file);
   let highest = report.token;
   let last: Promise<unknown> = Promise.resolve();
 
-  /** Compares, remembers and stores. False: too late. */
+  /** Records the token and saves `body`, unless it is null. Returns false if the token is outdated. */
   async function take(token: bigint, body: string | null): Promise<boolean> {
     if (token < highest) return false;
     const next = { token, text: body ?? report.text };
-    highest = token; // at once: if the disk fails, nobody older may come after all
+    highest = token; // Set this before saving, so that older tokens are rejected even if the save fails.
     if (body !== null || token > report.token) await save(file, next);
     report = next;
     return true;
@@ -37,7 +40,8 @@ export async function reportService(file: string): Promise<Server> {
     if (header === undefined) return void response.writeHead(428).end('Fencing-Token is missing\n');
     const token = tokenIn(String(header));
     if (token === null) return void response.writeHead(400).end('Fencing-Token is an unsigned 64-bit number\n');
-    const taken = last.then(() => take(token, body)); // one after the other, so that nothing comes between look and store
+    // Handle requests one at a time, so that no other request runs between the token check and the save.
+    const taken = last.then(() => take(token, body));
     last = taken.catch(() => undefined);
     if (await taken) response.end(report.text);
     else response.writeHead(412).end(`token ${highest} was here\n`);
@@ -48,7 +52,7 @@ export async function reportService(file: string): Promise<Server> {
   });
 }
 
-/** A token is larger than what a Number holds exactly. */
+/** Parses a fencing token as a bigint, because a Number cannot hold 64 bits exactly. Returns null if it is invalid. */
 function tokenIn(header: string): bigint | null {
   const token = /^\d{1,20}$/.test(header) ? BigInt(header) : 2n ** 64n;
   return token < 2n ** 64n ? token : null;
@@ -60,11 +64,11 @@ async function load(file: string): Promise<Report> {
     return { token: BigInt(token), text };
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return { token: 0n, text: '' };
-    throw error; // a service that forgets its token would let everybody in
+    throw error; // Starting without the saved token would let outdated lock holders write.
   }
 }
 
-/** Token and text change in one step, which a crash does not undo once it is done. */
+/** Saves the token and the text atomically and durably, by syncing a temporary file and renaming it. */
 async function save(file: string, { token, text }: Report): Promise<void> {
   await using next = await open(`${file}.next`, 'w');
   await next.writeFile(JSON.stringify({ token: String(token), text }));
@@ -76,7 +80,10 @@ async function save(file: string, { token, text }: Report): Promise<void> {
 
 export class LateRequestError extends Error {}
 
-/** Stores the report (`body`), or reads it (null), as the holder of the lock. */
+/**
+ * Writes `body` as the report, or reads the report if `body` is null, sending the lock's fencing token.
+ * @throws LateRequestError if the service has seen a newer token.
+ */
 export async function asHolder(
   url: string,
   lock: Pick<Lock, 'token' | 'signal'>,

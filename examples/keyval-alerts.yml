@@ -6,22 +6,22 @@ groups:
         expr: up{job=~"keyval(-.*)?"} == 0
         for: 1m
         labels: { severity: warning }
-        annotations: { summary: '{{ $labels.instance }} does not answer.' }
+        annotations: { summary: '{{ $labels.instance }} is not responding.' }
       - alert: KeyvalNoCommander
         expr: max by (job) (keyval_is_commander) == 0
         for: 30s
         labels: { severity: critical }
-        annotations: { summary: 'No commander. Is a majority of the voters gone? See keyval cluster status.' }
+        annotations: { summary: 'The cluster has no commander (Raft leader). A majority of the voters may be down. Run keyval cluster status.' }
       - alert: KeyvalPartitionsClosed
         expr: max by (job) (keyval_cluster_partitions{state=~"below-min|no-primary|lost"}) > 0 or max by (job) (keyval_partitions_unwritable) > 0
         for: 1m
         labels: { severity: critical }
-        annotations: { summary: 'Partitions take no writes. keyval status says why.' }
+        annotations: { summary: 'Some partitions are rejecting writes. Run keyval status for the reason.' }
       - alert: KeyvalCopiesShort
         expr: max by (job) (keyval_cluster_partitions{state="incomplete"}) > 0
         for: 15m
         labels: { severity: warning }
-        annotations: { summary: 'Partitions lack copies and are not healed. Add a node or memory.' }
+        annotations: { summary: 'Some partitions have too few replicas and are not recovering. Add a node or memory.' }
       - alert: KeyvalMemoryNearlyFull
         expr: keyval_memory_used_bytes / (keyval_memory_limit_bytes > 0) > 0.85
         for: 5m
@@ -35,34 +35,34 @@ groups:
       - alert: KeyvalRequestsRejectedForMemory
         expr: increase(keyval_request_errors_total{code="KV_OUT_OF_MEMORY"}[5m]) > 0
         labels: { severity: critical }
-        annotations: { summary: '{{ $labels.instance }} rejects requests for lack of memory. keyval status names the full node.' }
+        annotations: { summary: '{{ $labels.instance }} is rejecting requests because a node is out of memory. Run keyval status to find that node.' }
       - alert: KeyvalPartitionsDoNotFit
         expr: keyval_partitions_without_memory > 0
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: '{{ $labels.instance }} has no memory for partitions that it is assigned. Add a node or memory.' }
+        annotations: { summary: '{{ $labels.instance }} does not have enough memory for its assigned partitions. Add a node or memory.' }
       - alert: KeyvalSlowWrites
         expr: histogram_quantile(0.99, rate(keyval_request_duration_seconds_bucket{kind="write"}[5m])) > 0.1
         for: 10m
         labels: { severity: warning }
-        annotations: { summary: 'One write in a hundred takes more than 100 ms at {{ $labels.instance }}.' }
+        annotations: { summary: 'The p99 write latency of {{ $labels.instance }} is above 100 ms.' }
       - alert: KeyvalLocksExpire
         expr: sum by (job) (increase(keyval_locks_expired_total[10m])) > 0
         for: 15m
         labels: { severity: warning }
-        annotations: { summary: 'Holders keep dying or hanging with their locks. The log names them.' }
+        annotations: { summary: 'Locks keep expiring because their holders crash or hang. The node logs identify the holders.' }
       - alert: KeyvalStoreLags
         expr: keyval_store_lag_seconds > 30 or keyval_store_failing == 1
         for: 1m
         labels: { severity: critical }
-        annotations: { summary: '{{ $labels.instance }} does not store its keys. keyval status says why.' }
+        annotations: { summary: '{{ $labels.instance }} is failing or lagging in writing to the durable store. Run keyval status for the reason.' }
       - alert: KeyvalStoreRefusesRows
         expr: keyval_store_refused_rows > 0
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: 'Some keys are in memory only. keyval status names them.' }
+        annotations: { summary: 'The durable store has rejected some keys, so they exist only in memory. Run keyval status to list them.' }
       - alert: KeyvalCertificateExpires
         expr: (keyval_tls_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: 'The certificate of {{ $labels.instance }} has less than 14 days left. Replace its files; the node reads them again.' }
+        annotations: { summary: 'The certificate of {{ $labels.instance }} expires in less than 14 days. Replace the certificate files; the node reloads them automatically.' }

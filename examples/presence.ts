@@ -1,5 +1,5 @@
 /**
- * Who is there and what they are doing, without a server. Each line that you type becomes your status; Ctrl-D leaves.
+ * A peer-to-peer presence list that shows who is online. Each line that you type becomes your status; Ctrl-D exits.
  * Needs Node.js 22.20 or newer. Run it in a clone, or copy it into a project that depends on keyval.
  *
  *     node examples/presence.ts ada 8000

@@ -1,4 +1,4 @@
-# Three nodes from the image of the Containerfile, each with its state and its SQLite file on a volume.
+# Runs three nodes using the image built from the Containerfile. Each has a volume for its state and its SQLite file.
 #
 #   kubectl create secret generic keyval --from-literal=secret="$(head -c 32 /dev/urandom | base64)"
 #   kubectl apply --filename examples/statefulset.yaml
@@ -9,7 +9,7 @@ kind: Service
 metadata: { name: keyval }
 spec:
   clusterIP: None
-  # Nodes are ready only after they have found each other.
+  # Nodes become ready only after they have found each other, so DNS must also list pods that are not ready.
   publishNotReadyAddresses: true
   selector: { app: keyval }
   ports: [{ name: keyval, port: 6234 }, { name: gossip, port: 6234, protocol: UDP }]
@@ -27,13 +27,14 @@ metadata: { name: keyval }
 spec:
   serviceName: keyval
   replicas: 3
-  # The first pod would never be ready without the others.
+  # Start all pods together, because the first pod cannot become ready without the others.
   podManagementPolicy: Parallel
   selector: { matchLabels: { app: keyval } }
   template:
     metadata: { labels: { app: keyval } }
     spec:
-      # Handing over and storing the last writes may take 40 s. The rest is for a rescue file.
+      # A stopping node may need 40 s to hand over its partitions and flush its writes to the durable store. The remaining
+      # time lets it save any unflushed writes to a local rescue file.
       terminationGracePeriodSeconds: 120
       automountServiceAccountToken: false
       securityContext:
@@ -60,7 +61,7 @@ spec:
           env:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
-            # As a variable, so that `kubectl exec keyval-0 -- keyval status` has it too.
+            # This is an environment variable rather than a flag so that `kubectl exec keyval-0 -- keyval status` uses it too.
             - { name: KEYVAL_SECRET_FILE, value: /secret/secret }
           ports: [{ name: keyval, containerPort: 6234 }, { name: gossip, containerPort: 6234, protocol: UDP }]
           livenessProbe: { httpGet: { path: /livez, port: keyval }, timeoutSeconds: 5 }
