@@ -178,8 +178,8 @@ test('getMany gives values in the order asked, null for what is absent', async (
 
 test('getMany refuses what is no list of keys, and too many', async (t) => {
   const usage = { instanceOf: KeyvalError, code: 'KV_USAGE' };
-  await t.throwsAsync(kv.getMany('m:1' as unknown as string[]), { ...usage, message: /list of keys, not 'm:1'/ });
-  await t.throwsAsync(kv.getMany(Array(10_001).fill('k')), { ...usage, message: /at most 10000 keys, not 10001/ });
+  await t.throwsAsync(kv.getMany('m:1' as unknown as string[]), { ...usage, message: /array of keys, got 'm:1'/ });
+  await t.throwsAsync(kv.getMany(Array(10_001).fill('k')), { ...usage, message: /at most 10000 keys, got 10001/ });
   await t.throwsAsync(kv.getMany(['m:1', '']), { code: 'KV_BAD_KEY' });
   await t.throwsAsync(kv.getMany(Array(3)), { instanceOf: KeyvalError });
   await t.throwsAsync(kv.getMany(['m:1'], { signal: AbortSignal.abort() }), { code: 'KV_ABORTED' });
@@ -277,8 +277,8 @@ test('deleteMany deletes nothing if its arguments are invalid', async (t) => {
   await kv.put('dm:stays', 'v');
   await t.throwsAsync(kv.deleteMany(['dm:stays', '']), { code: 'KV_BAD_KEY' });
   await t.throwsAsync(kv.deleteMany(['dm:stays', 7 as never]), { code: 'KV_USAGE' });
-  await t.throwsAsync(kv.deleteMany('dm:stays' as never), { message: /^deleteMany takes a list of keys/ });
-  await t.throwsAsync(kv.deleteMany(Array(10_001).fill('dm:stays')), { message: /at most 10000 keys, not 10001/ });
+  await t.throwsAsync(kv.deleteMany('dm:stays' as never), { message: /^deleteMany expects an array of keys/ });
+  await t.throwsAsync(kv.deleteMany(Array(10_001).fill('dm:stays')), { message: /at most 10000 keys, got 10001/ });
   await t.throwsAsync(kv.deleteMany(['dm:stays'], { ifRevision: 1n } as never), { code: 'KV_USAGE' });
   await t.throwsAsync(kv.deleteMany(['dm:stays'], { signal: AbortSignal.abort() }), { code: 'KV_ABORTED' });
   t.is(await kv.get('dm:stays'), 'v');

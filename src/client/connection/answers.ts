@@ -134,7 +134,8 @@ export function readOutline<V>({ buffer, bodyStart, bodyEnd }: FrameDecoder, dec
   const { revision, ttlMs } = entryOf(buffer, bodyStart, null);
   if ((flags & (codec.GotFlag.fragmented | codec.GotFlag.apart)) === 0)
     return { value: decode.decode(buffer, at, bodyEnd), size: bodyEnd - at, revision, ttlMs };
-  if (bodyEnd < at + 4) throw new KeyvalError('KV_BAD_FRAME', 'a value was announced without its length');
+  if (bodyEnd < at + 4)
+    throw new KeyvalError('KV_BAD_FRAME', 'malformed read reply: the length of the value is missing');
   return { value: null, size: readU32(buffer, at), revision, ttlMs };
 }
 

@@ -34,7 +34,8 @@ export class FragmentedReplies {
     const bytesMax = isPage ? EXPORT_TEXT_BYTES_MAX : VALUE_BYTES_MAX;
     const totalAt = !isPage && ((head[0] as number) & GotFlag.stale) !== 0 ? GOT_STALE_VALUE : GOT_VALUE;
     const total = head.length < totalAt + 4 ? bytesMax + 1 : readU32(head, totalAt);
-    if (total > bytesMax) throw new KeyvalError('KV_BAD_FRAME', 'a value of impossible length was announced');
+    if (total > bytesMax)
+      throw new KeyvalError('KV_BAD_FRAME', 'malformed reply: the length of the value is missing or too large');
     operation.reserve?.(total);
     this.#partial.set(operation, { link, head, value: new Uint8Array(total), received: 0 });
   }

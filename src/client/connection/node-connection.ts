@@ -94,7 +94,7 @@ export class NodeConnection implements ChannelHandler {
     const { ports, options } = this.#parts;
     const address = parseEndpoint(endpoint);
     try {
-      if (address === null) throw new Error('not an address');
+      if (address === null) throw new Error('invalid address; expected host:port');
       await ports.transport.connect(address, (channel) => this.#begin(channel), options.connectTimeoutMs, options.tls);
     } catch (cause) {
       const text = cause instanceof Error ? cause.message : String(cause);
@@ -146,7 +146,7 @@ export class NodeConnection implements ChannelHandler {
     const what =
       length === HTTP_AS_LENGTH
         ? 'is an HTTP server; to connect through an HTTP proxy, use a ws:// or wss:// URL'
-        : `announced a frame of ${length} bytes`;
+        : `sent an invalid frame length of ${length} bytes`;
     const error = new KeyvalError('KV_BAD_FRAME', `${this.route.endpoint} ${what}`);
     this.#fail({ error, kind: 'dropped' });
   }

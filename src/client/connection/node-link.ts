@@ -277,7 +277,7 @@ export class NodeLink implements ConnectionReader {
   }
 
   onBadLength(length: number): void {
-    this.#broken(`announced a frame of ${length} bytes`);
+    this.#broken(`sent an invalid frame length of ${length} bytes`);
   }
 
   #broken(what: string): void {
@@ -291,7 +291,7 @@ export class NodeLink implements ConnectionReader {
     const operation = this.pending.get(decoder.messageId);
     if (operation === null) return true;
     if (!isReplyTo(operation, decoder)) {
-      this.#broken(`answered a request with ${opcodeName(decoder.opcode)}`);
+      this.#broken(`sent an unexpected or malformed ${opcodeName(decoder.opcode)} reply`);
       return false;
     }
     this.#owner.reply(this, operation, decoder);
@@ -312,7 +312,7 @@ export class NodeLink implements ConnectionReader {
       return true;
     } catch (error) {
       if (!(error instanceof KeyvalError)) throw error;
-      this.#broken(`sent a table that cannot be: ${error.message}`);
+      this.#broken(`sent an invalid routing table: ${error.message}`);
       return false;
     }
   }

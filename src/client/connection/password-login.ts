@@ -63,7 +63,7 @@ export class PasswordLogin {
     const [, challenge] = said;
     if (challenge.length === NONCE_BYTES) throw noUsers();
     if (challenge.length !== NONCE_BYTES + SALT_BYTES || this.#attempt !== null) {
-      throw new KeyvalError('KV_BAD_FRAME', 'CHAL does not have its layout, or came twice');
+      throw new KeyvalError('KV_BAD_FRAME', 'the node sent a malformed or duplicate login challenge (CHAL)');
     }
     const salt = challenge.slice(NONCE_BYTES);
     const attempt: Attempt = { salt: hexOf(salt), expected: null };

@@ -24,7 +24,8 @@ export function listen(dispatcher: Dispatcher, operation: Operation, signal: Abo
  * @throws KeyvalError KV_ABORTED if `signal` has already fired.
  */
 export function mustNotHaveFired(signal: AbortSignal | undefined): void {
-  if (signal?.aborted) throw new KeyvalError('KV_ABORTED', 'aborted before it was sent', { cause: signal.reason });
+  if (signal?.aborted)
+    throw new KeyvalError('KV_ABORTED', 'the request was aborted before it was sent', { cause: signal.reason });
 }
 
 /** Returns a signal that aborts as soon as either of the two signals does, or undefined if both are undefined. */

@@ -13,7 +13,7 @@ export function* allPartitions(router: Pick<Router, 'partitions'>): Generator<nu
   for (let partition = 0; partition === 0 || partition < partitions; partition += 1) {
     yield partition;
     if (partitions !== 0 && router.partitions !== partitions) {
-      const text = `the cluster was founded anew, with ${router.partitions} partitions instead of ${partitions}: begin again`;
+      const text = `the cluster was bootstrapped again and now has ${router.partitions} partitions instead of ${partitions}; start the operation again`;
       throw new KeyvalError('KV_RESTARTED', text);
     }
     ({ partitions } = router);

@@ -92,7 +92,8 @@ export function runBatch<V>(
   operations: readonly BatchOperation<V>[],
   options: RequestOptions | undefined,
 ): Promise<BatchResult<V>[]> {
-  if (!Array.isArray(operations)) throw new KeyvalError('KV_USAGE', `batch takes a list, not ${shown(operations)}`);
+  if (!Array.isArray(operations))
+    throw new KeyvalError('KV_USAGE', `batch expects an array of operations, got ${shown(operations)}`);
   return Promise.all(
     operations.map((operation) => {
       try {
@@ -111,7 +112,7 @@ const withFound = (found: boolean): BatchResult<never> => ({ ok: true, found });
 
 function failed(error: unknown): BatchResult<never> {
   if (error instanceof KeyvalError) return { ok: false, error };
-  const text = `the codec takes no such value: ${error instanceof Error ? error.message : String(error)}`;
+  const text = `the codec could not encode the value: ${error instanceof Error ? error.message : String(error)}`;
   return { ok: false, error: new KeyvalError('KV_USAGE', text, { cause: error }) };
 }
 
@@ -127,7 +128,7 @@ function start<V>(
   if (typeof operation !== 'object' || operation === null)
     throw new KeyvalError(
       'KV_USAGE',
-      `a batch has objects with get, put, delete, incr or expire, not ${shown(operation)}`,
+      `a batch operation must be an object with get, put, delete, incr or expire, got ${shown(operation)}`,
     );
   if ('get' in operation) {
     mustFit(getTable, operation);
@@ -152,7 +153,7 @@ function start<V>(
   }
   throw new KeyvalError(
     'KV_USAGE',
-    `a batch has get, put, delete, incr and expire, not ${Object.keys(operation).join(', ')}`,
+    `a batch operation must have a get, put, delete, incr or expire property, got ${Object.keys(operation).join(', ')}`,
   );
 }
 

@@ -96,7 +96,7 @@ export class Deadlines {
   #expire(operation: Operation): void {
     operation.cancelRetry();
     const { endings } = this.#parts;
-    if (operation.unknown) return endings.rejectUnknown(operation, 'no answer came before the deadline');
+    if (operation.unknown) return endings.rejectUnknown(operation, 'no reply arrived before the deadline');
     const { lastError } = operation;
     // If the partition has no primary, report that instead of the KV_MOVED from the last node that was tried.
     const isKnown = lastError !== null && !(lastError.code === 'KV_MOVED' && this.#isWithoutPrimary(operation));
@@ -116,10 +116,10 @@ export class Deadlines {
     if (this.#isWithoutPrimary(operation))
       return new KeyvalError(
         'KV_NO_QUORUM',
-        `partition ${partition} has no primary at present; 'keyval cluster status' says whether it is lost, 'keyval status' why a store does not bring it back`,
+        `partition ${partition} currently has no primary; run 'keyval cluster status' to see whether it is lost, and 'keyval status' to see why it has not been restored from the durable store`,
       );
     if (link?.up && placed && this.#parts.session.at(partition).attaching) {
-      const text = `${link.endpoint} did not let the session into partition ${partition} in time: too few of its copies may be in reach; 'keyval cluster status' tells`;
+      const text = `${link.endpoint} did not attach the session to partition ${partition} before the deadline; too few of the partition's replicas may be reachable; check 'keyval cluster status'`;
       return new KeyvalError('KV_NO_QUORUM', text);
     }
     if (link?.up && placed && this.#parts.session.at(partition).isVerifying) {
@@ -128,16 +128,16 @@ export class Deadlines {
     }
     if (link === null || link.up)
       return new KeyvalError('KV_DEADLINE', 'the deadline passed before the request was sent');
-    return link.lastError ?? new KeyvalError('KV_UNREACHABLE', `${link.endpoint} does not answer`);
+    return link.lastError ?? new KeyvalError('KV_UNREACHABLE', `${link.endpoint} is not responding`);
   }
 
   #expireSent(link: NodeLink, operation: Operation): void {
     link.pending.remove(operation);
-    const why = `${link.endpoint} did not answer before the deadline`;
+    const why = `${link.endpoint} did not reply before the deadline`;
     const { endings } = this.#parts;
     if (operation.row.mutates) return endings.rejectUnknown(operation, why);
     const { lastError } = operation;
-    const before = lastError === null ? '' : `; before that: ${lastError.code}, ${lastError.message}`;
+    const before = lastError === null ? '' : `; previous error: ${lastError.code}, ${lastError.message}`;
     endings.reject(operation, new KeyvalError('KV_DEADLINE', `${why}${before}`, { cause: lastError }));
   }
 }

@@ -201,7 +201,7 @@ export class Dispatcher implements LinkOwner {
   abort(operation: Operation, reason: unknown): void {
     if (operation.attempts > 0 && operation.row.mutates) {
       operation.unknown = true;
-      return this.giveUp(operation, ambiguous(operation, 'it was aborted after it had been sent'));
+      return this.giveUp(operation, ambiguous(operation, 'it was aborted after it was sent'));
     }
     this.giveUp(operation, new KeyvalError('KV_ABORTED', 'the request was aborted', { cause: reason }));
   }
@@ -253,7 +253,10 @@ export class Dispatcher implements LinkOwner {
     if (clusterId === '' || this.#clusterId === '' || clusterId === this.#clusterId) return;
     // A node that belonged to no cluster at its login does not count as a node of the known cluster.
     if (isTrusted && !this.links.some((link) => link.up && link.clusterId === this.#clusterId)) return;
-    throw new KeyvalError('KV_WRONG_CLUSTER', `the node belongs to cluster ${clusterId}, others to ${this.#clusterId}`);
+    throw new KeyvalError(
+      'KV_WRONG_CLUSTER',
+      `the node belongs to cluster ${clusterId}, but this client is using cluster ${this.#clusterId}; check the endpoints`,
+    );
   }
 
   seedResolved(seed: NodeLink, address: string, handOver: (member: NodeLink) => void): void {
@@ -378,7 +381,7 @@ export class Dispatcher implements LinkOwner {
   /** Closes the links to nodes that are no longer members of the cluster. */
   #letGo(): void {
     for (const link of this.#links.letGo(this.router.links)) {
-      const error = new KeyvalError('KV_UNREACHABLE', `${link.endpoint} is no member of the cluster any more`);
+      const error = new KeyvalError('KV_UNREACHABLE', `${link.endpoint} is no longer a member of the cluster`);
       this.linkFailed(link, error);
       this.#events.linkChanged(link, 'disconnected', error);
     }

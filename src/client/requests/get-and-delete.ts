@@ -34,7 +34,8 @@ export async function getAndDelete<V>(taken: TakenKey<V>): Promise<V | null> {
     if (entry === null && !taken.isFenced) return null;
     if (await isDeleted(taken, entry?.revision ?? 0n)) return entry?.value ?? null;
   }
-  const text = 'others wrote the key again and again until the deadline; it was not deleted';
+  const text =
+    'the key was not deleted because other clients kept changing it until the deadline; retry or raise timeoutMs';
   throw naming(new KeyvalError('KV_DEADLINE', text), taken.key);
 }
 

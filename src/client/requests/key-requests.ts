@@ -67,7 +67,7 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
    */
   protected deadline(options: RequestOptions | undefined): number {
     const timeoutMs = options?.timeoutMs ?? this.#timeoutMs;
-    if (!(timeoutMs > 0)) throw new KeyvalError('KV_USAGE', `timeoutMs must be above 0, not ${timeoutMs}`);
+    if (!(timeoutMs > 0)) throw new KeyvalError('KV_USAGE', `timeoutMs must be greater than 0, got ${timeoutMs}`);
     return this.#clock.monotonicMs() + timeoutMs;
   }
 
@@ -220,7 +220,10 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
         operation.span = spanOf(options?.ttlMs);
         guard(operation, options?.fence);
         if (options?.ifAbsent === true && options.ifRevision !== undefined && options.ifRevision !== 0n) {
-          throw new KeyvalError('KV_USAGE', 'ifAbsent and ifRevision contradict each other');
+          throw new KeyvalError(
+            'KV_USAGE',
+            'ifAbsent cannot be combined with a non-zero ifRevision; pass only one of them',
+          );
         }
         if (options?.ifAbsent === true) requireRevision(operation, 0n);
         else if (options?.ifRevision !== undefined) requireRevision(operation, options.ifRevision);
@@ -362,7 +365,8 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
    * ```
    */
   async expire(key: Key, ttlMs: number, options?: ExpireOptions): Promise<boolean> {
-    if (typeof ttlMs !== 'number') throw new KeyvalError('KV_USAGE', `expire takes milliseconds, not ${shown(ttlMs)}`);
+    if (typeof ttlMs !== 'number')
+      throw new KeyvalError('KV_USAGE', `expire expects ttlMs to be a number of milliseconds, got ${shown(ttlMs)}`);
     return this.#live(key, spanOf(ttlMs), options, tables.expire);
   }
 

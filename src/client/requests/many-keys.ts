@@ -15,9 +15,9 @@ let scratch: KeyBuffer | null = null;
  * @throws KeyvalError KV_USAGE if `keys` is not an array or is too long, or KV_BAD_KEY if a key is invalid.
  */
 export function validateKeys(method: string, keys: readonly Key[]): void {
-  if (!Array.isArray(keys)) throw new KeyvalError('KV_USAGE', `${method} takes a list of keys, not ${shown(keys)}`);
+  if (!Array.isArray(keys)) throw new KeyvalError('KV_USAGE', `${method} expects an array of keys, got ${shown(keys)}`);
   if (keys.length > KEYS_PER_CALL_MAX) {
-    const text = `${method} takes at most ${KEYS_PER_CALL_MAX} keys, not ${keys.length}; split them over several calls`;
+    const text = `${method} accepts at most ${KEYS_PER_CALL_MAX} keys, got ${keys.length}; split them over several calls`;
     throw new KeyvalError('KV_USAGE', text);
   }
   scratch ??= new KeyBuffer();

@@ -78,7 +78,7 @@ export class Retries {
    * request should be sent to the new primary.
    */
   takenBack(operation: Operation, link: NodeLink): boolean {
-    const error = new KeyvalError('KV_MOVED', `${link.endpoint} is no longer primary of the partition`);
+    const error = new KeyvalError('KV_MOVED', `${link.endpoint} is no longer the primary of the partition`);
     if (!this.#cutOff(operation, error)) return false;
     this.#outOfTouch(operation, true);
     return true;
@@ -89,7 +89,7 @@ export class Retries {
    * primary when the request arrived and may have appended it to its log.
    */
   moved(operation: Operation, link: NodeLink, isUnknown: boolean): void {
-    const error = new KeyvalError('KV_MOVED', `${link.endpoint} is not primary of the partition`);
+    const error = new KeyvalError('KV_MOVED', `${link.endpoint} is not the primary of the partition`);
     if (operation.done) return this.#parts.endings.forget(operation);
     if (operation.link !== null) return this.#parts.endings.reject(operation, error);
     operation.lastError = error;
@@ -145,7 +145,7 @@ export class Retries {
    */
   startOver(operation: Operation): boolean {
     if (operation.unknown && operation.opcode !== op.LCKK) {
-      this.#parts.endings.rejectUnknown(operation, 'the session was lost before the answer came');
+      this.#parts.endings.rejectUnknown(operation, 'the session was lost before the reply arrived');
       return false;
     }
     operation.sequence = NO_SEQUENCE;

@@ -64,6 +64,6 @@ async function pageAt<Entry>(
 }
 
 function tooManySeen(partition: number, seen: number): KeyvalError {
-  const text = `partition ${partition} got another primary after more keys were read than a scan remembers (${seen}): scan again`;
+  const text = `partition ${partition} changed its primary, and the scan cannot resume after more than ${seen} keys without returning duplicates; scan again`;
   return new KeyvalError('KV_MOVED', text);
 }

@@ -73,7 +73,10 @@ export async function* scan<V>(
   mustFit(scanTable, options);
   const { prefix = '', values = true, pageSize = DEFAULT_PAGE_SIZE, ...read } = options;
   if (!Number.isInteger(pageSize) || pageSize < 1 || pageSize > SCAN_PAGE_ENTRIES_MAX) {
-    throw new KeyvalError('KV_USAGE', `pageSize is 1 to ${SCAN_PAGE_ENTRIES_MAX}, not ${pageSize}`);
+    throw new KeyvalError(
+      'KV_USAGE',
+      `pageSize must be an integer from 1 to ${SCAN_PAGE_ENTRIES_MAX}, got ${pageSize}`,
+    );
   }
   const prefixBytes = bytesOfPrefix(prefix);
   const flags = (readFlags & codec.ReadsFlag.mask) | (values ? codec.ScanFlag.values : 0);
@@ -129,10 +132,10 @@ function withoutValue<T extends object>(entry: T, error: unknown): T {
 export function bytesOfPrefix(prefix: Key): Uint8Array {
   if (typeof prefix === 'string') {
     if (prefix.isWellFormed()) return encoder.encode(prefix);
-    throw new KeyvalError('KV_BAD_KEY', 'the prefix has half a surrogate pair, which UTF-8 cannot write');
+    throw new KeyvalError('KV_BAD_KEY', 'the prefix contains an unpaired surrogate, which cannot be encoded as UTF-8');
   }
   if (prefix instanceof Uint8Array) return prefix;
-  throw new KeyvalError('KV_USAGE', `a prefix is a string or bytes, not ${typeof prefix}`);
+  throw new KeyvalError('KV_USAGE', `prefix must be a string or a Uint8Array, got ${typeof prefix}`);
 }
 
 function request(dispatcher: Dispatcher, partition: number, body: Uint8Array, deadline: number): Promise<Uint8Array> {
@@ -158,7 +161,7 @@ function scanBody(partition: number, cursor: number, pageSize: number, flags: nu
 }
 
 function cutShort(): KeyvalError {
-  return new KeyvalError('KV_BAD_FRAME', 'SCND: the body is cut short');
+  return new KeyvalError('KV_BAD_FRAME', 'malformed scan reply (SCND): the body is truncated');
 }
 
 function readPage<V>(body: Uint8Array, decode: Codec<V>, values: boolean): Page<PageEntry<V>> {

@@ -190,7 +190,7 @@ export class Sender {
 
   #waitFor(operation: Operation, link: NodeLink): void {
     if (link.state === 'closed') {
-      const text = `${link.endpoint} is no member of the cluster any more`;
+      const text = `${link.endpoint} is no longer a member of the cluster`;
       return this.#endings.reject(operation, new KeyvalError('KV_UNREACHABLE', text));
     }
     link.open();
@@ -380,6 +380,6 @@ function allowsFastRejection({ opcode, flags, span, unknown }: Operation, link: 
 }
 
 function tooOld({ endpoint }: NodeLink): KeyvalError {
-  const text = `${endpoint} is older than this request; upgrade every node first (keyval cluster status)`;
+  const text = `${endpoint} is too old to support this request; upgrade every node first (see 'keyval cluster status')`;
   return new KeyvalError('KV_VERSION', text);
 }

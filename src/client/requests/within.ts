@@ -18,7 +18,9 @@ export interface Patience {
 export function within<T>(answer: Promise<T>, { timers, ms, late, signal }: Patience): Promise<T> {
   return new Promise((resolve, reject) => {
     const aborted = (): void => {
-      reject(new KeyvalError('KV_ABORTED', 'aborted before it was answered', { cause: signal?.reason }));
+      reject(
+        new KeyvalError('KV_ABORTED', 'the request was aborted before the reply arrived', { cause: signal?.reason }),
+      );
       end();
     };
     const timer = timers.after(ms, () => {

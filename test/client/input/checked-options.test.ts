@@ -154,12 +154,12 @@ test('each part of a batch is checked', async (t) => {
       "batch, incr: unknown option 'of'; valid options: incr, by, ttlMs, fence",
       "incr requires an integer amount, got 'x'",
       "batch, get: unknown option 'reads'; valid options: get",
-      'a batch has objects with get, put, delete, incr or expire, not null',
-      'a batch has get, put, delete, incr and expire, not gte',
+      'a batch operation must be an object with get, put, delete, incr or expire, got null',
+      'a batch operation must have a get, put, delete, incr or expire property, got gte',
       null,
     ],
   );
-  t.is(await refusal(() => kv.batch({ get: 'b' } as Untyped)), 'batch takes a list, not an object');
+  t.is(await refusal(() => kv.batch({ get: 'b' } as Untyped)), 'batch expects an array of operations, got an object');
 });
 
 test('functions that are missing, or stand in the wrong place', async (t) => {

@@ -79,7 +79,7 @@ for (const [name, ask] of Object.entries(changes)) {
     await world.rest();
     t.true(asked(world) > 0);
     await world.pass(400);
-    t.regex((await asking)?.message ?? '', /did not answer before the deadline, after it had been sent/);
+    t.regex((await asking)?.message ?? '', /did not reply before the deadline, after it had been sent/);
   });
 }
 

@@ -236,7 +236,10 @@ test('a partition that has no primary until the deadline is KV_NO_QUORUM', async
 
 test('R24: an answer that does not come in time is KV_DEADLINE, and what was answered before is its cause', async (t) => {
   const world = await ClientWorld.connected(primaryA);
-  const get = t.throwsAsync(world.client.get('key'), { code: 'KV_DEADLINE', message: /before that: KV_OVERLOADED, / });
+  const get = t.throwsAsync(world.client.get('key'), {
+    code: 'KV_DEADLINE',
+    message: /previous error: KV_OVERLOADED, /,
+  });
   await world.rest();
   await world.end(A).fail(world.end(A).only(), codes.KV_OVERLOADED.wire);
   await world.pass(TIMEOUT_MS + 100);
@@ -538,7 +541,7 @@ test('an attachment that is not answered in its time is asked for anew, while th
   const patient = world.client.put('key', 'v', { timeoutMs: 40_000 });
   const hasty = t.throwsAsync(world.client.put('other', 'v', { timeoutMs: 12_000 }), {
     code: 'KV_NO_QUORUM',
-    message: /did not let the session into partition 0 in time/,
+    message: /did not attach the session to partition 0 before the deadline/,
   });
   await world.rest();
   t.is(world.end(A).only().opcode, 'ATCH');

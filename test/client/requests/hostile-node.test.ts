@@ -131,7 +131,7 @@ for (const [title, ask, opcode, length] of replies) {
     asked.catch(() => undefined);
     await world.rest();
     await say(world, frame(opcode, 1, new Uint8Array(length)));
-    t.regex((await errorOf(t, world, asked)).message, /answered a request with|connection broke/);
+    t.regex((await errorOf(t, world, asked)).message, /sent an unexpected or malformed \w+ reply|connection broke/);
   });
 }
 
