@@ -9,7 +9,7 @@ import type { Operation } from '../requests/operation.ts';
 import type { NodeLink } from './node-link.ts';
 
 /** How long a link to a former member may take to flush its send buffer before it is closed. */
-const LEAVE_MS = 1000;
+const CLOSE_FLUSH_MS = 1000;
 
 export class LinkSet {
   readonly #links: Map<string, NodeLink> = new Map();
@@ -94,7 +94,7 @@ export class LinkSet {
     );
     for (const link of gone) {
       this.#links.delete(link.endpoint);
-      void link.close(LEAVE_MS);
+      void link.close(CLOSE_FLUSH_MS);
     }
     return gone;
   }

@@ -21,7 +21,7 @@ import type { FailedRoute } from './route-search.ts';
  */
 const RELAY_DELAY_MS = 1500;
 const ATTEMPTS_PER_ROUND = 3;
-const SEED_PATIENCE_MS = 900;
+const SEED_ATTEMPT_DELAY_MS = 900;
 /** The backoff between attempts to reach a member through a relay while no request needs that member. */
 const IDLE_RELAY_PAUSE = { baseMs: 1000, capMs: 5000 } as const;
 /**
@@ -142,7 +142,7 @@ export class MemberRoutes {
       const nowMs = this.#clock.monotonicMs();
       if (failures.length > 0 || attempts === ATTEMPTS_PER_ROUND || nowMs < nextAtMs) return null;
       attempts += 1;
-      nextAtMs = nowMs + SEED_PATIENCE_MS;
+      nextAtMs = nowMs + SEED_ATTEMPT_DELAY_MS;
       return { endpoint: this.#address };
     };
   }

@@ -60,7 +60,7 @@ export class NodeLink implements ConnectionReader {
   commanderAtLogin: string | undefined = undefined;
   /** The node that relays the current connection, or null if it is direct. */
   relayedBy: string | null = null;
-  /** When data last arrived, in monotonic milliseconds. */
+  /** The monotonic time at which data was last received from the node, in milliseconds. */
   heardAtMs = 0;
   readonly #parts: ConnectionParts;
   readonly #owner: LinkOwner;
@@ -277,28 +277,28 @@ export class NodeLink implements ConnectionReader {
   }
 
   onBadLength(length: number): void {
-    this.#broken(`sent an invalid frame length of ${length} bytes`);
+    this.#failWithBadFrame(`sent an invalid frame length of ${length} bytes`);
   }
 
-  #broken(what: string): void {
+  #failWithBadFrame(what: string): void {
     this.lastError = new KeyvalError('KV_BAD_FRAME', `${this.endpoint} ${what}`);
     this.#connection?.channel.destroy();
   }
 
   onFrame(decoder: FrameDecoder): boolean {
     if (this.state !== 'up') return false;
-    if (decoder.messageId === UNASKED) return this.#unasked(decoder);
+    if (decoder.messageId === UNASKED) return this.#onPush(decoder);
     const operation = this.pending.get(decoder.messageId);
     if (operation === null) return true;
     if (!isReplyTo(operation, decoder)) {
-      this.#broken(`sent an unexpected or malformed ${opcodeName(decoder.opcode)} reply`);
+      this.#failWithBadFrame(`sent an unexpected or malformed ${opcodeName(decoder.opcode)} reply`);
       return false;
     }
     this.#owner.reply(this, operation, decoder);
     return true;
   }
 
-  #unasked({ opcode, buffer, bodyStart, bodyEnd }: FrameDecoder): boolean {
+  #onPush({ opcode, buffer, bodyStart, bodyEnd }: FrameDecoder): boolean {
     if (opcode === FAIL) this.lastError = decodeFail(buffer.slice(bodyStart, bodyEnd));
     if (opcode === WNTD) this.#owner.wanted(buffer, bodyStart, bodyEnd);
     if (opcode === LOST) this.#owner.lost(buffer, bodyStart, bodyEnd);
@@ -312,7 +312,7 @@ export class NodeLink implements ConnectionReader {
       return true;
     } catch (error) {
       if (!(error instanceof KeyvalError)) throw error;
-      this.#broken(`sent an invalid routing table: ${error.message}`);
+      this.#failWithBadFrame(`sent an invalid routing table: ${error.message}`);
       return false;
     }
   }

@@ -11,7 +11,7 @@ import { NONCE_BYTES } from '../../protocol/hello-codec.ts';
 import { clientProof, hashOf, nodeProof, SALT_BYTES, type Transcript } from '../../protocol/password-proofs.ts';
 import type { UserLogin } from '../input/user-login.ts';
 
-const REFUSAL_KEPT_MS = 60_000;
+const REJECTION_CACHE_MS = 60_000;
 /**
  * The maximum number of cached scrypt results, one per salt. Nodes that share a users file have the same salt for a
  * user.
@@ -59,8 +59,8 @@ export class PasswordLogin {
    * @throws KeyvalError synchronously: KV_UNAUTHORIZED if the node has no users or recently rejected the password, or
    *   KV_BAD_FRAME if the challenge is malformed.
    */
-  answer(said: Transcript): Promise<Uint8Array | null> {
-    const [, challenge] = said;
+  answer(transcript: Transcript): Promise<Uint8Array | null> {
+    const [, challenge] = transcript;
     if (challenge.length === NONCE_BYTES) throw noUsers();
     if (challenge.length !== NONCE_BYTES + SALT_BYTES || this.#attempt !== null) {
       throw new KeyvalError('KV_BAD_FRAME', 'the node sent a malformed or duplicate login challenge (CHAL)');
@@ -70,21 +70,21 @@ export class PasswordLogin {
     const refusal = this.#refusals.last;
     if (refusal?.salt === attempt.salt && this.#clock.monotonicMs() < refusal.untilMs) throw refusal.error;
     this.#attempt = attempt;
-    const prove = (): Promise<Uint8Array | null> => this.#prove(attempt, salt, said);
+    const prove = (): Promise<Uint8Array | null> => this.#prove(attempt, salt, transcript);
     const proof = (stretching.get(this.#user) ?? Promise.resolve()).then(prove, prove);
     stretching.set(this.#user, proof);
     return proof;
   }
 
-  async #prove(attempt: Attempt, salt: Uint8Array, said: Transcript): Promise<Uint8Array | null> {
+  async #prove(attempt: Attempt, salt: Uint8Array, transcript: Transcript): Promise<Uint8Array | null> {
     if (attempt !== this.#attempt) return null;
     const crypto = this.#crypto;
     const { password, stretched } = this.#user;
     const key = stretched.get(attempt.salt) ?? (await crypto.scrypt(password, salt));
     if (stretched.size >= SALTS_MAX) stretched.clear();
     stretched.set(attempt.salt, key);
-    attempt.expected = nodeProof(crypto, hashOf(crypto, key, salt), said);
-    return clientProof(crypto, key, said);
+    attempt.expected = nodeProof(crypto, hashOf(crypto, key, salt), transcript);
+    return clientProof(crypto, key, transcript);
   }
 
   /**
@@ -100,7 +100,7 @@ export class PasswordLogin {
 
   refused(error: KeyvalError): void {
     if (this.#attempt === null || error.code !== 'KV_UNAUTHORIZED') return;
-    this.#refusals.last = { salt: this.#attempt.salt, error, untilMs: this.#clock.monotonicMs() + REFUSAL_KEPT_MS };
+    this.#refusals.last = { salt: this.#attempt.salt, error, untilMs: this.#clock.monotonicMs() + REJECTION_CACHE_MS };
   }
 
   /** Discards the login attempt when the login has finished or the connection has closed. */

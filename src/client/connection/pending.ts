@@ -76,8 +76,8 @@ export class Pending {
   }
 
   /** Removes and returns the pending requests that match the predicate, in the order in which they were sent. */
-  take(wanted: (operation: Operation) => boolean): Operation[] {
-    const taken = [...this].filter(wanted);
+  take(predicate: (operation: Operation) => boolean): Operation[] {
+    const taken = [...this].filter(predicate);
     for (const operation of taken) this.remove(operation);
     return taken.sort((one, other) => (one.messageId - other.messageId) | 0);
   }

@@ -15,7 +15,7 @@ export class Router {
   /** The links to all members in the routing table. */
   links: readonly NodeLink[] = [];
   /** The links indexed by member index in the routing table, with null for unused indexes. */
-  #places: readonly (NodeLink | null)[] = [];
+  #linksByIndex: readonly (NodeLink | null)[] = [];
   #table: RoutingTable | null = null;
   #shift = 0;
   #primaries: Uint16Array = new Uint16Array(0);
@@ -42,16 +42,16 @@ export class Router {
    *
    * Returns the partitions that have a new primary, or null if the table was ignored.
    */
-  learn(table: RoutingTable, linkOf: (address: string) => NodeLink, anew: boolean): readonly number[] | null {
-    if (this.#table !== null && !this.#wants(table, this.#table.version, anew)) return null;
+  learn(table: RoutingTable, linkOf: (address: string) => NodeLink, acceptOlder: boolean): readonly number[] | null {
+    if (this.#table !== null && !this.#shouldAccept(table, this.#table.version, acceptOlder)) return null;
     const before = Array.from(this.#primaries, (_, partition) => this.linkOf(partition));
     this.#table = table;
     this.#shift = partitionShift(table.partitions);
     this.#primaries = table.primaries;
     this.#hints = new Uint16Array(table.partitions).fill(NO_MEMBER);
     this.#hinted = false;
-    this.#places = table.members.map((address) => (address === '' ? null : linkOf(address)));
-    this.links = [...new Set(this.#places.filter((link) => link !== null))];
+    this.#linksByIndex = table.members.map((address) => (address === '' ? null : linkOf(address)));
+    this.links = [...new Set(this.#linksByIndex.filter((link) => link !== null))];
     const changed: number[] = [];
     for (let partition = 0; partition < table.partitions; partition += 1) {
       const primary = this.linkOf(partition);
@@ -60,9 +60,9 @@ export class Router {
     return changed;
   }
 
-  #wants({ version }: RoutingTable, known: number, anew: boolean): boolean {
+  #shouldAccept({ version }: RoutingTable, known: number, acceptOlder: boolean): boolean {
     if (version > known) return true;
-    return version === known ? anew || this.#hinted : anew && version > 0;
+    return version === known ? acceptOlder || this.#hinted : acceptOlder && version > 0;
   }
 
   partitionOf(key: KeyBuffer): number {
@@ -73,15 +73,15 @@ export class Router {
   linkOf(partition: number): NodeLink | null {
     const hint = this.#hints[partition] as number;
     if (hint !== NO_MEMBER) {
-      const hinted = this.#places[hint];
+      const hinted = this.#linksByIndex[hint];
       if (hinted?.up) return hinted;
     }
-    return this.#places[this.#primaries[partition] as number] ?? null;
+    return this.#linksByIndex[this.#primaries[partition] as number] ?? null;
   }
 
   /** Returns the link to the member at index `member` of the routing table, or null if there is none. */
   linkAt(member: number): NodeLink | null {
-    return this.#places[member] ?? null;
+    return this.#linksByIndex[member] ?? null;
   }
 
   /**
@@ -89,12 +89,12 @@ export class Router {
    * one with fewer pending requests, which steers requests away from a frozen node.
    */
   someUp(random: Random, except: NodeLink | null): NodeLink | null {
-    const one = this.#drawUp(random, except);
-    const other = this.#drawUp(random, except);
+    const one = this.#randomConnected(random, except);
+    const other = this.#randomConnected(random, except);
     return one !== null && other !== null && other.pending.size < one.pending.size ? other : one;
   }
 
-  #drawUp(random: Random, except: NodeLink | null): NodeLink | null {
+  #randomConnected(random: Random, except: NodeLink | null): NodeLink | null {
     const { links } = this;
     const start = random.u32() % Math.max(1, links.length);
     for (let step = 0; step < links.length; step += 1) {
@@ -106,14 +106,14 @@ export class Router {
 
   /**
    * Records a redirect in which the node `by` named `member` as the primary of `partition`. `member` is NO_MEMBER if
-   * that node knows of no primary.
+   * the redirect named no primary.
    */
   moved(partition: number, by: NodeLink, member: number): void {
     if (this.linkOf(partition) !== by) return; // The partition is already routed elsewhere.
-    const link = this.#places[member] ?? null;
-    const isNews = link !== null && link !== by && member !== this.#primaries[partition];
-    this.#hints[partition] = isNews ? member : NO_MEMBER;
-    if (!isNews) return;
+    const link = this.#linksByIndex[member] ?? null;
+    const isNewHint = link !== null && link !== by && member !== this.#primaries[partition];
+    this.#hints[partition] = isNewHint ? member : NO_MEMBER;
+    if (!isNewHint) return;
     this.#hinted = true;
     link.open();
   }

@@ -10,18 +10,18 @@ import { STGE } from '../../protocol/opcode.ts';
 import type { Pending } from './pending.ts';
 
 const SILENCE_MS = 1000;
-const PATIENCE_MS_MAX = 30_000;
+const PING_TIMEOUT_MS_MAX = 30_000;
 /** The PING timeout returns to its initial value after this long without a connection being replaced. */
-const CALM_MS = 60_000;
+const TIMEOUT_RESET_MS = 60_000;
 /**
  * How long a connection with an upload in progress may be silent before it is replaced. An upload gets no reply until
  * it is complete, and a streamed value cannot be sent twice.
  */
-const UPLOAD_PATIENCE_MS = 15_000;
+const UPLOAD_SILENCE_MS_MAX = 15_000;
 
 export class SilenceWatch {
   readonly #silenceMs: number;
-  #patienceMs: number;
+  #pingTimeoutMs: number;
   #replacedAtMs: number = Number.NEGATIVE_INFINITY;
   /** The start time of the silence for which a PING has been sent, or NaN if there is none. */
   #probedSilence: number = Number.NaN;
@@ -29,19 +29,19 @@ export class SilenceWatch {
 
   constructor(silenceMs: number = SILENCE_MS) {
     this.#silenceMs = silenceMs;
-    this.#patienceMs = silenceMs;
+    this.#pingTimeoutMs = silenceMs;
   }
 
-  isLong(nowMs: number, heardAtMs: number): boolean {
-    return nowMs - heardAtMs >= this.#silenceMs;
+  isLong(nowMs: number, lastReceivedAtMs: number): boolean {
+    return nowMs - lastReceivedAtMs >= this.#silenceMs;
   }
 
-  nextStep(nowMs: number, heardAtMs: number): 'probe' | 'replace' | null {
-    if (!this.isLong(nowMs, heardAtMs)) return null;
-    if (this.#probedSilence !== heardAtMs) {
-      if (nowMs - this.#replacedAtMs > CALM_MS) this.#patienceMs = this.#silenceMs;
-      this.#probedSilence = heardAtMs;
-      this.#replaceAtMs = nowMs + this.#patienceMs;
+  nextStep(nowMs: number, lastReceivedAtMs: number): 'probe' | 'replace' | null {
+    if (!this.isLong(nowMs, lastReceivedAtMs)) return null;
+    if (this.#probedSilence !== lastReceivedAtMs) {
+      if (nowMs - this.#replacedAtMs > TIMEOUT_RESET_MS) this.#pingTimeoutMs = this.#silenceMs;
+      this.#probedSilence = lastReceivedAtMs;
+      this.#replaceAtMs = nowMs + this.#pingTimeoutMs;
       return 'probe';
     }
     if (nowMs < this.#replaceAtMs) return null;
@@ -58,10 +58,11 @@ export class SilenceWatch {
   }
 
   /** Returns true if the silent connection may be replaced now, and records the replacement. */
-  claimReplacement(nowMs: number, heardAtMs: number, pending: Pending): boolean {
-    if (nowMs - heardAtMs < UPLOAD_PATIENCE_MS && [...pending].some(({ opcode }) => opcode === STGE)) return false;
+  claimReplacement(nowMs: number, lastReceivedAtMs: number, pending: Pending): boolean {
+    if (nowMs - lastReceivedAtMs < UPLOAD_SILENCE_MS_MAX && [...pending].some(({ opcode }) => opcode === STGE))
+      return false;
     this.#replacedAtMs = nowMs;
-    this.#patienceMs = Math.min(2 * this.#patienceMs, PATIENCE_MS_MAX);
+    this.#pingTimeoutMs = Math.min(2 * this.#pingTimeoutMs, PING_TIMEOUT_MS_MAX);
     return true;
   }
 }

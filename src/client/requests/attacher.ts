@@ -15,7 +15,7 @@ import { Operation } from './operation.ts';
 import type { Session } from './session.ts';
 
 /** The minimum timeout of an attach request. If the session's lease is longer, the lease is used as the timeout. */
-const ATTACH_MS = 5000;
+const ATTACH_TIMEOUT_MS = 5000;
 
 export interface AttachListener {
   attached(): void;
@@ -49,8 +49,8 @@ export class Attacher {
     attachment.attaching = true;
     const { leaseMs } = this.#session;
     const attached = (answer: unknown): void => {
-      const { epoch, operation } = halves(answer as bigint);
-      if (attachment.isGivenUp(epoch, operation)) return listener.leave(this.#leaving(partition, link, ended));
+      const { epoch, operation } = splitRevision(answer as bigint);
+      if (attachment.isGivenUp(epoch, operation)) return listener.leave(this.#detachRequest(partition, link, ended));
       const nowMs = this.#session.pauses.observe(this.#clock);
       attachment.attachedAt(epoch, operation, request.sentAtMs + leaseMs);
       this.#session.confirm(partition, request.sentAtMs, nowMs);
@@ -72,7 +72,7 @@ export class Attacher {
       ATCH,
       '',
       null,
-      this.#clock.monotonicMs() + Math.max(leaseMs, ATTACH_MS),
+      this.#clock.monotonicMs() + Math.max(leaseMs, ATTACH_TIMEOUT_MS),
       attached,
       failed,
     );
@@ -85,12 +85,12 @@ export class Attacher {
   }
 
   /** Builds a CLOS request that detaches the session from a single partition. */
-  #leaving(partition: number, link: NodeLink, ended: () => void): Operation {
+  #detachRequest(partition: number, link: NodeLink, ended: () => void): Operation {
     const body = new Uint8Array(codec.KEEP_PARTITIONS + 2);
     body.set(this.#session.id, codec.KEEP_SESSION);
     writeU16(body, codec.KEEP_COUNT, 1);
     writeU16(body, codec.KEEP_PARTITIONS, partition);
-    const request = new Operation(CLOS, '', null, this.#clock.monotonicMs() + ATTACH_MS, ended, ended);
+    const request = new Operation(CLOS, '', null, this.#clock.monotonicMs() + ATTACH_TIMEOUT_MS, ended, ended);
     request.shape = Shape.raw;
     request.link = link;
     request.body = body;
@@ -105,17 +105,17 @@ export function leaseAboveLimit(leaseMs: number, limitMs: number): KeyvalError {
 
 /** Encodes the body of an ATCH request. The client name is truncated to `NAME_BYTES_MAX` bytes. */
 export function attachBody(session: Uint8Array, partition: number, leaseMs: number, name: Uint8Array): Uint8Array {
-  const shown = name.subarray(0, NAME_BYTES_MAX);
-  const body = new Uint8Array(codec.ATTACH_NAME + shown.length);
+  const truncatedName = name.subarray(0, NAME_BYTES_MAX);
+  const body = new Uint8Array(codec.ATTACH_NAME + truncatedName.length);
   writeU32(body, 0, leaseMs);
   writeU16(body, codec.ATTACH_PARTITION, partition);
   body.set(session, codec.ATTACH_SESSION);
   writeU32(body, codec.ATTACH_LEASE, leaseMs);
-  body[codec.ATTACH_NAME_LENGTH] = shown.length;
-  body.set(shown, codec.ATTACH_NAME);
+  body[codec.ATTACH_NAME_LENGTH] = truncatedName.length;
+  body.set(truncatedName, codec.ATTACH_NAME);
   return body;
 }
 
-function halves(revision: bigint): { epoch: number; operation: number } {
+function splitRevision(revision: bigint): { epoch: number; operation: number } {
   return { epoch: Number(revision >> 32n), operation: Number(BigInt.asIntN(32, revision)) };
 }

@@ -134,22 +134,24 @@ function start<V>(
     mustFit(getTable, operation);
     return client.get(operation.get, options).then(withValue, failed);
   }
-  const guarded = operation.fence === undefined ? options : { ...options, fence: operation.fence };
+  const fencedOptions = operation.fence === undefined ? options : { ...options, fence: operation.fence };
   if ('put' in operation) {
     mustFit(putTable, operation);
-    return client.put(operation.put, operation.value, withTtl(guarded, operation.ttlMs)).then(withRevision, failed);
+    return client
+      .put(operation.put, operation.value, withTtl(fencedOptions, operation.ttlMs))
+      .then(withRevision, failed);
   }
   if ('delete' in operation) {
     mustFit(deleteTable, operation);
-    return client.delete(operation.delete, guarded).then(withFound, failed);
+    return client.delete(operation.delete, fencedOptions).then(withFound, failed);
   }
   if ('incr' in operation) {
     mustFit(incrTable, operation);
-    return client.incr(operation.incr, operation.by, withTtl(guarded, operation.ttlMs)).then(withValue, failed);
+    return client.incr(operation.incr, operation.by, withTtl(fencedOptions, operation.ttlMs)).then(withValue, failed);
   }
   if ('expire' in operation) {
     mustFit(expireTable, operation);
-    return client.expire(operation.expire, operation.ttlMs, guarded).then(withFound, failed);
+    return client.expire(operation.expire, operation.ttlMs, fencedOptions).then(withFound, failed);
   }
   throw new KeyvalError(
     'KV_USAGE',

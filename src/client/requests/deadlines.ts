@@ -14,7 +14,7 @@ import type { Session } from './session.ts';
 import type { Waiting } from './waiting.ts';
 
 /** How long a read that any replica can serve waits for one node before it is sent to another. */
-const REPLICA_PATIENCE_MS = 300;
+const REPLICA_TIMEOUT_MS = 300;
 
 export interface DeadlineParts {
   readonly timers: Timers;
@@ -33,7 +33,7 @@ export interface DeadlineParts {
 export class Deadlines {
   readonly #parts: DeadlineParts;
   /** The timer callback. It is allocated only once because `watch` is called for every request. */
-  readonly #look: () => void;
+  readonly #onTimer: () => void;
   #timer: TimerHandle | null = null;
   #stopped = false;
   /** The total time for which the process had been paused as of the previous deadline check. */
@@ -43,7 +43,7 @@ export class Deadlines {
     this.#parts = parts;
     // Node.js runs timers before it reads sockets. The check is deferred to the end of the event-loop turn, so that
     // replies that have already arrived are processed first.
-    this.#look = (): void => {
+    this.#onTimer = (): void => {
       const nowMs = parts.session.pauses.observe(parts.clock);
       parts.timers.atTurnEnd(() => this.#sweep(nowMs));
     };
@@ -51,7 +51,7 @@ export class Deadlines {
 
   /** Starts the periodic deadline check unless it is running. The check repeats as long as any request is active. */
   watch(): void {
-    if (this.#timer === null && !this.#stopped) this.#timer = this.#parts.timers.after(SWEEP_MS, this.#look);
+    if (this.#timer === null && !this.#stopped) this.#timer = this.#parts.timers.after(SWEEP_MS, this.#onTimer);
   }
 
   stop(): void {
@@ -79,15 +79,15 @@ export class Deadlines {
         // An earlier timeout in this loop has ended the request.
         if (link.pending.get(operation.messageId) !== operation) continue;
         if (operation.deadlineMs <= now) this.#expireSent(link, operation);
-        else if (operation.asked !== null && operation.sentAtMs + REPLICA_PATIENCE_MS <= now)
-          this.#turnAway(link, operation);
+        else if (operation.asked !== null && operation.sentAtMs + REPLICA_TIMEOUT_MS <= now)
+          this.#retryOnOtherReplica(link, operation);
       }
     }
     this.#parts.swept();
     if (endings.active > 0) this.watch();
   }
 
-  #turnAway(link: NodeLink, operation: Operation): void {
+  #retryOnOtherReplica(link: NodeLink, operation: Operation): void {
     if (!this.#parts.links.anyUp(link)) return;
     link.pending.remove(operation);
     this.#parts.askElsewhere(operation);
@@ -111,18 +111,18 @@ export class Deadlines {
   #unreachable(operation: Operation): KeyvalError {
     const { router, links } = this.#parts;
     const { partition } = operation;
-    const placed = router.known && partition >= 0;
-    const link = operation.link ?? (placed ? router.linkOf(partition) : links.first());
+    const hasPartition = router.known && partition >= 0;
+    const link = operation.link ?? (hasPartition ? router.linkOf(partition) : links.first());
     if (this.#isWithoutPrimary(operation))
       return new KeyvalError(
         'KV_NO_QUORUM',
         `partition ${partition} currently has no primary; run 'keyval cluster status' to see whether it is lost, and 'keyval status' to see why it has not been restored from the durable store`,
       );
-    if (link?.up && placed && this.#parts.session.at(partition).attaching) {
+    if (link?.up && hasPartition && this.#parts.session.at(partition).attaching) {
       const text = `${link.endpoint} did not attach the session to partition ${partition} before the deadline; too few of the partition's replicas may be reachable; check 'keyval cluster status'`;
       return new KeyvalError('KV_NO_QUORUM', text);
     }
-    if (link?.up && placed && this.#parts.session.at(partition).isVerifying) {
+    if (link?.up && hasPartition && this.#parts.session.at(partition).isVerifying) {
       const text = `${link.endpoint} did not renew the session in partition ${partition} before the deadline, so the request was not sent; check 'keyval cluster status'`;
       return new KeyvalError('KV_NO_QUORUM', text);
     }

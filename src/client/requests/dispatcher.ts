@@ -126,7 +126,7 @@ export class Dispatcher implements LinkOwner {
       attached,
       leaseLowered,
     });
-    const askElsewhere = this.#askElsewhere.bind(this);
+    const askElsewhere = this.#retryOnOtherNode.bind(this);
     this.#replies = new Replies({ router, session, endings, retries, fragments, decode, cache, askElsewhere });
     this.#deadlines = new Deadlines({
       timers,
@@ -141,7 +141,7 @@ export class Dispatcher implements LinkOwner {
     });
     this.#rollback = new TableRollback(timers, router, links, {
       probe: (link) => this.#ping(link),
-      rolledBack: (table) => this.#follow(table, true),
+      rolledBack: (table) => this.#switchToTable(table, true),
     });
     links.openGiven();
   }
@@ -175,8 +175,8 @@ export class Dispatcher implements LinkOwner {
     const mode = bytes[start + codec.WANTED_MODE] as number;
     if (mode >= LOCK_MODES) return;
     const token = readBigU64(bytes, start + codec.WANTED_TOKEN);
-    const names = end - start >= codec.WANTED_SEQUENCE + 4;
-    const sequence = names ? readU32(bytes, start + codec.WANTED_SEQUENCE) : NO_SEQUENCE;
+    const hasSequence = end - start >= codec.WANTED_SEQUENCE + 4;
+    const sequence = hasSequence ? readU32(bytes, start + codec.WANTED_SEQUENCE) : NO_SEQUENCE;
     this.#events.lockWanted(readU16(bytes, start + codec.WANTED_PARTITION), token, sequence, mode);
   }
 
@@ -282,7 +282,7 @@ export class Dispatcher implements LinkOwner {
   }
 
   #afterSweep(): void {
-    this.#letGo();
+    this.#closeFormerMembers();
     const nowMs = this.ports.clock.monotonicMs();
     const { links } = this.router;
     // A request for a partition without a primary sends nothing, so only a PING can reveal that the connections on
@@ -303,18 +303,18 @@ export class Dispatcher implements LinkOwner {
    */
   linkUp(link: NodeLink, table: RoutingTable): void {
     const sameCluster = link.clusterId !== '' && link.clusterId === this.#clusterId;
-    const changed = this.#learn(table, !sameCluster && !this.#links.anyUp(link)) ?? [];
+    const changed = this.#updateRouter(table, !sameCluster && !this.#links.anyUp(link)) ?? [];
     this.#rollback.onTable(link, table);
     if (link.clusterId !== '') this.#clusterId = link.clusterId;
     if (this.dialsAll) for (const member of this.router.links) member.open();
-    this.#letGo();
+    this.#closeFormerMembers();
     this.#events.linkChanged(link, 'connected', null);
     this.#waiting.wakeAll();
     this.#events.primariesFound([...changed, ...this.router.ownedBy(link, this.session.attached())]);
   }
 
   tablePushed(link: NodeLink, table: RoutingTable): void {
-    this.#follow(table, false);
+    this.#switchToTable(table, false);
     this.#rollback.onTable(link, table);
   }
 
@@ -331,21 +331,21 @@ export class Dispatcher implements LinkOwner {
    * Switches to the routing table `table` if it is newer than the current one. With `acceptOlder`, an older table is
    * accepted too.
    */
-  #follow(table: RoutingTable, anew: boolean): void {
-    const changed = this.#learn(table, anew);
+  #switchToTable(table: RoutingTable, acceptOlder: boolean): void {
+    const changed = this.#updateRouter(table, acceptOlder);
     if (changed === null) return;
     if (this.dialsAll) for (const member of this.router.links) member.open();
-    this.#letGo();
+    this.#closeFormerMembers();
     this.#waiting.wakeAll();
     this.#events.primariesFound(changed);
   }
 
-  #learn(table: RoutingTable, anew: boolean): readonly number[] | null {
+  #updateRouter(table: RoutingTable, acceptOlder: boolean): readonly number[] | null {
     const isFirst = !this.router.known;
-    const changed = this.router.learn(table, (address) => this.#links.to(address), anew);
+    const changed = this.router.learn(table, (address) => this.#links.to(address), acceptOlder);
     if (changed === null || isFirst) return changed;
     this.#waiting.failureSeen();
-    if (changed.length > 0) this.#takeBack();
+    if (changed.length > 0) this.#resendToNewPrimaries();
     return changed;
   }
 
@@ -353,10 +353,10 @@ export class Dispatcher implements LinkOwner {
    * Resends in-flight requests whose partition has a new primary, because the previous primary may be cut off and never
    * reply. Writes keep their sequence number, so they cannot be applied twice (R22).
    */
-  #takeBack(): void {
+  #resendToNewPrimaries(): void {
     for (const link of this.#links) {
       if (link.pending.size === 0) continue;
-      for (const operation of link.pending.take((one) => this.#isElsewhere(one, link))) {
+      for (const operation of link.pending.take((one) => this.#hasOtherPrimary(one, link))) {
         if (this.#retries.takenBack(operation, link)) this.#sender.attempt(operation);
       }
     }
@@ -366,12 +366,12 @@ export class Dispatcher implements LinkOwner {
    * Resends a read that several nodes can serve, after the chosen node has failed to serve it or has not replied in
    * time.
    */
-  #askElsewhere(operation: Operation): void {
+  #retryOnOtherNode(operation: Operation): void {
     this.#fragments.forget(operation);
     this.#sender.attempt(operation);
   }
 
-  #isElsewhere(operation: Operation, link: NodeLink): boolean {
+  #hasOtherPrimary(operation: Operation, link: NodeLink): boolean {
     const isBound = operation.link !== null && operation.opcode !== ATCH;
     if (operation.partition < 0 || isBound) return false;
     const primary = this.router.linkOf(operation.partition);
@@ -379,7 +379,7 @@ export class Dispatcher implements LinkOwner {
   }
 
   /** Closes the links to nodes that are no longer members of the cluster. */
-  #letGo(): void {
+  #closeFormerMembers(): void {
     for (const link of this.#links.letGo(this.router.links)) {
       const error = new KeyvalError('KV_UNREACHABLE', `${link.endpoint} is no longer a member of the cluster`);
       this.linkFailed(link, error);

@@ -32,7 +32,7 @@ export async function getAndDelete<V>(taken: TakenKey<V>): Promise<V | null> {
   for (let leftMs = taken.timeLeftMs(); leftMs > 0; leftMs = taken.timeLeftMs()) {
     const entry = await taken.get({ timeoutMs: leftMs });
     if (entry === null && !taken.isFenced) return null;
-    if (await isDeleted(taken, entry?.revision ?? 0n)) return entry?.value ?? null;
+    if (await deleteIfUnchanged(taken, entry?.revision ?? 0n)) return entry?.value ?? null;
   }
   const text =
     'the key was not deleted because other clients kept changing it until the deadline; retry or raise timeoutMs';
@@ -40,7 +40,7 @@ export async function getAndDelete<V>(taken: TakenKey<V>): Promise<V | null> {
 }
 
 /** Deletes the key if its revision is still `ifRevision`. Returns false if the revision has changed. */
-async function isDeleted<V>(taken: TakenKey<V>, ifRevision: bigint): Promise<boolean> {
+async function deleteIfUnchanged<V>(taken: TakenKey<V>, ifRevision: bigint): Promise<boolean> {
   try {
     await taken.delete({ ifRevision, timeoutMs: Math.max(1, taken.timeLeftMs()) });
     return true;

@@ -35,14 +35,14 @@ import { Operation } from './operation.ts';
 
 export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
   readonly #codec: Codec<V>;
-  readonly #usualReads: number;
+  readonly #defaultReadFlags: number;
   readonly #timeoutMs: number;
   readonly #clock: Clock;
 
   constructor({ codec, readFlags, timeoutMs }: ClientSettings<V>, clock: Clock) {
     super();
     this.#codec = codec;
-    this.#usualReads = readFlags;
+    this.#defaultReadFlags = readFlags;
     this.#timeoutMs = timeoutMs;
     this.#clock = clock;
   }
@@ -161,7 +161,7 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
    * @internal
    */
   getFresh(key: Key, options: ReadOptions = {}): Promise<V | null> {
-    return this.get(key, { ...this.#fresh, ...options });
+    return this.get(key, { ...this.#freshReadOptions, ...options });
   }
 
   /**
@@ -170,15 +170,17 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
    * @internal
    */
   contentOf(key: Key, options: ReadOptions): Promise<Content> {
-    const fresh = { ...this.#fresh, ...options };
+    const fresh = { ...this.#freshReadOptions, ...options };
     return this.#request(op.GETK, key, null, Shape.content, fresh, (operation) => {
       operation.flags = this.readFlags(fresh);
       operation.storeWaitUntilMs = Number.NEGATIVE_INFINITY;
     });
   }
 
-  get #fresh(): ReadOptions {
-    return this.#usualReads === ReadsFlag.stale || this.#usualReads === CACHED_READ ? { reads: 'strict' } : {};
+  get #freshReadOptions(): ReadOptions {
+    return this.#defaultReadFlags === ReadsFlag.stale || this.#defaultReadFlags === CACHED_READ
+      ? { reads: 'strict' }
+      : {};
   }
 
   /**
@@ -194,7 +196,7 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
    * @internal
    */
   protected readFlags(options: ReadOptions | undefined): number {
-    return readFlagsOf(options?.reads, this.#usualReads);
+    return readFlagsOf(options?.reads, this.#defaultReadFlags);
   }
 
   /**
@@ -292,11 +294,11 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
   async getAndDelete(key: Key, options?: WriteOptions): Promise<V | null> {
     mustFit(tables.getAndDelete, options);
     const deadlineMs = this.deadline(options) - this.pausedMs();
-    const { fence, ...asked } = options ?? {};
+    const { fence, ...readOptions } = options ?? {};
     return getAndDelete({
       key,
       isFenced: fence !== undefined,
-      get: (bounds) => this.getEntry(key, { ...this.#fresh, ...asked, ...bounds }),
+      get: (bounds) => this.getEntry(key, { ...this.#freshReadOptions, ...readOptions, ...bounds }),
       delete: (condition) => this.delete(key, { ...options, ...condition }),
       timeLeftMs: () => deadlineMs + this.pausedMs() - this.#clock.monotonicMs(),
     });
@@ -367,7 +369,7 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
   async expire(key: Key, ttlMs: number, options?: ExpireOptions): Promise<boolean> {
     if (typeof ttlMs !== 'number')
       throw new KeyvalError('KV_USAGE', `expire expects ttlMs to be a number of milliseconds, got ${shown(ttlMs)}`);
-    return this.#live(key, spanOf(ttlMs), options, tables.expire);
+    return this.#sendTtlRequest(key, spanOf(ttlMs), options, tables.expire);
   }
 
   /**
@@ -381,10 +383,10 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
    * ```
    */
   async touch(key: Key, options?: ExpireOptions): Promise<boolean> {
-    return this.#live(key, SPAN_AS_IT_IS, options, tables.touch);
+    return this.#sendTtlRequest(key, SPAN_AS_IT_IS, options, tables.touch);
   }
 
-  #live(
+  #sendTtlRequest(
     key: Key,
     span: number,
     options: ExpireOptions | undefined,

@@ -14,7 +14,7 @@ export interface UploadListener {
   readonly givenUp: () => boolean;
   /**
    * Called when the node has the complete value, with the `reference` that a write uses to refer to it. Returns false
-   * if no write will use the value, in which case the node is told to discard it.
+   * if no write will use the value, in which case the upload is discarded.
    */
   uploaded(reference: Uint8Array): boolean;
   failed(error: KeyvalError): void;

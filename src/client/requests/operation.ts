@@ -122,11 +122,9 @@ export class Operation {
   lastError: KeyvalError | null = null;
   /** The node that the request must be sent to, or null to route it to the partition's primary. */
   link: NodeLink | null = null;
-  /**
-   * For a read that any replica can serve, `asked` is the node that was tried last, and `missed` is true once a node
-   * has replied that it cannot serve the read.
-   */
+  /** For a read that any replica can serve, the node that was tried last. Null for other requests. */
   asked: NodeLink | null = null;
+  /** True once a node has redirected the request. A `stale` read then prefers the primary. */
   missed = false;
   /** The cache state of a read that started as a `cached` read. Null for other requests. */
   cached: CachedRead | null = null;
@@ -136,7 +134,7 @@ export class Operation {
   /** True once the request has been subtracted from the count of active requests. */
   released = false;
   messageId = 0;
-  /** The index of this request in the client's list of pending lock requests, or -1 if it is not in the list. */
+  /** The index of this request in the `Bag` of pending lock requests, or -1 if it is not in the bag. */
   place = -1;
   done = false;
   /** Removes the listener on the caller's AbortSignal. */

@@ -35,7 +35,7 @@ export class Replies {
   readonly #fragments: FragmentedReplies;
   readonly #decode: Codec<unknown>;
   readonly #cache: CachedReads | null;
-  readonly #askElsewhere: (operation: Operation) => void;
+  readonly #retryOnOtherNode: (operation: Operation) => void;
 
   constructor({ router, session, endings, retries, fragments, decode, cache, askElsewhere }: ReplyParts) {
     this.#router = router;
@@ -45,7 +45,7 @@ export class Replies {
     this.#fragments = fragments;
     this.#decode = decode;
     this.#cache = cache;
-    this.#askElsewhere = askElsewhere;
+    this.#retryOnOtherNode = askElsewhere;
   }
 
   /** Handles `frame`, which is a reply to `operation`. */
@@ -53,55 +53,55 @@ export class Replies {
     switch (frame.opcode) {
       case op.GOTK:
       case op.XPRD:
-        return this.#got(link, operation, frame);
+        return this.#onReadReply(link, operation, frame);
       case op.DONE:
-        return this.#done(link, operation, frame);
+        return this.#onWriteReply(link, operation, frame);
       case op.LKDK:
         this.#cache?.clear(); // Cached values may predate the previous lock holder's writes (P1).
-        return this.#settled(link, operation, answers.readGrant(frame));
+        return this.#resolve(link, operation, answers.readGrant(frame));
       case op.COPY:
-        return this.#copy(link, operation, frame);
+        return this.#onCopy(link, operation, frame);
       case op.WAIT:
-        return this.#queued(operation);
+        return this.#onQueued(operation);
       case op.FRAG:
-        return this.#fragment(link, operation, frame);
+        return this.#onFragment(link, operation, frame);
       case op.FAIL:
-        return this.#refused(link, operation, decodeFail(answers.bodyOf(frame)));
+        return this.#onFail(link, operation, decodeFail(answers.bodyOf(frame)));
       case op.MOVD:
-        return this.#moved(link, operation, frame);
+        return this.#onMoved(link, operation, frame);
       default:
-        return this.#settled(link, operation, answers.readOther(frame, operation.shape));
+        return this.#resolve(link, operation, answers.readOther(frame, operation.shape));
     }
   }
 
-  #got(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
+  #onReadReply(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
     try {
-      if (operation.shape === answers.Shape.outline) return this.#outlined(link, operation, frame);
+      if (operation.shape === answers.Shape.outline) return this.#onOutline(link, operation, frame);
       if (!answers.isFragmented(frame))
-        return this.#read(link, operation, answers.readGot(frame, operation.shape, this.#decode));
+        return this.#resolveRead(link, operation, answers.readGot(frame, operation.shape, this.#decode));
       this.#fragments.begin(link, operation, answers.bodyOf(frame));
     } catch (error) {
-      this.#finish(link, operation, undecodable(error));
+      this.#reject(link, operation, undecodable(error));
     }
   }
 
   /** Resolves a read. If a `cached` read was served directly by the primary, its entry reports an age of 0. */
-  #read(link: NodeLink, operation: Operation, result: unknown): void {
+  #resolveRead(link: NodeLink, operation: Operation, result: unknown): void {
     const isAged = operation.cached !== null && operation.shape === answers.Shape.entry && result !== null;
-    this.#settled(link, operation, isAged ? { ...(result as answers.Entry<unknown>), staleMs: 0 } : result);
+    this.#resolve(link, operation, isAged ? { ...(result as answers.Entry<unknown>), staleMs: 0 } : result);
   }
 
-  #copy(link: NodeLink, operation: Operation, { buffer, bodyStart, bodyEnd }: FrameDecoder): void {
+  #onCopy(link: NodeLink, operation: Operation, { buffer, bodyStart, bodyEnd }: FrameDecoder): void {
     const { cached, shape } = operation;
     if (cached === null || !this.#cache?.accepts(cached, buffer, bodyStart, bodyEnd)) {
       link.pending.remove(operation);
       operation.flags = ReadsFlag.lease;
-      return this.#askElsewhere(operation);
+      return this.#retryOnOtherNode(operation);
     }
     try {
-      this.#settled(link, operation, answers.readCopy(buffer, bodyStart, bodyEnd, shape, this.#decode));
+      this.#resolve(link, operation, answers.readCopy(buffer, bodyStart, bodyEnd, shape, this.#decode));
     } catch (error) {
-      this.#finish(link, operation, undecodable(error));
+      this.#reject(link, operation, undecodable(error));
     }
   }
 
@@ -109,28 +109,28 @@ export class Replies {
    * Handles a reply that describes a value's size and revision. If the request has no sink, any chunks that follow are
    * ignored.
    */
-  #outlined(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
+  #onOutline(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
     const outline = answers.readOutline(frame, this.#decode);
     if (operation.sink !== null && outline?.value === null) operation.sink.begin(link, outline);
-    else this.#settled(link, operation, outline);
+    else this.#resolve(link, operation, outline);
   }
 
-  #fragment(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
-    if (operation.sink?.take(link, frame)) return this.#settled(link, operation, null);
+  #onFragment(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
+    if (operation.sink?.take(link, frame)) return this.#resolve(link, operation, null);
     const whole = this.#fragments.add(link, operation, frame);
     if (whole === null) return;
     try {
-      this.#read(link, operation, answers.readWhole(whole, operation.shape, this.#decode));
+      this.#resolveRead(link, operation, answers.readWhole(whole, operation.shape, this.#decode));
     } catch (error) {
-      this.#finish(link, operation, undecodable(error));
+      this.#reject(link, operation, undecodable(error));
     }
   }
 
-  #done(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
+  #onWriteReply(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
     try {
-      this.#settled(link, operation, answers.readDone(frame, operation.shape));
+      this.#resolve(link, operation, answers.readDone(frame, operation.shape));
     } catch (error) {
-      this.#finish(link, operation, error as KeyvalError);
+      this.#reject(link, operation, error as KeyvalError);
     }
   }
 
@@ -138,32 +138,32 @@ export class Replies {
    * Handles the reply that a lock request has joined the wait queue. The node now tracks the request in that queue, so
    * its sequence number no longer counts as unacknowledged (L5).
    */
-  #queued(operation: Operation): void {
+  #onQueued(operation: Operation): void {
     operation.queued = true;
     operation.deadlineMs = operation.queuedUntilMs;
     this.#session.at(operation.partition).answered(operation.sequence);
   }
 
-  #moved(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
+  #onMoved(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
     link.pending.remove(operation);
-    if (operation.cached !== null && operation.asked === link) return this.#askElsewhere(operation);
+    if (operation.cached !== null && operation.asked === link) return this.#retryOnOtherNode(operation);
     operation.missed = true;
     this.#router.moved(operation.partition, link, answers.readMoved(frame));
     this.#retries.moved(operation, link, answers.movedUnknown(frame));
   }
 
-  #settled(link: NodeLink, operation: Operation, result: unknown): void {
+  #resolve(link: NodeLink, operation: Operation, result: unknown): void {
     link.pending.remove(operation);
     this.#endings.resolve(operation, result);
   }
 
-  #finish(link: NodeLink, operation: Operation, error: KeyvalError): void {
+  #reject(link: NodeLink, operation: Operation, error: KeyvalError): void {
     link.pending.remove(operation);
     this.#endings.reject(operation, error);
   }
 
   /** Handles an error reply (FAIL) from the node. */
-  #refused(link: NodeLink, operation: Operation, error: KeyvalError): void {
+  #onFail(link: NodeLink, operation: Operation, error: KeyvalError): void {
     link.pending.remove(operation);
     if (operation.opcode === op.ATCH || operation.opcode === op.STGE) return this.#endings.reject(operation, error);
     if (error.code === 'KV_NO_SESSION') return this.#retries.sessionLost(operation, error);

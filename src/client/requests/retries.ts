@@ -51,7 +51,7 @@ export class Retries {
     if (operation.opcode === op.VINE && error.code === 'KV_OVERLOADED') return endings.reject(operation, error);
     if (isStoreStall(error) && this.#parts.clock.monotonicMs() >= (operation.storeWaitUntilMs ?? Infinity))
       return endings.reject(operation, error);
-    if (retried(error.code) && !(operation.once && error.code === 'KV_NO_QUORUM')) return this.#later(operation);
+    if (retried(error.code) && !(operation.once && error.code === 'KV_NO_QUORUM')) return this.#retryLater(operation);
     if (operation.unknown && certain && !speaksOfTheWrite(error.code))
       return endings.rejectUnknown(operation, error.message);
     endings.reject(operation, error);
@@ -67,10 +67,10 @@ export class Retries {
 
   /** Retries or rejects a request that was in flight when its connection broke. */
   interrupted(operation: Operation, error: KeyvalError): void {
-    if (!this.#cutOff(operation, error)) return;
+    if (!this.#abandonAttempt(operation, error)) return;
     if (operation.link !== null) return this.#parts.endings.reject(operation, error);
-    this.#outOfTouch(operation, true);
-    this.#later(operation);
+    this.#onContactLost(operation, true);
+    this.#retryLater(operation);
   }
 
   /**
@@ -79,8 +79,8 @@ export class Retries {
    */
   takenBack(operation: Operation, link: NodeLink): boolean {
     const error = new KeyvalError('KV_MOVED', `${link.endpoint} is no longer the primary of the partition`);
-    if (!this.#cutOff(operation, error)) return false;
-    this.#outOfTouch(operation, true);
+    if (!this.#abandonAttempt(operation, error)) return false;
+    this.#onContactLost(operation, true);
     return true;
   }
 
@@ -93,15 +93,15 @@ export class Retries {
     if (operation.done) return this.#parts.endings.forget(operation);
     if (operation.link !== null) return this.#parts.endings.reject(operation, error);
     operation.lastError = error;
-    this.#outOfTouch(operation, isUnknown);
-    this.#later(operation);
+    this.#onContactLost(operation, isUnknown);
+    this.#retryLater(operation);
   }
 
   /**
    * Cleans up after an attempt that will get no reply. Returns false if the request has already ended or cannot be
    * retried on another connection.
    */
-  #cutOff(operation: Operation, error: KeyvalError): boolean {
+  #abandonAttempt(operation: Operation, error: KeyvalError): boolean {
     const { endings, fragments } = this.#parts;
     fragments.forget(operation);
     if (operation.done) endings.forget(operation);
@@ -117,12 +117,12 @@ export class Retries {
    * Records that a request has lost contact with its primary. A write may now have an unknown outcome, and a queued
    * lock request falls back to the normal request timeout because it may no longer be queued.
    */
-  #outOfTouch(operation: Operation, isUnknown: boolean): void {
+  #onContactLost(operation: Operation, isUnknown: boolean): void {
     if (isUnknown && operation.row.mutates) operation.unknown = true;
-    this.#outOfLine(operation);
+    this.#resetQueuedDeadline(operation);
   }
 
-  #outOfLine(operation: Operation): void {
+  #resetQueuedDeadline(operation: Operation): void {
     if (operation.queued && operation.deadlineMs === operation.queuedUntilMs)
       operation.deadlineMs = this.#parts.clock.monotonicMs() + operation.timeoutMs;
   }
@@ -135,7 +135,7 @@ export class Retries {
       this.#parts.attachmentLost(partition, error.message);
     operation.lastError = error;
     if (operation.opcode === op.CNCL || operation.opcode === op.WANT || this.startOver(operation))
-      this.#later(operation);
+      this.#retryLater(operation);
   }
 
   /**
@@ -151,12 +151,12 @@ export class Retries {
     operation.sequence = NO_SEQUENCE;
     operation.attempts = 0;
     operation.unknown = false;
-    this.#outOfLine(operation);
+    this.#resetQueuedDeadline(operation);
     operation.queued = false;
     return true;
   }
 
-  #later(operation: Operation): void {
+  #retryLater(operation: Operation): void {
     if (operation.done) this.#parts.endings.forget(operation);
     else this.#parts.waiting.retryLater(operation);
   }

@@ -24,27 +24,27 @@ export interface Page<Entry> {
  */
 export async function* pagesOf<Entry extends { readonly keyBytes: Uint8Array }>(
   partition: number,
-  remember: () => SeenKeys,
+  createSeenKeys: () => SeenKeys,
   read: (cursor: number) => Promise<Page<Entry>>,
 ): AsyncGenerator<readonly Entry[]> {
   let seen: SeenKeys | null = null;
   let epoch = 0;
-  let isAnew = false;
+  let hasRestarted = false;
   for (let cursor = 0; ; ) {
     const page = await pageAt(read, cursor);
     if (page === null || (cursor !== 0 && page.epoch !== epoch)) {
       if (seen?.overflowed) throw tooManySeen(partition, seen.size);
       cursor = 0;
-      isAnew = true;
+      hasRestarted = true;
       continue;
     }
     const { entries } = page;
-    const news = isAnew ? entries.filter(({ keyBytes }) => !seen?.has(keyBytes)) : entries;
+    const unseen = hasRestarted ? entries.filter(({ keyBytes }) => !seen?.has(keyBytes)) : entries;
     if (page.cursor !== 0) {
-      seen ??= remember();
-      for (const { keyBytes } of news) seen.add(keyBytes);
+      seen ??= createSeenKeys();
+      for (const { keyBytes } of unseen) seen.add(keyBytes);
     }
-    yield news;
+    yield unseen;
     if (page.cursor === 0) return;
     ({ epoch, cursor } = page);
   }

@@ -80,9 +80,9 @@ export async function* scan<V>(
   }
   const prefixBytes = bytesOfPrefix(prefix);
   const flags = (readFlags & codec.ReadsFlag.mask) | (values ? codec.ScanFlag.values : 0);
-  const remember = (): SeenKeys => new SeenKeys(dispatcher.ports.random);
+  const createSeenKeys = (): SeenKeys => new SeenKeys(dispatcher.ports.random);
   for (const partition of allPartitions(dispatcher.router)) {
-    const pages = pagesOf(partition, remember, async (cursor) => {
+    const pages = pagesOf(partition, createSeenKeys, async (cursor) => {
       if (read.signal?.aborted)
         throw new KeyvalError('KV_ABORTED', 'the scan was aborted', { cause: read.signal.reason });
       const body = scanBody(partition, cursor, pageSize, flags, prefixBytes);
@@ -160,7 +160,7 @@ function scanBody(partition: number, cursor: number, pageSize: number, flags: nu
   return body;
 }
 
-function cutShort(): KeyvalError {
+function truncatedReply(): KeyvalError {
   return new KeyvalError('KV_BAD_FRAME', 'malformed scan reply (SCND): the body is truncated');
 }
 
@@ -170,7 +170,7 @@ function readPage<V>(body: Uint8Array, decode: Codec<V>, values: boolean): Page<
   const entries: PageEntry<V>[] = [];
   let at = codec.SCANNED_ENTRIES;
   for (let index = 0; index < count; index += 1) {
-    if (at + ENTRY_HEAD_BYTES > body.length) throw cutShort();
+    if (at + ENTRY_HEAD_BYTES > body.length) throw truncatedReply();
     const keyLength = readU16(body, at);
     const valueLength = readU32(body, at + 2);
     const revision = readBigU64(body, at + 6);
@@ -179,7 +179,7 @@ function readPage<V>(body: Uint8Array, decode: Codec<V>, values: boolean): Page<
     const keyEnd = keyStart + keyLength;
     const included = valueLength !== codec.VALUE_NOT_INCLUDED;
     at = keyEnd + (included ? valueLength : 0);
-    if (at > body.length) throw cutShort();
+    if (at > body.length) throw truncatedReply();
     const keyBytes = body.slice(keyStart, keyEnd);
     const entry = {
       key: text.read(body, keyStart, keyEnd),

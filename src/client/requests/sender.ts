@@ -88,7 +88,7 @@ export class Sender {
     this.#attacher = new Attacher(session, name, clock);
     this.#attached = attached;
     this.#leaseLowered = leaseLowered;
-    session.hasRoom = (partition): void => this.#goOn(partition);
+    session.hasRoom = (partition): void => this.#sendHeldWrites(partition);
     session.onVerified = (partition): void => waiting.wakeAt(partition);
     session.pauses.onLongPause(() => this.#reconsiderUnsentWrites());
   }
@@ -118,7 +118,7 @@ export class Sender {
     if (operation.retry !== null) operation.cancelRetry();
     if (operation.source?.isUsed) return this.#retries.cannotRepeat(operation);
     if (!this.#router.known) return this.#waiting.add(operation);
-    if (operation.body === null && !this.#place(operation)) return;
+    if (operation.body === null && !this.#assignPartition(operation)) return;
     const link = operation.link ?? this.#linkFor(operation);
     if (link === null) return this.#waiting.add(operation);
     if (!link.up) return this.#waitFor(operation, link);
@@ -163,7 +163,7 @@ export class Sender {
    * Computes the partition of the request's key. Rejects the request and returns false if the key or fence is invalid,
    * or if the session's lease exceeds the cluster's limit.
    */
-  #place(operation: Operation): boolean {
+  #assignPartition(operation: Operation): boolean {
     try {
       // Reads do not need a session, but they fail too, so that a client with too long a lease finds out on its first
       // call.
@@ -171,7 +171,7 @@ export class Sender {
       if (leaseMs > leaseLimitMs && !isLeaseFlexible) throw leaseAboveLimit(leaseMs, leaseLimitMs);
       this.#encoder.key.set(operation.key);
       operation.partition = this.#router.partitionOf(this.#encoder.key);
-      if (operation.fence !== null) this.#mustGuard(operation.fence, operation);
+      if (operation.fence !== null) this.#validateFence(operation.fence, operation);
       return true;
     } catch (error) {
       this.#endings.reject(operation, error as KeyvalError);
@@ -183,7 +183,7 @@ export class Sender {
    * Checks that the lock of a fenced write is in the same partition as the key.
    * @throws KeyvalError KV_FENCE_PARTITION if it is not, or KV_BAD_KEY or KV_USAGE if the lock key is invalid.
    */
-  #mustGuard(fence: Fence, { key, partition }: Operation): void {
+  #validateFence(fence: Fence, { key, partition }: Operation): void {
     this.#encoder.lockKey.set(fence.key);
     if (this.#router.partitionOf(this.#encoder.lockKey) !== partition) throw fenceElsewhere(key, fence);
   }
@@ -197,7 +197,7 @@ export class Sender {
     this.#waiting.add(operation);
   }
 
-  #sent(operation: Operation, link: NodeLink): void {
+  #recordAttempt(operation: Operation, link: NodeLink): void {
     operation.attempts += 1;
     link.pending.add(operation);
   }
@@ -211,12 +211,12 @@ export class Sender {
       operation.sentAtMs = operation.cached.askedMs;
       if (link.version < COPIES_VERSION) operation.flags = ReadsFlag.lease;
     }
-    this.#sent(operation, link);
+    this.#recordAttempt(operation, link);
     this.#encoder.get(link.frames, operation);
   }
 
   #sendBody(operation: Operation, link: NodeLink): void {
-    this.#sent(operation, link);
+    this.#recordAttempt(operation, link);
     operation.sentAtMs = this.#encoder.nowMs;
     this.#encoder.body(link.frames, operation);
   }
@@ -283,7 +283,7 @@ export class Sender {
     this.#session.at(partition).holds = true;
   }
 
-  #goOn(partition: number): void {
+  #sendHeldWrites(partition: number): void {
     const attachment = this.#session.at(partition);
     const held = this.#held.get(partition);
     attachment.holds = false;
@@ -297,7 +297,7 @@ export class Sender {
   }
 
   #writeFrame(operation: Operation, link: NodeLink, lowestUnanswered: number, payload: Uint8Array | null): void {
-    this.#sent(operation, link);
+    this.#recordAttempt(operation, link);
     this.#session.hasWritten = true;
     if (allowsFastRejection(operation, link)) operation.flags |= WriteFlag.onlyAttempt;
     else operation.flags &= ~WriteFlag.onlyAttempt;

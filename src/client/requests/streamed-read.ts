@@ -12,7 +12,7 @@ import type { NodeLink } from '../connection/node-link.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import { Operation, type ValueSink } from './operation.ts';
 
-const PIECES_AHEAD = 4;
+const BUFFERED_CHUNKS_MAX = 4;
 
 /**
  * Called with the node's endpoint and the size of the value before the chunks are accepted. An exception fails the
@@ -26,16 +26,16 @@ export class StreamedRead<V> implements ValueSink {
    * the chunks with `next`.
    */
   readonly outline: Promise<Outline<V> | null>;
-  readonly #tell: (outline: Outline<V> | null) => void;
+  readonly #resolveOutline: (outline: Outline<V> | null) => void;
   readonly #admit: Admit;
   readonly #dispatcher: Dispatcher;
   readonly #operation: Operation;
-  readonly #pieces: Uint8Array[] = [];
-  readonly #stopped: NodeLink[] = [];
+  readonly #chunks: Uint8Array[] = [];
+  readonly #pausedLinks: NodeLink[] = [];
   #first: Outline<unknown> | null = null;
   #received = 0;
   /** The error that ended the read, or null if it has not failed. */
-  #end: KeyvalError | null = null;
+  #error: KeyvalError | null = null;
   #wake: (() => void) | null = null;
 
   /** Starts the read. `timeoutMs` applies to each chunk separately. */
@@ -43,7 +43,7 @@ export class StreamedRead<V> implements ValueSink {
     const { promise, resolve, reject } = Promise.withResolvers<Outline<V> | null>();
     const failed = (error: KeyvalError): void => {
       reject(error);
-      this.#end = error;
+      this.#error = error;
       this.#wake?.();
     };
     const answered = (outline: unknown): void => {
@@ -51,20 +51,20 @@ export class StreamedRead<V> implements ValueSink {
       else if (this.#received < this.#first.size) failed(replaced());
     };
     this.outline = promise;
-    this.#tell = resolve;
+    this.#resolveOutline = resolve;
     this.#admit = admit;
     this.#dispatcher = dispatcher;
     this.#operation = new Operation(GETK, key, null, 0, answered, failed);
     this.#operation.shape = Shape.outline;
     this.#operation.timeoutMs = timeoutMs;
     this.#operation.sink = this;
-    this.#allowTime();
+    this.#resetDeadline();
     dispatcher.submit(this.#operation);
   }
 
   /** Restarts the timeout. The timeout is suspended while the connection is paused for a slow consumer. */
-  #allowTime(): void {
-    const ms = this.#stopped.length > 0 ? Number.POSITIVE_INFINITY : this.#operation.timeoutMs;
+  #resetDeadline(): void {
+    const ms = this.#pausedLinks.length > 0 ? Number.POSITIVE_INFINITY : this.#operation.timeoutMs;
     this.#operation.deadlineMs = this.#dispatcher.ports.clock.monotonicMs() + ms;
   }
 
@@ -72,7 +72,7 @@ export class StreamedRead<V> implements ValueSink {
     this.#first ??= outline;
     if (outline.revision !== this.#first.revision) throw replaced();
     this.#admit(endpoint, outline.size);
-    this.#tell(outline as Outline<V>);
+    this.#resolveOutline(outline as Outline<V>);
   }
 
   take(link: NodeLink, { buffer, bodyStart, bodyEnd }: FrameDecoder): boolean {
@@ -81,15 +81,15 @@ export class StreamedRead<V> implements ValueSink {
     const end = offset + bodyEnd - start;
     if (this.#first === null || offset > this.#received || end > this.#first.size) return false;
     if (end > this.#received) {
-      this.#pieces.push(buffer.slice(start + this.#received - offset, bodyEnd));
+      this.#chunks.push(buffer.slice(start + this.#received - offset, bodyEnd));
       this.#received = end;
       this.#wake?.();
     }
-    if (this.#pieces.length >= PIECES_AHEAD) {
-      this.#stopped.push(link);
+    if (this.#chunks.length >= BUFFERED_CHUNKS_MAX) {
+      this.#pausedLinks.push(link);
       link.stopReading();
     }
-    this.#allowTime();
+    this.#resetDeadline();
     return end === this.#first.size;
   }
 
@@ -98,17 +98,17 @@ export class StreamedRead<V> implements ValueSink {
    * @throws KeyvalError if the read has failed.
    */
   async next(): Promise<Uint8Array> {
-    if (this.#pieces.length === 0) {
-      for (const link of this.#stopped.splice(0)) link.readOn();
-      this.#allowTime();
+    if (this.#chunks.length === 0) {
+      for (const link of this.#pausedLinks.splice(0)) link.readOn();
+      this.#resetDeadline();
     }
-    while (this.#pieces.length === 0) {
-      if (this.#end !== null) throw this.#end;
+    while (this.#chunks.length === 0) {
+      if (this.#error !== null) throw this.#error;
       await new Promise<void>((resolve) => {
         this.#wake = resolve;
       });
     }
-    return this.#pieces.shift() as Uint8Array;
+    return this.#chunks.shift() as Uint8Array;
   }
 }
 

@@ -34,7 +34,7 @@ export type StreamedOptions = Pick<PutOptions, 'ttlMs' | 'fence' | 'ifRevision'>
 export function putStreamed(
   dispatcher: Dispatcher,
   key: Uint8Array,
-  pieces: Pieces,
+  chunks: Pieces,
   options: StreamedOptions,
   timeoutMs: number,
 ): Promise<bigint> {
@@ -46,7 +46,7 @@ export function putStreamed(
     write.span = spanOf(options.ttlMs);
     guard(write, options.fence);
     if (options.ifRevision !== undefined) requireRevision(write, options.ifRevision);
-    write.source = new Source(dispatcher, write, pieces);
+    write.source = new Source(dispatcher, write, chunks);
     dispatcher.submit(write);
   });
 }
@@ -56,32 +56,32 @@ class Source implements ValueSource {
   isUsed = false;
   readonly #dispatcher: Dispatcher;
   readonly #write: Operation;
-  readonly #pieces: Pieces;
+  readonly #chunks: Pieces;
 
-  constructor(dispatcher: Dispatcher, write: Operation, pieces: Pieces) {
-    this.length = pieces.length;
+  constructor(dispatcher: Dispatcher, write: Operation, chunks: Pieces) {
+    this.length = chunks.length;
     this.#dispatcher = dispatcher;
     this.#write = write;
-    this.#pieces = pieces;
+    this.#chunks = chunks;
   }
 
   async send({ queue }: NodeLink, upload: Operation, givenUp: () => boolean): Promise<void> {
     this.isUsed = true;
     try {
       for (let offset = 0; offset < this.length && !givenUp(); ) {
-        this.#allow(upload, Number.POSITIVE_INFINITY);
-        const piece = await this.#pieces.next();
-        const copyingMs = offset + piece.length < this.length ? 0 : this.length / COPIED_BYTES_PER_MS;
-        this.#allow(upload, this.#write.timeoutMs + copyingMs);
-        if (givenUp() || !(await sendUploadPiece(queue, upload.messageId, this.length, offset, piece))) return;
-        offset += piece.length;
+        this.#setTimeout(upload, Number.POSITIVE_INFINITY);
+        const chunk = await this.#chunks.next();
+        const copyingMs = offset + chunk.length < this.length ? 0 : this.length / COPIED_BYTES_PER_MS;
+        this.#setTimeout(upload, this.#write.timeoutMs + copyingMs);
+        if (givenUp() || !(await sendUploadPiece(queue, upload.messageId, this.length, offset, chunk))) return;
+        offset += chunk.length;
       }
     } catch (error) {
       for (const operation of [this.#write, upload]) this.#dispatcher.giveUp(operation, error as KeyvalError);
     }
   }
 
-  #allow(upload: Operation, ms: number): void {
+  #setTimeout(upload: Operation, ms: number): void {
     upload.deadlineMs = this.#dispatcher.ports.clock.monotonicMs() + ms;
     this.#write.deadlineMs = upload.deadlineMs;
   }
