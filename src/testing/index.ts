@@ -1,6 +1,6 @@
 /**
- * `keyval/testing`: a whole cluster in one process, decided by a seed (`simulate`), and the judge of client histories
- * (`judgeHistory`).
+ * The `keyval/testing` entry point. `simulate` runs application code against a deterministic simulation of a cluster,
+ * and `judgeHistory` checks a recorded history of client operations for linearizability.
  */
 export { type JudgeOptions, judgeHistory, type Verdict, type Violation } from './checkers/index.ts';
 export { type Fault, type FaultKind, faultKinds } from './cluster/faults.ts';

@@ -1,6 +1,7 @@
 /**
- * `simulate`: your own code with a whole cluster in one process, through partitions, pauses, broken connections and
- * crashes, all decided by a seed. Time is virtual: a minute takes less than a second, and the same seed gives the same run.
+ * Implements `simulate`, which runs application code against a complete cluster in one process while injecting network
+ * partitions, pauses, broken connections and crashes. Time is virtual, so a simulated minute usually takes less than a
+ * second. All randomness comes from one seed, so the same seed reproduces the same run.
  */
 import type { Client } from '../client/client.ts';
 import { firstConnection } from '../client/first-connection.ts';
@@ -16,60 +17,117 @@ import { Counters } from './world/counters.ts';
 import type { SimProcess } from './world/sim-process.ts';
 import { type Breach, World } from './world/world.ts';
 
+/** The options for `simulate`. */
 export interface SimulateOptions {
-  /** A whole number from 0; the same seed gives the same run. */
+  /** The random seed, an integer from 0 to 2^53 - 1. The same seed, options and code reproduce the same run. */
   readonly seed: number;
-  /** Your code. It may await nothing but what it is given here, and must take time and chance from there. */
+  /**
+   * The code to test. It is called once the cluster is serving. It may await only promises from `cluster` and its
+   * clients, never real timers or I/O. To stay reproducible, it must get the time and random numbers from `cluster`.
+   */
   readonly run: (cluster: SimulatedCluster) => Promise<void>;
-  /** Nodes; default: the seed decides, 1 to 5. */
+  /** The number of nodes. By default it is chosen from the seed, between 1 and 5. */
   readonly nodes?: number;
+  /** The number of partitions. By default it is chosen from the seed: 2, 4 or 8. */
   readonly partitions?: number;
+  /** The number of replicas of each partition. By default it is chosen from the seed, between 1 and 5. */
   readonly replicas?: number;
-  /** Virtual seconds in which faults begin; default 60. */
+  /** The length of the period in which randomly generated faults start, in virtual seconds. Defaults to 60. */
   readonly seconds?: number;
-  /** Virtual seconds after which `run` must have ended; default: `seconds` and two minutes. */
+  /** The time limit for `run`, in virtual seconds. Defaults to `seconds` plus 120. */
   readonly withinSeconds?: number;
   /**
-   * Kinds of faults that the seed may choose from, or a list of faults. Default: all kinds but `crashNode`, after which a
-   * cluster takes no writes in the partitions concerned until all nodes are restarted, and `crashClient`, after which a
-   * client of yours never answers.
+   * Either the fault kinds from which to generate random faults, or an explicit list of faults. An empty list disables
+   * faults.
+   *
+   * The default is every kind in `faultKinds` except those that stop a process or destroy data: `crashNode`,
+   * `crashClient`, `stopNode`, `killAll`, `wipeDisk` and `damageDisk`. Note that after `crashClient`, pending calls on
+   * the crashed client never settle.
    */
   readonly faults?: readonly FaultKind[] | readonly Fault[];
-  /** Keep the whole trace, not only its last lines. */
+  /**
+   * If true, the result contains the full trace (at least its last 500,000 lines) instead of only the last few hundred
+   * lines. Defaults to false.
+   */
   readonly trace?: boolean;
 }
 
-/** What your code sees of the cluster. */
+/** The handle through which the code under test creates clients and accesses virtual time and seeded randomness. */
 export interface SimulatedCluster {
-  /** A client on a machine of its own, connected. @throws KeyvalError as `connect` does */
+  /**
+   * Creates a client on a new simulated machine and resolves when the client has connected to the cluster.
+   *
+   * @param options The same options as for `connect`.
+   * @throws KeyvalError KV_UNREACHABLE if no node replies within `connectTimeoutMs`, which an injected fault can cause;
+   *   KV_UNAUTHORIZED or KV_WRONG_CLUSTER if the handshake fails; KV_USAGE if an option is invalid; KV_ABORTED if the
+   *   signal aborts.
+   * @example
+   * ```ts
+   * const client = await cluster.client({ connectTimeoutMs: 30_000 });
+   * await client.put('greeting', 'hello');
+   * ```
+   */
   client(options?: ConnectOptions<string>): Promise<Client>;
-  /** Resolves after so much virtual time. */
+  /**
+   * Resolves after `ms` milliseconds of virtual time. Use it instead of `setTimeout`. Like a real timer, it may fire a
+   * few milliseconds late.
+   *
+   * @example
+   * ```ts
+   * await client.put('session', 'abc', { ttlMs: 1000 });
+   * await cluster.sleep(5000); // The key expires without any real waiting.
+   * ```
+   */
   sleep(ms: number): Promise<void>;
-  /** Virtual milliseconds since the beginning. */
+  /** The virtual time since the simulation started, in milliseconds. Use it instead of `Date.now()`. */
   readonly nowMs: number;
-  /** From 0 up to, not including, 1; decided by the seed. */
+  /**
+   * Returns a pseudo-random number in the range [0, 1), derived from the seed. Use it instead of `Math.random()`.
+   *
+   * @example
+   * ```ts
+   * await cluster.sleep(cluster.random() * 1000);
+   * ```
+   */
   random(): number;
-  /** Writes a line into the trace. */
+  /**
+   * Appends a line to the simulation's trace, where it appears with the virtual time among the nodes' log lines and the
+   * injected faults.
+   *
+   * @example
+   * ```ts
+   * cluster.note(`read ${await client.get('greeting')}`);
+   * ```
+   */
   note(text: string): void;
 }
 
+/** The result of one simulation run. */
 export interface SimulationResult {
+  /** The seed that reproduces this run. */
   readonly seed: number;
+  /** True if `run` completed in time without throwing and no invariant violation was detected. */
   readonly ok: boolean;
-  /** Why it is not ok: `run` threw, did not end in time, or the cluster broke a rule of its own. */
+  /**
+   * The reason for the failure, or null if the run passed. A run fails if `run` throws or exceeds its time limit, or if
+   * the cluster violates one of its invariants.
+   */
   readonly breach: Breach | null;
-  /** What `run` threw. */
+  /** The error that `run` threw, or null if it threw none. */
   readonly error: unknown;
-  /** What happened, as one number: equal for equal seeds. */
+  /** A hash of all events in the run. Runs with the same seed, options and code have the same hash. */
   readonly hash: number;
+  /** The faults that were scheduled for the run, including any that were due only after it ended. */
   readonly faults: readonly Fault[];
+  /** The log of the run, with the nodes' log lines, the injected faults and the lines added with `note`. */
   readonly trace: readonly string[];
+  /** Statistics of the run, such as the number of faults injected of each kind. */
   readonly counters: Counters;
 }
 
 const SECONDS = 60;
 const AFTER_SECONDS = 120;
-/** Only those who name them get them. */
+/** The fault kinds that stop a process or destroy data. They are injected only if the caller lists them. */
 const ASKED_FOR: ReadonlySet<FaultKind> = new Set([
   'crashNode',
   'crashClient',
@@ -78,10 +136,32 @@ const ASKED_FOR: ReadonlySet<FaultKind> = new Set([
   'wipeDisk',
   'damageDisk',
 ]);
-/** A cluster that starts without faults serves by then. */
+/** The time limit for the cluster to start serving, in virtual milliseconds. No faults are injected until it serves. */
 const START_MS = 30_000;
 
-/** Runs your code once, with one seed. Does not throw for what `run` throws: look at `ok`. */
+/**
+ * Starts a simulated cluster, calls `options.run` once while injecting faults, and returns the result. A failed run
+ * does not reject the returned promise, so check `ok` and `breach`.
+ *
+ * @throws KeyvalError KV_USAGE if `nodes`, `partitions` or `replicas` is not a positive integer.
+ * @throws AssertionError if `seed` is not an integer from 0 to 2^53 - 1.
+ * @example
+ * ```ts
+ * import { simulate } from 'keyval/testing';
+ *
+ * const { breach, trace } = await simulate({
+ *   seed: 1,
+ *   nodes: 3,
+ *   run: async (cluster) => {
+ *     const client = await cluster.client();
+ *     await client.put('greeting', 'hello');
+ *     await cluster.sleep(1000);
+ *     if ((await client.get('greeting')) !== 'hello') throw new Error('the write was lost');
+ *   },
+ * });
+ * if (breach !== null) console.error(breach.rule, breach.text, trace.join('\n'));
+ * ```
+ */
 export async function simulate(options: SimulateOptions): Promise<SimulationResult> {
   const world = new World(options.seed, options.trace === undefined ? {} : { trace: options.trace });
   const counters = new Counters();

@@ -1,11 +1,11 @@
-/** Operations in words, for listings and explanations. */
+/** Formats the operations of a client history as text for violation reports. */
 
 import type { Operation, Value } from './history/operation.ts';
 
-/** Longer values are cut: a listing is looked at by people. */
+/** The length at which values are truncated to keep reports readable. */
 const VALUE_CHARACTERS_MAX = 40;
 
-/** `put "a"`, `cas "a" → "b"`, `acquire as s1`. */
+/** Formats an operation's request, for example `put "a"`, `cas "a" → "b"` or `acquire as s1`. */
 export function describeQuestion(operation: Operation): string {
   const { kind, value, session, token } = operation;
   if (kind === 'put') return `put ${show(value)}${describeTtl(operation)}`;
@@ -19,7 +19,7 @@ export function describeQuestion(operation: Operation): string {
   return session === undefined ? kind : `${kind} as ${session}`;
 }
 
-/** `ok`, `"a" version 7`, `refused, "b"`, `no answer`. */
+/** Formats an operation's response, for example `ok` or `"a" version 7`. */
 export function describeAnswer(operation: Operation): string {
   if (operation.outcome === 'fail') return 'fail: certainly no effect';
   if (operation.outcome === 'unknown') {
@@ -28,12 +28,12 @@ export function describeAnswer(operation: Operation): string {
   return [describeResult(operation), describeVersion(operation)].filter((part) => part !== '').join(' ');
 }
 
-/** `c1's put "a" (id 5)`: how explanations call an operation. */
+/** Returns the name by which explanations refer to an operation, for example `c1's put "a" (id 5)`. */
 export function nameOf(operation: Operation): string {
   return `${operation.client}'s ${describeQuestion(operation)} (id ${operation.id})`;
 }
 
-/** A value as JSON, cut; absence in words. */
+/** Formats a value as JSON, truncated if it is long. Returns `absent` for null. */
 export function show(value: Value | undefined): string {
   if (value === null) return 'absent';
   const text = JSON.stringify(value ?? '');

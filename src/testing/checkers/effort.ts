@@ -1,27 +1,30 @@
 /**
- * How much searching one history is worth. A search takes at least one step for each operation; what it takes back and
- * tries again comes on top, and all keys of a history share that, so that a history of many hard keys ends too.
+ * The work budget for the linearizability search. A search needs one step per operation, plus extra steps for
+ * backtracking. All keys of a history share one backtracking budget, so that checking finishes even if many keys are
+ * hard.
  */
 
-/** Steps that every key may take back, however hard the keys before it were. */
+/** The number of backtracking steps that each key gets even if the shared budget is exhausted. */
 const LEAST_PER_KEY = 10_000;
 
-/** One key takes at most this part of what is left: one hard key does not starve the others. */
+/** The fraction of the remaining budget that one key may use, so that one hard key cannot starve the others. */
 const PART_PER_KEY = 1 / 4;
 
-/** Operations looked at to make contradictions small, in all keys together: some seconds. */
+/**
+ * The total number of steps for minimizing counterexamples, across all keys. It amounts to a few seconds of CPU time.
+ */
 const SHRINKING = 1_000_000;
 
 export class Effort {
   #left: number;
   #shrinking: number = SHRINKING;
 
-  /** @param maxSteps steps that all keys together may take back, roughly */
+  /** @param maxSteps The approximate number of backtracking steps allowed for all keys together. */
   constructor(maxSteps: number) {
     this.#left = maxSteps;
   }
 
-  /** Steps a search over so many operations may take. */
+  /** Returns the step limit for searching a key that has the given number of operations. */
   stepsFor(operations: number): number {
     return operations + Math.max(LEAST_PER_KEY, Math.floor(this.#left * PART_PER_KEY));
   }

@@ -1,29 +1,32 @@
-/** What a check hands back: the rule that is broken, the operations that prove it, and why they do. */
+/**
+ * Collects the violations that the history checks find. A finding consists of the violated rule, the operations that
+ * prove the violation, and an explanation.
+ */
 
 import type { Operation } from './history/operation.ts';
 import type { Rule } from './rules.ts';
 
 export interface Finding {
   readonly rule: Rule;
-  /** One or two sentences about these very operations. */
+  /** A short explanation of why these operations violate the rule. */
   readonly why: string;
-  /** The operations that contradict each other, by the time of their calls. */
+  /** The operations that contradict each other, sorted by invocation time. */
   readonly operations: readonly Operation[];
 }
 
-/** Breaches of one rule on one key after which a check may stop looking. */
+/** The number of violations on one key after which a check may stop searching. */
 const ENOUGH = 100;
 
 /**
- * Of all the breaches one check finds on one key, the one that is easiest to look at: the shortest stretch of time. A
- * broken store can break a rule a thousand times, and one is enough to understand it.
+ * Collects the violations that one check finds on one key, and retains only the one that spans the shortest time. A
+ * faulty system may violate a rule thousands of times, and the shortest example is the easiest to understand.
  */
 export class Findings {
   #count = 0;
   #best: Finding | null = null;
   #bestSpan = Number.POSITIVE_INFINITY;
 
-  /** So many that looking for a shorter one is not worth the time. */
+  /** True if so many violations were found that searching for a shorter example is not worthwhile. */
   get enough(): boolean {
     return this.#count >= ENOUGH;
   }
@@ -42,7 +45,10 @@ export class Findings {
   }
 }
 
-/** From the first call to the last call or answer, ns; an operation without an answer counts by its call. */
+/**
+ * Returns the time from the first request to the last response, in nanoseconds. For an operation without a response,
+ * its request time is used.
+ */
 function spanOf(operations: readonly Operation[]): number {
   let first = Number.POSITIVE_INFINITY;
   let last = Number.NEGATIVE_INFINITY;

@@ -1,6 +1,6 @@
 /**
- * Judges client histories in format kvh/1: per-key linearizability of get, put, del, cas and incr; mutual exclusion,
- * growing tokens and honest answers of locks; fenced writes; growing sets. Where to begin reading: `judge.ts`, then
+ * Checks recorded client histories in the kvh/1 format (docs/design/histories.md). It verifies per-key linearizability,
+ * mutual exclusion and fencing tokens of locks, fenced writes, and grow-only sets. Start reading at `judge.ts`, then
  * `register/judge-register.ts` and `register/search.ts`.
  */
 
@@ -13,19 +13,25 @@ export type { JudgeOptions, Verdict, Violation } from './judge.ts';
 export { formatVerdict } from './report.ts';
 
 /**
- * Judges one history.
+ * Checks a recorded history of client operations for violations of linearizability and of the lock guarantees.
  *
- *     const { verdict, violations } = judgeHistory('run.ndjson');
- *     if (verdict !== 'linearizable') throw new Error(violations.map(({ rule, key }) => `${key}: ${rule}`).join());
+ * The history has one JSON object per line, in the kvh/1 format (docs/design/histories.md). All times in it are in
+ * nanoseconds, including `ttl`, `skew` and `late`. A read at level `stale` or `mono` is checked only against that
+ * weaker guarantee. Reads whose outcome is not `ok` are ignored.
  *
- * All times in a history are nanoseconds: `ts`, and `ttl`, `skew` and `late` too. A get of level `stale` or `mono` is
- * held to what it promises only. An element, value or version counts as read when the read was answered `ok`.
+ * @param source The path of a history file, or the history's lines in any order and without line terminators.
+ * @returns The result, whose `verdict` is `linearizable`, `violation` or `undecided`. `undecided` means that the search
+ *   exceeded `maxSteps`; do not treat it as a pass.
+ * @throws KeyvalError KV_USAGE if the file cannot be read, a line is not valid kvh/1, the history has no operations, or
+ *   an `acquire` has no lease duration.
+ * @example
+ * ```ts
+ * import { judgeHistory } from 'keyval/testing';
  *
- * @param source path of a file, or its lines (without line ends, in any order)
- * @returns `linearizable`, `violation` (with one finding for each broken key) or `undecided`, which is not a pass: the
- *   search for an order was given up after `maxSteps`
- * @throws KeyvalError KV_USAGE `file:line: …` when a line is not kvh/1, when the history holds no operation, or when the
- *   file cannot be read
+ * const { verdict, violations } = judgeHistory('run.ndjson');
+ * for (const { key, rule, why } of violations) console.error(`${key}: ${rule}: ${why}`);
+ * if (verdict !== 'linearizable') process.exitCode = 1;
+ * ```
  */
 export function judgeHistory(source: string | Iterable<string>, options: JudgeOptions = {}): Verdict {
   if (typeof source === 'string') return judge(readHistory(linesOfFile(source), source), options);

@@ -1,7 +1,7 @@
 /**
- * The judge: sorts a history by key, has each key judged by the rules of what it is (register, lock, fenced resource,
- * set), and adds up. Linearizability is local (Herlihy and Wing 1990, theorem 1): a history is linearizable when each
- * key's part of it is, so that no order over several keys is ever looked for.
+ * Groups a history's operations by key, checks each key against the model for its type (register, lock, fenced resource
+ * or set), and combines the results. Keys can be checked independently because linearizability is a local property
+ * (Herlihy and Wing 1990, theorem 1).
  */
 
 import { Effort } from './effort.ts';
@@ -16,30 +16,40 @@ import { judgeRegister } from './register/judge-register.ts';
 import { judgeSet } from './set/judge-set.ts';
 import { type Summary, summarize } from './summary.ts';
 
-/** What a key is, by the operations on it. The same key may be several: their names do not meet. */
+/**
+ * The type of object that an operation acts on. Each type has its own namespace, so a lock and a register may have the
+ * same key.
+ */
 export type Family = 'register' | 'lock' | 'fence' | 'set';
 
-/** One broken key. */
+/** A consistency violation on one key. */
 export interface Violation extends Finding {
   readonly family: Family;
   readonly key: string;
 }
 
+/** The result of checking a history. */
 export interface Verdict {
+  /** The path of the history file, or `history` if the lines were passed directly. */
   readonly source: string;
-  /** `undecided`: no violation was found, but the search for an order gave up on some key. Never a pass. */
+  /**
+   * The overall result. `undecided` means that no violation was found but the search reached its step limit on some
+   * key; it is not a pass.
+   */
   readonly verdict: 'linearizable' | 'violation' | 'undecided';
-  /** One for each broken key. */
+  /** The violations that were found, one per affected key. */
   readonly violations: readonly Violation[];
-  /** Keys on which the search gave up. */
+  /** The keys for which the linearizability search reached its step limit. */
   readonly undecided: readonly string[];
   readonly summary: Summary;
 }
 
+/** The options for `judgeHistory`. */
 export interface JudgeOptions {
   /**
-   * Steps the search for an order may take back in all keys together before it gives up. A register of plain reads and
-   * writes needs next to none; many concurrent deletes and unknown outcomes need many. Default 2,000,000: below a minute.
+   * The approximate number of backtracking steps, across all keys, after which the linearizability search gives up.
+   * Plain reads and writes need almost none, while concurrent deletes and unknown outcomes need many. Defaults to
+   * 2,000,000, which takes less than a minute.
    */
   readonly maxSteps?: number;
 }
@@ -64,7 +74,10 @@ const families: Readonly<Record<OperationKind, Family | 'session'>> = {
   sread: 'set',
 };
 
-/** @throws KeyvalError KV_USAGE when the history leaves out what it must say */
+/**
+ * Checks every key of a parsed history and returns the combined verdict.
+ * @throws KeyvalError KV_USAGE if an `acquire` has no lease duration.
+ */
 export function judge(history: History, { maxSteps = DEFAULT_MAX_STEPS }: JudgeOptions = {}): Verdict {
   const effort = new Effort(maxSteps);
   const violations: Violation[] = [];

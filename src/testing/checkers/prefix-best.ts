@@ -1,16 +1,19 @@
 /**
- * Answers "of all items placed before t, which is the best?" in O(log n): the items sorted by place, and beside each
- * the best of those up to it. Places are moments; "best" is, say, the latest call or the greatest version.
+ * A prefix-maximum index that finds the best item positioned before a given point in O(log n). It sorts the items by
+ * position, usually a timestamp, and stores the best item of each prefix. "Best" is defined by a comparator, for
+ * example the highest version.
  *
- *     place   3   5   8   9
- *     item    b   d   a   c        c > d > b > a
- *     best    b   d   d   c        before(9) = d
+ *     position   3   5   8   9
+ *     item       b   d   a   c        c > d > b > a
+ *     best       b   d   d   c        before(9) = d
  */
 export class PrefixBest<T> {
   readonly #places: Float64Array;
   readonly #best: T[];
 
-  /** @param compare as for `sort`; of equals the one placed first is the best */
+  /**
+   * @param compare A comparator as for `Array.sort`. The greatest item is the best, and the earliest item wins a tie.
+   */
   constructor(items: readonly T[], place: (item: T) => number, compare: (a: T, b: T) => number) {
     const sorted = [...items].sort((a, b) => order(place(a), place(b)));
     this.#places = Float64Array.from(sorted, place);
@@ -22,17 +25,17 @@ export class PrefixBest<T> {
     }
   }
 
-  /** The best item whose place is less than `moment`. */
+  /** Returns the best item whose position is less than `moment`, or undefined if there is none. */
   before(moment: number): T | undefined {
     return this.#best[this.#count(moment, false) - 1];
   }
 
-  /** The best item whose place is at most `moment`. */
+  /** Returns the best item whose position is at most `moment`, or undefined if there is none. */
   upTo(moment: number): T | undefined {
     return this.#best[this.#count(moment, true) - 1];
   }
 
-  /** How many places lie before `moment`, or at it. */
+  /** Returns the number of items positioned before `moment`, including those at `moment` if `inclusive` is true. */
   #count(moment: number, inclusive: boolean): number {
     let low = 0;
     let high = this.#places.length;
@@ -46,7 +49,7 @@ export class PrefixBest<T> {
   }
 }
 
-/** For `sort`, also between two infinities, where a difference would be NaN. */
+/** Compares two numbers for sorting. Unlike `a - b`, it does not return NaN for two equal infinities. */
 export function order(a: number, b: number): number {
   if (a === b) return 0;
   return a < b ? -1 : 1;

@@ -1,4 +1,7 @@
-/** A verdict in words: each broken key with the few operations that show it, then a table of what was judged. */
+/**
+ * Formats the result of a history check as text: each violation with the operations that prove it, followed by a
+ * summary table.
+ */
 
 import { largestOf } from '../../base/arrays.ts';
 import { describeAnswer, describeQuestion, show } from './describe.ts';
@@ -10,13 +13,13 @@ import type { Summary } from './summary.ts';
 const NS_PER_MS = 1e6;
 const NS_PER_S = 1e9;
 
-/** Broken keys told in full; the others are named. */
+/** The number of violations that are reported in detail. For the rest, only the key and rule are listed. */
 const VIOLATIONS_TOLD = 10;
 
-/** Operations listed of one violation; more are no help. */
+/** The maximum number of operations that are listed for one violation. */
 const OPERATIONS_LISTED = 24;
 
-/** @returns several lines, without a line end */
+/** Returns a multi-line report of the verdict, without a trailing newline. */
 export function formatVerdict(verdict: Verdict): string {
   const { source, violations, undecided, summary } = verdict;
   const parts = [`${source}: ${headline(verdict)}`];
@@ -40,7 +43,7 @@ function formatViolation({ family, key, rule, why, operations }: Violation): str
   return [`${family} ${show(key)}: ${rule}. ${rules[rule]}`, ...listing(operations), `  Why: ${why}`].join('\n');
 }
 
-/** Client, interval, question, answer of each operation, in columns. */
+/** Formats operations as table rows that show the client, the timestamps, the request and the response. */
 function listing(operations: readonly Operation[]): string[] {
   const listed = operations.slice(-OPERATIONS_LISTED);
   const rows = listed.map((operation) => [
@@ -81,7 +84,10 @@ function formatSummary(summary: Summary): string {
   ].join('\n');
 }
 
-/** Columns padded to their widest cell; those from `rightFrom` up to, not including, `rightTo` stand to the right. */
+/**
+ * Formats rows as lines with aligned columns. Columns from `rightFrom` (inclusive) to `rightTo` (exclusive) are
+ * right-aligned.
+ */
 function table(rows: readonly (readonly string[])[], rightFrom: number, rightTo: number): string[] {
   const width = (column: number) => largestOf(rows.map((row) => (row[column] ?? '').length));
   const widths = (rows[0] ?? []).map((_, column) => width(column));

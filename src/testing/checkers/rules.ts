@@ -1,5 +1,6 @@
 /**
- * The rules a history can break, by name. The names are part of the verdict: tools match on them, so they do not change.
+ * The consistency rules that a history can violate, with a description of each. Tools match on the rule IDs, so the IDs
+ * must not change.
  */
 
 export const rules = {

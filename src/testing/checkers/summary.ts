@@ -1,4 +1,4 @@
-/** What a history holds, counted: the table under a verdict. */
+/** Computes the statistics of a history, such as operation counts and duration, for the summary table of a report. */
 
 import type { History } from './history/history-reader.ts';
 import type { Operation, OperationKind } from './history/operation.ts';
@@ -8,18 +8,21 @@ export interface Counts {
   readonly calls: number;
   readonly ok: number;
   readonly fail: number;
-  /** Unanswered ones included. */
+  /** The number of operations with an unknown outcome, including those that got no response. */
   readonly unknown: number;
 }
 
 export interface Summary extends Counts {
-  /** Only the kinds that occur, in the order of the format's table. */
+  /** The counts for each operation kind that occurs in the history, in the order of `operationKinds`. */
   readonly byKind: readonly (Counts & { readonly kind: OperationKind })[];
   readonly keys: number;
   readonly clients: number;
-  /** From the first call to the last stamp, ns. */
+  /** The time from the first request to the last recorded timestamp, in nanoseconds. */
   readonly durationNs: number;
-  /** Unknown outcomes by all outcomes, 0 to 1. Where it is large, a verdict says little. */
+  /**
+   * The fraction of operations with an unknown outcome, from 0 to 1. The higher it is, the less a passing verdict
+   * proves.
+   */
   readonly unknownShare: number;
 }
 

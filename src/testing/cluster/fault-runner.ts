@@ -1,4 +1,4 @@
-/** Makes the faults of a list happen to a cluster, and undoes all that last at the end. */
+/** Injects a list of planned faults into a simulated cluster, and ends each fault when its duration has passed. */
 
 import type { Prng } from '../../base/prng.ts';
 import { storeFaults } from '../store/store-faults.ts';
@@ -14,12 +14,12 @@ import {
 } from './faults.ts';
 import type { Seat, SimCluster } from './sim-cluster.ts';
 
-/** Connections that are broken again and again last about this long. */
+/** The approximate interval between connection resets during a `reset` fault. */
 const RESET_AGAIN_MS = 150;
 
-/** A node that stutters runs for up to this long between two pauses. */
+/** The maximum time for which a node runs between two pauses of a `stutterNode` fault. */
 const RUNS_MS_MAX = 2500;
-/** All nodes that died together are back within this of each other. */
+/** The time window over which node restarts are spread after a `killAll` fault. */
 const STAGGER_MS = 400;
 
 /** Starts a fault and returns a function that ends it, or null if the fault had no suitable target. */
@@ -27,16 +27,19 @@ export type FaultAction = (fault: Fault) => (() => void) | null;
 
 export interface FaultEvents {
   clientCrashed(index: number): void;
-  /** No node is left: what was kept in memory alone is forgotten. */
+  /** Called after all nodes were killed at the same time, which loses all data that was only in memory. */
   allKilled(): void;
 }
 
 export class FaultRunner {
   readonly #cluster: SimCluster;
   readonly #counters: Counters;
-  /** What has begun and not ended yet. */
+  /** The functions that end the currently active faults. */
   readonly #undo: Set<() => void> = new Set();
-  /** Null outside combined runs, where these faults do nothing. */
+  /**
+   * The actions for fault kinds that only combined runs (tools/simulate/combined/) inject. While this is null, those
+   * faults are skipped.
+   */
   combined: Readonly<Record<CombinedFaultKind, FaultAction>> | null = null;
   #over = false;
   readonly #random: Prng;
@@ -72,7 +75,7 @@ export class FaultRunner {
     });
   }
 
-  /** Everything heals. */
+  /** Ends all active faults, cancels pending disk damage, and skips further faults until fault injection is resumed. */
   end(): void {
     this.#over = true;
     for (const undo of this.#undo) undo();
@@ -80,7 +83,7 @@ export class FaultRunner {
     for (const { disk } of this.#cluster.seats) disk.spare();
   }
 
-  /** Faults begin again. */
+  /** Resumes fault injection after `end()`. */
   again(): void {
     this.#over = false;
   }
@@ -141,7 +144,10 @@ export class FaultRunner {
     return this.#cluster.seats[target % this.#cluster.seats.length] as Seat;
   }
 
-  /** Like a container that has used up its share of the processor, until it is undone. */
+  /**
+   * Pauses a node repeatedly, like a container that is throttled by its CPU quota. Returns a function that ends the
+   * fault.
+   */
   #stutter({ target, amount }: Fault): () => void {
     const { world } = this.#cluster;
     let resume: (() => void) | null = null;
@@ -171,7 +177,10 @@ export class FaultRunner {
     };
   }
 
-  /** A node that has not ended by itself when it is to be back is killed. */
+  /**
+   * Shuts a node down gracefully, or returns null if the node is not running. The returned function restarts the node,
+   * and kills it first if it has not exited yet.
+   */
   #stop({ target }: Fault): (() => void) | null {
     const seat = this.#seat(target);
     const { incarnation } = seat;
@@ -198,7 +207,10 @@ export class FaultRunner {
     };
   }
 
-  /** Pairs of machines that a fault is about: the target with its peer, or with all others. */
+  /**
+   * Returns the pairs of hosts that a network fault affects: the target and its peer, or the target and every other
+   * host if `peer` is -1.
+   */
   #pairs({ target, peer }: Fault): [string, string][] {
     const { seats, clients } = this.#cluster;
     const hosts = [...seats.map(({ host }) => host), ...clients.map(({ process }) => process.host)];
@@ -207,7 +219,10 @@ export class FaultRunner {
     return others.filter((host) => host !== own).map((host) => [own, host]);
   }
 
-  /** Pairs of machines on the two sides of a split network: the target, with its peer if any, and the others. */
+  /**
+   * Returns the pairs of hosts that an `isolate` fault disconnects. With a peer, the target and the peer are separated
+   * from all other hosts. Without a peer, the target is separated from the other nodes only.
+   */
   #sides({ target, peer }: Fault): [string, string][] {
     const { seats, clients } = this.#cluster;
     const nodes = seats.map(({ host }) => host);
@@ -233,7 +248,10 @@ export class FaultRunner {
     };
   }
 
-  /** Breaks connections, and those that follow, until it is undone. */
+  /**
+   * Repeatedly resets all connections between the fault's hosts until the returned function is called. Returns null if
+   * the fault affects no hosts.
+   */
   #resetAgain(fault: Fault): (() => void) | null {
     const { network, world } = this.#cluster;
     const pairs = this.#pairs(fault);
@@ -262,7 +280,7 @@ export class FaultRunner {
 }
 
 function nothing(): void {
-  // It has no end.
+  // Instantaneous faults have nothing to undo.
 }
 
 function pause(process: SimProcess | null): (() => void) | null {

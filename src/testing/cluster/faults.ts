@@ -1,11 +1,12 @@
 /**
- * The faults of a run as a list, made before it begins: so a failing run can be repeated with fewer and shorter ones
- * (shrink.ts). Each names its targets by number; one that finds its target in no state for it does nothing.
+ * Defines the faults that the simulator can inject, and generates random fault schedules. The schedule is generated
+ * before the run starts, so that a failing run can be repeated with fewer and shorter faults to find a minimal case. A
+ * fault identifies its target by index, and is skipped if it does not apply to the target's current state.
  */
 import type { Prng } from '../../base/prng.ts';
 import { chance, pick, spread } from './swarm.ts';
 
-/** What every cluster goes through. */
+/** The process, network, clock and disk faults, which apply to any simulated cluster. */
 const plainKinds = [
   'pauseNode',
   'stutterNode',
@@ -25,7 +26,7 @@ const plainKinds = [
 /** What only a cluster goes through that has state directories and a cluster map. */
 const dynamicKinds = ['stopNode', 'killAll', 'wipeDisk', 'damageDisk', 'slowDisk', 'fullDisk'] as const;
 
-/** What only a cluster with a store goes through. */
+/** The faults that apply only to a cluster with a durable store. */
 export const storeFaultKinds = [
   'failStore',
   'slowStore',
@@ -35,7 +36,10 @@ export const storeFaultKinds = [
   'restoreStore',
 ] as const;
 
-/** What only a combined run goes through. combined/plan.ts plans these. */
+/**
+ * The faults that only combined runs inject, which test several features together. They are scheduled by
+ * tools/simulate/combined/plan.ts.
+ */
 const combinedFaultKinds = [
   'fillMemory',
   'churn',
@@ -58,28 +62,46 @@ export function isOrdinary(kind: FaultKind): kind is OrdinaryFaultKind {
   return !(combinedFaultKinds as readonly FaultKind[]).includes(kind);
 }
 
+/** The fault kinds that `simulate` can inject into any cluster. */
 export const faultKinds: readonly FaultKind[] = [...plainKinds, ...dynamicKinds];
 
-/** Each must come up in a long campaign. */
+/** All fault kinds. A long series of simulation runs must inject each kind at least once. */
 export const countedKinds: readonly FaultKind[] = [...faultKinds, ...storeFaultKinds, ...combinedFaultKinds];
 
+/** One scheduled fault in a simulation. */
 export interface Fault {
   readonly kind: FaultKind;
+  /** The start time in virtual milliseconds. `simulate` counts it from the moment the cluster starts serving. */
   readonly atMs: number;
-  /** How long it lasts; 0 for what has no duration. */
+  /** The duration of the fault in milliseconds, or 0 for an instantaneous fault. */
   readonly forMs: number;
-  /** Number of a node, or of a client. */
+  /**
+   * The zero-based index of the affected node, or of the affected client for `pauseClient`, `crashClient` and
+   * `cutClient`.
+   */
   readonly target: number;
   /**
-   * The other machine of a link: below the number of nodes a node, above a client. −1: all others. isolate: who goes along;
-   * −1: nobody, and clients still reach the target.
+   * The machine at the other end of a network fault. Nodes are numbered first, from 0, followed by the clients. -1
+   * means all other machines.
+   *
+   * For `isolate`, this is the machine that is isolated together with the target. With -1, the target is isolated from
+   * the other nodes but clients can still reach it.
    */
   readonly peer: number;
   /**
-   * clog: how many times slower; stutterNode: milliseconds of each pause; clockJump, slowDisk: milliseconds; crashNode,
-   * crashClient, killAll: 1 silently; damageDisk: 1 a sector in a wrong place, 0 a flipped bit; fillMemory: bytes of the
-   * largest value; stopAll: 1 a primary is killed first; restoreDisks: 1 the shared database, too; addNode: 1 without a store;
-   * failOverTwice: 1 the primary loses power; delayBytes: the longest delay in milliseconds.
+   * A parameter whose meaning depends on the fault kind:
+   *
+   *   - `clog`: the factor by which the network slows down.
+   *   - `stutterNode`: the length of each pause, in milliseconds.
+   *   - `clockJump`: the change of the wall clock, in milliseconds.
+   *   - `slowDisk`, `delayBytes`: the maximum added delay, in milliseconds.
+   *   - `crashNode`, `crashClient`, `killAll`: 1 for a power failure, 0 to kill only the process.
+   *   - `damageDisk`: 1 to write a sector to the wrong location, 0 to flip a bit.
+   *   - `fillMemory`: the size of the largest value, in bytes.
+   *   - `stopAll`: 1 to kill a primary first.
+   *   - `restoreDisks`: 1 to restore the shared database as well.
+   *   - `addNode`: 1 to add a node without a durable store.
+   *   - `failOverTwice`: 1 to cut the primary's power, 0 to isolate the primary.
    */
   readonly amount: number;
 }
@@ -90,20 +112,20 @@ export interface FaultPlan {
   readonly fromMs: number;
   readonly untilMs: number;
   /**
-   * Nodes that may crash: fewer than there are replicas. As long as somebody remembers, nothing is forgotten; when nobody
-   * does, it is no fault of the cluster.
+   * The number of distinct nodes that may crash. It must be less than the number of replicas, so that one replica of
+   * each partition survives and any data loss is a real bug.
    */
   readonly crashable: number;
-  /** The first of them; default: chance. */
+  /** The index of the first of the consecutive nodes that may crash. By default it is chosen randomly. */
   readonly firstToCrash?: number;
-  /** Kinds that there may be; swarm leaves out some of them. */
+  /** The fault kinds to choose from. Each schedule uses a random subset of them. */
   readonly kinds: readonly FaultKind[];
-  /** Faults at least and at most. */
+  /** The minimum number of faults to generate. `most` is the maximum. */
   readonly least: number;
   readonly most: number;
 }
 
-/** How long each may last, milliseconds. */
+/** The range of durations for each fault kind, in milliseconds. */
 const DURATIONS: Readonly<Record<OrdinaryFaultKind, readonly [low: number, high: number]>> = {
   pauseNode: [20, 12_000],
   stutterNode: [2000, 40_000],
@@ -132,17 +154,26 @@ const DURATIONS: Readonly<Record<OrdinaryFaultKind, readonly [low: number, high:
   restoreStore: [500, 30_000],
 };
 
-/** A disk that is to be lost or damaged is so in the next crash, which often follows soon. */
+/**
+ * The probability that a node crash is scheduled shortly after a `wipeDisk` or `damageDisk` fault. These faults take
+ * effect only at the node's next crash.
+ */
 const CRASHES_AFTER_DISK = 0.8;
 export const BY_NEXT_CRASH: ReadonlySet<FaultKind> = new Set(['wipeDisk', 'damageDisk']);
-/** Whose targets are nobody else's choice: only so many nodes may forget. */
+/**
+ * The fault kinds that make a node lose data. Only a limited set of nodes may lose data, so these faults never inherit
+ * the target of a preceding fault.
+ */
 const FORGETS: ReadonlySet<FaultKind> = new Set(['crashNode', ...BY_NEXT_CRASH]);
 
-/** So many faults follow on the one before within its duration, or this. */
+/**
+ * The probability that a fault starts shortly after the previous fault: within that fault's duration or within
+ * `BURST_MS`, whichever is longer.
+ */
 const BURSTS = 0.4;
 const BURST_MS = 1500;
 
-/** How often each is chosen. */
+/** The relative frequency with which each fault kind is chosen. */
 const WEIGHTS: Readonly<Record<OrdinaryFaultKind, number>> = {
   pauseNode: 4,
   stutterNode: 4,
@@ -171,7 +202,7 @@ const WEIGHTS: Readonly<Record<OrdinaryFaultKind, number>> = {
   restoreStore: 1,
 };
 
-/** Some kinds are left out by chance. */
+/** Returns a random fault schedule, sorted by start time. It uses a random subset of the allowed fault kinds. */
 export function planFaults(random: Prng, plan: FaultPlan): Fault[] {
   const kinds = plan.kinds.filter(isOrdinary).filter((kind) => isPossible(kind, plan));
   const chosen = kinds.filter(() => chance(random, 0.6));
@@ -198,7 +229,10 @@ function isPossible(kind: FaultKind, plan: FaultPlan): boolean {
   return kind !== 'crashNode' || plan.crashable > 0;
 }
 
-/** Nodes whose disks may be lost or damaged: fewer than half, since a majority must know what it has promised. */
+/**
+ * Returns how many nodes may have their disks wiped or damaged. This is always a minority, because Raft needs a
+ * majority of the nodes to retain their votes and logs.
+ */
 function forgetful({ nodes, crashable }: FaultPlan): number {
   return Math.min(crashable, Math.floor((nodes - 1) / 2));
 }
@@ -210,7 +244,10 @@ function crashAfter(random: Prng, fault: Fault, { untilMs }: FaultPlan): Fault {
   return { ...fault, kind: 'crashNode', atMs, forMs, amount: amountOf(random, 'crashNode') };
 }
 
-/** Troubles come together: many follow soon on another, on the same machine where that makes sense. */
+/**
+ * Returns a copy of `fault` that starts shortly after `before`, on the same machine if possible. Real failures are
+ * often correlated in this way.
+ */
 function soonAfter(random: Prng, fault: Fault, before: Fault, { untilMs }: FaultPlan): Fault {
   const atMs = Math.min(untilMs, Math.round(before.atMs + random.float() * Math.max(before.forMs, BURST_MS)));
   const together = isOfClient(fault.kind) === isOfClient(before.kind) && !FORGETS.has(fault.kind);
@@ -230,7 +267,7 @@ function oneFault(random: Prng, plan: FaultPlan, kind: OrdinaryFaultKind, firstT
   else if (BY_NEXT_CRASH.has(kind)) target = (firstToCrash + random.below(forgetful(plan))) % plan.nodes;
   const others = plan.nodes + plan.clients;
   let peer = chance(random, 0.3) ? -1 : random.below(others);
-  // A client that cannot reach the others believes in the primary that it reaches.
+  // Isolating a client together with a node tests a deposed primary that the client still regards as current.
   if (kind === 'isolate' && peer >= 0) peer = plan.nodes + (peer % plan.clients);
   if (peer === target) peer = (peer + 1) % others;
   return { kind, atMs, forMs, target, peer, amount: amountOf(random, kind) };
@@ -238,7 +275,8 @@ function oneFault(random: Prng, plan: FaultPlan, kind: OrdinaryFaultKind, firstT
 
 function amountOf(random: Prng, kind: FaultKind): number {
   if (kind === 'clog') return pick(random, [10, 100, 1000]);
-  // Back only a little: a clock set back far is an operator's act, and tokens rest on the wall clock over a full stop.
+  // The clock jumps backwards only slightly. After a full cluster restart, fencing tokens depend on the wall clock to
+  // keep increasing, so a large backward jump counts as an operator error.
   if (kind === 'clockJump') return chance(random, 0.7) ? Math.round(spread(random, 100, 20_000)) : -random.below(300);
   if (kind === 'stutterNode') return Math.round(spread(random, 100, 900));
   if (kind === 'slowDisk') return pick(random, [20, 200, 1000, 3000]);
@@ -247,7 +285,11 @@ function amountOf(random: Prng, kind: FaultKind): number {
   return 0;
 }
 
-/** In words, for traces and reports. `hosts`: the machines of the nodes, where they are not n1, n2, … any more. */
+/**
+ * Describes a fault for traces and reports.
+ * @param hosts The host names of the nodes. Defaults to n1, n2 and so on, which is wrong once machines have been
+ *   replaced.
+ */
 export function faultText(
   { kind, atMs, forMs, target, peer, amount }: Fault,
   nodes: number,

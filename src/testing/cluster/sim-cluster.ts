@@ -1,6 +1,6 @@
 /**
- * A whole cluster in a simulated world: machines, the incarnations of nodes on them, and clients. It starts, crashes, pauses and
- * restarts them; it decides nothing by itself.
+ * A simulated cluster: its machines, the node processes that run on them, and its clients. It provides the operations
+ * to start, stop and crash them. Callers such as the fault runner decide when to use those operations.
  */
 
 import { largestOf, smallestOf } from '../../base/arrays.ts';
@@ -30,18 +30,22 @@ import type { ClusterSettings } from './swarm.ts';
 const PORT = 7001;
 /** A round-robin load balancer in front of all nodes. */
 export const BALANCER: string = `balancer:${PORT}`;
-/** A name that leads to all machines. */
+/** A DNS join source that resolves to all node machines. */
 const EVERYBODY: JoinSource = { kind: 'dns', text: 'dns:everybody', name: 'everybody', port: PORT };
-/** Wall clocks are wrong by up to this much at the start. */
+/** The maximum initial offset of a machine's wall clock from the true time. */
 const WALL_CLOCK_ERROR_MS = 400;
-/** Clocks that are being set right run up to a twelfth fast or slow (base/clock-drift.ts). */
+/**
+ * The maximum rate error of a monotonic clock. NTP daemons slew clocks by up to one twelfth (see base/clock-drift.ts).
+ */
 const RATE_ERROR = 1 / 12;
-/** A process that ended by itself is started again after this. */
+/** The delay before the simulated supervisor restarts a node that exited with a fatal error. */
 const RESTART_MS = 2000;
-/** A node that is to stop finishes what is under way for at most this long. */
+/** The maximum time that a node gets to finish in-flight work during a graceful shutdown. */
 const STOP_GRACE_MS = 5000;
 
-/** A machine for a node, whichever incarnation of it is on. */
+/**
+ * A simulated machine that hosts one node. Its clock, disk and durable store survive restarts of the node's process.
+ */
 export class Seat {
   readonly index: number;
   readonly host: string;
@@ -53,7 +57,7 @@ export class Seat {
   isWitness = false;
   incarnation: NodeIncarnation | null = null;
   incarnations = 0;
-  /** No node is started here again. */
+  /** True if the machine is permanently out of service, so its node is never started again. */
   isRetired = false;
 
   constructor({ world, settings, database }: SimCluster, index: number, zone: string, machine: MachineClock) {
@@ -77,22 +81,25 @@ export class Seat {
   }
 }
 
-/** A client in a process of its own. */
+/** A client and the simulated process in which it runs. */
 export interface SimClient {
   readonly process: SimProcess;
   readonly client: Client;
 }
 
 export interface ClusterEvents {
-  /** An incarnation has begun. */
+  /** Called after a node has started or restarted. */
   started(seat: Seat, node: Node): void;
-  /** It was told to stop. */
+  /** Called when a node starts a graceful shutdown. */
   stopping?(node: Node): void;
-  /** Its orderly stop is complete, and the process is about to exit. `isComplete`: with exit code 0. */
+  /**
+   * Called when a node has finished its graceful shutdown and is about to exit. `isComplete` is true if the exit code
+   * is 0.
+   */
   stopped?(seat: Seat, node: Node, isComplete: boolean): void;
-  /** It is over. */
+  /** Called when a node's process ends, whether by a crash or by a graceful shutdown. */
   ended(node: Node): void;
-  /** A node logged an error. */
+  /** Called when a node logs an error. */
   nodeError(seat: Seat, event: string, fields: Readonly<Record<string, unknown>>): void;
 }
 
@@ -100,24 +107,24 @@ export class SimCluster {
   readonly world: World;
   readonly network: SimNetwork;
   readonly settings: ClusterSettings;
-  /** For nodes with a shared store. */
+  /** The database that all nodes use if they are configured with a shared durable store. */
   readonly database: SimDatabase = new SimDatabase();
-  /** The machines that there are at present. */
+  /** The node machines that currently exist. */
   seats: readonly Seat[];
   readonly clients: SimClient[] = [];
-  /** Names of those that crashed. */
+  /** The names of the clients that have crashed. */
   readonly deadClients: Set<string> = new Set();
   readonly #events: ClusterEvents;
   readonly #random: Prng;
-  /** Operators that gave a node an empty directory for a damaged one. */
+  /** The number of times that a damaged or rejected state directory was replaced with an empty one. */
   disksReplaced = 0;
-  /** Addresses of the nodes whose disks a planned fault destroys. */
+  /** The addresses of the nodes whose disks will be wiped or damaged by a scheduled fault. */
   readonly forgetful: Set<string> = new Set();
-  /** Nodes that ended by themselves when they were told to stop. */
+  /** The number of graceful node shutdowns that have completed. */
   stopped = 0;
   #operator: SimOperator | null = null;
   readonly #founders: readonly string[];
-  /** The clocks of all machines that ever had a node. */
+  /** The clocks of all node machines, including machines that were removed. */
   readonly #nodeClocks: MachineClock[] = [];
   readonly #toldToStop: WeakSet<NodeIncarnation> = new WeakSet();
   #startsHeldUntilMs = 0;
@@ -142,14 +149,18 @@ export class SimCluster {
     return new Seat(this, this.#nodeClocks.length - 1, zone, machine);
   }
 
-  /** The largest error with which the wall clocks of any two nodes can have measured a duration. */
+  /**
+   * The largest possible error when a duration is computed from two readings of the nodes' wall clocks, in
+   * milliseconds.
+   */
   get wallClockSpreadMs(): number {
     const errorsMs = this.#nodeClocks.flatMap((machine) => machine.errorsMs);
     return largestOf(errorsMs) - smallestOf(errorsMs);
   }
 
   #machine(): MachineClock {
-    // Half of them as fast or slow as can be: of two that are, every other pair is on opposite ways.
+    // Clamping puts half of the clocks at the fastest or slowest possible rate, so worst-case drift between two
+    // machines is common.
     const luck = this.#random.float() * 4 - 2;
     const rate = 1 + Math.max(-1, Math.min(1, luck)) * RATE_ERROR;
     return new MachineClock(this.world, rate, (this.#random.float() * 2 - 1) * WALL_CLOCK_ERROR_MS);
@@ -167,7 +178,7 @@ export class SimCluster {
 
   // ---- nodes
 
-  /** A new machine under a new address; its node joins. */
+  /** Adds a machine with a new address and starts a node on it, which joins the cluster. */
   addSeat(zone: string, hasStore = true): Seat {
     const seat = this.#seat(zone);
     if (!hasStore) seat.store.choice = null;
@@ -176,7 +187,7 @@ export class SimCluster {
     return seat;
   }
 
-  /** The machine is gone for good. */
+  /** Powers off a node's machine and removes it permanently. */
   removeSeat(seat: Seat): void {
     seat.isRetired = true;
     this.crashNode(seat, true);
@@ -205,7 +216,10 @@ export class SimCluster {
     }
   }
 
-  /** What an operator does about a directory that a node refuses: it comes back empty, as a new member. */
+  /**
+   * Wipes a node's state directory and restarts the node as a new member, as an operator would after the node rejected
+   * the directory.
+   */
   replaceDisk(seat: Seat): void {
     this.world.trace.line(seat.host, 'its operator moves the state directory away');
     this.disksReplaced += 1;
@@ -226,7 +240,8 @@ export class SimCluster {
     const isNamed = isFounder && expect === 0;
     const protocolVersion =
       isUpgraded && isFounder && seat.incarnations === 1 ? PROTOCOL_VERSION_OLDEST : PROTOCOL_VERSION;
-    // An operator who starts a node again may think of other options: they are not the cluster's.
+    // Every second start passes a different on-loss option, to test that a node's own options do not override the
+    // cluster-wide setting.
     const onLoss = isCareful && store.choice === null && seat.incarnations % 2 === 0 ? 'empty' : clusterMap.own.onLoss;
     const settings = {
       ...usualSettings,
@@ -266,7 +281,10 @@ export class SimCluster {
     this.#events.started(seat, incarnation.node);
   }
 
-  /** A node that cannot go on ends; its supervisor starts it again. */
+  /**
+   * Handles a node's fatal error by ending its process and restarting it later, as a supervisor would. A node that was
+   * removed from the cluster restarts immediately with an empty disk.
+   */
   #giveUp(seat: Seat, incarnation: NodeIncarnation, error: KeyvalError): void {
     this.world.trace.line(incarnation.process.name, `ends: ${error.message}`);
     this.world.schedule(null, 0, () => {
@@ -279,7 +297,10 @@ export class SimCluster {
     });
   }
 
-  /** Kill −9; `silently`: the machine loses power. */
+  /**
+   * Kills a node's process, like SIGKILL. If `silently` is true, simulates a power failure instead, so peers see no
+   * connection close.
+   */
   crashNode(seat: Seat, silently: boolean): void {
     if (seat.incarnation === null) return;
     this.world.trace.line(seat.incarnation.process.name, silently ? 'loses power' : 'is killed');
@@ -290,7 +311,10 @@ export class SimCluster {
     if (silently) seat.store.losePower();
   }
 
-  /** SIGTERM: the node goes when it has finished what is under way, or after a time. */
+  /**
+   * Shuts a node down gracefully, like SIGTERM. The node exits when it has finished its in-flight work or the grace
+   * period ends.
+   */
   stopNode(seat: Seat): void {
     const { incarnation } = seat;
     if (incarnation === null) return;
@@ -316,7 +340,7 @@ export class SimCluster {
     }
   }
 
-  /** Every node is up, and some node takes writes in each partition. */
+  /** True if every node is serving and every partition has a primary. */
   get serving(): boolean {
     return this.seats.every(
       ({ node }) => node?.isServing === true && partitionWithoutPrimary(node.clusterMap) === null,
@@ -325,7 +349,10 @@ export class SimCluster {
 
   // ---- clients
 
-  /** A client on a machine of its own, which dials the nodes from now on. It takes the place of client `index`, if any. */
+  /**
+   * Creates a client on a new machine. The client starts connecting immediately, and replaces any existing client at
+   * position `index` of `clients`.
+   */
   addClient(
     options: ConnectOptions<string> = {},
     index: number = this.clients.length,
@@ -359,12 +386,12 @@ export class SimCluster {
     crashed.process.crash(silently);
   }
 
-  /** A process that is on no network and suffers no fault, with an exact clock. */
+  /** Creates a process for test code. It has an exact clock and is never the target of a fault. */
   addBystander(name: string): SimProcess {
     return this.#process(name, name, new MachineClock(this.world, 1, 0));
   }
 
-  /** All processes that are not dead. */
+  /** All node and client processes that are running or paused. */
   get processes(): SimProcess[] {
     const nodes = this.seats.flatMap((seat) => seat.process ?? []);
     return [...nodes, ...this.clients.map(({ process }) => process)].filter(({ state }) => state !== 'dead');

@@ -1,4 +1,7 @@
-/** A real node in a simulated process: the same parts that start-node.ts puts together, on simulated edges. */
+/**
+ * Runs the production node code in a simulated process. It assembles the node as start-node.ts does, but with a
+ * simulated clock, network, disk and durable store.
+ */
 
 import type { Disk, Log, LogLevel } from '../../base/ports.ts';
 import { Turn } from '../../base/turn.ts';
@@ -15,7 +18,7 @@ import type { SimProcess } from '../world/sim-process.ts';
 import { simCrypto } from '../world/sim-random.ts';
 import type { World } from '../world/world.ts';
 
-/** What one incarnation of a node is made of. */
+/** One run of a node, from start to exit: the node and its simulated process. */
 export interface NodeIncarnation {
   readonly process: SimProcess;
   readonly node: Node;
@@ -26,18 +29,18 @@ export interface NodeIncarnationOptions {
   readonly network: SimNetwork;
   readonly process: SimProcess;
   readonly settings: NodeSettings;
-  /** Null: nothing of it is durable. */
+  /** The node's state directory, or null if the node persists nothing. */
   readonly disk: Disk | null;
   readonly store: MachineStore;
-  /** From this much work on a turn lingers. */
+  /** The amount of work at which an event-loop turn counts as busy and postpones its flush to batch more output. */
   readonly busyTurn: number;
-  /** Where names lead. */
+  /** Returns the hosts to which every simulated DNS lookup resolves. */
   readonly hosts: () => readonly string[];
-  /** A node says that it is in trouble. */
+  /** Called when the node logs an event at level `error` or `fatal`. */
   readonly onError: (event: string, fields: Readonly<Record<string, unknown>>) => void;
 }
 
-/** A name server takes this long. */
+/** The latency of a simulated DNS lookup. */
 const LOOK_UP_MS = 5;
 
 /** Starts a node that listens on its address. */

@@ -1,7 +1,8 @@
 /**
- * The operator of a careful cluster, in which partitions whose every copy is gone wait for somebody: looks from time to time,
- * and after a while lets them begin anew, as `keyval cluster settings on-loss=empty` does; then nothing may again. And it
- * changes its mind about `min` and about who should be primary, whatever fails meanwhile.
+ * Simulates a human operator for a cluster with `on-loss=stop`, where a partition that has lost all replicas stays
+ * unavailable until an operator intervenes. The operator polls the cluster. After a delay it lets lost partitions
+ * restart empty, like `keyval cluster settings on-loss=empty`, and then restores the setting. It also randomly changes
+ * the replica count, the minimum in-sync set size and the placement of primaries, even during faults.
  */
 
 import type { Prng } from '../../base/prng.ts';
@@ -13,11 +14,11 @@ import type { SimCluster } from './sim-cluster.ts';
 import { SimRemovals } from './sim-removals.ts';
 
 const LOOKS_EVERY_MS = 1000;
-/** Looks at which something is still lost, before it acts. */
+/** The number of consecutive polls that must find a lost partition before the operator intervenes. */
 const PATIENCE = 3;
-/** One look in so many ends in another `min`. */
+/** The average number of polls between random changes of the replication settings. */
 const LOOKS_PER_MIN = 5;
-/** Half of the time it leaves them as they are. */
+/** The policies for placing primaries from which the operator chooses. Null leaves the policy unchanged. */
 const PRIMARY_CHOICES: readonly (PrimaryChoice | null)[] = ['together', 'spread', null, null];
 
 export class SimOperator {
@@ -51,7 +52,7 @@ export class SimOperator {
     if (this.#looks >= PATIENCE) this.#say(node, node.clusterMap, 'empty');
     if (!isLost) this.#say(node, node.clusterMap, 'stop');
     if (this.#random.below(LOOKS_PER_MIN) > 0) return;
-    // 0: as the membership has it.
+    // A `min` of 0 lets the cluster derive the minimum in-sync set size from the number of members.
     node.propose({
       kind: 'settings',
       min: this.#random.below(node.clusterMap.settings.replicas + 1),
@@ -62,7 +63,7 @@ export class SimOperator {
   }
 
   #say(node: Node, clusterMap: ClusterMap, onLoss: 'stop' | 'empty'): void {
-    if (this.#cluster.settings.store !== undefined) return; // partitions are loaded
+    if (this.#cluster.settings.store !== undefined) return; // Lost partitions are reloaded from the store.
     if (lossPolicyOf(clusterMap) !== onLoss) node.propose({ kind: 'settings', min: null, onLoss, primaries: null });
   }
 }

@@ -1,25 +1,34 @@
 /**
- * Members that come and go in a simulated cluster: the operator lets places be given away after a second or two, removes a member now
- * and then, thinks better of it, and starts a node that was removed anew, as another machine would be.
+ * Simulates an operator's membership changes. It shortens the delay after which an absent member's replicas are
+ * reassigned, occasionally removes a member, sometimes cancels a removal, and restarts removed nodes so that they join
+ * again.
  */
 import type { Prng } from '../../base/prng.ts';
 import { type ClusterMap, type MapMember, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import type { Node } from '../../node/node.ts';
 import type { SimCluster } from './sim-cluster.ts';
 
-/** One look in so many removes a member; and of those that are on their way out, one in so many stays. */
+/**
+ * The average number of polls until a member is removed. `LOOKS_PER_STAY` is the average number of polls until a
+ * pending removal is cancelled.
+ */
 const LOOKS_PER_REMOVAL = 15;
 const LOOKS_PER_STAY = 10;
-/** 0: the usual time, in which hardly anything happens here. */
+/**
+ * The possible delays before an absent member's replicas are reassigned. 0 selects the default, which is too long to
+ * elapse in most runs.
+ */
 const REPLACE_AFTER_MS = [0, 1_000, 2_000, 5_000];
-/** Looks at which a node has not been a member, before it is started anew. */
+/**
+ * The number of consecutive polls at which a running node must be missing from the cluster map before it is restarted.
+ */
 const PATIENCE = 3;
 
 export class SimRemovals {
   readonly #cluster: SimCluster;
   readonly #random: Prng;
   readonly #replaceAfterMs: number;
-  /** By address: looks at which it was no member. */
+  /** For each node address, the number of consecutive polls at which the node was running but was not a member. */
   readonly #strangers = new Map<string, number>();
 
   constructor(cluster: SimCluster) {
@@ -28,7 +37,10 @@ export class SimRemovals {
     this.#replaceAfterMs = REPLACE_AFTER_MS[this.#random.below(REPLACE_AFTER_MS.length)] ?? 0;
   }
 
-  /** `node`: the commander. */
+  /**
+   * Runs one polling step, which may start or cancel the removal of a member.
+   * @param node The commander (the Raft leader), through which changes are proposed.
+   */
   look(node: Node, clusterMap: ClusterMap): void {
     if (clusterMap.settings.replaceAfterMs !== this.#replaceAfterMs) {
       const replaceAfterMs = this.#replaceAfterMs;
@@ -43,7 +55,8 @@ export class SimRemovals {
     }
     if (this.#random.below(LOOKS_PER_REMOVAL) > 0) return;
     const member = members[this.#random.below(members.length)];
-    // Fewer than half of those who stay may lose their disks, as of the founders: else only a forced recovery helps.
+    // The nodes that may lose their disks must remain a minority after the removal. Otherwise the cluster could lose
+    // its Raft quorum and need a forced recovery.
     const forgetful = members.filter((one) => one !== member && this.#cluster.forgetful.has(one.address)).length;
     const keepsMajority = forgetful === 0 || forgetful * 2 < members.length - 1;
     if (member !== undefined && keepsMajority) this.#drain(node, member, NO_MEMBER);

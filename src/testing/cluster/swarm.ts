@@ -1,8 +1,10 @@
 /**
- * What a seed decides before anything begins: the size of the cluster, its settings, how good the network is, what the
- * clients do, and which faults there are. Swarm testing (Groce et al., 2012): every seed leaves out some faults and
- * features altogether, so that those that are left meet more often. The settings are also where rare branches are forced:
- * tiny kernels, chunks torn at any byte, memory that is almost full, leases as short as they may be.
+ * Derives a simulation run's configuration from its seed: the cluster's size and settings, the network quality and the
+ * client workload.
+ *
+ * This is swarm testing (Groce et al., 2012): each seed disables some features entirely, so that the remaining ones
+ * interact more often. Extreme settings force rarely used code paths, for example tiny socket buffers, reads split at
+ * any byte, nearly full memory and very short leases.
  */
 
 import type { Prng } from '../../base/prng.ts';
@@ -23,25 +25,39 @@ export interface ClusterSettings {
   readonly connectionsMax: number;
   readonly busyTurn: number;
   readonly timersLateMs: number;
-  /** How long a disk takes for one step on average. */
+  /** The average latency of one disk operation. */
   readonly diskStepMs: number;
-  /** Each node begins as one of the oldest protocol version, and is upgraded when it is started again. */
+  /**
+   * If true, the initial members first start with the oldest protocol version, and each is upgraded when it restarts.
+   */
   readonly isUpgraded: boolean;
   /** Clients dial only a round-robin load balancer. */
   readonly viaBalancer?: boolean;
-  /** Lost partitions wait for an operator, whatever single nodes were started with (sim-operator.ts). */
+  /**
+   * If true, a partition that has lost all replicas stays unavailable until the simulated operator intervenes
+   * (sim-operator.ts), regardless of individual nodes' options.
+   */
   readonly isCareful: boolean;
-  /** No node is told who the others are: they find each other by a name, and so many found the cluster. 0: all are named. */
+  /**
+   * The number of nodes that must discover each other through DNS before they bootstrap the cluster. If 0, each node is
+   * given the list of initial members instead.
+   */
   readonly expect: number;
-  /** The founders stand in these by turns; absent: in none. */
+  /**
+   * The availability zones, which are assigned to the initial members in round-robin order. By default nodes have no
+   * zone.
+   */
   readonly zones?: readonly string[];
-  /** What every node is started with; absent: no store. */
+  /** The durable store that every node is configured with. By default there is none. */
   readonly store?: StoreChoice;
-  /** How many keys a node compares with its store in one batch; absent: the default. */
+  /**
+   * The maximum number of keys that a node compares with its durable store in one batch. If omitted, the node's default
+   * applies.
+   */
   readonly comparedKeysMax?: number;
-  /** How long the store takes to compare one row; absent: no time. */
+  /** The time that the durable store takes to compare one row. Defaults to 0. */
   readonly comparedRowMs?: number;
-  /** Absent: as usual. */
+  /** The nodes' settings for caching hot keys. If omitted, the defaults apply. */
   readonly hot?: HotOptions | undefined;
   /** The settings that the nodes bootstrap the cluster map with. */
   readonly clusterMap: Pick<
@@ -56,19 +72,25 @@ export interface LoadSettings {
   readonly flowsPerClient: number;
   readonly leaseMs: number;
   readonly timeoutMs: number;
-  /** Between two requests of a flow, on average. */
+  /** The average pause between two requests of a flow (one sequential request loop of a client). */
   readonly thinkMs: number;
   readonly keys: number;
   readonly locks: number;
-  /** Weights of what a flow does next; 0: never. */
+  /** The relative frequency of each action in the workload. A weight of 0 disables the action. */
   readonly weights: Readonly<Record<Action, number>>;
-  /** Longest time spent under a lock, as a share of the lease; and so many need renewals. */
+  /**
+   * The maximum length of a normal critical section, as a fraction of the lease. `longSections` is the fraction of
+   * critical sections that last long enough to need a lease renewal.
+   */
   readonly sectionOfLease: number;
   readonly longSections: number;
-  /** Times to live lie around this. */
+  /** The average TTL of expiring keys. */
   readonly ttlMs: number;
   readonly largeBytes: number;
-  /** With these options of the nodes, each client makes cached reads beside its flows; every other one has the near cache. */
+  /**
+   * The nodes' settings for caching hot keys. If set, each client also makes cached reads, and every second client uses
+   * a near cache.
+   */
   readonly hot?: Required<HotOptions>;
   readonly nearCache?: NearCacheSettings;
 }
@@ -98,7 +120,7 @@ const actions = [
 
 export type Action = (typeof actions)[number];
 
-/** How often each is chosen where it is not left out. */
+/** The relative frequency of each workload action, unless the seed disables the action. */
 const USUAL_WEIGHTS: Readonly<Record<Action, number>> = {
   get: 30,
   put: 16,
@@ -121,7 +143,7 @@ const USUAL_WEIGHTS: Readonly<Record<Action, number>> = {
   take: 4,
   live: 6,
 };
-/** Never left out: without them nothing is seen. */
+/** The actions that are never disabled, because the checks need basic reads and writes to detect anything. */
 const ALWAYS: ReadonlySet<Action> = new Set(['get', 'put']);
 
 export function clusterSettings(random: Prng): ClusterSettings {
@@ -159,7 +181,7 @@ export function clusterSettings(random: Prng): ClusterSettings {
       reads: pick(clusterMap, ['strict', 'lease', 'lease']),
       onLoss: isCareful ? 'stop' : 'empty',
       isNew: chance(clusterMap, 0.7),
-      // Not shorter than the leases of the workload.
+      // The limit must be at least as long as the longest lease that the workload requests.
       maxLeaseMs: pick(clusterMap, [10_000, 20_000]),
       deadlockPeriodMs: pick(deadlocks, [200, 1000, 1000]),
       deadlockAfterMs: pick(deadlocks, [0, 100, 500]),
@@ -171,14 +193,14 @@ export function clusterSettings(random: Prng): ClusterSettings {
         bytesPerMs: pick(random, [1000, 10_000, 100_000]),
         tears: pick(random, [0, 0.02, 0.3]),
       },
-      // Tiny kernels over long distances would take seconds for a large value, longer than any lease.
+      // With a tiny socket buffer and high latency, sending a large value would take longer than any lease.
       roomBytes: pick(random, [delayMs > 2 ? 256 * 1024 : 4 * 1024, 64 * 1024, 1024 * 1024]),
       giveUpMs: pick(random, [2000, 5000, 12_000]),
     },
   };
 }
 
-/** Fewest of which there are no two groups. */
+/** Returns the size of the smallest majority of `nodes` nodes. */
 function majorityOf(nodes: number): number {
   return Math.floor(nodes / 2) + 1;
 }
@@ -202,7 +224,7 @@ function loadSettings(random: Prng): LoadSettings {
   };
 }
 
-/** What clients are to do: everything, or hardly anything but locks, many of them, in short sections, or but large values, or popular keys. */
+/** The type of workload: a mix of all operations, mostly short contended locks, mostly large values, or hot keys. */
 export type LoadKind = 'all' | 'locks' | 'large' | 'popular';
 
 export const LOADS: Readonly<Record<LoadKind, (random: Prng) => LoadSettings>> = {
@@ -222,7 +244,7 @@ function popularLoad(random: Prng): LoadSettings {
   const { get, put, cas, incr, expiring, live, large, take } = USUAL_WEIGHTS;
   return {
     ...usual,
-    // Each grant empties its client's cache: copies get old only where locks are rare.
+    // Each lock grant clears the client's cache, so locks must be rare for cached values to become stale.
     weights: { ...NO_WEIGHTS, get, put, cas, incr, expiring, live, large, take, lock: 1, update: 1 },
     keys: 2,
     largeBytes: 70_000,
@@ -235,7 +257,10 @@ function largeLoad(random: Prng): LoadSettings {
   return { ...loadSettings(random), thinkMs: 20, weights: { ...NO_WEIGHTS, get: 1, put: 1, large: 20 } };
 }
 
-/** Many waiters for few locks, under short leases: a pause is many leases long. */
+/**
+ * Returns a workload in which many clients compete for a few locks. Leases are short, so a paused process often misses
+ * several lease periods.
+ */
 function lockLoad(random: Prng): LoadSettings {
   return {
     ...loadSettings(random),
@@ -257,7 +282,7 @@ function weights(random: Prng): Record<Action, number> {
   return chosen;
 }
 
-/** The next action of a flow. */
+/** Returns a random workload action, chosen in proportion to `weights`. */
 export function chooseAction(random: Prng, weights: Readonly<Record<Action, number>>): Action {
   let sum = 0;
   for (const action of actions) sum += weights[action];
@@ -277,9 +302,12 @@ export function chance(random: Prng, share: number): boolean {
   return random.float() < share;
 }
 
-/** From `low` to `high`, small values as likely as large ones by order of magnitude. */
+/**
+ * Returns a random number between `low` and `high` with a roughly log-uniform distribution, so each order of magnitude
+ * is about equally likely.
+ */
 export function spread(random: Prng, low: number, high: number): number {
-  // Doubling steps: Math.pow is not the same on every engine.
+  // Repeated doubling keeps runs reproducible, because the results of Math.pow differ between JavaScript engines.
   let doublings = 0;
   for (let at = low; at * 2 <= high; at *= 2) doublings += 1;
   let value = low * (1 + random.float());

@@ -1,4 +1,7 @@
-/** Watches the cluster map of a simulated cluster as the nodes apply it: what became of members and partitions, counted. */
+/**
+ * Observes the cluster map in a simulation and counts changes such as elections, joins and failovers. It also checks
+ * that a lost partition restarts empty only if the `on-loss` policy allows it.
+ */
 import { SETTINGS_VERSION } from '../../base/versions.ts';
 import type { ClusterMap, MapPartition } from '../../cluster/cluster-map.ts';
 import { lossPolicyOf } from '../../cluster/electorate.ts';
@@ -9,18 +12,21 @@ export class MapWatch {
   readonly #counters: Counters;
   readonly #lost: (partition: number) => void;
   readonly #fail: (text: string) => void;
-  /** The newest seen at any node. */
+  /** The newest cluster map that any node has applied. */
   #clusterMap: ClusterMap | null = null;
   readonly #commanders: WeakSet<Node> = new WeakSet();
 
-  /** `lost` is told when all who held a partition are gone (R9), `fail` when one began anew that was to wait. */
+  /**
+   * @param lost Called when a partition has lost all of its up-to-date replicas (R9).
+   * @param fail Called when a lost partition restarts empty although the `on-loss` policy is `stop`.
+   */
   constructor(counters: Counters, lost: (partition: number) => void, fail: (text: string) => void) {
     this.#fail = fail;
     this.#counters = counters;
     this.#lost = lost;
   }
 
-  /** After each event of a node. */
+  /** Checks a node for a leadership change or a newer cluster map. Called after each event of the node. */
   stepped(node: Node): void {
     if (node.context.control.isCommander !== this.#commanders.has(node)) this.#elected(node);
     const { clusterMap } = node;
@@ -31,7 +37,10 @@ export class MapWatch {
     if (before !== null) this.#compare(clusterMap, before);
   }
 
-  /** All state directories were restored, so the versions of the cluster map start again from an earlier one. */
+  /**
+   * Discards the last seen cluster map. Called after all state directories were restored from a backup, which resets
+   * the map to an earlier version.
+   */
   restored(): void {
     this.#clusterMap = null;
   }

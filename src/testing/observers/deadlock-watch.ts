@@ -1,9 +1,11 @@
 /**
- * L10, seen from outside: nobody's wait ends for a deadlock that was none, and none lasts. At the moment at which a confirmation
- * round begins, the state that has got furthest of each partition is looked at: what is found after that round must be there.
- * While everything is healed, a circle of waits must not last longer than two periods after it could be seen.
+ * Verifies the cluster's deadlock detector during a simulation (L10). It checks two properties:
  *
- * Who waits for whom is written down here once more, as plainly as can be, wait by wait.
+ *   - Every reported deadlock is real: the cycle existed in the committed lock state when the detector's
+ *     confirmation round started.
+ *   - While no fault is active, every deadlock is resolved within two detection periods plus a margin.
+ *
+ * This file deliberately has its own simple implementation of the wait-for graph, independent of the detector's.
  */
 import { isCompatible } from '../../base/lock-mode.ts';
 import type { Node } from '../../node/node.ts';
@@ -15,7 +17,10 @@ import { newestStateOf } from './newest-state.ts';
 
 const NONE = -1;
 const LOOK_EVERY_MS = 250;
-/** A round that lacks an answer lasts a second; leases and links may have to come back first. */
+/**
+ * The extra time allowed for detecting a deadlock. A detection round with a missing reply takes a second, and leases
+ * and connections may need to recover first.
+ */
 const SLACK_MS = 4000;
 const OWNER_DIGITS = 16;
 
@@ -25,13 +30,13 @@ interface Holder {
   readonly mode: number;
 }
 
-/** A wait as the state has it. */
+/** A queued lock request or conversion, as recorded in a partition's state. */
 interface Wait {
   readonly name: string;
   readonly owner: string;
   readonly mode: number;
   readonly holders: readonly Holder[];
-  /** Those that must have the lock first. */
+  /** The requests that are queued ahead of this one for the same lock. */
   readonly ahead: readonly Wait[];
   readonly request: number;
   readonly partition: number;
@@ -40,9 +45,9 @@ interface Wait {
 export class DeadlockWatch {
   readonly #cluster: SimCluster;
   readonly #counters: Counters;
-  /** By node: all waits when its current confirmation round began. */
+  /** For each node, a snapshot of all queued lock requests at the start of the node's current confirmation round. */
   readonly #seen: WeakMap<Node, ReadonlyMap<string, Wait>> = new WeakMap();
-  /** By wait that is part of a circle: since when it is seen so. */
+  /** The time at which each current wait cycle was first observed. */
   #since: Map<string, number> = new Map();
   #isHealed = false;
   #lookAtMs = 0;
@@ -90,7 +95,7 @@ export class DeadlockWatch {
     });
   }
 
-  // ---- none lasts
+  // ---- checking that deadlocks are resolved in time
 
   healed(): void {
     this.#isHealed = true;
@@ -117,7 +122,10 @@ export class DeadlockWatch {
     this.#since = since;
   }
 
-  /** Of each wait that is in a circle whose waits all have somebody to be told: the shortest such. */
+  /**
+   * Returns the shortest wait cycle through each queued lock request that is in one. Only requests whose clients are
+   * still connected are considered.
+   */
   #circles(): string[][] {
     const waits = [...this.#waits().values()].filter((wait) => wait.owner !== '' && this.#isHeard(wait));
     return waits.flatMap((wait) => {
@@ -136,7 +144,7 @@ export class DeadlockWatch {
     return primaries.find(({ serving }) => serving) ?? null;
   }
 
-  // ---- the states
+  // ---- reading the lock state
 
   #waits(): Map<string, Wait> {
     const waits: Map<string, Wait> = new Map();
@@ -179,7 +187,9 @@ function waitsIn({ locks, attachments }: PartitionState, partition: number): Wai
   return waits;
 }
 
-/** Whether `wait` cannot end while the owner of `other` gets no further. */
+/**
+ * Returns true if the request `wait` is queued behind `other` or is blocked by a lock that the owner of `other` holds.
+ */
 function isHeldUp(wait: Wait, other: Wait): boolean {
   if (wait.ahead.some(({ name }) => name === other.name)) return true;
   return [wait, ...wait.ahead].some(({ holders, request, mode }) =>

@@ -1,4 +1,7 @@
-/** What must hold of the locks of a partition after every entry, seen from outside: L2, L3, L7. */
+/**
+ * Checks a partition's lock invariants after each log entry in a simulation: fencing tokens increase (L2), holders have
+ * a session (L3), and concurrent holders have compatible modes (L7).
+ */
 import { isCompatible } from '../../base/lock-mode.ts';
 import type { PartitionState } from '../../node/partition/partition-state.ts';
 
@@ -6,9 +9,12 @@ const NAME = new TextDecoder();
 
 export class LockObserver {
   readonly #fail: (rule: string, text: string) => void;
-  /** By key: the greatest token seen. */
+  /** The highest fencing token seen for each lock. */
   readonly #newest: Map<string, bigint> = new Map();
-  /** By key: tokens that were held, or could come back, after the entry before. */
+  /**
+   * For each lock, the fencing tokens that were valid at the previous check, including those that undoing a conversion
+   * would restore.
+   */
   readonly #known: Map<string, ReadonlySet<bigint>> = new Map();
 
   constructor(fail: (rule: string, text: string) => void) {
@@ -30,7 +36,10 @@ export class LockObserver {
     }
   }
 
-  /** L2: a token is greater than all before it; one that is not has been held all the time, or is what a conversion came from. */
+  /**
+   * Checks that each new fencing token is greater than all earlier tokens of the lock (L2). An older token is allowed
+   * only if it was held continuously or was restored by undoing a conversion.
+   */
   #checkTokens(locks: PartitionState['locks'], slot: number, key: string): void {
     const known = this.#known.get(key);
     const newest = this.#newest.get(key) ?? 0n;
@@ -47,7 +56,7 @@ export class LockObserver {
     this.#known.set(key, present);
   }
 
-  /** L7: its holder goes with all others. */
+  /** Checks that all holders of a lock have mutually compatible modes (L7). */
   #checkModes(locks: PartitionState['locks'], slot: number, key: string): void {
     const { requests } = locks;
     const modes: number[] = [];

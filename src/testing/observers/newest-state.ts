@@ -1,23 +1,31 @@
-/** What is committed is what some replica has applied: of a partition's states the one that has come furthest. */
+/** Finds the most recent partition state and cluster map among all nodes of a simulated cluster. */
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { PartitionReplica } from '../../node/partition/partition-replica.ts';
 import type { PartitionState } from '../../node/partition/partition-state.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 
+/**
+ * Returns the state of the partition's replica that has applied the most log entries, or null if there is no replica.
+ * Replicas apply only committed entries, so this is the latest committed state.
+ */
 export function newestStateOf(cluster: SimCluster, partition: number): PartitionState | null {
   return furthestOf(cluster, partition, ({ state }) => [state.appliedEpoch, state.appliedOperation])?.state ?? null;
 }
 
 /**
- * The same, where nothing is on its way: null while the newest log of the partition has entries that are not applied. What was
- * answered is in it, but with the death of its primary it may be applied nowhere for a moment.
+ * Returns the state of the replica with the newest log, or null if there is no replica or that log has unapplied
+ * entries. Just after a primary dies, an acknowledged write may be in a log without being applied on any surviving
+ * replica.
  */
 export function settledStateOf(cluster: SimCluster, partition: number): PartitionState | null {
   const newest = furthestOf(cluster, partition, ({ replica: { last } }) => [last.epoch, last.operation]);
   return newest === null || newest.applied < newest.log.next ? null : newest.state;
 }
 
-/** The first of the replicas of which `placeOf` gives the latest place: epoch and operation. */
+/**
+ * Returns the partition's replica for which `placeOf` returns the highest [epoch, operation], or null if there is no
+ * replica. The first replica wins a tie.
+ */
 function furthestOf(
   { seats }: SimCluster,
   partition: number,
@@ -35,7 +43,7 @@ function furthestOf(
   return furthest;
 }
 
-/** The latest that any node has applied. */
+/** Returns the newest cluster map that any node has applied, or null if no node has one. */
 export function newestMapOf({ seats }: SimCluster): ClusterMap | null {
   return (
     seats.flatMap(({ node }) => node?.clusterMap ?? []).sort((one, other) => other.version - one.version)[0] ?? null

@@ -1,12 +1,14 @@
 /**
- * Looks into the nodes of a simulated cluster while they run, as nobody else can, and says at once what is wrong. It hangs
- * itself before the methods of the very objects that run: what they do is not changed.
+ * Checks internal invariants of the nodes during a simulation and fails the run at the first violation. It wraps
+ * methods of the live node objects without changing their behaviour.
  *
- * After each entry that any replica applies: R5 (every in-sync member holds it; nobody ever applies a different history:
- * what was committed once is in every log that commits after it), R6, nothing is applied before its primary did, fencing
- * tokens grow (L2), holders are attached. At each append: R7, R11. After each event of a node: commit points never go
- * back, one primary per epoch (R1). Each second of virtual time: queues and logs within their bounds, and states of
- * replicas equal where they have applied the same (R16).
+ *   - After a replica applies an entry: all in-sync replicas have the entry (R5), all replicas apply the same
+ *     sequence (R6), the primary applied it first, and the lock invariants hold.
+ *   - On each append: the in-sync set is large enough (R7), and the epoch's first entry is committed (R11).
+ *   - When a node becomes primary: no other node is primary in the same epoch (R1).
+ *   - After each event of a node: no commit index has decreased.
+ *   - Once per virtual second: queues and logs are within their limits, and replicas at the same revision
+ *     have equal state (R16).
  */
 
 import { hexOf, readI32, readU32 } from '../../base/bytes.ts';
@@ -29,25 +31,25 @@ import { LockObserver } from './lock-observer.ts';
 import { digestOf } from './replica-digest.ts';
 import { SilenceWatch } from './silence-watch.ts';
 
-/** What is known of an entry from the first replica that applied it. */
+/** The record of a log entry, taken from the first replica that applied it. */
 interface Applied {
-  /** Hash of this entry and all before it, with their outcomes. */
+  /** A cumulative hash of this entry, all preceding entries, and their results. */
   readonly chain: number;
   readonly by: string;
 }
 
-/** The committed history of one partition, as it was applied first. */
+/** The committed log of one partition, against which every replica is compared. */
 interface History {
-  /** By (epoch, operation) as text. */
+  /** The applied entries, keyed by `epoch/operation`. */
   readonly applied: Map<string, Applied>;
-  /** Chain of the entry applied last. */
+  /** The cumulative hash up to the most recently applied entry. */
   tail: number;
   tailName: string;
-  /** By epoch: who was primary. */
+  /** The incarnation of the primary in each epoch. */
   readonly epochs: Map<number, string>;
 }
 
-/** One state of a partition at one node, as it is looked at. */
+/** One replica under observation, with the cumulative hash of the entries that it has applied. */
 interface Watched {
   readonly seat: Seat;
   readonly node: Node;
@@ -57,30 +59,39 @@ interface Watched {
 }
 
 const BOUNDS_EVERY_MS = 1000;
-/** Of a partition's history so much is known at the end of a stage: no replica is further behind then. */
+/**
+ * The number of applied entries that are retained per partition between stages of a long run. No replica lags further
+ * behind at that point.
+ */
 const APPLIED_KEPT = 50_000;
-/** Room above a bound: what was let in while it was not yet passed. */
+/** The amount by which a buffer may exceed its limit, because data admitted just below the limit can overshoot it. */
 const SLACK_BYTES: number = 2 * 1024 * 1024;
 
 export class Observer {
   readonly #cluster: SimCluster;
   readonly #counters: Counters;
   readonly #histories: History[] = [];
-  /** By key of a lock: the newest token granted, over the whole run. */
+  /** Checks the lock invariants over the entire run. */
   readonly #locks: LockObserver = new LockObserver((rule, text) => this.#fail(rule, text));
-  /** Reigns that are watched already. */
+  /** The primaries whose methods have already been wrapped. */
   readonly #epochs: WeakSet<PartitionPrimary> = new WeakSet();
-  /** By state, which is another one where a partition began anew: its commit point when it was looked at last. */
+  /**
+   * The last observed commit index of each replica. The key is the replica's state object, which is replaced when a
+   * partition restarts empty.
+   */
   readonly #commits: WeakMap<object, number> = new WeakMap();
-  /** Requests of clients that reached a primary, by session and sequence. */
+  /**
+   * The IDs (partition, session and sequence number) of client writes that have reached a primary, used to count
+   * retries.
+   */
   readonly #seen: Set<string> = new Set();
   readonly #clusterMap: MapWatch;
-  /** L10. */
+  /** Verifies the cluster's deadlock detector (L10). */
   readonly deadlocks: DeadlockWatch;
   readonly #silence: SilenceWatch;
   #boundsAtMs = 0;
 
-  /** `lost` is told when all who held a partition are gone (R9). */
+  /** @param lost Called when a partition has lost all of its up-to-date replicas (R9). */
   constructor(cluster: SimCluster, counters: Counters, lost: (partition: number) => void) {
     this.#clusterMap = new MapWatch(counters, lost, (text) => this.#fail('R9: silently empty', text));
     this.#cluster = cluster;
@@ -96,7 +107,7 @@ export class Observer {
     this.#cluster.world.fail(rule, text);
   }
 
-  /** An incarnation of a node has begun. */
+  /** Installs the invariant checks on a node that has just started. */
   started(seat: Seat, node: Node): void {
     this.#counters.count('nodeStarts');
     if (this.#cluster.seats.some(({ node: other }) => other !== null && other.protocolVersion < node.protocolVersion))
@@ -116,7 +127,7 @@ export class Observer {
     };
   }
 
-  /** The state directories of all nodes were restored from an earlier copy. */
+  /** Resets the tracking of the cluster map after all nodes' state directories were restored from a backup. */
   restored(): void {
     this.#clusterMap.restored();
   }
@@ -151,7 +162,10 @@ export class Observer {
     };
   }
 
-  /** R7: nothing is appended below min. R11: nor before the barrier is committed. */
+  /**
+   * Checks that a primary appends only while its epoch is current (R16), its in-sync set has the minimum size (R7), and
+   * the epoch's first entry (the barrier) is committed (R11).
+   */
   #checkAppend(seat: Seat, node: Node, { id, primary, ended }: PartitionPrimary, kind: number): void {
     if (primary.commit <= primary.barrier)
       this.#fail('R11', `partition ${id}: ${seat.host} appends kind ${kind} before the barrier is committed`);
@@ -176,23 +190,24 @@ export class Observer {
       this.#counters.count('deduplicated');
   }
 
-  // ---- states
+  // ---- replica states
 
   #watchState(watched: Watched): void {
     const { state, partition } = watched;
     const restored = state.restoredAt.bind(state);
     state.restoredAt = (epoch, operation, timeMs): void => {
       restored(epoch, operation, timeMs);
-      // From a snapshot: it stands for everything up to there (R21).
+      // A snapshot replaces all entries up to its revision, so continue from that revision's cumulative hash (R21).
       const known = (this.#histories[partition] as History).applied.get(`${epoch}/${operation}`);
       watched.chain = known?.chain ?? 0;
-      const isLoaded = operation === 1 && epoch === watched.node.clusterMap?.partitions[partition]?.firstEpoch; // S17
+      // A load from the durable store starts a new epoch (S17).
+      const isLoaded = operation === 1 && epoch === watched.node.clusterMap?.partitions[partition]?.firstEpoch;
       if (known === undefined && epoch > 0 && !isLoaded)
         this.#fail('R21', `partition ${partition}: a snapshot at ${epoch}/${operation}, which nobody has applied`);
     };
     const apply = state.apply.bind(state);
     state.apply = (log, position): void => {
-      // S31: a node that has stopped applies uncommitted entries for its rescue file.
+      // A stopping node applies uncommitted entries to save them in its rescue file, so skip the checks (S31).
       if (watched.node.dataPlane.durability.orderlyStop.isFinishing) return apply(log, position);
       const entry = entryHash(log, position);
       const name = `${log.epoch(position)}/${log.operation(position)}`;
@@ -203,7 +218,10 @@ export class Observer {
     };
   }
 
-  /** R5, R6, R16: what one replica has applied at some operation, every other has, too, and nothing is left out. */
+  /**
+   * Checks an applied entry against the partition's committed history, or adds it to the history if this replica is the
+   * first to apply it. All replicas must apply the same entries without gaps (R5, R6, R16).
+   */
   #compare(watched: Watched, before: number, name: string, log: ReplicationLog, position: number): void {
     const { partition, seat, node, chain, state } = watched;
     const history = this.#histories[partition] as History;
@@ -225,11 +243,15 @@ export class Observer {
     this.#locks.check(state, partition);
   }
 
-  /** R5, R14: a primary has everything that was ever committed, unless the partition was lost and began anew (R9). */
+  /**
+   * Checks that a newly committed entry directly follows the previously committed one (R5, R14). A gap is allowed only
+   * if the partition was lost and then restarted empty or from the durable store (R9).
+   */
   #checkTail(history: History, { partition, seat, node }: Watched, before: number, name: string): void {
     if (before === history.tail) return;
     const firstEpoch = node.clusterMap?.partitions[partition]?.firstEpoch ?? 0;
-    const isLoaded = node.clusterMap?.store !== undefined && Number.parseInt(history.tailName, 10) < firstEpoch; // S17
+    // The partition was reloaded from the durable store (S17).
+    const isLoaded = node.clusterMap?.store !== undefined && Number.parseInt(history.tailName, 10) < firstEpoch;
     const beganAnew = before === 0 && (isLoaded || firstEpoch === Number.parseInt(name, 10));
     if (beganAnew) return this.#counters.count('partitionsRevived');
     this.#fail(
@@ -238,7 +260,10 @@ export class Observer {
     );
   }
 
-  /** R5: every in-sync member of the primary's cluster map holds the entry, unless it has lost its memory since. */
+  /**
+   * Checks that every replica in the in-sync set has a committed entry in its log, unless the replica's node has
+   * crashed since (R5).
+   */
   #checkHeld({ node, partition, seat }: Watched, log: ReplicationLog, position: number): void {
     const epoch = log.epoch(position);
     const operation = log.operation(position);
@@ -247,7 +272,7 @@ export class Observer {
       const member = clusterMap?.members[slot] ?? null;
       const other = this.#cluster.seats.find(({ address }) => address === member?.address)?.node ?? null;
       if (other === null || other === node || hexOf(other.context.incarnation) !== member?.incarnation) continue;
-      // It may know already that it is in sync no more, as others are in its place: then it need not keep what it has acknowledged.
+      // A replica may discard its data once a newer cluster map has removed it from the in-sync set.
       const isAhead = (other.clusterMap?.version ?? 0) > (clusterMap?.version ?? 0);
       if (isAhead && !other.clusterMap?.partitions[partition]?.isr.includes(slot)) continue;
       const replica = other.context.replicas[partition]?.replica ?? null;
@@ -277,9 +302,12 @@ export class Observer {
     counters.count('lockHandOvers', grantedCount);
   }
 
-  // ---- now and then
+  // ---- periodic checks
 
-  /** After each event of a node. */
+  /**
+   * Checks that the node's commit indexes have not decreased, and runs any periodic checks that are due. Called after
+   * each event of the node.
+   */
   stepped(node: Node): void {
     this.#clusterMap.stepped(node);
     this.deadlocks.stepped();
@@ -316,7 +344,7 @@ export class Observer {
     }
   }
 
-  /** Replicas that have applied the same hold the same. */
+  /** Checks that replicas that have applied the same revision of a partition have identical state. */
   compareStates(): void {
     const digests = new Map<string, { digest: number; by: string }>();
     for (const { node, host } of this.#cluster.seats) {
@@ -336,12 +364,18 @@ export class Observer {
     }
   }
 
-  /** Who keeps values in pieces, or values for entries that have not been applied; empty: nobody. */
+  /**
+   * Describes the buffers that nodes still hold for large values uploaded in chunks, for detecting leaks. Returns an
+   * empty string if there are none.
+   */
   uploadedText(): string {
     return this.#cluster.seats.flatMap(({ host, node }) => (node === null ? [] : uploadedAt(host, node))).join('; ');
   }
 
-  /** Everything has healed and was judged: what is long past is forgotten, so that runs of any length fit into memory. */
+  /**
+   * Discards old history so that runs of any length fit in memory. Called between stages of a run, when all faults have
+   * ended and the checks have passed.
+   */
   stageEnded(): void {
     this.#seen.clear();
     for (const { applied } of this.#histories) {
@@ -354,7 +388,7 @@ export class Observer {
     }
   }
 
-  /** An incarnation is over, or the run: takes what it has counted itself. */
+  /** Adds a node's own statistics to the run's counters. Called when the node's process or the run ends. */
   ended({ dataPlane }: Node): void {
     const { catchUp, strictReads, parked, handOvers, partitions } = dataPlane;
     this.#counters.count('snapshotsInstalled', catchUp.installed);
@@ -379,7 +413,7 @@ function uploadedAt(host: string, node: Node): string[] {
   return kept.filter(([bytes]) => bytes > 0).map(([bytes, what]) => `${host} keeps ${bytes} bytes ${what}`);
 }
 
-/** The session of a detach has run out. */
+/** Returns true if the detach entry at `position` was caused by the session's lease expiring. */
 function isLoss(log: ReplicationLog, position: number): boolean {
   return log.data[log.offset(position) + ENTRY_HEAD_BYTES + DETACH_LOST] === 1;
 }

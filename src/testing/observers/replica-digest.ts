@@ -1,11 +1,12 @@
-/**
- * One number for all that a replica holds: keys with values, revisions and deadlines, locks with holders, tokens and
- * waiters, losses of locks, sessions. Independent of where in memory and in which order it lies.
- */
+/** Hashes the state of a partition's replica, so that the simulator can compare replicas cheaply. */
 import { pushAll } from '../../base/arrays.ts';
 import { absorb, finish } from '../../base/mix.ts';
 import type { PartitionState } from '../../node/partition/partition-state.ts';
 
+/**
+ * Returns a hash of a replica's keys, locks, records of lost locks, and sessions. The hash does not depend on the order
+ * in which the keys and locks are stored.
+ */
 export function digestOf(state: PartitionState): number {
   const held = keysDigest(state) + Math.imul(locksDigest(state), 3) + Math.imul(sessionsDigest(state), 7);
   return (held + Math.imul(lossesDigest(state), 11)) | 0;
@@ -70,7 +71,7 @@ function sessionsDigest({ attachments }: PartitionState): number {
   return sum;
 }
 
-/** Of longer values every so many-th byte is looked at. */
+/** The size up to which data is hashed in full. For longer data, only one in every `SAMPLE_STEP` bytes is hashed. */
 const WHOLE_BYTES_MAX = 4096;
 const SAMPLE_STEP = 61;
 

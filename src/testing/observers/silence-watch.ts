@@ -1,9 +1,12 @@
 /**
- * L3, seen from outside: what a dead client held is free in time, however the nodes stutter. The time counts in which its
- * session could have been renewed, by the clock of the primary of that time; each change of primary adds a lease.
+ * Checks during a simulation that a crashed client's session expires in time, which releases its locks (L3). The limit
+ * is 1.2 lease periods plus 2 s, and each change of primary adds another 1.2 lease periods.
  *
- *      dead since   │ served  served │ another primary
- *                   ├──────┤  ├─────┤│    ├───────┤  …   1.2 leases, and 2 s
+ * Only the time during which a primary could have renewed the session counts towards the limit. It is measured on that
+ * primary's clock:
+ *
+ *     client dies  │ serving  serving │ new primary
+ *                  ├───────┤  ├──────┤│    ├───────┤  …
  */
 import { hexOf } from '../../base/bytes.ts';
 import type { PartitionPrimary } from '../../node/partition/partition-primary.ts';
@@ -12,14 +15,16 @@ import type { Seat, SimCluster } from '../cluster/sim-cluster.ts';
 import type { Counters } from '../world/counters.ts';
 
 const LOOK_EVERY_MS = 20;
-/** Somebody runs more often than this, or everybody is paused. */
+/** The longest gap between node events that counts as serving time. A longer gap means that all nodes were paused. */
 const NOBODY_RAN_MS = 150;
-/** After so many leases a session is over. */
+/** The number of lease periods without a renewal after which a session must expire. */
 const LEASES = 1.2;
-/** For what is noticed late. */
+/** The extra time allowed for a primary to notice that a session has expired. */
 const SLACK_MS = 2000;
 
-/** How long a partition has been served in all, and by how many epochs. */
+/**
+ * The total time for which a partition has had a serving primary, and the number of epochs that it has gone through.
+ */
 interface Service {
   readonly epoch: number;
   readonly epochs: number;
@@ -38,7 +43,10 @@ export class SilenceWatch {
   readonly #cluster: SimCluster;
   readonly #counters: Counters;
   readonly #services: Service[] = [];
-  /** By partition and session of a dead client: how far the service was when it was heard last, or first seen dead. */
+  /**
+   * For each partition and session of a crashed client, the partition's serving time when the session was last renewed
+   * or the crash was first observed.
+   */
   readonly #since: Map<string, Service> = new Map();
   #lookedAtMs = 0;
 
@@ -47,7 +55,10 @@ export class SilenceWatch {
     this.#counters = counters;
   }
 
-  /** What a client sent before its death may be heard later. */
+  /**
+   * Wraps a new primary's session methods. A renewal restarts the measurement, because it may arrive after the client
+   * that sent it has crashed.
+   */
   epochBegan(partition: PartitionPrimary): void {
     const renew = partition.renew.bind(partition);
     partition.renew = (session, via): boolean => {
@@ -61,7 +72,10 @@ export class SilenceWatch {
     };
   }
 
-  /** To be called after each event of a node. */
+  /**
+   * Updates each partition's serving time and checks the sessions of crashed clients. Called after each event of a
+   * node.
+   */
   stepped(): void {
     const { nowMs } = this.#cluster.world;
     const passedMs = nowMs - this.#lookedAtMs;
@@ -111,7 +125,10 @@ function nameOf({ id }: PartitionPrimary, session: string): string {
   return `${id} ${session}`;
 }
 
-/** What has become of the service `passedMs` later; it counts where sessions could be renewed before and after. */
+/**
+ * Returns a partition's updated serving statistics after `passedMs`. The interval counts only if the same primary could
+ * renew sessions at both its start and its end.
+ */
 function served(before: Service, { seat, partition }: PrimaryEpoch, passedMs: number): Service {
   const { epoch } = partition;
   const isNew = epoch !== before.epoch;

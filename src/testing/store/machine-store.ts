@@ -1,4 +1,7 @@
-/** A simulated machine's way to its store: the options that its node is started with, what is wrong at present, the progress file. */
+/**
+ * The durable store of one simulated machine: its configuration, its active faults, its progress file and its rescue
+ * files.
+ */
 import type { Prng } from '../../base/prng.ts';
 import type { StoreChoice } from '../../cluster/map-store.ts';
 import type { BatchPart, ProgressFile } from '../../durable/store-port.ts';
@@ -8,31 +11,43 @@ import { type SimCopy, SimDatabase } from './sim-database.ts';
 import { SimRescueFolder } from './sim-rescue-folder.ts';
 
 /**
- * down: every call fails. full: batches fail. stalled: calls wait until it is over, or time out. slow: each step takes long.
- * unanswered: a batch fails for its node and is committed all the same, up to seconds later. cut: it fails at its commit, undone.
- * read-only: a shared store rejects claims, batches and heartbeats, as a standby does.
+ * A failure mode of the simulated durable store:
+ *
+ *   - `down`: every call fails.
+ *   - `full`: writes fail because the disk is full.
+ *   - `stalled`: calls block until the fault ends or they time out.
+ *   - `slow`: every round trip takes longer.
+ *   - `unanswered`: the node sees a commit fail, but the commit succeeds up to two seconds later.
+ *   - `cut`: a commit fails and the transaction is rolled back.
+ *   - `read-only`: a shared store rejects all writes, as a standby database does.
  */
 export type Trouble = 'down' | 'full' | 'stalled' | 'slow' | 'unanswered' | 'cut' | 'read-only';
 
 export interface StoreEvents {
-  /** A node begins to write a copy; what this gives is told of the copy before and after, if the batch commits. */
+  /**
+   * Called when a node starts writing a partition to the store. If the batch commits, the returned callback receives
+   * the stored partition before and after the write.
+   */
   writing(part: BatchPart): (before: SimCopy, after: SimCopy) => void;
 }
 
 const WRITES_PER_SYNC = 50;
 
 export class MachineStore {
-  /** `--store` with `--store-mode`, and `--store-adopt`, from the next start on. */
+  /**
+   * The store configuration (`--store` and `--store-mode`) for the node's next start, or null for no store. `adopts`
+   * corresponds to `--store-adopt`.
+   */
   choice: StoreChoice | null;
   adopts: string | null = null;
   local: SimDatabase = new SimDatabase();
   shared: SimDatabase;
-  /** How long the store takes to compare one row. */
+  /** The time that the durable store takes to compare one row. */
   comparedRowMs = 0;
   events: StoreEvents | null = null;
-  /** What its node has read last. */
+  /** The stored partition that this machine's node read most recently, or null if it has read none. */
   lastRead: SimCopy | null = null;
-  /** When its node last had to wait for a transaction. */
+  /** The last time at which the node had to wait for an open transaction or a stalled store. */
   waitedAtMs: number = Number.NEGATIVE_INFINITY;
   readonly rescueFolder: SimRescueFolder;
   readonly world: World;
@@ -40,7 +55,7 @@ export class MachineStore {
   readonly #troubles: Trouble[] = [];
   #troubledUntilMs: number = Number.NEGATIVE_INFINITY;
   #progress: Uint8Array | null = null;
-  /** What the system has written out by itself. */
+  /** The last version of the progress file that the operating system flushed to disk. */
   #syncedProgress: Uint8Array | null = null;
 
   constructor(world: World, host: string, choice: StoreChoice | null, shared: SimDatabase) {
@@ -63,7 +78,7 @@ export class MachineStore {
     },
   };
 
-  /** Until it is undone. */
+  /** Puts the store into a failure mode until the returned function is called. */
   suffer(trouble: Trouble): () => void {
     this.#troubles.push(trouble);
     return () => {
@@ -80,7 +95,10 @@ export class MachineStore {
     return this.#troubles.length > 0 ? 0 : this.world.nowMs - this.#troubledUntilMs;
   }
 
-  /** The progress file is whole, an earlier one, or torn. */
+  /**
+   * Simulates a power failure, which leaves the progress file intact, reverts it to an earlier version, or truncates
+   * it.
+   */
   losePower(): void {
     const last = this.#progress;
     if (last !== null)

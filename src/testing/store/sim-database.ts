@@ -1,4 +1,7 @@
-/** What a simulated store holds: the file of one machine, or the database of a cluster. It outlives nodes, and knows no time. */
+/**
+ * The contents of a simulated durable store: either one machine's local file or the cluster's shared database. The data
+ * survives node restarts. Operations here are instantaneous; sim-store.ts adds latency and failures.
+ */
 import { pushAll } from '../../base/arrays.ts';
 import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../base/revision.ts';
 import {
@@ -16,29 +19,29 @@ import { areOfOneCluster } from '../../protocol/cluster-id.ts';
 import { keyOf, nameOf, type SimRow } from './sim-rows.ts';
 
 export interface SimCopy extends Copy {
-  /** By key. */
+  /** The stored rows, by key. */
   readonly rows: ReadonlyMap<string, SimRow>;
 }
 
 export class SimDatabase {
-  /** By partition. A copy is replaced, never changed. */
+  /** The stored copy of each partition. Copies are immutable, so a write replaces the entry. */
   copies: Map<number, SimCopy> = new Map();
   rosters: readonly Roster[] = [];
   readonly nodes: Map<string, NodeRow> = new Map();
-  /** By partition: whether the transaction that locked its copy last is still open. */
+  /** For each locked partition, a function that returns true while the transaction holding the lock is still open. */
   readonly locks: Map<number, () => boolean> = new Map();
-  /** S13: whether the row of a key is refused. */
+  /** Returns true if the database rejects the row with this key, as for a constraint violation (S13). */
   refuses: (key: string) => boolean = () => false;
-  /** S24: no call succeeds until the file is set aside. */
+  /** True if the database file is corrupt. Every call then fails until the node moves the file aside (S24). */
   isUnreadable = false;
-  /** It has lost or changed something that it had committed, at some time. */
+  /** True if a fault has ever removed or corrupted committed data in this database. */
   wasHarmed = false;
-  /** S19: keys that went to backup files. */
+  /** The keys whose rows were saved to a backup file before being overwritten or dropped (S19). */
   readonly rescued: string[] = [];
   #owner: StoreUser | null = null;
-  /** By partition: the highest mark ever committed. */
+  /** The highest revision that was ever committed for each partition. */
   readonly #highest: Map<number, Revision> = new Map();
-  /** The same, when a backup was restored last. */
+  /** The highest committed revision of each partition at the time when a backup was last restored. */
   #highestAtRestore: ReadonlyMap<number, Revision> = new Map();
 
   copyOf(partition: number): SimCopy {
@@ -49,12 +52,16 @@ export class SimDatabase {
     return this.#highest.get(partition) ?? NO_REVISION;
   }
 
-  /** A backup was restored after this change had been stored. */
+  /** Returns true if a backup was restored after the revision `change` had been stored, so the change may be lost. */
   mayHaveUndone(partition: number, change: Revision): boolean {
     return compareRevisions(change, this.#highestAtRestore.get(partition) ?? NO_REVISION) <= 0;
   }
 
-  /** S9, S25. `adopts`: the id of a cluster whose store may be taken over. @throws StoreError */
+  /**
+   * Opens the database for a node and records the node's cluster as its owner (S9, S25).
+   * @param adopts The ID of another cluster whose database may be taken over, or null.
+   * @throws StoreError if the database has a different number of partitions or belongs to another cluster.
+   */
   open(user: StoreUser, adopts: string | null): void {
     const { cluster, partitions } = this.#owner ?? user;
     if (partitions !== user.partitions) throw new StoreError('unfit', `it has ${partitions} partitions`);
@@ -62,7 +69,10 @@ export class SimDatabase {
     this.#owner = user;
   }
 
-  /** @throws StoreError */
+  /**
+   * Checks that the database is unowned or belongs to the user's cluster.
+   * @throws StoreError if it belongs to another cluster.
+   */
   mustBelongTo(user: StoreUser): void {
     const { cluster } = this.#owner ?? user;
     if (!areOfOneCluster(cluster, user.cluster)) throw new StoreError('unfit', `it belongs to cluster ${cluster}`);
@@ -73,7 +83,11 @@ export class SimDatabase {
     if (copy.writerEpoch < epoch) this.copies.set(partition, { ...copy, writerEpoch: epoch, writer });
   }
 
-  /** S6. `writer`: null in a local store. */
+  /**
+   * Returns true if a batch may be applied to the stored partition: it must start at the stored revision, and its
+   * writer must still own the partition (S6).
+   * @param writer The writing node's incarnation, or null for a local store, which does not track ownership.
+   */
   expects({ partition, from, writerEpoch }: BatchPart, writer: string | null): boolean {
     const copy = this.copyOf(partition);
     const isClaimed = writer === null || (copy.writer === writer && copy.writerEpoch === writerEpoch);
@@ -109,7 +123,7 @@ export class SimDatabase {
 
   // ---- faults
 
-  /** Takes a backup; what it gives restores that, and ends all transactions. */
+  /** Takes a backup of the stored partitions. The returned function restores it and aborts all open transactions. */
   backUp(): () => void {
     const copies = new Map(this.copies);
     return () => {
@@ -120,7 +134,7 @@ export class SimDatabase {
     };
   }
 
-  /** A byte of the key's row changes. */
+  /** Corrupts one byte of the row for `key` without updating the row's checksum. */
   flip(key: string): void {
     for (const copy of this.copies.values()) {
       const row = copy.rows.get(key);

@@ -1,4 +1,7 @@
-/** The rescue files of a simulated machine. They outlive the node's process and are lost with the disk. */
+/**
+ * The simulated folder for rescue files, in which a stopping node saves writes that it could not flush to the durable
+ * store. The files survive a node restart but are lost with the disk.
+ */
 import { RESCUE_SUFFIX, type RescueFolder } from '../../durable/rescue-port.ts';
 import { StoreError } from '../../durable/store-port.ts';
 import type { SimProcess } from '../world/sim-process.ts';
@@ -10,7 +13,10 @@ export class SimRescueFolder {
   readonly files: Map<string, Uint8Array> = new Map();
   /** While this is true, every write fails. */
   isFull = false;
-  /** Called when a node starts to write a rescue file. Its replicas have the saved state at this moment. */
+  /**
+   * Called when a node starts to write a rescue file. At that moment the node's replicas contain exactly the state that
+   * is being saved.
+   */
   onRescue: (() => void) | null = null;
   readonly #world: World;
   readonly #host: string;
@@ -20,7 +26,10 @@ export class SimRescueFolder {
     this.#host = host;
   }
 
-  /** Returns the port for one incarnation. Each step takes time, so a crash can truncate a file. */
+  /**
+   * Returns the `RescueFolder` interface for one node process. Each operation takes virtual time, so a crash can leave
+   * a truncated file.
+   */
   attach(process: SimProcess): RescueFolder {
     const { files } = this;
     const pathOf = (name: string): string => `/${this.#host}/${name}`;

@@ -1,6 +1,7 @@
 /**
- * The store port of one incarnation of a simulated node. Every step takes time, so a node changes, pauses and dies in the middle of
- * a batch; a commit that is on its way happens whatever becomes of the node.
+ * The simulated implementation of the `Store` interface for one node process. Every step takes virtual time, so the
+ * node can change state, pause or crash in the middle of a batch. A commit that has been sent completes even if the
+ * node dies.
  */
 import { pushAll } from '../../base/arrays.ts';
 import type { Revision } from '../../base/revision.ts';
@@ -28,10 +29,10 @@ import { checksumOf, rowsOf, type SimRow } from './sim-rows.ts';
 const STEP_MS_MAX = 4;
 const SLOW_STEP_MS_MAX = 600;
 const LATE_COMMIT_MS_MAX = 2000;
-/** S7: time limits of a transaction in which nothing happens, and of a statement. */
+/** The timeout for an idle transaction. `STATEMENT_MS` is the timeout for a single statement (S7). */
 const IDLE_MS = 5000;
 const STATEMENT_MS = 30_000;
-/** For one partition. */
+/** The maximum time that the simulated store takes to compare one partition. */
 const COMPARISON_MS_MAX = 1200;
 const LOOK_AGAIN_MS = 50;
 
@@ -97,7 +98,9 @@ class SimStore<Kind extends StoreKind> {
     });
   }
 
-  /** Null: the batch was given up. */
+  /**
+   * Reads all rows of a batch while holding the locks on its partitions. Returns null if the node abandoned the batch.
+   */
   async #receive(batch: Batch, parts: readonly BatchPart[]): Promise<SimRow[] | null> {
     const { world } = this.#machine;
     const rows: SimRow[] = [];
@@ -217,7 +220,10 @@ class SimStore<Kind extends StoreKind> {
     return this.#sleep(STEP_MS_MAX);
   }
 
-  /** Holds the node to its side of the port; the answer takes time, too. */
+  /**
+   * Runs one store operation and adds latency for its reply. Fails the simulation if the node makes concurrent calls or
+   * uses a closed store.
+   */
   async #call<T>(body: (user: StoreUser) => Promise<T>): Promise<T> {
     const { world, random } = this.#machine;
     const user = this.#user;
@@ -234,7 +240,10 @@ class SimStore<Kind extends StoreKind> {
     }
   }
 
-  /** One way to the store, which waits for transactions on the copies of `partitions`. */
+  /**
+   * Simulates one round trip to the database, and waits for open transactions on `partitions` to finish.
+   * @throws StoreError if the database is unreachable or corrupt, or the statement times out.
+   */
   async #step(partitions: readonly number[] = []): Promise<void> {
     const machine = this.#machine;
     const untilMs = machine.world.nowMs + STATEMENT_MS;

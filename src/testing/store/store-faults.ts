@@ -1,10 +1,10 @@
-/** Makes the faults of stores happen, as fault-runner.ts does all others. */
+/** Implements the simulator's faults for the durable store. fault-runner.ts implements the other faults. */
 import type { Fault, StoreFaultKind } from '../cluster/faults.ts';
 import type { Seat, SimCluster } from '../cluster/sim-cluster.ts';
 import { chance, pick } from '../cluster/swarm.ts';
 import type { MachineStore, Trouble } from './machine-store.ts';
 
-/** Gives how to undo it; null: there was nothing to do it to. */
+/** Starts a fault and returns a function that ends it, or null if the fault had no suitable target. */
 type Doing = (fault: Fault) => (() => void) | null;
 
 export function storeFaults(cluster: () => SimCluster): Record<StoreFaultKind, Doing> {

@@ -1,9 +1,12 @@
-/** What happened in a run, counted: a kind of thing that never happens was not tried. */
+/**
+ * Counts the operations, faults and notable events of simulation runs. A count of zero reveals behaviour that the runs
+ * did not test.
+ */
 import { countedKinds, type FaultKind } from '../cluster/faults.ts';
 
 export type Outcome = 'ok' | 'fail' | 'unknown';
 
-/** Things that the observer and the workload count, each with what it is called in the table. */
+/** The events that the observers and the workload count, each with its label in the report. */
 const happenings = {
   deduplicated: 'retries answered from a record or joined',
   retried: 'requests that came to a primary twice',
@@ -90,7 +93,7 @@ const happenings = {
 
 export type Happening = keyof typeof happenings;
 
-/** Those that must happen in a long campaign, each with its text. */
+/** The events that must occur at least once in a long series of simulation runs, with their report labels. */
 export const expectedHappenings: Readonly<Partial<Record<Happening, string>>> = happenings;
 
 export interface CountersData {
@@ -104,7 +107,7 @@ export interface CountersData {
 }
 
 export class Counters {
-  /** By kind of operation, how it ended. */
+  /** The number of outcomes of each type, by operation kind. */
   readonly operations: Map<string, Record<Outcome, number>> = new Map();
   readonly faults: Record<FaultKind, number> = Object.fromEntries(countedKinds.map((kind) => [kind, 0])) as Record<
     FaultKind,
@@ -113,7 +116,7 @@ export class Counters {
   readonly happened: Record<Happening, number> = Object.fromEntries(
     Object.keys(happenings).map((name) => [name, 0]),
   ) as Record<Happening, number>;
-  /** By error code, how many operations ended with it. */
+  /** The number of failed operations, by error code. */
   readonly errors: Map<string, number> = new Map();
   runs = 0;
   events = 0;
@@ -150,7 +153,7 @@ export class Counters {
     return countedKinds.reduce((sum, kind) => sum + this.faults[kind], 0);
   }
 
-  /** As plain data, to be handed from one process to another. */
+  /** Returns the counters as plain data that can be sent to another process. */
   toJSON(): CountersData {
     const { faults, happened, runs, events, virtualMs } = this;
     return { operations: [...this.operations], errors: [...this.errors], faults, happened, runs, events, virtualMs };
@@ -173,7 +176,7 @@ export class Counters {
     this.virtualMs += other.virtualMs;
   }
 
-  /** What was never seen, in words. */
+  /** The labels of all fault kinds and events that never occurred. */
   get missing(): string[] {
     const faults = countedKinds.filter((kind) => this.faults[kind] === 0).map((kind) => `fault ${kind}`);
     const things = (Object.keys(expectedHappenings) as Happening[]).filter((name) => this.happened[name] === 0);

@@ -1,13 +1,16 @@
 /**
- * What is going to happen in a simulated world, in order: by virtual time, and among events of one time in the order in
- * which they were scheduled, so that a run depends on nothing but its seed. A binary heap (Williams 1964).
+ * The simulator's event queue, a binary min-heap. Events are ordered by virtual time. Ties are broken by scheduling
+ * order, which keeps runs deterministic.
  */
 import type { SimProcess } from './sim-process.ts';
 
 export class SimEvent {
   atMs: number;
   id: number;
-  /** Whose event it is: it waits while that process is paused, and is dropped when it is dead. Null: the world's own. */
+  /**
+   * The process that runs the event, or null for an event of the simulator itself. The event is deferred while the
+   * process is paused and dropped if the process is dead.
+   */
   readonly process: SimProcess | null;
   readonly run: () => void;
   cancelled = false;
@@ -32,7 +35,7 @@ export class EventHeap {
     return this.#events.length;
   }
 
-  /** The earliest event, which stays. */
+  /** Returns the earliest event without removing it, or undefined if the queue is empty. */
   peek(): SimEvent | undefined {
     return this.#events[0];
   }

@@ -1,25 +1,25 @@
 /**
- * The time of one process: a monotonic clock that runs fast or slow, and a wall clock that may be wrong and may jump.
- * Timers are events of the process; they come late, never early.
+ * Simulated clocks and timers. Each machine has a monotonic clock that may run fast or slow, and a wall clock that may
+ * be offset and may jump. Timers may fire late, but never early.
  */
 import type { Clock, TimerHandle, Timers } from '../../base/ports.ts';
 import type { Prng } from '../../base/prng.ts';
 import type { SimProcess } from './sim-process.ts';
 import type { World } from './world.ts';
 
-/** What the wall clocks show when the world begins: 2026-01-01 UTC. */
+/** The true Unix time at which every simulation starts: 2026-01-01 00:00 UTC. */
 export const WORLD_BEGAN_UNIX_MS = 1_767_225_600_000;
 
-/** Timers of the real system count whole milliseconds. */
+/** The minimum timer delay. As in Node.js, shorter delays are rounded up to 1 ms. */
 const TIMER_MS_MIN = 1;
-/** A turn of the event loop takes up to this long. */
+/** The maximum simulated duration of one event-loop turn. */
 const TURN_MS_MAX = 0.2;
 
-/** The clock of a machine; it goes on while its processes die. */
+/** The monotonic clock and wall clock of a simulated machine. They keep running when a process on the machine dies. */
 export class MachineClock {
-  /** Of the monotonic clock; 1: exact. */
+  /** The speed of the monotonic clock relative to true time. 1 means no drift. */
   readonly rate: number;
-  /** The smallest and the largest error that the wall clock has ever had. */
+  /** The smallest and largest offset from true time that the wall clock has ever had. */
   readonly errorsMs: [least: number, most: number];
   readonly #world: World;
   #offsetMs: number;
@@ -35,12 +35,15 @@ export class MachineClock {
     return this.#world.nowMs * this.rate;
   }
 
-  /** It keeps its distance from the true time: that is what the other one is slewed for. */
+  /**
+   * The wall-clock time. Unlike the monotonic clock, it does not drift, because the simulator assumes that NTP keeps
+   * its offset constant.
+   */
   get unixMs(): number {
     return WORLD_BEGAN_UNIX_MS + this.#offsetMs + this.#world.nowMs;
   }
 
-  /** Somebody sets the wall clock. */
+  /** Moves the wall clock forward by `byMs`, or backward if `byMs` is negative. */
   jump(byMs: number): void {
     this.#offsetMs += byMs;
     this.errorsMs[0] = Math.min(this.errorsMs[0], this.#offsetMs);

@@ -1,7 +1,9 @@
 /**
- * One connection between two processes: two ends, a pipe in each direction. An end closes when both directions have
- * ended, when it is destroyed, or when the connection breaks; then its handler hears it once. A process that sends to an end that
- * is closed is told by a reset; one that sends to a machine that is gone hears nothing until he gives up.
+ * A simulated TCP connection, made of two endpoints and one pipe in each direction. An endpoint closes when both
+ * directions have ended, when it is destroyed, or when the connection breaks. Its handler is then notified once.
+ *
+ * Sending to a closed endpoint causes a connection reset. Sending to a machine that is powered off gets no response
+ * until the sender times out.
  */
 import type { Channel, ChannelHandler } from '../../base/ports.ts';
 import type { SimEvent } from './event-heap.ts';
@@ -10,25 +12,31 @@ import { type PipeHost, SimPipe } from './sim-pipe.ts';
 import type { SimProcess } from './sim-process.ts';
 import type { World } from './world.ts';
 
-/** What a connection needs of the network. */
+/** The part of the simulated network that a connection depends on. */
 export interface ConnectionNet {
   readonly world: World;
   link(from: string, to: string): SimLink;
   isUp(host: string): boolean;
   ended(end: SimEnd): void;
-  /** Decides whether the next write of `end` breaks its connection, and returns by how long its bytes are delayed; 0: it does not. */
+  /**
+   * Decides whether the next write on `end` breaks its connection. Returns the delay in milliseconds with which the
+   * written bytes still arrive, or 0 if the connection stays intact.
+   */
   delayOf(end: SimEnd): number;
   readonly counters: { resets: number; timeouts: number };
 }
 
 export interface ConnectionLimits {
-  /** Bytes that the two kernels hold in one direction. */
+  /** The combined size of the send and receive socket buffers for one direction. */
   readonly roomBytes: number;
-  /** Without an acknowledgement for so long the sender gives up. */
+  /** The time without an acknowledgement after which the sender fails the connection with ETIMEDOUT. */
   readonly giveUpMs: number;
 }
 
-/** What a read is handed over in: it is written over afterwards, so that nobody gets away with keeping it. */
+/**
+ * The buffer in which received bytes are passed to handlers. It is overwritten after each call, to expose handlers that
+ * retain it without copying.
+ */
 const scratch: Uint8Array = new Uint8Array(128 * 1024);
 const OVERWRITTEN = 0xdb;
 
@@ -57,7 +65,7 @@ export class SimEnd implements Channel, PipeHost {
   #open = true;
   #reading = true;
   #endReceived = false;
-  /** Until then a relay between the two ends hides from the other one that this one is closed. */
+  /** The time until which a simulated proxy hides from the peer that this endpoint has closed. */
   #relayedUntilMs = 0;
 
   constructor(
@@ -83,7 +91,7 @@ export class SimEnd implements Channel, PipeHost {
     return this.#out.queuedBytes;
   }
 
-  // ---- what its owner does
+  // ---- operations called by the owning process
 
   write(bytes: Uint8Array): boolean {
     if (!this.#open) return true;
@@ -94,7 +102,10 @@ export class SimEnd implements Channel, PipeHost {
     return true;
   }
 
-  /** The sender sees a reset immediately, but a proxy still has these bytes and delivers them late, before it closes its side. */
+  /**
+   * Simulates a connection that breaks between the sender and a proxy. The sender sees a reset immediately, but the
+   * proxy delivers `bytes` after `delayMs` and only then closes its side.
+   */
   #breakBehindRelay(bytes: Uint8Array, delayMs: number): void {
     this.#relayedUntilMs = this.nowMs + delayMs;
     this.#out.holdBack(delayMs);
@@ -125,7 +136,10 @@ export class SimEnd implements Channel, PipeHost {
     this.#close(null);
   }
 
-  /** Its process is dead. `silently`: its machine, too. A kernel that has unread bytes resets, any other ends. */
+  /**
+   * Closes this endpoint because its process has died. The peer gets a reset if there was unread data, and a normal end
+   * of stream otherwise. If `silently` is true, the machine lost power and the peer is not notified.
+   */
   die(silently: boolean): void {
     const { other } = this;
     this.#open = false;
@@ -137,7 +151,7 @@ export class SimEnd implements Channel, PipeHost {
     this.#net.ended(this);
   }
 
-  // ---- what happens to it
+  // ---- events from the network
 
   #close(error: Error | null): void {
     if (!this.#open) return;
@@ -146,36 +160,38 @@ export class SimEnd implements Channel, PipeHost {
     this.#net.world.schedule(this.process, 0, () => this.handler?.ended(error));
   }
 
-  /** The connection is broken here; what was on its way is lost. */
+  /** Closes this endpoint with `error` and discards its outgoing data that is still in flight. */
   broken(error: Error): void {
     if (!this.#open) return;
     this.#out.close();
     this.#close(error);
   }
 
-  /** Tells the other side that nobody is here any more. */
+  /** Sends a TCP reset to the peer. */
   #reset(): void {
     const other = this.other as SimEnd;
     const { world, counters } = this.#net;
     if (!other.open) return;
-    if (this.link.cut) return; // it is lost; the other side finds out when it sends
+    if (this.link.cut) return; // The reset is lost. The peer notices the close when it next sends.
     counters.resets += 1;
     world.schedule(null, this.link.latencyMs(), () => other.broken(systemError('ECONNRESET', 'read')));
   }
 
-  /** A probe of an idle connection: it is answered, lost, or tells that the other end is closed. */
+  /**
+   * Simulates a TCP keep-alive probe. It resets this endpoint if the peer is reachable but has closed the connection.
+   */
   probe(): void {
     const { other } = this;
     if (!this.#open || other === null || other.open || this.link.cut) return;
     if (this.#net.isUp(other.process.host) && other.#out.isSilent) other.#reset();
   }
 
-  /** The way between the two machines has changed. */
+  /** Resumes sending after the route between the two machines has been restored. */
   wayChanged(): void {
     this.#out.goOn();
   }
 
-  // ---- PipeHost: the pipe from here to the other end
+  // ---- PipeHost implementation for the outgoing pipe
 
   get nowMs(): number {
     return this.#net.world.nowMs;
@@ -196,7 +212,7 @@ export class SimEnd implements Channel, PipeHost {
   atReceiver(atMs: number, run: () => void): SimEvent {
     const { process } = this.#receiver;
     const { world } = this.#net;
-    // A kernel answers for a dead process.
+    // Events of a dead process are dropped, but its kernel must still respond with a reset.
     return world.schedule(process.state === 'dead' ? null : process, atMs - world.nowMs, run);
   }
 
@@ -233,7 +249,7 @@ export class SimEnd implements Channel, PipeHost {
     if (this.#open) this.#closeIfBothEnded();
   }
 
-  /** Both directions have ended: the socket closes by itself. */
+  /** Closes the endpoint if both directions of the stream have ended. */
   #closeIfBothEnded(): void {
     if (this.#endReceived && this.#out.ended) this.#close(null);
   }

@@ -1,14 +1,16 @@
 /**
- * The state directory of a simulated machine. It outlives the incarnations of nodes on it, and suffers what disks do:
+ * A simulated disk that holds a node's state directory and survives node restarts. A write is a sequence of steps
+ * (create, append, truncate or remove a file), and each step becomes durable before the next one starts:
  *
  *     write ─► step ─ latency ─► durable ─► next step … ─► done
- *                 └ a crash here: the step is done, or not, or in part; none of those behind it has begun
+ *                 └ a crash here leaves this step complete, partial or not done
  *
- * A part of an append ends at any byte; after a power cut sectors in between may be missing, too. What a killed process
- * leaves of its last step stands in the memory of the system: the next incarnation reads it, and a power cut may take it away
- * still, unless it was synced meanwhile. A disk may be full for a
- * time, slow, lose everything, or lie: a bit flips, a sector is written over another. A node must notice what was lost or
- * damaged, and promise nothing that it may have promised otherwise before.
+ * An interrupted append can end at any byte, and a power failure can also leave a hole in it. If only the process is
+ * killed, the interrupted step stays in the page cache: the restarted node can read it, but a later power failure may
+ * still undo it unless it was synced.
+ *
+ * The disk can also be full, slow, wiped or silently corrupted. A node must detect lost or corrupt state, so that it
+ * never contradicts a vote or promise that it made earlier.
  */
 import { outlasting } from '../../base/clock-drift.ts';
 import type { Disk, DiskStep } from '../../base/ports.ts';
@@ -19,61 +21,67 @@ import { chance, pick } from '../cluster/swarm.ts';
 import type { SimProcess } from './sim-process.ts';
 import type { World } from './world.ts';
 
-/** A bit flips, or a sector is written over another one. */
+/** The type of silent corruption: a flipped bit, or a sector written to the wrong location. */
 export type DiskDamage = 'flip' | 'misdirect';
 
-/** Written whole or not at all. */
+/** The size of a disk sector, which is written atomically. */
 const SECTOR_BYTES = 512;
-/** A step that a crash hits: so often it is not there at all, so often it is there as a whole. */
+/**
+ * The probability that a disk operation interrupted by a crash has no effect. The next constant is the probability that
+ * it completes.
+ */
 const NOTHING = 0.3;
 const WHOLE = 0.3;
 
-/** What only the memory of the system has so often goes with the power. */
+/** The probability that a power failure undoes an unsynced change to a file. */
 const LOST = 0.5;
 
-/** What a power cut would bring back. */
+/** The previous state of a file with unsynced changes, to which a power failure can revert the file. */
 interface Unsynced {
-  /** Null: no such file. */
+  /** The file's previous contents, or null if the file did not exist. */
   readonly before: Uint8Array | null;
-  /** The bytes of the file are durable, what the directory says of it is not. */
+  /** True if only the directory entry is unsynced, because the file was created or removed. */
   readonly isEntry: boolean;
 }
 
 interface Writing {
   readonly steps: readonly DiskStep[];
   readonly done: (error: Error | null) => void;
-  /** The step under way. */
+  /** The index of the step in progress. */
   next: number;
 }
 
 export class SimDisk {
   readonly path: string;
   readonly files: Map<string, Uint8Array> = new Map();
-  /** What happened to it so far. */
+  /** The number of completed steps, torn appends, rejected writes, wipes and corruptions on this disk. */
   readonly counters = { steps: 0, torn: 0, refused: 0, wiped: 0, damaged: 0 };
-  /** Bytes are no longer what was written: a node on it may refuse to start. */
+  /** True if a file has been corrupted, in which case the node is allowed to fail at startup. */
   isDamaged = false;
   /** The files were restored in a way that a node can detect (io/fs/directory-origin.ts). */
   wasCopied = false;
-  /** A write has failed in the present incarnation of the node. */
+  /** True if a write has failed since the node last started. */
   hasFailed = false;
-  /** Told when the whole disk is lost, not the directory alone. */
+  /**
+   * Called when a fault destroys the entire disk, so that the machine's files outside the state directory can be
+   * deleted too.
+   */
   onLost: (() => void) | null = null;
-  /** What the next crash does to it. */
+  /** The damage to apply to the disk at the node's next crash, or null for none. */
   #losesInCrash: DiskDamage | 'everything' | null = null;
   readonly #world: World;
   readonly #random: Prng;
   readonly #stepMs: number;
-  /** Faults that make it full, and that make it slow, at present. */
+  /** The number of active faults that make the disk full. */
   #full = 0;
   #slowMs = 0;
-  /** The steps of a write are its events: they wait while it is paused, and never happen when it is dead. */
+  /** The process that is using the disk, or null. Its writes stall while it is paused and stop when it dies. */
   #user: SimProcess | null = null;
   #writing: Writing | null = null;
-  /** By name. */
+  /** The files with unsynced changes, by file name. */
   readonly #unsynced = new Map<string, Unsynced>();
 
-  /** @param stepMs how long a step takes on average, while nothing is wrong */
+  /** @param stepMs The average latency of one disk operation when no fault is active. */
   constructor(world: World, host: string, stepMs: number) {
     this.#world = world;
     this.#random = world.random(`disk of ${host}`);
@@ -81,7 +89,9 @@ export class SimDisk {
     this.path = `/${host}`;
   }
 
-  /** The directory as a new incarnation of a node has it. The former one must be over. */
+  /**
+   * Returns the `Disk` interface for a newly started node process. The previous process on this disk must have ended.
+   */
   attach(user: SimProcess): Disk {
     this.#user = user;
     this.#writing = null;
@@ -98,7 +108,7 @@ export class SimDisk {
       read: (name) => this.files.get(name)?.slice() ?? null,
       sync: (names) => this.#sync(names),
       write: (steps, done) => {
-        // What an incarnation that is over still holds writes nothing.
+        // Ignore writes through the handle of an earlier process.
         if (this.#user === user) this.#write(steps, done);
       },
     };
@@ -106,7 +116,7 @@ export class SimDisk {
 
   // ---- faults
 
-  /** Steps take up to so much longer, until it is undone. */
+  /** Adds a random delay of up to `byMs` to each disk operation, until the returned function is called. */
   slowDown(byMs: number): () => void {
     this.#slowMs += byMs;
     return () => {
@@ -114,7 +124,7 @@ export class SimDisk {
     };
   }
 
-  /** Nothing can be added, until it is undone. */
+  /** Simulates a full disk. Creating or appending to a file fails until the returned function is called. */
   fill(): () => void {
     this.#full += 1;
     return () => {
@@ -122,7 +132,10 @@ export class SimDisk {
     };
   }
 
-  /** Its process has died; `isPowerLost`: the machine, too. */
+  /**
+   * Simulates the effects of a node crash on the disk: interrupts the current write and applies any scheduled damage.
+   * If `isPowerLost` is true, unsynced changes may also be lost.
+   */
   crash(isPowerLost: boolean): void {
     this.#interrupt(isPowerLost);
     this.#user = null;
@@ -130,7 +143,10 @@ export class SimDisk {
     this.#losesInCrash = null;
   }
 
-  /** The next crash will cost so much; at once where no node uses it. */
+  /**
+   * Schedules the disk to be corrupted or wiped at the node's next crash. If no node is running, the damage is applied
+   * immediately.
+   */
   loseInCrash(what: DiskDamage | 'everything'): void {
     if (this.#user === null) this.#lose(what);
     else this.#losesInCrash = what;
@@ -148,7 +164,7 @@ export class SimDisk {
     };
   }
 
-  /** The next crash costs nothing after all. */
+  /** Cancels the damage that was scheduled for the next crash. */
   spare(): void {
     this.#losesInCrash = null;
   }
@@ -159,7 +175,7 @@ export class SimDisk {
     this.onLost?.();
   }
 
-  /** Everything on it is gone. Nobody may use it meanwhile. */
+  /** Deletes all files. No node may be using the disk. */
   wipe(): void {
     this.files.clear();
     this.#unsynced.clear();
@@ -184,13 +200,16 @@ export class SimDisk {
     bytes[at] = (bytes[at] as number) ^ (1 << this.#random.below(8));
   }
 
-  /** A sector meant for elsewhere comes to lie over one of these. False: it would have made no difference. */
+  /**
+   * Overwrites a random sector of `bytes` with a random sector of `source`. Returns false and changes nothing if the
+   * corruption would be undetectable.
+   */
   #misdirect(bytes: Uint8Array, source: Uint8Array): boolean {
     const to = this.#sectorOf(bytes.length);
     const from = this.#sectorOf(source.length);
     const sector = source.slice(from, from + Math.min(SECTOR_BYTES, bytes.length - to));
     const differs = sector.some((byte, at) => byte !== bytes[to + at]);
-    // Sectors of zeros are what a power cut leaves, and are taken for that.
+    // A node cannot distinguish a sector of zeros from a write that was torn by a power failure.
     if (!differs || sector.every((byte) => byte === 0)) return false;
     bytes.set(sector, to);
     return true;
@@ -245,7 +264,10 @@ export class SimDisk {
     done(error);
   }
 
-  /** Only the step under way is touched by a crash: those before it are durable, those behind it have not begun. */
+  /**
+   * Interrupts the current write because of a crash. Only the step in progress is affected: earlier steps are durable,
+   * and later steps have not started.
+   */
   #interrupt(isPowerLost: boolean): void {
     if (isPowerLost) this.#loseUnsynced();
     const step = this.#writing?.steps[this.#writing.next];
@@ -276,7 +298,10 @@ export class SimDisk {
     for (const [name, { isEntry }] of this.#unsynced) if (isEntry) this.#unsynced.delete(name);
   }
 
-  /** What is left of a step that came to no end: a file is renamed, cut or removed as a whole or not at all. */
+  /**
+   * Applies a random part of an interrupted create or append. Renaming, truncating and removing a file are atomic, so
+   * they have no partial effect.
+   */
   #partOf(step: DiskStep, isPowerLost: boolean): void {
     if (step.kind === 'create') {
       this.files.set(`${step.name}.part`, step.bytes.slice(0, this.#random.below(step.bytes.length + 1)));
@@ -288,7 +313,10 @@ export class SimDisk {
     }
   }
 
-  /** The file has its length, but a sector of what was appended at `before` never reached the disk. */
+  /**
+   * Returns a copy of the appended `bytes` with one sector zeroed, as if that sector had never reached the disk.
+   * @param before The file offset at which the bytes are appended.
+   */
   #withoutSector(bytes: Uint8Array, before: number): Uint8Array {
     const left = bytes.slice();
     const lost = before + this.#random.below(bytes.length);

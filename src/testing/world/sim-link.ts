@@ -1,29 +1,34 @@
-/** The way from one machine to another, in one direction: how long bytes take, and whether they arrive at all. */
+/** A one-way network link between two simulated machines. It models latency, jitter, bandwidth and outages. */
 import type { Prng } from '../../base/prng.ts';
 
 export interface LinkQuality {
   readonly delayMs: number;
   readonly jitterMs: number;
   readonly bytesPerMs: number;
-  /** How often a chunk is torn where no frame ends, 0 to 1. */
+  /** The probability, from 0 to 1, that a chunk is split at a random byte and delivered in separate reads. */
   readonly tears: number;
 }
 
-/** A link that is clogged passes bytes so many times slower at most, and delays a packet so long at most. */
+/**
+ * The maximum factor by which congestion reduces a link's bandwidth. `LATENCY_MS_MAX` likewise caps the link's latency.
+ */
 const SLOWER_BYTES_MAX = 8;
 const LATENCY_MS_MAX = 2500;
 
-/** On one machine. */
+/** The quality of a link between two processes on the same machine. */
 export const LOOPBACK: LinkQuality = { delayMs: 0.02, jitterMs: 0.02, bytesPerMs: 1_000_000, tears: 0 };
 
 export class SimLink {
   readonly quality: LinkQuality;
   readonly random: Prng;
-  /** So many faults hold everything back at present. */
+  /** The number of active faults that block this link. */
   #cuts = 0;
-  /** So many times slower than usual. */
+  /** The factor by which congestion currently slows the link down. 1 means normal speed. */
   slowness = 1;
-  /** When the last byte under way will have left the sender: bandwidth is shared by all connections. */
+  /**
+   * The time at which the sender finishes transmitting all queued bytes. All connections on the link share its
+   * bandwidth.
+   */
   #busyUntilMs = 0;
 
   constructor(quality: LinkQuality, random: Prng) {
@@ -39,19 +44,19 @@ export class SimLink {
     this.#cuts += 1;
   }
 
-  /** True when bytes pass again. */
+  /** Undoes one call of `hold()`. Returns true if the link is no longer blocked. */
   release(): boolean {
     this.#cuts -= 1;
     return this.#cuts === 0;
   }
 
-  /** How long it takes a packet without load. */
+  /** Returns a random one-way packet latency, excluding the time spent waiting for bandwidth. */
   latencyMs(): number {
     const { delayMs, jitterMs } = this.quality;
     return Math.min((delayMs + this.random.float() * jitterMs) * this.slowness, LATENCY_MS_MAX);
   }
 
-  /** When `bytes` handed over now arrive. */
+  /** Reserves bandwidth for `bytes` bytes sent at `nowMs`, and returns their arrival time. */
   arrivalMs(nowMs: number, bytes: number): number {
     const startMs = nowMs > this.#busyUntilMs ? nowMs : this.#busyUntilMs;
     const slower = this.slowness < SLOWER_BYTES_MAX ? this.slowness : SLOWER_BYTES_MAX;

@@ -1,6 +1,6 @@
 /**
- * The network between simulated machines: who listens, connections and how they come about, links that are slow, cut in
- * one direction or both, machines that are gone.
+ * The simulated TCP network. It manages listeners, connection setup and the links between machines, and implements
+ * network faults such as partitions, connection resets and machines that are powered off.
  */
 import { formatAddress, parseAddress } from '../../base/address.ts';
 import type { Address, Channel, ChannelHandler } from '../../base/ports.ts';
@@ -13,14 +13,16 @@ import type { World } from './world.ts';
 export type Accept = (channel: Channel) => ChannelHandler;
 
 export interface NetworkOptions extends ConnectionLimits {
-  /** How good links between machines are; each may be a little worse. */
+  /**
+   * The base quality of links between machines. Each link gets a random delay between one and two times the base delay.
+   */
   readonly quality: LinkQuality;
 }
 
-/** A connection request without an answer is repeated after this, then after twice as long, and so on. */
+/** The initial delay before an unanswered connection request (SYN) is retransmitted. It doubles with each attempt. */
 const CONNECT_AGAIN_MS = 1000;
 const FIRST_PORT = 32_768;
-/** Idle connections are probed by the kernel so often (io/net/tcp-transport.ts asks for it). */
+/** The interval between TCP keep-alive probes, which the real transport enables in io/net/tcp-transport.ts. */
 const KEEP_ALIVE_MS = 15_000;
 
 /** The share of writes that break their connection during `delayBytes`. Nodes write far more often than clients. */
@@ -50,7 +52,7 @@ export class SimNetwork implements ConnectionNet {
   readonly #listeners: Map<string, Listener> = new Map();
   readonly #balancers: Map<string, () => Address> = new Map();
   readonly #gone: Set<string> = new Set();
-  /** Connection requests to these machines are refused. */
+  /** The hosts that currently reject connections with ECONNREFUSED. */
   readonly #refusing: Set<string> = new Set();
   readonly #ends: Set<SimEnd> = new Set();
   /** The longest delay of each `delayBytes` fault that is active. */
@@ -64,7 +66,7 @@ export class SimNetwork implements ConnectionNet {
     this.#probeLater();
   }
 
-  /** Who has nothing to send learns by a probe that nobody is at the other end any more. */
+  /** Schedules periodic keep-alive probes, through which an idle endpoint detects that its peer has closed. */
   #probeLater(): void {
     this.world.schedule(null, KEEP_ALIVE_MS, () => {
       for (const end of [...this.#ends]) end.probe();
@@ -156,7 +158,10 @@ export class SimNetwork implements ConnectionNet {
     this.#join(attempt, listener, backMs);
   }
 
-  /** The listener's kernel takes the connection, even while the process is paused. */
+  /**
+   * Establishes a connection. As with a real kernel's listen backlog, this succeeds even while the listening process is
+   * paused.
+   */
   #join(attempt: Attempt, listener: Listener, backMs: number): void {
     this.#lastPort += 1;
     const { from, host } = attempt;
@@ -184,14 +189,14 @@ export class SimNetwork implements ConnectionNet {
   }
 
   ended(end: SimEnd): void {
-    // Kept while the other end may still send to it.
+    // A closed endpoint is retained until its peer has also closed, because the peer may still send to it.
     if (end.other !== null && !end.other.open) {
       this.#ends.delete(end);
       this.#ends.delete(end.other);
     }
   }
 
-  /** Open connections between two machines, one end of each. */
+  /** Returns the open endpoints on host `a` that are connected to host `b`. */
   #between(a: string, b: string): SimEnd[] {
     return [...this.#ends].filter((end) => end.open && end.process.host === a && end.other?.process.host === b);
   }
@@ -202,7 +207,10 @@ export class SimNetwork implements ConnectionNet {
 
   // ---- faults
 
-  /** Nothing passes from `from` to `to`; what was sent waits. */
+  /**
+   * Blocks traffic from host `from` to host `to`. Data already sent is held until the link heals or the connection
+   * times out.
+   */
   cut(from: string, to: string): void {
     this.link(from, to).hold();
   }
@@ -217,7 +225,7 @@ export class SimNetwork implements ConnectionNet {
     }
   }
 
-  /** Breaks the connections between two machines; gives how many. */
+  /** Resets all connections between two hosts and returns the number of connections that were reset. */
   reset(a: string, b: string): number {
     const ends = this.#between(a, b);
     for (const end of ends) {
@@ -229,7 +237,10 @@ export class SimNetwork implements ConnectionNet {
     return ends.length;
   }
 
-  /** Breaks connections at random writes, whose bytes arrive up to `delayMs` later, until the returned function is called. */
+  /**
+   * Makes random writes break their connection, until the returned function is called. The written bytes still arrive,
+   * up to `delayMs` later.
+   */
   delayBytes(delayMs: number): () => void {
     this.#delaysMs.push(delayMs);
     return () => void this.#delaysMs.splice(this.#delaysMs.indexOf(delayMs), 1);
@@ -254,7 +265,7 @@ export class SimNetwork implements ConnectionNet {
     for (const end of [...this.#ends]) if (end.process === process) end.die(silently);
   }
 
-  /** The machine is there (again). */
+  /** Marks a host as powered on and resumes traffic that was waiting for it. */
   machineUp(host: string): void {
     if (!this.#gone.delete(host)) return;
     this.#wayChanged((a, b) => a === host || b === host);

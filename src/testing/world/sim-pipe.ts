@@ -1,51 +1,51 @@
 /**
- * One direction of a connection: TCP as a program sees it, an ordered byte stream that arrives late, torn and merged, or
- * breaks.
+ * One direction of a simulated TCP connection: an ordered byte stream whose data can be delayed, split or merged, and
+ * which can break.
  *
- *      write ─► pending (the caller's memory) ─► kernel: flight, at most `roomBytes` ─► received, in chunks of any size
+ *     write ─► pending (caller's buffer) ─► in flight (socket buffers, limited size) ─► received in chunks of any size
  *
- * What does not fit the kernel stays where the caller has it and is copied when there is room, as the real system does:
- * a caller who writes over it before `drained` sends rubbish here, too. While the way is cut bytes wait; after a time the
- * sender gives the connection up.
+ * As with a real socket, data that does not fit in the socket buffers stays in the caller's buffer and is copied later.
+ * A caller that reuses its buffer before `drained` therefore sends corrupt data. While the link is blocked, data waits
+ * until the sender times out.
  */
 import type { SimEvent } from './event-heap.ts';
 import type { SimLink } from './sim-link.ts';
 
-/** A chunk on its way; null: the end of the stream. */
+/** A chunk of data in flight. A packet whose `bytes` is null marks the end of the stream. */
 interface Packet {
   readonly bytes: Uint8Array | null;
-  /** Bytes of it that have been received. */
+  /** The number of bytes of this packet that have been delivered. */
   taken: number;
   readonly arriveAtMs: number;
 }
 
-/** What a pipe asks of the connection it belongs to. */
+/** The interface through which a pipe accesses the connection that owns it. */
 export interface PipeHost {
   readonly nowMs: number;
   readonly link: SimLink;
-  /** The way back, on which acknowledgements come. */
+  /** The link in the opposite direction, which carries acknowledgements. */
   readonly wayBack: SimLink;
-  /** The receiver's machine is there. */
+  /** True if the receiver's machine is powered on. */
   readonly receiverThere: boolean;
-  /** The receiver does not read at present. */
+  /** True if the receiver has paused reading from the connection. */
   readonly receiverPaused: boolean;
-  /** An event of the receiver's, or of the sender's, or of the network. */
+  /** Schedules `run` as an event of the receiving process, at virtual time `atMs`. */
   atReceiver(atMs: number, run: () => void): SimEvent;
   atSender(afterMs: number, run: () => void): void;
   inNetwork(afterMs: number, run: () => void): void;
-  /** False: nobody takes it, the connection breaks. */
+  /** Passes bytes to the receiver. Returns false if the receiver has closed, which resets the connection. */
   deliver(chunk: Uint8Array, start: number, end: number): boolean;
   deliverEnd(): void;
   drained(): void;
-  /** Nothing was acknowledged for too long. */
+  /** Called when sent data has been unacknowledged for too long. */
   timedOut(): void;
 }
 
-/** As much as one read of Node.js. */
+/** The maximum size of a chunk, which matches the size of one socket read in Node.js. */
 const CHUNK_BYTES_MAX: number = 64 * 1024;
-/** Where what has arrived is put together; it is copied once more before anybody sees it. */
+/** A shared buffer for merging packets that have arrived. The data is copied again before the receiver sees it. */
 const joined: Uint8Array = new Uint8Array(2 * CHUNK_BYTES_MAX);
-/** A lost packet is sent again after about this long, at least. */
+/** The approximate minimum TCP retransmission timeout. */
 const RESEND_MS = 200;
 
 export class SimPipe {
@@ -55,7 +55,7 @@ export class SimPipe {
   readonly #pending: { bytes: Uint8Array; at: number }[] = [];
   readonly #flight: Packet[] = [];
   #kernelBytes = 0;
-  /** Received, and the acknowledgement could not come back. */
+  /** The number of delivered bytes whose acknowledgement is held up because the reverse link is blocked. */
   #unacknowledged = 0;
   #lastArrivalMs = 0;
   #arrival: SimEvent | null = null;
@@ -71,12 +71,15 @@ export class SimPipe {
     this.#giveUpMs = giveUpMs;
   }
 
-  /** Bytes handed over and not received. */
+  /** The number of bytes that have been written but not yet acknowledged by the receiver. */
   get queuedBytes(): number {
     return this.#kernelBytes + this.#pending.reduce((sum, { bytes, at }) => sum + bytes.length - at, 0);
   }
 
-  /** True: the memory may be reused at once. */
+  /**
+   * Queues bytes for sending. Returns true if the caller may reuse the buffer immediately, or false if it must wait for
+   * `drained`.
+   */
   write(bytes: Uint8Array): boolean {
     if (this.#closed || this.#ending || bytes.length === 0) return true;
     this.#pending.push({ bytes, at: 0 });
@@ -85,29 +88,29 @@ export class SimPipe {
     return !this.#awaitsDrain;
   }
 
-  /** The stream ends behind what was written. */
+  /** Ends the stream after all data written so far has been sent. */
   end(): void {
     if (this.#ending || this.#closed) return;
     this.#ending = true;
     this.#fillKernel();
   }
 
-  /** Nothing is on its way that would tell the receiver anything. */
+  /** True if no data or end-of-stream marker is in flight to the receiver. */
   get isSilent(): boolean {
     return this.#closed || this.#flight.length === 0;
   }
 
-  /** The end is on its way, behind everything that was written. */
+  /** True if the stream has been ended and all written data has been copied to the socket buffer. */
   get ended(): boolean {
     return this.#ending && this.#pending.length === 0;
   }
 
-  /** What is written from now on arrives after `byMs` at the earliest. */
+  /** Delays all subsequent writes so that they arrive no earlier than `byMs` from now. */
   holdBack(byMs: number): void {
     this.#lastArrivalMs = Math.max(this.#lastArrivalMs, this.#host.nowMs + byMs);
   }
 
-  /** Nothing more is delivered. */
+  /** Closes the pipe and discards all undelivered data. */
   close(): void {
     this.#closed = true;
     this.#arrival?.cancel();
@@ -115,13 +118,18 @@ export class SimPipe {
     this.#flight.length = 0;
   }
 
-  /** The receiver has died: its kernel takes what is on the way, and refuses it. */
+  /**
+   * Reschedules delivery after the receiving process has died, so that its kernel answers in-flight data with a reset.
+   */
   receiverDied(): void {
     const first = this.#flight[0];
     if (first !== undefined && this.#stalledSinceMs < 0 && !this.#closed) this.#expect(first.arriveAtMs);
   }
 
-  /** The sender is gone: what its kernel has still arrives, then the end; what it had not handed over is lost. */
+  /**
+   * Ends the stream because the sender has closed or died. Data in the socket buffer is still delivered, but data still
+   * in the sender's own buffer is lost.
+   */
   senderClosed(): void {
     this.#pending.length = 0;
     this.#awaitsDrain = false;
@@ -161,19 +169,20 @@ export class SimPipe {
     this.#arrival = this.#host.atReceiver(Math.max(atMs, this.#host.nowMs), () => this.#arrive());
   }
 
-  /** The way is open again, the receiver reads again, or its machine is back. */
+  /** Resumes a stalled transfer after the link has healed or the receiver's machine has restarted. */
   goOn(): void {
     if (this.#closed) return;
     this.#acknowledge(0);
     if (this.#stalledSinceMs < 0) return;
     const cutMs = this.#host.nowMs - this.#stalledSinceMs;
     this.#stalledSinceMs = -1;
-    // The sender waits twice as long after each try (RFC 6298), so the next one is up to as far away as the cut was long.
+    // TCP doubles its retransmission timeout after each attempt (RFC 6298), so the wait for the next attempt grows with
+    // the length of the outage.
     const { link } = this.#host;
     this.#expect(this.#host.nowMs + RESEND_MS * link.random.float() + Math.min(cutMs, 2000) * link.random.float());
   }
 
-  /** The receiver reads again. */
+  /** Resumes delivery after the receiver has resumed reading. */
   readOn(): void {
     const first = this.#flight[0];
     if (first !== undefined && this.#stalledSinceMs < 0) this.#expect(first.arriveAtMs);
@@ -197,7 +206,10 @@ export class SimPipe {
     if (next !== undefined) this.#expect(next.arriveAtMs);
   }
 
-  /** What has arrived, in one piece, or torn somewhere. */
+  /**
+   * Dequeues the packets that have arrived and returns them as one chunk. The chunk may end at a random byte within a
+   * packet.
+   */
   #takeChunk(): Uint8Array {
     const { nowMs, link } = this.#host;
     const pieces: Uint8Array[] = [];

@@ -1,6 +1,7 @@
 /**
- * One incarnation of a simulated process: it runs, is paused (SIGSTOP) and wakes in its own future, or is dead, and then nothing
- * of it is left: its timers never run, its connections are gone, code that waits for one of its promises waits for ever.
+ * A simulated operating system process, which is running, paused (as by SIGSTOP) or dead. Time continues to pass while
+ * it is paused. Once it is dead, its timers never fire, its connections are closed, and promises that depend on its
+ * events never settle.
  */
 import type { Clock, Random, Timers, Transport } from '../../base/ports.ts';
 import type { SimEvent } from './event-heap.ts';
@@ -10,12 +11,12 @@ import { simRandom } from './sim-random.ts';
 import type { World } from './world.ts';
 
 export interface ProcessOptions {
-  /** Unique over all lives. */
+  /** The process name, which is unique across restarts, for example `n1.2`. */
   readonly name: string;
-  /** The machine it runs on, as the network knows it. */
+  /** The host name of the machine on which the process runs. */
   readonly host: string;
   readonly machine: MachineClock;
-  /** Timers come up to this much late. */
+  /** The maximum random delay that is added to each timer. */
   readonly timersLateMs: number;
 }
 
@@ -30,7 +31,7 @@ export class SimProcess {
   state: 'running' | 'paused' | 'dead' = 'running';
   readonly #world: World;
   readonly #network: SimNetwork;
-  /** Events that came while it was paused. */
+  /** The events that became due while the process was paused. */
   #missed: SimEvent[] = [];
 
   constructor(world: World, network: SimNetwork, number: number, options: ProcessOptions) {
@@ -49,7 +50,7 @@ export class SimProcess {
     };
   }
 
-  /** An event could not happen: it waits for the end of the pause. */
+  /** Defers an event until the process resumes. The event is dropped if the process is dead. */
   missed(event: SimEvent): void {
     if (this.state === 'paused') this.#missed.push(event);
   }
@@ -58,7 +59,10 @@ export class SimProcess {
     if (this.state === 'running') this.state = 'paused';
   }
 
-  /** Everything that was due meanwhile happens now, in order; or, as in Node.js, all timers before any socket. */
+  /**
+   * Resumes a paused process and schedules its deferred events in order. If `timersFirst` is true, timers run before
+   * socket events, as in Node.js.
+   */
   resume(timersFirst = false): void {
     if (this.state !== 'paused') return;
     this.state = 'running';
@@ -68,7 +72,7 @@ export class SimProcess {
     for (const event of missed) if (!event.cancelled) this.#world.reschedule(event);
   }
 
-  /** All its memory is lost. `silently`: its machine is gone, and nobody is told. */
+  /** Kills the process. If `silently` is true, its machine also loses power, so peers see no connection close. */
   crash(silently: boolean): void {
     if (this.state === 'dead') return;
     this.state = 'dead';

@@ -1,4 +1,4 @@
-/** Chance and keyed hashes decided by a seed. Not secret, and not meant to be. */
+/** Deterministic replacements for random bytes and cryptographic functions in the simulator. They are not secure. */
 import { absorb, finish } from '../../base/mix.ts';
 import type { Crypto, Random } from '../../base/ports.ts';
 import type { Prng } from '../../base/prng.ts';
@@ -14,7 +14,10 @@ export function simRandom(random: Prng): Random {
 
 const HASH_BYTES = 32;
 
-/** As long as an HMAC-SHA256 and as different for different input, for those who do not try to break it. */
+/**
+ * A fast, insecure substitute for the cryptographic functions. Its hashes have the length of an HMAC-SHA256 and are
+ * unlikely to collide by accident.
+ */
 export const simCrypto: Crypto = {
   hmac(secret, parts) {
     const out = new Uint8Array(HASH_BYTES);

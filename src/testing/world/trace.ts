@@ -1,6 +1,9 @@
-/** What happened, line by line, for people: the last lines always, all of them when a seed is replayed. */
+/**
+ * The human-readable log of a simulation run. It retains only the most recent lines unless a full trace is requested,
+ * for example when replaying a seed.
+ */
 
-/** Lines kept when nobody asked for all, and when somebody did. */
+/** The number of trace lines that are retained by default. `LINES_MAX` applies when a full trace is requested. */
 const LINES_KEPT = 400;
 const LINES_MAX = 500_000;
 
@@ -14,7 +17,7 @@ export class Trace {
     this.#all = all;
   }
 
-  /** True when details are wanted that cost time to write. */
+  /** True if a full trace was requested, so callers should also log details that are expensive to format. */
   get wanted(): boolean {
     return this.#all;
   }

@@ -1,11 +1,11 @@
 /**
- * A world in one process, decided by a seed: virtual time, everything that is going to happen, one stream of random
- * numbers per subsystem, and a rolling hash of what has happened. Two runs of one seed have the same hash.
+ * The core of the deterministic simulator: virtual time, the event queue, one seeded random stream per subsystem, and a
+ * rolling hash of all events. Two runs with the same seed have the same hash.
  *
- * Nodes and clients use promises, so one event is over only when all promises that it settled have been told. Node.js
- * empties the whole queue of such jobs before it takes the next `nextTick`; the loop below, itself such a job, therefore
- * waits for a tick between two events. That costs a fraction of a microsecond, where waiting for the event loop would cost
- * several, and nothing outside can come in between: a run is one turn of the real event loop, however long.
+ * Nodes and clients use promises, so an event is complete only when all the microtasks that it triggered have run. The
+ * event loop below itself runs as a microtask and awaits `process.nextTick` between events, which Node.js serves only
+ * after it has drained the microtask queue. This is several times faster than yielding to the real event loop. It also
+ * keeps real timers and I/O from interleaving, because the entire run takes a single real event-loop turn.
  */
 import { absorb, finish } from '../../base/mix.ts';
 import { Prng } from '../../base/prng.ts';
@@ -13,36 +13,41 @@ import { EventHeap, SimEvent } from './event-heap.ts';
 import type { SimProcess } from './sim-process.ts';
 import { Trace } from './trace.ts';
 
-/** So many events at one moment are a loop that never lets time pass. */
+/** The maximum number of events at the same virtual time. Exceeding it is reported as a livelock. */
 const EVENTS_AT_ONCE_MAX = 200_000;
 
-/** Of longer writes every so many-th byte goes into the hash. */
+/**
+ * The size up to which a network write is hashed in full. For longer writes, only one in every `SAMPLE_STEP` bytes is
+ * hashed.
+ */
 const WHOLE_BYTES_MAX = 4096;
 const SAMPLE_STEP = 61;
 
 export interface WorldOptions {
-  /** Keep every line of the trace, not only the last ones. */
+  /** If true, retains the full trace instead of only its most recent lines. */
   readonly trace?: boolean;
 }
 
-/** Something that must not happen has happened. */
+/** The failure that ended a simulation run, such as a violated invariant or an uncaught exception. */
 export interface Breach {
-  /** What was broken, in few words; the same for the same fault. */
+  /** A short identifier of the failed check. It is the same for all failures of the same type. */
   readonly rule: string;
+  /** A description of the failure. */
   readonly text: string;
+  /** The virtual time of the failure, in milliseconds since the simulation started. */
   readonly atMs: number;
 }
 
 export class World {
   readonly seed: number;
   readonly trace: Trace;
-  /** Virtual milliseconds since the world began. */
+  /** The virtual time since the simulation started, in milliseconds. */
   nowMs = 0;
-  /** Events run so far. */
+  /** The number of events that have run so far. */
   steps = 0;
-  /** The first breach; the run ends with it. */
+  /** The first failure, which ends the run. Null if nothing has failed. */
   breach: Breach | null = null;
-  /** Told after each event of a process. */
+  /** Called after each event that belongs to a simulated process. */
   afterStep: ((process: SimProcess) => void) | null = null;
   readonly #random: Prng;
   readonly #heap: EventHeap = new EventHeap();
@@ -57,17 +62,20 @@ export class World {
     this.trace = new Trace(() => this.nowMs, options.trace ?? false);
   }
 
-  /** The stream of random numbers of a subsystem; what others draw does not change it. */
+  /**
+   * Returns a random number generator derived from the seed and `name`. Streams with different names are independent,
+   * so one subsystem's draws do not affect another's.
+   */
   random(name: string): Prng {
     return this.#random.fork(name);
   }
 
-  /** What has happened so far, as one number. */
+  /** A hash of all events and network writes so far, used to verify that runs are deterministic. */
   get hash(): number {
     return finish(this.#hash);
   }
 
-  /** Takes something into the hash: what was sent, what was answered. */
+  /** Mixes an integer, such as the result of a request, into the run's hash. */
   note(word: number): void {
     this.#hash = absorb(this.#hash, word);
   }
@@ -79,14 +87,17 @@ export class World {
     this.#hash = hash;
   }
 
-  /** `run` is called in `afterMs`, as an event of `process`. */
+  /**
+   * Schedules `run` after `afterMs` of virtual time, as an event of `process` or, if that is null, of the simulator
+   * itself.
+   */
   schedule(process: SimProcess | null, afterMs: number, run: () => void): SimEvent {
     const event = new SimEvent(this.nowMs + (afterMs > 0 ? afterMs : 0), this.#nextId(), process, run);
     this.#heap.push(event);
     return event;
   }
 
-  /** The event happens at once, behind what is scheduled for now. */
+  /** Requeues an event for the current virtual time, after the events that are already due. */
   reschedule(event: SimEvent): void {
     event.atMs = this.nowMs;
     event.id = this.#nextId();
@@ -98,19 +109,22 @@ export class World {
     return this.#lastId;
   }
 
-  /** `run` is called when the present event is over, before the next one. */
+  /** Calls `run` after the current event has finished and before the next event starts. */
   soon(process: SimProcess, run: () => void): void {
     this.#soon.push({ process, run });
   }
 
-  /** Something is wrong: the run ends after this event. */
+  /** Records a failure, which ends the run after the current event. Only the first failure is recorded. */
   fail(rule: string, text: string): void {
     if (this.breach !== null) return;
     this.breach = { rule, text, atMs: this.nowMs };
     this.trace.line('world', `BROKEN ${rule}: ${text}`);
   }
 
-  /** Lets `forMs` pass, or less: until `done()` or a breach. True when it was `done`. */
+  /**
+   * Runs events until `forMs` of virtual time have passed, `done()` returns true, or a failure is recorded. Returns
+   * true if `done()` returned true.
+   */
   async run(forMs: number, done: () => boolean = never): Promise<boolean> {
     const untilMs = this.nowMs + forMs;
     await quiet();
@@ -134,7 +148,10 @@ export class World {
     return false;
   }
 
-  /** False: the event does not happen, or not now. */
+  /**
+   * Advances virtual time to the event and runs it. Returns false without doing so if the event was cancelled or its
+   * process is paused or dead.
+   */
   #begin(event: SimEvent): boolean {
     const { process } = event;
     if (event.cancelled) return false;
@@ -166,7 +183,7 @@ function never(): boolean {
   return false;
 }
 
-/** Resolves when nothing is left that a promise would wake. */
+/** Resolves after all pending microtasks have run. */
 function quiet(): Promise<void> {
   return new Promise((resolve) => process.nextTick(resolve));
 }

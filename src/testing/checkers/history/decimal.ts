@@ -1,18 +1,22 @@
 /**
- * Versions and tokens are 64-bit numbers, written as decimal digits where JSON numbers would lose bits. They are kept as
- * canonical digit strings: comparing two strings by length, then by text, is comparing two numbers.
+ * Parses and compares the 64-bit versions and fencing tokens in a history. They can exceed the precision of a JSON
+ * number, so they are stored as decimal strings without leading zeros. Comparing such strings by length and then
+ * lexically gives their numeric order.
  */
 
-/** No sign, no leading zero, at most the 20 digits of 2⁶⁴. */
+/** Matches an unsigned decimal integer without leading zeros and with at most 20 digits, the length of 2⁶⁴. */
 const CANONICAL = /^(?:0|[1-9][0-9]{0,19})$/;
 
-/** The canonical digits of a JSON number or string; undefined when it is neither or not a whole number from 0 on. */
+/**
+ * Converts a JSON number or string to a canonical decimal string. Returns undefined if it is not a non-negative
+ * integer.
+ */
 export function toDecimal(json: unknown): string | undefined {
   if (typeof json === 'number') return Number.isSafeInteger(json) && json >= 0 ? String(json) : undefined;
   return typeof json === 'string' && CANONICAL.test(json) ? json : undefined;
 }
 
-/** Less than, equal to or greater than 0, as for `sort`. */
+/** Compares two canonical decimal strings numerically. Returns a negative number, zero or a positive number. */
 export function compareDecimals(a: string, b: string): number {
   if (a.length !== b.length) return a.length - b.length;
   if (a === b) return 0;

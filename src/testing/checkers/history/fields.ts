@@ -1,6 +1,6 @@
 /**
- * Reads the fields of one JSON line and says what is wrong with them. Everything that is not as the format says ends the
- * reading: a judge that skips what it does not understand acquits by ignorance.
+ * Reads and validates the fields of one JSON line of a history. Any invalid field throws, because skipping unrecognized
+ * input could hide a violation.
  */
 
 import { toDecimal } from './decimal.ts';
@@ -8,7 +8,7 @@ import type { Value } from './operation.ts';
 
 export type Fields = Readonly<Record<string, unknown>>;
 
-/** What is wrong with a line; the reader adds file and line. */
+/** A format error in one line of a history. The history reader adds the file name and line number. */
 export class LineError extends Error {
   override readonly name = 'LineError';
 }
@@ -24,7 +24,7 @@ export function textField(fields: Fields, name: string): string {
   throw wrong(fields, name, 'a string');
 }
 
-/** A string, or null for absence. */
+/** Reads a field that is a string, or null for a key that does not exist. */
 export function valueField(fields: Fields, name: string): Value {
   const field = fields[name];
   if (typeof field === 'string' || field === null) return field;
@@ -37,28 +37,31 @@ export function flagField(fields: Fields, name: string): boolean {
   throw wrong(fields, name, 'true or false');
 }
 
-/** A whole number whose every bit a double holds. */
+/** Reads a field that is a safe integer. */
 export function integerField(fields: Fields, name: string): number {
   const field = fields[name];
   if (Number.isSafeInteger(field)) return field as number;
   throw wrong(fields, name, 'a whole number below 2^53');
 }
 
-/** A length of time in ns, from 0 on. */
+/** Reads a field that is a non-negative duration in nanoseconds. */
 export function durationField(fields: Fields, name: string): number {
   const field = fields[name];
   if (typeof field === 'number' && Number.isFinite(field) && field >= 0) return field;
   throw wrong(fields, name, 'a number of nanoseconds, 0 or more');
 }
 
-/** A version or token: a whole number from 0 on, or its decimal digits. */
+/**
+ * Reads a version or fencing token, given as a non-negative integer or a string of digits, and returns it as a decimal
+ * string.
+ */
 export function decimalField(fields: Fields, name: string): string {
   const digits = toDecimal(fields[name]);
   if (digits !== undefined) return digits;
   throw wrong(fields, name, 'a whole number below 2^53, or a string of decimal digits');
 }
 
-/** A whole number with sign, as JSON number or digits; returned as canonical digits. */
+/** Reads a signed integer, given as a JSON number or a string, and returns it as a canonical decimal string. */
 export function signedField(fields: Fields, name: string): string {
   const field = fields[name];
   const text = typeof field === 'number' && Number.isSafeInteger(field) ? String(field) : field;
@@ -72,7 +75,7 @@ export function listField(fields: Fields, name: string): readonly string[] {
   throw wrong(fields, name, 'a list of strings');
 }
 
-/** Applies a reader to a field that may be missing. */
+/** Reads an optional field with `read`. Returns undefined if the field is missing. */
 export function optional<T>(read: (fields: Fields, name: string) => T, fields: Fields, name: string): T | undefined {
   return fields[name] === undefined ? undefined : read(fields, name);
 }

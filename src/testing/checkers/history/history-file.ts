@@ -1,20 +1,25 @@
 /**
- * The lines of a file, a chunk at a time: a history may be larger than the memory for one string (512 MiB in V8). This
- * is the only place of the checkers that touches the file system.
+ * Reads a history file line by line in chunks, because the file may exceed V8's maximum string size of 512 MiB. This is
+ * the only checker module that accesses the file system.
  */
 
 import { closeSync, openSync, readSync } from 'node:fs';
 import { KeyvalError } from '../../../errors.ts';
 
-/** Large enough that system calls do not count, small enough to stay in cache. */
+/** The read size, which is large enough to amortize system calls and small enough to fit in the CPU cache. */
 const CHUNK_BYTES = 1024 * 1024;
 
-/** The longest line taken, 64 MiB: a set of a million elements fits; a file that is no history ends early. */
+/**
+ * The maximum line length. It fits a set of a million elements, while a file without line breaks still fails quickly.
+ */
 const LINE_BYTES_MAX = 64 * 1024 * 1024;
 
 const NEWLINE = 0x0a;
 
-/** @throws KeyvalError KV_USAGE when the file cannot be read or a line is too long */
+/**
+ * Yields the lines of a file without their newline characters.
+ * @throws KeyvalError KV_USAGE if the file cannot be read or a line is too long.
+ */
 export function* linesOfFile(path: string): Generator<string, void, undefined> {
   const file = open(path);
   try {
@@ -38,7 +43,10 @@ function* linesOf(file: number, path: string): Generator<string, void, undefined
   if (filled > 0) yield buffer.toString('utf8', 0, filled);
 }
 
-/** Yields the lines that end before `filled`; returns where the unfinished one begins. */
+/**
+ * Yields the complete lines in the first `filled` bytes of the buffer, and returns the offset of the incomplete
+ * remainder.
+ */
 function* wholeLines(buffer: Buffer, filled: number): Generator<string, number, undefined> {
   let start = 0;
   for (;;) {
@@ -66,7 +74,10 @@ function open(path: string): number {
   }
 }
 
-/** @returns the bytes read, 0 at the end */
+/**
+ * Reads from the file into the buffer at offset `filled`. Returns the number of bytes read, which is 0 at the end of
+ * the file.
+ */
 function readChunk(file: number, buffer: Buffer, filled: number, path: string): number {
   try {
     return readSync(file, buffer, filled, buffer.length - filled, null);

@@ -1,6 +1,6 @@
 /**
- * Reads a history line by line and pairs each `ret` with its `call`, in whatever order they stand: threads that share a
- * file write their lines as they come.
+ * Parses a history line by line and pairs each response (`ret`) with its request (`call`). The lines may be in any
+ * order, because several threads may write to the same file.
  */
 
 import { KeyvalError } from '../../../errors.ts';
@@ -10,16 +10,17 @@ import { defaultMeta, type Meta, parseMeta } from './meta.ts';
 import type { Operation } from './operation.ts';
 
 export interface History {
-  /** File name, or what else the lines came from; for messages. */
+  /** The file name or another label for the input, used in messages. */
   readonly source: string;
   readonly meta: Meta;
-  /** In the order of their call lines. */
+  /** All operations, in the order in which their `call` lines appear. */
   readonly operations: readonly Operation[];
 }
 
 /**
- * @param lines without line ends; empty lines are passed over
- * @throws KeyvalError KV_USAGE `source:line: …` for a line that is not kvh/1, and for a history without operations
+ * Parses the lines of a history.
+ * @param lines The lines without line terminators. Empty lines are skipped.
+ * @throws KeyvalError KV_USAGE if a line is not valid kvh/1 or the history has no operations.
  */
 export function readHistory(lines: Iterable<string>, source: string): History {
   const reader = new HistoryReader(source);
@@ -32,7 +33,7 @@ class HistoryReader {
   readonly #operations: Operation[] = [];
   readonly #byId = new Map<number, Operation>();
   readonly #answered = new Set<number>();
-  /** Answers that came before their calls. */
+  /** The responses whose `call` line has not been read yet, by operation ID. */
   readonly #early = new Map<number, Answer>();
   #meta: Meta | null = null;
   #line = 0;

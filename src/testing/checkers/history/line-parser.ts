@@ -1,6 +1,6 @@
 /**
- * The lines of kvh/1: `call` and `ret` of each kind of operation, `meta`, `note`. One table says what each kind asks,
- * another what its answer carries; both are checked in full.
+ * Parses and validates the request (`call`) and response (`ret`) lines of a kvh/1 history. Two tables define the
+ * request fields and the response fields of each operation kind.
  */
 
 import {
@@ -19,7 +19,7 @@ import {
 } from './fields.ts';
 import { type Level, Operation, type OperationKind, type Outcome, operationKinds } from './operation.ts';
 
-/** The answer of a `ret` line, before it has met its call. */
+/** A parsed response (`ret`) line that has not yet been paired with its request. */
 export interface Answer {
   readonly id: number;
   readonly ts: number;
@@ -30,14 +30,17 @@ export interface Answer {
 
 const NO_FIELDS: Fields = {};
 
-/** Kinds that concern a session and not a key. */
+/** The operation kinds that apply to a session and therefore have no key. */
 const KEYLESS: ReadonlySet<OperationKind> = new Set(['keepalive', 'close']);
 
 const KINDS: ReadonlySet<unknown> = new Set(operationKinds);
 const LEVELS: ReadonlySet<unknown> = new Set(['lin', 'stale', 'mono']);
 const OUTCOMES: ReadonlySet<unknown> = new Set(['ok', 'fail', 'unknown']);
 
-/** @param json a `call` line */
+/**
+ * Parses a request (`call`) line into a new operation.
+ * @throws LineError if a field is missing or invalid.
+ */
 export function parseCall(json: Fields, line: number): Operation {
   const kind = json.f;
   if (!KINDS.has(kind)) throw new LineError(`"f" is ${JSON.stringify(kind)}, which is no operation of kvh/1`);
@@ -58,7 +61,10 @@ export function parseCall(json: Fields, line: number): Operation {
   return operation;
 }
 
-/** @param json a `ret` line */
+/**
+ * Parses a response (`ret`) line.
+ * @throws LineError if a field is missing or invalid.
+ */
 export function parseAnswer(json: Fields, line: number): Answer {
   const outcome = json.r;
   if (!OUTCOMES.has(outcome)) throw new LineError(`"r" is ${JSON.stringify(outcome)}; it must be ok, fail or unknown`);
@@ -66,7 +72,10 @@ export function parseAnswer(json: Fields, line: number): Answer {
   return { id: integerField(json, 'id'), ts: integerField(json, 'ts'), outcome: outcome as Outcome, fields, line };
 }
 
-/** Joins an answer to its call. */
+/**
+ * Records a response in the operation that it belongs to.
+ * @throws LineError if the response is timestamped before the request or has invalid fields.
+ */
 export function answer(operation: Operation, reply: Answer): void {
   if (reply.ts < operation.sentAt) {
     throw new LineError(`the answer to id ${reply.id} is stamped ${reply.ts}, before its call at ${operation.sentAt}`);
@@ -151,7 +160,7 @@ const readAnswer: Readonly<Record<OperationKind, Read>> = {
   cas: (operation, o) => {
     operation.accepted = flagField(o, 'ok');
     operation.version = optional(decimalField, o, 'ver');
-    // Of a cas that succeeded, "v" says nothing that "to" does not.
+    // After a successful compare-and-set the value equals "to", so "v" is redundant.
     if (!operation.accepted) operation.found = optional(valueField, o, 'v');
   },
   incr: (operation, o) => {

@@ -1,4 +1,7 @@
-/** The `meta` line of a history: what the run allows. It may stand anywhere, and may be missing. */
+/**
+ * Parses the optional `meta` line of a history, which specifies assumptions such as clock skew and initial values. The
+ * line may appear anywhere in the file.
+ */
 
 import {
   asFields,
@@ -14,17 +17,23 @@ import {
 export const FORMAT = 'kvh/1';
 
 export interface Meta {
-  /** Lease of an acquire that names none, ns; undefined: each must name its own. */
+  /**
+   * The default lease duration for `acquire` operations, in nanoseconds. If undefined, each `acquire` must specify its
+   * own.
+   */
   readonly ttlNs: number | undefined;
-  /** How wrong the rate of a clock may be, parts per million. Default 0. */
+  /** The maximum clock drift, in parts per million. Defaults to 0. */
   readonly driftPpm: number;
-  /** How far apart the clocks of two clients may be, ns. Default 0: one clock. */
+  /** The maximum difference between the clocks of two clients, in nanoseconds. Defaults to 0. */
   readonly skewNs: number;
-  /** An unanswered request can take effect until this long after its call, ns. Default Infinity. */
+  /**
+   * The time after its invocation within which a request with an unknown outcome may still take effect, in nanoseconds.
+   * Defaults to Infinity.
+   */
   readonly lateNs: number;
-  /** An acquire may be refused although the lock is free. Default false. */
+  /** True if an `acquire` may be rejected even though the lock is free. Defaults to false. */
   readonly denyFree: boolean;
-  /** Values that keys had at the start; all others were absent. */
+  /** The initial value of each key. Keys that are not listed did not exist at the start. */
   readonly initial: ReadonlyMap<string, string>;
 }
 
@@ -37,7 +46,10 @@ export const defaultMeta: Meta = {
   initial: new Map(),
 };
 
-/** @param json a `meta` line */
+/**
+ * Parses a `meta` line and fills in defaults.
+ * @throws LineError if the format is not kvh/1 or a field is invalid.
+ */
 export function parseMeta(json: Fields): Meta {
   if (json.fmt !== FORMAT) throw new LineError(`"fmt" is ${JSON.stringify(json.fmt)}; this judge reads ${FORMAT}`);
   return {
@@ -50,7 +62,9 @@ export function parseMeta(json: Fields): Meta {
   };
 }
 
-/** What a length of time measured by somebody else's clock comes to at least, in whole ns. */
+/**
+ * Returns the shortest real time that `durationNs` on another machine's clock can take, given the maximum clock drift.
+ */
 export function leastOf(meta: Meta, durationNs: number): number {
   return Math.floor(durationNs * (1 - meta.driftPpm / 1e6));
 }

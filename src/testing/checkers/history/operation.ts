@@ -1,6 +1,6 @@
 /**
- * One operation of a client history (format kvh/1): who asked what, between which two moments, and what was answered.
- * The fields of all kinds stand flat in one class, because a history of a million operations has a million of them.
+ * One operation of a client history: the client, its request, the response and their timestamps. A single flat class
+ * holds the fields of all operation kinds, because a history can have millions of operations.
  */
 
 export const operationKinds = [
@@ -23,58 +23,74 @@ export const operationKinds = [
 
 export type OperationKind = (typeof operationKinds)[number];
 
-/** `ok`: took effect. `fail`: certainly had no effect. `unknown`: may have taken effect, then or later, or never. */
+/**
+ * The outcome of an operation. `ok` means that it took effect, and `fail` that it definitely did not. `unknown` means
+ * that it may have taken effect or may still do so later.
+ */
 export type Outcome = 'ok' | 'fail' | 'unknown';
 
-/** What a read promises: `lin` linearizable, `stale` only a value that once was, `mono` that and never backwards. */
+/**
+ * The consistency level of a read. `lin` is linearizable, `stale` may return any earlier value, and `mono` is like
+ * `stale` but never goes back to an older version for the same client.
+ */
 export type Level = 'lin' | 'stale' | 'mono';
 
-/** A value of the store; null: the key is absent. */
+/** The value of a key, or null if the key does not exist. */
 export type Value = string | null;
 
 export class Operation {
   readonly id: number;
   readonly client: string;
   readonly kind: OperationKind;
-  /** Empty for `keepalive` and `close`, which concern every lock of their session. */
+  /** The key. It is empty for `keepalive` and `close`, which apply to all locks of a session. */
   readonly key: string;
   readonly level: Level;
-  /** Line of the call in its file, counted from 1. */
+  /** The one-based line number of the request in the history file. */
   readonly line: number;
-  /** The stamps as written, ns; `answeredAt` is Infinity when nobody answered. */
+  /**
+   * The recorded time of the request, in nanoseconds. `answeredAt` is the time of the response, or Infinity if there
+   * was none.
+   */
   readonly sentAt: number;
   answeredAt: number = Number.POSITIVE_INFINITY;
   outcome: Outcome = 'unknown';
 
   /**
-   * The interval in which the operation took effect, ns: the stamps, widened by half the skew of the clients' clocks;
-   * `ret` is Infinity (or the end given by `late`) when the outcome is unknown. Set by `settle`.
+   * The start of the interval [`call`, `ret`] in which the operation can have taken effect, in nanoseconds. The
+   * interval is the recorded one, widened on each side by half the clock skew. If the outcome is unknown, `ret` is
+   * Infinity unless the history's `late` setting bounds it.
    */
   call: number;
   ret: number = Number.POSITIVE_INFINITY;
 
-  // What was asked.
-  /** put: the value; cas: the new value; sadd: the element; incr: the number added, in decimal digits. */
+  // ---- request fields
+  /**
+   * The value written by `put` or `cas`, the element added by `sadd`, or the increment of `incr` as a decimal string.
+   */
   value: string | undefined = undefined;
-  /** cas: the value demanded; null demands absence. */
+  /** The value that a `cas` expects. Null requires the key not to exist. */
   expected: Value | undefined = undefined;
-  /** cas: the version demanded; "0" demands absence. */
+  /** The version that a `cas` expects. "0" requires the key not to exist. */
   expectedVersion: string | undefined = undefined;
   /**
-   * put, cas, incr that makes the key, expire: ns after which the value may vanish; acquire, renew: length of the lease in ns.
+   * The key's TTL for `put`, `cas`, `incr` and `expire`, or the lease duration for `acquire` and `renew`, in
+   * nanoseconds. `incr` applies the TTL only if it creates the key.
    */
   ttl: number | undefined = undefined;
   session: string | undefined = undefined;
-  /** renew, release, fwrite: the token shown; acquire, holder: the token answered. */
+  /** The fencing token sent with `renew`, `release` or `fwrite`, or returned by `acquire` or `holder`. */
   token: string | undefined = undefined;
 
-  // What was answered.
-  /** get, incr: the value; cas: the value that refused it; del: the value that it took away. */
+  // ---- response fields
+  /** The value returned by `get` or `incr`, the conflicting value for a failed `cas`, or the value removed by `del`. */
   found: Value | undefined = undefined;
   version: string | undefined = undefined;
-  /** cas, renew, release, keepalive, close, fwrite: `ok`; del, expire: `found`; acquire: `got`. */
+  /**
+   * The boolean result: whether the key existed for `del` and `expire`, whether the lock was granted for `acquire`, and
+   * otherwise whether the request was accepted.
+   */
   accepted: boolean | undefined = undefined;
-  /** holder: the session named. */
+  /** The session that a `holder` query returned, or null if it reported the lock as free. */
   holder: string | null | undefined = undefined;
   elements: readonly string[] | undefined = undefined;
 
@@ -97,14 +113,18 @@ export class Operation {
     this.call = sentAt;
   }
 
-  /** Sets `call` and `ret` from the stamps, once the meta line is known. */
+  /**
+   * Computes the interval [`call`, `ret`] from the recorded timestamps. Called once the history's `meta` line is known.
+   */
   settle(skewNs: number, lateNs: number): void {
     const half = Math.ceil(skewNs / 2);
     this.call = this.sentAt - half;
     this.ret = (this.outcome === 'unknown' ? this.sentAt + Math.ceil(lateNs) : this.answeredAt) + half;
   }
 
-  /** True when it certainly took effect (a refusal counts as an effect that changed nothing). */
+  /**
+   * True if the operation was definitely executed. This includes a conditional operation whose condition did not hold.
+   */
   get certain(): boolean {
     return this.outcome === 'ok';
   }

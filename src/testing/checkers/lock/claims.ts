@@ -1,4 +1,7 @@
-/** Check: a release or renewal is accepted only from who holds the lock with that token (rule L6). */
+/**
+ * Checks that a lock release or renewal is accepted only from the session that holds the lock with that fencing token
+ * (L6).
+ */
 
 import { nameOf } from '../describe.ts';
 import type { Findings } from '../finding.ts';
@@ -7,7 +10,7 @@ import type { Rule } from '../rules.ts';
 import type { Grant } from './grant.ts';
 import { type LockHistory, ownerKey } from './lock-history.ts';
 
-/** A grant and, of all grants with greater tokens, the one answered first. */
+/** A lock grant, together with the earliest acknowledged `acquire` that has a higher fencing token, if any. */
 interface Held {
   readonly grant: Grant;
   readonly newer: Operation | null;
@@ -36,7 +39,10 @@ function indexGrants(grants: readonly Grant[]): ReadonlyMap<string, Held> {
   return held;
 }
 
-/** Nobody saw this session get this token; it may have learnt it from an acquire that was never answered. */
+/**
+ * Reports an accepted release or renewal whose token was never granted to its session, unless an `acquire` with an
+ * unknown outcome could have obtained the token.
+ */
 function checkStranger(history: LockHistory, claim: Operation, rule: Rule, findings: Findings): void {
   const shadow = history.shadows.some(({ acquire }) => acquire.session === claim.session && acquire.call <= claim.ret);
   if (shadow) return;

@@ -1,11 +1,11 @@
 /**
- * Check: one holder at a time, and tokens that grow.
+ * Checks that a lock has at most one holder at a time and that its fencing tokens increase.
  *
- * The tokens tell the order of grants, so a grant must not have been given before the grant with the smaller token was
- * over:
+ * Tokens define the order of grants, so a grant must not be acknowledged while a grant with a lower token is definitely
+ * still held:
  *
- *     token 1   ├──┤═══════════════╡ surely held until here
- *     token 2          ├──┤ granted by here: two holders
+ *     token 1   ├──┤═══════════════╡ definitely held until here
+ *     token 2          ├──┤ granted by here, so there are two holders
  */
 
 import { nameOf } from '../describe.ts';
@@ -16,7 +16,7 @@ import { order, PrefixBest } from '../prefix-best.ts';
 import type { Grant } from './grant.ts';
 import type { LockHistory } from './lock-history.ts';
 
-/** Intervals in which two grants are surely held, whatever the tokens say. */
+/** Reports two grants of a lock that were definitely held at the same time, regardless of their tokens. */
 export function checkOverlap({ grants }: LockHistory, findings: Findings): void {
   let longest: Grant | null = null;
   for (const grant of [...grants].sort((a, b) => order(a.surely.from, b.surely.from))) {
@@ -52,7 +52,10 @@ export function checkTokenOrder({ grants }: LockHistory, findings: Findings): vo
   }
 }
 
-/** Grants in the order of their tokens: each begins when the ones before it are over. Wants tokens that grow. */
+/**
+ * Checks that each lock grant was acknowledged only after all grants with lower tokens could have ended. It assumes
+ * that the token order has already been verified.
+ */
 export function checkSuccession({ grants }: LockHistory, findings: Findings): void {
   let longest: Grant | null = null;
   for (const grant of grants) {
@@ -71,7 +74,10 @@ function complainOfTwo(first: Grant, second: Grant, findings: Findings): void {
   );
 }
 
-/** A grant in a listing: the acquire, what prolonged it last, what ended it. */
+/**
+ * Returns the operations that a report lists for a lock grant: the `acquire`, the last renewal, and the operation that
+ * ended the grant.
+ */
 export function operationsOf({ acquire, renewal, end }: Grant): Operation[] {
   return [acquire, renewal, end].filter((operation) => operation !== null);
 }

@@ -1,4 +1,7 @@
-/** Check of a resource guarded by fencing tokens: once a token was accepted, no smaller one is (rules L2, L9). */
+/**
+ * Checks a resource that is guarded by fencing tokens: after it has accepted a token, it must reject all lower tokens
+ * (L2, L9).
+ */
 
 import { nameOf } from '../describe.ts';
 import type { Findings } from '../finding.ts';

@@ -1,11 +1,11 @@
 /**
- * The grants of one lock, each with two intervals of time:
+ * Computes two time intervals for each grant of a lock in a history.
  *
- *     surely held     from the answer to the acquire until the holder sends its release or close, or its lease has run
- *                     out; the holder counts the lease from when it *sent* the acquire or the latest renewal that was
- *                     acknowledged (rule L4)
- *     possibly held   from the sending of the acquire until the release or close was acknowledged, or the next grant was
- *                     answered; a lease that ran out proves nothing, since fail-over starts it anew (rule L3)
+ * The lock is definitely held (`surely`) from the response to the `acquire` until the holder sends a release or close,
+ * or its lease expires. The lease counts from when the holder sent the `acquire` or the last acknowledged renewal (L4).
+ *
+ * The lock is possibly held (`possibly`) from when the `acquire` was sent until a release, a close or the next grant is
+ * acknowledged. Lease expiry does not end this interval, because a failover restarts the lease (L3).
  */
 
 import { leastOf, type Meta } from '../history/meta.ts';
@@ -22,14 +22,15 @@ export interface Grant {
   readonly token: string;
   readonly surely: Interval;
   readonly possibly: Interval;
-  /** What prolonged the lease last, and what ended the grant, for listings. */
+  /** The last operation that extended the lease, or null if there was none. It is used only in reports. */
   readonly renewal: Operation | null;
   readonly end: Operation | null;
 }
 
 /**
- * @param events renewals and releases with this session and token, keepalives and closes of the session, by call
- * @param next the grant with the next greater token
+ * Builds the grant for a successful `acquire`.
+ * @param events The grant's renewals and releases and its session's keepalives and closes, sorted by invocation time.
+ * @param next The `acquire` that was granted the next higher token, if any.
  */
 export function toGrant(
   acquire: Operation,
@@ -53,7 +54,9 @@ export function toGrant(
   };
 }
 
-/** The moment until which the holder may believe in its lock, and the operation it owes that to. */
+/**
+ * Returns the time until which the holder may rely on its lock, and the last renewal that extended the lease, if any.
+ */
 function leaseEnd(acquire: Operation, events: readonly Operation[], meta: Meta): [until: number, by: Operation | null] {
   const ttl = acquire.ttl ?? meta.ttlNs ?? 0;
   let until = acquire.call + leastOf(meta, ttl);
@@ -67,14 +70,17 @@ function leaseEnd(acquire: Operation, events: readonly Operation[], meta: Meta):
   return [until, by];
 }
 
-/** From here on the holder does not count on the lock, whatever came of it. */
+/**
+ * Returns true if the holder must stop relying on the lock after this operation: a release or close with any outcome,
+ * or a rejected renewal.
+ */
 function isGivingUp({ kind, certain, accepted }: Operation): boolean {
   return kind === 'release' || kind === 'close' || (kind === 'renew' && certain && accepted === false);
 }
 
 /**
- * A renewal that is acknowledged proves that the lock was held. A keepalive names no lock: it renews what was surely
- * still held when it was answered.
+ * Returns true if the operation extended a lease that was valid until `until`. An accepted `renew` always does. A
+ * `keepalive` does not identify a lock, so it counts only if it was acknowledged before the lease expired.
  */
 function isRenewal({ kind, certain, accepted, ret }: Operation, until: number): boolean {
   return certain && accepted === true && (kind === 'renew' || (kind === 'keepalive' && ret <= until));

@@ -1,4 +1,7 @@
-/** Check: who asks for the holder of a lock is told one who can have held it, and never another than who surely did. */
+/**
+ * Checks the responses to `holder` queries. The reported session must be one that could have held the lock. If a
+ * session definitely held the lock throughout the query, that session must be reported.
+ */
 
 import { nameOf } from '../describe.ts';
 import type { Findings } from '../finding.ts';
@@ -24,7 +27,7 @@ export function checkHolders(history: LockHistory, findings: Findings): void {
   }
 }
 
-/** The grant was in force from the sending of the question to its answer. */
+/** Checks that a `holder` query returned the session and token of the grant that was held throughout the query. */
 function checkNamed(question: Operation, grant: Grant, findings: Findings): void {
   const sameToken = question.token === undefined || question.token === grant.token;
   if (question.holder === grant.session && sameToken) return;
@@ -35,7 +38,7 @@ function checkNamed(question: Operation, grant: Grant, findings: Findings): void
   );
 }
 
-/** When each session may have held the lock, by session; and by token and session. */
+/** The intervals in which a lock may have been held, indexed both by session and by session plus token. */
 type Holds = ReadonlyMap<string, PrefixBest<Interval>>;
 
 function possibleHolds({ grants, shadows }: LockHistory): Holds {
@@ -49,7 +52,7 @@ function possibleHolds({ grants, shadows }: LockHistory): Holds {
     add(sessionKey(acquire.session), possibly);
     add(ownerKey(acquire), possibly);
   }
-  // Nobody knows the token of a shadow: it may be any.
+  // An acquire with an unknown outcome could have been granted any token.
   for (const { acquire, possibly } of shadows) add(shadowKey(acquire.session), possibly);
   const index = (list: readonly Interval[]) =>
     new PrefixBest(

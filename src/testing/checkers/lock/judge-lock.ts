@@ -1,4 +1,7 @@
-/** Judges one lock. Each check is exact about what it proves; together they do not decide every history of a lock. */
+/**
+ * Runs all checks on the history of one lock. The checks are sound but not complete: every reported violation is real,
+ * but some invalid histories may pass.
+ */
 
 import { type Finding, Findings } from '../finding.ts';
 import type { Meta } from '../history/meta.ts';
@@ -21,7 +24,11 @@ const checks: readonly Check[] = [
   checkHolders,
 ];
 
-/** @param operations acquire, renew, release and holder of one key @param sessions see `SessionEvents` */
+/**
+ * Returns the first violation found in a lock's history, or null if there is none.
+ * @param operations The `acquire`, `renew`, `release` and `holder` operations on the lock.
+ * @param sessions The keepalives and closes of all sessions.
+ */
 export function judgeLock(operations: readonly Operation[], sessions: SessionEvents, meta: Meta): Finding | null {
   const history = new LockHistory(operations, sessions, meta);
   for (const check of checks) {

@@ -1,4 +1,7 @@
-/** The history of one lock: its operations, its grants by token, and the acquires nobody knows the fate of. */
+/**
+ * Indexes the history of one lock for the checks: its operations, its grants in token order, and the acquires with an
+ * unknown outcome.
+ */
 
 import { KeyvalError } from '../../../errors.ts';
 import { compareDecimals } from '../history/decimal.ts';
@@ -7,10 +10,12 @@ import type { Operation } from '../history/operation.ts';
 import { order, PrefixBest } from '../prefix-best.ts';
 import { type Grant, type Interval, toGrant } from './grant.ts';
 
-/** Keepalives and closes by session, each list by call. */
+/** The `keepalive` and `close` operations of each session, sorted by invocation time. */
 export type SessionEvents = ReadonlyMap<string, readonly Operation[]>;
 
-/** An acquire of unknown fate: it may have got the lock at some time, with a token that nobody saw. */
+/**
+ * An `acquire` with an unknown outcome. It may have obtained the lock, with a token that the history does not record.
+ */
 export interface Shadow {
   readonly acquire: Operation;
   readonly possibly: Interval;
@@ -18,14 +23,14 @@ export interface Shadow {
 
 export class LockHistory {
   readonly meta: Meta;
-  /** By call. */
+  /** The operations on the lock, sorted by invocation time. */
   readonly operations: readonly Operation[];
-  /** By token. */
+  /** The grants of the lock, sorted by fencing token. */
   readonly grants: readonly Grant[];
   readonly shadows: readonly Shadow[];
   readonly #sessions: SessionEvents;
 
-  /** @throws KeyvalError KV_USAGE when an acquire has no lease length */
+  /** @throws KeyvalError KV_USAGE if an `acquire` has no lease duration and the history has no default. */
   constructor(operations: readonly Operation[], sessions: SessionEvents, meta: Meta) {
     this.meta = meta;
     this.operations = [...operations].sort((a, b) => order(a.call, b.call));
@@ -50,7 +55,7 @@ export class LockHistory {
     });
   }
 
-  /** Renewals and releases by session and token. */
+  /** Returns the lock's renewals and releases, grouped by session and token. */
   #ownEvents(): ReadonlyMap<string, Operation[]> {
     const own = new Map<string, Operation[]>();
     for (const operation of this.operations) {
@@ -62,7 +67,7 @@ export class LockHistory {
     return own;
   }
 
-  /** Keepalives and closes of the holder, from the acquire to the first release. */
+  /** Returns the keepalives and closes that the holder's session sent between the `acquire` and its first release. */
   #sessionEvents(acquire: Operation, own: readonly Operation[]): readonly Operation[] {
     const events = this.#sessions.get(acquire.session as string) ?? [];
     const end = own.find(({ kind }) => kind === 'release')?.call ?? Number.POSITIVE_INFINITY;
@@ -70,12 +75,15 @@ export class LockHistory {
   }
 }
 
-/** Names a grant by who holds it and with which token. */
+/** Returns a map key that identifies a lock grant by its session and fencing token. */
 export function ownerKey({ session, token }: Pick<Operation, 'session' | 'token'>): string {
   return `${token} ${session}`;
 }
 
-/** A shadow is over when somebody asked for the lock after it could still take effect, and got it. */
+/**
+ * Computes when each `acquire` with an unknown outcome may have held the lock. The interval ends at the first grant
+ * that was requested after that `acquire` could no longer take effect.
+ */
 function toShadows(unknown: readonly Operation[], granted: readonly Operation[]): Shadow[] {
   const later = new PrefixBest(
     granted,
@@ -96,7 +104,7 @@ function demandLease(acquire: Operation, meta: Meta): void {
   );
 }
 
-/** How many events, sorted by call, were called before a moment. */
+/** Returns the number of events invoked before `moment`. The events must be sorted by invocation time. */
 function countBefore(events: readonly Operation[], moment: number): number {
   let low = 0;
   let high = events.length;

@@ -1,4 +1,7 @@
-/** Check: an acquire is refused only while somebody may hold the lock, unless the history allows it (`denyFree`). */
+/**
+ * Checks that an `acquire` is rejected only while some session may hold the lock. The check is skipped if the history
+ * sets `denyFree`.
+ */
 
 import { nameOf } from '../describe.ts';
 import type { Findings } from '../finding.ts';

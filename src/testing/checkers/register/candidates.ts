@@ -1,10 +1,11 @@
 /**
- * What can come next in an order: which operations must be tried, which need not be, and which can be taken at once.
+ * Selects the operations that the linearizability search must try next, and prunes the rest:
  *
- * - An observer that is right now is taken at once: it changes nothing, so an order with it later is as good with it now.
- * - An uncertain operation is tried only directly before one that needs its effect: if nobody notices it, an order
- *   without it is as good. Of several that do the same, only the first is tried.
- * - So is the expiry of a value.
+ *   - A read that is valid in the current state is linearized immediately. It changes nothing, so delaying it
+ *     cannot help.
+ *   - An operation with an unknown outcome is tried only directly before an operation that depends on its effect.
+ *     Among several with the same effect, only the first is tried.
+ *   - The expiry of a value is likewise tried only directly before an operation that depends on it.
  */
 
 import type { PendingList } from './pending-list.ts';
@@ -14,7 +15,7 @@ import type { RegisterState, Snapshot } from './register-state.ts';
 import type { ValueOrder } from './value-order.ts';
 import { ABSENT } from './value-table.ts';
 
-/** What can come next: an operation, or null: the value expires. */
+/** The next step of a linearization: an operation, or null for the expiry of the current value. */
 export type Choice = RegisterOperation | null;
 
 export class Candidates {
@@ -23,7 +24,7 @@ export class Candidates {
   readonly #pending: PendingList;
   readonly #order: ValueOrder;
 
-  /** All of them belong to the search, which changes them between the calls. */
+  /** The search owns all the arguments, and mutates them between calls to this object. */
   constructor(history: RegisterHistory, state: RegisterState, pending: PendingList, order: ValueOrder) {
     this.#history = history;
     this.#state = state;
@@ -31,7 +32,7 @@ export class Candidates {
     this.#order = order;
   }
 
-  /** Those that can be taken at once, in any order. */
+  /** Returns the read-only operations among `enabled` that can be linearized immediately, in any order. */
   observers(enabled: readonly RegisterOperation[]): RegisterOperation[] {
     const until = this.#freeUntil(enabled);
     return enabled.filter(
@@ -39,7 +40,7 @@ export class Candidates {
     );
   }
 
-  /** Those that must be tried, the most promising first. */
+  /** Returns the next steps that the search must try, with the most promising first. */
   choices(enabled: readonly RegisterOperation[]): Choice[] {
     const uncertain = new Set<number>();
     const choices: Choice[] = [];
@@ -57,8 +58,8 @@ export class Candidates {
   }
 
   /**
-   * The moment to which an observer may bring the order forward without making anything else too late: an uncertain
-   * effect that has a bound, or the beginning of a time to live.
+   * Returns the latest time to which linearizing a read may advance the model's clock without ruling out other orders.
+   * It is bounded by the deadlines of operations with unknown outcomes and by the start of any TTL.
    */
   #freeUntil(enabled: readonly RegisterOperation[]): number {
     let until = Number.POSITIVE_INFINITY;
@@ -71,7 +72,7 @@ export class Candidates {
     return until;
   }
 
-  /** It is right now, and tells the state nothing new. */
+  /** Returns true if the operation is valid in the current state and leaves the state unchanged. */
   #changesNothing(operation: RegisterOperation): boolean {
     const before = this.#state.save();
     const legal = this.#state.apply(operation);
@@ -82,12 +83,14 @@ export class Candidates {
     return legal && same;
   }
 
-  /** Whether something that can come next needs the effect of this uncertain operation. */
+  /**
+   * Returns true if a possible next step depends on the effect of `uncertain`, an operation with an unknown outcome.
+   */
   #isNoticed(uncertain: RegisterOperation, enabled: readonly RegisterOperation[]): boolean {
     const before = this.#state.save();
     const possible = this.#state.apply(uncertain);
     const after = this.#state.save();
-    // The earlier a value may vanish, the more is right: it is noticed whenever that happens.
+    // An earlier expiry permits more orders, so an operation that shortens the TTL is always worth trying.
     const vanishesEarlier = uncertain.renews && after.expiresAt < before.expiresAt;
     const noticed =
       possible &&
@@ -98,7 +101,9 @@ export class Candidates {
     return noticed;
   }
 
-  /** Whether the present value can expire next, to something that needs its absence. */
+  /**
+   * Returns true if the current value can expire next and a possible next operation depends on the key being absent.
+   */
   #mayExpire(enabled: readonly RegisterOperation[]): boolean {
     const { value, expiresAt } = this.#state;
     if (value === ABSENT || expiresAt > this.#pending.barrier) return false;
@@ -110,19 +115,26 @@ export class Candidates {
     return noticed;
   }
 
-  /** Whether an operation is right after a change; and, if it is certain, was not right before it. */
+  /**
+   * Returns true if the operation may depend on the state change from `before` to `after`. In general, this means that
+   * it is valid after the change but not before.
+   */
   #notices(operation: RegisterOperation, before: Snapshot, after: Snapshot): boolean {
     if (operation.blind) return false;
     this.#state.restore(after);
     if (!this.#state.apply(operation)) return false;
-    // Where moments matter, what is right before and after may still be too late before.
+    // In these cases the change can matter even to an operation that is valid in both states, for example by affecting
+    // later deadlines.
     if (!operation.certain || this.#history.timed || tellsVersionOnly(operation)) return true;
     this.#state.restore(before);
     return !this.#state.apply(operation);
   }
 }
 
-/** A refused cas that tells the version of a value it does not name: which value that is, is up to the order. */
+/**
+ * Returns true for a failed compare-and-set that returned a version but no value. Which value has that version depends
+ * on the linearization order.
+ */
 function tellsVersionOnly({ changes, needs, version }: RegisterOperation): boolean {
   return !changes && needs === NONE && version !== NONE;
 }

@@ -1,36 +1,36 @@
 /**
- * Remembers which configurations (operations put in order so far, state) a search has been to. A configuration is kept
- * as a fingerprint of 128 bits in an open-addressed table: two different ones share a fingerprint with a chance below
- * 10⁻²⁵ in a search of ten million.
+ * The visited set of the linearizability search. A configuration is the set of linearized operations plus the
+ * register's state. It is stored as a 128-bit fingerprint in an open-addressing hash table, where collisions are
+ * negligible even among ten million configurations.
  *
- * The fingerprint of a set of operations is the exclusive or of one fingerprint for each, so that adding and taking away
- * cost the same few steps whatever the size of the set (Zobrist 1970).
+ * The fingerprint of a set of operations is the XOR of the operations' fingerprints, so adding or removing an operation
+ * takes constant time (Zobrist hashing).
  */
 
 import { absorb, finish } from '../../../base/mix.ts';
 
 const WORDS = 4;
 
-/** Seeds of the four lanes: digits of π. */
+/** The hash seeds for the four 32-bit words of a fingerprint, taken from the digits of π. */
 const SEEDS = [0x243f6a88, 0x85a308d3, 0x13198a2e, 0x03707344] as const;
 
-/** Slots at the start: most keys never fill them. */
+/** The initial number of hash table slots, which is enough for most keys. */
 const SLOTS_AT_START = 64;
 
 const TWO_POW_32 = 2 ** 32;
 
-/** Stands for an infinite moment: no stamp reaches it. */
+/** The value that is hashed in place of Infinity. It is greater than any valid timestamp. */
 const FAR = 2 ** 53;
 
 export class ConfigurationSet {
-  /** Fingerprint of the operations put in order so far. */
+  /** The fingerprint of the set of operations that have been linearized so far. */
   readonly #members = new Int32Array(WORDS);
   #slots = SLOTS_AT_START;
   #table = new Int32Array(SLOTS_AT_START * WORDS);
   #used = 0;
   readonly #fingerprint = new Int32Array(WORDS);
 
-  /** Adds an operation to the present set, or takes it away. */
+  /** Adds an operation to the set of linearized operations, or removes it if it is already in the set. */
   toggle(index: number): void {
     for (let lane = 0; lane < WORDS; lane++) {
       this.#members[lane] = (this.#members[lane] as number) ^ finish(absorb(SEEDS[lane] as number, index));
@@ -38,9 +38,9 @@ export class ConfigurationSet {
   }
 
   /**
-   * Remembers the present set together with a state.
-   * @param state the fields of the state: whole numbers below 2^53, or infinite
-   * @returns false when it was there already
+   * Marks the current set of linearized operations, combined with `state`, as visited.
+   * @param state The fields of the register's state, each a safe integer or infinite.
+   * @returns False if this configuration was already visited.
    */
   add(state: readonly number[]): boolean {
     for (let lane = 0; lane < WORDS; lane++) {
@@ -48,7 +48,7 @@ export class ConfigurationSet {
       for (const field of state) hash = absorbField(hash, field);
       this.#fingerprint[lane] = finish(hash);
     }
-    // A slot of zeros is empty.
+    // A first word of zero marks an empty slot, so no fingerprint may start with zero.
     if (this.#fingerprint[0] === 0) this.#fingerprint[0] = 1;
     if (this.#used * 2 >= this.#slots) this.#grow();
     return this.#insert(this.#fingerprint);

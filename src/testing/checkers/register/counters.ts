@@ -1,6 +1,7 @@
 /**
- * Check: a key that is only incremented and read holds, at each moment, no less than the sum of the increments
- * acknowledged before, and no more than the sum of those sent so far. Only where all increments are positive and it stays.
+ * Checks the bounds of a counter. Each value read must be at least the sum of the increments acknowledged earlier, and
+ * at most the sum of all increments sent so far. The check applies only to keys that have nothing but reads and
+ * positive increments without a TTL.
  */
 
 import { nameOf } from '../describe.ts';
@@ -28,7 +29,7 @@ function isCounting({ source, by, lifetime }: RegisterOperation): boolean {
 
 function checkOne(operation: RegisterOperation, sent: RunningSum, done: RunningSum, findings: Findings): void {
   const { source, call, ret, by } = operation;
-  // An absent counter is judged by its sources, and a text by them too.
+  // Missing and non-numeric values are left to `checkSources`.
   if (typeof source.found !== 'string' || !/^-?[0-9]{1,20}$/.test(source.found)) return;
   const found = BigInt(source.found);
   const least = done.before(call) + by;
@@ -48,7 +49,7 @@ function checkOne(operation: RegisterOperation, sent: RunningSum, done: RunningS
   }
 }
 
-/** The sum of all increments up to a moment. */
+/** Prefix sums of a counter's increments, for looking up the total at a given time. */
 class RunningSum {
   readonly #moments: number[] = [];
   readonly #sums: bigint[];

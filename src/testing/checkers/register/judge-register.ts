@@ -1,6 +1,6 @@
 /**
- * Judges one key of the store: first the checks that are quick and whose names say what is wrong, then the search, which
- * decides.
+ * Checks the history of one key for linearizability. Fast checks for specific anomalies run first, because they give
+ * more precise explanations. If they find nothing, an exhaustive search decides.
  */
 
 import { nameOf, show } from '../describe.ts';
@@ -23,12 +23,18 @@ import { ABSENT } from './value-table.ts';
 import { checkVersions } from './versions.ts';
 import { checkZones } from './zones.ts';
 
-/** The finding, null when the key is linearizable, or `undecided` when the search gave up. */
+/**
+ * The violation that was found, null if the key's history is linearizable, or `undecided` if the search reached its
+ * step limit.
+ */
 export type RegisterVerdict = Finding | null | 'undecided';
 
 type Check = (history: RegisterHistory, findings: Findings) => void;
 
-/** The first check that finds something names the fault: from the one that says most to the one that says least. */
+/**
+ * The fast checks, ordered from the most specific to the least. The first one that finds a violation determines the
+ * reported rule.
+ */
 const checks: readonly Check[] = [
   checkSightings,
   checkUpdates,

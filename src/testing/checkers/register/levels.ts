@@ -1,6 +1,6 @@
 /**
- * Check of reads that promise less than linearizability: `stale` must name a value that somebody had sent before the
- * read was answered; `mono` that, and no older version than the same client was answered before.
+ * Checks reads with weaker consistency levels. A `stale` read must return a value whose write was sent before the read
+ * completed. A `mono` read must also not return an older version than the same client has already read.
  */
 
 import { nameOf } from '../describe.ts';
@@ -49,7 +49,7 @@ function checkProvenance(history: RegisterHistory, weak: readonly Operation[], f
 function checkMonotonic(history: RegisterHistory, reads: readonly Operation[], findings: Findings): void {
   const rank = (read: Operation) => history.rankOf(read.version);
   const versioned = reads.filter((read) => rank(read) > VERSION_ABSENT);
-  // One client has one clock: the stamps as written.
+  // Clock skew does not apply within one client, so use the recorded timestamps.
   const newest = new PrefixBest(
     versioned,
     ({ answeredAt }) => answeredAt,

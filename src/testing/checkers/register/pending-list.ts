@@ -1,11 +1,12 @@
 /**
- * The operations that have not been put in order yet, by call, as a linked list in two arrays ("dancing links", Knuth,
- * TAOCP 7.2.2.1): taking one out and putting it back in reverse order are a few stores each.
+ * The operations that the search has not linearized yet, sorted by invocation time. They form a doubly linked list in
+ * two arrays ("dancing links", Knuth, TAOCP 7.2.2.1), so removing an operation and undoing the removal take constant
+ * time.
  *
- * An operation may come next when no other pending operation certainly finished before it began:
+ * An operation may be linearized next if no other pending operation definitely completed before it was invoked:
  *
  *     a  ├────┤
- *     b    ├──────┤          next: a or b; not c, since a is pending and a.ret < c.call
+ *     b    ├──────┤          a or b may be next, but not c, because a.ret < c.call
  *     c          ├───┤
  */
 
@@ -18,10 +19,16 @@ export class PendingList {
   readonly #next: Int32Array;
   readonly #previous: Int32Array;
   #head: number;
-  /** Order the operations of one client by its own clock too; needed only when the clients' clocks differ. */
+  /**
+   * True if each client's operations must also be ordered by that client's own timestamps. This is needed only if the
+   * history has clock skew.
+   */
   readonly #byClient: boolean;
 
-  /** Least `ret` of the certain operations pending at the last `enabled()`; Infinity: none is left. */
+  /**
+   * The earliest completion time among the pending operations that definitely took effect, or Infinity if none remain.
+   * Updated by `enabled()`.
+   */
   barrier: number = Number.POSITIVE_INFINITY;
 
   constructor(operations: readonly RegisterOperation[], byClient: boolean) {
@@ -41,7 +48,7 @@ export class PendingList {
     if (next !== END) this.#previous[next] = previous;
   }
 
-  /** Undoes the latest `remove` that is not undone. */
+  /** Reinserts a removed operation. Operations must be reinserted in the reverse order of their removal. */
   putBack(index: number): void {
     const next = this.#next[index] as number;
     const previous = this.#previous[index] as number;
@@ -50,7 +57,7 @@ export class PendingList {
     if (next !== END) this.#previous[next] = index;
   }
 
-  /** The operations that may come next, by call. */
+  /** Returns the operations that may be linearized next, sorted by invocation time. */
   enabled(): RegisterOperation[] {
     const enabled: RegisterOperation[] = [];
     this.barrier = Number.POSITIVE_INFINITY;
@@ -64,7 +71,7 @@ export class PendingList {
   }
 }
 
-/** Without those that their own client sent after the answer to another one here. */
+/** Filters out each operation that was sent after another operation of the same client in `enabled` had completed. */
 function firstOfEachClient(enabled: readonly RegisterOperation[]): RegisterOperation[] {
   const firstAnswer = new Map<string, number>();
   for (const { certain, source } of enabled) {

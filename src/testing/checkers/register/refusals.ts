@@ -1,4 +1,4 @@
-/** Check: a refused compare-and-set that names what it found must have found something else than it demanded. */
+/** Checks that a failed compare-and-set did not return the very value or version that it expected. */
 
 import { nameOf } from '../describe.ts';
 import type { Findings } from '../finding.ts';
@@ -17,7 +17,7 @@ export function checkRefusals(history: RegisterHistory, findings: Findings): voi
   }
 }
 
-/** What it found is known and meets each condition there is. */
+/** Returns true if the value and version returned by a failed compare-and-set satisfy all of its conditions. */
 function contradictsItself({ expected, expectedVersion, found, version }: Operation): boolean {
   const absent = found === null || (found === undefined && version === '0');
   const meetsValue = expected === undefined || (expected === null ? absent : found === expected);

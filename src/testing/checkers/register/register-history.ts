@@ -1,6 +1,6 @@
 /**
- * The history of one key as the checks and the search want it: what cannot matter is left out (failed operations, reads
- * that were not answered, reads that promise less than linearizability), the rest is sorted by call.
+ * Prepares the history of one key for the linearizability checks. It drops failed operations, reads without a response
+ * and reads with weaker consistency levels, and sorts the rest by invocation time.
  */
 
 import { compareDecimals } from '../history/decimal.ts';
@@ -11,31 +11,37 @@ import { NONE, RegisterOperation, VERSION_ABSENT } from './register-operation.ts
 import { withoutUnnoticed } from './unnoticed.ts';
 import { ABSENT, UNTOLD, ValueTable } from './value-table.ts';
 
-/** What is not to be believed, when the reason of a violation is looked for. */
+/** The constraints to relax while minimizing a counterexample. */
 export interface Doubts {
-  /** Reads among these count for nothing; writes took effect between call and answer, or never. */
+  /**
+   * The operations whose responses are disregarded. Such a read is ignored, and such a write may have taken effect
+   * within its interval or not at all.
+   */
   readonly relaxed?: ReadonlySet<Operation>;
-  /** What the key may have held at the start: any value, or even one that may vanish at any time. */
+  /** If set, the key may initially have any value. With `any expiring`, that value may also expire at any time. */
   readonly start?: 'any' | 'any expiring';
 }
 
 export class RegisterHistory {
   readonly key: string;
   readonly meta: Meta;
-  /** Everything on the key, in any order; also what is not judged for linearizability. */
+  /** All recorded operations on the key, unsorted, including those that are not checked for linearizability. */
   readonly sources: readonly Operation[];
-  /** What is judged, sorted by call. */
+  /** The operations that are checked for linearizability, sorted by invocation time. */
   readonly operations: readonly RegisterOperation[];
   readonly values: ValueTable = new ValueTable();
-  /** The value at the start, or UNTOLD. */
+  /** The ID of the key's initial value, or UNTOLD if that value is unknown. */
   readonly initial: number;
-  /** The value at the start may vanish at any time. */
+  /** True if the key's initial value may expire at any time. */
   readonly startExpires: boolean;
-  /** Moments matter beyond order: values that vanish, or effects that cannot come later than a bound. */
+  /**
+   * True if the search must track time as well as order, because a value can expire or an operation with an unknown
+   * outcome has a deadline.
+   */
   readonly timed: boolean;
-  /** Some value can expire before the history ends. */
+  /** True if some value can expire before the history ends. */
   readonly expires: boolean;
-  /** An increment of unknown fate: values that no operation names can appear. */
+  /** True if an increment has an unknown outcome, so the key may hold numbers that appear nowhere in the history. */
   readonly dynamic: boolean;
   readonly #ranks: ReadonlyMap<string, number>;
 
@@ -59,7 +65,10 @@ export class RegisterHistory {
     this.#number();
   }
 
-  /** The rank of a version among all of the key, 1 for the least; 0 for "absent"; NONE when none is given. */
+  /**
+   * Returns the one-based rank of a version among all versions of the key. Returns 0 for version "0" (the key is
+   * absent) and NONE for a missing or unknown version.
+   */
   rankOf(version: string | undefined): number {
     return version === undefined ? NONE : (this.#ranks.get(version) ?? NONE);
   }
@@ -113,7 +122,7 @@ export class RegisterHistory {
     const taken = operation.source.found;
     if (found === true && taken !== undefined) operation.needs = this.values.intern(taken);
     if (operation.certain) operation.version = this.rankOf(operation.source.version);
-    // A version tells a delete that removed something from one that need not have made a version.
+    // A delete that returned a version depends on the state, because the version must be new only if the key existed.
     operation.blind = found === undefined && operation.version === NONE;
     return operation;
   }
@@ -139,7 +148,10 @@ export class RegisterHistory {
     return operation;
   }
 
-  /** Of one in doubt that lets a value stay nobody can notice anything. */
+  /**
+   * Converts an `expire` operation. Returns null if its outcome is unknown and it only removes the TTL, because no read
+   * could detect that.
+   */
   #expire(operation: RegisterOperation): RegisterOperation | null {
     const { ttl, accepted } = operation.source;
     if (!operation.certain && ttl === undefined) return null;
@@ -162,7 +174,7 @@ export class RegisterHistory {
   }
 }
 
-/** Versions become their places in the sorted list of all versions of the key. */
+/** Returns a map from each version of the key to its rank in ascending order. */
 function rankVersions(sources: readonly Operation[]): ReadonlyMap<string, number> {
   const versions = new Set<string>();
   for (const { version, expectedVersion } of sources) {
@@ -175,7 +187,9 @@ function rankVersions(sources: readonly Operation[]): ReadonlyMap<string, number
   return ranks;
 }
 
-/** A value whose time to live outlasts the last answer stays, as far as this history can tell. */
+/**
+ * Removes each TTL that would end after the last response in the history, because such an expiry cannot be observed.
+ */
 function keepUnexpired(operations: readonly RegisterOperation[], sources: readonly Operation[]): void {
   let end = Number.NEGATIVE_INFINITY;
   for (const { certain, ret } of sources) if (certain && ret > end) end = ret;

@@ -1,50 +1,68 @@
 /**
- * One operation of one key, made ready for judging: values and versions are small integers, and each operation says in
- * the same few words what it demands of the state and what it leaves.
+ * The normalized form of an operation for the linearizability search. Values and versions are replaced by small
+ * integers, and every operation kind is expressed as preconditions and effects on the key's state.
  */
 
 import type { Operation } from '../history/operation.ts';
 
-/** No value, no version: nothing is said about it. */
+/** The sentinel for a value or version that is not specified. */
 export const NONE = -1;
 
-/** The rank of version 0, which says that the key is absent. */
+/** The rank of version 0, which means that the key does not exist. */
 export const VERSION_ABSENT = 0;
 
 export class RegisterOperation {
   readonly source: Operation;
-  /** Place in the order of calls. */
+  /** The operation's index in the key's history, which is sorted by invocation time. */
   index = 0;
   readonly call: number;
-  /** Of an uncertain operation: the moment until which it may take effect, mostly Infinity. */
+  /** The latest time at which the operation can have taken effect. It is usually Infinity if the outcome is unknown. */
   readonly ret: number;
-  /** It certainly took effect. An uncertain one may be left out. */
+  /** True if the operation definitely took effect. Otherwise a linearization may omit it. */
   readonly certain: boolean;
-  /** It writes. One that does not only observes. */
+  /** True if the operation writes or deletes the key's value. */
   changes = false;
-  /** It writes without looking: whatever was there before, it succeeds and answers the same. */
+  /** True for a blind write, whose effect and response do not depend on the key's previous state. */
   blind = false;
-  /** The value it found (ABSENT included), or NONE. */
+  /**
+   * The ID of the value that the key must have before the operation (possibly ABSENT), or NONE if there is no such
+   * requirement.
+   */
   needs: number = NONE;
-  /** The value it leaves (ABSENT included), or NONE: it leaves none, or nobody knows which. */
+  /**
+   * The ID of the value that the operation writes (ABSENT for a delete), or NONE if it writes nothing or the value is
+   * unknown.
+   */
   makes: number = NONE;
-  /** It found something, whatever that was: a delete, or a refused cas that tells a version. */
+  /**
+   * True if the key must exist before the operation, with any value. An example is a delete that reported finding the
+   * key.
+   */
   needsPresence = false;
-  /** Rank of the version a successful cas demanded, or NONE. */
+  /** The rank of the version that a successful compare-and-set expected, or NONE. */
   needsVersion: number = NONE;
-  /** A refused cas: not both of these held (NONE: not demanded). */
+  /**
+   * True for a failed compare-and-set. `refusedValue` and `refusedVersion` are its conditions (NONE if unused), of
+   * which at least one did not hold.
+   */
   refused = false;
   refusedValue: number = NONE;
   refusedVersion: number = NONE;
-  /** Rank of the version it answered: of the value it left if it writes, else of the one it found. Or NONE. */
+  /**
+   * The rank of the version in the response, or NONE. It is the new version for a write, and the observed version
+   * otherwise.
+   */
   version: number = NONE;
-  /** It gives the value that is there another time to live. */
+  /** True if the operation changes the TTL of the existing value. */
   renews = false;
-  /** ns after which the value may vanish, at the earliest; Infinity: it stays. */
+  /** The minimum time until the value may expire, in nanoseconds, or Infinity if it never expires. */
   lifetime: number = Number.POSITIVE_INFINITY;
-  /** incr: what is added. */
+  /** The amount that an `incr` adds. */
   by = 0n;
-  /** Equal for uncertain operations that do the same: it does not matter which of them took effect. */
+  /**
+   * An ID shared by operations that have an unknown outcome and the same effect, which makes them interchangeable in
+   * the search.
+   */
   signature = 0;
 
   constructor(source: Operation, certain: boolean) {

@@ -1,8 +1,9 @@
 /**
- * The sequential register that a linearizable key must look like: what each operation demands and does, one after the
- * other. Versions that nobody has told are *unknown* until an observer tells them; they are then newer than all before.
- * A value with a time to live may vanish once that has passed since its write took effect, never before; that it must
- * vanish is not demanded (R23 of the design: a due key is gone once its expiry has committed).
+ * The sequential model of one key, against which the search validates each operation. If a write did not return its
+ * version, the version stays unknown until a read reveals it, and must then be newer than all earlier versions.
+ *
+ * A value may expire at any time after its TTL has elapsed, but never earlier. The model does not require it to expire,
+ * because a key is removed only when its expiry has been committed (R23).
  */
 
 import type { RegisterHistory } from './register-history.ts';
@@ -20,13 +21,16 @@ export interface Snapshot {
 export class RegisterState {
   readonly #history: RegisterHistory;
   value: number;
-  /** Rank of the present value's version, or NONE: unknown. */
+  /** The rank of the current value's version, or NONE if the version is unknown. */
   version: number = NONE;
-  /** Greatest rank seen so far. Invariant: version ≤ newest. */
+  /** The highest version rank seen so far. It is never less than `version`. */
   newest = 0;
-  /** Earliest moment at which the value may vanish. */
+  /** The earliest time at which the current value may expire. */
   expiresAt: number = Number.POSITIVE_INFINITY;
-  /** Earliest moment the next effect can have; kept only where moments matter. */
+  /**
+   * The earliest time at which the next operation can take effect. It is tracked only if the history has TTLs or
+   * deadlines.
+   */
   now: number = Number.NEGATIVE_INFINITY;
 
   constructor(history: RegisterHistory) {
@@ -49,8 +53,9 @@ export class RegisterState {
   }
 
   /**
-   * Lets an operation take effect next.
-   * @returns false when it cannot, or when it is uncertain and would change nothing; the state is then undefined
+   * Applies an operation to the model.
+   * @returns False if the operation is invalid in this state, or has an unknown outcome and would change nothing. The
+   *   caller must then restore a saved state.
    */
   apply(operation: RegisterOperation): boolean {
     if (this.#history.timed && operation.call > this.now) this.now = operation.call;
@@ -65,13 +70,13 @@ export class RegisterState {
     return this.#live(operation) && this.#write(operation.makes, operation.version);
   }
 
-  /** From now on the value lives for as long as the operation says. */
+  /** Sets the current value's expiry time from the operation's TTL. */
   #live({ lifetime }: RegisterOperation): true {
     this.expiresAt = lifetime === Number.POSITIVE_INFINITY ? lifetime : this.now + lifetime;
     return true;
   }
 
-  /** Lets the value vanish, no earlier than it may. */
+  /** Expires the current value, and advances the model's clock to the expiry time if necessary. */
   expire(): void {
     this.now = Math.max(this.now, this.expiresAt);
     this.#clear();
@@ -82,7 +87,10 @@ export class RegisterState {
     return this.#observe(operation.version) && !this.#meets(operation);
   }
 
-  /** True when the condition of a refused cas surely holds, so that it could not be refused. */
+  /**
+   * Returns true if the condition of a failed compare-and-set definitely holds in this state, so the operation cannot
+   * have failed here.
+   */
   #meets({ refusedValue, refusedVersion }: RegisterOperation): boolean {
     if (refusedValue !== NONE && refusedValue !== this.value) return false;
     if (refusedVersion === NONE) return true;
@@ -118,7 +126,10 @@ export class RegisterState {
     return rank === NONE || this.#raise(rank, present ? rank > this.newest : rank >= this.newest);
   }
 
-  /** An increment leaves the time to live as it is, unless it makes the key. */
+  /**
+   * Applies an increment and returns false if it is invalid in this state. The increment sets a TTL only if it creates
+   * the key.
+   */
   #add(operation: RegisterOperation): boolean {
     const { values } = this.#history;
     if (this.value === ABSENT) this.#live(operation);

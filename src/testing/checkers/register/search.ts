@@ -1,13 +1,13 @@
 /**
- * Looks for an order of all operations of one key, one after the other, in which every answer is right and which puts
- * no operation before one that had finished when it began: linearizability (Herlihy and Wing 1990).
+ * Searches for a linearization of one key's operations: a sequential order that explains every response and respects
+ * real-time order (Herlihy and Wing 1990).
  *
- * Depth-first with memory, after Wing and Gong (1993) and Lowe ("Testing for linearizability", 2017): where an order
- * fails, take back the latest choice; never enter a configuration twice. What makes it fast here:
+ * It is a depth-first search with backtracking that never visits a configuration twice, following Wing and Gong (1993)
+ * and Lowe ("Testing for linearizability", 2017). Three optimizations make it fast:
  *
- * - few candidates, tried in a promising order (candidates.ts, value-order.ts);
- * - a value is not left while pending operations still have to find it and nobody can write it again;
- * - versions only grow, so an operation must not come before a pending one with a smaller version.
+ *   - It prunes candidates and tries the most promising first (candidates.ts, value-order.ts).
+ *   - It does not overwrite a value that a pending operation must still read, unless the value can be written again.
+ *   - Versions only increase, so it never places an operation before a pending one with a lower version.
  */
 
 import { Candidates, type Choice } from './candidates.ts';
@@ -21,7 +21,7 @@ import { ABSENT } from './value-table.ts';
 
 export interface SearchResult {
   readonly verdict: 'linearizable' | 'violation' | 'undecided';
-  /** Operations put in order, those taken back included. */
+  /** The number of operations that the search linearized, including those undone by backtracking. */
   readonly steps: number;
 }
 
@@ -31,14 +31,17 @@ interface Taken {
   readonly oldestVersion: number;
 }
 
-/** A point to come back to. */
+/** A backtracking point in the search, with its alternatives and the index of the next one to try. */
 interface Branch {
   readonly depth: number;
   readonly choices: readonly Choice[];
   next: number;
 }
 
-/** @param maxSteps give up (`undecided`) after putting so many operations in order, those taken back included */
+/**
+ * Searches for a linearization of one key's history.
+ * @param maxSteps The number of steps, including backtracked ones, after which the search returns `undecided`.
+ */
 export function searchOrder(history: RegisterHistory, maxSteps: number): SearchResult {
   return new Search(history, maxSteps).run();
 }
@@ -51,7 +54,10 @@ class Search {
   readonly #order: ValueOrder;
   readonly #candidates: Candidates;
   readonly #seen = new ConfigurationSet();
-  /** Certain operations with a version, least first; before #oldestVersion all are taken. */
+  /**
+   * The completed operations that returned a version, in ascending version order. All those before index
+   * `#oldestVersion` have been linearized.
+   */
   readonly #versioned: readonly RegisterOperation[];
   #oldestVersion = 0;
   readonly #isTaken: Uint8Array;
@@ -85,7 +91,10 @@ class Search {
     return { verdict, steps: this.#steps };
   }
 
-  /** Takes the next untried choice, going back as far as needed. */
+  /**
+   * Takes the next untried alternative, backtracking as far as necessary. Returns false if none is left or the step
+   * limit is reached.
+   */
   #advance(): boolean {
     for (let branch = this.#branches.at(-1); branch !== undefined; branch = this.#branches.at(-1)) {
       this.#undoTo(branch.depth);
@@ -98,7 +107,9 @@ class Search {
     return false;
   }
 
-  /** Takes what needs no choice; returns what can come next, the most promising first. */
+  /**
+   * Linearizes all reads that need no branching, then returns the possible next steps with the most promising first.
+   */
   #settle(): readonly Choice[] {
     for (;;) {
       const enabled = this.#pending.enabled();
@@ -107,7 +118,7 @@ class Search {
     }
   }
 
-  /** Puts a choice next in order, unless it cannot be. */
+  /** Appends a step to the linearization. Returns false and leaves the state unchanged if the step is invalid. */
   #take(choice: Choice): boolean {
     const before = this.#state.save();
     const oldestVersion = this.#oldestVersion;
@@ -165,7 +176,10 @@ class Search {
   }
 }
 
-/** It has a place in the order of versions. An absent key has none, whatever it answered. */
+/**
+ * Returns true if the operation's version constrains its position in the linearization. This excludes reads that found
+ * the key absent.
+ */
 function hasVersion({ certain, version, changes, needs }: RegisterOperation): boolean {
   return certain && version > VERSION_ABSENT && version !== NONE && (changes || needs !== ABSENT);
 }

@@ -1,11 +1,10 @@
 /**
- * Makes a contradiction small enough to look at. A search that fails has looked at thousands of operations; what a
- * person wants are the few that contradict each other.
+ * Reduces a non-linearizable history to a small counterexample that a person can read. It works in three steps:
  *
- * First the shortest beginning of the history that contradicts itself: it ends with the answer of one operation, the
- * last straw. Then the shortest window before that, whatever the key held at its start. Then answers are disbelieved in
- * smaller and smaller blocks (delta debugging, Zeller 1999) as long as the rest still contradicts itself: a read
- * disbelieved counts for nothing, a write took effect between its call and its answer, or never.
+ *   1. Find the shortest prefix of the history that is not linearizable.
+ *   2. Find a short suffix of that prefix that is not linearizable for any initial value of the key.
+ *   3. Disregard responses in ever smaller blocks while the rest remains non-linearizable (delta debugging,
+ *      Zeller 1999). A disregarded read is ignored, and a disregarded write may or may not have taken effect.
  */
 
 import type { Effort } from '../effort.ts';
@@ -16,21 +15,27 @@ import type { RegisterOperation } from './register-operation.ts';
 import { searchOrder } from './search.ts';
 
 export interface Core {
-  /** The operation whose answer makes the beginning of the history before it wrong. */
+  /** The first operation whose response makes the history non-linearizable. */
   readonly last: RegisterOperation;
-  /** The operations whose answers are needed for the contradiction, and the writes of the values they name. */
+  /** The operations that form the counterexample, plus the writes of the values that they refer to. */
   readonly operations: readonly Operation[];
-  /** They contradict each other whatever the key held before them. */
+  /** True if the operations are non-linearizable regardless of the key's initial value. */
   readonly anyStart: boolean;
 }
 
-/** Steps of one trial. A trial that is not decided counts as not failing. */
+/**
+ * The backtracking limit for checking one candidate counterexample. A candidate that exceeds it is treated as
+ * linearizable.
+ */
 const TRIAL_STEPS = 10_000;
 
-/** The first window tried; each one after it is twice as long. */
+/** The number of operations in the first suffix of the history that is tried. Each further attempt doubles it. */
 const LEAST_WINDOW = 8;
 
-/** @param history one that the search has rejected @param effort ends the shrinking when it is spent */
+/**
+ * Returns a small counterexample from a non-linearizable history.
+ * @param effort The work budget. Shrinking stops early when it is exhausted.
+ */
 export function shrink(history: RegisterHistory, effort: Effort): Core {
   return new Shrinking(history, effort).run();
 }
@@ -38,7 +43,7 @@ export function shrink(history: RegisterHistory, effort: Effort): Core {
 class Shrinking {
   readonly #history: RegisterHistory;
   readonly #effort: Effort;
-  /** What is looked at, by call. */
+  /** The operations of the current counterexample, sorted by invocation time. */
   #operations: readonly RegisterOperation[];
   #relaxed: ReadonlySet<Operation> = new Set();
   #start: 'any' | 'any expiring' | null = null;
@@ -56,7 +61,10 @@ class Shrinking {
     return { last, operations: this.#withWriters(this.#believed()), anyStart: this.#start !== null };
   }
 
-  /** Halves the stretch of answers in which the beginning turns from right to wrong. */
+  /**
+   * Uses binary search to find the first response that makes the history non-linearizable. Truncates the history there
+   * and returns that operation.
+   */
   #findEnd(): RegisterOperation {
     const answers = this.#operations.filter(({ certain }) => certain).sort((a, b) => order(a.ret, b.ret));
     let right = -1;
@@ -71,7 +79,10 @@ class Shrinking {
     return last;
   }
 
-  /** Whether the beginning up to this answer is wrong. What was answered later was pending then. */
+  /**
+   * Returns true if the history up to this operation's response is non-linearizable, treating operations that completed
+   * later as pending. If `keep` is true, it instead truncates the history there and returns true.
+   */
   #cutAfter({ ret: end }: RegisterOperation, keep: boolean): boolean {
     const beginning = this.#operations.filter(({ call }) => call <= end);
     const relaxed = sourcesOf(beginning.filter(({ ret }) => ret > end));
@@ -104,7 +115,10 @@ class Shrinking {
     }
   }
 
-  /** Whether these operations contradict each other, as far as that can be said with little effort. */
+  /**
+   * Returns true if a short search proves the operations non-linearizable. Returns false if the search is undecided or
+   * the budget is exhausted.
+   */
   #fails(operations: readonly RegisterOperation[], doubts: Doubts): boolean {
     if (!this.#effort.mayShrink) return false;
     const { key, meta } = this.#history;

@@ -1,6 +1,6 @@
 /**
- * Check: a version names one state of a key. A client that answers a version and a value has seen that state, be it the write
- * that made it or a read of whatever level.
+ * Checks that each version of a key corresponds to exactly one write and one value. It uses every response that pairs a
+ * value with a version, from writes and from reads of any consistency level.
  */
 
 import { nameOf, show } from '../describe.ts';
@@ -10,16 +10,16 @@ import type { RegisterHistory } from './register-history.ts';
 import { VERSION_ABSENT } from './register-operation.ts';
 import { writtenOnce } from './zones.ts';
 
-/** A value seen together with its version. */
+/** A value and its version, as observed by one operation. */
 export interface Sighting {
   readonly operation: Operation;
   readonly value: Value;
   readonly rank: number;
-  /** By the operation that made the state. */
+  /** True if the operation wrote this version, or false if it only read it. */
   readonly written: boolean;
 }
 
-/** All sightings of values that are there; absence has no version of its own. */
+/** Returns all pairs of value and version that operations observed. Deletes and reads of a missing key are excluded. */
 export function sightingsOf(history: RegisterHistory): Sighting[] {
   const sightings: Sighting[] = [];
   for (const operation of history.sources) {
@@ -37,7 +37,7 @@ export function checkSightings(history: RegisterHistory, findings: Findings): vo
   const byRank = new Map<number, Sighting>();
   const once = writtenOnce(history);
   const byValue = new Map<Value, Sighting>();
-  // Writes first, so that a read is held against the write it should have seen.
+  // Process writes first, so that each read is compared with the write that created its version.
   for (const sighting of [
     ...sightings.filter(({ written }) => written),
     ...sightings.filter(({ written }) => !written),
@@ -62,7 +62,10 @@ function complainOfVersion(a: Sighting, b: Sighting, findings: Findings): void {
   }
 }
 
-/** One write, two versions: it was applied twice. */
+/**
+ * Reports a write that was applied twice, if a value that was written only once was observed with two different
+ * versions.
+ */
 function complainOfValue(a: Sighting, b: Sighting, findings: Findings): void {
   if (a.rank === b.rank) return;
   findings.add(

@@ -1,12 +1,12 @@
 /**
- * Check: every value found must have a source, a write that can have been the latest one. A source must have begun before
- * the observer ended, and must not have been overwritten for sure before the observer began:
+ * Checks that every value read has a source: a write that could have been the most recent one. That write must have
+ * started before the read completed, and must not have been definitely overwritten before the read started:
  *
  *     source    ├──┤
- *     write          ├──┤                source.ret < write.call and write.ret < observer.call: stale
- *     observer             ├──┤
+ *     write          ├──┤                stale, because source.ret < write.call and write.ret < read.call
+ *     read                 ├──┤
  *
- * Absence has deletes, expiries and the empty start for sources.
+ * For a read that finds no key, the possible sources are deletes, expiries and the initial empty state.
  */
 
 import { nameOf, show } from '../describe.ts';
@@ -18,11 +18,14 @@ import type { RegisterHistory } from './register-history.ts';
 import { NONE, type RegisterOperation } from './register-operation.ts';
 import { ABSENT } from './value-table.ts';
 
-/** A value may be there from `from` on; it was surely overwritten by a write called after `until`. */
+/**
+ * A possible origin of a value. The value can exist from time `from`, and any write invoked after `until` definitely
+ * overwrites it.
+ */
 interface Source {
   readonly from: number;
   readonly until: number;
-  /** null: the start. */
+  /** The operation that produced the value, or null for the key's initial value. */
   readonly operation: RegisterOperation | null;
 }
 
@@ -47,7 +50,7 @@ export function checkSources(history: RegisterHistory, findings: Findings): void
   }
 }
 
-/** An increment of unknown fate can have made any whole number. */
+/** Returns true if the value is an integer that an increment with an unknown outcome could have produced. */
 function isComputed(history: RegisterHistory, value: number): boolean {
   return history.dynamic && value !== ABSENT && history.values.integerOf(value) !== null;
 }
@@ -60,7 +63,8 @@ function indexSources(history: RegisterHistory): SourcesByValue {
     else list.push(source);
   };
   add(history.initial, { from: Number.NEGATIVE_INFINITY, until: Number.NEGATIVE_INFINITY, operation: null });
-  // An increment keeps the time to live, so that what expires need not be what was put.
+  // An increment preserves the TTL, so a key can still expire after an increment has replaced the value that set the
+  // TTL.
   const increments = history.operations.some(({ source }) => source.kind === 'incr');
   for (const operation of history.operations) {
     const { changes, makes, call, ret, lifetime } = operation;
@@ -80,7 +84,7 @@ function indexSources(history: RegisterHistory): SourcesByValue {
 
 type Breach = [rule: Rule, operations: readonly Operation[], why: string];
 
-/** Nothing that can have been the source began in time. */
+/** Describes the violation for a read of a value that no write could have produced before the read completed. */
 function nameMissing(
   history: RegisterHistory,
   observer: RegisterOperation,
@@ -92,7 +96,10 @@ function nameMissing(
   return [rule, culprit === null ? [observer.source] : [culprit, observer.source], why];
 }
 
-/** Why a value has no source: nobody wrote it, or only somebody whose write failed, or too late. */
+/**
+ * Explains why a value that was read has no valid source: it was never written, its only write failed, or it was
+ * written after the read. Returns the violated rule, the related write if any, and the explanation.
+ */
 export function explainMissing(
   operations: readonly Operation[],
   value: Value,
@@ -138,7 +145,10 @@ function nameOverwritten(
   ];
 }
 
-/** Absence was found, although something had been written and nothing removed it since. */
+/**
+ * Describes the violation for an operation that found the key missing although it had been written and nothing could
+ * have removed it.
+ */
 function nameLost(
   history: RegisterHistory,
   observer: RegisterOperation,

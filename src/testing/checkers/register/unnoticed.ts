@@ -1,20 +1,20 @@
 /**
- * Values that nobody names. A write of one matters only by what it overwrites, and by being there at all: whether it was
- * this value or that makes no difference. Treating them as one value makes many configurations of the search the same.
+ * Simplifies a key's history by merging the values that no operation reads or compares against. Such values are
+ * interchangeable, so treating them as one value greatly reduces the number of states in the linearizability search.
  */
 
 import { NONE, type RegisterOperation, VERSION_ABSENT } from './register-operation.ts';
 import { ABSENT, NAMELESS } from './value-table.ts';
 
 /**
- * Gives all values that no operation names one number, and leaves out uncertain writes that nobody can have noticed: if
- * such a history has an order that includes the write, it has one without. A value that expires is kept: its absence
- * counts.
+ * Assigns the same ID to all values that are never observed, and returns the operations without the writes that have an
+ * unknown outcome and no observable effect. This preserves linearizability. Writes with a TTL are retained, because
+ * their expiry is observable.
  *
- * @param named values that count as named in any case
+ * @param named The IDs of additional values to treat as observed.
  */
 export function withoutUnnoticed(operations: RegisterOperation[], named: readonly number[]): RegisterOperation[] {
-  // An increment depends on the value, whatever it is.
+  // An increment depends on the previous value, so no value can be treated as unobserved.
   if (operations.some(({ source }) => source.kind === 'incr')) return operations;
   const all = new Set([NONE, ABSENT, ...named]);
   for (const { needs, refusedValue } of operations) all.add(needs).add(refusedValue);
@@ -25,7 +25,7 @@ export function withoutUnnoticed(operations: RegisterOperation[], named: readonl
   );
 }
 
-/** It can tell that some value is there without naming it. */
+/** Returns true if the operation's result can reveal that the key exists without revealing its value. */
 function noticesAnyValue({ refused, needs, needsPresence, needsVersion }: RegisterOperation): boolean {
   return needsPresence || needsVersion > VERSION_ABSENT || (refused && needs === NONE);
 }

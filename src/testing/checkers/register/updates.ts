@@ -1,6 +1,6 @@
 /**
- * Check: two compare-and-sets cannot both succeed from one and the same state. A version stands for one state, so two
- * from one version are one too many; a value stands for as many states as it was written times.
+ * Checks for lost updates, where two compare-and-set operations both succeed from the same state. At most one may
+ * succeed per expected version. For an expected value, at most one may succeed per write of that value.
  */
 
 import { nameOf, show } from '../describe.ts';
@@ -23,7 +23,7 @@ export function checkUpdates(history: RegisterHistory, findings: Findings): void
   }
 }
 
-/** How often each value can have been written, the start included. */
+/** Returns the maximum number of times that each value can have been written. The initial value counts as one write. */
 function countWrites(history: RegisterHistory): ReadonlyMap<number, number> {
   const writes = new Map<number, number>([[history.initial, 1]]);
   for (const { makes } of history.operations) writes.set(makes, (writes.get(makes) ?? 0) + 1);
@@ -31,7 +31,7 @@ function countWrites(history: RegisterHistory): ReadonlyMap<number, number> {
 }
 
 function complain(group: readonly RegisterOperation[], states: number, what: string, findings: Findings): void {
-  // No state at all is another fault: a value that nobody wrote.
+  // A value that was never written is a different violation, which `checkSources` reports.
   if (states === 0) return;
   for (let i = states; i < group.length; i++) {
     const proof = group.slice(i - states, i + 1).map(({ source }) => source);

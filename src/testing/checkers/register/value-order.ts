@@ -1,17 +1,17 @@
 /**
- * What is known beforehand about the order in which the values of a key followed each other: it guides the search to the
- * right order, and cuts short what leads nowhere. A wrong guess here costs time, never truth.
+ * The heuristic that decides which write the linearizability search tries first. A bad guess only costs time and never
+ * changes the verdict.
  *
- * The guess: nothing before it is urgent, and the most urgent first. A write is urgent when one of the operations that
- * saw its value is about to be answered; so it serves as many of them as it can. Where that moment lies in the zone of
- * another value (zones.ts), the beginning of that zone is the latest that will do:
+ * The search tries the write with the earliest deadline, which is the earliest response among the write and the reads
+ * of its value. If that time falls within the zone of another value (the interval in which the key must hold that
+ * value, see zones.ts), the deadline moves to the start of the zone:
  *
  *     zone of "a"         ├────────────┤
- *     get → absent    ├──────────┤          the delete goes before "a", not to the end of the get
+ *     get → absent    ├──────────┤          the delete must precede "a"
  *
- * For reads, and writes of values written once, this is a right order if there is one (Gibbons and Korach 1997). Beyond
- * those, an urgent operation that needs absence makes the deletes as urgent as itself, and one that needs a value, where
- * there is none, the writes.
+ * For reads and writes of unique values, this finds a valid order if one exists (Gibbons and Korach 1997). In addition,
+ * an operation that needs the key to be absent passes its deadline on to deletes, and one that needs a missing key to
+ * exist passes it on to writes.
  */
 
 import { order, PrefixBest } from '../prefix-best.ts';
@@ -24,30 +24,33 @@ interface Zone {
   readonly until: number;
 }
 
-/** How soon the most urgent of several operations must be put in order. */
+/** The earliest deadlines of the operations that may be linearized next, grouped by the state that they require. */
 interface Needs {
-  /** By value: of those that need it. */
+  /** For each value, the earliest deadline among the operations that require that value. */
   readonly ofValue: ReadonlyMap<number, number>;
-  /** Of those that need any value to be there. */
+  /** The earliest deadline among the operations that require the key to exist with any value. */
   readonly ofPresence: number;
 }
 
 export class ValueOrder {
   readonly #history: RegisterHistory;
-  /** By value: pending operations that certainly found it. */
+  /** For each value, the number of pending operations that definitely read it. */
   readonly #observers: Int32Array;
-  /** By value: pending operations that can write it. */
+  /** For each value, the number of pending operations that can write it. */
   readonly #writers: Int32Array;
-  /** By value: the first answer and the last call among the operations that saw it. */
+  /**
+   * For each value, the earliest response time among the operations that read or wrote it. `#greatestCall` holds their
+   * latest invocation time.
+   */
   readonly #leastRet: Float64Array;
   readonly #greatestCall: Float64Array;
-  /** By operation: 1 where its value is written once. */
+  /** For each operation, 1 if it is the only write of its value, and 0 otherwise. */
   readonly #once: Uint8Array;
-  /** By operation: when it becomes urgent. */
+  /** For each operation, the estimated latest time at which it can be linearized. */
   readonly #deadlines: Float64Array;
-  /** By operation, valid since the latest `rate`: what to try first. */
+  /** For each operation, the priority computed by the last call of `rate`. Lower numbers are tried first. */
   readonly #priorities: Float64Array;
-  /** What `rate` found of the expiry of the present value. */
+  /** The priority of expiring the current value, as computed by the last call of `rate`. */
   expiryPriority = 0;
 
   constructor(history: RegisterHistory) {
@@ -74,13 +77,16 @@ export class ValueOrder {
     this.#count(operation, 1);
   }
 
-  /** True when a pending operation must still find this value, and none can write it any more. */
+  /** Returns true if a pending operation must still read this value and no pending operation can write it again. */
   isNeededLast(value: number): boolean {
     if (this.#history.dynamic || (value === ABSENT && this.#history.expires)) return false;
     return (this.#observers[value] as number) > 0 && this.#writers[value] === 0;
   }
 
-  /** Rates the operations that can come next, for `compare`. @param value the present one */
+  /**
+   * Computes the priorities that `compare` uses for the operations that may be linearized next.
+   * @param value The ID of the key's current value.
+   */
   rate(enabled: readonly RegisterOperation[], value: number, barrier: number): void {
     const needs = this.#findNeeds(enabled);
     for (const operation of enabled) {
@@ -89,7 +95,10 @@ export class ValueOrder {
     this.expiryPriority = needs.ofValue.get(ABSENT) ?? Number.POSITIVE_INFINITY;
   }
 
-  /** As for `sort`; null is the expiry of the present value. */
+  /**
+   * Compares two possible next steps so that the more promising one sorts first. Null represents the expiry of the
+   * current value.
+   */
   compare(a: RegisterOperation | null, b: RegisterOperation | null): number {
     return (
       order(this.#priorityOf(a), this.#priorityOf(b)) ||
@@ -106,7 +115,7 @@ export class ValueOrder {
     return operation === null ? Number.POSITIVE_INFINITY : (this.#deadlines[operation.index] as number);
   }
 
-  /** What it writes must stay for a while. */
+  /** Returns true if the operation writes a unique value that the key must then hold for a non-empty interval. */
   #hasZone(operation: RegisterOperation | null): boolean {
     if (operation === null || this.#once[operation.index] === 0) return false;
     return (this.#leastRet[operation.makes] as number) < (this.#greatestCall[operation.makes] as number);
@@ -135,10 +144,10 @@ export class ValueOrder {
     const once = this.#once[index] === 1;
     const wanted = once ? deadline : Math.min(deadline, needs.ofValue.get(makes) ?? Number.POSITIVE_INFINITY);
     if (value !== ABSENT || makes === ABSENT) return wanted;
-    // Not a value that must stay, since some who saw it cannot come yet.
+    // Do not promote a write whose value must persist for readers that cannot be linearized yet.
     const ready = !once || (this.#greatestCall[makes] as number) <= barrier;
     if (!ready) return wanted;
-    // Something is about to end the absence: best one that needs it.
+    // The key is about to be created, so prefer a write that requires the key to be absent.
     return found === ABSENT ? Number.NEGATIVE_INFINITY : Math.min(wanted, needs.ofPresence);
   }
 
@@ -168,7 +177,7 @@ export class ValueOrder {
     });
   }
 
-  /** The zones of values written once, as far as they are not empty. */
+  /** Returns the non-empty intervals in which the key must hold a value that was written only once. */
   #zones(): Zone[] {
     return this.#history.operations
       .filter((operation) => this.#hasZone(operation))

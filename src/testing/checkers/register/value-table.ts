@@ -1,14 +1,14 @@
-/** Small numbers for the values of one key, so that comparing two values is comparing two integers. */
+/** Interns the values of one key as small integer IDs, so that the linearizability search can compare them cheaply. */
 
 import type { Value } from '../history/operation.ts';
 
-/** The number of absence. */
+/** The value ID that means that the key does not exist. */
 export const ABSENT = 0;
 
-/** The number of all values that nobody names. */
+/** The value ID shared by all values that no operation reads or compares against. */
 export const NAMELESS = 1;
 
-/** Stands for a value nobody has told yet; the first that finds it tells. */
+/** The value ID for an unknown initial value. The first operation that reads the key determines the value. */
 export const UNTOLD = -2;
 
 const INTEGER = /^-?[0-9]{1,20}$/;
@@ -17,7 +17,7 @@ export class ValueTable {
   readonly #ids = new Map<Value, number>([[null, ABSENT]]);
   readonly #values: Value[] = [null, null];
 
-  /** The number of a value, given out at first sight. */
+  /** Returns the ID of a value, and assigns a new ID if the value has none yet. */
   intern(value: Value): number {
     const known = this.#ids.get(value);
     if (known !== undefined) return known;
@@ -30,7 +30,9 @@ export class ValueTable {
     return this.#values[id] ?? null;
   }
 
-  /** The value as a number to add to; absence counts as 0; null when it is not a whole number. */
+  /**
+   * Returns the value with this ID as an integer. Returns 0 for an absent key, and null if the value is not an integer.
+   */
   integerOf(id: number): bigint | null {
     const value = this.valueOf(id);
     if (value === null) return 0n;

@@ -1,6 +1,7 @@
 /**
- * Check: versions grow. An operation that began after another had been answered is not answered an older version, a
- * write not even the same; and between the version a compare-and-set demanded and the one it made, there is no other.
+ * Checks that a key's versions increase. An operation that starts after another has completed must not return an older
+ * version, and a write must return a strictly newer one. No version may exist between the one that a compare-and-set
+ * expected and the one that it created.
  */
 
 import { nameOf } from '../describe.ts';
@@ -35,7 +36,10 @@ function checkOrder(history: RegisterHistory, findings: Findings): void {
   }
 }
 
-/** A delete that found nothing need not make a version. */
+/**
+ * Returns true if the operation must create a new version. That holds for all writes except a delete that may not have
+ * found the key.
+ */
 function makesVersion({ changes, needsPresence, source }: RegisterOperation): boolean {
   return changes && (source.kind !== 'del' || needsPresence);
 }

@@ -1,13 +1,13 @@
 /**
- * Check: a value that was written once is there without a break. Between the first answer and the last call of the
- * operations that saw it (its *zone*) no other value can be there for sure, not even for a moment (Gibbons and Korach,
- * "Testing Shared Memories", SIAM J. Comput. 1997, theorem 4.5):
+ * Checks that a value that was written only once exists for one contiguous interval. The value's zone extends from the
+ * earliest response to the latest invocation among the operations that read or wrote it. The key must hold the value
+ * throughout that zone (Gibbons and Korach, "Testing Shared Memories", SIAM J. Comput. 1997, theorem 4.5):
  *
- *     first    ├──┤                          zone of "a"
- *     other          ├──┤         ├──┤       from here ┌──────────┐ to there
- *     last                           ├──┤
+ *     first    ├──┤
+ *     last                    ├──┤
+ *     zone        └───────────┘
  *
- * Two zones may not overlap, and no operation that found or left another value may lie inside one.
+ * Two zones must not overlap, and no operation that read or wrote another value may lie entirely within a zone.
  */
 
 import { nameOf, show } from '../describe.ts';
@@ -20,7 +20,10 @@ import { ABSENT } from './value-table.ts';
 
 interface Zone {
   readonly value: number;
-  /** The operation answered first, and the one called last, of those that saw the value. */
+  /**
+   * The operation that completed first among those that read or wrote the value. `last` is the one that was invoked
+   * last.
+   */
   first: RegisterOperation;
   last: RegisterOperation;
 }
@@ -35,7 +38,7 @@ export function checkZones(history: RegisterHistory, findings: Findings): void {
   checkInsides(history, zones, findings);
 }
 
-/** The zones that are not empty, of values that were written once. */
+/** Returns the non-empty intervals (zones) in which the key must hold a value that was written only once. */
 function zonesOf(history: RegisterHistory): Zone[] {
   const zones = new Map<number, Zone>();
   for (const operation of history.operations) {
@@ -49,7 +52,10 @@ function zonesOf(history: RegisterHistory): Zone[] {
   return [...zones.values()].filter(({ value, first, last }) => once.has(value) && first.ret < last.call);
 }
 
-/** Certain operations saw what they found and what they left; absence has no zone, it comes and goes. */
+/**
+ * Returns the values that an operation definitely read or wrote. Absence is excluded, because a key can be absent
+ * repeatedly.
+ */
 function valuesSeen({ certain, needs, makes }: RegisterOperation): readonly number[] {
   if (!certain) return [];
   return [needs, makes].filter((value) => value !== NONE && value !== ABSENT);
@@ -60,7 +66,7 @@ function extend(zone: Zone, operation: RegisterOperation): void {
   if (operation.call > zone.last.call) zone.last = operation;
 }
 
-/** The values that can have been written only once, the start included. */
+/** Returns the IDs of the values that can have been written only once. The initial value counts as one write. */
 export function writtenOnce(history: RegisterHistory): ReadonlySet<number> {
   const writes = new Map<number, number>([[history.initial, 1]]);
   for (const { makes } of history.operations) writes.set(makes, (writes.get(makes) ?? 0) + 1);
@@ -93,7 +99,7 @@ function checkInsides(history: RegisterHistory, zones: readonly Zone[], findings
   }
 }
 
-/** At the moment of this operation the key certainly did not hold the value, or held it no longer. */
+/** Returns true if the operation proves that the key did not hold `value` immediately before or after it. */
 function isElsewhere(
   { needs, makes, refused, refusedValue, refusedVersion }: RegisterOperation,
   value: number,

@@ -1,10 +1,10 @@
 /**
- * Judges one set that only grows: `sadd` and `sread`. A read is right when the reads can be put in one order in which
- * each holds the one before, and every read holds all elements added before it and none added after.
+ * Checks the history of a grow-only set (`sadd` and `sread`). There must be an order of the reads in which each read is
+ * a superset of the previous one, and contains exactly the elements added before it.
  *
- * Reads of a growing set are ordered by inclusion, so the order is found by size. Each read gets the earliest moment it
- * can have happened: after its own call, after the reads it contains, after the calls of the additions it shows. Every
- * element added before that moment must be in it.
+ * Sorting the reads by size gives that order. Each read is then assigned the earliest time at which it can have
+ * happened: after its own invocation, after all smaller reads, and after the invocation of each `sadd` whose element it
+ * returned. The read must contain every element that was acknowledged before that time.
  */
 
 import { nameOf, show } from '../describe.ts';
@@ -17,15 +17,21 @@ interface Read {
   readonly elements: ReadonlySet<string>;
 }
 
-/** The additions of one element: the earliest call that can have added it, the earliest that surely had. */
+/**
+ * The `sadd` operations for one element. `earliest` is the first one invoked that may have succeeded, and `done` is the
+ * first one acknowledged.
+ */
 interface Addition {
   earliest: Operation | null;
   done: Operation | null;
-  /** An attempt that certainly had no effect. */
+  /** An `sadd` of the element that definitely had no effect, or null. */
   failed: Operation | null;
 }
 
-/** @param operations sadd and sread of one key */
+/**
+ * Returns a violation in the history of one set, or null if there is none.
+ * @param operations The `sadd` and `sread` operations on the set.
+ */
 export function judgeSet(operations: readonly Operation[]): Finding | null {
   const findings = new Findings();
   const additions = collectAdditions(operations);
@@ -89,7 +95,7 @@ function checkGrowth(reads: readonly Read[], additions: ReadonlyMap<string, Addi
   const done = [...additions.values()].map(({ done }) => done).filter((add) => add !== null);
   done.sort((a, b) => order(a.ret, b.ret));
   let smaller: Read | null = null;
-  // The operation whose call is the earliest moment for reads as large as the present one.
+  // The invocation time of this operation is a lower bound for when the current read and all larger reads happened.
   let floor: Operation | null = null;
   for (const read of bySize) {
     if (smaller !== null) checkContains(read, smaller, findings);
@@ -124,7 +130,7 @@ function complainOfFloor(read: Read, latest: Operation, findings: Findings): voi
   findings.add('vanished-element', [read.operation, latest], why);
 }
 
-/** Every element whose addition was done before the read can have happened is in it. */
+/** Checks that a read contains every element whose `sadd` was acknowledged before the read can have happened. */
 function checkComplete(read: Read, latest: Operation, done: readonly Operation[], findings: Findings): void {
   for (const add of done) {
     if (add.ret >= latest.call) return;
