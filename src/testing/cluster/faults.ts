@@ -7,7 +7,7 @@ import type { Prng } from '../../base/prng.ts';
 import { chance, pick, spread } from './swarm.ts';
 
 /** The process, network, clock and disk faults, which apply to any simulated cluster. */
-const plainKinds = [
+const basicFaultKinds = [
   'pauseNode',
   'stutterNode',
   'pauseClient',
@@ -21,10 +21,13 @@ const plainKinds = [
   'reset',
   'refuse',
   'clockJump',
+  'stopNode',
+  'killAll',
+  'wipeDisk',
+  'damageDisk',
+  'slowDisk',
+  'fullDisk',
 ] as const;
-
-/** What only a cluster goes through that has state directories and a cluster map. */
-const dynamicKinds = ['stopNode', 'killAll', 'wipeDisk', 'damageDisk', 'slowDisk', 'fullDisk'] as const;
 
 /** The faults that apply only to a cluster with a durable store. */
 export const storeFaultKinds = [
@@ -55,7 +58,7 @@ const combinedFaultKinds = [
 
 export type CombinedFaultKind = (typeof combinedFaultKinds)[number];
 export type StoreFaultKind = (typeof storeFaultKinds)[number];
-export type OrdinaryFaultKind = (typeof plainKinds)[number] | (typeof dynamicKinds)[number] | StoreFaultKind;
+export type OrdinaryFaultKind = (typeof basicFaultKinds)[number] | StoreFaultKind;
 export type FaultKind = OrdinaryFaultKind | CombinedFaultKind;
 
 export function isOrdinary(kind: FaultKind): kind is OrdinaryFaultKind {
@@ -63,7 +66,7 @@ export function isOrdinary(kind: FaultKind): kind is OrdinaryFaultKind {
 }
 
 /** The fault kinds that `simulate` can inject into any cluster. */
-export const faultKinds: readonly FaultKind[] = [...plainKinds, ...dynamicKinds];
+export const faultKinds: readonly FaultKind[] = basicFaultKinds;
 
 /** All fault kinds. A long series of simulation runs must inject each kind at least once. */
 export const countedKinds: readonly FaultKind[] = [...faultKinds, ...storeFaultKinds, ...combinedFaultKinds];
